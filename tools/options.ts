@@ -50,7 +50,7 @@ export function text<S extends string | null>(what: string, fallback: S): Option
 
 /** Declares an integer option. */
 export function whole<S extends DefaultNumber>(what: string, fallback: S, min = 1, max?: number): Option<number | S> {
-  return { shown: shown(what, fallback), read: (values, name) => values.wholeNumber(name, min, max) ?? fallback };
+  return { shown: shown(what, fallback), read: (values, name) => values.integerInRange(name, min, max) ?? fallback };
 }
 
 /** Declares a decimal option. Its value must be above 0, or at least `least` if that is given. */
@@ -87,7 +87,7 @@ export function seed(what: string): Option<number> {
   const max = 2 ** 32 - 1;
   return {
     shown: valueOption(what, 'random'),
-    read: (values, name) => values.wholeNumber(name, 0, max) ?? Math.floor(Math.random() * max),
+    read: (values, name) => values.integerInRange(name, 0, max) ?? Math.floor(Math.random() * max),
   };
 }
 
@@ -125,7 +125,7 @@ export function someOf<T extends string>(
 export function wholes(what: string, fallback: readonly number[], max: number): Option<readonly number[]> {
   const read = (values: Values, name: string): readonly number[] => {
     return (
-      values.list(name)?.map((one) => new Values({ _: [], [name]: one }).wholeNumber(name, 1, max) as number) ??
+      values.list(name)?.map((one) => new Values({ _: [], [name]: one }).integerInRange(name, 1, max) as number) ??
       fallback
     );
   };

@@ -16,7 +16,7 @@ import { hexUnit, JsonString, UNESCAPED } from './json-string.ts';
  */
 export const TTL_MS_LIMIT: number = 2 ** 47;
 
-export const LineStatus = { row: 0, empty: 1, wrong: 2 } as const;
+export const LineStatus = { row: 0, empty: 1, invalid: 2 } as const;
 
 const ascii = new TextEncoder();
 const text = new TextDecoder('utf-8', { ignoreBOM: true });
@@ -74,7 +74,7 @@ export class LineReader {
     this.#ttlGiven = false;
     this.ttlMs = 0;
     if (this.#skipWhitespace() === end) return LineStatus.empty;
-    return this.#parseLine() ? LineStatus.row : LineStatus.wrong;
+    return this.#parseLine() ? LineStatus.row : LineStatus.invalid;
   }
 
   /** Records a parse error in `code` and `message`, and returns false. */
@@ -220,6 +220,6 @@ function nameEquals(name: JsonString, known: Uint8Array): boolean {
 }
 
 function truncatedName(name: JsonString): string {
-  const whole = text.decode(name.source.subarray(name.start, name.end));
-  return whole.length > NAME_SHOWN_MAX ? `${whole.slice(0, NAME_SHOWN_MAX)}…` : whole;
+  const decoded = text.decode(name.source.subarray(name.start, name.end));
+  return decoded.length > NAME_SHOWN_MAX ? `${decoded.slice(0, NAME_SHOWN_MAX)}…` : decoded;
 }

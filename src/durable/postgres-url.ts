@@ -89,8 +89,8 @@ export function parsePostgresUrl(text: string): PostgresUrl | null {
   const hosts: string[] = [];
   const ports: string[] = [];
   for (const entry of hostList.split(',')) {
-    const [whole, bracketed, name = '', port = ''] = HOST.exec(entry) ?? [];
-    if (whole === undefined || Number(port) > 65_535) return null;
+    const [matched, bracketed, name = '', port = ''] = HOST.exec(entry) ?? [];
+    if (matched === undefined || Number(port) > 65_535) return null;
     hosts.push(bracketed ?? name);
     ports.push(port);
   }

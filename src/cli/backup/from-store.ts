@@ -37,19 +37,19 @@ const JOURNAL_ADVICE =
  * @throws KeyvalError KV_STORE if a partition is damaged or none is usable, or StoreError if the store cannot be read.
  */
 export async function backUpStore(store: ReadableStore, job: StoreJob): Promise<boolean> {
-  const { figures, interruption, note } = job;
-  figures.total = store.partitions;
+  const { counters, interruption, note } = job;
+  counters.total = store.partitions;
   const writer = await beginBackup(job, store.cluster, store.partitions);
   for (const { partition } of store.copies) {
     if (interruption.signal.aborted) return false;
     const copy = await readCopy(store, partition, job);
     if (copy !== null) await writeCopy(writer, copy, job);
   }
-  if (figures.done === 0)
+  if (counters.done === 0)
     throw new KeyvalError('KV_STORE', 'the store contains no intact partition, so there is nothing to back up');
-  if (figures.done < store.partitions) {
+  if (counters.done < store.partitions) {
     note(
-      `the store holds only ${figures.done} of ${counted(store.partitions, 'partition')}; back up the stores of the other nodes, too`,
+      `the store holds only ${counters.done} of ${counted(store.partitions, 'partition')}; back up the stores of the other nodes, too`,
     );
   }
   writer.finish();
@@ -83,12 +83,12 @@ async function writeCopy(writer: BackupWriter, { partition, mark, pages }: Intac
     job.note(`partition ${partition} is missing ${counted(mark.refused, 'key')} that the store rejected`);
   writer.partition(partition, mark, mark.unixMs);
   for (const page of pages) {
-    job.figures.rows += writeRows(writer, page, prefix, mark.logMs);
+    job.counters.rows += writeRows(writer, page, prefix, mark.logMs);
     await job.output.drain();
   }
   writer.endPartition();
   await job.output.commit();
-  job.figures.done += 1;
+  job.counters.done += 1;
 }
 
 /** Writes the rows that have the prefix and have not expired at the log time `logMs`. Returns their number. */

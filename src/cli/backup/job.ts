@@ -10,7 +10,7 @@ export interface BackupJob {
   readonly output: Output;
   readonly prefix: string;
   /** The progress counters: keys written, partitions written and the total number of partitions. */
-  readonly figures: ProgressCounters;
+  readonly counters: ProgressCounters;
   readonly interruption: Interruption;
   readonly note: (line: string) => void;
 }

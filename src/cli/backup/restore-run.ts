@@ -36,9 +36,9 @@ export async function sourceAt(path: string): Promise<BackupSource> {
     if (process.stdin.isTTY) throw usage(`${name} is a terminal; specify a file, or pipe in a backup`);
     return { name, size: null, read: (visitor) => readBackup(name, process.stdin, visitor) };
   }
-  const facts = await fileInfo(path);
-  if (facts === null) throw usage(`${path} does not exist`);
-  const size = facts.regular ? facts.size : null;
+  const info = await fileInfo(path);
+  if (info === null) throw usage(`${path} does not exist`);
+  const size = info.regular ? info.size : null;
   return { name: path, size, read: (visitor) => readBackup(path, readChunksInPlace(path), visitor) };
 }
 
@@ -50,7 +50,7 @@ export interface RestoreJob {
   readonly under: Uint8Array;
   readonly acceptsLowerRevisions: boolean;
   readonly expiry: RowExpiry;
-  readonly figures: ProgressCounters;
+  readonly counters: ProgressCounters;
 }
 
 export interface CheckedBackup extends BackupContents {
@@ -93,7 +93,7 @@ export async function restoreBackup(
   restorer: Restorer,
   job: RestoreJob,
 ): Promise<BackupContents> {
-  const { source, expiry, figures } = job;
+  const { source, expiry, counters } = job;
   const cluster = await clusterStateOf(client, limits);
   using lossWatch = new DataLossWatch(client, limits, cluster);
   const guard = new RevisionGuard(client, cluster, { ...limits, acceptsLowerRevisions: job.acceptsLowerRevisions });
@@ -109,8 +109,8 @@ export async function restoreBackup(
     rejectWrongClock(expiry.clockProblem(wanted));
     await guard.ensure();
     await restorer.restore(wanted);
-    figures.rows += found.count;
-    figures.done = offset;
+    counters.rows += found.count;
+    counters.done = offset;
   };
   if (source.size !== null) rejectWrongClock((await checkBackup(job, partition)).clockProblem);
   let contents: BackupContents;

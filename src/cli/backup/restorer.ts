@@ -21,7 +21,7 @@ import { oneLine } from '../shared/output.ts';
 import type { RowExpiry } from './row-expiry.ts';
 
 export interface RestorerOptions extends LoaderOptions {
-  readonly pace: RateLimiter;
+  readonly rateLimiter: RateLimiter;
   readonly expiry: RowExpiry;
   readonly note: (line: string) => void;
 }
@@ -33,7 +33,7 @@ type RestoreCounts = Record<Outcome | 'keptExpired', number>;
 
 interface Batch extends RowBatch {
   /** True if the TTLs must be reduced by the age of the backup. */
-  readonly ages: boolean;
+  readonly reducesTtls: boolean;
   /** True if the keys have expired, but are restored because of `--keep-expired`. */
   readonly isKeptExpired: boolean;
 }
@@ -67,10 +67,10 @@ export class Restorer {
    * @throws KeyvalError if an earlier row has failed.
    */
   async restore(rows: BackupRows): Promise<void> {
-    const { pace, signal } = this.#options;
+    const { rateLimiter, signal } = this.#options;
     for (const batch of this.#batchesOf(rows)) {
       while (this.#isFull) await Promise.race(this.#writes);
-      await pace.take(batch.lines.length, signal);
+      await rateLimiter.take(batch.lines.length, signal);
       if (this.#failure !== null) return this.settle();
       this.#start(batch);
     }
@@ -91,8 +91,8 @@ export class Restorer {
   }
 
   #batchesOf({ bytes, hasTtls }: BackupRows): Batch[] {
-    const { pace, expiry } = this.#options;
-    const rowsMax = Math.min(BATCH_ROWS_MAX, pace.batchSize);
+    const { rateLimiter, expiry } = this.#options;
+    const rowsMax = Math.min(BATCH_ROWS_MAX, rateLimiter.batchSize);
     const live = this.#batches.createBatcher(rowsMax, bytes.length);
     const expired = this.#batches.createBatcher(rowsMax, 0);
     const mayKeep = hasTtls && expiry.keepsExpired;
@@ -100,10 +100,10 @@ export class Restorer {
       const batcher = mayKeep && expiry.remainingMs(row) === null ? expired : live;
       batcher.add(row, hashSlot(bytes, row.keyStart, row.keyEnd), 0);
     }
-    const ages = hasTtls && !expiry.keepsExpired;
+    const reducesTtls = hasTtls && !expiry.keepsExpired;
     return [
-      ...live.finish().map((batch) => ({ ...batch, ages, isKeptExpired: false })),
-      ...expired.finish().map((batch) => ({ ...batch, ages, isKeptExpired: true })),
+      ...live.finish().map((batch) => ({ ...batch, reducesTtls, isKeptExpired: false })),
+      ...expired.finish().map((batch) => ({ ...batch, reducesTtls, isKeptExpired: true })),
     ];
   }
 
@@ -139,7 +139,9 @@ export class Restorer {
   async #attempt(batch: Batch, timeoutMs: number): Promise<number | null> {
     const { counts } = this;
     // Each attempt computes the TTLs again, because a restore may be slow or may wait for the cluster.
-    const { rows, count } = batch.ages ? this.#aged(batch.rows) : { rows: batch.rows, count: batch.lines.length };
+    const { rows, count } = batch.reducesTtls
+      ? this.#aged(batch.rows)
+      : { rows: batch.rows, count: batch.lines.length };
     const reply = count === 0 ? { written: 0, same: 0 } : await this.#batches.send(rows, timeoutMs);
     if (reply === null) return null;
     const { written, same } = reply;

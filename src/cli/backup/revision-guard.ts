@@ -25,29 +25,29 @@ export class RevisionGuard {
   readonly #cluster: ClusterState;
   readonly #options: GuardOptions;
   /** The highest epoch of the backup that the cluster still has to exceed; null if there is none. */
-  #required: number | null = null;
+  #requiredEpoch: number | null = null;
   /** Describes a partition whose epoch is not above the backup's; null if there is none. */
-  #lower: string | null = null;
+  #lowEpochText: string | null = null;
   #raisedTo = 0;
   /** The reason why the cluster cannot raise its epochs, or null if none is known. */
-  #refusal: string | null;
+  #raiseFailure: string | null;
 
   constructor(client: Pick<BytesClient, 'admin'>, cluster: ClusterState, options: GuardOptions) {
     this.#client = client;
     this.#cluster = cluster;
     this.#options = options;
-    this.#refusal = cluster.clusterVersion < VERSION_5 ? OLD_CLUSTER : null;
+    this.#raiseFailure = cluster.clusterVersion < VERSION_5 ? OLD_CLUSTER : null;
   }
 
   /** Registers a partition of the backup. */
   add(saved: PartitionEpoch, head: Pick<BackupHead, 'cluster' | 'partitions'>): void {
     if (saved.epoch < this.#raisedTo) return;
     const lower = lowerRevisionsOf(this.#cluster, head, saved);
-    this.#lower ??= lower;
+    this.#lowEpochText ??= lower;
     // The backup's source cluster may have issued higher tokens since the backup, so raise the epochs in any case if it
     // is a different cluster.
     if (lower !== null || head.cluster !== this.#cluster.id)
-      this.#required = Math.max(this.#required ?? 0, saved.epoch);
+      this.#requiredEpoch = Math.max(this.#requiredEpoch ?? 0, saved.epoch);
   }
 
   /**
@@ -55,12 +55,12 @@ export class RevisionGuard {
    * @throws KeyvalError KV_STORE if the cluster's revisions are too low and cannot be raised
    */
   async ensure(): Promise<void> {
-    if (this.#required !== null && this.#refusal === null) await this.#raise(this.#required);
-    if (this.#lower === null || this.#options.acceptsLowerRevisions) return;
-    const problem = `the revisions of this cluster are not above those of the backup (${this.#lower}), so revisions and fencing tokens could repeat`;
+    if (this.#requiredEpoch !== null && this.#raiseFailure === null) await this.#raise(this.#requiredEpoch);
+    if (this.#lowEpochText === null || this.#options.acceptsLowerRevisions) return;
+    const problem = `the revisions of this cluster are not above those of the backup (${this.#lowEpochText}), so revisions and fencing tokens could repeat`;
     const alternatives =
       'restore --under a prefix or into a cluster with higher revisions, or pass --accept-lower-revisions if no program has retained any';
-    throw new KeyvalError('KV_STORE', `${problem}; ${this.#refusal}; otherwise ${alternatives}`);
+    throw new KeyvalError('KV_STORE', `${problem}; ${this.#raiseFailure}; otherwise ${alternatives}`);
   }
 
   async #raise(above: number): Promise<void> {
@@ -68,14 +68,14 @@ export class RevisionGuard {
       this.#raisedTo = await new Attempts(this.#options).run("raising the cluster's epochs", ({ timeoutMs }) =>
         this.#client.admin({ timeoutMs }).raiseEpochs(above),
       );
-      this.#required = null;
-      this.#lower = null;
+      this.#requiredEpoch = null;
+      this.#lowEpochText = null;
     } catch (error) {
       if (!(error instanceof KeyvalError) || (error.code !== 'KV_FORBIDDEN' && error.code !== 'KV_USAGE')) throw error;
-      this.#refusal = `the cluster did not raise its epochs: ${error.message}`;
-      if (this.#lower === null && !this.#options.acceptsLowerRevisions)
+      this.#raiseFailure = `the cluster did not raise its epochs: ${error.message}`;
+      if (this.#lowEpochText === null && !this.#options.acceptsLowerRevisions)
         this.#options.note(
-          `tokens that the backup's cluster issued after the backup could repeat, because ${this.#refusal}`,
+          `tokens that the backup's cluster issued after the backup could repeat, because ${this.#raiseFailure}`,
         );
     }
   }

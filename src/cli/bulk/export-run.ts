@@ -25,10 +25,10 @@ export interface ExportJob {
   /** Starts the export of one partition. The default is `client.exportPartition`. */
   readonly pagesOf?: (partition: number, options: ExportOptions) => AsyncIterable<ExportedPage>;
   readonly prefix: string;
-  readonly pace: RateLimiter;
+  readonly rateLimiter: RateLimiter;
   readonly timeoutMs: number;
   readonly retryForMs: number;
-  readonly figures: ProgressCounters;
+  readonly counters: ProgressCounters;
   readonly interruption: Interruption;
   /** Prints a warning about an error that is being retried. */
   readonly note: (line: string) => void;
@@ -56,14 +56,14 @@ export class ExportRun {
    * @throws KeyvalError if a partition cannot be exported.
    */
   async run(): Promise<boolean> {
-    const { client, target, figures, interruption } = this.#job;
-    figures.total = client.partitions;
-    figures.done = target.before.partitions;
-    figures.rows = target.before.rows;
+    const { client, target, counters, interruption } = this.#job;
+    counters.total = client.partitions;
+    counters.done = target.before.partitions;
+    counters.rows = target.before.rows;
     try {
-      for (; figures.done < client.partitions; figures.done += 1) {
+      for (; counters.done < client.partitions; counters.done += 1) {
         if (interruption.signal.aborted) return false;
-        await target.partitionDone(await this.#exportPartition(figures.done));
+        await target.partitionDone(await this.#exportPartition(counters.done));
       }
       return true;
     } catch (error) {
@@ -76,18 +76,18 @@ export class ExportRun {
 
   /** Exports one partition, with retries, and returns its number of rows. */
   async #exportPartition(partition: number): Promise<number> {
-    const { figures, target, note, interruption, retryForMs, timeoutMs } = this.#job;
+    const { counters, target, note, interruption, retryForMs, timeoutMs } = this.#job;
     const attempts = new Attempts({ retryForMs, timeoutMs, signal: interruption.signal });
-    const rowsBefore = figures.rows;
+    const rowsBefore = counters.rows;
     for (;;) {
       try {
         await this.#writePages(partition, attempts.requestMs);
-        return figures.rows - rowsBefore;
+        return counters.rows - rowsBefore;
       } catch (error) {
         if (!(error instanceof KeyvalError) || !canRestart(error) || interruption.signal.aborted) throw error;
         if (attempts.isExhausted) throw error;
         if (!(await target.rollBack())) throw truncatedOutputError(partition, error);
-        figures.rows = rowsBefore;
+        counters.rows = rowsBefore;
         // The node's message for a lost export tells the caller to start again, which this loop already does.
         const reason = error.code === 'KV_NOT_FOUND' ? 'the node no longer has this export open' : error.message;
         note(`retrying partition ${partition} from its start after ${error.code}: ${reason}`);
@@ -97,18 +97,18 @@ export class ExportRun {
   }
 
   async #writePages(partition: number, timeoutMs: number): Promise<void> {
-    const { figures, target, pace, interruption } = this.#job;
+    const { counters, target, rateLimiter, interruption } = this.#job;
     this.#prefetch(partition, timeoutMs);
     const { pages, first } = this.#started.get(partition) as StartedExport;
     this.#started.delete(partition);
     try {
       for (let page = await first; page.done !== true; ) {
-        await pace.take(page.value.rows, interruption.signal);
+        await rateLimiter.take(page.value.rows, interruption.signal);
         if (interruption.signal.aborted) throw new KeyvalError('KV_ABORTED', 'the export was interrupted');
         // The node prepares the next page while this one is written.
         const next = requestNext(pages);
         await target.append(page.value.text, page.value);
-        figures.rows += page.value.rows;
+        counters.rows += page.value.rows;
         page = await next;
       }
     } finally {
@@ -117,11 +117,11 @@ export class ExportRun {
   }
 
   #prefetch(partition: number, timeoutMs: number): void {
-    const { client, pace, prefix, pagesOf = client.exportPartition.bind(client) } = this.#job;
-    const ahead = pace.limited ? 0 : PREFETCH_PARTITIONS;
+    const { client, rateLimiter, prefix, pagesOf = client.exportPartition.bind(client) } = this.#job;
+    const ahead = rateLimiter.limited ? 0 : PREFETCH_PARTITIONS;
     for (let next = partition; next <= partition + ahead && next < client.partitions; next += 1) {
       if (this.#started.has(next)) continue;
-      const pageRows = pace.limited ? { pageRows: pace.batchSize } : {};
+      const pageRows = rateLimiter.limited ? { pageRows: rateLimiter.batchSize } : {};
       const pages = pagesOf(next, { prefix, timeoutMs, ...pageRows })[Symbol.asyncIterator]();
       this.#started.set(next, { pages, first: requestNext(pages) });
     }

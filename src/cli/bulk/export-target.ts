@@ -30,6 +30,7 @@ export interface ExportProgress {
   readonly rows: number;
   /** The length of the output file after the last completed partition. */
   readonly bytes: number;
+  /** The cluster's name and node incarnations. */
   readonly life: ClusterIdentity;
   /** True if the export may overwrite an existing file. */
   readonly force: boolean;
@@ -42,13 +43,13 @@ export class ExportTarget {
   /** The progress at the start of this run. It is nonzero if an interrupted export is being resumed. */
   readonly before: ExportProgress;
   readonly #output: Output;
-  #note: ExportProgress;
+  #state: ExportProgress;
 
   /** The default output is standard output, which receives each page immediately. */
   constructor(before: ExportProgress, output: Output = new StreamOutput(print, 0)) {
     this.before = before;
     this.#output = output;
-    this.#note = before;
+    this.#state = before;
   }
 
   /**
@@ -56,14 +57,14 @@ export class ExportTarget {
    * @throws KeyvalError KV_USAGE if the file exists and `--force` is not set, or if the export cannot be resumed.
    */
   static async open(path: string, fresh: ExportProgress, { resume }: { resume: boolean }): Promise<ExportTarget> {
-    const facts = await fileInfo(path);
-    if (facts?.regular === false) throw usage(`${path} is not a regular file; omit FILE to write to standard output`);
+    const info = await fileInfo(path);
+    if (info?.regular === false) throw usage(`${path} is not a regular file; omit FILE to write to standard output`);
     const text = await readSmallText(progressPathOf(path));
-    if (resume) return ExportTarget.#resume(path, fresh, facts !== null, text);
+    if (resume) return ExportTarget.#resume(path, fresh, info !== null, text);
     if (!fresh.force && text !== null) {
       throw usage(`an export to ${path} was interrupted; use --resume to continue it, or --force to start over`);
     }
-    if (!fresh.force && facts !== null) throw usage(`${path} already exists; use --force to overwrite it`);
+    if (!fresh.force && info !== null) throw usage(`${path} already exists; use --force to overwrite it`);
     const output = new FileOutput(path, await GrowingFile.open(partialOf(path), 0));
     try {
       await saveProgress(path, fresh);
@@ -86,21 +87,23 @@ export class ExportTarget {
     if (text === null) {
       throw usage(`${progressPathOf(path)} does not exist, so there is no export to ${path} to resume; omit --resume`);
     }
-    const note = parseProgress(text, progressPathOf(path));
+    const state = parseProgress(text, progressPathOf(path));
     const startOver = 'omit --resume and use --force to start over';
-    if (exists && !note.force && !fresh.force)
+    if (exists && !state.force && !fresh.force)
       throw usage(`${path} already exists; use --resume --force to overwrite it`);
-    if (note.partitionsTotal !== fresh.partitionsTotal || note.prefix !== fresh.prefix) {
+    if (state.partitionsTotal !== fresh.partitionsTotal || state.prefix !== fresh.prefix) {
       throw usage(
-        `the export to ${path} was started with --prefix '${note.prefix}' and ${counted(note.partitionsTotal, 'partition')}, not '${fresh.prefix}' and ${fresh.partitionsTotal}; ${startOver}`,
+        `the export to ${path} was started with --prefix '${state.prefix}' and ${counted(state.partitionsTotal, 'partition')}, not '${fresh.prefix}' and ${fresh.partitionsTotal}; ${startOver}`,
       );
     }
-    checkNoRestart(note.life, fresh.life, `${path} would contain inconsistent data; ${startOver}`);
+    checkNoRestart(state.life, fresh.life, `${path} would contain inconsistent data; ${startOver}`);
     const size = (await fileInfo(partialOf(path)))?.size ?? 0;
-    if (size < note.bytes) {
-      throw usage(`${partialOf(path)} has ${size} bytes, fewer than the ${note.bytes} that were written; ${startOver}`);
+    if (size < state.bytes) {
+      throw usage(
+        `${partialOf(path)} has ${size} bytes, fewer than the ${state.bytes} that were written; ${startOver}`,
+      );
     }
-    return new ExportTarget(note, new FileOutput(path, await GrowingFile.open(partialOf(path), note.bytes)));
+    return new ExportTarget(state, new FileOutput(path, await GrowingFile.open(partialOf(path), state.bytes)));
   }
 
   append(text: Uint8Array): Promise<void> {
@@ -118,9 +121,9 @@ export class ExportTarget {
     const output = this.#output;
     await output.commit();
     if (!(output instanceof FileOutput)) return;
-    const { partitions, ...rest } = this.#note;
-    this.#note = { ...rest, partitions: partitions + 1, rows: rest.rows + rows, bytes: output.file.length };
-    await saveProgress(output.path, this.#note);
+    const { partitions, ...rest } = this.#state;
+    this.#state = { ...rest, partitions: partitions + 1, rows: rest.rows + rows, bytes: output.file.length };
+    await saveProgress(output.path, this.#state);
   }
 
   /** Closes the output. If the export is incomplete, the partial file and the progress file remain for `--resume`. */
@@ -134,17 +137,22 @@ export class ExportTarget {
   }
 }
 
-function saveProgress(path: string, note: ExportProgress): Promise<void> {
-  return writeAtomically(progressPathOf(path), `${JSON.stringify(note)}\n`);
+function saveProgress(path: string, state: ExportProgress): Promise<void> {
+  return writeAtomically(progressPathOf(path), `${JSON.stringify(state)}\n`);
 }
 
 function parseProgress(text: string, path: string): ExportProgress {
   try {
-    const note = JSON.parse(text) as ExportProgress;
-    const numbers = [note.partitions, note.partitionsTotal, note.rows, note.bytes];
+    const state = JSON.parse(text) as ExportProgress;
+    const numbers = [state.partitions, state.partitionsTotal, state.rows, state.bytes];
     const isNumbers = numbers.every((number) => Number.isSafeInteger(number) && number >= 0);
-    if (isNumbers && typeof note.prefix === 'string' && typeof note.force === 'boolean' && isClusterIdentity(note.life))
-      return note;
+    if (
+      isNumbers &&
+      typeof state.prefix === 'string' &&
+      typeof state.force === 'boolean' &&
+      isClusterIdentity(state.life)
+    )
+      return state;
   } catch {
     // Invalid JSON is reported by the error below.
   }

@@ -33,15 +33,15 @@ export const importProgressPathOf = (path: string): string => `${path}.import-pr
 
 export class ImportProgressFile {
   readonly #path: string;
-  #note: ImportProgress;
+  #state: ImportProgress;
   #writtenAtMs = Number.NEGATIVE_INFINITY;
   #last: Promise<void> = Promise.resolve();
   #exists: boolean;
   #onWriteError: ((message: string) => void) | null;
 
-  private constructor(path: string, note: ImportProgress, resume: boolean, onWriteError: (message: string) => void) {
+  private constructor(path: string, state: ImportProgress, resume: boolean, onWriteError: (message: string) => void) {
     this.#path = path;
-    this.#note = note;
+    this.#state = state;
     this.#exists = resume;
     this.#onWriteError = onWriteError;
   }
@@ -62,11 +62,11 @@ export class ImportProgressFile {
     const text = await readSmallText(importProgressPathOf(path));
     if (text === null)
       throw usage(`${importProgressPathOf(path)} does not exist, so there is no import to resume; omit --resume`);
-    const note = parseProgress(text, importProgressPathOf(path));
-    if (note.size !== size || note.mtimeMs !== mtimeMs) {
+    const state = parseProgress(text, importProgressPathOf(path));
+    if (state.size !== size || state.mtimeMs !== mtimeMs) {
       throw usage(`${path} has changed since the import was interrupted; import it from the start, without --resume`);
     }
-    return new ImportProgressFile(path, note, true, onWriteError);
+    return new ImportProgressFile(path, state, true, onWriteError);
   }
 
   /**
@@ -74,10 +74,10 @@ export class ImportProgressFile {
    * @throws KeyvalError KV_USAGE if the interrupted import read the file differently
    */
   setConversion(digest: string | null): void {
-    if (this.#exists && digest !== (this.#note.conversion ?? null)) {
+    if (this.#exists && digest !== (this.#state.conversion ?? null)) {
       throw usage(`the interrupted import read ${this.#path} differently; repeat its options, or leave out --resume`);
     }
-    if (digest !== null) this.#note = { ...this.#note, conversion: digest };
+    if (digest !== null) this.#state = { ...this.#state, conversion: digest };
   }
 
   /**
@@ -85,31 +85,31 @@ export class ImportProgressFile {
    * @throws KeyvalError KV_USAGE if the cluster is a different one or a node has restarted since the interruption.
    */
   begin(cluster: RestartDetector): void {
-    const { life } = this.#note;
-    if (life === null) this.#note = { ...this.#note, life: cluster.life };
+    const { life } = this.#state;
+    if (life === null) this.#state = { ...this.#state, life: cluster.identity };
     else {
       checkNoRestart(
         life,
-        cluster.life,
+        cluster.identity,
         'the rows imported earlier may be lost; import the file from the start, without --resume',
       );
       cluster.adopt(life);
     }
   }
 
-  get note(): ImportProgress {
-    return this.#note;
+  get state(): ImportProgress {
+    return this.#state;
   }
 
   /** True if a progress file exists, so that the import can be resumed. */
-  get isThere(): boolean {
+  get exists(): boolean {
     return this.#exists;
   }
 
   /** Records further progress. The file is written at most every 200 ms, so this usually resolves immediately. */
   async advance(offset: number, lines: number, rows: number, failed: number): Promise<void> {
-    const before = this.#note;
-    this.#note = {
+    const before = this.#state;
+    this.#state = {
       ...before,
       offset,
       lines: before.lines + lines,
@@ -128,7 +128,7 @@ export class ImportProgressFile {
 
   async #write(): Promise<void> {
     try {
-      await writeAtomically(importProgressPathOf(this.#path), `${JSON.stringify(this.#note)}\n`);
+      await writeAtomically(importProgressPathOf(this.#path), `${JSON.stringify(this.#state)}\n`);
       this.#exists = true;
     } catch (error) {
       this.#onWriteError?.(error instanceof Error ? error.message : String(error));
@@ -144,12 +144,12 @@ export class ImportProgressFile {
 
 function parseProgress(text: string, path: string): ImportProgress {
   try {
-    const note = JSON.parse(text) as ImportProgress;
-    const numbers = [note.size, note.mtimeMs, note.offset, note.lines, note.rows, note.failed];
+    const state = JSON.parse(text) as ImportProgress;
+    const numbers = [state.size, state.mtimeMs, state.offset, state.lines, state.rows, state.failed];
     const isNumbers = numbers.every((number) => typeof number === 'number' && number >= 0);
     // The offset counts UTF-8 bytes, so for a UTF-16 input it can be up to 1.5 times the file size.
-    const isInFile = typeof note.conversion === 'string' || note.offset <= 2 * note.size;
-    if (isNumbers && isInFile && isClusterIdentity(note.life)) return note;
+    const isInFile = typeof state.conversion === 'string' || state.offset <= 2 * state.size;
+    if (isNumbers && isInFile && isClusterIdentity(state.life)) return state;
   } catch {
     // Invalid JSON is reported by the error below.
   }

@@ -5,7 +5,7 @@ import type { LoadFailure } from '../../protocol/load-codec.ts';
 import type { ChunkOutcome } from './chunk-loader.ts';
 import type { ImportProgressFile } from './import-progress.ts';
 import type { Interruption } from './interruption.ts';
-import type { LineChunk } from './line-chunks.ts';
+import { type LineChunk, quoteLiteralValues } from './line-chunks.ts';
 import type { ProgressCounters } from './progress.ts';
 import type { RateLimiter } from './rate-limiter.ts';
 
@@ -17,10 +17,10 @@ export interface ImportJob {
    */
   readonly reportFailure: (failure: LoadFailure) => boolean;
   /** The progress file, or null if the import cannot be resumed, for example because it reads from a pipe. */
-  readonly notes: ImportProgressFile | null;
-  readonly pace: RateLimiter;
+  readonly progressFile: ImportProgressFile | null;
+  readonly rateLimiter: RateLimiter;
   readonly concurrency: number;
-  readonly figures: ProgressCounters;
+  readonly counters: ProgressCounters;
   readonly interruption: Interruption;
 }
 
@@ -40,7 +40,7 @@ export class ImportRun {
   readonly #pending: PendingChunk[] = [];
   readonly #loads: Set<Promise<void>> = new Set();
   #failure: unknown = null;
-  #givenUp = false;
+  #hasTooManyErrors = false;
 
   constructor(job: ImportJob) {
     this.#job = job;
@@ -51,11 +51,11 @@ export class ImportRun {
    * @throws KeyvalError if the input cannot be read or a chunk cannot be loaded.
    */
   async run(): Promise<boolean> {
-    const { chunks, pace, concurrency, interruption, notes } = this.#job;
+    const { chunks, rateLimiter, concurrency, interruption, progressFile } = this.#job;
     const { signal } = interruption;
     try {
       for await (const chunk of chunks) {
-        await pace.take(chunk.lines, signal);
+        await rateLimiter.take(chunk.lines, signal);
         const isFull = (): boolean => this.#loads.size >= concurrency || this.#pending.length >= PENDING_MAX;
         while (isFull() && !signal.aborted) await Promise.race(this.#loads);
         if (signal.aborted) break;
@@ -66,7 +66,7 @@ export class ImportRun {
       if (!signal.aborted) this.#failure ??= error;
     }
     await Promise.all(this.#loads);
-    if (signal.aborted || this.#failure !== null) await notes?.write();
+    if (signal.aborted || this.#failure !== null) await progressFile?.write();
     if (this.#failure !== null) throw this.#failure;
     return !signal.aborted;
   }
@@ -79,12 +79,12 @@ export class ImportRun {
   }
 
   async #load(entry: PendingChunk): Promise<void> {
-    const { load, figures, interruption } = this.#job;
+    const { load, counters, interruption } = this.#job;
     try {
-      const outcome = await load(entry.chunk);
+      const outcome = await load(quoteLiteralValues(entry.chunk));
       entry.outcome = outcome;
-      figures.rows += outcome.rows;
-      figures.done += entry.chunk.text.length;
+      counters.rows += outcome.rows;
+      counters.done += entry.chunk.text.length;
       await this.#advance();
     } catch (error) {
       if (interruption.signal.aborted && error instanceof KeyvalError) return;
@@ -95,16 +95,16 @@ export class ImportRun {
 
   /** Reports failures and records progress for all completed chunks that precede the first incomplete chunk. */
   async #advance(): Promise<void> {
-    const { notes, interruption } = this.#job;
+    const { progressFile, interruption } = this.#job;
     for (let first = this.#pending[0]; first !== undefined; first = this.#pending[0]) {
       const { chunk, outcome } = first;
-      if (outcome === null || this.#givenUp) return;
+      if (outcome === null || this.#hasTooManyErrors) return;
       this.#pending.shift();
       const last = this.#reportFailures(outcome.failures);
-      if (last === null) await notes?.advance(chunk.end, chunk.lines, outcome.rows, outcome.failures.length);
+      if (last === null) await progressFile?.advance(chunk.end, chunk.lines, outcome.rows, outcome.failures.length);
       else {
         interruption.stop();
-        await notes?.advance(...progressUpTo(chunk, outcome.failures, last));
+        await progressFile?.advance(...progressUpTo(chunk, outcome.failures, last));
       }
     }
   }
@@ -113,7 +113,7 @@ export class ImportRun {
   #reportFailures(failures: readonly LoadFailure[]): LoadFailure | null {
     for (const failure of failures) {
       if (this.#job.reportFailure(failure)) continue;
-      this.#givenUp = true;
+      this.#hasTooManyErrors = true;
       return failure;
     }
     return null;

@@ -34,9 +34,9 @@ const NEWLINE = 0x0a;
  * Yields the stream as chunks of complete lines.
  * @throws KeyvalError KV_TOO_LARGE if a line is longer than the largest possible row.
  */
-export async function* lineChunks(pieces: AsyncIterable<Uint8Array>, limits: ChunkLimits): AsyncGenerator<LineChunk> {
+export async function* lineChunks(blocks: AsyncIterable<Uint8Array>, limits: ChunkLimits): AsyncGenerator<LineChunk> {
   const cutter = new LineSplitter(limits);
-  for await (const piece of pieces) yield* cutter.take(piece);
+  for await (const block of blocks) yield* cutter.take(block);
   yield* cutter.rest();
 }
 
@@ -54,12 +54,12 @@ class LineSplitter {
     this.#line = firstLine;
   }
 
-  *take(piece: Uint8Array): Generator<LineChunk> {
-    const lineEnd = piece.lastIndexOf(NEWLINE) + 1;
-    if (lineEnd > 0) yield* this.#cutAll(this.#joined(piece.subarray(0, lineEnd)));
-    if (lineEnd === piece.length) return;
-    this.#parts.push(lineEnd === 0 ? piece : piece.subarray(lineEnd));
-    this.#partsBytes += piece.length - lineEnd;
+  *take(block: Uint8Array): Generator<LineChunk> {
+    const lineEnd = block.lastIndexOf(NEWLINE) + 1;
+    if (lineEnd > 0) yield* this.#cutAll(this.#joined(block.subarray(0, lineEnd)));
+    if (lineEnd === block.length) return;
+    this.#parts.push(lineEnd === 0 ? block : block.subarray(lineEnd));
+    this.#partsBytes += block.length - lineEnd;
     if (this.#partsBytes <= EXPORT_TEXT_BYTES_MAX) return;
     throw new KeyvalError(
       'KV_TOO_LARGE',

@@ -139,7 +139,7 @@ export class BackupFile extends FileOutput {
 }
 
 async function checkOverwrite(path: string, force: boolean): Promise<void> {
-  const facts = await fileInfo(path);
-  if (facts?.regular === false) throw usage(`${path} is not a regular file; specify a file, or - for standard output`);
-  if (facts !== null && !force) throw usage(`${path} already exists; use --force to replace it`);
+  const info = await fileInfo(path);
+  if (info?.regular === false) throw usage(`${path} is not a regular file; specify a file, or - for standard output`);
+  if (info !== null && !force) throw usage(`${path} already exists; use --force to replace it`);
 }

@@ -34,7 +34,7 @@ export interface ProgressCounters {
 }
 
 export class Progress {
-  readonly #figures: ProgressCounters;
+  readonly #counters: ProgressCounters;
   readonly #verb: string;
   readonly #terminal: Terminal;
   readonly #startedAtMs: number = systemClock.monotonicMs();
@@ -42,12 +42,12 @@ export class Progress {
   readonly #rowsAtStart: number;
   #timer: TimerHandle | null = null;
 
-  constructor(verb: string, figures: ProgressCounters, terminal: Terminal = process.stderr) {
+  constructor(verb: string, counters: ProgressCounters, terminal: Terminal = process.stderr) {
     this.#verb = verb;
-    this.#figures = figures;
+    this.#counters = counters;
     this.#terminal = terminal;
-    this.#doneAtStart = figures.done;
-    this.#rowsAtStart = figures.rows;
+    this.#doneAtStart = counters.done;
+    this.#rowsAtStart = counters.rows;
     if (terminal.isTTY === true) this.#show();
   }
 
@@ -57,14 +57,14 @@ export class Progress {
 
   #show(): void {
     const elapsedMs = this.elapsedMs;
-    const rate = ((this.#figures.rows - this.#rowsAtStart) / Math.max(1, elapsedMs)) * 1000;
-    const text = progressText(this.#verb, this.#figures, rate, this.#leftMs(elapsedMs));
+    const rate = ((this.#counters.rows - this.#rowsAtStart) / Math.max(1, elapsedMs)) * 1000;
+    const text = progressText(this.#verb, this.#counters, rate, this.#leftMs(elapsedMs));
     this.#terminal.write(ERASE + text.slice(0, (this.#terminal.columns ?? 80) - 1));
     this.#timer = systemTimers.after(PERIOD_MS, () => this.#show());
   }
 
   #leftMs(elapsedMs: number): number | null {
-    const { done, total } = this.#figures;
+    const { done, total } = this.#counters;
     const since = done - this.#doneAtStart;
     return total === 0 || since <= 0 ? null : (elapsedMs / since) * (total - done);
   }
@@ -83,11 +83,11 @@ export class Progress {
 
 export function progressText(
   verb: string,
-  figures: ProgressCounters,
+  counters: ProgressCounters,
   rowsPerSecond: number,
   leftMs: number | null,
 ): string {
-  const { rows, failed, done, total, unit } = figures;
+  const { rows, failed, done, total, unit } = counters;
   const share = total === 0 ? 0 : Math.min(1, done / total);
   const parts = total === 0 ? [verb] : [`${verb} ${barText(share)} ${Math.floor(share * 100)} %`];
   if (unit === 'bytes') parts.push(total === 0 ? bytesText(done) : `${bytesText(done)} of ${bytesText(total)}`);

@@ -25,28 +25,28 @@ export interface ClusterIdentity {
 /** The timeout of the status queries and pings at the start and end of the command. */
 const PROBE_MS = 2000;
 
-type LifeClient = Pick<BytesClient, 'admin' | 'incarnations' | 'status' | 'ping' | 'on' | 'off'>;
+type DetectorClient = Pick<BytesClient, 'admin' | 'incarnations' | 'status' | 'ping' | 'on' | 'off'>;
 
 export class RestartDetector {
   /** The status message of a restarted node whose partitions reject writes, or null if no node reports that. */
-  readonly obstacle: string | null;
-  readonly #client: LifeClient;
+  readonly restartMessage: string | null;
+  readonly #client: DetectorClient;
   readonly #cluster: string;
   /** The minimum number of nodes that hold an acknowledged write. */
   readonly #copiesMin: number;
   readonly #known: Map<string, string>;
   readonly #restarted: Set<string> = new Set();
 
-  private constructor(client: LifeClient, cluster: string, obstacle: string | null, copiesMin: number) {
+  private constructor(client: DetectorClient, cluster: string, restartMessage: string | null, copiesMin: number) {
     this.#copiesMin = copiesMin;
     this.#client = client;
     this.#cluster = cluster;
     this.#known = new Map(client.incarnations);
-    this.obstacle = obstacle;
+    this.restartMessage = restartMessage;
   }
 
   /** Records the current incarnations of all reachable nodes. */
-  static async of(client: LifeClient, timeoutMs: number): Promise<RestartDetector> {
+  static async of(client: DetectorClient, timeoutMs: number): Promise<RestartDetector> {
     const options = { timeoutMs: Math.min(timeoutMs, PROBE_MS) };
     const [status, views] = await Promise.all([client.status(options), client.admin(options).views()]);
     const minimums = views.flatMap((view) => ('answer' in view ? (view.answer.cluster?.settings.min ?? []) : []));
@@ -54,7 +54,7 @@ export class RestartDetector {
     return new RestartDetector(client, status.cluster, findRestartMessage(status), copiesMin);
   }
 
-  get life(): ClusterIdentity {
+  get identity(): ClusterIdentity {
     return { cluster: this.#cluster, nodes: Object.fromEntries(this.#known) };
   }
 
@@ -127,7 +127,7 @@ export class RestartDetector {
   }
 
   async #unreachableNodes(): Promise<string[]> {
-    const asked = [...this.#known.keys()].map(async (node) => {
+    const pings = [...this.#known.keys()].map(async (node) => {
       try {
         await this.#client.ping(node, { timeoutMs: PROBE_MS });
         return [];
@@ -135,14 +135,14 @@ export class RestartDetector {
         return [node];
       }
     });
-    return (await Promise.all(asked)).flat();
+    return (await Promise.all(pings)).flat();
   }
 
   async #restartedError(consequence: string): Promise<KeyvalError> {
     const nodes = [...this.#restarted];
-    const obstacle = findRestartMessage(await this.#client.status({ timeoutMs: PROBE_MS }));
+    const restartMessage = findRestartMessage(await this.#client.status({ timeoutMs: PROBE_MS }));
     const text = `${nodes.join(', ')} ${nodes.length === 1 ? 'was' : 'were'} restarted ${consequence}`;
-    return new KeyvalError('KV_RESTARTED', obstacle === null ? text : `${text} (${obstacle})`);
+    return new KeyvalError('KV_RESTARTED', restartMessage === null ? text : `${text} (${restartMessage})`);
   }
 }
 
@@ -163,8 +163,8 @@ export function checkNoRestart(before: ClusterIdentity, now: ClusterIdentity, co
     throw usage(`the interrupted run used the cluster '${before.cluster}', not '${now.cluster}'; ${consequence}`);
   }
   const nodes = Object.entries(before.nodes);
-  const restarted = nodes.flatMap(([node, life]) =>
-    now.nodes[node] === undefined || now.nodes[node] === life ? [] : [node],
+  const restarted = nodes.flatMap(([node, incarnation]) =>
+    now.nodes[node] === undefined || now.nodes[node] === incarnation ? [] : [node],
   );
   if (restarted.length > 0) {
     throw usage(

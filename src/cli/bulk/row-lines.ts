@@ -50,8 +50,8 @@ export class RowLines {
   }
 
   /** Converts an entire input, given as chunks, and yields the normalized text. */
-  async *of(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    for await (const piece of pieces) yield this.#take(piece);
+  async *of(blocks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    for await (const block of blocks) yield this.#take(block);
     yield this.#end();
   }
 
@@ -68,9 +68,9 @@ export class RowLines {
     yield* this.of(open(offset));
   }
 
-  #take(piece: Uint8Array): Uint8Array {
-    if (this.#layout !== null) return this.#layout.take(this.#decoded(piece));
-    this.#head = this.#head.length === 0 ? piece : Buffer.concat([this.#head, piece]);
+  #take(block: Uint8Array): Uint8Array {
+    if (this.#layout !== null) return this.#layout.take(this.#decoded(block));
+    this.#head = this.#head.length === 0 ? block : Buffer.concat([this.#head, block]);
     return this.#detectLayout(this.#head.length >= HEAD_BYTES_MAX);
   }
 
@@ -103,8 +103,8 @@ export class RowLines {
     ]);
   }
 
-  #decoded(piece: Uint8Array): Uint8Array {
-    return this.#decoder === null ? piece : Buffer.from(this.#decoder.decode(piece, { stream: true }));
+  #decoded(block: Uint8Array): Uint8Array {
+    return this.#decoder === null ? block : Buffer.from(this.#decoder.decode(block, { stream: true }));
   }
 
   #end(): Uint8Array {
@@ -122,9 +122,9 @@ class Lines implements Layout {
    */
   #hasPendingCr = false;
 
-  take(piece: Uint8Array): Uint8Array {
-    if (piece.length === 0) return piece;
-    let text = this.#hasPendingCr ? Buffer.concat([Uint8Array.of(CARRIAGE_RETURN), piece]) : piece;
+  take(block: Uint8Array): Uint8Array {
+    if (block.length === 0) return block;
+    let text = this.#hasPendingCr ? Buffer.concat([Uint8Array.of(CARRIAGE_RETURN), block]) : block;
     this.#hasPendingCr = text.at(-1) === CARRIAGE_RETURN;
     if (this.#hasPendingCr) text = text.subarray(0, -1);
     let isOwn = false;
@@ -161,9 +161,9 @@ class Documents implements Layout {
     return this.#rowDepth === 1 && !this.#isOver;
   }
 
-  take(piece: Uint8Array): Uint8Array {
-    if (this.#isOver) return piece; // Text after the array passes through and is reported as invalid.
-    const text = Uint8Array.from(piece);
+  take(block: Uint8Array): Uint8Array {
+    if (this.#isOver) return block; // Text after the array passes through and is reported as invalid.
+    const text = Uint8Array.from(block);
     for (let at = 0; at < text.length && !this.#isOver; at += 1) {
       const byte = text[at] as number;
       text[at] = this.#isInString ? this.#inString(byte) : this.#outsideString(byte);

@@ -15,11 +15,11 @@ export const loadAction: Action = {
     const admin = client.admin();
     const partitions = (await admin.partitions()).filter(({ primary }) => primary === null).length;
     await admin.loadFromStore({ acceptsLoss: values.flag('accept-loss') });
-    const asked = `requested loading of ${counted(partitions, 'partition')}; run keyval status to follow the progress`;
+    const text = `requested loading of ${counted(partitions, 'partition')}; run keyval status to follow the progress`;
     await printResult(
       format,
       { partitions },
-      partitions === 0 ? 'every partition has a primary: nothing to load' : asked,
+      partitions === 0 ? 'every partition has a primary: nothing to load' : text,
     );
     return ExitCode.ok;
   },

@@ -12,7 +12,7 @@ import { toMemberAddress } from './text.ts';
 
 export const recoverAction: Action = {
   name: 'recover',
-  formerName: 'reform',
+  previousName: 'reform',
   synopsis: 'recover [ADDRESS] [--yes]',
   summary:
     'make one node the only Raft voter after a majority of the voters is permanently lost. The default is the node with the most recent Raft log. Without --yes, only show what would happen',

@@ -33,8 +33,8 @@ export interface Shortage {
  * prints nothing if the cluster does not report its memory, because the removal does not depend on that.
  */
 export async function warnOfShortages(client: Client<unknown>, address: string, to: string | undefined): Promise<void> {
-  const facts = await readFacts(client).catch(() => null);
-  for (const shortage of facts === null ? [] : shortagesAfterRemoval(facts, address, to)) {
+  const info = await readMemoryInfo(client).catch(() => null);
+  for (const shortage of info === null ? [] : shortagesAfterRemoval(info, address, to)) {
     const effect = shortage.isLasting
       ? `it will reject writes; add a node, delete keys, raise --max-memory, or cancel with 'keyval cluster remove ${address} --keep'`
       : 'it may reject writes or evict keys during the move';
@@ -42,7 +42,7 @@ export async function warnOfShortages(client: Client<unknown>, address: string, 
   }
 }
 
-async function readFacts(client: Client<unknown>): Promise<RemovalFacts> {
+async function readMemoryInfo(client: Client<unknown>): Promise<RemovalFacts> {
   const admin = client.admin();
   const [{ members }, partitions, { nodes }] = await Promise.all([
     admin.members(),
@@ -58,14 +58,14 @@ function shortageText({ address, neededBytes, maxBytes, isLasting }: Shortage): 
 }
 
 /** Returns the nodes that can reach their limit when they take over the replicas of `address`. */
-export function shortagesAfterRemoval(facts: RemovalFacts, address: string, to?: string): Shortage[] {
-  const { members, partitions, memory } = facts;
+export function shortagesAfterRemoval(info: RemovalFacts, address: string, to?: string): Shortage[] {
+  const { members, partitions, memory } = info;
   if (members.find((member) => member.address === address)?.leavesWith != null) return [];
   const isStaying = ({ address: own, role, health, leavesWith }: RemovalFacts['members'][number]): boolean =>
     own !== address && role === 'data' && health !== 'down' && leavesWith == null;
   // For each staying node, what it receives if the replicas are spread evenly, and the most that it can receive.
   const growth = new Map(members.filter(isStaying).map((member) => [member.address, { even: 0, most: 0 }]));
-  const replicaBytes = bytesPerReplica(facts);
+  const replicaBytes = bytesPerReplica(info);
   for (const { target, inSync } of partitions) {
     // A replica of a member that is down may have been reassigned already, and wait for memory.
     const waiting = target.filter((one) => growth.has(one) && !inSync.includes(one));

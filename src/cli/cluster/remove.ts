@@ -73,11 +73,10 @@ async function remove({ client, values, format, operand }: ActionContext, option
  */
 async function waitForRemoval(admin: ClusterAdmin, address: string, waitMs: number): Promise<number> {
   const untilMs = systemClock.monotonicMs() + waitMs;
-  const { signal } = new AbortController();
   for (;;) {
     const member: MemberFacts | undefined = (await admin.members()).members.find((one) => one.address === address);
     if (member?.leavesWith == null) return 0;
     if (systemClock.monotonicMs() > untilMs) return Math.max(1, member.leavesWith);
-    await delay(systemTimers, POLL_INTERVAL_MS, signal);
+    await delay(systemTimers, POLL_INTERVAL_MS);
   }
 }

@@ -73,38 +73,38 @@ export interface Outcome {
  * @throws KeyvalError KV_USAGE for an invalid request, or KV_NO_QUORUM if a single requested partition cannot be moved.
  */
 export async function handOver(admin: ClusterAdmin, { what, to }: Transfer, waitMs: number): Promise<Outcome[]> {
-  const { begun, refused } =
+  const { started, rejected } =
     'partition' in what
-      ? { begun: [await admin.transfer(what.partition, to)], refused: [] }
+      ? { started: [await admin.transfer(what.partition, to)], rejected: [] }
       : await startAllTransfers(admin, what.allFrom, to);
-  const late = new Set(await waitForTransfers(admin, begun, waitMs));
-  const ended = begun.map((one): Outcome => {
+  const late = new Set(await waitForTransfers(admin, started, waitMs));
+  const ended = started.map((one): Outcome => {
     const isLate = late.has(one);
     return { ...one, moved: !isLate, reason: isLate ? 'the transfer did not finish in time' : null };
   });
-  return [...ended, ...refused].sort((one, other) => one.partition - other.partition);
+  return [...ended, ...rejected].sort((one, other) => one.partition - other.partition);
 }
 
 interface StartedTransfers {
-  readonly begun: readonly TransferAnswer[];
-  readonly refused: readonly Outcome[];
+  readonly started: readonly TransferAnswer[];
+  readonly rejected: readonly Outcome[];
 }
 
 async function startAllTransfers(admin: ClusterAdmin, from: string, to: string | undefined): Promise<StartedTransfers> {
   const [{ members }, partitions] = await Promise.all([admin.members(), admin.partitions()]);
   const { moves, stuck } = planTransfers(members, partitions, from, to);
-  const begun: TransferAnswer[] = [];
-  const refused: Outcome[] = stuck.map((one) => ({ ...one, from, moved: false }));
+  const started: TransferAnswer[] = [];
+  const rejected: Outcome[] = stuck.map((one) => ({ ...one, from, moved: false }));
   for (const move of moves) {
     try {
-      begun.push(await admin.transfer(move.partition, move.to));
+      started.push(await admin.transfer(move.partition, move.to));
     } catch (error) {
       // Since the plan was made, the partition may have moved or the target node may have lost its replica.
       if (!(error instanceof KeyvalError)) throw error;
-      refused.push({ ...move, from, moved: false, reason: error.message });
+      rejected.push({ ...move, from, moved: false, reason: error.message });
     }
   }
-  return { begun, refused };
+  return { started, rejected };
 }
 
 /**
@@ -113,17 +113,16 @@ async function startAllTransfers(admin: ClusterAdmin, from: string, to: string |
  */
 async function waitForTransfers(
   admin: ClusterAdmin,
-  begun: readonly TransferAnswer[],
+  started: readonly TransferAnswer[],
   waitMs: number,
 ): Promise<readonly TransferAnswer[]> {
   const untilMs = systemClock.monotonicMs() + waitMs;
-  const { signal } = new AbortController();
-  for (let waiting = begun; ; ) {
+  for (let waiting = started; ; ) {
     if (waiting.length === 0) return waiting;
     const primaries = new Map((await admin.partitions()).map(({ partition, primary }) => [partition, primary]));
     waiting = waiting.filter(({ partition, to }) => primaries.get(partition) !== to);
     if (waiting.length === 0 || systemClock.monotonicMs() > untilMs) return waiting;
-    await delay(systemTimers, POLL_INTERVAL_MS, signal);
+    await delay(systemTimers, POLL_INTERVAL_MS);
   }
 }
 

@@ -51,10 +51,10 @@ async function run(path: string, values: Values): Promise<number> {
   const interruption = new Interruption();
   await using file = path === '-' ? null : await BackupFile.open(path, values.flag('force'));
   const output = file ?? new StreamOutput(printBlock);
-  const figures: ProgressCounters = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
-  using progress = new Progress('backup', figures);
+  const counters: ProgressCounters = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
+  using progress = new Progress('backup', counters);
   const note = (line: string): void => progress.note(`keyval: ${line}`);
-  const job = { output, prefix: values.text('prefix') ?? '', figures, interruption, note };
+  const job = { output, prefix: values.text('prefix') ?? '', counters, interruption, note };
   const isComplete = await (url === undefined ? fromCluster(job, values) : fromStore(url, job, values)).catch(
     (error: unknown) => {
       if (interruption.signal.aborted) return false;
@@ -67,7 +67,7 @@ async function run(path: string, values: Values): Promise<number> {
   }
   await output.complete();
   progress[Symbol.dispose]();
-  const { rows: keys, done: partitions, total: partitionsTotal } = figures;
+  const { rows: keys, done: partitions, total: partitionsTotal } = counters;
   const seconds = progress.elapsedMs / 1000;
   const text = `backed up ${countText(keys, 'key')} from ${counted(partitions, 'partition')} in ${seconds.toFixed(1)} s`;
   if (path === '-') progress.note(text);
@@ -95,9 +95,9 @@ function validateArguments(path: string, url: string | undefined, values: Values
 }
 
 function fromCluster(job: BackupJob, values: Values): Promise<boolean> {
-  const pace = new RateLimiter(values.wholeNumber('rate', 1));
+  const rateLimiter = new RateLimiter(values.integerInRange('rate', 1));
   const limits = retryLimitsOf(values);
-  return withClient(values, (client) => backUpCluster({ ...job, ...limits, client, pace }));
+  return withClient(values, (client) => backUpCluster({ ...job, ...limits, client, rateLimiter }));
 }
 
 async function fromStore(url: string, job: BackupJob, values: Values): Promise<boolean> {

@@ -56,11 +56,11 @@ exit code is 0 only if every key was written.`,
 
 async function run(client: BytesClient, file: string | null, values: Values): Promise<number> {
   const prefix = values.text('prefix') ?? '';
-  const pace = new RateLimiter(values.wholeNumber('rate', 1));
+  const rateLimiter = new RateLimiter(values.integerInRange('rate', 1));
   const format = formatOf(values);
   const { timeoutMs, retryForMs } = retryLimitsOf(values);
   const cluster = await RestartDetector.of(client, timeoutMs);
-  const { life } = cluster;
+  const life = cluster.identity;
   const force = values.flag('force');
   const fresh = { partitions: 0, partitionsTotal: client.partitions, prefix, rows: 0, bytes: 0, life, force };
   const written = file === null ? null : await followLink(file);
@@ -69,12 +69,12 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
       ? new ExportTarget(fresh)
       : await ExportTarget.open(written, fresh, { resume: values.flag('resume') });
   cluster.adopt(target.before.life);
-  const figures: ProgressCounters = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
+  const counters: ProgressCounters = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
   const interruption = new Interruption();
   // Hide the progress line when the rows go to the terminal, because the two would be interleaved.
-  const progress = new Progress('export', figures, file === null && process.stdout.isTTY ? NOTES_ONLY : undefined);
+  const progress = new Progress('export', counters, file === null && process.stdout.isTTY ? NOTES_ONLY : undefined);
   const note = (line: string): void => progress.note(`keyval: ${line}`);
-  const job = { client, target, prefix, pace, timeoutMs, retryForMs, figures, interruption, note };
+  const job = { client, target, prefix, rateLimiter, timeoutMs, retryForMs, counters, interruption, note };
   let isComplete = false;
   let wasRestarted = false;
   try {
@@ -83,15 +83,15 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
     wasRestarted = error instanceof KeyvalError && error.code === 'KV_RESTARTED';
     if (!(error instanceof ReaderGone)) throw error;
     note(
-      `standard output was closed; ${figures.done} of ${counted(figures.total, 'partition was', 'partitions were')} written`,
+      `standard output was closed; ${counters.done} of ${counted(counters.total, 'partition was', 'partitions were')} written`,
     );
   } finally {
     progress[Symbol.dispose]();
     await target.close(isComplete);
-    if (!isComplete && !wasRestarted && written !== null) note(resumeHint(written, figures));
+    if (!isComplete && !wasRestarted && written !== null) note(resumeHint(written, counters));
   }
   if (!isComplete) return interruption.exitCode ?? ExitCode.error;
-  await unlessReaderGone(printSummary(format, file, figures, target.before.rows, progress));
+  await unlessReaderGone(printSummary(format, file, counters, target.before.rows, progress));
   return ExitCode.ok;
 }
 

@@ -6,11 +6,11 @@ import { fileInfo, readChunks } from '../../io/fs/long-files.ts';
 import { parseReason } from '../../protocol/error-texts.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
 import { retryLimitsOf } from '../bulk/attempts.ts';
-import { ChunkLoader, type ChunkOutcome } from '../bulk/chunk-loader.ts';
+import { ChunkLoader } from '../bulk/chunk-loader.ts';
 import { ImportProgressFile, importProgressPathOf } from '../bulk/import-progress.ts';
-import { checkChunk, ImportRun } from '../bulk/import-run.ts';
+import { checkChunk, type ImportJob, ImportRun } from '../bulk/import-run.ts';
 import { Interruption } from '../bulk/interruption.ts';
-import { type LineChunk, lineChunks, quoteLiteralValues } from '../bulk/line-chunks.ts';
+import { lineChunks } from '../bulk/line-chunks.ts';
 import { OrderedLoader } from '../bulk/ordered-loader.ts';
 import { countText, Progress, type ProgressCounters, summaryText } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
@@ -19,7 +19,7 @@ import { type InputFormat, inputOptionTable, readInputOptions } from '../import/
 import { CONVERTED_BYTES_MAX, ImportSource } from '../import/source.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
-import { withClient } from '../shared/connection.ts';
+import { type BytesClient, withClient } from '../shared/connection.ts';
 import { formatOf, printResult } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
@@ -88,33 +88,56 @@ FILE.import-progress records how far an interrupted import got, and --resume con
   run: ({ operands: [path = ''], values }) => run(path, values),
 };
 
-async function run(path: string, values: Values): Promise<number> {
+interface Input {
+  readonly source: ImportSource;
+  /** The progress file, or null if the import cannot be resumed. */
+  readonly progressFile: ImportProgressFile | null;
+  /** The number of bytes to import, or 0 if it is unknown. */
+  readonly totalBytes: number;
+}
+
+/**
+ * Opens the input and its progress file. `warn` prints a line once the import has started.
+ * @throws KeyvalError if the input does not exist, is malformed or cannot be resumed.
+ */
+async function openInput(path: string, values: Values, warn: (message: string) => void): Promise<Input> {
   const stream = path === '-';
-  const facts = stream ? null : await fileInfo(path);
-  if (!stream && facts === null) throw usage(`${path} does not exist`);
-  const file = facts?.regular === true ? facts : null;
+  const info = stream ? null : await fileInfo(path);
+  if (!stream && info === null) throw usage(`${path} does not exist`);
+  const file = info?.regular === true ? info : null;
   if (values.flag('resume') && file === null) throw usage(`--resume needs a regular file, got ${path}`);
-  const dryRun = values.flag('dry-run');
   const onProgressError = (message: string): void =>
-    progress.note(`keyval: ${message}; the import continues, but its progress is not saved for --resume`);
-  const notes =
-    file === null || dryRun ? null : await ImportProgressFile.open(path, file, values.flag('resume'), onProgressError);
-  const before = notes?.note ?? { offset: 0, lines: 0, rows: 0, failed: 0 };
+    warn(`${message}; the import continues, but its progress is not saved for --resume`);
+  const progressFile =
+    file === null || values.flag('dry-run')
+      ? null
+      : await ImportProgressFile.open(path, file, values.flag('resume'), onProgressError);
   const inputOptions = readInputOptions(values);
   // An import that was started as NDJSON is resumed as NDJSON, whatever the file looks like.
-  const resumesNdjson = notes?.isThere === true && notes.note.conversion === undefined;
+  const resumesNdjson = progressFile?.exists === true && progressFile.state.conversion === undefined;
   const open = (start: number): AsyncIterable<Uint8Array> => (stream ? process.stdin : readChunks(path, start));
   const source = new ImportSource(
     { path, size: file?.size ?? null, open },
     { ...inputOptions, format: inputOptions.format ?? (resumesNdjson ? 'ndjson' : undefined) },
-    (message) => (file === null ? progress.note(`keyval: ${message}`) : note(message)),
+    file === null ? warn : note,
   );
   // A pipe is first read after connecting, so that a silent writer does not delay an error about the cluster.
   if (file !== null) await source.prepare();
   const converted = source.measureConversion();
-  notes?.setConversion(converted?.digest ?? null);
-  const total = converted?.bytes ?? file?.size ?? 0;
-  const figures: ProgressCounters = {
+  progressFile?.setConversion(converted?.digest ?? null);
+  return { source, progressFile, totalBytes: converted?.bytes ?? file?.size ?? 0 };
+}
+
+async function run(path: string, values: Values): Promise<number> {
+  const stream = path === '-';
+  const dryRun = values.flag('dry-run');
+  const {
+    source,
+    progressFile,
+    totalBytes: total,
+  } = await openInput(path, values, (line) => progress.note(`keyval: ${line}`));
+  const before = progressFile?.state ?? { offset: 0, lines: 0, rows: 0, failed: 0 };
+  const counters: ProgressCounters = {
     rows: before.rows,
     failed: before.failed,
     done: before.offset,
@@ -123,79 +146,72 @@ async function run(path: string, values: Values): Promise<number> {
   };
   const interruption = new Interruption();
   if (stream) interruption.signal.addEventListener('abort', () => process.stdin.destroy());
-  const pace = new RateLimiter(values.wholeNumber('rate', 1));
+  const rateLimiter = new RateLimiter(values.integerInRange('rate', 1));
   const text = source.read(before.offset);
-  const chunks = lineChunks(text, { linesMax: pace.batchSize, offset: before.offset, firstLine: before.lines + 1 });
-  const concurrency = values.wholeNumber('concurrency', 1, CONCURRENCY_MAX) ?? DEFAULT_CONCURRENCY;
-  const progress = new Progress(dryRun ? 'check' : 'import', figures);
-  const { reportFailure } = new LineErrors(
-    values.wholeNumber('max-errors') ?? DEFAULT_ERRORS_MAX,
-    figures,
-    progress,
-    source,
-  );
-  const runImport = (load: (chunk: LineChunk) => Promise<ChunkOutcome>): Promise<boolean> =>
-    new ImportRun({
-      chunks,
-      load: (chunk) => load(quoteLiteralValues(chunk)),
-      reportFailure,
-      notes,
-      pace,
-      concurrency,
-      figures,
-      interruption,
-    }).run();
+  const chunks = lineChunks(text, {
+    linesMax: rateLimiter.batchSize,
+    offset: before.offset,
+    firstLine: before.lines + 1,
+  });
+  const concurrency = values.integerInRange('concurrency', 1, CONCURRENCY_MAX) ?? DEFAULT_CONCURRENCY;
+  const progress: Progress = new Progress(dryRun ? 'check' : 'import', counters);
+  const errorsMax = values.integerInRange('max-errors') ?? DEFAULT_ERRORS_MAX;
+  const { reportFailure } = new LineErrors(errorsMax, counters, progress, source);
+  const job = { chunks, reportFailure, progressFile, rateLimiter, concurrency, counters, interruption };
   let isComplete = false;
   let cannotResume = false;
   try {
     isComplete = await (dryRun
-      ? runImport(async (chunk) => checkChunk(chunk))
-      : withClient(values, async (client) => {
-          const { timeoutMs, retryForMs } = retryLimitsOf(values);
-          const cluster = await RestartDetector.of(client, timeoutMs);
-          notes?.begin(cluster);
-          if (cluster.obstacle !== null) throw new KeyvalError('KV_RESTARTED', cluster.obstacle);
-          await notes?.write();
-          const options = { timeoutMs, retryForMs, signal: interruption.signal };
-          const loader = concurrency === 1 ? new OrderedLoader(client, options) : new ChunkLoader(client, options);
-          const work = (): Promise<boolean> => runImport((chunk) => loader.load(chunk));
-          return cluster.during(work, interruption, RESTART_CONSEQUENCE, retryForMs);
-        }));
+      ? new ImportRun({ ...job, load: async (chunk) => checkChunk(chunk) }).run()
+      : withClient(values, (client) => importInto(client, job, values)));
   } catch (error) {
     cannotResume = error instanceof KeyvalError && (error.code === 'KV_RESTARTED' || error.code === 'KV_USAGE');
     throw error;
   } finally {
     progress[Symbol.dispose]();
-    if (isComplete) await notes?.remove();
-    else if (notes?.isThere === true && !cannotResume) progress.note(resumeHint(path, notes, values));
+    if (isComplete) await progressFile?.remove();
+    else if (progressFile?.exists === true && !cannotResume) progress.note(resumeHint(path, progressFile, values));
   }
   if (isComplete && source.isCutShort)
-    reportFailure({ line: figures.rows + figures.failed + 1, ...TRUNCATED_ARRAY_ERROR });
+    reportFailure({ line: counters.rows + counters.failed + 1, ...TRUNCATED_ARRAY_ERROR });
   if (stream) process.stdin.destroy();
-  await unlessReaderGone(printSummary(values, source.format, dryRun, isComplete, figures, before, progress));
+  await unlessReaderGone(printSummary(values, source.format, dryRun, isComplete, counters, before, progress));
   if (!isComplete && interruption.exitCode !== null) return interruption.exitCode;
-  return isComplete && figures.failed === 0 ? ExitCode.ok : ExitCode.error;
+  return isComplete && counters.failed === 0 ? ExitCode.ok : ExitCode.error;
+}
+
+/** Runs the import against a cluster, and fails it if restarts may have lost rows. */
+async function importInto(client: BytesClient, job: Omit<ImportJob, 'load'>, values: Values): Promise<boolean> {
+  const { progressFile, concurrency, interruption } = job;
+  const options = { ...retryLimitsOf(values), signal: interruption.signal };
+  const cluster = await RestartDetector.of(client, options.timeoutMs);
+  progressFile?.begin(cluster);
+  if (cluster.restartMessage !== null) throw new KeyvalError('KV_RESTARTED', cluster.restartMessage);
+  await progressFile?.write();
+  const loader = concurrency === 1 ? new OrderedLoader(client, options) : new ChunkLoader(client, options);
+  const run = new ImportRun({ ...job, load: (chunk) => loader.load(chunk) });
+  return cluster.during(() => run.run(), interruption, RESTART_CONSEQUENCE, options.retryForMs);
 }
 
 /** Reports invalid input lines, and stops the import when their number exceeds `--max-errors`. */
 class LineErrors {
   readonly #max: number;
-  readonly #figures: ProgressCounters;
+  readonly #counters: ProgressCounters;
   readonly #progress: Progress;
   readonly #source: ImportSource;
   #hasHinted = false;
   #reported = 0;
 
-  constructor(max: number, figures: ProgressCounters, progress: Progress, source: ImportSource) {
+  constructor(max: number, counters: ProgressCounters, progress: Progress, source: ImportSource) {
     this.#max = max;
-    this.#figures = figures;
+    this.#counters = counters;
     this.#progress = progress;
     this.#source = source;
   }
 
   readonly reportFailure = ({ line, code, message }: LoadFailure): boolean => {
     this.#reported += 1;
-    this.#figures.failed += 1;
+    this.#counters.failed += 1;
     const reason = parseReason(code, message);
     const field = reason?.kind === 'unknown-field' ? reason.name : null;
     // The row parser accepts only strings, but the command also accepts the values that `quoteLiteralValues` converts.
@@ -213,7 +229,7 @@ class LineErrors {
   };
 }
 
-function resumeHint(path: string, { note: { lines, conversion } }: ImportProgressFile, values: Values): string {
+function resumeHint(path: string, { state: { lines, conversion } }: ImportProgressFile, values: Values): string {
   const given = Object.keys(inputOptionTable).filter((name) => values.isGiven(name));
   const repeat = given.length === 0 ? '' : `, with the same --${given.join(', --')}`;
   const done = countText(lines, conversion === undefined ? 'line' : 'row');

@@ -93,7 +93,7 @@ export const lock: Command = {
     ],
   ],
   async run(invocation) {
-    const conflictExitCode = invocation.values.wholeNumber('conflict-exit-code', 0, EXIT_CODE_MAX) ?? ExitCode.lock;
+    const conflictExitCode = invocation.values.integerInRange('conflict-exit-code', 0, EXIT_CODE_MAX) ?? ExitCode.lock;
     if (!invocation.command[0]) throw usage('missing COMMAND; usage: keyval lock KEY -- COMMAND…');
     const signals = catchSignals();
     try {
@@ -117,7 +117,7 @@ async function holdAndRun(
   const leaseMs = values.durationMs('lease', LEASE_MS_MIN, LEASE_MS_MAX);
   const waitMs = values.durationMs('wait', 0) ?? Number.POSITIVE_INFINITY;
   const mode = values.oneOf('mode', MODE_NAMES);
-  const limit = values.wholeNumber('limit', 1, PERMITS_MAX);
+  const limit = values.integerInRange('limit', 1, PERMITS_MAX);
   const periodMs = parsePeriodMs(values);
   const delayMs = values.durationMs('delay', 0, LOCK_DELAY_MS_MAX);
   const atLeastMs = values.durationMs('at-least', 0) ?? 0;

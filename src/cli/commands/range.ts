@@ -31,7 +31,7 @@ export const range: Command = {
   ],
   async run({ values }) {
     const format = formatOf(values);
-    const limit = values.wholeNumber('limit', 1) ?? Number.POSITIVE_INFINITY;
+    const limit = values.integerInRange('limit', 1) ?? Number.POSITIVE_INFINITY;
     const to = values.text('to');
     const options = {
       prefix: prefixOf(values) ?? '',

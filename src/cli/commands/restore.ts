@@ -53,7 +53,7 @@ value are reported, and the exit code is then 4. The time since the backup count
       under: Buffer.from(values.text('under') ?? ''),
       acceptsLowerRevisions: values.flag('accept-lower-revisions'),
       expiry: new RowExpiry(values.flag('keep-expired'), systemClock.unixMs),
-      figures: { rows: 0, failed: 0, done: 0, total: source.size ?? 0, unit: 'bytes' },
+      counters: { rows: 0, failed: 0, done: 0, total: source.size ?? 0, unit: 'bytes' },
     };
     const { contents, document, text, exitCode } = await (values.flag('dry-run') ? check(job) : write(job, values));
     const { partitions, head } = contents;
@@ -84,14 +84,14 @@ async function check(job: RestoreJob): Promise<Result> {
 }
 
 async function write(job: RestoreJob, values: Values): Promise<Result> {
-  const pace = new RateLimiter(values.wholeNumber('rate', 1));
+  const rateLimiter = new RateLimiter(values.integerInRange('rate', 1));
   // This abort signal never fires. A restore needs no cleanup, so Ctrl-C simply ends the process.
   const limits = { ...retryLimitsOf(values), signal: new AbortController().signal };
   await using client = await openClient(values);
-  using progress = new Progress('restore', job.figures);
+  using progress = new Progress('restore', job.counters);
   const { expiry } = job;
   const options = { ...limits, note: (line: string) => progress.note(`keyval: ${line}`) };
-  const restorer = new Restorer(client, { ...options, pace, expiry });
+  const restorer = new Restorer(client, { ...options, rateLimiter, expiry });
   const contents = await restoreBackup(client, options, restorer, job);
   const { restored, same, different, expired, keptExpired } = restorer.counts;
   const skipped = contents.keys - restored - same - different - expired;

@@ -28,7 +28,7 @@ export const scan: Command = {
   async run({ values }) {
     const format = formatOf(values);
     const prefix = prefixOf(values) ?? '';
-    const limit = values.wholeNumber('limit', 1) ?? Number.POSITIVE_INFINITY;
+    const limit = values.integerInRange('limit', 1) ?? Number.POSITIVE_INFINITY;
     const options = { prefix, values: !values.flag('keys-only'), pageSize: Math.min(limit, PAGE_SIZE) };
     await withClient(values, (client) => printEntries(client.scan(options), format, limit));
     return ExitCode.ok;

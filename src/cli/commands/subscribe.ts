@@ -37,7 +37,7 @@ export const subscribe: Command = {
     values.rejectRepeated('prefix', 'subscribe to a common prefix, or run one command for each');
     const prefix = prefixInsteadOf('subscribe', 'CHANNEL', operand, values);
     const range: SubscribeOptions = prefix === null ? { channel: channelOf(operand as string, values) } : { prefix };
-    const messagesMax = values.wholeNumber('exit-after', 1) ?? Number.POSITIVE_INFINITY;
+    const messagesMax = values.integerInRange('exit-after', 1) ?? Number.POSITIVE_INFINITY;
     return followUntilSignal(values, async (client, signal) => {
       await using subscription = await client.subscribe({ ...range, after: values.text('after'), signal });
       await printUpdates(subscription, format, messagesMax);

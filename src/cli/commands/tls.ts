@@ -51,7 +51,7 @@ Copy ca.pem to every node and client. Do not copy ca.key to the nodes.`,
     if (!actions.includes(action)) throw usage(`unknown action '${action}'; expected one of ${actions.join(', ')}`);
     const format = formatOf(values);
     const [nodes, also, clients] = [hostsOf(values, 'nodes'), hostsOf(values, 'also'), clientsOf(values)];
-    const days = values.wholeNumber('days', 1, AUTHORITY_DAYS) ?? DEFAULT_VALIDITY_DAYS;
+    const days = values.integerInRange('days', 1, AUTHORITY_DAYS) ?? DEFAULT_VALIDITY_DAYS;
     if (nodes.length + clients.length === 0)
       throw usage('no certificates requested; pass --nodes HOSTS, --clients USERS or both');
     const authority = action === 'init' ? CertificateAuthority.create(folder) : CertificateAuthority.open(folder);
@@ -104,7 +104,7 @@ function hostsOf(values: Values, option: string): string[] {
 
 function clientsOf(values: Values): string[] {
   const names = values.list('clients') ?? [];
-  const wrong = names.find((name) => !CLIENT_FORM.test(name));
-  if (wrong === undefined) return [...new Set(names)];
-  throw usage(`--clients: a name must be 1 to 64 letters, digits, dots, dashes, underscores or @, got '${wrong}'`);
+  const invalid = names.find((name) => !CLIENT_FORM.test(name));
+  if (invalid === undefined) return [...new Set(names)];
+  throw usage(`--clients: a name must be 1 to 64 letters, digits, dots, dashes, underscores or @, got '${invalid}'`);
 }

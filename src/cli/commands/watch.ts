@@ -52,7 +52,7 @@ function rangeOf(operand: string | undefined, values: Values): WatchOptions {
 
 /** Returns the number of changes after which the command exits: 0 for `--once`, and Infinity by default. */
 function changesMaxOf(values: Values): number {
-  const changes = values.wholeNumber('exit-after', 1);
+  const changes = values.integerInRange('exit-after', 1);
   if (!values.flag('once')) return changes ?? Number.POSITIVE_INFINITY;
   if (changes !== undefined) throw usage('--once cannot be combined with --exit-after');
   return 0;

@@ -57,13 +57,13 @@ function checkDocument(document: JsonDocument, path: string, options: readonly C
     };
   }
   const { output, issues = [] } = v.safeParse(fileSchema(options), value);
-  const wrong = new Set(issues.map((issue) => pathOf(issue)[0]));
+  const invalid = new Set(issues.map((issue) => pathOf(issue)[0]));
   const problems = [
     ...unknownMembers(value, options).map((name) => ({ path: [name], text: unknownText(name, options) })),
     ...issues.map((issue) => ({ path: pathOf(issue), text: issueText(issue) })),
   ];
   return {
-    settings: settingsOf(output as Record<string, Setting | null | undefined>, wrong, path, options),
+    settings: settingsOf(output as Record<string, Setting | null | undefined>, invalid, path, options),
     problems: problems
       .map(({ path: member, text }) => ({ place: document.positionOf(member), text }))
       .sort((a, b) => a.place.line - b.place.line || a.place.column - b.place.column)
@@ -100,14 +100,14 @@ function kebab(name: string): string {
 
 function settingsOf(
   found: Readonly<Record<string, Setting | null | undefined>>,
-  wrong: ReadonlySet<unknown>,
+  invalid: ReadonlySet<unknown>,
   path: string,
   options: readonly ConfigOption[],
 ): Map<string, Setting> {
   const settings = new Map<string, Setting>();
   for (const { name, kind } of options) {
     const value = found[name];
-    if (value === undefined || value === null || wrong.has(name)) continue;
+    if (value === undefined || value === null || invalid.has(name)) continue;
     settings.set(name, resolvePaths(kind, value, dirname(path)));
   }
   return settings;

@@ -85,7 +85,7 @@ function readValue(text: string, start: number, assignment: Assignment): { value
     const problem = `the Windows path in ${quoted(key)} contains \\n, \\r or \\t, which double quotes turn into a control character`;
     throw new InputError(line, `${problem}; write the path in single quotes`);
   }
-  const value = content.replace(/\\(.)/gs, (whole, letter: string) => ESCAPES[letter] ?? whole);
+  const value = content.replace(/\\(.)/gs, (matched, letter: string) => ESCAPES[letter] ?? matched);
   if (value !== content.replaceAll('\\n', '\n'))
     rows.remark(line, 'escapes such as \\t and \\" in double quotes are decoded, although Node.js decodes only \\n');
   return { value, end: close };

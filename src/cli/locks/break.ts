@@ -1,8 +1,11 @@
 /** `keyval locks break` forcibly releases a lock that a client holds. */
+
 import type { BrokenLock, LockInfo } from '../../client/admin/lock-admin.ts';
+import type { Key } from '../../client/input/key-buffer.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import type { Action } from '../shared/action-command.ts';
+import type { BytesClient } from '../shared/connection.ts';
 import { keyField, keyOf, quoted } from '../shared/key.ts';
 import { type Document, printReport } from '../shared/output.ts';
 import { usage, type Values } from '../shared/values.ts';
@@ -39,9 +42,7 @@ export const breakAction: Action = {
   },
 };
 
-type Client = Parameters<Action['run']>[0]['client'];
-
-async function fetchHeldLock(client: Client, key: Parameters<typeof keyField>[0], operand: string): Promise<LockInfo> {
+async function fetchHeldLock(client: BytesClient, key: Key, operand: string): Promise<LockInfo> {
   const { lock } = await client.admin().lock(key);
   if (lock === null) throw new KeyvalError('KV_NOT_FOUND', `the lock on ${quoted(operand)} is not held`);
   return lock;

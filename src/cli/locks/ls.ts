@@ -27,12 +27,12 @@ export const lsAction: Action = {
   options: ['prefix', 'search', 'limit'],
   takesOperand: false,
   check(values) {
-    values.wholeNumber('limit', 1, LOCKS_LISTED_MAX);
+    values.integerInRange('limit', 1, LOCKS_LISTED_MAX);
   },
   async run({ client, values, format }) {
     const prefix = values.text('prefix');
     const search = values.text('search');
-    const limit = values.wholeNumber('limit', 1, LOCKS_LISTED_MAX);
+    const limit = values.integerInRange('limit', 1, LOCKS_LISTED_MAX);
     const found = await client.admin().locks({
       ...(prefix === undefined ? {} : { prefix }),
       ...(search === undefined ? {} : { search }),

@@ -4,7 +4,7 @@ import { counted } from '../../base/counted.ts';
 import type { LockHolder, LockInfo, LockList, LockWaiter, PastLoss } from '../../client/admin/lock-admin.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { lockFields, missingNodes, lossDocument as plainLossDocument } from '../../documents/lock-json.ts';
-import { orDash } from '../cluster/text.ts';
+import { orDash, timestampText } from '../cluster/text.ts';
 import { keyField } from '../shared/key.ts';
 import { type Document, oneLine } from '../shared/output.ts';
 import { durationText } from '../shared/table.ts';
@@ -70,11 +70,7 @@ function reusableKeyField(key: Key): Document {
 
 /** Converts the record of a lost lock to JSON. The `lostAt` timestamp is computed from the local time `nowMs`. */
 export function lossDocument(loss: PastLoss, nowMs: number): Document {
-  return { ...plainLossDocument(loss), lostAt: lostAtText(loss, nowMs) };
-}
-
-function lostAtText({ lostMs }: Pick<PastLoss, 'lostMs'>, nowMs: number): string {
-  return new Date(nowMs - lostMs).toISOString().replace(/\.\d+Z$/, 'Z');
+  return { ...plainLossDocument(loss), lostAt: timestampText(nowMs - loss.lostMs) };
 }
 
 /** Formats the record of a lost lock as one line: when it was lost, by which holder, and why. */
@@ -83,7 +79,7 @@ export function lossText(loss: PastLoss, nowMs: number): string {
   const what = `${mode}, token ${token}${label === '' ? '' : `, ${shownText(label)}`}, held ${timeText(heldMs)}`;
   const who =
     loss.cause === 'delay-ended' ? `the holder was already lost (${what})` : `${shownText(name)} lost it (${what})`;
-  return `${timeText(lostMs)} ago, ${lostAtText(loss, nowMs)}: ${who}: ${reasonOf(loss)}`;
+  return `${timeText(lostMs)} ago, ${timestampText(nowMs - loss.lostMs)}: ${who}: ${reasonOf(loss)}`;
 }
 
 function reasonOf({ cause, by, delayMs }: PastLoss): string {

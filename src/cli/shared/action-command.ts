@@ -21,7 +21,7 @@ export interface ActionContext {
 export interface Action {
   readonly name: string;
   /** A previous name of the action, which is still accepted so that existing scripts work. */
-  readonly formerName?: string;
+  readonly previousName?: string;
   /** The usage line for `--help`, including operands and options. */
   readonly synopsis: string;
   readonly summary: string;
@@ -69,7 +69,7 @@ export function selectAction<A extends ActionDefinition>(
 }
 
 function actionOf<A extends ActionDefinition>({ actions }: ActionCommand<A>, name: string): A {
-  const action = actions.find((one) => one.name === name || one.formerName === name);
+  const action = actions.find((one) => one.name === name || one.previousName === name);
   if (action !== undefined) return action;
   const names = actions.map((one) => one.name);
   const near = nearest(name, names);

@@ -58,8 +58,8 @@ export function fittedTable(
  * each of which repeats the first column. The first row holds the headings.
  */
 export function splitTable(cells: readonly (readonly string[])[], width: number): string {
-  const whole = table(cells);
-  if (widthOf(whole) <= width) return whole;
+  const unsplit = table(cells);
+  if (widthOf(unsplit) <= width) return unsplit;
   const names = cells.map(([name = '']) => printable(name));
   // Names that would leave little space for the other columns get lines of their own.
   const hasNameLines = names.some((name) => name.length > NAME_SHARE_MAX * width);

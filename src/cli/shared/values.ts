@@ -62,7 +62,7 @@ export class Values {
   }
 
   /** Parses an option as a non-negative integer from `min` to `max`. */
-  wholeNumber(name: string, min = 0, max: number = Number.MAX_SAFE_INTEGER): number | undefined {
+  integerInRange(name: string, min = 0, max: number = Number.MAX_SAFE_INTEGER): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
     const number = /^\d+$/.test(text) ? Number(text) : Number.NaN;

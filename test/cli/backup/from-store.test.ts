@@ -40,11 +40,11 @@ const store: ReadableStore = {
 async function backUp(from: ReadableStore, skipsDamaged: boolean, notes: string[] = []): Promise<Saved[]> {
   const written: Uint8Array[] = [];
   const output = new StreamOutput(async (bytes) => void written.push(bytes));
-  const figures = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' as const };
+  const counters = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' as const };
   await backUpStore(from, {
     output,
     prefix: 'a:',
-    figures,
+    counters,
     interruption: new Interruption(),
     note: (line) => notes.push(line),
     skipsDamaged,

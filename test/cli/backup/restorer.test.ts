@@ -27,8 +27,8 @@ async function restore(client: BytesClient, rows: readonly RowParts[], keepsExpi
   const limits = { timeoutMs: 20_000, retryForMs, signal: new AbortController().signal };
   const expiry = new RowExpiry(keepsExpired, () => AGE_MS);
   expiry.onPartition({ unixMs: 0 }, { countsDowntime: true });
-  const pace = new RateLimiter(undefined);
-  const restorer = new Restorer(client, { ...limits, pace, expiry, note: (line) => notes.push(line) });
+  const rateLimiter = new RateLimiter(undefined);
+  const restorer = new Restorer(client, { ...limits, rateLimiter, expiry, note: (line) => notes.push(line) });
   await restorer.restore({ bytes: wireRows(rows), count: rows.length, hasTtls: rows.some((row) => row.length > 2) });
   await restorer.settle();
   return { counts: restorer.counts, notes };

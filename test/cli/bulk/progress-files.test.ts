@@ -93,7 +93,7 @@ test('nothing is gone on with in another life of the cluster, or in another clus
   const facts = (await fileInfo(file)) as FileInfo;
   const adopted: ClusterIdentity[] = [];
   const clusterOf = (now: ClusterIdentity): RestartDetector =>
-    ({ life: now, adopt: (before: ClusterIdentity) => adopted.push(before) }) as unknown as RestartDetector;
+    ({ identity: now, adopt: (before: ClusterIdentity) => adopted.push(before) }) as unknown as RestartDetector;
   const notes = await ImportProgressFile.open(file, facts, false, quiet);
   notes.begin(clusterOf(life));
   await notes.write();
@@ -121,10 +121,10 @@ test('an import goes on only with the same file', async (t) => {
     message: /no import to resume/,
   });
   const notes = await ImportProgressFile.open(file, facts, false, quiet);
-  notes.begin({ life } as RestartDetector);
+  notes.begin({ identity: life } as RestartDetector);
   await notes.advance(4, 1, 1, 0);
   await Promise.all([notes.write(), notes.advance(8, 1, 0, 1), notes.write(), notes.write()]);
-  t.deepEqual((await ImportProgressFile.open(file, facts, true, quiet)).note, {
+  t.deepEqual((await ImportProgressFile.open(file, facts, true, quiet)).state, {
     size: 8,
     mtimeMs: facts.mtimeMs,
     offset: 8,
@@ -152,6 +152,6 @@ test('an import whose note cannot be written says so once, and goes on', async (
   await notes.write();
   t.is(told.length, 1);
   t.regex(told[0] ?? '', /^cannot write: .*import-progress/);
-  t.false(notes.isThere);
+  t.false(notes.exists);
   await notes.remove();
 });

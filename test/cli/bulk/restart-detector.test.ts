@@ -46,7 +46,7 @@ const lifeOf = (cluster: Cluster): Promise<RestartDetector> =>
 test('a restart interrupts the work, and is told with what the nodes say', async (t) => {
   const cluster = new Cluster();
   const life = await lifeOf(cluster);
-  t.deepEqual(life.life, { cluster: 'keyval', nodes: { 'a:1': 'a1', 'b:1': 'b1' } });
+  t.deepEqual(life.identity, { cluster: 'keyval', nodes: { 'a:1': 'a1', 'b:1': 'b1' } });
   const interruption = new Interruption();
   const work = async (): Promise<boolean> => {
     cluster.emit('status', { endpoint: 'b:1', state: 'connected' }); // the same life again

@@ -11,7 +11,7 @@ const readers = {
   duration: (text: string) => given(text).durationMs('x'),
   'duration or 0': (text: string) => given(text).durationMs('x', 0),
   size: (text: string) => given(text).byteSize('x'),
-  whole: (text: string) => given(text).wholeNumber('x', 1, 255),
+  whole: (text: string) => given(text).integerInRange('x', 1, 255),
   integer: (text: string) => given(text).integer('x'),
   revision: (text: string) => given(text).revision('x'),
   choice: (text: string) => given(text).oneOf('x', ['table', 'json']),
@@ -84,7 +84,7 @@ test('what was not given is undefined', (t) => {
 });
 
 test('given twice: the last one counts, lists are joined', (t) => {
-  t.is(given(['1', '2']).wholeNumber('x'), 2);
+  t.is(given(['1', '2']).integerInRange('x'), 2);
   t.deepEqual(given(['a,b', 'c']).list('x'), ['a', 'b', 'c']);
   t.deepEqual(given('a,b').list('x'), ['a', 'b']);
 });
