@@ -1,4 +1,4 @@
-/** Holds the architecture: the rules of tools/architecture over src/ and the top-level directory. */
+/** Checks src/ and the top-level directory against the rules in tools/architecture. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -12,7 +12,7 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const { dependencies, peerDependenciesMeta } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 const tree = readTree(root);
 
-test('the source was found', (t) => {
+test('the architecture check finds the source files', (t) => {
   t.true(tree.has('errors.ts'));
 });
 
@@ -22,7 +22,7 @@ for (const [title, rule] of rules(Object.keys({ ...dependencies, ...peerDependen
   });
 }
 
-test('each row of the table of layers has files', (t) => {
+test('every layer in the architecture table matches at least one source file', (t) => {
   const paths = [...tree.keys()];
   t.deepEqual(
     layers.filter(({ files }) => !paths.some((path) => covers(files, path))),
@@ -30,6 +30,6 @@ test('each row of the table of layers has files', (t) => {
   );
 });
 
-test('the top-level directory is tidy', (t) => {
+test('the top-level directory contains only the allowed entries', (t) => {
   t.deepEqual(topLevelRule(readdirSync(root)), []);
 });

@@ -1,6 +1,6 @@
 /**
- * What the README and the pages of docs/ show: every program and command runs, in a folder where the package is installed as its
- * users have it.
+ * Runs the programs and commands of the README and of docs/ in a folder where the package is installed as users install
+ * it.
  */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ import { brokenLinks } from './helpers/manual.ts';
 const PORT = 26_400;
 const run = promisify(execFile);
 const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${PORT}`);
-/** Paths of files, from the root on. */
+/** Returns the paths of the files in `folder` that end with `ending`, relative to the repository root. */
 function below(folder: string, ending: string): string[] {
   const names = readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' });
   return names.filter((name) => name.endsWith(ending)).map((name) => `${folder}/${name}`);
@@ -49,7 +49,7 @@ function commandsIn(text: string): string[] {
   return lines.filter((line) => !/^keyval user |keyvals:|^keyval (?!lock ).*KEYVAL_FENCE/.test(line));
 }
 
-test.before('three nodes and the package', async () => {
+test.before('install the package and start three nodes', async () => {
   installation = install(await publishedFiles());
   addAdapterLibraries(installation);
   nodes = await Promise.all(
@@ -58,14 +58,14 @@ test.before('three nodes and the package', async () => {
   await Promise.all(nodes.map((node) => node.ready()));
 });
 
-test.after.always('stop them', async () => {
+test.after.always('stop the nodes and remove the package', async () => {
   await Promise.all(nodes.map((node) => node.close()));
   rmSync(installation, { recursive: true });
 });
 
 for (const [path, text] of pages) {
   for (const [index, code] of blocks(text, 'js').entries()) {
-    test.serial(`program ${index + 1} of ${path}`, async (t) => {
+    test.serial(`example program ${index + 1} in ${path} runs without errors`, async (t) => {
       const app = mkdtempSync(join(installation, 'app-'));
       writeFileSync(
         join(app, 'program.js'),
@@ -77,7 +77,7 @@ for (const [path, text] of pages) {
   }
 
   for (const command of commandsIn(text)) {
-    test.serial(`command of ${path}: ${command}`, async (t) => {
+    test.serial(`a command in ${path} succeeds: ${command}`, async (t) => {
       const app = mkdtempSync(join(installation, 'app-'));
       const env = { ...commandEnvironment(installation), KEYVAL_ENDPOINTS: peers.join(',') };
       const { stdout } = await run('sh', ['-c', command], { cwd: app, env, timeout: 20_000 });
@@ -85,9 +85,9 @@ for (const [path, text] of pages) {
     });
   }
 
-  // They name machines and folders that are not here: the node says whether it would start so.
+  // These commands name hosts and folders that do not exist here, so the node only validates its configuration.
   for (const command of linesIn(text, '', 'keyval-node ')) {
-    test.serial(`command of ${path}: ${command}`, async (t) => {
+    test.serial(`a node command in ${path} passes --check-config: ${command}`, async (t) => {
       const app = mkdtempSync(join(installation, 'app-'));
       writeFileSync(join(app, 'secret'), 'of 32 letters, drawn by chance: x');
       const launcher = join(installation, 'node_modules', 'keyval', 'src', 'cli', 'bin', 'keyval-node.js');
@@ -97,26 +97,26 @@ for (const [path, text] of pages) {
     });
   }
 
-  test(`${path}: what its links lead to is there`, (t) => {
+  test(`${path} has no broken links`, (t) => {
     t.deepEqual(brokenLinks(root, path), []);
   });
 }
 
-test('there are programs and commands', (t) => {
+test('the manual contains the expected minimum of example programs and commands', (t) => {
   const all = [...pages.values()];
   t.true(all.flatMap((text) => blocks(text, 'js')).length >= 15);
   t.true(all.flatMap((text) => commandsIn(text)).length >= 8);
   t.true(all.flatMap((text) => linesIn(text, '', 'keyval-node ')).length >= 2);
 });
 
-test('the README is short, and names every page', (t) => {
+test('the README has at most 150 lines and links to every page outside docs/design', (t) => {
   const readme = pages.get('README.md') ?? '';
   t.true(readme.split('\n').length <= 150);
   const others = [...pages.keys()].filter((path) => path !== 'README.md' && !path.startsWith('docs/design/'));
   for (const path of others) t.true(readme.includes(`](${path})`), path);
 });
 
-test('every rule that the code cites is in docs/design', (t) => {
+test('every rule number that the code cites is defined in docs/design', (t) => {
   const cited = [
     ...below('src', '.ts'),
     ...below('tools', '.ts'),
@@ -134,7 +134,7 @@ test('every rule that the code cites is in docs/design', (t) => {
   t.true(cited.length > 100);
 });
 
-test('the table of errors is that of the code', (t) => {
+test('the table in errors.md matches the error definitions in the code', (t) => {
   for (const [code, { retryable, outcome, exitCode, meaning }] of Object.entries(codes)) {
     const row = `| \`${code}\` | ${retryable ? 'yes' : 'no'} | ${outcome} | ${exitCode} | ${meaning} |`;
     t.true(pages.get('docs/reference/errors.md')?.includes(row), row);

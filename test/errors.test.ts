@@ -1,8 +1,8 @@
-/** The one error class, as a log or another process sees it. */
+/** Tests how `KeyvalError` is serialized for logs and other processes. */
 import test from 'ava';
 import { KeyvalError } from '../src/errors.ts';
 
-test('as JSON it has its message and everything else that is public', (t) => {
+test('a KeyvalError serializes to JSON with its message and all public fields', (t) => {
   const error = new KeyvalError('KV_CONFLICT', 'the key has another revision', { revision: 2n ** 63n });
   t.deepEqual(JSON.parse(JSON.stringify({ error })), {
     error: {
@@ -17,7 +17,7 @@ test('as JSON it has its message and everything else that is public', (t) => {
   });
 });
 
-test('a deadlock has its circle, and no other error says that it has none', (t) => {
+test('the JSON of a deadlock error includes its cycle and omits fields that are not set', (t) => {
   const step = { session: '0', name: 'a', flow: 1, key: 'k', mode: 'exclusive', waitsMs: 5, isBehind: false };
   const error = new KeyvalError('KV_DEADLOCK', 'deadlock', { cycle: [step], outcome: 'unknown' });
   const { cycle, outcome, ...rest } = JSON.parse(JSON.stringify(error));

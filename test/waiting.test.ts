@@ -18,13 +18,13 @@ const TABLE = [
 ];
 
 for (const { previousMs, lowMs, highMs } of TABLE) {
-  test(`after ${previousMs} ms with base 10 and cap 100: ${lowMs} to ${highMs} ms`, (t) => {
+  test(`the backoff delay after ${previousMs} ms is ${lowMs} to ${highMs} ms with base 10 and cap 100`, (t) => {
     t.is(nextDelayMs(previousMs, 10, 100, lowest), lowMs);
     t.is(nextDelayMs(previousMs, 10, 100, highest), highMs);
   });
 }
 
-test('delays are whole milliseconds from base to cap, whatever the luck', (t) => {
+test('backoff delays are integers between the base and the cap for any seed', (t) => {
   const limits = fc.tuple(fc.integer({ min: 1, max: 1_000 }), fc.integer({ min: 0, max: 100_000 }));
   fc.assert(
     fc.property(limits, fc.maxSafeNat(), ([baseMs, moreMs], seed) => {
@@ -40,7 +40,7 @@ test('delays are whole milliseconds from base to cap, whatever the luck', (t) =>
   t.pass();
 });
 
-test('unlucky delays grow threefold to the cap; reset starts over', (t) => {
+test('backoff delays at most triple until they reach the cap, and reset starts over', (t) => {
   const backoff = new Backoff({ baseMs: 10, capMs: 500, growsFirstDelay: true }, highest);
   t.deepEqual(
     [backoff.next(), backoff.next(), backoff.next(), backoff.next(), backoff.next()],
@@ -50,14 +50,14 @@ test('unlucky delays grow threefold to the cap; reset starts over', (t) => {
   t.is(backoff.next(), 30);
 });
 
-test('at the cap delays stay spread: clients that failed together do not come back together', (t) => {
+test('backoff delays stay jittered at the cap, so that clients do not retry in lockstep', (t) => {
   const prng = new Prng(1);
   const atCap = Array.from({ length: 1_000 }, () => nextDelayMs(500, 10, 500, prng));
   t.true(new Set(atCap).size > 300);
   t.true(atCap.filter((delayMs) => delayMs === 500).length < 20);
 });
 
-test('limits that make no sense are bugs', (t) => {
+test('Backoff throws an AssertionError for an invalid base or cap', (t) => {
   for (const [baseMs, capMs] of [
     [0, 10],
     [10, 9],
@@ -68,13 +68,13 @@ test('limits that make no sense are bugs', (t) => {
   }
 });
 
-test('the first delay is exactly baseMs by default, and delays double without a random source', (t) => {
+test('the first backoff delay is exactly baseMs by default, and delays double without a random source', (t) => {
   const delaysOf = (backoff: Backoff): number[] => Array.from({ length: 4 }, () => backoff.next());
   t.deepEqual(delaysOf(new Backoff({ baseMs: 10, capMs: 100 }, highest)), [10, 30, 90, 100]);
   t.deepEqual(delaysOf(new Backoff({ baseMs: 10, capMs: 50 })), [10, 20, 40, 50]);
 });
 
-/** Timers that fire only when the test says so. */
+/** Timers that fire only when the test calls `fire`. */
 class ManualTimers {
   readonly pending: Set<() => void> = new Set();
 

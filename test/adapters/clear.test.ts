@@ -11,7 +11,7 @@ import { adapters, keysUnder, sessionOf } from './support/adapters.ts';
 const server = new FileNode();
 
 for (const [name, create] of Object.entries(adapters)) {
-  test(`${name}: clear deletes the earlier writes and spares the later ones`, async (t) => {
+  test(`${name}: clear deletes writes issued before it and preserves writes issued after it`, async (t) => {
     const store = create(await server.client(), { prefix: name });
     await Promise.all([store.write('old'), store.write('again')]);
     const calls = [store.write('earlier'), store.clear(), store.write('again'), store.write('later')];
@@ -44,7 +44,7 @@ for (const [version, Keyv] of [
 }
 
 for (const isIndexed of [false, true]) {
-  test(`clear is ordered among session calls of several steps, ${isIndexed ? 'with' : 'without'} userOf`, async (t) => {
+  test(`the session store runs clear in call order with set and touch, ${isIndexed ? 'with' : 'without'} userOf`, async (t) => {
     const kv = await server.client();
     const prefix = `steps-${isIndexed}/`;
     const store = new KeyvalSessionStore(kv, { prefix, ...(isIndexed && { userOf: ({ user }) => user }) });
@@ -60,7 +60,7 @@ for (const isIndexed of [false, true]) {
   });
 }
 
-test('clear with a long start reads the names of shortened keys, and spares a later write', async (t) => {
+test('clearing a long prefix deletes only the matching over-long keys, and preserves a later write', async (t) => {
   const { text } = await server.client();
   const keys = new KeySpace('long/');
   const start = `${'x'.repeat(300)}a`;

@@ -29,7 +29,7 @@ for (const [name, create] of Object.entries(adapters)) {
     }
   });
 
-  test(`${name}: clear spares similar and nested prefixes and ephemeral keys`, async (t) => {
+  test(`${name}: clear does not delete ephemeral keys or keys under similar or nested prefixes`, async (t) => {
     const kv = await server.client();
     const prefix = `clear/${name}/app`;
     const own = create(kv, { prefix });
@@ -72,7 +72,7 @@ for (const [name, create] of Object.entries(adapters)) {
   });
 }
 
-test('a user with one prefix can use every adapter, and a rejected first login is retried', async (t) => {
+test('a user restricted to one prefix can use every adapter, and a rejected first login is retried', async (t) => {
   const secret = 'the secret of this test, 32 bytes';
   const app = { name: 'app', read: ['app/'], write: ['app/'] };
   const port = await reservePort();
@@ -114,7 +114,7 @@ test('the data of every adapter survives a restart from the durable store', asyn
   t.deepEqual(await Promise.all(all.map((adapter) => adapter.has('a'))), [true, true, true, true]);
 });
 
-test('a program ends although its adapters are not closed', async (t) => {
+test('a process exits even if its adapters have not been closed', async (t) => {
   const program = `import { adapters } from '${new URL('support/adapters.ts', import.meta.url)}';
     for (const [name, create] of Object.entries(adapters)) {
       const adapter = create('keyval://${(await server.node()).address}', { prefix: 'idle/' + name });

@@ -16,7 +16,7 @@ async function limiter(prefix: string, windowMs: number): Promise<KeyvalRateLimi
   return store;
 }
 
-test('concurrent hits from two clients each get their own count', async (t) => {
+test('concurrent rate limit hits from two clients each get a distinct count', async (t) => {
   const stores = [await limiter('count', HOUR), await limiter('count', HOUR)];
   const hits = await Promise.all(stores.flatMap((store) => Array.from({ length: 50 }, () => store.increment('::/56'))));
   t.deepEqual(
@@ -26,7 +26,7 @@ test('concurrent hits from two clients each get their own count', async (t) => {
   t.deepEqual(await keysUnder(await server.client(), 'count/'), [`count/::%2F56${KEEP_SUFFIX}`]);
 });
 
-test('later hits and decrements do not move the end of the window', async (t) => {
+test('later hits and decrements do not move the end of a rate limit window', async (t) => {
   const [first, later] = [await limiter('window', HOUR), await limiter('window', 9 * HOUR)];
   await first.increment('a');
   await later.decrement('a');
@@ -34,7 +34,7 @@ test('later hits and decrements do not move the end of the window', async (t) =>
   t.deepEqual([totalHits, Math.round((Number(resetTime) - Date.now()) / HOUR)], [1, 1]);
 });
 
-test('decrement stops at 0, and neither creates nor restores a counter', async (t) => {
+test('decrementing a rate limit counter stops at 0, and neither creates nor restores the counter', async (t) => {
   const [store, brief] = [await limiter('down', HOUR), await limiter('down', 1)];
   await store.increment('a');
   await Promise.all([store.decrement('a'), store.decrement('a')]);
@@ -47,7 +47,7 @@ test('decrement stops at 0, and neither creates nor restores a counter', async (
   t.is((await store.increment('expired')).totalHits, 1);
 });
 
-test('a store without a window creates no permanent counter', async (t) => {
+test('the rate limit store rejects increment with KV_USAGE if it has no valid window', async (t) => {
   await t.throwsAsync(new KeyvalRateLimitStore(await server.client()).increment('a'), { code: 'KV_USAGE' });
   await t.throwsAsync((await limiter('invalid', Number.NaN)).increment('a'), { code: 'KV_USAGE' });
 });

@@ -10,7 +10,7 @@ import { sessionOf } from './support/adapters.ts';
 const HOUR = 3_600_000;
 const server = new FileNode();
 
-test('a session expires with its cookie, or else after ttlMs', async (t) => {
+test('an Express session expires with its cookie, or after ttlMs if the cookie has no expiry', async (t) => {
   const kv = await server.client();
   const store = new KeyvalSessionStore(kv, { prefix: 'ttl', ttlMs: 5 * HOUR });
   const hoursLeft = async (): Promise<number> => Math.round(((await kv.getEntry('ttl/a'))?.ttlMs ?? 0) / HOUR);
@@ -25,7 +25,7 @@ test('a session expires with its cookie, or else after ttlMs', async (t) => {
   t.throws(() => new KeyvalSessionStore(kv, { ttlMs: 0 }), { code: 'KV_USAGE' });
 });
 
-test('touch neither overwrites nor restores a session', async (t) => {
+test("the session store's touch neither overwrites a session nor restores a destroyed one", async (t) => {
   const store = new KeyvalSessionStore(await server.client(), { prefix: 'touch' });
   await store.set('a', sessionOf('new'));
   await store.touch('a', sessionOf('old', HOUR));
@@ -35,7 +35,7 @@ test('touch neither overwrites nor restores a session', async (t) => {
   t.is(await store.get('a'), null);
 });
 
-test('all, length and get ignore values that are not sessions', async (t) => {
+test("the session store's all, length and get ignore values that are not sessions", async (t) => {
   const kv = await server.client();
   const store = new KeyvalSessionStore(kv, { prefix: 'all' });
   await store.set('a/b', sessionOf('ada'));
@@ -47,7 +47,7 @@ test('all, length and get ignore values that are not sessions', async (t) => {
   t.is(await store.length(), 1);
 });
 
-test('a session that JSON cannot represent is reported to the callback', async (t) => {
+test('saving a session that cannot be serialized as JSON fails with KV_USAGE', async (t) => {
   const store = new KeyvalSessionStore(await server.client());
   await t.throwsAsync(store.set('a', sessionOf(1n as never)), { code: 'KV_USAGE' });
 });
@@ -69,7 +69,7 @@ test('touch does not rewrite a loaded session whose cookie has the same settings
   t.is((await kv.getEntry('unchanged/a'))?.revision, before?.revision);
 });
 
-test('a failure without a callback is a warning only if the caller ignores the promise', async (t) => {
+test('a failed session store call without a callback emits a warning only if its promise is ignored', async (t) => {
   const store = new KeyvalSessionStore('keyval://127.0.0.1');
   await store.close();
   const warned = once(process, 'warning');

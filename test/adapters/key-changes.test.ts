@@ -21,11 +21,11 @@ function reported(...updates: WatchUpdate<string>[]): string[] {
   return all.flatMap((update) => changes.apply(update)).map((change) => change.join(' '));
 }
 
-test('the initial keys and a stale period are not changes', (t) => {
+test('a watch reports later changes, but not the initial keys or a temporary loss of sync', (t) => {
   t.deepEqual(reported({ type: 'stale', cursor: '' }, synced, changed({ a: 4n, b: null })), ['update a', 'remove b']);
 });
 
-test('a reset reports exactly the missed changes', (t) => {
+test('after a watch is reset, exactly the missed changes are reported', (t) => {
   t.deepEqual(reported(changed({ a: 4n }), reset('lagged'), changed({ a: 4n, b: 5n, d: 6n }), synced), [
     'update a',
     'remove c',
@@ -34,7 +34,7 @@ test('a reset reports exactly the missed changes', (t) => {
   ]);
 });
 
-test('a data loss reports every key, even if a second reset interrupts the listing', (t) => {
+test('after a data loss, a watch reports every key, even if a second reset interrupts the listing', (t) => {
   const updates = [reset('data-loss'), changed({ c: 3n }), reset('lagged'), changed({ a: 1n, b: 2n }), synced];
   const unchanged = [reset('lagged'), changed({ a: 1n, b: 2n }), synced];
   t.deepEqual(reported(...updates, ...unchanged), ['remove c', 'update a', 'update b']);

@@ -8,7 +8,7 @@ import test from 'ava';
 import { root } from '../helpers/installed-package.ts';
 import { readyNode } from '../helpers/node.ts';
 
-test('@keyv/test-suite passes', async (t) => {
+test('the Keyv adapter passes @keyv/test-suite', async (t) => {
   const { address } = await readyNode(t);
   const folder = mkdtempSync(join(tmpdir(), 'keyval-vitest-'));
   t.teardown(() => rmSync(folder, { recursive: true }));

@@ -72,7 +72,7 @@ needs('chromium')(
 );
 
 needs('chromium')(
-  `in Chromium, all of ${LOGINS} logins are visible after a redirect to a page with another client`,
+  `in Chromium, all of ${LOGINS} logins are visible after a redirect to a page that uses another keyval client`,
   async (t) => {
     t.is(await countLogins(t, (kv, other) => [new KeyvalSessionStore(kv), new KeyvalSessionStore(other)]), LOGINS);
   },

@@ -54,7 +54,7 @@ test("unstorage's watch waits for a cluster that is down, even beyond the timeou
   t.is(await changed.promise, 'a');
 });
 
-test('adapters reject client options beside a client, and invalid ones beside a URL', async (t) => {
+test('adapters reject client options when given a client, and invalid client options when given a URL', async (t) => {
   await using kv = await connect(`127.0.0.1:${await reservePort()}`, { startOffline: true });
   for (const create of Object.values(adapters)) {
     t.throws(() => create(kv, { timeoutMs: 1 } as never), { code: 'KV_USAGE', message: /pass it to connect/ });
@@ -79,13 +79,13 @@ for (const [version, Keyv] of [
   });
 }
 
-test('Keyv 5 with throwOnErrors, and a store without Keyv, reject a failed read', async (t) => {
+test('a failed read rejects in Keyv 5 with throwOnErrors, and when the store is used without Keyv', async (t) => {
   await using kv = await connect(`127.0.0.1:${await reservePort()}`, { startOffline: true });
   await t.throwsAsync(new Keyv5(new KeyvalStore(kv), { throwOnErrors: true }).get('a'), { code: 'KV_UNREACHABLE' });
   await t.throwsAsync(new KeyvalStore(kv).getMany(['a']), { code: 'KV_UNREACHABLE' });
 });
 
-test('has of Keyv 5 is a miss during an outage only if the store has throwOnErrors: false', async (t) => {
+test("Keyv 5's has returns false during an outage only if the store has throwOnErrors: false", async (t) => {
   await using kv = await connect(`127.0.0.1:${await reservePort()}`, { startOffline: true });
   await t.throwsAsync(new Keyv5(new KeyvalStore(kv), { throwOnErrors: true }).has('a'), { code: 'KV_UNREACHABLE' });
   const cache = new Keyv5(new KeyvalStore(kv, { throwOnErrors: false }));
@@ -98,7 +98,7 @@ test('has of Keyv 5 is a miss during an outage only if the store has throwOnErro
   await t.throwsAsync(cache.has('a'), { code: 'KV_CLOSED' });
 });
 
-test('taking back a rate limit hit during an outage emits a warning instead of rejecting', async (t) => {
+test('decrementing a rate limit counter during an outage emits a warning instead of rejecting', async (t) => {
   await using kv = await connect(`127.0.0.1:${await reservePort()}`, { startOffline: true });
   const [[warning]] = await Promise.all([once(process, 'warning'), new KeyvalRateLimitStore(kv).decrement('a')]);
   t.is(warning.code, 'KV_UNREACHABLE');

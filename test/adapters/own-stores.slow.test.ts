@@ -54,7 +54,7 @@ for (const [version, Keyv, options] of [
     new Keyv(new KeyvalStore(await server.client(), { prefix: `keyv${prefixes++}` }), options),
   ];
 
-  test(`Keyv ${version}: every key behaves as in its own store`, async (t) => {
+  test(`Keyv ${version}: unusual keys behave as in Keyv's memory store`, async (t) => {
     await compare(t, ...(await pair()), async (keyv) => {
       const results: unknown[] = [];
       // Keyv 5 itself throws for a key that is not a string, unless it adds no prefix.
@@ -66,7 +66,7 @@ for (const [version, Keyv, options] of [
     });
   });
 
-  test(`Keyv ${version}: every TTL and value behaves as in its own store`, async (t) => {
+  test(`Keyv ${version}: unusual TTLs and values behave as in Keyv's memory store`, async (t) => {
     const values = ['\ud800', '\0keyval:{}', Buffer.of(255), new Date(0), { list: [null] }];
     await compare(t, ...(await pair()), async (keyv) => {
       const results: unknown[] = [];
@@ -80,7 +80,7 @@ for (const [version, Keyv, options] of [
   });
 }
 
-test('Keyv iterates over long keys as in its own store', async (t) => {
+test("Keyv: iteration returns the same long and unusual keys as with Keyv's memory store", async (t) => {
   const ours = new Keyv5(new KeyvalStore(await server.client(), { prefix: 'iterate' }));
   await compare(t, new Keyv5(), ours, async (keyv) => {
     for (const [index, key] of [...TEXT_KEYS, ...LONG_KEYS].entries()) await keyv.set(key, index);
@@ -88,7 +88,7 @@ test('Keyv iterates over long keys as in its own store', async (t) => {
   });
 });
 
-test('a Keyv store that is spread into options, as Keyv 3 and 4 do, remains the store', async (t) => {
+test('spreading the Keyv store into an options object, as Keyv 3 and 4 do, sets options.store to it', async (t) => {
   const store = new KeyvalStore(await server.client());
   const options: Record<string, unknown> = { namespace: 'keyv', ...(store as object) };
   t.true(options.store === store);
@@ -104,7 +104,7 @@ async function limiters(windowMs: number): Promise<[Store, Store]> {
   return stores;
 }
 
-test('express-rate-limit: every key is counted as in its own store', async (t) => {
+test("express-rate-limit: unusual keys are counted as in the library's memory store", async (t) => {
   const keys = [...KEYS, { id: 1 }, { id: 2 }, ['a', 'b'], Object.create(null)];
   await compare(t, ...(await limiters(HOUR)), async (store) => {
     const hits: unknown[] = [];
@@ -118,7 +118,7 @@ test('express-rate-limit: every key is counted as in its own store', async (t) =
   });
 });
 
-test('express-rate-limit: every window is counted as in its own store, and has a valid reset time', async (t) => {
+test("express-rate-limit: unusual windows count as in the library's memory store and have a valid reset time", async (t) => {
   for (const windowMs of [0, -1, HOUR + 0.5, '3600000', 2 ** 53, Number.POSITIVE_INFINITY] as number[]) {
     const [own, ours] = await limiters(windowMs);
     // The library's store has a timer that overflows for long windows, so no timer may run between its hits.
@@ -130,7 +130,7 @@ test('express-rate-limit: every window is counted as in its own store, and has a
   }
 });
 
-test('express-rate-limit 5 counts through incr, and is told to call init', async (t) => {
+test('express-rate-limit 5: the legacy incr method fails with a hint before init, and counts after it', async (t) => {
   const store = new KeyvalRateLimitStore(await server.client(), { prefix: 'legacy' });
   const incr = (): Promise<unknown[]> => new Promise((resolve) => store.incr('a', (...result) => resolve(result)));
   t.regex(String((await incr())[0]), /before express-rate-limit 6 also call store.init/);
@@ -152,7 +152,7 @@ for (const options of [{}, { userOf: ({ user }: SessionData) => user }]) {
     new KeyvalSessionStore(await server.client(), { ...options, prefix: `sessions${prefixes++}` }),
   ];
 
-  test(`${title}: every ID behaves as in its own store`, async (t) => {
+  test(`${title}: unusual session IDs behave as in the library's memory store`, async (t) => {
     await compare(t, ...(await pair()), async (store) => {
       const results: unknown[] = [];
       for (const [index, id] of KEYS.entries()) await call(store, 'set', id, sessionOf(`user${index}`));
@@ -165,7 +165,7 @@ for (const options of [{}, { userOf: ({ user }: SessionData) => user }]) {
     });
   });
 
-  test(`${title}: every expiry and cookie setting is stored and touched as in its own store`, async (t) => {
+  test(`${title}: set and touch treat cookie expiries and settings as the library's memory store does`, async (t) => {
     const inHours = (hours: number): number => Date.now() + hours * HOUR;
     const expiries = [
       undefined,
@@ -208,7 +208,7 @@ async function storages(): Promise<[Storage, Storage]> {
   return [createStorage(), createStorage({ driver })];
 }
 
-test('unstorage: every key behaves as in its own driver', async (t) => {
+test('unstorage: unusual keys behave as in the memory driver', async (t) => {
   const keys = [...TEXT_KEYS.slice(1), ...LONG_KEYS, `dir:${LONG}`, `${LONG}:a`, `${LONG}y:a`];
   await compare(t, ...(await storages()), async (storage) => {
     await storage.setItems(keys.map((key, value) => ({ key, value })));
@@ -221,7 +221,7 @@ test('unstorage: every key behaves as in its own driver', async (t) => {
   });
 });
 
-test('unstorage: every value, and every TTL that has not ended, behaves as in its own driver', async (t) => {
+test('unstorage: unusual values and non-negative TTLs behave as in the memory driver', async (t) => {
   const values = ['', 'half of \ud83d', '\0keyval:{"text":"a"}', null, 1.5, { a: [1] }];
   await compare(t, ...(await storages()), async (storage) => {
     const results: unknown[] = [];
@@ -234,7 +234,7 @@ test('unstorage: every value, and every TTL that has not ended, behaves as in it
   });
 });
 
-test('unstorage: watch reports long keys as its own driver does', async (t) => {
+test('unstorage: watch reports long keys as the memory driver does', async (t) => {
   await compare(t, ...(await storages()), async (storage) => {
     const events: string[] = [];
     await storage.setItem(`old:${LONG}`, 1);
@@ -257,7 +257,7 @@ test('unstorage: the driver accepts the options of a Nitro mount', async (t) => 
   t.throws(() => keyvalDriver({ ...mount, prefix: 'other' }), { code: 'KV_USAGE', message: /only one/ });
 });
 
-test('ordinary data has the keys and values that released adapters read and write', async (t) => {
+test('adapters store ordinary data in the same key and value format as their released versions', async (t) => {
   const kv = await server.client();
   const storage = createStorage({ driver: keyvalDriver({ client: kv, prefix: 'format/items' }) });
   const longestName = 'x'.repeat(65_535 - 'format/items/'.length);

@@ -10,7 +10,7 @@ import { FileNode, readyNode } from '../helpers/node.ts';
 
 const server = new FileNode();
 
-test('stores objects, bytes and TTLs, and lists keys by base', async (t) => {
+test('the unstorage driver stores objects, bytes and TTLs, and lists keys by prefix', async (t) => {
   const driver = keyvalDriver({ client: await server.client(), prefix: 'items', ttl: 7200 });
   const storage = createStorage().mount('kv', driver);
   await storage.setItem('kv/a/{1}', { list: [1] }, { ttl: 3600 });
@@ -30,7 +30,7 @@ test('stores objects, bytes and TTLs, and lists keys by base', async (t) => {
   await t.throwsAsync(storage.setItem('kv:a', 1, { ttl: '1h' }), { code: 'KV_USAGE' });
 });
 
-test('watch reports the changes of other clients, and survives a callback that throws', async (t) => {
+test("unstorage's watch reports the changes of other clients, and survives a callback that throws", async (t) => {
   const errors: Error[] = [];
   const client = await server.client();
   const storage = createStorage({ driver: keyvalDriver({ client, prefix: 'watch', onError: (e) => errors.push(e) }) });
@@ -48,7 +48,7 @@ test('watch reports the changes of other clients, and survives a callback that t
   t.deepEqual(errors, [new Error('from the callback')]);
 });
 
-test('watch rejects if it cannot start', async (t) => {
+test("unstorage's watch rejects if the client is closed", async (t) => {
   const client = await connect((await server.node()).address);
   const storage = createStorage({ driver: keyvalDriver({ client }) });
   await client.close();
@@ -58,7 +58,7 @@ test('watch rejects if it cannot start', async (t) => {
   );
 });
 
-test('watch reports what changed while it was reset', async (t) => {
+test("unstorage's watch reports the keys that were lost or added across a node restart", async (t) => {
   const port = await reservePort();
   const first = await readyNode(t, { port });
   const storage = createStorage({ driver: keyvalDriver({ url: `keyval://${first.address}` }) });

@@ -43,7 +43,7 @@ test("listing and ending a user's sessions affects no other user", async (t) => 
   t.deepEqual(await keysUnder(kv, 'users/'), revocations);
 });
 
-test('invalid users, options and prefixes are rejected', async (t) => {
+test('a session store with userOf rejects invalid user IDs, options and prefixes', async (t) => {
   const kv = await server.client();
   const store = indexed(kv, 'invalid');
   await t.throwsAsync(store.destroySessionsOf(undefined as never), { code: 'KV_USAGE', message: /user ID/ });
@@ -84,7 +84,7 @@ for (const [size, padding] of [
   });
 }
 
-test('the index follows a change of user, which a request in flight cannot undo', async (t) => {
+test('the per-user session index follows a change of user, and a stale save cannot undo it', async (t) => {
   const kv = await server.client();
   const store = indexed(kv, 'change');
   await store.set('a', sessionOf('ada'));
@@ -112,7 +112,7 @@ test('sessions of a store without userOf are indexed by their next request or by
   t.deepEqual(await plain.all(), { saved: sessionOf('bob') });
 });
 
-test('an Express request that is in flight does not undo the end of its session', async (t) => {
+test('an Express request in flight cannot restore its session after destroySessionsOf', async (t) => {
   const kv = await server.client();
   const app = express();
   app.use(session({ store: indexed(kv, 'express'), secret: 'test', resave: true, saveUninitialized: false }));
@@ -159,7 +159,7 @@ test('a request that regenerates its session does not undo destroySessionsOf', a
   }
 });
 
-test('destroySessionsOf spares the regeneration of an excepted or later session, and a change of user', async (t) => {
+test('after destroySessionsOf, a session can be regenerated if it was excepted, is newer or changes its user', async (t) => {
   const store = indexed(await server.client(), 'spare');
   for (const id of ['own', 'shared']) await store.set(id, sessionOf('ada'));
   const [own, shared] = [await startRotation(store, 'own'), await startRotation(store, 'shared')];
@@ -171,22 +171,26 @@ test('destroySessionsOf spares the regeneration of an excepted or later session,
   t.deepEqual([(await idsOf(store, 'ada')).length, (await idsOf(store, 'bob')).length], [2, 1]);
 });
 
-scenario('no regeneration survives a concurrent destroySessionsOf', { partitions: 4 }, async (t, cluster) => {
-  const store = indexed(cluster.client, 'session');
-  const other = indexed(cluster.sim.addClient({ timeoutMs: 20_000 }).client, 'session');
-  for (let leadMs = -4; leadMs <= 4; leadMs += 0.2) {
-    await store.set('a', sessionOf('ada'));
-    const { regenerate, save } = await startRotation(store, 'a');
-    await Promise.all([
-      cluster.sleep(4).then(() => other.destroySessionsOf('ada')),
-      cluster.sleep(4 + leadMs).then(() => regenerate().then(() => save())),
-    ]);
-    t.deepEqual(await store.all(), {}, `the regeneration starts ${leadMs} ms after destroySessionsOf`);
-  }
-});
+scenario(
+  'a session that is regenerated concurrently with destroySessionsOf never survives',
+  { partitions: 4 },
+  async (t, cluster) => {
+    const store = indexed(cluster.client, 'session');
+    const other = indexed(cluster.sim.addClient({ timeoutMs: 20_000 }).client, 'session');
+    for (let leadMs = -4; leadMs <= 4; leadMs += 0.2) {
+      await store.set('a', sessionOf('ada'));
+      const { regenerate, save } = await startRotation(store, 'a');
+      await Promise.all([
+        cluster.sleep(4).then(() => other.destroySessionsOf('ada')),
+        cluster.sleep(4 + leadMs).then(() => regenerate().then(() => save())),
+      ]);
+      t.deepEqual(await store.all(), {}, `the regeneration starts ${leadMs} ms after destroySessionsOf`);
+    }
+  },
+);
 
 scenario(
-  'an index entry lasts as long as its session is renewed, and expires with it',
+  'an entry of the per-user session index is renewed with its session and expires with it',
   { partitions: 4 },
   async (t, cluster) => {
     const store = indexed(cluster.client, 'session', 10_000);
@@ -203,7 +207,7 @@ scenario(
 );
 
 scenario(
-  'the index survives a failover and a restart, and sessions that are ended during a failover stay ended',
+  'the per-user session index survives failovers and a restart, and destroyed sessions stay destroyed',
   { partitions: 4, stores: [LOCAL_THROUGH] },
   async (t, cluster) => {
     const ids = Array.from({ length: 16 }, (_, index) => `id${index}`).sort();
@@ -233,7 +237,7 @@ scenario(
 );
 
 scenario(
-  "a full cluster still renews, lists and ends a user's sessions",
+  "a cluster that is out of memory still renews, lists and destroys a user's sessions",
   { memoryBytesMax: 2 ** 22 },
   async (t, cluster) => {
     const store = indexed(cluster.client, 'session');

@@ -1,4 +1,4 @@
-/** The calls in the README's table for those who come from other lock services, and what it says that they do. */
+/** Checks the lock behaviour that the manual promises to users who migrate from other lock services. */
 import test from 'ava';
 import { type Client, KeyvalError, type RunningNode, startNode } from '../../src/index.ts';
 
@@ -6,13 +6,13 @@ let node: RunningNode;
 let kv: Client;
 let other: Client;
 
-test.before('a node with two clients', async () => {
+test.before('start a node and two clients', async () => {
   node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
   [kv, other] = await Promise.all([node.client(), node.client()]);
 });
 
-test.after.always('stop it', async () => {
+test.after.always('stop the clients and the node', async () => {
   await kv.close();
   await other.close();
   await node.close();
@@ -22,7 +22,7 @@ function refused(code: string): { instanceOf: typeof KeyvalError; code: string }
   return { instanceOf: KeyvalError, code };
 }
 
-test('try: null instead of an error; wait: an error after waitMs', async (t) => {
+test('on a busy lock, tryLock returns null, and lock and withLock fail with KV_LOCK_BUSY after waitMs', async (t) => {
   await using lock = await kv.lock('taken');
   t.is(await other.tryLock('taken'), null);
   await t.throwsAsync(other.lock('taken', { waitMs: 20 }), refused('KV_LOCK_BUSY'));
@@ -33,7 +33,7 @@ test('try: null instead of an error; wait: an error after waitMs', async (t) => 
   t.true(lock.held);
 });
 
-test('two calls are two holders, in one program, too; only the flow of withLock may take its lock again', async (t) => {
+test('two lock calls of one client exclude each other, but nested withLock calls are reentrant', async (t) => {
   const first = await kv.lock('twice');
   t.is(await kv.tryLock('twice'), null);
   await t.throwsAsync(kv.lock('twice', { waitMs: 20 }), refused('KV_LOCK_BUSY'));
@@ -43,18 +43,18 @@ test('two calls are two holders, in one program, too; only the flow of withLock 
   });
 });
 
-test('several at once: all or none, each with a token of its own, no common tag needed', async (t) => {
+test('locking several keys takes all or none, gives each its own token and needs no common hash tag', async (t) => {
   await using taken = await other.lock('b');
   t.is(await kv.tryLock(['a', 'b']), null);
   const free = await kv.tryLock('a');
-  t.true(free?.held, 'what was taken before is given back');
+  t.true(free?.held, 'the failed attempt has released the lock that it took');
   await free?.release();
   await taken.release();
   await using both = await kv.lock(['a', 'b']);
   t.is(new Set(both.locks.map(({ token }) => token)).size, 2);
 });
 
-test('first come, first served, with growing tokens', async (t) => {
+test('waiters are granted a lock in FIFO order with increasing fencing tokens', async (t) => {
   const first = await kv.lock('line');
   const order: string[] = [];
   const wait = async (client: Client, name: string): Promise<bigint> => {
@@ -73,12 +73,12 @@ test('first come, first served, with growing tokens', async (t) => {
   );
 });
 
-test('a mark that expires by itself', async (t) => {
+test('a put with ifAbsent and a TTL makes a second such put fail with KV_CONFLICT', async (t) => {
   await kv.put('mark', 'v', { ifAbsent: true, ttlMs: 10_000 });
   await t.throwsAsync(other.put('mark', 'w', { ifAbsent: true, ttlMs: 10_000 }), refused('KV_CONFLICT'));
 });
 
-test('a lock is no key; its value is, outlives it, and binds only those who ask', async (t) => {
+test('a lock creates no key, a value written under it outlives it, and only fenced writes check it', async (t) => {
   const lock = await kv.lock('leader');
   t.is(await other.get('leader'), null);
   for await (const { key } of other.scan({ prefix: 'leader' })) t.fail(key);
@@ -92,7 +92,7 @@ test('a lock is no key; its value is, outlives it, and binds only those who ask'
   await t.throwsAsync(kv.put('leader', 'late', { fence: { key: 'leader', token: lock.token } }), refused('KV_FENCED'));
 });
 
-test('the release of a lost lock is an error, unless a block does it', async (t) => {
+test('releasing a lock after its client was closed fails with KV_NOT_HELD, but disposing of it does not', async (t) => {
   const third = await node.client();
   await using lock = await third.lock('lost');
   await third.close();

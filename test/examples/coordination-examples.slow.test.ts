@@ -64,7 +64,7 @@ function run(t: ExecutionContext, port: number, ...args: string[]): Run {
   return result;
 }
 
-test('live configuration: related settings change together, and invalid ones are never applied', async (t) => {
+test('live configuration example: related settings change together, and invalid ones are never applied', async (t) => {
   const port = await reservePort();
   const { kv } = await start(t, port);
   const follower = run(t, port, CONFIGURATION, 'follow');
@@ -80,7 +80,7 @@ test('live configuration: related settings change together, and invalid ones are
   t.is(await run(t, port, CONFIGURATION, 'follow').ended, 1);
 });
 
-test('service discovery: the caller reaches every instance, and drops those that stop or crash', async (t) => {
+test('service discovery example: the caller reaches every instance, and drops those that stop or crash', async (t) => {
   const port = await reservePort();
   const { kv } = await start(t, port);
   const [ada, bob] = [run(t, port, DISCOVERY, 'serve', 'ada'), run(t, port, DISCOVERY, 'serve', 'bob')];
@@ -98,7 +98,7 @@ test('service discovery: the caller reaches every instance, and drops those that
   t.is(await caller.ended, 0, caller.output);
 });
 
-test('service discovery: an instance writes nothing while its lock is busy, and fails if it stays busy', async (t) => {
+test('service discovery example: an instance writes nothing while its lock is busy, and fails if it stays busy', async (t) => {
   const port = await reservePort();
   const { kv } = await start(t, port);
   await kv.lock(ADA);
@@ -109,7 +109,7 @@ test('service discovery: an instance writes nothing while its lock is busy, and 
   t.is(await kv.get(ADA), null);
 });
 
-test('service discovery: an instance waits for a busy lock, and stops if it cannot restore its key', async (t) => {
+test('service discovery example: an instance waits for a busy lock, and exits if it cannot restore its key', async (t) => {
   const port = await reservePort();
   const { kv } = await start(t, port);
   const untilQueued = (): Promise<unknown> => until(async () => (await kv.admin().lock(ADA)).lock?.waiterCount === 1);
@@ -129,7 +129,7 @@ test('service discovery: an instance waits for a busy lock, and stops if it cann
   t.is(await kv.get(ADA), 'persistent');
 });
 
-test('both examples keep running while the node is down, and recover when it restarts empty', async (t) => {
+test('the configuration and discovery examples survive a node outage and recover after an empty restart', async (t) => {
   const port = await reservePort();
   const { node, kv } = await start(t, port);
   await kv.put('config/{pool}/max', '30');
@@ -144,7 +144,7 @@ test('both examples keep running while the node is down, and recover when it res
   t.regex((await restarted.kv.get(ADA)) ?? '', /^http:/);
 });
 
-test('both examples can start while the node is down, and can be stopped while they wait', async (t) => {
+test('the configuration and discovery examples can start while the node is down, and exit on SIGTERM meanwhile', async (t) => {
   const port = await reservePort();
   // This listener rejects every connection, and shows when the first program has started.
   let attempts = 0;

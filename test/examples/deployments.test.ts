@@ -3,7 +3,7 @@ import test from 'ava';
 import { codeBlocks, readText } from '../helpers/manual.ts';
 import { composeServices, imageEnvironment, podSettings, statefulSet } from './support/container-files.ts';
 
-test('every example of a deployment has a store', (t) => {
+test('every deployment example configures a durable store', (t) => {
   const commands = ['README.md', 'docs/operations/deployment.md', 'docs/operations/tls.md']
     .flatMap((page) => codeBlocks(page))
     .filter(({ code }) => /^keyval-node --peers|"peers":/m.test(code));

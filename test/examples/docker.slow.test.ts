@@ -71,7 +71,7 @@ test.serial(
   },
 );
 
-test.serial('a container of the image can be a witness', async (t) => {
+test.serial('a container started from the example image can run as a witness node', async (t) => {
   const network = await ContainerNetwork.create(t);
   const machines = await Promise.all([network.add(), network.add(), network.add()]);
   const peers = machines.map(({ ip }) => ip).join(',');

@@ -1,4 +1,4 @@
-/** The README's example for PostgreSQL, against PostgreSQL itself (compiled to WebAssembly) and real locks. */
+/** Runs examples/fenced-rows.ts with real locks against PostgreSQL, compiled to WebAssembly. */
 import { PGlite } from '@electric-sql/pglite';
 import test from 'ava';
 import {
@@ -21,7 +21,7 @@ let node: RunningNode;
 let kv: Client;
 let db: PGlite;
 
-test.before('a node and a database', async () => {
+test.before('start a node and a database', async () => {
   [node, db] = await Promise.all([startNode({ port: 0, logLevel: 'silent' }), PGlite.create()]);
   await node.ready();
   kv = await node.client();
@@ -32,7 +32,7 @@ test.beforeEach(async () => {
   await db.exec("DELETE FROM fence; DELETE FROM invoice; INSERT INTO invoice VALUES ('7', 'open'), ('8', 'open')");
 });
 
-test.after.always('stop them', async () => {
+test.after.always('stop the node and the database', async () => {
   await kv.close();
   await node.close();
   await db.close();
@@ -44,10 +44,10 @@ async function states(): Promise<string[]> {
 }
 
 for (const write of ['row', 'guard'] as const) {
-  test.serial(`a holder that was paused writes late and is refused: ${write}`, async (t) => {
+  test.serial(`PostgreSQL rejects the late write of a paused lock holder (${write} fencing)`, async (t) => {
     const task = { address: node.address, key: 'invoices', leaseMs: LEASE_MS, write, url: '' };
     const former = await PausedHolder.of(t, task, db);
-    await using lock = await kv.lock('invoices'); // in line behind the one that sleeps, until its lease is over
+    await using lock = await kv.lock('invoices'); // This waits until the paused holder's lease expires.
     t.true(lock.token > former.token);
     if (write === 'row') await setState(db, lock, '7', 'paid');
     else await fenced(db, lock, () => db.query("UPDATE invoice SET state = 'paid'"));
@@ -57,7 +57,7 @@ for (const write of ['row', 'guard'] as const) {
   });
 }
 
-test.serial('a holder writes as often as it likes, and its successors, too', async (t) => {
+test.serial('each successive lock holder can write a fenced row several times with its token', async (t) => {
   for (const state of ['sent', 'paid'])
     await kv.withLock('invoices', async (lock) => {
       await setState(db, lock, '7', 'checked');
@@ -66,7 +66,7 @@ test.serial('a holder writes as often as it likes, and its successors, too', asy
   t.deepEqual(await states(), ['paid', 'open']);
 });
 
-test.serial('who has only claimed shuts out those before', async (t) => {
+test.serial('a fenced transaction that only reads still makes later writes with older tokens fail', async (t) => {
   const claimed = { key: 'invoices', token: 9n };
   await fenced(db, claimed, () => db.query('SELECT state FROM invoice'));
   await t.throwsAsync(
@@ -76,19 +76,19 @@ test.serial('who has only claimed shuts out those before', async (t) => {
   t.deepEqual(await states(), ['open', 'open']);
 });
 
-test.serial('a claim goes with its transaction', async (t) => {
+test.serial('a fenced transaction that rolls back does not record its token', async (t) => {
   const fail = (): Promise<never> => Promise.reject(new RangeError('of the work'));
   await t.throwsAsync(fenced(db, { key: 'invoices', token: 9n }, fail), { instanceOf: RangeError });
   t.is(await fenced(db, { key: 'invoices', token: 8n }, async () => 'done'), 'done');
 });
 
-test.serial('the whole: lock, claim, read, write', async (t) => {
+test.serial('payOpenInvoices pays each open invoice once under the lock', async (t) => {
   t.is(await payOpenInvoices(kv, db), 2);
   t.deepEqual(await states(), ['paid', 'paid']);
   t.is(await payOpenInvoices(kv, db), 0);
 });
 
-test.serial('all 64 bits of a token count, where bigint has 63', async (t) => {
+test.serial("the SQL fence compares all 64 bits of a token, although PostgreSQL's bigint has only 63", async (t) => {
   await setState(db, { key: 'invoices', token: 2n ** 63n }, '7', 'half way');
   await setState(db, { key: 'invoices', token: LARGEST_TOKEN }, '7', 'last');
   await t.throwsAsync(setState(db, { key: 'invoices', token: LARGEST_TOKEN - 1n }, '7', 'late'), late);

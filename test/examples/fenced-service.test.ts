@@ -1,4 +1,4 @@
-/** The README's example of a service that refuses late requests, over real sockets, files and locks. */
+/** Runs the example of an HTTP service that rejects stale fencing tokens, with real sockets, files and locks. */
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import type { Server } from 'node:http';
@@ -17,13 +17,13 @@ const late = { instanceOf: LateRequestError };
 let node: RunningNode;
 let kv: Client;
 
-test.before('a node', async () => {
+test.before('start a node', async () => {
   node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
   kv = await node.client();
 });
 
-test.after.always('stop it', async () => {
+test.after.always('stop the node', async () => {
   await kv.close();
   await node.close();
 });
@@ -67,7 +67,7 @@ function task(key: string, write: HolderTask['write'], url: string): HolderTask 
   return { address: node.address, key, leaseMs: LEASE_MS, write, url };
 }
 
-test('a holder that was paused sends late and is refused', async (t) => {
+test('the fenced service rejects the late request of a paused lock holder', async (t) => {
   const { url } = await serve(t, fileFor(t));
   const former = await PausedHolder.of(t, task('report', 'request', url));
   await using lock = await kv.lock('report');
@@ -77,7 +77,7 @@ test('a holder that was paused sends late and is refused', async (t) => {
   t.is(await asHolder(url, lock, null), 'of the next holder');
 });
 
-test('the signal may stop it before, and nothing comes of it either way', async (t) => {
+test("a paused holder's late request that uses the lock's abort signal fails and changes nothing", async (t) => {
   const { url } = await serve(t, fileFor(t));
   const former = await PausedHolder.of(t, task('signalled', 'requestWithSignal', url));
   await using lock = await kv.lock('signalled');
@@ -89,7 +89,7 @@ test('the signal may stop it before, and nothing comes of it either way', async 
   t.is(await asHolder(url, lock, null), 'of the next holder');
 });
 
-test('who has only read shuts out those before', async (t) => {
+test('after a read with a newer token, the fenced service rejects reads and writes with older tokens', async (t) => {
   const { url } = await serve(t, fileFor(t));
   await asHolder(url, holder(7n), 'first');
   t.is(await asHolder(url, holder(9n), null), 'first');
@@ -98,7 +98,7 @@ test('who has only read shuts out those before', async (t) => {
   t.is(await asHolder(url, holder(9n), 'second'), 'second');
 });
 
-test('the largest token outlives the service, whether it came with a text or not', async (t) => {
+test('the fenced service remembers the highest token across restarts, whether from a read or a write', async (t) => {
   const file = fileFor(t);
   const first = await serve(t, file);
   await asHolder(first.url, holder(7n), 'kept');
@@ -112,14 +112,14 @@ test('the largest token outlives the service, whether it came with a text or not
   t.is(await (await fetch(third.url)).text(), 'kept');
 });
 
-test('all 64 bits of a token count', async (t) => {
+test('the fenced service compares all 64 bits of a token', async (t) => {
   const { url } = await serve(t, fileFor(t));
   await asHolder(url, holder(2n ** 64n - 2n), 'text');
   await asHolder(url, holder(2n ** 64n - 1n), 'text');
   await t.throwsAsync(asHolder(url, holder(2n ** 64n - 2n), 'late'), late);
 });
 
-test('a request without a token, or with something else', async (t) => {
+test('the fenced service responds with 428 to a write without a token and 400 to a malformed token', async (t) => {
   const { url } = await serve(t, fileFor(t));
   t.is(await status(url, null), 428);
   for (const token of ['-1', '1.5', '0x10', '7n', ' ', String(2n ** 64n), '1'.repeat(21)])
@@ -128,7 +128,7 @@ test('a request without a token, or with something else', async (t) => {
   t.is(await status(url, 'x', 'GET'), 400);
 });
 
-test('many at a time: nothing older is stored after something newer', async (t) => {
+test('among concurrent writes, the fenced service ends up storing the one with the highest token', async (t) => {
   const file = fileFor(t);
   const { url } = await serve(t, file);
   const tokens = Array.from({ length: 40 }, (_, index) => BigInt(1 + ((index * 17) % 40)));
@@ -144,15 +144,15 @@ test('many at a time: nothing older is stored after something newer', async (t) 
   t.deepEqual(JSON.parse(readFileSync(file, 'utf8')), { token: '40', text: 'text 40' });
 });
 
-test('a disk that fails: nothing is told as stored, and nobody older gets in', async (t) => {
-  const folder = fileFor(t); // not there: no file can be written in it
+test('if its disk fails, the fenced service responds with 500 and still rejects older tokens', async (t) => {
+  const folder = fileFor(t); // This folder does not exist, so writing the file fails.
   const { url } = await serve(t, join(folder, 'report.json'));
   t.is(await status(url, '9'), 500);
   t.is(await status(url, '8'), 412);
   t.is(await (await fetch(url)).text(), '');
 });
 
-test('a file that cannot be read: the service does not begin without its token', async (t) => {
+test('the fenced service fails to start if its state file is corrupt', async (t) => {
   const file = fileFor(t);
   writeFileSync(file, '{"token":');
   await t.throwsAsync(reportService(file), { instanceOf: SyntaxError });

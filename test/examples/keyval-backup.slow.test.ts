@@ -9,7 +9,7 @@ import { startNode } from '../../src/index.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { cleanEnvironment } from '../helpers/processes.ts';
 
-test('the commands of the nightly service make a backup, check it and delete old ones', async (t) => {
+test('the commands in keyval-backup.service create a backup, verify it and delete old backups', async (t) => {
   const node = await startNode({ port: 0, logLevel: 'silent', partitions: 4 });
   t.teardown(() => node.close());
   await node.ready();

@@ -25,7 +25,7 @@ test.before('install the package', async () => {
   installation = install(await publishedFiles());
 });
 
-test.after.always('remove it', () => rmSync(installation, { recursive: true }));
+test.after.always('remove the package', () => rmSync(installation, { recursive: true }));
 
 interface Scene {
   /** A client that bypasses the relay. */
@@ -82,7 +82,7 @@ async function takeOver(rival: Client, keys: readonly string[]): Promise<Lock[]>
         .admin()
         .breakLock(key)
         .catch((error) => {
-          if (error.code !== 'KV_NOT_FOUND') throw error; // its release was already in flight
+          if (error.code !== 'KV_NOT_FOUND') throw error; // The release was already in flight.
         });
     }
     locks.push(lock);
@@ -112,16 +112,16 @@ async function assertCompletes(
 for (const example of LOCK_EXAMPLES) {
   const source = printed(example);
   const { serial } = source.code.includes('curl') ? needs('curl') : needs();
-  const title = `${example.page}, ${example.marker}`;
+  const title = `the example with "${example.marker}" in ${example.page}`;
   const writeRequest = example.writeRequest ?? WRITE_REQUEST;
 
-  serial(`${title}: completes when the lock is free`, async (t) => {
+  serial(`${title} completes when the lock is free`, async (t) => {
     const { rival, relay, start } = await setUp(t);
     await assertCompletes(t, example, start(source), rival);
     t.is(relay.count(writeRequest), example.writes);
   });
 
-  serial(`${title}: writes nothing while the lock is busy`, async (t) => {
+  serial(`${title} writes nothing while the lock is busy`, async (t) => {
     const { rival, relay, start } = await setUp(t);
     const lock = await rival.lock(example.locks[0]);
     const run = start(source);
@@ -139,7 +139,7 @@ for (const example of LOCK_EXAMPLES) {
   // An example without writes loses its lock while the grant is in flight.
   for (let nth = 1; nth <= Math.max(1, example.writes); nth += 1) {
     const moment = example.writes === 0 ? 'right after the grant' : `before write ${nth}`;
-    serial(`${title}: changes nothing when the lock is lost ${moment}`, async (t) => {
+    serial(`${title} changes nothing when the lock is lost ${moment}`, async (t) => {
       const { rival, relay, start } = await setUp(t);
       let locks: Lock[] = [];
       let before: unknown = null;
@@ -167,7 +167,7 @@ function endlessLeader(): PrintedExample {
 }
 
 for (const signal of ['SIGTERM', 'SIGINT'] as const) {
-  test.serial(`the leader releases its lock on ${signal}`, async (t) => {
+  test.serial(`the leader election example releases its lock on ${signal}`, async (t) => {
     const { rival, start } = await setUp(t);
     const run = start(endlessLeader());
     await whileRunning(run, () => run.output.includes('round 4'));
@@ -179,7 +179,7 @@ for (const signal of ['SIGTERM', 'SIGINT'] as const) {
   });
 }
 
-test.serial('a candidate leaves the queue on SIGTERM', async (t) => {
+test.serial('the leader election example leaves the lock queue on SIGTERM while it is a candidate', async (t) => {
   const { rival, start } = await setUp(t);
   await rival.lock(LEADER.locks[0]);
   const run = start(endlessLeader());
@@ -190,7 +190,7 @@ test.serial('a candidate leaves the queue on SIGTERM', async (t) => {
   t.is((await rival.admin().lock(LEADER.locks[0])).lock?.waiterCount, 0);
 });
 
-test.serial('the leader campaigns again when it loses the lock between two writes', async (t) => {
+test.serial('the leader election example campaigns again when it loses the lock between two writes', async (t) => {
   const { rival, start } = await setUp(t);
   const source = endlessLeader();
   const run = start({ ...source, code: source.code.replace('sleep(200, undefined', 'sleep(600_000, undefined') });

@@ -21,14 +21,14 @@ test('every lock example in the manual has one row in support/lock-examples.ts',
   t.is(examples.length, LOCK_EXAMPLES.length);
 });
 
-test('the only files in examples/ that take a lock are those that have their own tests', (t) => {
+test('every file in examples/ that takes a lock is on the list of examples with their own tests', (t) => {
   t.deepEqual(
     exampleFiles().filter((file) => TAKES_LOCK.test(readText(file))),
     ['examples/fenced-rows.ts', 'examples/service-discovery.ts', 'examples/service/service.ts'],
   );
 });
 
-test('pages and files name the Node.js version that their programs need', (t) => {
+test('manual pages and example files state the Node.js version that their programs need', (t) => {
   const programs = [
     ...manualPages().flatMap((path) =>
       codeBlocks(path)
@@ -45,7 +45,7 @@ test('pages and files name the Node.js version that their programs need', (t) =>
   }
 });
 
-test('curl never fails silently in an example', (t) => {
+test('every curl command in the manual uses -fsS, so that it cannot fail silently', (t) => {
   const code = manualPages()
     .flatMap(codeBlocks)
     .map(({ code }) => code);

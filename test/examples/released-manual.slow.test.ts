@@ -12,7 +12,7 @@ const PORT = 26_415;
 const run = promisify(execFile);
 const git = async (...args: string[]): Promise<string> => (await run('git', args, { cwd: root })).stdout;
 
-needs('git-history')(`the manual of ${RELEASED_VERSION_4} still works`, async (t) => {
+needs('git-history')(`the examples in the manual of release ${RELEASED_VERSION_4} still run`, async (t) => {
   t.timeout(300_000);
   const installation = install(await publishedFiles());
   t.teardown(() => rmSync(installation, { recursive: true }));

@@ -46,7 +46,7 @@ function untilQueued(kv: Client, key: string): Promise<unknown> {
   return until(async () => (await kv.admin().lock(key)).lock?.waiterCount === 1);
 }
 
-test.serial('the service leads only while it has the lock, and releases everything on SIGTERM', async (t) => {
+test.serial('the example service leads only while it holds the lock, and releases everything on SIGTERM', async (t) => {
   const { kv, service } = await setUp(t);
   const first = await kv.lock(SWEEPER);
   await service.start();
@@ -72,7 +72,7 @@ test.serial('the service leads only while it has the lock, and releases everythi
   t.deepEqual(await Array.fromAsync(kv.scan({ prefix: 'shop/{instances}/' })), []);
 });
 
-test.serial('the service writes no report while the semaphore is busy, and responds with 503', async (t) => {
+test.serial('the example service responds with 503 and writes no report while the semaphore is busy', async (t) => {
   const { kv, service } = await setUp(t);
   const permit = await kv.semaphore(REPORTS, 2).acquire({ permits: 2 });
   await service.start();
@@ -84,16 +84,19 @@ test.serial('the service writes no report while the semaphore is busy, and respo
   t.regex(String(await kv.get(`${REPORTS}/latest`)), /^report of /);
 });
 
-test.serial('the service writes a report while an older copy holds a permit under another limit', async (t) => {
-  const { kv, service } = await setUp(t);
-  kv.on('warning', () => undefined);
-  await kv.semaphore(REPORTS, 2).acquire({ permits: 2 });
-  service.concurrentReports = 3;
-  await service.start();
-  t.is((await fetch(`${service.url}/reports`, { method: 'POST' })).status, 200);
-});
+test.serial(
+  'the example service writes a report while an older instance holds permits under a lower limit',
+  async (t) => {
+    const { kv, service } = await setUp(t);
+    kv.on('warning', () => undefined);
+    await kv.semaphore(REPORTS, 2).acquire({ permits: 2 });
+    service.concurrentReports = 3;
+    await service.start();
+    t.is((await fetch(`${service.url}/reports`, { method: 'POST' })).status, 200);
+  },
+);
 
-test.serial('the service ignores an invalid setting and an invalid order', async (t) => {
+test.serial('the example service ignores an invalid setting and an invalid order', async (t) => {
   const { kv, service } = await setUp(t);
   const read = async (path: string): Promise<string> => (await fetch(service.url + path)).text();
   await kv.put('shop/settings/banner', 'Sale');
@@ -110,12 +113,15 @@ test.serial('the service ignores an invalid setting and an invalid order', async
   t.regex(await read('/products/1'), /"banner":"Sale"/);
 });
 
-test.serial('the service exits with the error of a task that cannot continue', async (t) => {
-  const { kv, service } = await setUp(t);
-  await kv.put(SWEEPER, 'a persistent value prevents the election');
-  await service.start();
-  await until(() => service.exits.length > 0);
-  t.like(service.exits, [{ status: 1 }]);
-  t.regex(readFileSync(join(service.options.folder, 'service-1.log'), 'utf8'), /KV_CONFLICT/);
-  t.is(await kv.get(SWEPT_AT), null);
-});
+test.serial(
+  'the example service exits with status 1 and logs the error if a background task fails permanently',
+  async (t) => {
+    const { kv, service } = await setUp(t);
+    await kv.put(SWEEPER, 'a persistent value prevents the election');
+    await service.start();
+    await until(() => service.exits.length > 0);
+    t.like(service.exits, [{ status: 1 }]);
+    t.regex(readFileSync(join(service.options.folder, 'service-1.log'), 'utf8'), /KV_CONFLICT/);
+    t.is(await kv.get(SWEPT_AT), null);
+  },
+);

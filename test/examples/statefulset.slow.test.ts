@@ -97,7 +97,7 @@ function podAddresses(text: string): string[] {
   return [...new Set(text.match(/keyval-\d[\w.]*:6234/g))].sort();
 }
 
-test.serial('a client in another namespace reaches every pod, and a fourth replica joins', async (t) => {
+test.serial('StatefulSet: a client in another namespace reaches every pod, and a fourth replica joins', async (t) => {
   const cluster = await Cluster.create(t);
   await cluster.scale(spec.replicas);
   await cluster.keyval(['put', 'greeting', 'hello']);
@@ -112,18 +112,21 @@ test.serial('a client in another namespace reaches every pod, and a fourth repli
   t.deepEqual(await Promise.all(values), ['hello', 'hello', 'hello', 'hello']);
 });
 
-test.serial('the pods serve HTTP under every name of the service, and under no other name', async (t) => {
-  const cluster = await Cluster.create(t);
-  await cluster.scale(spec.replicas);
-  const [pod] = cluster.pods as [Machine];
-  for (const suffix of ['', `.${NAMESPACE}`, `.${NAMESPACE}.svc`, `.${NAMESPACE}.svc.cluster.local`])
-    t.is(await pod.httpStatus(`http://${spec.serviceName}${suffix}:6234/whoami`), 200, suffix);
-  cluster.client.setHosts([`${pod.ip} other.example`]);
-  t.is(await cluster.client.httpStatus('http://other.example:6234/whoami'), 403);
-});
+test.serial(
+  'StatefulSet: the pods accept HTTP requests for every DNS name of the service and reject other names',
+  async (t) => {
+    const cluster = await Cluster.create(t);
+    await cluster.scale(spec.replicas);
+    const [pod] = cluster.pods as [Machine];
+    for (const suffix of ['', `.${NAMESPACE}`, `.${NAMESPACE}.svc`, `.${NAMESPACE}.svc.cluster.local`])
+      t.is(await pod.httpStatus(`http://${spec.serviceName}${suffix}:6234/whoami`), 200, suffix);
+    cluster.client.setHosts([`${pod.ip} other.example`]);
+    t.is(await cluster.client.httpStatus('http://other.example:6234/whoami'), 403);
+  },
+);
 
 test.serial(
-  'the cluster resumes after all pods are replaced, although DNS has their old addresses at first',
+  'StatefulSet: the cluster resumes after all pods are replaced, even if DNS is outdated at first',
   async (t) => {
     const cluster = await Cluster.create(t);
     const nodes = await cluster.scale(spec.replicas);
@@ -145,40 +148,46 @@ test.serial(
   },
 );
 
-test.serial('added replicas wait for the first three instead of bootstrapping a second cluster', async (t) => {
-  const cluster = await Cluster.create(t);
-  await cluster.schedule(6);
-  const added = [3, 4, 5].map((ordinal) => cluster.start(ordinal));
-  await Promise.all(
-    added.map((node) => node.printed(/keyval-\d[\w.]*:6234, keyval-\d[\w.]*:6234 to belong to a cluster/)),
-  );
-  t.deepEqual(await cluster.probe(), [200, 503]);
-});
+test.serial(
+  'StatefulSet: added replicas wait for the first three instead of bootstrapping a second cluster',
+  async (t) => {
+    const cluster = await Cluster.create(t);
+    await cluster.schedule(6);
+    const added = [3, 4, 5].map((ordinal) => cluster.start(ordinal));
+    await Promise.all(
+      added.map((node) => node.printed(/keyval-\d[\w.]*:6234, keyval-\d[\w.]*:6234 to belong to a cluster/)),
+    );
+    t.deepEqual(await cluster.probe(), [200, 503]);
+  },
+);
 
-test.serial('the certificate from the manual is valid for the service and for every replica', async (t) => {
-  const cluster = await Cluster.create(t);
-  const { folder, host } = cluster.network;
-  await host.keyval(manualCommand(/^keyval tls init /).slice(1));
-  for (const word of manualCommand(/^kubectl create secret .*tls/)) {
-    const [, name, file] = /^--from-file=(.+)=(.+)$/.exec(word) ?? [];
-    if (name !== undefined && file !== undefined) copyFileSync(join(folder, file), join(folder, 'secret', name));
-  }
-  cluster.env = tlsVariables();
-  await cluster.scale(spec.replicas);
-  const [added] = await cluster.scale(spec.replicas + 1);
-  t.regex(added?.output ?? '', /"tls":"require"/);
-  t.deepEqual(await cluster.probeUntilReady(), [200, 200]);
+test.serial(
+  'StatefulSet: the TLS certificate from the manual is valid for the service and for every replica',
+  async (t) => {
+    const cluster = await Cluster.create(t);
+    const { folder, host } = cluster.network;
+    await host.keyval(manualCommand(/^keyval tls init /).slice(1));
+    for (const word of manualCommand(/^kubectl create secret .*tls/)) {
+      const [, name, file] = /^--from-file=(.+)=(.+)$/.exec(word) ?? [];
+      if (name !== undefined && file !== undefined) copyFileSync(join(folder, file), join(folder, 'secret', name));
+    }
+    cluster.env = tlsVariables();
+    await cluster.scale(spec.replicas);
+    const [added] = await cluster.scale(spec.replicas + 1);
+    t.regex(added?.output ?? '', /"tls":"require"/);
+    t.deepEqual(await cluster.probeUntilReady(), [200, 200]);
 
-  const through = (name: string): Environment => ({
-    KEYVAL_ENDPOINTS: `keyvals://${name}`,
-    KEYVAL_TLS_CA: 'certs/ca.pem',
-  });
-  await cluster.keyval(['put', 'greeting', 'hello'], through(`keyval.${NAMESPACE}.svc`));
-  t.is(await cluster.keyval(['get', 'greeting'], through(`keyval-3.keyval.${NAMESPACE}.svc`)), 'hello');
-  const inPod = {
-    KEYVAL_ENDPOINTS: `${cluster.env.KEYVAL_ENDPOINTS}`,
-    KEYVAL_TLS_CA: 'secret/ca.pem',
-    KEYVAL_SECRET_FILE: 'secret/secret',
-  };
-  t.is(await cluster.pods[0]?.keyval(['get', 'greeting', '--timeout', '30s'], inPod), 'hello');
-});
+    const through = (name: string): Environment => ({
+      KEYVAL_ENDPOINTS: `keyvals://${name}`,
+      KEYVAL_TLS_CA: 'certs/ca.pem',
+    });
+    await cluster.keyval(['put', 'greeting', 'hello'], through(`keyval.${NAMESPACE}.svc`));
+    t.is(await cluster.keyval(['get', 'greeting'], through(`keyval-3.keyval.${NAMESPACE}.svc`)), 'hello');
+    const inPod = {
+      KEYVAL_ENDPOINTS: `${cluster.env.KEYVAL_ENDPOINTS}`,
+      KEYVAL_TLS_CA: 'secret/ca.pem',
+      KEYVAL_SECRET_FILE: 'secret/secret',
+    };
+    t.is(await cluster.pods[0]?.keyval(['get', 'greeting', '--timeout', '30s'], inPod), 'hello');
+  },
+);

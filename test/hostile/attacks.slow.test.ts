@@ -1,6 +1,7 @@
 /**
- * The short form of `npm run hostile`: attacks on a cluster of processes with honest clients beside them. Nothing crashes or
- * hangs, everybody is answered or refused as is written, and nothing that was acknowledged is lost. No times. Port 27000.
+ * A short version of `npm run hostile`. It runs attacks on a local cluster while well-behaved clients use it. No node
+ * may crash or hang, every request must get its documented reply, and no acknowledged write may be lost. Timings are
+ * not checked. It uses port 27000.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -14,7 +15,7 @@ import { attacks } from '../../tools/hostile/attacks/index.ts';
 import { startTargets } from '../../tools/hostile/targets.ts';
 import { SEED } from '../helpers/seed.ts';
 
-/** These take their time, or are tried by other tests. */
+/** These attacks are skipped, because they are slow or other tests cover them. */
 const long =
   'calm http-slow gossip-connections lengths cut-silence strangers byte-a-second stuck-peers never-read-large never-read-scans read-byte-a-second many-strangers endless-bodies tampered-links tls-hellos tls-refused';
 const SIZES = { seconds: 0.2, connections: 100, requests: 2000, share: 0.1 };
@@ -33,11 +34,11 @@ test.after.always(async () => {
 });
 
 for (const { name, does, run } of attacks.filter((attack) => !long.split(' ').includes(attack.name))) {
-  test.serial(`${name}: ${does}`, async (t) => {
+  test.serial(`no node crashes, hangs or fails well-behaved clients during the attack '${name}'`, async (t) => {
     const tally = new Tally();
-    // Sessions are drawn from it: those of one attack are not those of another.
+    // Each attack gets its own random stream, so that the attacks use different session IDs.
     await run({ ...order, ...SIZES, random: new Prng(SEED).fork(name), tally });
-    t.log(`seed ${SEED}: ${tally.attempts} tried`);
+    t.log(`${does} (seed ${SEED}, ${tally.attempts} attempts)`);
     t.true(tally.attempts > 0);
     t.deepEqual(tally.findings.texts, []);
     t.is(tally.hangs, 0);
@@ -47,7 +48,10 @@ for (const { name, does, run } of attacks.filter((attack) => !long.split(' ').in
   });
 }
 
-test.serial('afterwards the honest clients find everything as they left it', async (t) => {
-  const recorded = await load.rest();
-  t.deepEqual(loadFailures(recorded, await judgeHistories(recorded.histories)), []);
-});
+test.serial(
+  'after all attacks, the histories of the well-behaved clients show no lost or inconsistent data',
+  async (t) => {
+    const recorded = await load.rest();
+    t.deepEqual(loadFailures(recorded, await judgeHistories(recorded.histories)), []);
+  },
+);

@@ -1,11 +1,14 @@
-/** Links between nodes that duplicate, swap and replay frames: what was confirmed is there, and all heals. Port 27010. */
+/**
+ * Duplicates, reorders and replays frames between nodes. No acknowledged write may be lost, and the cluster must
+ * recover. It uses port 27010.
+ */
 import test from 'ava';
 import { Prng } from '../../src/base/prng.ts';
 import { Tally } from '../../tools/hostile/attack.ts';
 import { tamperWith } from '../../tools/hostile/attacks/links.ts';
 import { SEED } from '../helpers/seed.ts';
 
-test('links that are tampered with', async (t) => {
+test('a cluster loses no acknowledged write when frames between nodes are duplicated, reordered or replayed', async (t) => {
   t.timeout(120_000);
   const tally = new Tally();
   const sizes = { seconds: 0.6, connections: 0, requests: 0, share: 1 };

@@ -1,4 +1,4 @@
-/** The three modes as processes: each has loaded what it must have and nothing else, and does the same work. */
+/** Runs the three benchmark modes as processes, and checks that each loads exactly the add-ons that it should. */
 import { existsSync } from 'node:fs';
 import * as http from 'node:http';
 import { fileURLToPath } from 'node:url';
@@ -8,14 +8,16 @@ import { ask, environmentOf, modes, native, withoutAddons, withoutBufferutil } f
 const request = { sizes: [20, 200], keys: 50, seconds: 0.001 };
 const addon = '/somewhere/bufferutil.node';
 
-/** The package brings binaries for some systems, and ws does without it where Node.js masks by itself. */
+/**
+ * bufferutil ships binaries only for some platforms, and ws does not load it if Node.js has its own masking function.
+ */
 const binaries = new URL(
   `../../node_modules/bufferutil/prebuilds/${process.platform}-${process.arch}/`,
   import.meta.url,
 );
 const canLoadBufferutil = existsSync(fileURLToPath(binaries)) && !('websocketMask' in http);
 
-test('with native add-ons bufferutil is loaded, or the run fails', async (t) => {
+test('the benchmark mode with native add-ons loads bufferutil, or fails if it is unavailable', async (t) => {
   if (!canLoadBufferutil) {
     await t.throwsAsync(ask(native, request), { message: /bufferutil must be loaded/ });
     return;
@@ -24,12 +26,12 @@ test('with native add-ons bufferutil is loaded, or the run fails', async (t) => 
   t.true(addons.some((path) => path.endsWith('bufferutil.node')));
 });
 
-test('with WS_NO_BUFFER_UTIL=1 it is not', async (t) => {
+test('the benchmark mode with WS_NO_BUFFER_UTIL=1 does not load bufferutil', async (t) => {
   const { addons } = await ask(withoutBufferutil, request);
   t.false(addons.some((path) => path.includes('bufferutil')));
 });
 
-test('with --no-addons nothing is loaded, and everything works, worker threads too', async (t) => {
+test('the benchmark mode with --no-addons loads no add-on and runs its workloads, including worker threads', async (t) => {
   const { addons, execArgv, figures } = await ask(withoutAddons, request);
   t.deepEqual(addons, []);
   t.deepEqual(execArgv, ['--no-addons']);
@@ -48,7 +50,7 @@ test('with --no-addons nothing is loaded, and everything works, worker threads t
   for (const { path, nanos } of figures) t.true(nanos > 0, path);
 });
 
-test('what is wrong with the add-ons of a mode', (t) => {
+test('each benchmark mode reports a required add-on that is missing or a forbidden one that is loaded', (t) => {
   t.regex(native.fault([]) ?? '', /^bufferutil must be loaded, and is not; loaded: none/);
   t.is(native.fault([addon]), null);
   t.regex(withoutBufferutil.fault([addon]) ?? '', /^bufferutil must not be loaded/);
@@ -57,7 +59,7 @@ test('what is wrong with the add-ons of a mode', (t) => {
   t.is(withoutAddons.fault([]), null);
 });
 
-test.serial('the environment puts no mode on all of them', (t) => {
+test.serial('the benchmark modes do not inherit NODE_OPTIONS or WS_NO_BUFFER_UTIL from the environment', (t) => {
   const before = { ...process.env };
   t.teardown(() => {
     process.env = before;

@@ -1,4 +1,4 @@
-/** What is said about figures that are known. */
+/** Tests the benchmark report with fixed measurements. */
 import test from 'ava';
 import type { ModeAnswer } from '../../native-free-bench/child.ts';
 import { toMarkdown } from '../../native-free-bench/report.ts';
@@ -6,7 +6,7 @@ import { toMarkdown } from '../../native-free-bench/report.ts';
 const machine = { cores: 2, processor: 'P', memoryBytes: 1, system: 'S', node: 'v1', load: 0.25 };
 const sizes = [64, 1024, 4096];
 
-/** Echoes that take so many times 1.5 µs, by size. */
+/** Returns the result of a mode in which the echo of each size takes `times[index]` × 1.5 µs. */
 function answer(addons: readonly string[], times: readonly number[]): ModeAnswer {
   const echoes = sizes.map((payloadBytes, at) => ({ path: 'echo', payloadBytes, nanos: 1500 * (times[at] ?? 1) }));
   const put = { path: 'keyval put', payloadBytes: 4096, nanos: addons.length > 0 ? 1000 : 1250 };
@@ -22,7 +22,7 @@ const text = toMarkdown(
   machine,
 );
 
-test('the tables say what was loaded, and have a row for each path and size', (t) => {
+test('the benchmark report lists the loaded add-ons and has a row for each workload and size', (t) => {
   const rows = text.split('\n').map((line) => line.replaceAll(/ +/g, ' '));
   t.true(rows.includes('| native add-ons | 2 | bufferutil.node |'));
   t.true(rows.includes('| --no-addons | 2 | none |'));
@@ -30,7 +30,7 @@ test('the tables say what was loaded, and have a row for each path and size', (t
   t.true(rows.includes('| decode a frame | 0.020 | 1.00 (1.00–1.00) | 1.00 (1.00–1.00) |'));
 });
 
-test('the conclusion names the size from which on all savings are worth it', (t) => {
+test('the benchmark report names the payload size from which the add-on saves more than 10 %', (t) => {
   t.regex(text, /Against WS_NO_BUFFER_UTIL=1 .* more than 10 % .* from 4 KiB on \(75 % at the largest\)\./);
   t.regex(text, /Against --no-addons the add-on does not save 10 % .* at the largest size\./);
   t.regex(text, /of a keyval put over WebSocket from 4 KiB on \(20 % at the largest\)\./);

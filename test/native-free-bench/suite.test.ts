@@ -1,17 +1,17 @@
-/** Tests without add-ons: every process and thread of such a run refuses them, and says so. */
+/** Tests the runner that checks that every process and thread of a test run has native add-ons disabled. */
 import test from 'ava';
 import { areAddonsRefused, loadedAddons } from '../../native-free-bench/addons.ts';
 import { runSuite, verdictOf } from '../../native-free-bench/suite.ts';
 
 const innocent = { process: 1, thread: 0, addonsRefused: true, addons: [] };
 
-test('add-ons are refused here exactly when the environment says so', (t) => {
+test('native add-ons are disabled in this process exactly if NODE_OPTIONS contains --no-addons', (t) => {
   const isNativeFree = (process.env.NODE_OPTIONS ?? '').includes('--no-addons');
   t.is(areAddonsRefused(), isNativeFree);
   if (isNativeFree) t.deepEqual(loadedAddons(), []);
 });
 
-test('a run of one test file: ava and its worker thread have told, and had nothing loaded', async (t) => {
+test('in a test run without add-ons, both ava and its worker thread report that none was loaded', async (t) => {
   const outcome = await runSuite(['test/base/mix.test.ts'], 'ignore');
   const { isGood, text } = verdictOf(outcome);
   t.true(isGood, text);
@@ -19,7 +19,7 @@ test('a run of one test file: ava and its worker thread have told, and had nothi
   t.true(outcome.testimonies.some(({ thread }) => thread > 0));
 });
 
-test('a failed test, an add-on, add-ons allowed and no witness at all are not good', (t) => {
+test('a run without add-ons fails if a test fails, an add-on is loaded or allowed, or no process reports', (t) => {
   const addon = '/somewhere/nice.node';
   t.true(verdictOf({ exitCode: 0, testimonies: [innocent] }).isGood);
   t.false(verdictOf({ exitCode: 1, testimonies: [innocent] }).isGood);

@@ -1,21 +1,21 @@
 import test from 'ava';
 import { POOLED_BYTES_MIN, returnBuffer, takeBuffer } from '../../src/protocol/buffer-pool.ts';
 
-test.serial('a buffer has at least what was asked for, in powers of two', (t) => {
+test.serial('takeBuffer rounds the requested size up to a power of two, with a minimum size', (t) => {
   t.deepEqual(
     [0, 1, POOLED_BYTES_MIN, POOLED_BYTES_MIN + 1, 5_000_000].map((bytes) => takeBuffer(bytes).length),
     [POOLED_BYTES_MIN, POOLED_BYTES_MIN, POOLED_BYTES_MIN, 2 * POOLED_BYTES_MIN, 8_388_608],
   );
 });
 
-test.serial('what was given back is lent again, to one at a time', (t) => {
+test.serial('the pool reuses a returned buffer, but does not hand it out twice', (t) => {
   const buffer = takeBuffer(100_000);
   returnBuffer(buffer);
   t.is(takeBuffer(100_000), buffer);
   t.not(takeBuffer(100_000), buffer);
 });
 
-test.serial('a bounded number of each size is kept, and none that is very large', (t) => {
+test.serial('the pool retains only one buffer of 1 MiB and no larger buffers', (t) => {
   const many = Array.from({ length: 100 }, () => takeBuffer(1024 * 1024));
   for (const buffer of many) returnBuffer(buffer);
   const again = Array.from({ length: 100 }, () => takeBuffer(1024 * 1024));
@@ -25,6 +25,6 @@ test.serial('a bounded number of each size is kept, and none that is very large'
   t.not(takeBuffer(2 * 1024 * 1024), huge);
 });
 
-test.serial('what does not come from the pool is refused', (t) => {
+test.serial('returnBuffer throws for a buffer that did not come from the pool', (t) => {
   t.throws(() => returnBuffer(new Uint8Array(100)), { message: /must come from takeBuffer/ });
 });

@@ -26,13 +26,16 @@ function numbered(bytes: number): Uint8Array {
   return Uint8Array.from({ length: bytes }, (_, index) => index % 251);
 }
 
-/** The value that the pieces carry, put together as docs/reference/protocol.md says: `words` numbers, the offset, bytes. */
+/**
+ * Reassembles a value from its chunks. Each chunk consists of `words` 32-bit numbers, an offset and the bytes, as
+ * docs/reference/protocol.md specifies.
+ */
 function together(frames: readonly DecodedFrame[], words: number, total: number): Uint8Array {
   const value = new Uint8Array(total);
   let expected = 0;
   for (const { body } of frames) {
     const offset = Buffer.from(body).readUInt32BE(words * 4);
-    if (offset !== expected) throw new Error(`a piece at ${offset} instead of ${expected}`);
+    if (offset !== expected) throw new Error(`a chunk has offset ${offset} instead of ${expected}`);
     const piece = body.subarray((words + 1) * 4);
     value.set(piece, offset);
     expected += piece.length;
@@ -42,7 +45,7 @@ function together(frames: readonly DecodedFrame[], words: number, total: number)
 }
 
 for (const bytes of [1, FRAGMENT_BYTES, FRAGMENT_BYTES + 1, 3 * FRAGMENT_BYTES - 1]) {
-  test(`a value of ${bytes} bytes comes in FRAG frames of bounded size`, async (t) => {
+  test(`a value of ${bytes} bytes is sent in FRAG frames of bounded size`, async (t) => {
     const { queue, channel } = bench();
     await sendFragments(queue, 7, numbered(bytes));
     const frames = decodeChunks([channel.sent]);
@@ -53,7 +56,7 @@ for (const bytes of [1, FRAGMENT_BYTES, FRAGMENT_BYTES + 1, 3 * FRAGMENT_BYTES -
   });
 }
 
-test('STGE frames name the upload and the total too', async (t) => {
+test('every STGE frame of an upload carries the upload ID and the total size', async (t) => {
   const { queue, channel } = bench();
   const bytes = FRAGMENT_BYTES + 5;
   await sendUpload(queue, 7, 0xfffefdfc, numbered(bytes), () => false);
@@ -66,7 +69,7 @@ test('STGE frames name the upload and the total too', async (t) => {
   t.is(Buffer.compare(together(frames, 2, bytes), numbered(bytes)), 0);
 });
 
-test('small frames pass between the pieces of a large value, and a steady flow of them does not hold it up', async (t) => {
+test('a steady stream of small frames is interleaved with the chunks of a large value and does not starve it', async (t) => {
   const { queue, channel, manual } = bench();
   channel.holds = true;
   let isSent = false;
@@ -87,7 +90,7 @@ test('small frames pass between the pieces of a large value, and a steady flow o
   t.true(order.slice(first, last).includes('PING'), order.join(' '));
 });
 
-test('two large values share the connection piece by piece', async (t) => {
+test('the chunks of two large values alternate on one connection', async (t) => {
   const { queue, channel } = bench();
   const value = numbered(3 * FRAGMENT_BYTES);
   await Promise.all([sendFragments(queue, 1, value), sendFragments(queue, 2, value)]);
@@ -102,7 +105,7 @@ test('two large values share the connection piece by piece', async (t) => {
   }
 });
 
-test('the queue is empty only when the whole value has left', async (t) => {
+test('whenEmpty resolves only after all chunks of a large value have been sent', async (t) => {
   const { queue, channel } = bench();
   channel.holds = true;
   void sendFragments(queue, 1, numbered(3 * FRAGMENT_BYTES));
@@ -119,7 +122,7 @@ test('the queue is empty only when the whole value has left', async (t) => {
   t.is(together(decodeChunks([channel.sent]), 0, 3 * FRAGMENT_BYTES).length, 3 * FRAGMENT_BYTES);
 });
 
-test('when the channel is gone the rest is not sent', async (t) => {
+test('the remaining chunks of a value are not sent after the connection closes', async (t) => {
   const { queue, channel } = bench();
   channel.holds = true;
   const sent = sendFragments(queue, 1, numbered(10 * FRAGMENT_BYTES));
@@ -129,7 +132,7 @@ test('when the channel is gone the rest is not sent', async (t) => {
   t.is(channel.writes, 1);
 });
 
-test('pieces that nobody wants any longer are not sent', async (t) => {
+test('the remaining chunks of an upload are not sent after it is cancelled', async (t) => {
   const { queue, channel } = bench();
   let asked = 0;
   await sendUpload(queue, 7, 1, numbered(10 * FRAGMENT_BYTES), () => {

@@ -16,7 +16,7 @@ function revision(epoch: number, operation: number): bigint {
   return (BigInt(epoch) << 32n) | BigInt(operation >>> 0);
 }
 
-test('GETK has the layout of docs/reference/protocol.md', (t) => {
+test('a GETK frame is encoded as docs/reference/protocol.md specifies', (t) => {
   fc.assert(
     fc.property(u32, u32, anyKey, fc.constantFrom(0, 16, 32, 48), (messageId, timeLeftMs, key, flags) => {
       const { length } = key;
@@ -33,13 +33,13 @@ test('GETK has the layout of docs/reference/protocol.md', (t) => {
   );
 });
 
-test('only the first bytes of a key buffer are the key', (t) => {
+test('writeGet encodes only the given length of a reused key buffer', (t) => {
   const key = Buffer.from('key and what an earlier request left');
   const frame = encoded((writer) => codec.writeGet(writer, op.GETK, 1, 5, 0, key, 3));
   t.deepEqual(Buffer.from(frame), bodies.frame('GETK', 1, bodies.getk('key', 5)));
 });
 
-test('DONE and LKDK read back as they were written', (t) => {
+test('DONE and LKDK frames survive an encode/decode round trip', (t) => {
   fc.assert(
     fc.property(fc.constantFrom(0, 1), u32, u32, (outcome, epoch, operation) => {
       const done = decodeOne(
@@ -58,7 +58,7 @@ test('DONE and LKDK read back as they were written', (t) => {
   );
 });
 
-test('FAIL brings every code and any text across', (t) => {
+test('a FAIL frame preserves every error code and any message text', (t) => {
   const anyCode = fc.constantFrom(...Object.entries(codes));
   fc.assert(
     fc.property(anyCode, fc.string({ unit: 'binary' }), ([code, { wire, retryable, outcome }], text) => {
@@ -71,7 +71,7 @@ test('FAIL brings every code and any text across', (t) => {
   );
 });
 
-test('an operation number reads signed and unsigned alike while it is below 2³¹', (t) => {
+test('an operation number below 2³¹ decodes to the same value as a signed or unsigned integer', (t) => {
   const { body } = decodeOne(encoded((writer) => codec.writeLocked(writer, op.LKDK, 1, 1, 2 ** 31 - 1)));
   t.is(readI32(body, codec.LOCKED_OPERATION), readU32(body, codec.LOCKED_OPERATION));
 });

@@ -1,4 +1,4 @@
-/** Frames of the control plane: what is written is read, and nothing else is. */
+/** Tests that control plane frames survive a round trip and that malformed frames are rejected. */
 import test, { type ExecutionContext } from 'ava';
 import { ByteWriter } from '../../src/base/byte-writer.ts';
 import { hexOf } from '../../src/base/bytes.ts';
@@ -50,7 +50,10 @@ function bytesOf<T>(encode: (fields: codec.Fields, value: T) => void, value: T):
 
 type Decode<T> = (bytes: Uint8Array, start: number, end: number) => T | null;
 
-/** What is written is read; what is cut, or has something behind it, is not, unless a text stands at its end. */
+/**
+ * Checks that values survive a round trip. Also checks that truncated input and trailing bytes are rejected, unless the
+ * encoding ends with a text of any length.
+ */
 function checkRoundTrip<T>(
   t: ExecutionContext,
   values: fc.Arbitrary<T>,
@@ -64,28 +67,28 @@ function checkRoundTrip<T>(
     t.deepEqual(decode(framed, 1, bytes.length + 1), value);
     if (isOpenEnded) return;
     for (let end = 0; end < bytes.length; end += 1) t.is(decode(bytes, 0, end), null, `cut at ${end}`);
-    t.is(decode(framed, 1, bytes.length + 2), null, 'something behind it');
+    t.is(decode(framed, 1, bytes.length + 2), null, 'a trailing byte is rejected');
   });
   fc.assert(property, { numRuns: 60 });
 }
 
-test('a bootstrap set is read as it was written, and no part of it', (t) => {
+test('a bootstrap set survives a round trip, and is rejected if truncated or followed by extra bytes', (t) => {
   checkRoundTrip(t, set, codec.encodeBootstrapSet, codec.decodeBootstrapSet);
 });
 
-test('a founder likewise', (t) => {
+test('an initial member survives a round trip, and is rejected if truncated or followed by extra bytes', (t) => {
   checkRoundTrip(t, founder, codec.encodeFounder, codec.decodeFounder);
 });
 
-test('a cluster id likewise', (t) => {
+test('a cluster ID survives a round trip, and is rejected if truncated or followed by extra bytes', (t) => {
   checkRoundTrip(t, hex, codec.encodeClusterId, codec.decodeClusterId);
 });
 
-test('an answer is read as it was written', (t) => {
+test('a bootstrap reply survives an encode/decode round trip', (t) => {
   checkRoundTrip(t, answer, codec.encodeBootstrapAnswer, codec.decodeBootstrapAnswer, true);
 });
 
-test('any bytes are read as something or as nothing, never with an error', (t) => {
+test('the control plane decoders never throw on random bytes', (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => {
       for (const decode of [
@@ -100,7 +103,7 @@ test('any bytes are read as something or as nothing, never with an error', (t) =
   );
 });
 
-test('a count that the body has no room for is refused before anything is allocated', (t) => {
+test('a bootstrap set is rejected if its member count exceeds what the body can hold', (t) => {
   const none: codec.BootstrapSet = {
     clusterId: '00'.repeat(8),
     attempt: 1,
@@ -122,14 +125,14 @@ test('a count that the body has no room for is refused before anything is alloca
   t.is(codec.decodeBootstrapSet(bytes), null);
 });
 
-test('text that is no UTF-8 is refused', (t) => {
+test('a bootstrap reply with invalid UTF-8 is rejected', (t) => {
   const bytes = new Uint8Array(10);
   bytes[8] = 1;
   bytes[9] = 0xff;
   t.is(codec.decodeBootstrapAnswer(bytes, 0, bytes.length), null);
 });
 
-test('every message of Raft has an opcode of its own', (t) => {
+test('every Raft message type has its own opcode', (t) => {
   t.is(codec.raftOpcodes.size, 12);
   t.is(codec.raftTypes.size, 12);
   for (const [type, opcode] of codec.raftOpcodes) t.is(codec.raftTypes.get(opcode), type);

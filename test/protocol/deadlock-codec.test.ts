@@ -64,15 +64,15 @@ function condemnedBody(): Uint8Array {
   ).body;
 }
 
-test('a report comes back as it was', (t) => {
+test('a lock report for deadlock detection survives an encode/decode round trip', (t) => {
   const body = reportBody();
   t.deepEqual(decodeReport(body, 0, body.length), [...locks]);
   t.deepEqual(decodeReport(body, 0, 0), []);
 });
 
-test('a report that is cut short, or goes on, is none', (t) => {
+test('a lock report is rejected if it ends inside a record or has a trailing byte', (t) => {
   const body = reportBody();
-  const ends = [body.length - 7]; // between the two locks
+  const ends = [body.length - 7]; // This offset is the boundary between the two locks.
   for (let end = 1; end < body.length; end += 1) {
     const report = decodeReport(body, 0, end);
     if (ends.includes(end)) t.is(report?.length, 1);
@@ -81,12 +81,12 @@ test('a report that is cut short, or goes on, is none', (t) => {
   t.is(decodeReport(new Uint8Array([...body, 0]), 0, body.length + 1), null);
 });
 
-test('counts that the body has no room for allocate nothing', (t) => {
+test('a lock report is rejected if a count exceeds what the body can hold', (t) => {
   const body = new Uint8Array([0, 1, 0, 0xff, 0xff, 0xff, 0xff, 0, 0, 0]);
   t.is(decodeReport(body, 0, body.length), null);
 });
 
-test('a mode that there is not, a key that is no UTF-8', (t) => {
+test('a lock report with an unknown lock mode or an invalid UTF-8 key is rejected', (t) => {
   const modes = reportBody();
   modes[2 + 2 + 4 + 8] = 6;
   t.is(decodeReport(modes, 0, modes.length), null);
@@ -95,7 +95,7 @@ test('a mode that there is not, a key that is no UTF-8', (t) => {
   t.is(decodeReport(keys, 0, keys.length), null);
 });
 
-test('any bytes are a report or none, and nothing is thrown', (t) => {
+test('the deadlock decoders never throw on randomly corrupted frames', (t) => {
   const bodies = [reportBody(), condemnedBody()];
   fc.assert(
     fc.property(
@@ -114,7 +114,7 @@ test('any bytes are a report or none, and nothing is thrown', (t) => {
   t.pass();
 });
 
-test('what is to end comes back as it was; without a circle it is none', (t) => {
+test('a deadlock victim message survives a round trip, and is rejected without its cycle', (t) => {
   const body = condemnedBody();
   t.deepEqual(decodeVictim(body, 0, body.length), {
     partition: 7,
@@ -127,14 +127,14 @@ test('what is to end comes back as it was; without a circle it is none', (t) => 
   t.is(decodeVictim(body, 0, 9), null);
 });
 
-test('FAIL carries the circle in words and as data', (t) => {
+test('a KV_DEADLOCK error carries the cycle both in its message and as structured data', (t) => {
   const body = new Uint8Array([0, codes.KV_DEADLOCK.wire, ...Buffer.from(failText([step, step]))]);
   const error = decodeFail(body);
   t.deepEqual([error.code, error.message], ['KV_DEADLOCK', describeCycle([step, step])]);
   t.deepEqual(error.cycle, [step, step]);
 });
 
-test('FAIL with a circle that cannot be read is the words alone', (t) => {
+test('a KV_DEADLOCK error with a malformed cycle decodes to its message only', (t) => {
   for (const rest of [
     '',
     '{',
@@ -152,7 +152,7 @@ test('FAIL with a circle that cannot be read is the words alone', (t) => {
   t.is(decodeFail(new Uint8Array([0, codes.KV_DEADLOCK.wire, 65])).cycle, undefined);
 });
 
-test('a long circle is cut, and so are long keys; nothing breaks a line', (t) => {
+test('long deadlock cycles and keys are truncated for display, and control characters are replaced', (t) => {
   const long = Array.from({ length: 40 }, () => step);
   t.is(decodeCycle(encodeCycle(long))?.length, 16);
   t.is(toDisplayText('a'.repeat(101)), `${'a'.repeat(99)}…`);

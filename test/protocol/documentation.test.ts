@@ -1,4 +1,7 @@
-/** docs/reference/protocol.md says what the code does: its tables are compared with the code, its examples are played to a node. */
+/**
+ * Checks docs/reference/protocol.md against the code. The tests compare its tables with constants and replay its
+ * examples against a node.
+ */
 
 import test from 'ava';
 import { codes } from '../../src/errors.ts';
@@ -53,14 +56,14 @@ test('errors.md describes every error code, and no other', (t) => {
   t.deepEqual(errorPageCodes(), new Set(Object.keys(codes)));
 });
 
-test('the titles and HELO state the current protocol version', (t) => {
+test('the headings and the HELO table of protocol.md state the current protocol version', (t) => {
   t.true(headings.includes(`Client protocol, version ${limits.PROTOCOL_VERSION}`));
   t.true(headings.includes(`Protocol between nodes, version ${limits.PROTOCOL_VERSION}`));
   const [, , , meaning = ''] = tableUnder('HELO').rows.find(([, field]) => field === 'version') ?? [];
   t.regex(meaning, new RegExp(`currently ${limits.PROTOCOL_VERSION}\\.`));
 });
 
-test('every limit of the wire is documented with its value', (t) => {
+test('every protocol limit is documented with its value', (t) => {
   const documented = Object.fromEntries(
     tableUnder('Limits').rows.map(([, limit = '', name = '']) => [unquoted(name), numberIn(limit)]),
   );
@@ -73,7 +76,7 @@ test('every limit of the wire is documented with its value', (t) => {
 
 const known = Object.entries(opcodes).flatMap(([name, opcode]) => (typeof opcode === 'number' ? [name] : []));
 
-test('every opcode is documented, and no other', (t) => {
+test('protocol.md documents exactly the opcodes that the code defines', (t) => {
   const ofHeadings = headings.filter((heading) => /^[A-Z]{4}$/.test(heading));
   const ofTables = ['Requests', 'Status and administration', 'Writes'].flatMap((heading) => opcodesIn(tables, heading));
   t.deepEqual([...new Set([...ofHeadings, ...ofTables])].sort(), known.sort());
@@ -86,14 +89,14 @@ function opcodesIn(from: readonly Table[], heading: string): string[] {
 
 const sizes: Readonly<Record<string, number>> = { u8: 1, u16: 2, u32: 4, u48: 6, u64: 8, i64: 8 };
 
-/** Bytes of a field of fixed size; null for others. */
+/** Returns the size of a fixed-size field in bytes, or null for a variable-size field. */
 function sizeOf(type: string): number | null {
   const counted = /^(\d+) (?:bytes|letters)$/.exec(type);
   return counted === null ? (sizes[type] ?? null) : Number(counted[1]);
 }
 
 for (const { heading, rows } of tables.filter((table) => table.columns[0] === 'offset')) {
-  test(`the offsets under '${heading}' add up (${rows[0]?.[1]} …)`, (t) => {
+  test(`the documented offsets under '${heading}' match the field sizes (${rows[0]?.[1]} …)`, (t) => {
     let at: number | null = rows[0]?.[0] === '·' ? null : 0;
     for (const [offset = '', field = '', type = ''] of rows) {
       t.is(offset, at === null ? '·' : String(at), field);
@@ -103,7 +106,7 @@ for (const { heading, rows } of tables.filter((table) => table.columns[0] === 'o
   });
 }
 
-/** Where the code reads a field that the document describes. */
+/** The offset at which the code reads each documented field. */
 const places: readonly [heading: string, field: string, at: number, table?: number][] = [
   ['Operations', 'key', atomic.OPERATION_HEAD_BYTES],
   ['ATOM', 'reason', atomic.FAILED_REASON],
@@ -214,7 +217,7 @@ const places: readonly [heading: string, field: string, at: number, table?: numb
   ['SNPD', 'status', peer.SNAPPED_STATUS],
 ];
 
-test('the documented operations, failure reasons and poll statuses have the numbers of the code', (t) => {
+test('the documented numbers of operations, failure reasons and poll statuses match the code', (t) => {
   const numbers = (heading: string, table: number): number[] =>
     tableUnder(heading, table).rows.map(([number = '']) => numberIn(number));
   t.deepEqual(numbers('Operations', 1), Object.values(atomic.AtomicKind));
@@ -222,7 +225,7 @@ test('the documented operations, failure reasons and poll statuses have the numb
   t.deepEqual(numbers('PLLD', 2), Object.values(polling.PollStatus));
 });
 
-test('the code reads the fields where the document has them', (t) => {
+test('the documented field offsets match the offsets in the code', (t) => {
   for (const [heading, field, at, table] of places) {
     const row = tableUnder(heading, table).rows.find(([, name]) => name === field);
     t.is(row?.[0], String(at), `${heading} ${field}`);
@@ -241,7 +244,7 @@ test('the code reads the fields where the document has them', (t) => {
   ]);
 });
 
-test('the kinds of entries are those of the code', (t) => {
+test('the documented log entry kinds match the code', (t) => {
   const documented = tableUnder('APND', 2).rows.map(([kind]) => Number(kind));
   t.deepEqual(
     documented,
@@ -249,12 +252,12 @@ test('the kinds of entries are those of the code', (t) => {
   );
 });
 
-test('the parts of a snapshot are those of the code', (t) => {
+test('the documented snapshot part tags match the code', (t) => {
   const documented = tableUnder('SNAP', 1).rows.map(([tag]) => Number(tag));
   t.deepEqual(documented, Object.values(Part));
 });
 
-/** Plays the frames of the client to a node; its answers are the document's, byte for byte. */
+/** Sends the example's client frames to a node and checks that the replies match the document byte for byte. */
 const play = test.macro<[language: string, secret: string | null]>((t, language, secret) => {
   const node = new ScriptedNode({ secret: secret === null ? null : Buffer.from(secret) });
   const connection = node.connect();
@@ -262,7 +265,7 @@ const play = test.macro<[language: string, secret: string | null]>((t, language,
   for (const { from, bytes, lines } of example(language)) {
     t.notThrows(() => decodeOne(bytes), lines);
     if (from === 'client') {
-      t.is(answer.length, 0, 'everything the node said is in the document');
+      t.is(answer.length, 0, 'the document lists every frame that the node sent');
       answer = connection.send(bytes);
       continue;
     }
@@ -277,5 +280,5 @@ const play = test.macro<[language: string, secret: string | null]>((t, language,
   t.is(answer.length, 0);
 });
 
-test('the example is what a node answers', play, 'session', null);
-test('the example with a secret is what a node answers', play, 'login', 'secret');
+test('a node replies to the example session in protocol.md exactly as documented', play, 'session', null);
+test('a node with a secret replies to the example login in protocol.md exactly as documented', play, 'login', 'secret');

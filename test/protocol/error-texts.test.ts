@@ -33,12 +33,12 @@ const cases: readonly [Code, string, ErrorReason | undefined][] = [
 ];
 
 for (const [code, message, reason] of cases) {
-  test(`${code} "${message.slice(0, 50)}" is decoded with the reason ${reason?.kind ?? 'none'}`, (t) => {
+  test(`the error ${code} "${message.slice(0, 50)}" is decoded with the reason ${reason?.kind ?? 'none'}`, (t) => {
     t.deepEqual(reasonOf(decode(code, message)), reason);
   });
 }
 
-test('the status of a primary with a full replica is parsed into the problem without its advice', (t) => {
+test('parsing the status of a replica that is out of memory yields the problem without the advice', (t) => {
   t.deepEqual(texts.parseObstacle(texts.fullReplicaText(0, 'this node')), { kind: 'full-replica', problem: FULL });
   t.is(texts.parseObstacle(null), undefined);
 });
@@ -47,12 +47,12 @@ test('an error retains its reason when the key is added to its message', (t) => 
   t.is(reasonOf(withKeyInMessage(decode('KV_NO_QUORUM', TOO_EARLY), 'job'))?.kind, 'too-early');
 });
 
-test('a key that resembles the message of a stalled store does not give an error that reason', (t) => {
+test('a key that looks like a store stall message does not make an error count as a store stall', (t) => {
   const error = withKeyInMessage(decode('KV_NO_QUORUM', 'no primary'), ' s behind (--store-mode through): ');
   t.is(reasonOf(error), undefined);
 });
 
-test('a reason is invisible when an error is logged or compared', (t) => {
+test('the internal reason of an error does not appear when the error is logged or compared', (t) => {
   const error = decode('KV_NO_QUORUM', TOO_EARLY);
   const plain = new KeyvalError('KV_NO_QUORUM', TOO_EARLY);
   plain.stack = error.stack as string;

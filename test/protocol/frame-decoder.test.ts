@@ -25,7 +25,7 @@ const cases: readonly [title: string, frames: readonly DecodedFrame[]][] = [
     [decoded('PING', 1, numbered(5)), decoded('WAIT', 2, numbered(0)), decoded('GETK', 3, numbered(40))],
   ],
   [
-    'a body larger than the first buffer for cut frames',
+    'a body larger than its initial reassembly buffer',
     [decoded('PUTK', 1, numbered(3 * KIB)), decoded('PING', 2, numbered(2))],
   ],
 ];
@@ -38,20 +38,20 @@ function byteByByte(bytes: Uint8Array): Uint8Array[] {
   return Array.from(bytes, (byte) => Uint8Array.of(byte));
 }
 
-/** Comparing thousands of bodies byte by byte takes a minute, as texts no time. */
+/** Converts frames to strings, because comparing thousands of bodies byte by byte would take a minute. */
 function shown(frames: readonly DecodedFrame[]): string[] {
   return frames.map(({ opcode, messageId, body }) => `${opcode} ${messageId} ${Buffer.from(body).toString('hex')}`);
 }
 
 for (const [title, frames] of cases) {
   const bytes = encode(frames);
-  test(`${title}: whole`, (t) => {
+  test(`the decoder reads ${title} from a single chunk`, (t) => {
     t.deepEqual(shown(decodeChunks([bytes])), shown(frames));
   });
-  test(`${title}: byte by byte`, (t) => {
+  test(`the decoder reads ${title} from one-byte chunks`, (t) => {
     t.deepEqual(shown(decodeChunks(byteByByte(bytes))), shown(frames));
   });
-  test(`${title}: split at each offset`, (t) => {
+  test(`the decoder reads ${title} from two chunks split at any offset`, (t) => {
     const expected = shown(frames);
     for (let at = 0; at <= bytes.length; at += 1) {
       t.deepEqual(shown(decodeChunks([bytes.subarray(0, at), bytes.subarray(at)])), expected, `split at ${at}`);
@@ -59,7 +59,7 @@ for (const [title, frames] of cases) {
   });
 }
 
-test('any frames in any chunks come out whole and in order', (t) => {
+test('random frames in random chunks are decoded intact and in order', (t) => {
   const body = fc.oneof(fc.uint8Array({ maxLength: 40 }), fc.uint8Array({ minLength: 2000, maxLength: 3000 }));
   const anyFrame = fc.tuple(fc.stringMatching(/^[A-Z]{4}$/), fc.integer({ min: 0, max: 2 ** 32 - 1 }), body);
   const cuts = fc.array(fc.integer({ min: 0, max: 12_000 }), { maxLength: 30 });
@@ -76,7 +76,7 @@ function cutAt(bytes: Uint8Array, offsets: readonly number[]): Uint8Array[] {
   return sorted.slice(1).map((end, index) => bytes.subarray(sorted[index] as number, end));
 }
 
-test('a frame that lies whole in a chunk is read where it lies', (t) => {
+test('a frame that is contained in one chunk is decoded without copying', (t) => {
   const bytes = encode([decoded('PING', 1, numbered(5))]);
   const decoder = new FrameDecoder();
   decoder.push(bytes);
@@ -85,7 +85,7 @@ test('a frame that lies whole in a chunk is read where it lies', (t) => {
   t.is(decoder.heldBytes, 0);
 });
 
-test('a cut frame survives its chunk being reused', (t) => {
+test('a partially received frame stays intact when the buffer of its chunk is overwritten', (t) => {
   const bytes = encode([decoded('PING', 1, numbered(50))]);
   const chunk = bytes.slice(0, 30);
   const decoder = new FrameDecoder();
@@ -96,7 +96,7 @@ test('a cut frame survives its chunk being reused', (t) => {
   t.deepEqual(decodeChunks([bytes.subarray(30)], decoder), [decoded('PING', 1, numbered(50))]);
 });
 
-test('what is left of a chunk can be kept for later, though the chunk is reused', (t) => {
+test('retainRest preserves the undecoded rest of a chunk when its buffer is overwritten', (t) => {
   const frames = [1, 2, 3].map((id) => decoded('PING', id, numbered(50)));
   const bytes = encode(frames);
   for (let cut = 1; cut <= bytes.length; cut += 1) {
@@ -112,7 +112,7 @@ test('what is left of a chunk can be kept for later, though the chunk is reused'
   }
 });
 
-/** The frames that lie in the decoder. */
+/** Returns the complete frames that the decoder has buffered. */
 function taken(decoder: FrameDecoder): DecodedFrame[] {
   const frames: DecodedFrame[] = [];
   while (decoder.next() === DecodeStatus.frame) {
@@ -124,7 +124,7 @@ function taken(decoder: FrameDecoder): DecodedFrame[] {
 
 for (const length of [0, 7, FRAME_LENGTH_MAX + 1, 2 ** 32 - 1]) {
   const bytes = frame('PING', 1, numbered(4), length);
-  test(`a length of ${length} is refused as soon as its four bytes are there`, (t) => {
+  test(`a frame length of ${length} is rejected as soon as the length field has arrived`, (t) => {
     for (let at = 0; at <= 4; at += 1) {
       const decoder = new FrameDecoder();
       decoder.push(bytes.subarray(0, at));
@@ -135,7 +135,7 @@ for (const length of [0, 7, FRAME_LENGTH_MAX + 1, 2 ** 32 - 1]) {
       t.true(decoder.heldBytes <= 4);
     }
   });
-  test(`a length of ${length} is refused behind good frames too`, (t) => {
+  test(`a frame length of ${length} is also rejected after a valid frame`, (t) => {
     const decoder = new FrameDecoder();
     decoder.push(Buffer.concat([encode([decoded('PING', 1, numbered(4))]), bytes]));
     t.is(decoder.next(), DecodeStatus.frame);
@@ -143,14 +143,14 @@ for (const length of [0, 7, FRAME_LENGTH_MAX + 1, 2 ** 32 - 1]) {
   });
 }
 
-test('the smallest and the largest length are accepted', (t) => {
+test('the decoder accepts the minimum and the maximum frame length', (t) => {
   const smallest = decoded('WAIT', 1, numbered(0));
   const largest = decoded('PUTK', 2, numbered(FRAME_LENGTH_MAX - 8));
   const frames = decodeChunks(cutAt(encode([smallest, largest]), [500_000, 9_000_000]));
   t.true(shown(frames).join() === shown([smallest, largest]).join());
 });
 
-test('before the login the limit is low, and it can be raised between two frames of one chunk', (t) => {
+test('the low frame length limit of the login is enforced, and can be raised between two frames of a chunk', (t) => {
   const small = encode([decoded('HELO', 0, numbered(LOGIN_FRAME_LENGTH_MAX - 8))]);
   const large = encode([decoded('PUTK', 1, numbered(LOGIN_FRAME_LENGTH_MAX - 7))]);
   const decoder = new FrameDecoder(LOGIN_FRAME_LENGTH_MAX);
@@ -162,7 +162,7 @@ test('before the login the limit is low, and it can be raised between two frames
   t.throws(() => decodeChunks([large], new FrameDecoder(LOGIN_FRAME_LENGTH_MAX)), { message: 'a length of 4097' });
 });
 
-test('announcing large frames costs the receiver nothing', (t) => {
+test('the decoder does not allocate a large frame when only its header has arrived', (t) => {
   const head = frame('PUTK', 1, numbered(0), FRAME_LENGTH_MAX);
   const before = process.memoryUsage().arrayBuffers;
   const decoders = Array.from({ length: 1000 }, () => new FrameDecoder());
@@ -171,7 +171,7 @@ test('announcing large frames costs the receiver nothing', (t) => {
   t.true(grown < 64 * KIB * KIB, `${grown} bytes for 1000 announcements of 16 MiB`);
 });
 
-test('after a huge frame nothing of it is kept', (t) => {
+test('the decoder releases its buffer after decoding a very large frame', (t) => {
   const huge = encode([decoded('PUTK', 1, numbered(KIB * KIB))]);
   const small = encode([decoded('PING', 2, numbered(10))]);
   const decoder = new FrameDecoder();
@@ -181,10 +181,10 @@ test('after a huge frame nothing of it is kept', (t) => {
   decodeChunks([small.subarray(0, 15)], decoder);
   decoder.push(small.subarray(15));
   t.is(decoder.next(), DecodeStatus.frame);
-  t.true(decoder.buffer.length <= KIB, 'the small frame was gathered in a small buffer');
+  t.true(decoder.buffer.length <= KIB, 'the small frame was reassembled in a small buffer');
 });
 
-test('frames inside a frame come as if by themselves, wherever the stream is cut', (t) => {
+test('frames nested in a batch frame are decoded individually, wherever the stream is split', (t) => {
   const inner = [decoded('PING', 2, numbered(3)), decoded('PING', 3, numbered(0)), decoded('GETK', 4, numbered(40))];
   const stream = encode([decoded('BTCH', 1, encode(inner)), decoded('PING', 5, numbered(7))]);
   for (let cut = 0; cut <= stream.length; cut += 1) {

@@ -7,7 +7,7 @@ import { FakeChannel } from '../helpers/fake-channel.ts';
 import fc from '../helpers/fast-check.ts';
 import { ManualTurn } from '../helpers/manual-turn.ts';
 
-/** Above this size a buffer is given back when it has been sent. */
+/** The writer releases a buffer above this size after sending it. */
 const KEPT_BYTES_MAX = 1024 * 1024;
 
 interface Bench {
@@ -36,7 +36,7 @@ function ping(writer: FrameWriter, messageId: number, body: Uint8Array = new Uin
   writer.end();
 }
 
-test('a frame has its length, opcode, message id and fields, big-endian', (t) => {
+test('the writer encodes the length, opcode, message ID and fields of a frame in big-endian order', (t) => {
   const { writer, channel, manual } = bench();
   writer.begin(PING, 0xfffefdfc);
   writer.u8(0x01);
@@ -50,7 +50,7 @@ test('a frame has its length, opcode, message id and fields, big-endian', (t) =>
   t.is(Buffer.from(channel.sent).toString('hex'), `00000017${Buffer.from('PING').toString('hex')}fffefdfc${body}`);
 });
 
-test('all frames of a turn leave in one write', (t) => {
+test('all frames of one event loop turn are sent in a single write', (t) => {
   const { writer, channel, manual } = bench();
   for (let id = 1; id <= 100; id += 1) ping(writer, id);
   t.is(channel.writes, 0);
@@ -64,7 +64,7 @@ test('all frames of a turn leave in one write', (t) => {
   );
 });
 
-test('an abandoned frame leaves nothing behind', (t) => {
+test('an abandoned frame leaves no bytes in the output', (t) => {
   const { writer, channel, manual } = bench();
   ping(writer, 1);
   writer.begin(PONG, 2);
@@ -76,7 +76,7 @@ test('an abandoned frame leaves nothing behind', (t) => {
   t.deepEqual(channel.sent, new Uint8Array(Buffer.concat([frame('PING', 1), frame('PING', 3)])));
 });
 
-test('a turn whose only frame was abandoned writes nothing', (t) => {
+test('nothing is written if the only frame of an event loop turn was abandoned', (t) => {
   const { writer, channel, manual } = bench();
   writer.begin(PONG, 2);
   writer.abandon();
@@ -87,7 +87,7 @@ test('a turn whose only frame was abandoned writes nothing', (t) => {
   t.is(channel.writes, 1);
 });
 
-test('while the channel holds one buffer, frames go into the other', (t) => {
+test('while one buffer is being sent, the writer collects new frames in a second buffer', (t) => {
   const { writer, channel, manual } = bench();
   channel.holds = true;
   ping(writer, 1, new Uint8Array(50).fill(1));
@@ -96,7 +96,7 @@ test('while the channel holds one buffer, frames go into the other', (t) => {
   ping(writer, 2, new Uint8Array(50).fill(2));
   manual.end();
   ping(writer, 3, new Uint8Array(50).fill(3));
-  t.is(channel.writes, 1, 'nothing more is handed over before the first has left');
+  t.is(channel.writes, 1, 'the second write waits until the first has completed');
   t.is(writer.queuedBytes, 3 * 62);
   channel.holds = false;
   channel.drain();
@@ -113,7 +113,7 @@ test('while the channel holds one buffer, frames go into the other', (t) => {
   );
 });
 
-test('two buffers are enough, however often they take turns', (t) => {
+test('the writer alternates between two buffers and never allocates a third', (t) => {
   const { writer, channel, manual } = bench();
   const buffers = new Set<Uint8Array>();
   channel.holds = true;
@@ -131,7 +131,7 @@ test('two buffers are enough, however often they take turns', (t) => {
 });
 
 for (const holds of [false, true]) {
-  test(`a buffer that grew large is given back, when the channel ${holds ? 'held it' : 'took it at once'}`, (t) => {
+  test(`the writer releases an oversized buffer after ${holds ? 'a delayed' : 'an immediate'} write`, (t) => {
     const { writer, channel, manual } = bench();
     channel.holds = holds;
     ping(writer, 1, new Uint8Array(2 * KEPT_BYTES_MAX).fill(5));
@@ -150,7 +150,7 @@ for (const holds of [false, true]) {
   });
 }
 
-test('frames of any size come out as they went in, whenever the channel holds and drains', (t) => {
+test('frames of random sizes are sent intact and in order under random backpressure', (t) => {
   const size = fc.oneof({ weight: 9, arbitrary: fc.nat(200) }, { weight: 1, arbitrary: fc.nat(70_000) });
   const step = fc.record({ size, endTurn: fc.boolean(), holds: fc.boolean(), drain: fc.boolean() });
   fc.assert(
@@ -174,7 +174,7 @@ test('frames of any size come out as they went in, whenever the channel holds an
   );
 });
 
-test('very many bytes leave in slices, each when the one before was taken', (t) => {
+test('a very large buffer is written in slices, each after the previous one has drained', (t) => {
   const { writer, channel, manual } = bench();
   channel.holds = true;
   const bytes = new Uint8Array(1024 * 1024).map((_, index) => index % 251);
@@ -192,7 +192,7 @@ test('very many bytes leave in slices, each when the one before was taken', (t) 
     left,
     [...left].sort((a, b) => b - a),
   );
-  t.is(new Set(left).size, left.length, 'every slice that was taken is seen');
+  t.is(new Set(left).size, left.length, 'queuedBytes changes after every slice');
   t.is(writer.queuedBytes, 0);
   t.deepEqual(decodeChunks([channel.sent])[0]?.body, bytes);
 });

@@ -1,6 +1,6 @@
 /**
- * Frames of each version, kept for ever: whatever version this code has come to, it reads them as it did when they were
- * made, and while it speaks that version it still writes them so. A frame in a folder of golden/ is never changed, only added.
+ * Tests the recorded frames of every protocol version. The code must always decode them to the same fields, and must
+ * encode them to the same bytes while it supports their version. Add frames to golden/, but never change one.
  */
 import { createHmac } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -26,7 +26,9 @@ interface Golden {
   readonly messageId: number;
   readonly what: string;
   readonly fields: Fields;
-  /** Fields have come behind it: it is read, and no longer written. */
+  /**
+   * True if fields have since been appended to this frame, so that this form is still decoded but no longer encoded.
+   */
   readonly isFormer?: boolean;
 }
 
@@ -46,36 +48,36 @@ function frameOf(file: string): DecodedFrame {
 }
 
 for (const { file, opcode, messageId, what, fields, isFormer = false } of manifest) {
-  test(`${opcode}, ${what}: is read as ever`, (t) => {
+  test(`the golden ${opcode} frame ${file} decodes to its recorded fields`, (t) => {
     const frame = frameOf(file);
     t.is(frame.opcode, opcode);
     t.is(frame.messageId, messageId);
-    t.deepEqual((bodyCodecs[opcode] as BodyCodec).read(frame.body), fields);
+    t.deepEqual((bodyCodecs[opcode] as BodyCodec).read(frame.body), fields, what);
   });
   if (isFormer) continue;
-  test(`${opcode}, ${what}: is written as ever`, (t) => {
+  test(`encoding the fields of the golden ${opcode} frame ${file} yields its recorded bytes`, (t) => {
     const written = encoded((writer) => writeFrame(writer, opcode, messageId, fields));
-    t.is(hex(written), hex(bytesOf(file)));
+    t.is(hex(written), hex(bytesOf(file)), what);
   });
 }
 
-test('version 1 is still understood', (t) => {
+test('protocol version 1 is still supported', (t) => {
   t.is(PROTOCOL_VERSION_OLDEST, 1);
 });
 
-test('there is a frame of every opcode', (t) => {
+test('every opcode has a golden frame', (t) => {
   const known = Object.entries(opcodes).flatMap(([name, opcode]) => (typeof opcode === 'number' ? [name] : []));
   t.deepEqual([...new Set(manifest.map(({ opcode }) => opcode))].sort(), known.sort());
 });
 
-test('every file is in the manifest', (t) => {
+test('the manifests list exactly the golden files that exist', (t) => {
   const files = versions.flatMap((version) =>
     readdirSync(new URL(version, folder)).flatMap((name) => (name.endsWith('.hex') ? [`${version}/${name}`] : [])),
   );
   t.deepEqual(files.sort(), manifest.map(({ file }) => file).sort());
 });
 
-test('the proofs are those of the secret', (t) => {
+test('the golden version 1 login proofs are HMACs computed with the secret', (t) => {
   const proof = (side: string): string => {
     const hmac = createHmac('sha256', 'golden secret').update(side);
     return hmac.update(frameOf('v1/helo.hex').body).update(frameOf('v1/chal.hex').body).digest('hex');
@@ -85,7 +87,7 @@ test('the proofs are those of the secret', (t) => {
   for (const file of ['v1/wlcm.hex', 'v1/wlcm-member.hex']) t.is(fields(file).proof, proof('callee'));
 });
 
-test('the proofs between nodes of version 2 are those of the secret, and name the node called', (t) => {
+test('the golden version 2 proofs between nodes are HMACs that cover the address of the called node', (t) => {
   const proof = (side: string, ...parts: readonly Uint8Array[]): Uint8Array => {
     return createHmac('sha256', 'golden secret').update(side).update(Buffer.concat(parts)).digest();
   };
@@ -101,18 +103,18 @@ const requests =
   'GETK PUTK CASK DELK INCR TTLK RATE ATOM MGET POLL LCKK ULKK CNCL ATCH KEEP CLOS RNGE SCAN XPRT HASH BTCH PING STAT CLUS TABL'.split(
     ' ',
   );
-/** What a node answers when it does not understand. */
+/** The error codes with which a node rejects a request that it cannot parse. */
 const misunderstood = [codes.KV_BAD_FRAME, codes.KV_UNKNOWN_OPCODE, codes.KV_BAD_REQUEST].map(({ wire }) => wire);
 
 for (const { file, opcode, what } of manifest.filter(
   (golden) => requests.includes(golden.opcode) && golden.file !== 'v1/tabl-pushed.hex',
 )) {
-  test(`${opcode}, ${what}: a node understands it`, (t) => {
+  test(`a node parses and replies to the golden ${opcode} request ${file}`, (t) => {
     const connection = new ScriptedNode({ partitions: 256 }).connect();
     t.is(decodeOne(connection.send(bytesOf('v1/helo.hex'))).opcode, 'WLCM');
     if (file === 'v1/putk-uploaded.hex') connection.send(uploadedPieces());
     const replies = decodeChunks([connection.send(bytesOf(file))]);
-    t.true(replies.length > 0, 'it is answered');
+    t.true(replies.length > 0, `the node replies to: ${what}`);
     for (const reply of replies) {
       const isRefused = reply.opcode === 'FAIL' && misunderstood.includes(Buffer.from(reply.body).readUInt16BE(0));
       t.false(isRefused, Buffer.from(reply.body).toString('latin1', 2));
@@ -120,7 +122,7 @@ for (const { file, opcode, what } of manifest.filter(
   });
 }
 
-/** The value that putk-uploaded.hex names: the first piece, then stge.hex in its place. */
+/** Returns the upload that putk-uploaded.hex refers to, with stge.hex as its middle chunk. */
 function uploadedPieces(): Uint8Array {
   const piece = (offset: number, bytes: number): Uint8Array =>
     encoded((writer) =>
@@ -131,7 +133,7 @@ function uploadedPieces(): Uint8Array {
   return new Uint8Array(Buffer.concat([piece(0, 65_536), golden, piece(goldenEnd, 70_000 - goldenEnd)]));
 }
 
-test('a backup takes the entries of APND', (t) => {
+test('a backup accepts the log entries of the golden APND frame', (t) => {
   const { body } = frameOf('v1/apnd.hex');
   const kept = new PartitionReplica(3, (takeUpload) => new PartitionState(new Arena(), takeUpload));
   const backup = new PartitionBackup(kept, 1_750_000_007, 0);
@@ -146,11 +148,11 @@ test('a backup takes the entries of APND', (t) => {
   t.is(kept.applied, 1, 'the barrier is committed, the put is not');
 });
 
-test('the command of PROP is one of the cluster map', (t) => {
+test('the body of the golden PROP frame decodes to a cluster map command', (t) => {
   const command = { kind: 'down', slot: 2, incarnation: '0102030405060708', nowMs: 1_750_000_009_000 };
   t.deepEqual(decodeCommand(frameOf('v1/prop.hex').body), command);
 });
 
-test('the body of GONE is a cluster map', (t) => {
+test('the body of the golden GONE frame decodes to a cluster map', (t) => {
   t.deepEqual(decodeMap(frameOf('v3/gone.hex').body)?.removed, [2]);
 });

@@ -58,7 +58,7 @@ const anyWelcome: fc.Arbitrary<codec.Welcome> = fc.record({
   address: text,
 });
 
-test('HELO reads back as it was written', (t) => {
+test('a HELO frame survives an encode/decode round trip', (t) => {
   fc.assert(
     fc.property(anyHello, (fields) => {
       t.deepEqual(codec.decodeHello(encodedBody((writer) => codec.encodeHello(writer, fields))), fields);
@@ -66,7 +66,7 @@ test('HELO reads back as it was written', (t) => {
   );
 });
 
-test('WLCM and TABL read back as they were written', (t) => {
+test('WLCM and TABL frames survive an encode/decode round trip', (t) => {
   fc.assert(
     fc.property(anyWelcome, (fields) => {
       t.deepEqual(codec.decodeWelcome(encodedBody((writer) => codec.encodeWelcome(writer, fields))), fields);
@@ -78,7 +78,7 @@ test('WLCM and TABL read back as they were written', (t) => {
 const nonce = new Uint8Array(16).fill(3);
 const members = ['10.0.0.1:6234', '10.0.0.2:6234'];
 
-test('HELO has the layout of docs/reference/protocol.md', (t) => {
+test("a client's HELO is encoded as docs/reference/protocol.md specifies", (t) => {
   const fields = {
     versionOldest: 1,
     version: 2,
@@ -94,7 +94,7 @@ test('HELO has the layout of docs/reference/protocol.md', (t) => {
   t.deepEqual(Buffer.from(body), hello({ version: 2, flags: 1, nonce, name: 'höst:1' }));
 });
 
-test('HELO of a client that says whose sessions it speaks of', (t) => {
+test("a client's HELO can carry the prefix of its session IDs, and is rejected if that is truncated", (t) => {
   const owner = Uint8Array.of(8, 7, 6, 5, 4, 3, 2, 1);
   const parts = { versionOldest: 1, version: 1, role: 0, flags: 1, nonce, cluster: 'keyval', name: 'n', peer: null };
   const body = encodedBody((writer) => codec.encodeHello(writer, { ...parts, owner }));
@@ -105,7 +105,7 @@ test('HELO of a client that says whose sessions it speaks of', (t) => {
 
 const headOfNode = { versionOldest: 1, version: 1, flags: 0, nonce, cluster: 'keyval', name: 'n', owner: null };
 
-test('HELO of a node has the layout of docs/reference/protocol.md', (t) => {
+test("a node's HELO is encoded as docs/reference/protocol.md specifies", (t) => {
   const peer = {
     incarnation: new Uint8Array(8).fill(9),
     address: '10.0.0.2:6234',
@@ -153,37 +153,37 @@ const welcome = {
   address: 'a:1',
 };
 const welcomeBody = encodedBody((writer) => codec.encodeWelcome(writer, welcome));
-/** Lengths at which a body of a former node ends: the fields behind came one after the other. */
+/** The body lengths that older nodes send. Later versions appended the remaining fields one at a time. */
 const helloEnds = [helloBody.length - 9, helloBody.length - 3];
 const welcomeEnds = [welcomeBody.length - 13, welcomeBody.length - 7, welcomeBody.length - 4];
 
-test('a body cut anywhere, but where a former version ended it, is KV_BAD_REQUEST', (t) => {
+test('a truncated HELO or WLCM fails with KV_BAD_REQUEST, unless it ends where an older version did', (t) => {
   for (let end = 0; end < helloBody.length; end += 1)
     if (!helloEnds.includes(end)) cutShort(t, () => codec.decodeHello(helloBody.subarray(0, end)));
   for (let end = 0; end < welcomeBody.length; end += 1)
     if (!welcomeEnds.includes(end)) cutShort(t, () => codec.decodeWelcome(welcomeBody.subarray(0, end)));
 });
 
-test('a node without an id belongs to no cluster', (t) => {
+test('a HELO or WLCM from an older node decodes with node ID 0 and an empty cluster ID', (t) => {
   const former = codec.decodeHello(helloBody.subarray(0, helloEnds[0]));
   t.deepEqual(former.peer, { ...peer, nodeId: 0, clusterId: '' });
   const { nodeId, clusterId, address } = codec.decodeWelcome(welcomeBody.subarray(0, welcomeEnds[0]));
   t.deepEqual([nodeId, clusterId, address], [0, '', '']);
 });
 
-test('what a later version appends is ignored', (t) => {
+test('the HELO decoder ignores trailing bytes that a later version may append', (t) => {
   const body = Buffer.concat([hello(), Buffer.from('appended')]);
   t.is(codec.decodeHello(body).name, 'raw');
 });
 
-test('a text that is not UTF-8 is KV_BAD_REQUEST', (t) => {
+test('a HELO with invalid UTF-8 fails with KV_BAD_REQUEST', (t) => {
   const body = hello({ name: 'aaaa' });
   body.fill(0xff, body.length - 4);
   const error = t.throws(() => codec.decodeHello(body), { instanceOf: KeyvalError });
   t.is(error?.code, 'KV_BAD_REQUEST');
 });
 
-test('a text longer than its length byte can say is cut behind a whole character', (t) => {
+test('a HELO name longer than 255 bytes is truncated at a character boundary', (t) => {
   const fields = {
     versionOldest: 1,
     version: 1,
@@ -199,7 +199,7 @@ test('a text longer than its length byte can say is cut behind a whole character
   t.is(codec.decodeHello(body).name, 'é'.repeat(127));
 });
 
-test('no garbage makes the decoders do anything but read or refuse', (t) => {
+test('the login decoders either decode random bytes or throw a KeyvalError', (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (garbage) => {
       for (const decode of [codec.decodeHello, codec.decodeWelcome, codec.decodeTable]) {
@@ -214,7 +214,7 @@ test('no garbage makes the decoders do anything but read or refuse', (t) => {
   t.pass();
 });
 
-test('WLCM ends with the commander from version 5 on, and is unchanged below', (t) => {
+test("WLCM ends with the commander's address from version 5 on, and omits it in version 4", (t) => {
   const encode = (fields: codec.Welcome): Buffer =>
     Buffer.from(encodedBody((writer) => codec.encodeWelcome(writer, fields)));
   for (const commander of ['b:2', '']) {
@@ -225,14 +225,14 @@ test('WLCM ends with the commander from version 5 on, and is unchanged below', (
   }
 });
 
-test("WLCM has the cluster's lease limit after the commander", (t) => {
+test("WLCM carries the cluster's maximum lease after the commander's address", (t) => {
   const fields = { ...welcome, version: 5, commander: '', maxLeaseMs: 5000 };
   const body = Buffer.from(encodedBody((writer) => codec.encodeWelcome(writer, fields)));
   t.is(body.subarray(welcomeBody.length).toString('hex'), '0000001388');
   t.is(codec.decodeWelcome(body).maxLeaseMs, 5000);
 });
 
-test('HELO carries a target or a relayed user from version 5, and earlier callers may set those flags freely', (t) => {
+test('HELO carries a relay target or a relayed user from version 5 on, and version 4 ignores those flags', (t) => {
   fc.assert(
     fc.property(anyHello, text, text, (fields, target, onBehalfOf) => {
       const client = { ...fields, version: 5, role: codec.Role.client, peer: null, owner: new Uint8Array(8) };
@@ -245,7 +245,7 @@ test('HELO carries a target or a relayed user from version 5, and earlier caller
   );
 });
 
-test('a relayed WLCM names the relay whatever the version of the target', (t) => {
+test('a relayed WLCM carries the address of the relay in both version 4 and version 5', (t) => {
   fc.assert(
     fc.property(anyWelcome, text, (fields, relayedBy) => {
       for (const welcome of [

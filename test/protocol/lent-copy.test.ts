@@ -10,7 +10,7 @@ function body(stamp: number, lentMs = 1000): Uint8Array {
   return bytes;
 }
 
-test('P2: a copy counts from its request, whenever the answer and new values come', (t) => {
+test('P2: a cached copy of a hot key ages from the time of its request, and updates do not extend its life', (t) => {
   const copy = new LentCopy(body(5), { askedMs: 0, askedUnixMs: 0 }, 300);
   t.is(copy.ageMs(500, 0), 600);
   copy.update(body(7, 9000), 700);
@@ -19,7 +19,7 @@ test('P2: a copy counts from its request, whenever the answer and new values com
   t.deepEqual([copy.ageMs(799, 0), copy.ageMs(800, -5000), copy.ageMs(750, 800)], [959, -1, -1]);
 });
 
-test('a body that is shorter than its fields say is no copy', (t) => {
+test('isCopy rejects a body that is shorter than its fields require', (t) => {
   const bytes = body(1);
   t.true(isCopy(bytes, 0, bytes.length));
   t.false(isCopy(bytes, 0, bytes.length - 1));

@@ -1,4 +1,7 @@
-/** Two nodes prove to each other which of them is meant, and what a relay between them can make of it: nothing. */
+/**
+ * Tests mutual authentication between nodes. The proofs cover the called node's address, so a man in the middle cannot
+ * redirect a login.
+ */
 import { createHmac } from 'node:crypto';
 import test from 'ava';
 import { type Code, KeyvalError } from '../../src/errors.ts';
@@ -15,13 +18,13 @@ const [ANNA, BERTA, CARLA] = ['10.0.0.1:6234', '10.0.0.2:6234', '10.0.0.3:6234']
 const TABLE = { version: 1, partitions: 1, self: 0, members: [BERTA], primaries: Uint16Array.of(0) };
 
 interface Choices {
-  /** Newest version that it speaks. */
+  /** The newest protocol version that the node supports. */
   readonly version?: number;
   readonly clusterVersion?: number;
   readonly secret?: Uint8Array | null;
 }
 
-/** A node that calls `callee`. */
+/** Returns the calling side of a login to `callee`. */
 function calling(callee: string, { version = 2, clusterVersion = 2, secret = SECRET }: Choices = {}): Caller {
   const identity = { address: ANNA, nodeId: 1, clusterId: 'c1', partitions: 1, replicas: 1, members: [ANNA] };
   const peer = { incarnation: new Uint8Array(8), ...identity };
@@ -29,7 +32,7 @@ function calling(callee: string, { version = 2, clusterVersion = 2, secret = SEC
   return new Caller({ ...fields, version, clusterVersion }, secret, systemCrypto, systemRandom, callee);
 }
 
-/** The node at `address`, as login-handler.ts drives it. */
+/** The called node at `address`. It drives `Callee` in the same way as login-handler.ts. */
 class Called {
   readonly #address: string;
   readonly #version: number;
@@ -82,7 +85,7 @@ function hear(caller: Caller, { opcode, body }: Pick<DecodedFrame, 'opcode' | 'b
   return welcome ?? decodeOne(answer);
 }
 
-/** Hands everything on, as it comes. */
+/** Runs a login and forwards every frame unchanged. */
 function login(caller: Caller, called: Called): Welcome {
   const challenge = called.hello(started(caller)) as DecodedFrame;
   return hear(caller, called.prove(hear(caller, challenge) as DecodedFrame)) as Welcome;
@@ -98,11 +101,11 @@ function codeOf(run: () => unknown): Code | 'let in' {
   }
 }
 
-test('two nodes that mean each other', (t) => {
+test('a node logs in to another node that has the expected address and the same secret', (t) => {
   t.is(login(calling(BERTA), new Called(BERTA)).address, BERTA);
 });
 
-test('the proofs are HMAC-SHA256 over what was said, the address of the node called among it', (t) => {
+test('the proofs between nodes are HMAC-SHA256 over the handshake, including the called address', (t) => {
   const [caller, called] = [calling(BERTA), new Called(BERTA)];
   const hello = started(caller);
   const challenge = called.hello(hello) as DecodedFrame;
@@ -120,7 +123,7 @@ test('the proofs are HMAC-SHA256 over what was said, the address of the node cal
   t.deepEqual(decodeWelcome(body).proof, hmac('node callee', ofCaller, body.subarray(0, 10), body.subarray(42)));
 });
 
-test('a login that is handed on to another node, or back to its caller: neither side takes it', (t) => {
+test('both sides reject a login that is redirected to another node or reflected to its caller', (t) => {
   for (const address of [CARLA, ANNA]) {
     const [caller, called] = [calling(BERTA), new Called(address)];
     const proof = hear(caller, called.hello(started(caller)) as DecodedFrame) as DecodedFrame;
@@ -128,7 +131,7 @@ test('a login that is handed on to another node, or back to its caller: neither 
       codeOf(() => called.prove(proof)),
       'KV_CONFIG_MISMATCH',
     );
-    // The relay says that it is the other one who was meant.
+    // The man in the middle replaces the called address with that of the node it redirects to.
     const body = Buffer.concat([proof.body.subarray(0, 32), Buffer.of(address.length), Buffer.from(address)]);
     t.is(
       codeOf(() => new Called(address).prove({ ...proof, body })),
@@ -145,12 +148,12 @@ test('a login that is handed on to another node, or back to its caller: neither 
   }
 });
 
-/** What a relay makes of a challenge for which no name has to be given. */
+/** Downgrades a challenge to version 1, whose proof does not cover the called address. */
 function plain({ opcode, body }: DecodedFrame): Pick<DecodedFrame, 'opcode' | 'body'> {
   return { opcode, body: body.subarray(0, 16) };
 }
 
-test('while some member may be older, the proof that names nobody is given, and no newer node takes it', (t) => {
+test('in a version 1 cluster, a caller answers a downgraded challenge, but a newer node rejects that proof', (t) => {
   const [caller, called] = [calling(BERTA, { clusterVersion: 1 }), new Called(CARLA)];
   const proof = hear(caller, plain(called.hello(started(caller)) as DecodedFrame)) as DecodedFrame;
   t.is(
@@ -159,7 +162,7 @@ test('while some member may be older, the proof that names nobody is given, and 
   );
 });
 
-test('once all are newer, nobody is given it', (t) => {
+test('in a version 2 cluster, a caller rejects a downgraded challenge with KV_VERSION', (t) => {
   const [caller, called] = [calling(BERTA), new Called(CARLA)];
   const challenge = called.hello(started(caller)) as DecodedFrame;
   t.is(
@@ -168,7 +171,7 @@ test('once all are newer, nobody is given it', (t) => {
   );
 });
 
-test('WLCM cannot be changed on its way', (t) => {
+test('a caller rejects a WLCM frame that was modified in transit', (t) => {
   for (const at of [1, 2, 50, -1]) {
     const [caller, called] = [calling(BERTA), new Called(BERTA)];
     const proof = hear(caller, called.hello(started(caller)) as DecodedFrame) as DecodedFrame;
@@ -184,7 +187,7 @@ test('WLCM cannot be changed on its way', (t) => {
   }
 });
 
-test('nodes of version 1 are let in, and let in, until all members are newer', (t) => {
+test('version 1 and version 2 nodes can log in to each other until the cluster version is 2', (t) => {
   t.is(login(calling(BERTA, { clusterVersion: 1 }), new Called(BERTA, { version: 1 })).version, 1);
   t.is(login(calling(BERTA, { version: 1, clusterVersion: 1 }), new Called(BERTA)).version, 1);
   t.is(
@@ -193,7 +196,7 @@ test('nodes of version 1 are let in, and let in, until all members are newer', (
   );
 });
 
-test('without a secret, too, a node is told that it is too old', (t) => {
+test('a caller in a version 2 cluster rejects a version 1 node with KV_VERSION even without a secret', (t) => {
   const [caller, called] = [calling(BERTA, { secret: null }), new Called(BERTA, { version: 1, secret: null })];
   t.is(called.hello(started(caller)), null);
   t.is(

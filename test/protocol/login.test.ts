@@ -15,11 +15,11 @@ const SECRET = Buffer.from('a secret of the cluster');
 const OTHER_SECRET = Buffer.from('another secret');
 const FIELDS = { role: 0, flags: 1, cluster: 'keyval', name: 'test', owner: null, peer: null };
 const NODE = { nodeId: 7, clusterId: 'c1c2c3c4c5c6c7c8', address: 'a:1' };
-/** What a client is asked for: a proof as in version 1. */
+/** The challenge version for clients, which always send the version 1 proof. */
 const PLAIN = 1;
 const TABLE = { version: 1, partitions: 1, self: 0, members: ['a:1'], primaries: Uint16Array.of(0) };
 
-/** Fills with one byte, so that each side's nonce can be told apart. */
+/** Returns a generator that repeats one byte, so that the nonces of the two sides are distinguishable. */
 function fixedRandom(byte: number): Random {
   return { u32: () => byte, fill: (target) => void target.fill(byte) };
 }
@@ -33,7 +33,7 @@ function callee(secret: Uint8Array | null, byte = 101): Callee {
 }
 
 interface Said {
-  /** The one frame written, or null. */
+  /** The frame that was written, or null if there was none. */
   readonly frame: DecodedFrame | null;
   readonly bytes: Uint8Array;
 }
@@ -63,7 +63,7 @@ function proofIn(welcome: Uint8Array): Uint8Array {
   return decodeWelcome(decodeOne(welcome).body).proof;
 }
 
-/** Plays a login to its end. Gives what was said. */
+/** Runs a complete login and returns the frames that were exchanged. */
 function login(from: Caller, to: Callee): { hello: Said; challenge: Said; proof: Said; welcome: Uint8Array } {
   const hello = said((writer) => from.start(writer));
   const challenge = said((writer) => void to.hello(hello.frame?.body as Uint8Array, PLAIN, writer));
@@ -83,7 +83,7 @@ function refuses(
   t.is((error as KeyvalError).code, code);
 }
 
-test('without a secret the node welcomes at once', (t) => {
+test('a node without a secret accepts a login without a challenge', (t) => {
   const [from, to] = [caller(null), callee(null)];
   const hello = said((writer) => from.start(writer));
   t.is(hello.frame?.opcode, 'HELO');
@@ -93,19 +93,19 @@ test('without a secret the node welcomes at once', (t) => {
   t.deepEqual(hear(from, welcomeOf(to)).welcome?.table, TABLE);
 });
 
-test('HELO names the versions, the cluster and a nonce', (t) => {
+test('HELO carries the supported versions, the cluster name and a nonce', (t) => {
   const hello = decodeHello(said((writer) => caller(null, 5).start(writer)).frame?.body as Uint8Array);
   t.deepEqual(hello, { ...FIELDS, versionOldest: 1, version: PROTOCOL_VERSION, nonce: new Uint8Array(16).fill(5) });
 });
 
-test('with a secret each side proves itself to the other', (t) => {
+test('with a shared secret, the login succeeds after a challenge and a proof', (t) => {
   const { challenge, proof } = login(caller(SECRET), callee(SECRET));
   t.is(challenge.frame?.opcode, 'CHAL');
   t.deepEqual(challenge.frame?.body, new Uint8Array(16).fill(101));
   t.is(proof.frame?.opcode, 'PROV');
 });
 
-test('a proof is HMAC-SHA256 over the side, the whole HELO body and the nonce of the node', (t) => {
+test("a login proof is HMAC-SHA256 over the side's label, the HELO body and the node's nonce", (t) => {
   const to = callee(SECRET);
   const { hello, challenge, proof } = login(caller(SECRET), to);
   const expected = (side: string): Uint8Array => {
@@ -117,7 +117,7 @@ test('a proof is HMAC-SHA256 over the side, the whole HELO body and the nonce of
   t.deepEqual(proofIn(welcomeOf(to)), expected('callee'));
 });
 
-test('a caller proves the secret as it was given, and the node answers in the same spelling', (t) => {
+test("if the caller's secret has a BOM and a line ending, both sides compute their proofs with that form", (t) => {
   const given = Buffer.from(`\ufeff${SECRET}\r\n`);
   const { hello, challenge, proof, welcome } = login(caller(given), callee(SECRET));
   const expected = (side: string): Uint8Array => {
@@ -129,24 +129,24 @@ test('a caller proves the secret as it was given, and the node answers in the sa
   t.deepEqual(proofIn(welcome), expected('callee'));
 });
 
-test('a wrong secret is refused by the node', (t) => {
+test('a node rejects a wrong secret with KV_UNAUTHORIZED', (t) => {
   refuses(t, 'KV_UNAUTHORIZED', () => login(caller(OTHER_SECRET), callee(SECRET)));
 });
 
-test('a caller without the secret is told that it needs one', (t) => {
+test('a caller without a secret fails with KV_UNAUTHORIZED when it is challenged', (t) => {
   const from = caller(null);
   const hello = said((writer) => from.start(writer));
   const challenge = said((writer) => void callee(SECRET).hello(hello.frame?.body as Uint8Array, PLAIN, writer));
   refuses(t, 'KV_UNAUTHORIZED', () => hear(from, challenge.bytes));
 });
 
-test('a node that has no secret is refused by a caller that has one', (t) => {
+test('a caller with a secret rejects a node that has none', (t) => {
   const from = caller(SECRET);
   said((writer) => from.start(writer));
   refuses(t, 'KV_UNAUTHORIZED', () => hear(from, welcomeOf(callee(null))));
 });
 
-test('a node that asks for a proof and cannot prove itself is refused', (t) => {
+test('a caller rejects a node that sends a challenge but proves a different secret', (t) => {
   const [from, to] = [caller(SECRET), callee(OTHER_SECRET)];
   const hello = said((writer) => from.start(writer));
   const challenge = said((writer) => void to.hello(hello.frame?.body as Uint8Array, PLAIN, writer));
@@ -154,14 +154,14 @@ test('a node that asks for a proof and cannot prove itself is refused', (t) => {
   refuses(t, 'KV_UNAUTHORIZED', () => hear(from, welcomeOf(to)));
 });
 
-test('a proof cannot be replayed: each login has new nonces', (t) => {
+test('a node rejects a proof that is replayed from another login', (t) => {
   const { hello, proof } = login(caller(SECRET, 1), callee(SECRET, 101));
   const later = callee(SECRET, 102);
   said((writer) => void later.hello(hello.frame?.body as Uint8Array, PLAIN, writer));
   refuses(t, 'KV_UNAUTHORIZED', () => later.proof(proof.frame?.body as Uint8Array));
 });
 
-test('the welcome of another login cannot be replayed to a caller', (t) => {
+test('a caller rejects a WLCM frame that is replayed from another login', (t) => {
   const { challenge, welcome } = login(caller(SECRET, 1), callee(SECRET, 101));
   const later = caller(SECRET, 2);
   said((writer) => later.start(writer));
@@ -169,24 +169,24 @@ test('the welcome of another login cannot be replayed to a caller', (t) => {
   refuses(t, 'KV_UNAUTHORIZED', () => hear(later, welcome));
 });
 
-test('the proof of one side is not the proof of the other', (t) => {
+test("a node rejects its own proof when it is reflected back as the caller's proof", (t) => {
   const to = callee(SECRET);
   const hello = said((writer) => caller(SECRET).start(writer));
   said((writer) => void to.hello(hello.frame?.body as Uint8Array, PLAIN, writer));
   refuses(t, 'KV_UNAUTHORIZED', () => to.proof(proofIn(welcomeOf(to))));
 });
 
-test('a HELO that was changed on its way is refused', (t) => {
+test('a node rejects the login if the HELO frame was modified in transit', (t) => {
   const [from, to] = [caller(SECRET), callee(SECRET)];
   const hello = said((writer) => from.start(writer));
   const changed = Uint8Array.from(hello.frame?.body as Uint8Array);
-  changed[5] = 0; // flags
+  changed[5] = 0; // This byte holds the flags.
   const challenge = said((writer) => void to.hello(changed, PLAIN, writer));
   const proof = hear(from, challenge.bytes);
   refuses(t, 'KV_UNAUTHORIZED', () => to.proof(proof.frame?.body as Uint8Array));
 });
 
-test('a proof of another length, or before HELO, is refused', (t) => {
+test('a node rejects a proof that has the wrong length or arrives before HELO', (t) => {
   const to = callee(SECRET);
   refuses(t, 'KV_UNAUTHORIZED', () => to.proof(new Uint8Array(PROOF_BYTES)));
   const hello = said((writer) => caller(SECRET).start(writer));
@@ -202,11 +202,11 @@ test('a proof of another length, or before HELO, is refused', (t) => {
   refuses(t, 'KV_UNAUTHORIZED', () => again.proof(longer));
 });
 
-test('a node without a secret takes no proof', (t) => {
+test('a node without a secret rejects any proof', (t) => {
   refuses(t, 'KV_UNAUTHORIZED', () => callee(null).proof(new Uint8Array(PROOF_BYTES)));
 });
 
-test('the caller refuses a challenge of the wrong length and any other frame', (t) => {
+test('a caller rejects a challenge of the wrong length or an unexpected frame with KV_BAD_FRAME', (t) => {
   for (const wrong of [frame('CHAL', 0, Buffer.alloc(15)), frame('CHAL', 0), frame('GOTK', 0), frame('HELO', 0)]) {
     const from = caller(SECRET);
     said((writer) => from.start(writer));
@@ -214,7 +214,7 @@ test('the caller refuses a challenge of the wrong length and any other frame', (
   }
 });
 
-test('what the node refuses with is what the caller throws', (t) => {
+test('a caller throws the code and message with which the node rejected the login', (t) => {
   const from = caller(null);
   said((writer) => from.start(writer));
   const fail = frame('FAIL', 0, Buffer.concat([u16(8), Buffer.from('another cluster')]));
@@ -223,7 +223,7 @@ test('what the node refuses with is what the caller throws', (t) => {
   t.is(error?.message, 'another cluster');
 });
 
-test('FAIL of a later version or cut short still reads as an error', (t) => {
+test('a FAIL frame that is truncated or has an unknown code still decodes to an error', (t) => {
   t.is(decodeFail(Buffer.concat([u16(60_000), Buffer.from('new')])).code, 'KV_INTERNAL');
   t.is(decodeFail(Buffer.from([0])).code, 'KV_BAD_FRAME');
   t.is(decodeFail(u16(19)).message, '');

@@ -1,4 +1,4 @@
-/** Datagrams by which nodes find each other. */
+/** Tests the multicast datagrams with which nodes discover each other. */
 import test from 'ava';
 import { systemCrypto } from '../../src/io/process/random.ts';
 import { decodeDatagram, encodeDatagram, QUESTION_BYTES } from '../../src/protocol/multicast-codec.ts';
@@ -10,7 +10,7 @@ const address = fc.option(fc.stringMatching(/^[a-z0-9.]{1,250}:1$/), { nil: null
 const cluster = fc.stringMatching(/^[A-Za-z0-9._-]{1,64}$/);
 const datagrams = fc.record({ nonce, cluster, address });
 
-test('what is written is read, by who has the same secret; no answer is as long as a question', (t) => {
+test('a discovery datagram decodes only with the same secret, and a reply is shorter than a query', (t) => {
   fc.assert(
     fc.property(datagrams, fc.constantFrom(secret, null), (datagram, key) => {
       const bytes = encodeDatagram(datagram, key, systemCrypto);
@@ -21,13 +21,13 @@ test('what is written is read, by who has the same secret; no answer is as long 
   );
 });
 
-test('the file of the secret may end with a line end', (t) => {
+test('a trailing line ending in the secret is ignored when a discovery datagram is verified', (t) => {
   const bytes = encodeDatagram({ nonce: new Uint8Array(16), cluster: 'kv', address: null }, secret, systemCrypto);
   const ofFile = new TextEncoder().encode('a secret of some length\r\n');
   t.not(decodeDatagram(bytes, ofFile, systemCrypto), null);
 });
 
-test('anything else is nothing', (t) => {
+test('random bytes are not accepted as a discovery datagram', (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 600 }), fc.boolean(), (noise, isMarked) => {
       if (isMarked) noise.set(new TextEncoder().encode('KVIAM').subarray(0, noise.length));

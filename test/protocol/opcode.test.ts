@@ -14,11 +14,11 @@ test('no two opcodes are the same', (t) => {
   t.is(new Set(named.map(([, opcode]) => opcode)).size, named.length);
 });
 
-test('an opcode is shown as its letters', (t) => {
+test('opcodeName returns the four letters of a known opcode', (t) => {
   for (const [letters, opcode] of named) t.is(opcodeName(opcode), letters);
 });
 
-test('what cannot be printed is shown in hexadecimal', (t) => {
+test('opcodeName returns hexadecimal for an opcode that is not four uppercase letters', (t) => {
   t.is(opcodeName(0), '0x00000000');
   t.is(opcodeName(-1), '0xffffffff');
   t.is(opcodeName(0x0a474554), '0x0a474554');

@@ -102,7 +102,7 @@ const WRITES: readonly Write[] = [
   },
 ];
 
-test('every write operation has a case', (t) => {
+test('every write operation in the operation table has a test case in this file', (t) => {
   const writes = operations.filter(({ entryKind }) => entryKind !== null).map(({ name }) => name);
   t.deepEqual([...new Set(WRITES.map(({ opcode }) => opcode))].sort(), writes.sort());
 });
@@ -148,19 +148,23 @@ for (const { opcode, variant = '', parts, rights, version, waitsForStore, send }
     }
   });
 
-  scenario(`${name} ${waitsForStore ? 'waits' : 'does not wait'} for the store`, { stores: THROUGH }, async (t, c) => {
-    await c.client.put('k', '1');
-    const lock = await c.client.lock('k');
-    await c.stored();
-    const mend = c.suffer('down');
-    const reply = send(c.client, lock);
-    t.is(await c.waits(reply), waitsForStore);
-    mend();
-    await reply;
-  });
+  scenario(
+    `${name} ${waitsForStore ? 'waits' : 'does not wait'} for a write-through store that is down`,
+    { stores: THROUGH },
+    async (t, c) => {
+      await c.client.put('k', '1');
+      const lock = await c.client.lock('k');
+      await c.stored();
+      const mend = c.suffer('down');
+      const reply = send(c.client, lock);
+      t.is(await c.waits(reply), waitsForStore);
+      mend();
+      await reply;
+    },
+  );
 }
 
-test('entry kinds are distinct, and requests that share one have the same layout and effects', (t) => {
+test('log entry kinds are unique, and requests of the same kind have the same layout and effects', (t) => {
   const kinds = [...Object.values(WriteKind), ...Object.values(EntryKind)];
   t.is(new Set(kinds).size, kinds.length);
   for (const kind of Object.values(WriteKind)) t.not(operationOfEntry(kind), null);
@@ -169,7 +173,7 @@ test('entry kinds are distinct, and requests that share one have the same layout
   }
 });
 
-test.serial('a node has a handler for every request in the table', async (t) => {
+test.serial('a node has a handler for every request in the operation table', async (t) => {
   const client = await RawClient.login((await readyNode(t)).address);
   t.teardown(() => client.destroy());
   t.is(codeIn(await client.request('NONE', 1)), 'KV_UNKNOWN_OPCODE');

@@ -1,4 +1,4 @@
-/** Raft on the wire: every message reads back, as these bytes, and nothing else is taken. */
+/** Tests the wire format of Raft messages: round trips, golden bytes and the rejection of malformed input. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import test from 'ava';
 import { ByteWriter } from '../../src/base/byte-writer.ts';
@@ -53,11 +53,11 @@ function encoded(message: Message): Uint8Array {
 for (const [type, body] of Object.entries(bodies) as [RaftMessageType, fc.Arbitrary<object>][]) {
   const message = fc.tuple(fc.record(between), body).map(([head, rest]) => ({ type, ...head, ...rest }) as Message);
 
-  test(`${type}: what is written reads back`, (t) => {
+  test(`a Raft ${type} message survives an encode/decode round trip`, (t) => {
     fc.assert(fc.property(message, (one) => t.deepEqual(decodeRaftMessage(type, encoded(one)), one)));
   });
 
-  test(`${type}: cut short or with more behind it, it is refused`, (t) => {
+  test(`a Raft ${type} message is rejected if truncated or followed by an extra byte`, (t) => {
     fc.assert(
       fc.property(message, fc.nat(), (one, at) => {
         const bytes = encoded(one);
@@ -68,7 +68,7 @@ for (const [type, body] of Object.entries(bodies) as [RaftMessageType, fc.Arbitr
     );
   });
 
-  test(`${type}: any bytes are a message or refused, nothing else`, (t) => {
+  test(`random bytes either decode as a Raft ${type} message or fail with KV_BAD_REQUEST`, (t) => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 80 }), (bytes) => {
         try {
@@ -81,7 +81,7 @@ for (const [type, body] of Object.entries(bodies) as [RaftMessageType, fc.Arbitr
   });
 }
 
-test('a count of entries that cannot be there is refused before anything is made', (t) => {
+test('a Raft append message is rejected if its entry count exceeds what the body can hold', (t) => {
   const writer = new ByteWriter();
   for (let left = 6; left > 0; left -= 1) writer.u48(1);
   writer.u32(0xffff_ffff);
@@ -120,7 +120,7 @@ const examples: readonly Message[] = [
 
 const golden = new URL('./raft-golden.txt', import.meta.url);
 
-test('the layout stays as it is', (t) => {
+test('the encoding of every Raft message matches the golden file', (t) => {
   const lines = examples.map((message) => `${message.type} ${Buffer.from(encoded(message)).toString('hex')}`);
   // biome-ignore lint/complexity/useLiteralKeys: an index signature
   if (process.env['UPDATE_GOLDEN'] === '1') writeFileSync(golden, `${lines.join('\n')}\n`);

@@ -127,12 +127,12 @@ class Session {
 
 const multiKeyRows = operations.filter(({ keys }) => keys !== null);
 
-test('every multi-key request has a case, which writes if the request can write', (t) => {
+test('every multi-key request has a test case, with a writing variant if the request can write', (t) => {
   t.deepEqual(Object.keys(CASES).sort(), multiKeyRows.map(({ name }) => name).sort());
   for (const { name, writesKey } of multiKeyRows) t.is(CASES[name]?.writing === null, writesKey === 'never', name);
 });
 
-test('a write has a list of keys exactly if its payload consists of keys', (t) => {
+test('a write operation defines a key list if and only if its payload consists of keys', (t) => {
   for (const { name, payload, keys } of operations)
     if (payload !== null) t.is(keys !== null, payload === Payload.keys, name);
 });
@@ -199,7 +199,7 @@ for (const row of multiKeyRows) {
     t.deepEqual([ephemeral.stored(FIRST), ephemeral.stored(SECOND)], [null, 'old']);
   });
 
-  test(`${name} counts its second key for memory admission and for rejections by the store`, (t) => {
+  test(`${name} includes its second key in the memory check and in the keys that a store may reject`, (t) => {
     const long = SECOND.padEnd(2000, 'x');
     const [short, body] = [bodyOf(row, writing(SECOND)), bodyOf(row, writing(long))];
     t.true(bytesAddedBy(row, body, 0, body.length) > bytesAddedBy(row, short, 0, short.length) + 1900);

@@ -1,13 +1,13 @@
-/** The send mutex beside a queue of names: whoever comes first holds it first, and one at a time. */
+/** Compares the send mutex with a FIFO queue as its model. */
 import test from 'ava';
 import { SendMutex } from '../../src/protocol/writer-queue.ts';
 import fc from '../helpers/fast-check.ts';
 
-test('any order of asking and letting go', async (t) => {
+test('the send mutex behaves like a FIFO queue for random sequences of acquire and release', async (t) => {
   const steps = fc.array(fc.boolean(), { maxLength: 60 });
   const run = fc.asyncProperty(steps, async (list) => {
     const mutex = new SendMutex();
-    const line: number[] = []; // the first one holds it
+    const line: number[] = []; // The first entry is the holder.
     const granted: number[] = [];
     const expected: number[] = [];
     let last = 0;

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { SendMutex } from '../../src/protocol/writer-queue.ts';
 
-test('who finds it free has it at once', async (t) => {
+test('a free send mutex can be acquired and is free again after release', async (t) => {
   const mutex = new SendMutex();
   t.false(mutex.held);
   await mutex.acquire();
@@ -10,7 +10,7 @@ test('who finds it free has it at once', async (t) => {
   t.false(mutex.held);
 });
 
-test('it is handed to the waiting in the order in which they came', async (t) => {
+test('the send mutex is granted to waiters in FIFO order', async (t) => {
   const mutex = new SendMutex();
   const order: number[] = [];
   await mutex.acquire();
@@ -25,7 +25,7 @@ test('it is handed to the waiting in the order in which they came', async (t) =>
   t.false(mutex.held);
 });
 
-test('handed over, it is never free in between', async (t) => {
+test('the send mutex stays held while it passes from one holder to the next waiter', async (t) => {
   const mutex = new SendMutex();
   await mutex.acquire();
   const second = mutex.acquire();
@@ -37,7 +37,7 @@ test('handed over, it is never free in between', async (t) => {
   t.false(mutex.held);
 });
 
-test('of many only one holds it at a time', async (t) => {
+test('only one of ten concurrent tasks holds the send mutex at a time', async (t) => {
   const mutex = new SendMutex();
   let holders = 0;
   const work = async (): Promise<void> => {

@@ -1,6 +1,6 @@
 /**
- * Why there is a send mutex: two writers on one socket, each writing its frame in several writes and waiting for the
- * socket in between. Without the mutex the pieces of one land inside the frame of the other.
+ * Shows why the send mutex exists. Two writers share a socket, and each writes its frame in several writes and waits
+ * for the socket in between. Without the mutex, the chunks of one writer end up inside the other's frame.
  */
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
@@ -19,7 +19,7 @@ const FRAMES_PER_WRITER = 20;
 const PIECES = 4;
 const PIECE_BYTES = 64 * 1024;
 
-/** Gives everything that `run` wrote to one end of a connection, as it arrived at the other. */
+/** Returns the chunks that arrive at one end of a TCP connection while `run` writes to the other. */
 async function sentOverTcp(run: (socket: Socket) => Promise<void>): Promise<Uint8Array[]> {
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -39,7 +39,7 @@ async function write(socket: Socket, bytes: Uint8Array): Promise<void> {
   if (!socket.write(bytes)) await once(socket, 'drain');
 }
 
-/** One frame in several writes: its header, then piece by piece. Its body is the writer's number, over and over. */
+/** Writes one frame in several writes: the header, then each chunk. The body repeats the writer's number. */
 async function writeFrame(socket: Socket, writer: number): Promise<void> {
   const piece = new Uint8Array(PIECE_BYTES).fill(writer);
   await write(socket, frame('PING', writer, new Uint8Array(0), 8 + PIECES * PIECE_BYTES));
@@ -62,7 +62,10 @@ interface Count {
   broken: number;
 }
 
-/** Whole: the body holds its writer's bytes and no others. A refused length ends the stream and counts as broken. */
+/**
+ * Counts intact and corrupt frames. An intact body contains only its writer's bytes. An invalid length ends the stream
+ * and counts as corrupt.
+ */
 function count(chunks: readonly Uint8Array[]): Count {
   const decoder = new FrameDecoder();
   const found: Count = { whole: 0, broken: 0 };
@@ -79,7 +82,7 @@ function count(chunks: readonly Uint8Array[]): Count {
   return found;
 }
 
-test('two writers on one socket: broken frames without the send mutex, whole with it', async (t) => {
+test('two writers on one socket corrupt frames without the send mutex, but not with it', async (t) => {
   const without = count(await sentOverTcp((socket) => twoWriters(socket, null)));
   t.true(without.broken > 0, 'without the mutex frames are broken');
   t.true(without.whole < 2 * FRAMES_PER_WRITER);
@@ -88,7 +91,7 @@ test('two writers on one socket: broken frames without the send mutex, whole wit
   t.deepEqual(withMutex, { whole: 2 * FRAMES_PER_WRITER, broken: 0 });
 });
 
-test('a writer queue keeps large values and small frames apart on a real socket', async (t) => {
+test('a writer queue delivers interleaved large values and small frames intact over a real socket', async (t) => {
   const value = new Uint8Array(40 * PIECE_BYTES).fill(7);
   const chunks = await sentOverTcp(async (socket) => {
     let queue: WriterQueue | null = null;
@@ -109,7 +112,7 @@ test('a writer queue keeps large values and small frames apart on a real socket'
   );
 });
 
-/** Two large values at once, and small frames all the while. */
+/** Sends two large values concurrently, and small frames in between. */
 async function sendMixed(queue: WriterQueue, value: Uint8Array): Promise<void> {
   const large = [sendFragments(queue, 1, value), sendFragments(queue, 2, value)];
   for (let id = 0; id < 200; id += 1) {

@@ -1,4 +1,4 @@
-/** The layout of a write: docs/reference/protocol.md has it, too. */
+/** Tests the layout of a write request, which docs/reference/protocol.md specifies. */
 import test from 'ava';
 import { readU16, readU32, readU48 } from '../../src/base/bytes.ts';
 import { KEY_BYTES_MAX } from '../../src/protocol/limits.ts';
@@ -49,7 +49,7 @@ function writeFrame(opcode: number, head: Head, key: Uint8Array, payload: Uint8A
   });
 }
 
-test('a write has the layout of docs/reference/protocol.md', (t) => {
+test('a write request is encoded as docs/reference/protocol.md specifies', (t) => {
   fc.assert(
     fc.property(opcodesOfWrites, anyHead, anyKey, fc.uint8Array({ maxLength: 300 }), (opcode, head, key, payload) => {
       const expected = bodies.write({
@@ -65,7 +65,7 @@ test('a write has the layout of docs/reference/protocol.md', (t) => {
   );
 });
 
-test('a write reads back through the offsets', (t) => {
+test("the codec's offsets locate every field of a write request", (t) => {
   fc.assert(
     fc.property(anyHead, anyKey, fc.uint8Array({ maxLength: 300 }), (head, key, payload) => {
       const { body } = decodeOne(writeFrame(op.PUTK, head, key, payload));
@@ -91,7 +91,7 @@ function readHead(body: Uint8Array): Head {
   };
 }
 
-test('the longest key fits', (t) => {
+test('a write request can carry a key of the maximum length', (t) => {
   const key = new Uint8Array(KEY_BYTES_MAX).fill(0xff);
   const head = readHead(new Uint8Array(write.WRITE_KEY));
   const { body } = decodeOne(writeFrame(op.DELK, head, key, new Uint8Array(0)));
@@ -99,14 +99,18 @@ test('the longest key fits', (t) => {
   t.is(body.length, write.WRITE_KEY + KEY_BYTES_MAX);
 });
 
-test('L9: a fence is read as it was written, wherever it stands', (t) => {
+test('L9: the fencing token and lock key of a write decode correctly after any payload', (t) => {
   const any = fc.property(
     fc.uint8Array({ maxLength: 40 }),
     fc.uint8Array({ maxLength: 300 }),
     fc.bigInt({ min: 0n, max: 2n ** 63n - 1n }),
     (before, lockKey, token) => {
       const bytes = Buffer.concat([before, lockKey, fenceTail(token, lockKey.length)]);
-      t.deepEqual(bytes.subarray(before.length), bodies.fence(token, lockKey), 'as docs/reference/protocol.md has it');
+      t.deepEqual(
+        bytes.subarray(before.length),
+        bodies.fence(token, lockKey),
+        'the layout matches docs/reference/protocol.md',
+      );
       t.is(fenceLength(bytes, before.length, bytes.length), bytes.length - before.length);
       t.is(lockKeyEnd(bytes.length), before.length + lockKey.length);
       const read = (BigInt(fenceEpoch(bytes, bytes.length)) << 32n) | BigInt(fenceOperation(bytes, bytes.length) >>> 0);
@@ -116,7 +120,7 @@ test('L9: a fence is read as it was written, wherever it stands', (t) => {
   t.notThrows(() => fc.assert(any));
 });
 
-test('L9: a fence that does not fit is none', (t) => {
+test('L9: fenceLength returns -1 for a truncated fence', (t) => {
   const whole = bodies.fence(7n, 'lock');
   for (let from = 1; from <= whole.length; from += 1) t.is(fenceLength(whole, from, whole.length), -1);
   t.is(fenceLength(whole, 0, whole.length), whole.length);

@@ -29,7 +29,7 @@ function ping(queue: WriterQueue, messageId: number, bytes = 0): void {
   queue.frames.end();
 }
 
-/** A FRAG frame, cut into pieces of these sizes behind its header. */
+/** Returns a FRAG frame split into its header and chunks of the given sizes. */
 function pieces(messageId: number, sizes: readonly number[]): Uint8Array[] {
   const body = new Uint8Array(sizes.reduce((sum, size) => sum + size, 0)).fill(messageId);
   const whole = frame('FRAG', messageId, body);
@@ -46,7 +46,7 @@ function ids(channel: FakeChannel): number[] {
   return decodeChunks([channel.sent]).map(({ messageId }) => messageId);
 }
 
-test('small frames leave in one write at the end of the turn', (t) => {
+test('small frames are sent in one write at the end of the event loop turn', (t) => {
   const { queue, channel, manual } = bench();
   ping(queue, 1);
   ping(queue, 2);
@@ -57,14 +57,14 @@ test('small frames leave in one write at the end of the turn', (t) => {
   t.is(queue.queuedBytes, 0);
 });
 
-test('a frame in pieces goes behind what was encoded before it, without waiting for the turn', async (t) => {
+test('a chunked frame is sent after earlier small frames, without waiting for the end of the turn', async (t) => {
   const { queue, channel } = bench();
   ping(queue, 1);
   t.true(await queue.sendPieces(pieces(2, [5, 5])));
   t.deepEqual(ids(channel), [1, 2]);
 });
 
-test('small frames wait for a frame in pieces, and leave when it has', async (t) => {
+test('the writer holds small frames back until a chunked frame is complete', async (t) => {
   const { queue, channel, manual } = bench();
   channel.holds = true;
   const sent = queue.sendPieces(pieces(1, [10, 10]));
@@ -72,7 +72,7 @@ test('small frames wait for a frame in pieces, and leave when it has', async (t)
   t.true(channel.holding);
   ping(queue, 2);
   manual.end();
-  t.is(channel.writes, 1, 'only the header so far');
+  t.is(channel.writes, 1, 'only the header has been written');
   t.true(queue.mutex.held);
   channel.holds = false;
   channel.drain();
@@ -82,7 +82,7 @@ test('small frames wait for a frame in pieces, and leave when it has', async (t)
   t.false(queue.mutex.held);
 });
 
-test('small frames pass between two frames in pieces', async (t) => {
+test('a small frame is sent between two queued chunked frames', async (t) => {
   const { queue, channel, manual } = bench();
   channel.holds = true;
   const both = Promise.all([queue.sendPieces(pieces(1, [10])), queue.sendPieces(pieces(3, [10]))]);
@@ -95,7 +95,7 @@ test('small frames pass between two frames in pieces', async (t) => {
   t.deepEqual(ids(channel), [1, 2, 3]);
 });
 
-test('a piece on its way counts as queued until it has left', async (t) => {
+test('queuedBytes includes a chunk until its write has completed', async (t) => {
   const { queue, channel } = bench();
   channel.holds = true;
   const sent = queue.sendPieces([new Uint8Array(frame('PING', 1))]);
@@ -106,7 +106,7 @@ test('a piece on its way counts as queued until it has left', async (t) => {
   t.is(queue.queuedBytes, 0);
 });
 
-test('frames in pieces that wait for their turn count as queued', async (t) => {
+test('queuedBytes includes chunked frames that are waiting to be sent', async (t) => {
   const { queue, channel } = bench();
   channel.holds = true;
   const sent = [1, 2, 3].map((id) => queue.sendPieces(pieces(id, [100])));
@@ -118,7 +118,7 @@ test('frames in pieces that wait for their turn count as queued', async (t) => {
   t.is(queue.queuedBytes, 0);
 });
 
-test('when the channel is gone, whoever sends pieces is told so', async (t) => {
+test('sendPieces resolves to false for pending and later frames after the queue is closed', async (t) => {
   const { queue, channel } = bench();
   channel.holds = true;
   const first = queue.sendPieces(pieces(1, [10]));
@@ -131,7 +131,7 @@ test('when the channel is gone, whoever sends pieces is told so', async (t) => {
   t.false(queue.mutex.held);
 });
 
-test('after the end nothing is written', (t) => {
+test('a closed writer queue writes nothing', (t) => {
   const { queue, channel, manual } = bench();
   queue.close();
   ping(queue, 1);
@@ -140,7 +140,7 @@ test('after the end nothing is written', (t) => {
   t.is(channel.writes, 0);
 });
 
-test('whenEmpty waits until everything has left', async (t) => {
+test('whenEmpty waits until all queued frames have been sent', async (t) => {
   const { queue, channel, manual } = bench();
   let empty = false;
   ping(queue, 1);
@@ -154,7 +154,7 @@ test('whenEmpty waits until everything has left', async (t) => {
   t.deepEqual(ids(channel), [1]);
 });
 
-test('whenEmpty does not wait for a channel that is gone, nor when nothing is queued', async (t) => {
+test('whenEmpty resolves if nothing is queued or the queue is closed', async (t) => {
   const { queue, channel, manual } = bench();
   await queue.whenEmpty();
   channel.holds = true;
@@ -167,7 +167,7 @@ test('whenEmpty does not wait for a channel that is gone, nor when nothing is qu
   t.pass();
 });
 
-test('who waits for room is told when the channel takes everything at once, as well as when it drains', (t) => {
+test('onTaken is called both after an immediate write and after a delayed write drains', (t) => {
   const { queue, channel, manual } = bench();
   let taken = 0;
   queue.onTaken = () => {
@@ -200,7 +200,7 @@ const anyStep: fc.Arbitrary<Step> = fc.oneof(
   { weight: 6, arbitrary: fc.record({ kind: fc.constantFrom('endTurn', 'drain', 'settle', 'hold', 'take') }) },
 );
 
-/** Does the steps; every frame carries the number of its step. Gives what was sent once everything has left. */
+/** Runs the steps and returns all frames that were sent. Each frame carries the index of its step. */
 async function play(steps: readonly Step[]): Promise<DecodedFrame[]> {
   const { queue, channel, manual } = bench();
   const sending: Promise<boolean>[] = [];
@@ -220,7 +220,7 @@ async function play(steps: readonly Step[]): Promise<DecodedFrame[]> {
   return decodeChunks([channel.sent]);
 }
 
-test('whatever the interleaving, every frame arrives whole, in order among its kind, and behind what was encoded before it', async (t) => {
+test('small and chunked frames are sent intact and in the required order under any interleaving', async (t) => {
   await fc.assert(
     fc.asyncProperty(fc.array(anyStep, { maxLength: 40 }), async (steps) => {
       const frames = await play(steps);
@@ -245,7 +245,10 @@ function expectWhole(step: Step, opcode: string, messageId: number, body: Uint8A
   if (!isWhole || (opcode === 'PING') !== (step.kind === 'small')) throw new Error(`frame ${messageId} was broken`);
 }
 
-/** Small frames keep their order, frames in pieces keep theirs, and the latter never pass a small one that was first. */
+/**
+ * Checks that small frames stay in order, that chunked frames stay in order, and that a chunked frame never overtakes
+ * an earlier small frame.
+ */
 function expectOrder(frames: readonly DecodedFrame[]): void {
   let lastSmall = -1;
   let lastInPieces = -1;
@@ -254,7 +257,7 @@ function expectOrder(frames: readonly DecodedFrame[]): void {
       if (messageId < lastSmall || messageId < lastInPieces) throw new Error(`small frame ${messageId} came late`);
       lastSmall = messageId;
     } else {
-      if (messageId < lastInPieces) throw new Error(`frame in pieces ${messageId} came late`);
+      if (messageId < lastInPieces) throw new Error(`chunked frame ${messageId} came late`);
       lastInPieces = messageId;
     }
   }

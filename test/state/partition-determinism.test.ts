@@ -1,4 +1,4 @@
-/** Every replica that applied the same entries holds the same, however they came to it (R16, L1, R22). */
+/** Replicas that apply the same entries have the same state, however the entries were delivered (R16, L1, R22). */
 import test from 'ava';
 import { Prng } from '../../src/base/prng.ts';
 import { EPOCH, PartitionWorld } from '../node/support/partition.ts';
@@ -9,7 +9,7 @@ const SEEDS = 30;
 const STEPS = 150;
 const KEYS = ['a', 'b', 'n', 'key d', 'e'.repeat(400)];
 
-/** Random requests of a few sessions; entries travel in random pieces. */
+/** Issues random requests from a few sessions and replicates the entries in random batches. */
 class Schedule {
   readonly world: PartitionWorld = new PartitionWorld({ backups: 2 });
   readonly #random: Prng;
@@ -29,7 +29,7 @@ class Schedule {
     return choices[this.#random.below(choices.length)] as T;
   }
 
-  /** Somebody else, or the same again, is primary, whatever is under way; sessions go on there. */
+  /** Elects a random replica as the primary, even while requests are in flight. The sessions continue on it. */
   #elect(): void {
     this.#epoch += 1 + this.#random.below(3);
     this.world.elect(this.#random.below(3), this.#epoch);
@@ -98,7 +98,7 @@ class Schedule {
     session.putUploaded(key, this.#upload);
   }
 
-  /** Of the session, if it holds it; else of whoever does. */
+  /** Returns the session's grant of the lock, or another holder's grant if the session has none. */
   #grantOf(key: string, session: TestSession): GrantName {
     const { locks, attachments } = this.world.primary.state;
     const { requests } = locks;
@@ -123,7 +123,7 @@ class Schedule {
   }
 }
 
-test('the same entries make the same keys, locks, sessions and records, whatever the batches', (t) => {
+test('replicas end with identical state after random requests, failovers and replication batches', (t) => {
   let locksSeen = 0;
   let epochs = 0;
   for (let seed = 0; seed < SEEDS; seed += 1) {
@@ -141,7 +141,7 @@ test('the same entries make the same keys, locks, sessions and records, whatever
   t.true(epochs > SEEDS);
 });
 
-test('a backup is at every commit point what the primary was there', (t) => {
+test("a backup's state equals the primary's state at the same commit position", (t) => {
   let compared = 0;
   for (let seed = 0; seed < SEEDS / 4; seed += 1) {
     const schedule = new Schedule(seed);

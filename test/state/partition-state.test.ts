@@ -1,4 +1,4 @@
-/** What entries do when they are applied, beside what a primary would let through. */
+/** Tests the effect of applying log entries, including entries that a primary would not append. */
 
 import test from 'ava';
 import { Arena } from '../../src/base/arena.ts';
@@ -9,7 +9,7 @@ import { ApplyStatus, PartitionState } from '../../src/state/partition-state.ts'
 import { attach, UPLOADED, u32, uploadReference, type WriteParts, write } from '../helpers/bodies.ts';
 import { revisionOf } from '../node/support/caller.ts';
 
-/** A state, and a log of which every entry is applied as it comes. Operations count from 1 in epoch 9. */
+/** A partition state that applies each entry as soon as it is appended. Operations count from 1 in epoch 9. */
 class Applied {
   readonly uploads = new Map<number, Uint8Array>();
   readonly state: PartitionState = new PartitionState(new Arena(), (upload) => this.#take(upload));
@@ -22,7 +22,7 @@ class Applied {
     return value;
   }
 
-  /** Gives the status. */
+  /** Appends and applies an entry, and returns its status. */
   entry(kind: number, body: Uint8Array, timeMs = 1000): number {
     this.#operation += 1;
     this.state.apply(this.#log, this.#log.append(9, this.#operation, kind, timeMs, body, 0, body.length));
@@ -52,7 +52,7 @@ function revisionBytes(revision: string): Buffer {
   return Buffer.concat([u32(Number(value >> 32n)), u32(Number(value & 0xffff_ffffn))]);
 }
 
-test('R22: an entry of a session that is gone has no effect', (t) => {
+test('R22: a log entry of a session that has ended has no effect', (t) => {
   const applied = new Applied();
   applied.attach('a');
   applied.detach('9.1');
@@ -62,14 +62,14 @@ test('R22: an entry of a session that is gone has no effect', (t) => {
   t.is(applied.state.locks.size, 0);
 });
 
-test('R22: the uploaded value of an entry without effect is let go of', (t) => {
+test('R22: the uploaded value of a log entry that has no effect is freed', (t) => {
   const applied = new Applied();
   applied.uploads.set(4, new Uint8Array(10));
   applied.write(WriteKind.put, '9.1', { sequence: 1, key: 'k', flags: UPLOADED, payload: uploadReference(4, 10) });
   t.is(applied.uploads.size, 0);
 });
 
-test('R22: an entry that comes twice has one effect, and both have its outcome', (t) => {
+test('R22: a duplicated log entry takes effect once, and both copies return the same result', (t) => {
   const applied = new Applied();
   applied.attach('a');
   const increment = { sequence: 1, key: 'n', payload: Buffer.from([0, 0, 0, 0, 0, 0, 0, 5]) };
@@ -84,7 +84,7 @@ test('R22: an entry that comes twice has one effect, and both have its outcome',
   t.is(applied.state.locks.size, 1);
 });
 
-test('R22: a wait that is appended twice waits once', (t) => {
+test('R22: a duplicated lock request joins the wait queue only once', (t) => {
   const applied = new Applied();
   applied.attach('a');
   applied.attach('b');
@@ -102,7 +102,7 @@ test('R22: a wait that is appended twice waits once', (t) => {
   t.is(applied.write(WriteKind.acquire, '9.2', wait), ApplyStatus.busy);
 });
 
-test('R22: what comes when its answer was received has no effect', (t) => {
+test('R22: a late duplicate of a request whose reply the client has acknowledged has no effect', (t) => {
   const applied = new Applied();
   applied.attach('a');
   applied.write(WriteKind.put, '9.1', { sequence: 7, lowestUnanswered: 7, key: 'n', payload: '1' });
@@ -118,7 +118,7 @@ test('R22: what comes when its answer was received has no effect', (t) => {
   t.is(applied.state.payloadLow, 2);
 });
 
-test('R22: a wait that outlives the lowest unanswered sequence, appended again, is told what has become of it', (t) => {
+test('R22: a resent lock request reports its current status even after later requests were acknowledged', (t) => {
   const applied = new Applied();
   applied.attach('a');
   applied.attach('b');
@@ -134,7 +134,7 @@ test('R22: a wait that outlives the lowest unanswered sequence, appended again, 
   t.deepEqual([applied.state.operation, applied.state.locks.size], [7, 1]);
 });
 
-test('L5: a grant to a waiter checks that its session is still there', (t) => {
+test('L5: a released lock is not granted to a waiter whose session has ended', (t) => {
   const applied = new Applied();
   applied.attach('a');
   applied.attach('b');
@@ -147,7 +147,7 @@ test('L5: a grant to a waiter checks that its session is still there', (t) => {
   t.is(applied.state.locks.size, 0);
 });
 
-test('R23: an expiry removes only the value it names, and only when that is due', (t) => {
+test('R23: an expiry entry removes a key only if the revision matches and the TTL has elapsed', (t) => {
   const applied = new Applied();
   applied.attach('a');
   const expiry = (revision: string): Buffer =>
@@ -163,7 +163,7 @@ test('R23: an expiry removes only the value it names, and only when that is due'
   t.is(applied.state.keys.size, 0);
 });
 
-test('R23: the time to live counts from the time of the entry', (t) => {
+test("R23: a key's TTL counts from the timestamp of its log entry", (t) => {
   const applied = new Applied();
   applied.attach('a');
   const body = write({ attachment: revisionOf('9.1'), sequence: 1, key: 'k', payload: 'v', span: 2 ** 47 }).subarray(4);
@@ -171,7 +171,7 @@ test('R23: the time to live counts from the time of the entry', (t) => {
   t.is(applied.state.keys.earliestDeadlineMs(), 2 ** 47 + 2 ** 41);
 });
 
-test('what is held is counted', (t) => {
+test('the memory usage of a partition includes its sessions and values', (t) => {
   const applied = new Applied();
   const empty = applied.state.bytes;
   applied.attach('a');
@@ -181,7 +181,7 @@ test('what is held is counted', (t) => {
   t.true(applied.state.bytes >= attached + 5000);
 });
 
-test('a session may have the longest name, in any script', (t) => {
+test('a session name of 254 bytes of non-ASCII text is stored unchanged', (t) => {
   const applied = new Applied();
   const name = 'ж'.repeat(127);
   applied.entry(EntryKind.attach, attach({ partition: 7, session: Buffer.alloc(16), name }).subarray(4));

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { type SimulatedCluster, simulate } from '../../src/testing/index.ts';
 
-/** Two writers count under a lock, in two steps that nobody may come between. */
+/** Two clients increment a counter with a get and a put, optionally under a lock. Throws if an update is lost. */
 async function countUnderLock(cluster: SimulatedCluster, withLock: boolean): Promise<void> {
   const work = async (): Promise<void> => {
     const client = await cluster.client({ timeoutMs: 20_000 });
@@ -17,10 +17,10 @@ async function countUnderLock(cluster: SimulatedCluster, withLock: boolean): Pro
   await Promise.all([work(), work()]);
   const reader = await cluster.client();
   const sum = await reader.get('sum');
-  if (sum !== '20') throw new Error(`20 were counted, not ${sum}`);
+  if (sum !== '20') throw new Error(`the sum should be 20, not ${sum}`);
 }
 
-test('own code runs against a simulated cluster', async (t) => {
+test('simulate runs user code against a cluster with injected faults', async (t) => {
   const run = (cluster: SimulatedCluster): Promise<void> => countUnderLock(cluster, true);
   const result = await simulate({ seed: 1, nodes: 3, seconds: 5, faults: ['pauseNode', 'clog'], run });
   t.is(result.breach, null);
@@ -28,36 +28,36 @@ test('own code runs against a simulated cluster', async (t) => {
   t.true(result.counters.faultCount > 0);
 });
 
-test('what own code does wrong is found, and found again with the same seed', async (t) => {
+test('simulate reports a race in user code, and reproduces it with the same seed', async (t) => {
   const run = (cluster: SimulatedCluster): Promise<void> => countUnderLock(cluster, false);
   const first = await simulate({ seed: 1, seconds: 5, faults: [], run });
   t.false(first.ok);
   t.is(first.breach?.rule, 'run threw');
-  t.regex(String(first.error), /20 were counted, not/);
+  t.regex(String(first.error), /the sum should be 20, not/);
   const second = await simulate({ seed: 1, seconds: 5, faults: [], run });
   t.is(second.hash, first.hash);
   t.is(String(second.error), String(first.error));
 });
 
-test('code that does not end is told so', async (t) => {
+test('simulate reports user code that does not finish within the time limit', async (t) => {
   const run = async (cluster: SimulatedCluster): Promise<void> => cluster.sleep(60_000);
   const { breach } = await simulate({ seed: 1, nodes: 1, seconds: 1, withinSeconds: 2, faults: [], run });
   t.is(breach?.rule, 'run did not end');
 });
 
-test('a wrong size is told before anything runs', async (t) => {
+test('simulate rejects an invalid number of nodes', async (t) => {
   const run = (): Promise<void> => Promise.resolve();
   await t.throwsAsync(simulate({ seed: 1, nodes: 0, run }), { message: /nodes must be a positive integer, got 0/ });
 });
 
-test('the checks that follow each event run, and compare the states of the replicas', async (t) => {
+test('simulate compares the states of the replicas during a run', async (t) => {
   const run = (cluster: SimulatedCluster): Promise<void> => cluster.sleep(3000);
   const { breach, counters } = await simulate({ seed: 1, nodes: 3, replicas: 3, faults: [], run });
   t.is(breach, null);
   t.true(counters.toJSON().happened.digestsCompared > 0);
 });
 
-test('own code can use transactions, watches, mirrors and registrations, with the same events for a seed', async (t) => {
+test('transactions, watches, mirrors and registrations work in simulate and are deterministic for a seed', async (t) => {
   const run = async (cluster: SimulatedCluster): Promise<void> => {
     const kv = await cluster.client({ timeoutMs: 30_000 });
     await using mirror = await kv.mirror('app/');

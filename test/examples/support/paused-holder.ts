@@ -1,6 +1,6 @@
 /**
- * The process of a holder that its parent stops between its last look at the lock and its write. The database lies in the
- * parent: what `query` is asked goes there.
+ * A lock holder that its parent process pauses between its last check of the lock and its write. The database runs in
+ * the parent, so `query` forwards each statement to it.
  */
 import { readSync, writeSync } from 'node:fs';
 import { type Connection, fenced, setState } from '../../../examples/fenced-rows.ts';
@@ -38,7 +38,7 @@ const kv = await connect(address, { leaseMs });
 const lock = await kv.lock(key);
 lock.assertHeld();
 writeSync(STDOUT, `${lock.token}\n`);
-readSync(STDIN, Buffer.alloc(1)); // here it stands still, and is stopped meanwhile
+readSync(STDIN, Buffer.alloc(1)); // The process blocks here until the parent has paused and resumed it.
 const outcome = await writes[write](lock).then(
   () => 'done',
   (error: Error) => error.constructor.name,

@@ -1,4 +1,7 @@
-/** A holder in a process of its own that is stopped (SIGSTOP) under its lock, and goes on when somebody else has it. */
+/**
+ * Runs a lock holder in a child process, pauses it with SIGSTOP, and resumes it after another client has taken the
+ * lock.
+ */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import type { Readable } from 'node:stream';
@@ -9,22 +12,22 @@ import type { Connection } from '../../../examples/fenced-rows.ts';
 const program = fileURLToPath(new URL('paused-holder.ts', import.meta.url));
 
 export interface HolderTask {
-  /** Of the node. */
+  /** The address of the node. */
   readonly address: string;
   readonly key: string;
   readonly leaseMs: number;
   readonly write: 'row' | 'guard' | 'request' | 'requestWithSignal';
-  /** Of the service, for requests. */
+  /** The URL of the fenced service, for the writes that are HTTP requests. */
   readonly url: string;
 }
 
-/** What the late write came to. */
+/** The result of the late write. */
 export interface Late {
   /** 'done', or the class of the error. */
   readonly outcome: string;
-  /** Whether the holder still believes in its lock. */
+  /** Whether the holder still considers the lock held. */
   readonly held: boolean;
-  /** Its client goes on: asked for the lock again, the node says that another has it. */
+  /** Whether the holder's client still works and finds the lock held by another client. */
   readonly another: boolean;
 }
 
@@ -41,7 +44,7 @@ export class PausedHolder {
     this.token = token;
   }
 
-  /** Resolves when it holds the lock and is stopped. */
+  /** Starts a holder, and resolves when it holds the lock and is paused. */
   static async of(t: ExecutionContext, task: HolderTask, db?: Connection): Promise<PausedHolder> {
     const child = spawn(process.execPath, [program, JSON.stringify(task)], {
       stdio: ['pipe', 'pipe', 'inherit', 'ipc'],
@@ -56,7 +59,7 @@ export class PausedHolder {
     return new PausedHolder(child, BigInt(String(token)));
   }
 
-  /** It wakes, writes, and tells what came of it. */
+  /** Resumes the holder, which then writes. Resolves with the result of that write. */
   goOn(): Promise<Late> {
     const told = new Promise<Late>((resolve) => {
       this.#process.on('message', (message: FromHolder) => {
@@ -71,7 +74,7 @@ export class PausedHolder {
 
 async function endOf(child: ChildProcess): Promise<never> {
   const [code, signal] = await once(child, 'close');
-  throw new Error(`the holder has ended without a word (${signal ?? code})`);
+  throw new Error(`the holder exited without reporting a result (${signal ?? code})`);
 }
 
 async function answerOf(db: Connection, text: string, values: unknown[]): Promise<Answer> {

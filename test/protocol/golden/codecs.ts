@@ -1,6 +1,6 @@
 /**
- * How the code of today reads and writes each frame: through the encoders and decoders of src/protocol where there are
- * some, through its offsets otherwise.
+ * Reads and writes each frame with the current code. It uses the encoders and decoders of src/protocol where they
+ * exist, and the exported field offsets otherwise.
  */
 import type { FrameWriter } from '../../../src/protocol/frame-writer.ts';
 import * as control from './control-bodies.ts';
@@ -16,7 +16,7 @@ import * as request from './request-bodies.ts';
 const nothing: BodyCodec = ofLayout([]);
 const anything: BodyCodec = ofLayout([['bytes', 'rest', 0]]);
 
-/** By opcode. */
+/** The codec of each frame body, by opcode. */
 export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   HELO: login.hello,
   CHAL: login.challenge,
@@ -123,7 +123,7 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   RRDA: control.raft('read-reply'),
 };
 
-/** Writes a whole frame. */
+/** Writes a complete frame. */
 export function writeFrame(writer: FrameWriter, opcode: string, messageId: number, fields: Fields): void {
   writer.begin(Buffer.from(opcode, 'latin1').readUInt32BE(), messageId);
   (bodyCodecs[opcode] as BodyCodec).write(writer, fields);

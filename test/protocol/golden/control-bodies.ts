@@ -5,7 +5,7 @@ import { decodeVoteMessage, encodeVoteMessage, type VoteMessage } from '../../..
 import type { Message } from '../../../src/raft/messages.ts';
 import { type BodyCodec, type Fields, type FieldValue, hex, textOf, unhex } from './layout.ts';
 
-/** A message of Raft. Its data, wherever it has some, is hexadecimal in the manifest. */
+/** Returns the codec of a Raft message. The manifest stores `data` fields in hexadecimal. */
 export function raft(type: RaftMessageType): BodyCodec {
   return {
     read: (body) => withoutType(shown(decodeRaftMessage(type, body)) as Fields),
@@ -17,7 +17,7 @@ function withoutType({ type: _, ...fields }: Fields): Fields {
   return fields;
 }
 
-/** Bytes as hexadecimal text, at any depth. */
+/** Converts all byte arrays in a nested value to hexadecimal text. */
 function shown(value: unknown): FieldValue {
   if (value instanceof Uint8Array) return hex(value);
   if (Array.isArray(value)) return value.map(shown) as FieldValue;
@@ -32,13 +32,13 @@ function meant(value: FieldValue, name = ''): unknown {
   return Object.fromEntries(Object.entries(value).map(([field, one]) => [field, meant(one, field)]));
 }
 
-/** What a decoder gives, or an end of the test. */
+/** Returns a decoder's result as fields. Throws if the decoder rejected the input. */
 function sound<T extends object>(value: T | null): Fields {
   if (value === null) throw new Error('refused as malformed');
   return { ...value } as unknown as Fields;
 }
 
-/** Without what came with version 2, where a frame says nothing of it. */
+/** Omits the fields that version 2 added if they have their default values. */
 function asWritten(fields: object): Fields {
   const usual: Fields = { isMinAsked: false, isOnLossAsked: false, protocolVersion: 1 };
   return Object.fromEntries(

@@ -1,4 +1,4 @@
-/** The body of the frame that carries a copy of a popular key. */
+/** The body of the frame that carries a cached copy of a hot key. */
 import * as got from '../../../src/protocol/client-codec.ts';
 import * as codec from '../../../src/protocol/copy-codec.ts';
 import { type BodyCodec, ofLayout } from './layout.ts';

@@ -1,4 +1,4 @@
-/** Bodies of the frames by which deadlocks are found. */
+/** Bodies of the deadlock detection frames. */
 
 import { OwnerFilter } from '../../../src/base/owner-filter.ts';
 import type { ReportedLock, ReportPage } from '../../../src/lock/messages.ts';
@@ -8,7 +8,7 @@ import { type BodyCodec, type Fields, type FieldValue, ofLayout } from './layout
 
 export const asked: BodyCodec = ofLayout([['after', 'u32', codec.DEADLOCK_AFTER]]);
 
-/** In the manifest everything but `converts` is as it is; that is 0 where there is none. */
+/** The manifest stores the decoded locks unchanged, except that a null `converts` is stored as 0. */
 export const reported: BodyCodec = {
   read: (body) => {
     const locks = codec.decodeReport(body, 0, body.length);

@@ -1,19 +1,22 @@
-/** A body as a list of fields at the offsets that src/protocol names: one table to read it and to write it. */
+/**
+ * Describes a frame body as a list of fields at the offsets from src/protocol. One list serves for reading and writing.
+ */
 import { readBigU64, readU16, readU32, readU48, writeU16, writeU32, writeU48 } from '../../../src/base/bytes.ts';
 import type { FrameWriter } from '../../../src/protocol/frame-writer.ts';
 
-/** Numbers as numbers, 64-bit ones as decimal text, bytes as hexadecimal text. */
+/** A field in the manifest. 64-bit numbers are stored as decimal text and bytes as hexadecimal text. */
 export type FieldValue = number | string | boolean | Fields | readonly (number | Fields)[];
 export interface Fields {
   readonly [name: string]: FieldValue;
 }
 
 /**
- * `bytes8`, `bytes16`: a length u8 or u16 at the offset, then as many bytes. `rest`: all that is left. A number: so many bytes.
+ * `bytes8` and `bytes16` are byte strings with a u8 or u16 length prefix, `rest` is the remainder of the body, and a
+ * number is a fixed count of bytes.
  */
 export type FieldType = 'u8' | 'u16' | 'u32' | 'u48' | 'u64' | 'bytes8' | 'bytes16' | 'rest' | number;
 
-/** Name, type, offset. A field without offset follows the one before it. */
+/** The name, type and offset of each field. A field without an offset follows the previous field. */
 export type Layout = readonly (readonly [name: string, type: FieldType, at?: number])[];
 
 const sizes = { u8: 1, u16: 2, u32: 4, u48: 6, u64: 8 } as const;
@@ -26,7 +29,7 @@ export function unhex(text: FieldValue | undefined): Uint8Array {
   return new Uint8Array(Buffer.from(text as string, 'hex'));
 }
 
-/** Reads `layout` in `body` from `start` on; `end` is where the last field ended. */
+/** Reads the fields of `layout` from `body` at `start`. The returned `end` is the offset after the last field. */
 export function readFields(layout: Layout, body: Uint8Array, start = 0): { fields: Fields; end: number } {
   const fields: Record<string, FieldValue> = {};
   let at = start;
@@ -57,7 +60,7 @@ function numberAt(type: keyof typeof sizes, body: Uint8Array, at: number): numbe
   return type === 'u48' ? readU48(body, at) : String(readBigU64(body, at));
 }
 
-/** The body that `readFields` reads as `fields`. */
+/** Encodes `fields` as a body. This is the inverse of `readFields`. */
 export function writeFields(layout: Layout, fields: Fields): Uint8Array {
   let body: Uint8Array = new Uint8Array(0);
   let at = 0;
@@ -93,14 +96,14 @@ function bytesOf(type: FieldType, value: FieldValue): Uint8Array {
   return bytes;
 }
 
-/** How the code of today reads and writes one kind of body. */
+/** Reads and writes one kind of body with the current code. */
 export interface BodyCodec {
   read(body: Uint8Array): Fields;
-  /** Writes the body into a frame that was begun. */
+  /** Writes the body into a frame that the caller has started. */
   write(writer: FrameWriter, fields: Fields): void;
 }
 
-/** A body that is `layout` and nothing behind it. */
+/** Returns the codec of a body that consists of exactly the fields of `layout`. */
 export function ofLayout(layout: Layout): BodyCodec {
   return {
     read: (body) => exact(body, readFields(layout, body)),
@@ -109,7 +112,7 @@ export function ofLayout(layout: Layout): BodyCodec {
 }
 
 export function exact(body: Uint8Array, { fields, end }: { fields: Fields; end: number }): Fields {
-  if (end !== body.length) throw new Error(`${body.length - end} bytes behind the last field`);
+  if (end !== body.length) throw new Error(`${body.length - end} bytes follow the last field`);
   return fields;
 }
 

@@ -1,4 +1,4 @@
-/** Bodies of the login and of the table. */
+/** Bodies of the login frames and of the routing table. */
 import * as login from '../../../src/protocol/hello-codec.ts';
 import { type BodyCodec, type Fields, hex, numberOf, textOf, unhex } from './layout.ts';
 
@@ -36,7 +36,7 @@ function peerOf(fields: Fields): login.PeerHello {
   };
 }
 
-/** Version 1 has the nonce alone. */
+/** In version 1, the body contains only the nonce. */
 export const challenge: BodyCodec = {
   read: (body) => {
     const { nonce, version } = login.decodeChallenge(body);
@@ -46,7 +46,7 @@ export const challenge: BodyCodec = {
     login.encodeChallenge(writer, { nonce: unhex(nonce), version: version as number }),
 };
 
-/** Version 1 has the proof alone. */
+/** In version 1, the body contains only the proof. */
 export const proof: BodyCodec = {
   read: (body) => {
     const read = login.decodeProof(body) as login.Proof;

@@ -37,7 +37,7 @@ const ackRecord: Layout = [
   ['operation', 'u32', codec.ACK_OPERATION],
 ];
 
-/** An incarnation, then records of one layout; `bytesOf` says how long the one at `at` is. */
+/** Returns the codec of an incarnation followed by records. `bytesOf` returns the length of the record at `at`. */
 function ofRecords(record: Layout, bytesOf: (body: Uint8Array, at: number) => number): BodyCodec {
   return {
     read: (body) => {

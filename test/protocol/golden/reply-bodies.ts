@@ -60,7 +60,7 @@ export const multiGot: BodyCodec = ofLayout([
 const FIRST_BATCH = polling.POLLED_SECTIONS + polling.SECTION_BATCHES;
 const FIRST_EVENT = FIRST_BATCH + polling.BATCH_EVENTS;
 
-/** A PLLD whose first section has a batch. It names the fields up to the key of the first event. */
+/** A PLLD body whose first section has a batch. The layout lists the fields up to the key of the first event. */
 export const polled: BodyCodec = ofLayout([
   ['cluster', 'u32', 0],
   ['partition', 'u16', polling.POLLED_SECTIONS],
@@ -107,7 +107,7 @@ const wantedHead: Layout = [
   ['mode', 'u8', codec.WANTED_MODE],
 ];
 
-/** The sequence came later: without it it is read as ever. */
+/** The sequence field is optional, because older nodes do not send it. */
 const layoutOfWanted = (withSequence: boolean): Layout =>
   withSequence ? [...wantedHead, ['sequence', 'u32', codec.WANTED_SEQUENCE]] : wantedHead;
 
@@ -132,7 +132,7 @@ const movedHead: Layout = [
   ['member', 'u16', codec.MOVED_MEMBER],
 ];
 
-/** The flags came later: without them it is read as ever. */
+/** The flags field is optional, because older nodes do not send it. */
 const layoutOfMoved = (withFlags: boolean): Layout =>
   withFlags ? [...movedHead, ['flags', 'u8', codec.MOVED_FLAGS]] : movedHead;
 

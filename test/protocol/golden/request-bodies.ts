@@ -129,7 +129,7 @@ export const session: BodyCodec = {
   },
 };
 
-/** The second list came later: without it, it is read as ever. */
+/** The second list is optional, because older nodes do not send it. */
 export const kept: BodyCodec = {
   read: (body) => {
     const partitions = readCounted(body, 0);

@@ -19,7 +19,7 @@ const RANGES = [...KEYS.map((key) => [false, key] as const), ...['', ...KEYS].ma
 type Range = (typeof RANGES)[number];
 const anyRange = fc.nat(RANGES.length - 1).map((index) => RANGES[index] as Range);
 
-test('a range map finds each range under a stable ID, and frees all its memory', (t) => {
+test('a RangeMap finds each key or prefix under a stable ID, and frees all its memory when discarded', (t) => {
   const property = fc.property(fc.array(anyRange, { maxLength: 40, size: 'max' }), (toggled) => {
     const arena = new Arena();
     const map = new RangeMap<number>(arena);
@@ -109,7 +109,7 @@ class Subject {
   }
 }
 
-test('each feed holds exactly the changes to its range since it was last registered', (t) => {
+test('each change feed holds exactly the changes to its key or prefix since it was last registered', (t) => {
   const step = fc.tuple(fc.oneof(anyRange, fc.constantFrom(...KEYS)), fc.constantFrom(true, true, false));
   const property = fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
     const subject = new Subject();

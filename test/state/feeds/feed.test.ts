@@ -27,7 +27,7 @@ function batchesAfter(feed: Feed, operation: number): [number, Buffer][] {
   return batches;
 }
 
-test('every cursor from the floor on reads exactly the later batches, within the budget', (t) => {
+test('a change feed returns exactly the batches after any retained cursor, and stays within its memory budget', (t) => {
   const size = fc.oneof(
     { weight: 6, arbitrary: fc.integer({ min: 1, max: 300 }) },
     fc.integer({ min: 1, max: 20_000 }),
@@ -60,7 +60,7 @@ test('every cursor from the floor on reads exactly the later batches, within the
   fc.assert(property, { numRuns: 60 });
 });
 
-test('the largest buffer is evicted first', (t) => {
+test('when change feeds exceed their memory budget, the largest feed loses its events first', (t) => {
   const budget = new FeedBudget(200_000);
   const [quiet, busy] = [new Feed(0, EPOCH, 1), new Feed(1, EPOCH, 1)];
   append(budget, quiet, 2, 10, 0);
@@ -69,7 +69,7 @@ test('the largest buffer is evicted first', (t) => {
   t.true(busy.floorOperation > 3000 && busy.floorOperation < 4000, `${busy.floorOperation}`);
 });
 
-test('a recent large batch displaces old batches of smaller buffers, until it is old itself', (t) => {
+test('a recent large batch of events evicts old batches of smaller feeds, until it is old itself', (t) => {
   const budget = new FeedBudget(1_000_000);
   const feeds = Array.from({ length: 1000 }, (_, id) => new Feed(id, EPOCH, 1));
   for (const feed of feeds) append(budget, feed, 2, 1000, 0);
@@ -83,7 +83,7 @@ test('a recent large batch displaces old batches of smaller buffers, until it is
   t.deepEqual([large.floorOperation, batchesAfter(feeds[0] as Feed, 2).length], [3, 1]);
 });
 
-test("one user's many small buffers do not displace another user's backlog", (t) => {
+test("one user's many small change feeds do not evict the backlog of another user's feed", (t) => {
   const budget = new FeedBudget(1_000_000);
   const backlog = new Feed(0, EPOCH, 1, 1);
   const others = Array.from({ length: 500 }, (_, id) => new Feed(id, EPOCH, 1, 2));
@@ -95,7 +95,7 @@ test("one user's many small buffers do not displace another user's backlog", (t)
   t.true(budget.bytes > 900_000 && budget.bytes <= 1_000_000);
 });
 
-test('among many users, a recent large batch displaces the old batches of the others', (t) => {
+test("one user's recent large batch of events evicts the old batches of many other users", (t) => {
   const budget = new FeedBudget(1_000_000);
   const feeds = Array.from({ length: 1000 }, (_, id) => new Feed(id, EPOCH, 1, id));
   for (const feed of feeds) append(budget, feed, 2, 1000, 0);
@@ -105,7 +105,7 @@ test('among many users, a recent large batch displaces the old batches of the ot
   t.is(batchesAfter(large, 2).length, 1);
 });
 
-test('feeds that share a small budget always retain their latest batches', (t) => {
+test('change feeds that share a small memory budget always retain their latest batches', (t) => {
   const budget = new FeedBudget(512 * 1024);
   const feeds = Array.from({ length: 32 }, (_, id) => new Feed(id, EPOCH, 1));
   let fewest = Number.POSITIVE_INFINITY;
@@ -116,7 +116,7 @@ test('feeds that share a small budget always retain their latest batches', (t) =
   t.true(fewest >= 40, `${fewest} batches`);
 });
 
-test('an oversized batch is evicted as a whole, together with everything before it', (t) => {
+test('a change feed drops an oversized batch entirely, together with all earlier batches', (t) => {
   const budget = new FeedBudget();
   const feed = new Feed(0, EPOCH, 1);
   append(budget, feed, 2, 10, 0);

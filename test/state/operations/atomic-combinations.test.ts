@@ -59,28 +59,32 @@ scenario(
   },
 );
 
-scenario('S11: no transaction reveals a write that a stalled store lacks', { stores: THROUGH }, async (t, c) => {
-  const { client } = c;
-  await putBoth(client, 'old', ['a', 'b', 'quiet']);
-  const mend = c.suffer('stalled');
-  const write = putBoth(client, 'new', ['other', 'b']);
-  await c.until(() => slotOf(c.primary, 'other') >= 0);
-  const read = getBoth(client);
-  const conflict = client
-    .atomic([
-      { check: 'quiet', exists: true },
-      { check: 'b', value: 'old' },
-    ])
-    .catch(({ code, index }) => ({ code, index }));
-  t.true(await c.waits(Promise.race([write, read, conflict])));
-  t.deepEqual((await client.atomic([{ get: 'quiet' }, { get: 'a' }])).values, ['old', 'old']);
-  mend();
-  t.deepEqual([await read, await conflict], [['old', 'new'], { code: 'KV_CONFLICT', index: 1 }]);
-  await write;
-});
+scenario(
+  'S11: no transaction reveals a write that has not yet reached a stalled write-through store',
+  { stores: THROUGH },
+  async (t, c) => {
+    const { client } = c;
+    await putBoth(client, 'old', ['a', 'b', 'quiet']);
+    const mend = c.suffer('stalled');
+    const write = putBoth(client, 'new', ['other', 'b']);
+    await c.until(() => slotOf(c.primary, 'other') >= 0);
+    const read = getBoth(client);
+    const conflict = client
+      .atomic([
+        { check: 'quiet', exists: true },
+        { check: 'b', value: 'old' },
+      ])
+      .catch(({ code, index }) => ({ code, index }));
+    t.true(await c.waits(Promise.race([write, read, conflict])));
+    t.deepEqual((await client.atomic([{ get: 'quiet' }, { get: 'a' }])).values, ['old', 'old']);
+    mend();
+    t.deepEqual([await read, await conflict], [['old', 'new'], { code: 'KV_CONFLICT', index: 1 }]);
+    await write;
+  },
+);
 
 scenario(
-  'C1: a full node rejects all writes of a transaction, but deletes',
+  'C1: a node that is out of memory rejects a transaction with a put, but accepts one with only deletes',
   { memoryBytesMax: 2 ** 20 },
   async (t, c) => {
     await putBoth(c.client, 'old');
@@ -97,20 +101,24 @@ scenario(
   },
 );
 
-scenario('C3: a strict multi-get needs a round of confirmations, although the lease holds', {}, async (t, c) => {
-  const { client } = c.sim.addClient({ reads: 'strict' });
-  await putBoth(client, '1');
-  await putBoth(c.client, '2');
-  const { strictReads } = nodeOf(c.primary).dataPlane;
-  const { rounds } = strictReads;
-  const heal = c.cutOff(c.primary);
-  const strict = getBoth(client);
-  t.deepEqual(await getBoth(c.client), ['2', '2']);
-  t.is(await Promise.race([strict, c.sleep(100)]), undefined);
-  heal();
-  t.deepEqual(await strict, ['2', '2']);
-  t.true(strictReads.rounds > rounds);
-});
+scenario(
+  'C3: a strict multi-key read waits for the backups to confirm the primary, even while its lease is valid',
+  {},
+  async (t, c) => {
+    const { client } = c.sim.addClient({ reads: 'strict' });
+    await putBoth(client, '1');
+    await putBoth(c.client, '2');
+    const { strictReads } = nodeOf(c.primary).dataPlane;
+    const { rounds } = strictReads;
+    const heal = c.cutOff(c.primary);
+    const strict = getBoth(client);
+    t.deepEqual(await getBoth(c.client), ['2', '2']);
+    t.is(await Promise.race([strict, c.sleep(100)]), undefined);
+    heal();
+    t.deepEqual(await strict, ['2', '2']);
+    t.true(strictReads.rounds > rounds);
+  },
+);
 
 const HOT = { hot: { hotReads: 40 } };
 const CHANGES: Readonly<Record<string, (client: Client) => Promise<() => Promise<unknown>>>> = {
@@ -125,7 +133,7 @@ const CHANGES: Readonly<Record<string, (client: Client) => Promise<() => Promise
 };
 
 for (const [name, prepare] of Object.entries(CHANGES)) {
-  scenario(`C6: the copies of a hot key are updated by ${name}`, HOT, async (t, c) => {
+  scenario(`C6: the cached copies of a hot key are updated by ${name}`, HOT, async (t, c) => {
     const change = await prepare(c.client);
     const { client } = c.sim.addClient({ reads: 'cached' });
     await readFor(c, client, 3500);

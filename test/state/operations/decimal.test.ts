@@ -31,7 +31,7 @@ const edges = [
   2n ** 53n,
 ];
 
-test('reads and writes every 64-bit integer, at the edges too', (t) => {
+test('parseDecimal and writeDecimal round-trip 64-bit integers, including boundary values', (t) => {
   for (const value of edges) {
     t.is(parse(`${value}`), value);
     t.is(written(value), `${value}`);
@@ -43,7 +43,7 @@ test('reads and writes every 64-bit integer, at the edges too', (t) => {
   fc.assert(run);
 });
 
-test('what is beyond 64 bits is no integer', (t) => {
+test('parseDecimal and isInt64 reject integers outside the signed 64-bit range', (t) => {
   for (const value of [MAX + 1n, MIN - 1n, 10n ** 19n, -(10n ** 19n), 10n ** 20n, 10n ** 30n])
     t.is(parse(`${value}`), null);
   t.true(isInt64(MAX));
@@ -52,7 +52,7 @@ test('what is beyond 64 bits is no integer', (t) => {
   t.false(isInt64(MIN - 1n));
 });
 
-test('an integer is written in one way only', (t) => {
+test('parseDecimal rejects non-canonical forms such as leading zeros, a plus sign or whitespace', (t) => {
   for (const text of [
     '',
     '-',
@@ -75,7 +75,7 @@ test('an integer is written in one way only', (t) => {
   }
 });
 
-test('reads exactly what BigInt would write again', (t) => {
+test('parseDecimal accepts exactly the strings that BigInt prints for 64-bit integers', (t) => {
   const text = fc.oneof(
     fc.stringMatching(/^-?[0-9]{1,21}$/),
     fc.stringMatching(/^[-+ 0-9a-f.]{0,21}$/),

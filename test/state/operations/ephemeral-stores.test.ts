@@ -7,7 +7,7 @@ import { BEHIND, LOCAL_BEHIND, scenario } from '../../node/support/stored-cluste
 const LARGE = 'x'.repeat(20_000);
 
 scenario(
-  "C21: an ephemeral key reuses a stored key's slot and ends during a batch",
+  "C21: an ephemeral key is not stored if it reuses a deleted key's slot and ends during a store write",
   { stores: BEHIND },
   async (t, c) => {
     const { client, primary } = c;
@@ -46,7 +46,7 @@ scenario(
 );
 
 scenario(
-  'S36: a differential snapshot deletes the row that an ephemeral key replaces',
+  'S36: a differential snapshot deletes the stored row of a key that has become ephemeral',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const others = Array.from({ length: 100 }, (_, index) => `other/${index}`).sort();
@@ -67,21 +67,25 @@ scenario(
   },
 );
 
-scenario('S32: a rescue file has whole transactions and no ephemeral keys', { stores: BEHIND }, async (t, c) => {
-  const { client, process } = c.sim.addClient();
-  await client.put('replaced', 'stored');
-  await c.stored();
-  const mend = c.suffer('down');
-  await client.atomic([{ put: 'a', value: '1' }, { put: 'b', value: LARGE }, { delete: 'replaced' }]);
-  await client.register('replaced', 'ephemeral');
-  await client.register('added', 'ephemeral');
-  await c.stop();
-  process.crash(false);
-  const files = c.seats.flatMap(({ store }) => [...store.rescueFolder.files.values()]);
-  t.is(files.length, 3);
-  for (const file of files) t.false(Buffer.from(file).includes('ephemeral'));
-  mend();
-  await c.start();
-  t.true(c.counters.happened.rescuesLoaded > 0);
-  t.deepEqual(await c.content(), { a: '1', b: LARGE });
-});
+scenario(
+  'S32: the rescue file of unstored writes contains complete transactions and no ephemeral keys',
+  { stores: BEHIND },
+  async (t, c) => {
+    const { client, process } = c.sim.addClient();
+    await client.put('replaced', 'stored');
+    await c.stored();
+    const mend = c.suffer('down');
+    await client.atomic([{ put: 'a', value: '1' }, { put: 'b', value: LARGE }, { delete: 'replaced' }]);
+    await client.register('replaced', 'ephemeral');
+    await client.register('added', 'ephemeral');
+    await c.stop();
+    process.crash(false);
+    const files = c.seats.flatMap(({ store }) => [...store.rescueFolder.files.values()]);
+    t.is(files.length, 3);
+    for (const file of files) t.false(Buffer.from(file).includes('ephemeral'));
+    mend();
+    await c.start();
+    t.true(c.counters.happened.rescuesLoaded > 0);
+    t.deepEqual(await c.content(), { a: '1', b: LARGE });
+  },
+);

@@ -2,71 +2,87 @@
 import { beforeSending, rebuild, replicaVerdicts, synced } from '../../node/support/coordination.ts';
 import { scenario } from '../../node/support/stored-cluster.ts';
 
-scenario("C20: a previous holder's put that arrives after the lock has passed on is fenced", {}, async (t, c) => {
-  const previous = c.sim.addClient();
-  const lock = await previous.client.lock('leader');
-  await lock.put('first', { ephemeral: true });
-  const watch = await synced(c, { key: 'leader' });
-  const waiting = c.client.lock('leader');
-  const route = [previous.process.host, c.primary.host] as const;
-  let isInFlight = false;
-  beforeSending(c, previous, 'ATOM', 1, () => {
-    isInFlight = true;
-    c.sim.network.cut(...route);
-  });
-  const late = lock.put('late', { ephemeral: true }).catch(({ code }) => code);
-  await c.until(() => isInFlight);
-  await c.client.admin().breakLock('leader');
-  await (await waiting).put('second', { ephemeral: true });
-  c.sim.network.heal(...route);
-  t.is(await late, 'KV_FENCED');
-  await c.sleep(500);
-  t.is(await c.client.get('leader'), 'second');
-  t.deepEqual(watch.take(), ['release leader', 'write leader=second']);
-});
+scenario(
+  "C20: a previous holder's ephemeral put fails with KV_FENCED if it arrives after the lock has a new holder",
+  {},
+  async (t, c) => {
+    const previous = c.sim.addClient();
+    const lock = await previous.client.lock('leader');
+    await lock.put('first', { ephemeral: true });
+    const watch = await synced(c, { key: 'leader' });
+    const waiting = c.client.lock('leader');
+    const route = [previous.process.host, c.primary.host] as const;
+    let isInFlight = false;
+    beforeSending(c, previous, 'ATOM', 1, () => {
+      isInFlight = true;
+      c.sim.network.cut(...route);
+    });
+    const late = lock.put('late', { ephemeral: true }).catch(({ code }) => code);
+    await c.until(() => isInFlight);
+    await c.client.admin().breakLock('leader');
+    await (await waiting).put('second', { ephemeral: true });
+    c.sim.network.heal(...route);
+    t.is(await late, 'KV_FENCED');
+    await c.sleep(500);
+    t.is(await c.client.get('leader'), 'second');
+    t.deepEqual(watch.take(), ['release leader', 'write leader=second']);
+  },
+);
 
-scenario('C19: an expired session deletes its key when the lock-delay starts', {}, async (t, c) => {
-  const holder = c.sim.addClient({ leaseMs: 2000 });
-  const lock = await holder.client.lock('leader', { delayMs: 20_000 });
-  await lock.put('first', { ephemeral: true });
-  const watch = await synced(c, { key: 'leader' });
-  holder.process.crash(true);
-  t.deepEqual(await watch.through('release leader'), ['release leader']);
-  t.is(await c.client.tryLock('leader'), null);
-  t.is(await c.client.get('leader'), null);
-  // The key is no longer ephemeral, so the end of the delay must leave it alone.
-  await c.client.put('leader', 'persistent');
-  t.is((await c.client.lock('leader')).value, 'persistent');
-  t.deepEqual(await replicaVerdicts(c), ['same']);
-});
+scenario(
+  'C19: an ephemeral key is deleted when its session expires, without waiting for the lock delay',
+  {},
+  async (t, c) => {
+    const holder = c.sim.addClient({ leaseMs: 2000 });
+    const lock = await holder.client.lock('leader', { delayMs: 20_000 });
+    await lock.put('first', { ephemeral: true });
+    const watch = await synced(c, { key: 'leader' });
+    holder.process.crash(true);
+    t.deepEqual(await watch.through('release leader'), ['release leader']);
+    t.is(await c.client.tryLock('leader'), null);
+    t.is(await c.client.get('leader'), null);
+    // The key is no longer ephemeral, so the end of the delay must leave it alone.
+    await c.client.put('leader', 'persistent');
+    t.is((await c.client.lock('leader')).value, 'persistent');
+    t.deepEqual(await replicaVerdicts(c), ['same']);
+  },
+);
 
-scenario('C22: a restarted process waits for the expiry of its old session', {}, async (t, c) => {
-  const crashed = c.sim.addClient({ leaseMs: 2000 });
-  await crashed.client.register('svc/a', 'old');
-  const watch = await synced(c, { prefix: 'svc/' });
-  crashed.process.crash(true);
-  const registering = c.client.register('svc/a', 'new');
-  t.true(await c.waits(registering));
-  await registering;
-  await c.sleep(10_000);
-  t.deepEqual(watch.take(), ['release svc/a', 'write svc/a=new']);
-});
+scenario(
+  'C22: register waits until the session of a crashed client that registered the same key has expired',
+  {},
+  async (t, c) => {
+    const crashed = c.sim.addClient({ leaseMs: 2000 });
+    await crashed.client.register('svc/a', 'old');
+    const watch = await synced(c, { prefix: 'svc/' });
+    crashed.process.crash(true);
+    const registering = c.client.register('svc/a', 'new');
+    t.true(await c.waits(registering));
+    await registering;
+    await c.sleep(10_000);
+    t.deepEqual(watch.take(), ['release svc/a', 'write svc/a=new']);
+  },
+);
 
-scenario('C22: a registration is restored with its latest value after its client was cut off', {}, async (t, c) => {
-  const { client, process } = c.sim.addClient({ leaseMs: 2000 });
-  const registration = await client.register('svc/a', 'old');
-  const events: string[] = [];
-  registration.on('lost', () => events.push('lost')).on('restored', () => events.push('restored'));
-  const watch = await synced(c, { prefix: 'svc/' });
-  for (const { host } of c.seats) c.sim.network.cut(process.host, host);
-  t.deepEqual(await watch.through('release svc/a'), ['release svc/a']);
-  t.deepEqual(events, ['lost']);
-  await t.throwsAsync(registration.update('new'), { code: 'KV_LOCK_LOST' });
-  for (const { host } of c.seats) c.sim.network.heal(process.host, host);
-  await c.until(() => registration.registered);
-  t.deepEqual(await watch.through('write svc/a=new'), ['write svc/a=new']);
-  t.deepEqual(events, ['lost', 'restored']);
-});
+scenario(
+  'C22: a registered key is restored with its latest value after a network partition heals',
+  {},
+  async (t, c) => {
+    const { client, process } = c.sim.addClient({ leaseMs: 2000 });
+    const registration = await client.register('svc/a', 'old');
+    const events: string[] = [];
+    registration.on('lost', () => events.push('lost')).on('restored', () => events.push('restored'));
+    const watch = await synced(c, { prefix: 'svc/' });
+    for (const { host } of c.seats) c.sim.network.cut(process.host, host);
+    t.deepEqual(await watch.through('release svc/a'), ['release svc/a']);
+    t.deepEqual(events, ['lost']);
+    await t.throwsAsync(registration.update('new'), { code: 'KV_LOCK_LOST' });
+    for (const { host } of c.seats) c.sim.network.heal(process.host, host);
+    await c.until(() => registration.registered);
+    t.deepEqual(await watch.through('write svc/a=new'), ['write svc/a=new']);
+    t.deepEqual(events, ['lost', 'restored']);
+  },
+);
 
 scenario('C21: a key stays ephemeral through a snapshot and a failover', {}, async (t, c) => {
   const registration = await c.sim.addClient().client.register('svc/a', '1');

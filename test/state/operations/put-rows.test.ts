@@ -29,7 +29,7 @@ async function clientOf(t: ExecutionContext, options: Parameters<typeof readyNod
   return kv;
 }
 
-test('the rows are applied in order, with their TTLs and a new revision', async (t) => {
+test('a batch put applies its rows in order, with their TTLs and one new revision', async (t) => {
   const kv = await clientOf(t);
   const before = await kv.put('a', 'old', { ttlMs: 600_000 });
   const counts = await put(kv, [...rowsOf('ab', 'first'), ...rowsOf('b', 'last', 600_000), ...rowsOf('c', '')]);
@@ -40,14 +40,14 @@ test('the rows are applied in order, with their TTLs and a new revision', async 
   t.is(await kv.put('c', 'later'), before + 2n);
 });
 
-test('the conditional mode writes only absent keys, and counts the others that have the same value', async (t) => {
+test('a batch put with ifAbsent writes only absent keys, and counts existing keys with the same value', async (t) => {
   const kv = await clientOf(t);
   await put(kv, [...rowsOf('ad', 'new'), ...rowsOf('b', 'old'), ...rowsOf('c', 'newer')]);
   t.deepEqual(await put(kv, rowsOf('abcde', 'new'), PutMode.ifAbsent), { written: 1, same: 2 });
   t.deepEqual(await kv.getMany([...'abcde']), ['new', 'old', 'newer', 'new', 'new']);
 });
 
-test('malformed rows and rows of another partition are rejected without any effect', async (t) => {
+test('a batch put with a malformed row or a row of another partition is rejected without any effect', async (t) => {
   const { address } = await readyNode(t, { partitions: 2 });
   const client = await RawClient.login(address);
   t.teardown(() => client.destroy());
@@ -71,7 +71,7 @@ test('malformed rows and rows of another partition are rejected without any effe
   t.deepEqual(await kv.getMany(['a', foreign]), [null, null]);
 });
 
-test('a user must be allowed to write every row, and to read every row for a comparison', async (t) => {
+test('a batch put needs write permission for every row, and also read permission with ifAbsent', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText([{ name: 'ada', write: ['a', 'b'], read: ['a'] }]), { mode: 0o600 });
   const { address } = await readyNode(t, { users, secret: 's', partitions: 1 });
@@ -86,16 +86,20 @@ test('a user must be allowed to write every row, and to read every row for a com
   });
 });
 
-scenario('a key whose TTL has ended counts as absent before it is removed', { store: LOCAL_BEHIND }, async (t, c) => {
-  await put(c.client, rowsOf('b', 'old', 1));
-  await c.sleep(2);
-  t.is(c.primary.node?.context.replicas[0]?.state.keys.size, 1);
-  t.like(await put(c.client, rowsOf('ab', 'new'), PutMode.ifAbsent), { written: 2 });
-  await c.sleep(1000);
-  t.deepEqual(await c.content(), { a: 'new', b: 'new' });
-});
+scenario(
+  'a batch put with ifAbsent overwrites an expired key that has not been removed yet',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await put(c.client, rowsOf('b', 'old', 1));
+    await c.sleep(2);
+    t.is(c.primary.node?.context.replicas[0]?.state.keys.size, 1);
+    t.like(await put(c.client, rowsOf('ab', 'new'), PutMode.ifAbsent), { written: 2 });
+    await c.sleep(1000);
+    t.deepEqual(await c.content(), { a: 'new', b: 'new' });
+  },
+);
 
-scenario('a batch that is retried after a failover is applied once', { stores: EVERY_STORE }, async (t, c) => {
+scenario('a batch put that is retried after a failover is applied once', { stores: EVERY_STORE }, async (t, c) => {
   await c.client.put('a', 'new');
   const { primary, backups } = c;
   const end = primary.node?.context.replicas[0]?.log.next as number;
@@ -112,26 +116,34 @@ scenario('a batch that is retried after a failover is applied once', { stores: E
   t.deepEqual(await c.content(), { a: 'new', b: 'new', c: 'new' });
 });
 
-scenario('S13: a batch is ambiguous if the store rejects one of its rows', { store: SHARED_THROUGH }, async (t, c) => {
-  c.sim.database.refuses = (key) => key === 'b';
-  await t.throwsAsync(put(c.client, rowsOf('abc', 'v')), { code: 'KV_AMBIGUOUS', message: /^'b' is in memory only/ });
-  t.like(await put(c.client, rowsOf('de', 'v')), { written: 2 });
-  t.deepEqual(c.storedKeys(), ['a', 'c', 'd', 'e']);
-});
+scenario(
+  'S13: a batch put fails with KV_AMBIGUOUS if the store rejects one of its rows',
+  { store: SHARED_THROUGH },
+  async (t, c) => {
+    c.sim.database.refuses = (key) => key === 'b';
+    await t.throwsAsync(put(c.client, rowsOf('abc', 'v')), { code: 'KV_AMBIGUOUS', message: /^'b' is in memory only/ });
+    t.like(await put(c.client, rowsOf('de', 'v')), { written: 2 });
+    t.deepEqual(c.storedKeys(), ['a', 'c', 'd', 'e']);
+  },
+);
 
-scenario('uncommitted batches are limited, and the others are retried', { store: LOCAL_BEHIND }, async (t, c) => {
-  await c.client.put('a', 'v');
-  const { primary, backups } = c;
-  for (const { host } of backups) c.sim.network.cut(host, primary.host);
-  const batches = Array.from({ length: 30 }, () => put(c.client, rowsOf('ab', 'v'.repeat(30_000))));
-  await c.sleep(300);
-  const usedBytes = primary.node?.context.replicas[0]?.log.usedBytes as number;
-  t.true(usedBytes > PENDING_ROWS_BYTES_MAX && usedBytes < PENDING_ROWS_BYTES_MAX + 70_000, `${usedBytes}`);
-  for (const { host } of backups) c.sim.network.heal(host, primary.host);
-  for (const counts of await Promise.all(batches)) t.is(counts.written, 2);
-});
+scenario(
+  'a primary limits the bytes of uncommitted batch puts, and the excess succeeds on retry',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await c.client.put('a', 'v');
+    const { primary, backups } = c;
+    for (const { host } of backups) c.sim.network.cut(host, primary.host);
+    const batches = Array.from({ length: 30 }, () => put(c.client, rowsOf('ab', 'v'.repeat(30_000))));
+    await c.sleep(300);
+    const usedBytes = primary.node?.context.replicas[0]?.log.usedBytes as number;
+    t.true(usedBytes > PENDING_ROWS_BYTES_MAX && usedBytes < PENDING_ROWS_BYTES_MAX + 70_000, `${usedBytes}`);
+    for (const { host } of backups) c.sim.network.heal(host, primary.host);
+    for (const counts of await Promise.all(batches)) t.is(counts.written, 2);
+  },
+);
 
-scenario('an import takes one log entry per batch', { store: LOCAL_BEHIND }, async (t, c) => {
+scenario('an import writes one log entry per batch of rows', { store: LOCAL_BEHIND }, async (t, c) => {
   const before = await c.client.put('a', 'v');
   const text = Array.from({ length: 200 }, (_, at) => `{"key":"k${at}","value":"v"}\n`).join('');
   t.like(await c.client.load(text), { rows: 200, failed: 0 });
@@ -139,7 +151,7 @@ scenario('an import takes one log entry per batch', { store: LOCAL_BEHIND }, asy
   t.is(await c.client.put('a', 'v'), before + 3n);
 });
 
-test('a full node counts the memory of every row, and reports each line of an import with its key', async (t) => {
+test('an import that runs out of memory reports the rejected lines with their keys', async (t) => {
   // The empty node has memory for the text of the chunk, but not for all its keys. With several chunks, the node could
   // become full between two of them and reject the second as a whole.
   const kv = await clientOf(t, { maxMemoryBytes: 2 * 1024 * 1024 });

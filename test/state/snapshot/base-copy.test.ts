@@ -82,7 +82,7 @@ function changed(keys: Keys, list: readonly (readonly [string, Entry | null])[])
   return result;
 }
 
-test('any base copy becomes the state of the snapshot, while the primary keeps changing', (t) => {
+test("a differential snapshot turns any outdated copy into the primary's state, even during writes", (t) => {
   const property = fc.property(changes, changes, fc.array(name), (first, second, later) => {
     const before = changed(manyKeys(100), first);
     const after = changed(before, second);
@@ -106,13 +106,13 @@ test('any base copy becomes the state of the snapshot, while the primary keeps c
   fc.assert(property, { seed: 1, numRuns: 100 });
 });
 
-test('one changed key among many costs the bitmap and one bucket', (t) => {
+test('a differential snapshot for one changed key among 20,000 is little larger than its bucket bitmap', (t) => {
   const before = manyKeys(20_000);
   const slices = slicesOf(stateOf(changed(before, [['k7', null]])), offerOf(baseOf(new Arena(), before)));
   t.true(Buffer.concat(slices).length < bucketCountFor(20_000) / 8 + 1000);
 });
 
-test('a snapshot for another base copy is rejected, and all memory is freed', (t) => {
+test('a differential snapshot for a different base copy is rejected, and its memory is freed', (t) => {
   const keys = manyKeys(100);
   const slices = slicesOf(stateOf(keys), offerOf(baseOf(new Arena(), keys)));
   const others = [changed(keys, [['k1', ['other', 1, 0]]]), manyKeys(1000), null];
@@ -124,13 +124,13 @@ test('a snapshot for another base copy is rejected, and all memory is freed', (t
   }
 });
 
-test('a base copy that would lose too many keys at once gets a complete snapshot', (t) => {
+test('a full snapshot is sent instead of a differential one if too many keys would have to be deleted', (t) => {
   const offer = { ...offerOf(baseOf(new Arena(), manyKeys(100))), keys: 1_000_000 };
   const state = load(new Arena(), null, slicesOf(stateOf(manyKeys(3)), offer));
   t.deepEqual([state.keys.size, state.storedDifference], [3, null]);
 });
 
-test('the digest is the same in every release, and only valid lengths are decoded', (t) => {
+test('the bucket digest has a fixed known value, and a digest of an invalid length is rejected', (t) => {
   const digest = new BucketDigest(8);
   put(digest, 'key', ['value', 7, 2 ** 40]);
   t.deepEqual([digest.lastBucket, ...digest.total()], [0, 976_015_331, 1_591_322_024]);

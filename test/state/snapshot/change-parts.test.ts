@@ -32,17 +32,17 @@ function transfer(changes: UnsettledChanges | null): UnsettledChanges | null {
   return loader.unsettled;
 }
 
-test('the loader restores unsettled changes that span several slices', (t) => {
+test('the snapshot loader restores a list of not yet stored changes that spans several slices', (t) => {
   const received = transfer(CHANGES);
   t.deepEqual(received, CHANGES);
   t.deepEqual(received?.prefixes.listAfter(0), prefixes.listAfter(0));
 });
 
-test('the loader accepts a snapshot that does not describe unsettled changes', (t) => {
+test('the snapshot loader accepts a snapshot without a list of not yet stored changes', (t) => {
   t.is(transfer(null), null);
 });
 
-test('the loader rejects unsettled changes whose log positions contradict each other', (t) => {
+test('the snapshot loader rejects a list of not yet stored changes with inconsistent log positions', (t) => {
   for (const wrong of [
     { settled: 101 },
     { lastChange: 101 },

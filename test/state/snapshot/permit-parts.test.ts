@@ -41,7 +41,7 @@ function permitPart(...words: number[]): Buffer {
 const PARTS = sampleParts();
 const [FIRST = 0, SECOND = 0, WAITER = 0] = PARTS.flatMap((part, index) => (part[0] === Part.permits ? [index] : []));
 
-test('a snapshot lists the slots of each holder, and the loader restores them', (t) => {
+test('a snapshot lists the permit slots of each semaphore holder, and the loader restores them', (t) => {
   t.deepEqual(
     [PARTS[FIRST], PARTS[SECOND], PARTS[WAITER]],
     [permitPart(4, 1, 0), permitPart(4, 2, 1, 2), permitPart(4, 2)],
@@ -52,7 +52,7 @@ test('a snapshot lists the slots of each holder, and the loader restores them', 
   t.is(locks.permits.heldOf(lock), 3);
 });
 
-test('the loader restores a semaphore whose requests have different limits', (t) => {
+test('the snapshot loader restores a semaphore whose requests have different limits', (t) => {
   const { locks } = load(PARTS.with(SECOND, permitPart(9, 2, 1, 8)).with(WAITER, permitPart(2, 2))).state();
   const lock = locks.next(0);
   t.deepEqual([locks.permits.limitOf(lock), locks.permits.otherLimitOf(lock, 9)], [9, 2]);
@@ -80,7 +80,7 @@ const MALFORMED: Readonly<Record<string, readonly [parts: Buffer[], message: Reg
 };
 
 for (const [fault, [parts, message]] of Object.entries(MALFORMED)) {
-  test(`a permit part that ${fault} is rejected`, (t) => {
+  test(`the snapshot loader rejects a semaphore record that ${fault}`, (t) => {
     t.throws(() => load(parts), { code: 'KV_BAD_FRAME', message });
   });
 }

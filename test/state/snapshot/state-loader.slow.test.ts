@@ -1,4 +1,4 @@
-/** R21: what is not the snapshot that was sent is found out, ends the loading, and leaves no memory behind. */
+/** R21: the loader detects a corrupt or inconsistent snapshot, stops loading and frees its memory. */
 
 import { crc32 } from 'node:zlib';
 import test, { type ExecutionContext } from 'ava';
@@ -15,7 +15,7 @@ import fc from '../../helpers/fast-check.ts';
 import { emptyState, History, type Step } from './support/history.ts';
 import { wholeState } from './support/whole-state.ts';
 
-// What the numbers of a step mean (history.ts).
+// These constants name the numbers in a step. See support/history.ts.
 const EXCLUSIVE = 10;
 const LABELLED = 2;
 const READ = 1;
@@ -24,8 +24,8 @@ const NULL = 7;
 const LOST = 1;
 
 /**
- * A partition with some of everything: locks that are waited for, one that readers share of whom one would rather write and
- * another reads since a while, one that a lost session has left behind, keys small and large.
+ * Returns a partition with every kind of state: locks with waiters, a shared lock with one pending and one completed
+ * conversion, a grant that a lost session has abandoned, and small and large keys.
  */
 function sample(further = 1): History {
   const history = new History();
@@ -60,7 +60,7 @@ function slicesOf({ state, head }: History, bytesMax: number): Uint8Array[] {
 
 const BAD = 'refused';
 
-/** Loads them; `refused` when that fails as it must, and the memory is free then. */
+/** Loads the slices. If the loader rejects them, checks that it has freed its memory and returns `BAD`. */
 function load(t: ExecutionContext, slices: readonly Uint8Array[]): StateLoader | typeof BAD {
   const arena = new Arena();
   const loader = new StateLoader(arena, emptyState);
@@ -90,7 +90,7 @@ function holdersOf(locks: LockTable, slot: number): string[] {
   return found;
 }
 
-test('R21: the sample loads', (t) => {
+test('R21: a snapshot with every kind of lock and key state is restored exactly', (t) => {
   const history = sample();
   const loader = load(t, slicesOf(history, 400)) as StateLoader;
   t.true(loader.done);
@@ -113,7 +113,7 @@ test('R21: the sample loads', (t) => {
   t.throws(() => loader.state(), { message: /once/ });
 });
 
-test('R21: a snapshot that ends early is not done, and what is loaded of it counts as memory until it is given up', (t) => {
+test('R21: an incomplete snapshot cannot be used, and counts as used memory until it is abandoned', (t) => {
   const slices = slicesOf(sample(), 2000);
   const arena = new Arena();
   const loader = new StateLoader(arena, emptyState);
@@ -130,7 +130,7 @@ test('R21: a snapshot that ends early is not done, and what is loaded of it coun
   t.throws(() => loader.take(slices.at(-1) as Uint8Array), { code: 'KV_BAD_FRAME' });
 });
 
-test('R21: a slice that is missing, doubled, out of order, or of another snapshot is refused', (t) => {
+test('R21: the loader rejects a slice that is missing, duplicated, out of order or from another snapshot', (t) => {
   const slices = slicesOf(sample(), 3000);
   const others = slicesOf(sample(2), 3000);
   t.true(slices.length > 10);
@@ -143,7 +143,7 @@ test('R21: a slice that is missing, doubled, out of order, or of another snapsho
   }
 });
 
-test('R21: a slice that is cut short anywhere is refused', (t) => {
+test('R21: the loader rejects a snapshot slice that is truncated or has a trailing byte', (t) => {
   const slices = slicesOf(sample(), 300);
   for (let index = 0; index < 24; index += 1) {
     const slice = slices[index] as Uint8Array;
@@ -154,7 +154,7 @@ test('R21: a slice that is cut short anywhere is refused', (t) => {
   }
 });
 
-test('R21: a slice with a bit that is flipped is refused', (t) => {
+test('R21: the loader rejects a snapshot slice with a flipped bit', (t) => {
   const slices = slicesOf(sample(), 5000);
   const place = fc.record({ slice: fc.nat(slices.length - 1), byte: fc.nat(), bit: fc.nat(7) });
   fc.assert(
@@ -168,7 +168,7 @@ test('R21: a slice with a bit that is flipped is refused', (t) => {
   );
 });
 
-/** Sequences and checksums as they must be. */
+/** Returns copies of the slices with correct sequence numbers and checksums. */
 function sealed(slices: readonly Uint8Array[]): Uint8Array[] {
   let checksum = 0;
   return slices.map((slice, sequence) => {
@@ -180,10 +180,10 @@ function sealed(slices: readonly Uint8Array[]): Uint8Array[] {
   });
 }
 
-/** Sessions and locks of the sample lie in so many slices of 300 bytes. */
+/** The number of 300-byte slices that hold the sessions and locks of the sample. */
 const CONTROL_SLICES = 12;
 
-test('R21: contents that make no sense are refused, though the checksums are right', (t) => {
+test('R21: randomly corrupted snapshots with valid checksums either load or are rejected cleanly', (t) => {
   const all = slicesOf(sample(), 300);
   const slices = all.slice(0, CONTROL_SLICES);
   const end = all.slice(CONTROL_SLICES);
@@ -210,13 +210,13 @@ test('R21: contents that make no sense are refused, though the checksums are rig
   t.true(refused > 20, `${refused} refused`);
 });
 
-/** A part, and a first slice of parts. */
+/** Encodes one part of a snapshot. */
 function part(tag: number, ...fields: Uint8Array[]): Uint8Array {
   const body = Buffer.concat(fields);
   return Buffer.concat([numbers(1, tag), numbers(4, body.length), body]);
 }
 
-/** So many bytes each. */
+/** Encodes each value as a big-endian integer of `bytes` bytes. */
 function numbers(bytes: number, ...values: number[]): Uint8Array {
   const buffer = Buffer.alloc(bytes * values.length);
   for (const [index, value] of values.entries()) buffer.writeUIntBE(value, index * bytes, bytes);
@@ -231,7 +231,7 @@ const OTHER_LOCK = part(5, Buffer.from('other'));
 const { granted, waiting, abandoned } = RequestState;
 const NOBODY = 2 ** 32 - 1;
 
-/** Sequence 1, granted by operation 11; no flow, no delay. */
+/** Encodes a lock request with sequence number 1 and the token of operation 11, without a flow or a delay. */
 function request(
   number: number,
   state: number,
@@ -252,7 +252,7 @@ function conversion(number: number, former: number, mode: number): Uint8Array {
 }
 
 const READER = request(0, granted, 0, 3);
-/** Held in mode null by the other session. */
+/** A grant in null mode that the other session holds. */
 const IDLE = request(1, granted, 1, 0);
 const WRITES = conversion(0, 0, 5);
 const READ_LESS = conversion(0, 1, 1);
@@ -263,82 +263,136 @@ const endOf = (...counts: number[]): Uint8Array => part(11, numbers(4, ...counts
 const BOTH = [HEAD, SESSION, OTHER_SESSION];
 
 const cases: readonly [title: string, parts: readonly Uint8Array[], isGood?: boolean][] = [
-  ['a whole one', [...BOTH, ...HELD, waiter(1), list(13, 0), list(7, 1), entry('k', 1, 'v'), endOf(2, 1, 1, 1)], true],
-  ['no head', [SESSION, endOf(1, 0, 0, 0)]],
-  ['an unknown part first', [part(14), HEAD, endOf(0, 0, 0, 0)]],
-  ['an unknown part', [HEAD, part(0), endOf(0, 0, 0, 0)]],
-  ['two heads', [HEAD, HEAD, endOf(0, 0, 0, 0)]],
-  ['an older format', [part(1, numbers(1, 1), Buffer.alloc(38)), endOf(0, 0, 0, 0)]],
-  ['a newer format', [part(1, numbers(1, 3), Buffer.alloc(38)), endOf(0, 0, 0, 0)]],
-  ['a head of another length', [part(1, numbers(1, 2), Buffer.alloc(39)), endOf(0, 0, 0, 0)]],
-  ['something behind the end', [HEAD, endOf(0, 0, 0, 0), endOf(0, 0, 0, 0)]],
-  ['fewer than announced', [HEAD, SESSION, endOf(2, 0, 0, 0)]],
-  ['a session twice', [HEAD, SESSION, SESSION, endOf(1, 0, 0, 0)]],
-  ['a gap between slots', [HEAD, OTHER_SESSION, endOf(1, 0, 0, 0)]],
-  ['no gap between slots, since one is free', [HEAD, list(2, 0), OTHER_SESSION, endOf(1, 0, 0, 0)], true],
-  ['a slot that is free twice', [HEAD, list(2, 0, 0), OTHER_SESSION, endOf(1, 0, 0, 0)]],
-  ['a slot that is free and used', [HEAD, list(2, 0), SESSION, endOf(1, 0, 0, 0)]],
-  ['a slot beyond measure', [HEAD, list(2, 2 ** 32 - 1), endOf(0, 0, 0, 0)]],
-  ['a record of nobody', [HEAD, part(4, numbers(1, 0, 0, 2), Buffer.alloc(16)), endOf(0, 0, 0, 0)]],
-  ['a record of something pending', [HEAD, SESSION, part(4, numbers(1, 0, 0, 1), Buffer.alloc(16)), endOf(1, 0, 0, 0)]],
-  ['a record beyond the window', [HEAD, SESSION, part(4, numbers(1, 16, 0, 2), Buffer.alloc(16)), endOf(1, 0, 0, 0)]],
-  ['a lock that nobody holds', [HEAD, SESSION, LOCK, endOf(1, 1, 0, 0)]],
-  ['a lock that nobody holds, and another', [...BOTH, LOCK, OTHER_LOCK, HOLDER, list(13, 0), endOf(2, 2, 0, 0)]],
-  ['a lock twice', [HEAD, SESSION, ...HELD, LOCK, request(1, granted, 0), list(13, 0, 1), endOf(1, 1, 0, 0)]],
+  [
+    'a session, a held lock, a waiter and a key',
+    [...BOTH, ...HELD, waiter(1), list(13, 0), list(7, 1), entry('k', 1, 'v'), endOf(2, 1, 1, 1)],
+    true,
+  ],
+  ['no header', [SESSION, endOf(1, 0, 0, 0)]],
+  ['an unknown part before the header', [part(14), HEAD, endOf(0, 0, 0, 0)]],
+  ['an unknown part after the header', [HEAD, part(0), endOf(0, 0, 0, 0)]],
+  ['two headers', [HEAD, HEAD, endOf(0, 0, 0, 0)]],
+  ['an older format version', [part(1, numbers(1, 1), Buffer.alloc(38)), endOf(0, 0, 0, 0)]],
+  ['a newer format version', [part(1, numbers(1, 3), Buffer.alloc(38)), endOf(0, 0, 0, 0)]],
+  ['a header of the wrong length', [part(1, numbers(1, 2), Buffer.alloc(39)), endOf(0, 0, 0, 0)]],
+  ['data after the end marker', [HEAD, endOf(0, 0, 0, 0), endOf(0, 0, 0, 0)]],
+  ['fewer sessions than the end marker counts', [HEAD, SESSION, endOf(2, 0, 0, 0)]],
+  ['a duplicate session', [HEAD, SESSION, SESSION, endOf(1, 0, 0, 0)]],
+  ['a gap between session slots', [HEAD, OTHER_SESSION, endOf(1, 0, 0, 0)]],
+  ['a skipped session slot that is listed as free', [HEAD, list(2, 0), OTHER_SESSION, endOf(1, 0, 0, 0)], true],
+  ['a session slot that is listed as free twice', [HEAD, list(2, 0, 0), OTHER_SESSION, endOf(1, 0, 0, 0)]],
+  ['a session slot that is both free and in use', [HEAD, list(2, 0), SESSION, endOf(1, 0, 0, 0)]],
+  ['a session slot number that is out of range', [HEAD, list(2, 2 ** 32 - 1), endOf(0, 0, 0, 0)]],
+  [
+    'a request outcome that belongs to no session',
+    [HEAD, part(4, numbers(1, 0, 0, 2), Buffer.alloc(16)), endOf(0, 0, 0, 0)],
+  ],
+  [
+    'a request outcome that is still pending',
+    [HEAD, SESSION, part(4, numbers(1, 0, 0, 1), Buffer.alloc(16)), endOf(1, 0, 0, 0)],
+  ],
+  [
+    'a request outcome outside the deduplication window',
+    [HEAD, SESSION, part(4, numbers(1, 16, 0, 2), Buffer.alloc(16)), endOf(1, 0, 0, 0)],
+  ],
+  ['a lock without a holder', [HEAD, SESSION, LOCK, endOf(1, 1, 0, 0)]],
+  ['a lock without a holder before a held lock', [...BOTH, LOCK, OTHER_LOCK, HOLDER, list(13, 0), endOf(2, 2, 0, 0)]],
+  ['a duplicate lock', [HEAD, SESSION, ...HELD, LOCK, request(1, granted, 0), list(13, 0, 1), endOf(1, 1, 0, 0)]],
   ['a lock without a key', [HEAD, SESSION, part(5), HOLDER, list(13, 0), endOf(1, 1, 0, 0)]],
   [
-    'a lock with a key beyond measure',
+    'a lock whose key is too long',
     [HEAD, SESSION, part(5, Buffer.alloc(65_536)), HOLDER, list(13, 0), endOf(1, 1, 0, 0)],
   ],
-  ['sessions behind locks', [HEAD, SESSION, ...HELD, OTHER_SESSION, list(13, 0), endOf(2, 1, 0, 0)]],
-  ['a holder that is no session', [HEAD, SESSION, LOCK, request(0, granted, 3), list(13, 0), endOf(1, 1, 0, 0)]],
-  ['a holder that is nobody', [HEAD, SESSION, LOCK, request(0, granted, NOBODY), list(13, 0), endOf(1, 1, 0, 0)]],
-  ['a holder that no session knows', [HEAD, SESSION, ...HELD, endOf(1, 1, 0, 0)]],
-  ['a holder that a session knows twice', [HEAD, SESSION, ...HELD, list(13, 0, 0), endOf(1, 1, 0, 0)]],
-  ['what is held of no request', [HEAD, SESSION, ...HELD, list(13, 0, 1), endOf(1, 1, 0, 0)]],
-  ['a request in an unknown mode', [HEAD, SESSION, LOCK, request(0, granted, 0, 6), list(13, 0), endOf(1, 1, 0, 0)]],
-  ['a request in an unknown state', [HEAD, SESSION, LOCK, request(0, 3, 0), endOf(1, 1, 0, 0)]],
+  ['a session after the locks', [HEAD, SESSION, ...HELD, OTHER_SESSION, list(13, 0), endOf(2, 1, 0, 0)]],
   [
-    'a request with a label',
+    'a holder whose session does not exist',
+    [HEAD, SESSION, LOCK, request(0, granted, 3), list(13, 0), endOf(1, 1, 0, 0)],
+  ],
+  ['a holder without a session', [HEAD, SESSION, LOCK, request(0, granted, NOBODY), list(13, 0), endOf(1, 1, 0, 0)]],
+  ['a grant that is missing from the list of held locks', [HEAD, SESSION, ...HELD, endOf(1, 1, 0, 0)]],
+  ['a grant that appears twice in the list of held locks', [HEAD, SESSION, ...HELD, list(13, 0, 0), endOf(1, 1, 0, 0)]],
+  ['an unknown request in the list of held locks', [HEAD, SESSION, ...HELD, list(13, 0, 1), endOf(1, 1, 0, 0)]],
+  [
+    'a lock request in an unknown mode',
+    [HEAD, SESSION, LOCK, request(0, granted, 0, 6), list(13, 0), endOf(1, 1, 0, 0)],
+  ],
+  ['a lock request in an unknown state', [HEAD, SESSION, LOCK, request(0, 3, 0), endOf(1, 1, 0, 0)]],
+  [
+    'a lock request with a label',
     [HEAD, SESSION, LOCK, request(0, granted, 0, 5, Buffer.from('job')), list(13, 0), endOf(1, 1, 0, 0)],
     true,
   ],
-  ['a request that is cut short', [HEAD, SESSION, LOCK, part(6, Buffer.alloc(41)), list(13, 0), endOf(1, 1, 0, 0)]],
-  ['what was abandoned', [HEAD, LOCK, request(0, abandoned, NOBODY), endOf(0, 1, 0, 0)], true],
-  ['what was abandoned, and is held', [HEAD, SESSION, LOCK, request(0, abandoned, 0), list(13, 0), endOf(1, 1, 0, 0)]],
-  ['readers who share', [...BOTH, LOCK, READER, request(1, granted, 1, 3), list(13, 1, 0), endOf(2, 1, 0, 0)], true],
+  ['a truncated lock request', [HEAD, SESSION, LOCK, part(6, Buffer.alloc(41)), list(13, 0), endOf(1, 1, 0, 0)]],
+  ['an abandoned grant', [HEAD, LOCK, request(0, abandoned, NOBODY), endOf(0, 1, 0, 0)], true],
   [
-    'two who hold a lock and do not go together',
+    'an abandoned grant that a session still holds',
+    [HEAD, SESSION, LOCK, request(0, abandoned, 0), list(13, 0), endOf(1, 1, 0, 0)],
+  ],
+  [
+    'two readers that share a lock',
+    [...BOTH, LOCK, READER, request(1, granted, 1, 3), list(13, 1, 0), endOf(2, 1, 0, 0)],
+    true,
+  ],
+  [
+    'two holders of a lock in incompatible modes',
     [...BOTH, ...HELD, request(1, granted, 1, 3), list(13, 0, 1), endOf(2, 1, 0, 0)],
   ],
   ['a waiter without a lock', [...BOTH, waiter(0), list(7, 0), endOf(2, 0, 1, 0)]],
-  ['a waiter before who holds it', [...BOTH, LOCK, waiter(1), HOLDER, list(13, 0), list(7, 1), endOf(2, 1, 1, 0)]],
-  ['a waiter of nobody', [HEAD, SESSION, ...HELD, waiter(1, 3), list(13, 0), list(7, 1), endOf(1, 1, 1, 0)]],
-  ['a waiter twice', [...BOTH, ...HELD, waiter(1), waiter(1), list(13, 0), list(7, 1), endOf(2, 1, 1, 0)]],
-  ['a waiter whose number leaves a gap', [...BOTH, ...HELD, waiter(2), list(13, 0), list(7, 2), endOf(2, 1, 1, 0)]],
-  ['a waiter that no session knows', [...BOTH, ...HELD, waiter(1), list(13, 0), endOf(2, 1, 1, 0)]],
-  ['a wait of no waiter', [...BOTH, ...HELD, waiter(1), list(13, 0), list(7, 1, 2), endOf(2, 1, 1, 0)]],
-  ['a list that is cut short', [...BOTH, ...HELD, waiter(1), list(13, 0), part(7, numbers(1, 1)), endOf(2, 1, 1, 0)]],
-  ['what is held behind waits', [...BOTH, ...HELD, waiter(1), list(7, 1), list(13, 0), endOf(2, 1, 1, 0)]],
-  ['a conversion', [HEAD, SESSION, LOCK, READER, WRITES, list(13, 0), list(7, 0), endOf(1, 1, 1, 0)], true],
-  ['a conversion that was granted', [HEAD, SESSION, LOCK, READER, READ_LESS, list(13, 0), endOf(1, 1, 0, 0)], true],
-  ['a conversion that no session knows', [HEAD, SESSION, LOCK, READER, WRITES, list(13, 0), endOf(1, 1, 1, 0)]],
-  ['a conversion twice', [HEAD, SESSION, LOCK, READER, WRITES, WRITES, list(13, 0), list(7, 0), endOf(1, 1, 1, 0)]],
-  ['a conversion of nothing', [HEAD, SESSION, LOCK, WRITES, READER, list(13, 0), list(7, 0), endOf(1, 1, 1, 0)]],
   [
-    'a conversion of who waits',
+    'a waiter before the holder of its lock',
+    [...BOTH, LOCK, waiter(1), HOLDER, list(13, 0), list(7, 1), endOf(2, 1, 1, 0)],
+  ],
+  [
+    'a waiter whose session does not exist',
+    [HEAD, SESSION, ...HELD, waiter(1, 3), list(13, 0), list(7, 1), endOf(1, 1, 1, 0)],
+  ],
+  ['a duplicate waiter', [...BOTH, ...HELD, waiter(1), waiter(1), list(13, 0), list(7, 1), endOf(2, 1, 1, 0)]],
+  [
+    'a gap before the request number of a waiter',
+    [...BOTH, ...HELD, waiter(2), list(13, 0), list(7, 2), endOf(2, 1, 1, 0)],
+  ],
+  ['a waiter that is missing from the list of waits', [...BOTH, ...HELD, waiter(1), list(13, 0), endOf(2, 1, 1, 0)]],
+  [
+    'an unknown request in the list of waits',
+    [...BOTH, ...HELD, waiter(1), list(13, 0), list(7, 1, 2), endOf(2, 1, 1, 0)],
+  ],
+  ['a truncated list of waits', [...BOTH, ...HELD, waiter(1), list(13, 0), part(7, numbers(1, 1)), endOf(2, 1, 1, 0)]],
+  [
+    'the list of held locks after the list of waits',
+    [...BOTH, ...HELD, waiter(1), list(7, 1), list(13, 0), endOf(2, 1, 1, 0)],
+  ],
+  [
+    'a pending lock conversion',
+    [HEAD, SESSION, LOCK, READER, WRITES, list(13, 0), list(7, 0), endOf(1, 1, 1, 0)],
+    true,
+  ],
+  ['a granted lock conversion', [HEAD, SESSION, LOCK, READER, READ_LESS, list(13, 0), endOf(1, 1, 0, 0)], true],
+  [
+    'a lock conversion that is missing from the list of waits',
+    [HEAD, SESSION, LOCK, READER, WRITES, list(13, 0), endOf(1, 1, 1, 0)],
+  ],
+  [
+    'a duplicate lock conversion',
+    [HEAD, SESSION, LOCK, READER, WRITES, WRITES, list(13, 0), list(7, 0), endOf(1, 1, 1, 0)],
+  ],
+  [
+    'a lock conversion before its grant',
+    [HEAD, SESSION, LOCK, WRITES, READER, list(13, 0), list(7, 0), endOf(1, 1, 1, 0)],
+  ],
+  [
+    'a lock conversion of a request that is still waiting',
     [...BOTH, ...HELD, waiter(1), conversion(1, 0, 5), list(13, 0), list(7, 1), endOf(2, 1, 1, 0)],
   ],
   [
-    'a conversion to no mode',
+    'a lock conversion to an unknown mode',
     [HEAD, SESSION, LOCK, READER, conversion(0, 0, 6), list(13, 0), list(7, 0), endOf(1, 1, 1, 0)],
   ],
   [
-    'a conversion that is cut short',
+    'a truncated lock conversion',
     [HEAD, SESSION, LOCK, READER, part(12, Buffer.alloc(23)), list(13, 0), endOf(1, 1, 0, 0)],
   ],
   [
-    'a conversion from null in line',
+    'a conversion from null mode that is queued between waiters',
     [
       ...BOTH,
       ...HELD,
@@ -353,50 +407,53 @@ const cases: readonly [title: string, parts: readonly Uint8Array[], isGood?: boo
     true,
   ],
   [
-    'a conversion from null that no session knows',
+    'a conversion from null mode that is missing from the list of waits',
     [...BOTH, ...HELD, IDLE, conversion(1, 0, 5), list(13, 0, 1), endOf(2, 1, 1, 0)],
   ],
   [
-    'a conversion of what was abandoned',
+    'a pending conversion of an abandoned grant',
     [HEAD, LOCK, request(0, abandoned, NOBODY), conversion(0, 0, 5), list(7, 0), endOf(0, 1, 1, 0)],
   ],
   [
-    'a former mode of what was abandoned',
+    'a granted conversion of an abandoned grant',
     [HEAD, LOCK, request(0, abandoned, NOBODY), conversion(0, 1, 1), endOf(0, 1, 0, 0)],
   ],
   [
-    'what was abandoned, and does not go with who holds it',
+    'an abandoned grant that is incompatible with the holder',
     [HEAD, SESSION, ...HELD, request(1, abandoned, NOBODY, 3), list(13, 0), endOf(1, 1, 0, 0)],
   ],
-  ['a lock that is only waited for, and no other', [HEAD, SESSION, LOCK, waiter(0, 0), list(7, 0), endOf(1, 1, 1, 0)]],
+  ['a single lock that has a waiter but no holder', [HEAD, SESSION, LOCK, waiter(0, 0), list(7, 0), endOf(1, 1, 1, 0)]],
   [
-    'a lock that is only waited for, behind one that is held',
+    'a held lock followed by a lock that has only a waiter',
     [...BOTH, ...HELD, OTHER_LOCK, waiter(1), list(13, 0), list(7, 1), endOf(2, 2, 1, 0)],
   ],
-  ['a request in a state beyond measure', [HEAD, SESSION, LOCK, request(0, 255, 0), list(13, 0), endOf(1, 1, 0, 0)]],
-  ['a key twice', [HEAD, entry('k', 1, 'v'), entry('k', 1, 'v'), endOf(0, 0, 0, 1)]],
+  ['a lock request whose state is 255', [HEAD, SESSION, LOCK, request(0, 255, 0), list(13, 0), endOf(1, 1, 0, 0)]],
+  ['a duplicate key', [HEAD, entry('k', 1, 'v'), entry('k', 1, 'v'), endOf(0, 0, 0, 1)]],
   ['an empty key', [HEAD, entry('', 1, 'v'), endOf(0, 0, 0, 1)]],
-  ['an entry that is cut short', [HEAD, part(9, numbers(1, 0, 1)), endOf(0, 0, 0, 1)]],
-  ['more value than announced', [HEAD, entry('k', 1, 'vv'), endOf(0, 0, 0, 1)]],
-  ['a value that is not whole, and another key', [HEAD, entry('k', 2, 'v'), entry('m', 1, 'v'), endOf(0, 0, 0, 2)]],
-  ['a value that is not whole at the end', [HEAD, entry('k', 2, 'v'), endOf(0, 0, 0, 0)]],
+  ['a truncated key entry', [HEAD, part(9, numbers(1, 0, 1)), endOf(0, 0, 0, 1)]],
+  ['a value that is longer than its declared length', [HEAD, entry('k', 1, 'vv'), endOf(0, 0, 0, 1)]],
+  ['an incomplete value followed by another key', [HEAD, entry('k', 2, 'v'), entry('m', 1, 'v'), endOf(0, 0, 0, 2)]],
+  ['an incomplete value at the end', [HEAD, entry('k', 2, 'v'), endOf(0, 0, 0, 0)]],
   ['a value in two parts', [HEAD, entry('k', 2, 'v'), part(10, numbers(1, 7)), endOf(0, 0, 0, 1)], true],
-  ['more than the rest of a value', [HEAD, entry('k', 2, 'v'), part(10, numbers(1, 7, 7)), endOf(0, 0, 0, 1)]],
-  ['more of nothing', [HEAD, entry('k', 1, 'v'), part(10, numbers(1, 7)), endOf(0, 0, 0, 1)]],
-  ['a value beyond measure', [HEAD, entry('k', 2 ** 26 + 1, 'v'), endOf(0, 0, 0, 1)]],
-  ['a deadline beyond measure', [HEAD, entry('k', 1, 'v', 2 ** 21), endOf(0, 0, 0, 1)]],
-  ['a part that is cut short', [HEAD, numbers(1, 9, 0, 0, 0, 200, 1)]],
+  [
+    'a continuation that exceeds the length of its value',
+    [HEAD, entry('k', 2, 'v'), part(10, numbers(1, 7, 7)), endOf(0, 0, 0, 1)],
+  ],
+  ['a continuation after a complete value', [HEAD, entry('k', 1, 'v'), part(10, numbers(1, 7)), endOf(0, 0, 0, 1)]],
+  ['a value that exceeds the maximum size', [HEAD, entry('k', 2 ** 26 + 1, 'v'), endOf(0, 0, 0, 1)]],
+  ['an expiry time that is out of range', [HEAD, entry('k', 1, 'v', 2 ** 21), endOf(0, 0, 0, 1)]],
+  ['a truncated part', [HEAD, numbers(1, 9, 0, 0, 0, 200, 1)]],
 ];
 
 for (const [title, parts, isGood = false] of cases) {
-  test(`R21: ${isGood ? 'loads' : 'refuses'} ${title}`, (t) => {
+  test(`R21: the loader ${isGood ? 'accepts' : 'rejects'} a snapshot with ${title}`, (t) => {
     const loader = load(t, sealed([Buffer.concat([Buffer.alloc(8), ...parts])]));
     t.is(loader !== BAD, isGood);
     if (loader !== BAD) t.true(loader.done);
   });
 }
 
-test('R21, L5: a conversion from null keeps its place among those who wait', (t) => {
+test('R21, L5: a snapshot preserves the queue position of a lock conversion from null mode', (t) => {
   const history = new History();
   const take = (what: string, session: number, drawn: number, further: number): void =>
     void history.take({ what, session, key: 0, drawn, further });

@@ -1,4 +1,7 @@
-/** R21: a snapshot is the committed state at one revision, whatever is applied while it is given out. */
+/**
+ * R21: a snapshot is the committed state at one revision, regardless of the entries that are applied while it is
+ * streamed.
+ */
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { controlParts } from '../../../src/state/snapshot/control-parts.ts';
@@ -8,7 +11,7 @@ import fc from '../../helpers/fast-check.ts';
 import { type Entry, emptyState, History, Replica, type Step, step } from './support/history.ts';
 import { wholeState } from './support/whole-state.ts';
 
-/** A step of the history, or a slice of the snapshot of at most so many bytes. */
+/** Either a step of the history or the maximum size of the next snapshot slice. */
 const between = fc.oneof(
   { weight: 3, arbitrary: step },
   { weight: 2, arbitrary: fc.constantFrom(1, 200, 5000, 65_536) },
@@ -27,7 +30,9 @@ interface Taken {
   readonly outcome: string;
 }
 
-/** Takes the steps, with slices in between; then the rest of the slices. Gives what was applied meanwhile. */
+/**
+ * Interleaves the steps with snapshot slices, then loads the remaining slices. Returns the entries that were applied.
+ */
 function giveOut(
   history: History,
   snapshot: StateSnapshot,
@@ -48,7 +53,7 @@ function giveOut(
   return taken;
 }
 
-/** What there was of each. */
+/** Counts how often each kind of state occurred, to show that the random histories cover all of them. */
 interface Seen {
   waiters: number;
   free: number;
@@ -83,7 +88,7 @@ function look({ state: { locks, keys, feeds, lockEntries } }: History, seen: See
   }
 }
 
-test('R21: the state loaded is the state at the snapshot, and further entries do to it what they do to any other', (t) => {
+test('R21: a snapshot taken during writes restores the state at its start, and later entries apply identically', (t) => {
   const seen: Seen = {
     waiters: 0,
     free: 0,
@@ -134,7 +139,7 @@ test('R21: the state loaded is the state at the snapshot, and further entries do
   for (const [what, count] of Object.entries(seen)) t.true(count > 0, `${what}: none in 150 histories`);
 });
 
-test('R21: slices keep to the bytes asked for, whatever the values are', (t) => {
+test('R21: snapshot slices stay close to the requested size, even with large values', (t) => {
   const history = new History();
   const value = (session: number, what: string, key: number, drawn: number): Step => ({
     what,
@@ -162,12 +167,12 @@ test('R21: slices keep to the bytes asked for, whatever the values are', (t) => 
   }
 });
 
-test('R21: a value that is cut stays as it was, though its key is written and removed before the rest is given out', (t) => {
+test('R21: a value that spans snapshot slices is restored unchanged if its key is modified between slices', (t) => {
   for (const drawn of [1, 0]) {
     const history = new History();
     history.take({ what: 'attach', session: 0, key: 0, drawn: 0, further: 0 });
     history.take({ what: 'uploaded', session: 0, key: 1, drawn, further: 0 });
-    // One that lies in a block, behind it.
+    // These values follow it and are small enough to be stored in arena blocks.
     for (let key = 2; key < 6; key += 1) history.take({ what: 'put', session: 0, key, drawn: 250, further: 16 });
     const expected = wholeState(history.state);
     const snapshot = new StateSnapshot(history.state, history.head);
@@ -181,7 +186,7 @@ test('R21: a value that is cut stays as it was, though its key is written and re
   }
 });
 
-test('R21: an empty state is a snapshot, too', (t) => {
+test('R21: the snapshot of an empty partition is one slice and can be loaded', (t) => {
   const history = new History();
   history.take({ what: 'barrier', session: 0, key: 0, drawn: 0, further: 0 });
   const snapshot = new StateSnapshot(history.state, history.head);
@@ -191,7 +196,7 @@ test('R21: an empty state is a snapshot, too', (t) => {
   t.deepEqual(wholeState(loader.state()), wholeState(history.state));
 });
 
-test('R21: a snapshot without memory for what changes has failed, and says so', (t) => {
+test('R21: a snapshot fails if there is no memory to preserve the old value of a changed key', (t) => {
   const history = new History();
   history.take({ what: 'attach', session: 0, key: 0, drawn: 0, further: 0 });
   for (let key = 0; key < 6; key += 1) history.take({ what: 'put', session: 0, key, drawn: 10, further: 1 });
@@ -212,7 +217,7 @@ test('R21: a snapshot without memory for what changes has failed, and says so', 
   t.is(snapshot.bytes, 0);
 });
 
-test('a snapshot that is closed gives out nothing more, and keys are no longer set aside', (t) => {
+test('a closed snapshot returns no more slices and no longer preserves the old values of changed keys', (t) => {
   const history = new History();
   history.take({ what: 'attach', session: 0, key: 0, drawn: 0, further: 0 });
   for (let key = 0; key < 6; key += 1) history.take({ what: 'put', session: 0, key, drawn: 10, further: 1 });
@@ -227,7 +232,7 @@ test('a snapshot that is closed gives out nothing more, and keys are no longer s
   t.is(snapshot.bytes, 0);
 });
 
-test('a state whose place another takes makes its snapshots fail', (t) => {
+test('a snapshot in progress fails when its partition state is discarded', (t) => {
   const history = new History();
   history.take({ what: 'attach', session: 0, key: 0, drawn: 0, further: 0 });
   history.take({ what: 'put', session: 0, key: 1, drawn: 10, further: 1 });

@@ -1,4 +1,4 @@
-/** The judge against a judge that tries everything, on histories small enough for that. */
+/** Compares the linearizability checker with an exhaustive search on small histories. */
 
 import test from 'ava';
 import { readHistory } from '../../../src/testing/checkers/history/history-reader.ts';
@@ -10,7 +10,7 @@ import { isLinearizable } from './support/brute-force.ts';
 import { linesOf, type Written } from './support/lines.ts';
 import { tinyHistory, tinyMeta } from './support/tiny-history.ts';
 
-/** Far more than six operations can need. */
+/** This is far more than a search of six operations can need. */
 const MAX_STEPS = 100_000;
 
 const RUNS = Number(process.env.KV_JUDGE_RUNS ?? 3000);
@@ -22,11 +22,11 @@ function agrees(written: readonly Written[], meta: object): boolean {
   return judgeHistory(lines).verdict === (expected ? 'linearizable' : 'violation');
 }
 
-test('tiny histories: the judge says what an exhaustive search says', (t) => {
+test('the linearizability checker agrees with an exhaustive search on small random histories', (t) => {
   t.notThrows(() => fc.assert(fc.property(tinyHistory, tinyMeta, agrees), { numRuns: RUNS }));
 });
 
-test('tiny histories: the search alone, without the quick checks, says the same', (t) => {
+test("the checker's search agrees with an exhaustive search even without its fast pre-checks", (t) => {
   const alone = (written: readonly Written[], meta: object): boolean => {
     const { operations, meta: read } = readHistory(linesOf(written, meta), 'tiny');
     const { verdict } = searchOrder(new RegisterHistory('k', operations, read), MAX_STEPS);

@@ -1,4 +1,4 @@
-/** `tools/judge.ts` as a process: exit codes and output. */
+/** Runs tools/judge.ts as a process and checks its exit codes and output. */
 
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -36,25 +36,25 @@ const good = fileOf('good.ndjson', linesOf([put, { f: 'get', call: 2, ret: 3, o:
 const bad = fileOf('bad.ndjson', linesOf([put, { f: 'get', call: 2, ret: 3, o: { v: 'b' } }]));
 const malformed = fileOf('malformed.ndjson', [...linesOf([put]), '{"t":"call"']);
 
-/** Increments of unknown fate, all different, whose sums never come to what is read. */
+/** Distinct increments with unknown outcomes. No subset of them adds up to the value that is read. */
 const increments = Array.from({ length: 20 }, (_, i): Written => ({ f: 'incr', a: { by: 3 ** i * 2 }, call: 0 }));
 const read: Written = { f: 'get', call: 10, ret: 20, o: { v: '1' } };
 const hopeless = fileOf('hopeless.ndjson', linesOf([...increments, { f: 'del', call: 0 }, read]));
 
-test('exit code 0: linearizable', async (t) => {
+test('the history checker CLI exits with 0 for a linearizable history', async (t) => {
   const { code, stdout } = await judge(good);
   t.is(code, 0);
   t.regex(stdout, /good\.ndjson: linearizable, 2 operations on 1 key/);
 });
 
-test('exit code 1: a violation, even where other files are malformed', async (t) => {
+test('the history checker CLI exits with 1 for a violation, even if another file is malformed', async (t) => {
   const { code, stdout, stderr } = await judge(malformed, bad, good);
   t.is(code, 1);
   t.regex(stdout, /bad\.ndjson: VIOLATION.*phantom-value.*good\.ndjson: linearizable/s);
   t.regex(stderr, /judge: KV_USAGE: .*malformed\.ndjson:4: /);
 });
 
-test('exit code 2: malformed, missing, or no file at all, or an option misspelt', async (t) => {
+test('the history checker CLI exits with 2 for a malformed or missing file or invalid arguments', async (t) => {
   for (const args of [[malformed], [join(folder, 'missing')], [], [good, '--jason'], [good, '--max-steps', 'x']]) {
     const { code, stderr } = await judge(...args);
     t.is(code, 2, args.join(' '));
@@ -62,13 +62,13 @@ test('exit code 2: malformed, missing, or no file at all, or an option misspelt'
   }
 });
 
-test('exit code 3: undecided', async (t) => {
+test('the history checker CLI exits with 3 if it reaches --max-steps without a verdict', async (t) => {
   const { code, stdout } = await judge('--max-steps', '0', hopeless);
   t.is(code, 3);
   t.regex(stdout, /UNDECIDED on 1 key/);
 });
 
-test('--json: one object for each file, stamps and lines as they are in it', async (t) => {
+test('the history checker CLI prints one object per file with --json, including timestamps and line numbers', async (t) => {
   const { code, stdout } = await judge('--json', good, bad);
   const [first, second] = stdout
     .trim()
@@ -93,7 +93,7 @@ test('--json: one object for each file, stamps and lines as they are in it', asy
   ]);
 });
 
-test('--help says the exit codes', async (t) => {
+test('the history checker CLI lists its exit codes in --help', async (t) => {
   const { code, stdout } = await judge('--help');
   t.is(code, 0);
   t.regex(stdout, /0 linearizable; 1 not linearizable; 2 .* malformed file; 3 undecided/);

@@ -1,4 +1,7 @@
-/** Every kept history is judged as it says of itself: the bad ones by the rule they name, the good ones linearizable. */
+/**
+ * Checks the example histories. Each one in histories/bad must violate the rule that its note names, and each one in
+ * histories/good must be linearizable.
+ */
 
 import { readdirSync, readFileSync } from 'node:fs';
 import test from 'ava';
@@ -7,13 +10,13 @@ import { type Rule, rules } from '../../../src/testing/checkers/rules.ts';
 
 const root = new URL('histories/', import.meta.url);
 
-/** The note in the first line of a kept history. */
+/** The note in the first line of an example history. */
 interface Note {
   readonly t: 'note';
-  /** What is wrong, and the rule that the judge must name. */
+  /** What is wrong with the history. `rule` is the rule that the checker must report. */
   readonly wrong?: string;
   readonly rule?: Rule;
-  /** Why it is right in spite of its looks. */
+  /** Why the history is valid although it may look wrong. */
   readonly right?: string;
 }
 
@@ -33,7 +36,7 @@ function kept(folder: 'bad' | 'good'): Kept[] {
 }
 
 for (const { name, path, note } of kept('bad')) {
-  test(`bad: ${name}`, (t) => {
+  test(`the checker reports the expected violation in the history bad/${name}`, (t) => {
     const { verdict, violations } = judgeHistory(path);
     t.is(verdict, 'violation', note.wrong);
     t.deepEqual(
@@ -41,18 +44,18 @@ for (const { name, path, note } of kept('bad')) {
       [note.rule as Rule],
       violations[0]?.why,
     );
-    t.true((violations[0]?.operations.length ?? 0) > 0, 'a violation shows its operations');
+    t.true((violations[0]?.operations.length ?? 0) > 0, 'a violation lists its operations');
   });
 }
 
 for (const { name, path, note } of kept('good')) {
-  test(`good: ${name}`, (t) => {
+  test(`the checker accepts the history good/${name} as linearizable`, (t) => {
     const { verdict, violations } = judgeHistory(path);
     t.is(verdict, 'linearizable', `${note.right} ${violations[0]?.rule}: ${violations[0]?.why}`);
   });
 }
 
-test('every rule is broken by some kept history', (t) => {
+test('every rule of the checker is violated by at least one example history', (t) => {
   const broken = new Set(kept('bad').map(({ note }) => note.rule));
   t.deepEqual(
     Object.keys(rules).filter((rule) => !broken.has(rule as Rule)),

@@ -2,7 +2,7 @@ import test from 'ava';
 import { formatVerdict, judgeHistory } from '../../../src/testing/checkers/index.ts';
 import { linesOf, type Written } from './support/lines.ts';
 
-test('a verdict shows the rule, the operations that break it, why, and what was judged', (t) => {
+test('a violation report shows the rule, the offending operations, an explanation and statistics', (t) => {
   const lines = linesOf([
     { f: 'put', p: 'c1', k: 'x', a: { v: 'a' }, call: 0, ret: 1_000_000 },
     { f: 'put', p: 'c2', k: 'x', a: { v: 'b' }, call: 2_000_000, ret: 3_000_000 },
@@ -28,12 +28,12 @@ register "x": stale-read. A value was read although it had been overwritten befo
   );
 });
 
-test('a history that is right takes one line and the table', (t) => {
+test('the report of a valid history starts with a one-line verdict', (t) => {
   const text = formatVerdict(judgeHistory(linesOf([{ f: 'get', call: 0, ret: 1, o: { v: null } }])));
   t.is(text.split('\n')[0], 'history: linearizable, 1 operation on 1 key');
 });
 
-test('of many broken keys ten are told, the others named', (t) => {
+test('a report explains the first ten violating keys and only lists the others', (t) => {
   const keys = Array.from({ length: 12 }, (_, i) => `key ${i}`);
   const phantoms = keys.map((k): Written => ({ f: 'get', k, call: 0, ret: 1, o: { v: 'x' } }));
   const text = formatVerdict(judgeHistory(linesOf(phantoms)));

@@ -25,14 +25,14 @@ function planned(plan: FaultPlan): Fault[] {
   return Array.from({ length: 200 }, (_, seed) => planFaults(new Prng(seed), plan)).flat();
 }
 
-test('every kind comes up, within its time, and can be told', (t) => {
+test('the fault planner produces every kind of fault within the time window, each with a description', (t) => {
   const faults = planned(PLAN);
   t.deepEqual([...new Set(faults.map(({ kind }) => kind))].sort(), [...faultKinds].sort());
   t.true(faults.every(({ atMs }) => atMs >= PLAN.fromMs && atMs <= PLAN.untilMs));
   t.true(faults.every((fault) => /^\d+\.\d{3} s: \S/.test(faultText(fault, PLAN.nodes))));
 });
 
-test('only a minority may lose its disk in one run, and it crashes for that', (t) => {
+test('the fault planner destroys the disks of at most a minority of nodes, and crashes nodes to do so', (t) => {
   for (let seed = 0; seed < 200; seed += 1) {
     for (const nodes of [1, 2, 3, 4, 5]) {
       const faults = planFaults(new Prng(seed), { ...PLAN, nodes, crashable: nodes });
@@ -49,7 +49,7 @@ const fault = (kind: FaultKind, atMs: number, forMs: number, amount = 0): Fault 
   return { kind, atMs, forMs, target: 0, peer: -1, amount };
 };
 
-test('all nodes die at once: what was kept counts no more, and the cluster goes on', async (t) => {
+test('a simulated cluster violates no invariant when all its nodes are killed twice', async (t) => {
   const faults = [fault('killAll', 2500, 500), fault('killAll', 4500, 300, 1)];
   const { breach, counters, trace } = await runScenario({ seed: 3, seconds: 6, faults, trace: true });
   t.is(breach, null);
@@ -57,7 +57,7 @@ test('all nodes die at once: what was kept counts no more, and the cluster goes 
   t.true(trace.some((line) => /all nodes are killed simultaneously/.test(line)));
 });
 
-test('a node that is told to stop ends by itself and comes back', async (t) => {
+test('a simulated cluster violates no invariant when a node is stopped gracefully and restarted', async (t) => {
   const { breach, counters } = await runScenario({ seed: 3, seconds: 6, faults: [fault('stopNode', 2500, 3000)] });
   t.is(breach, null);
   t.is(counters.happened.plannedStops, 1);

@@ -13,7 +13,7 @@ import { entry } from '../../raft/support/messages.ts';
 const QUALITY = { delayMs: 1, jitterMs: 0, bytesPerMs: 1000, tears: 0 };
 const STEP_MS = 2;
 
-/** A machine with a disk, on which one process follows another. */
+/** A simulated machine with a disk, whose process can be crashed and restarted. */
 class Machine {
   readonly world: World;
   readonly disk: SimDisk;
@@ -39,7 +39,7 @@ class Machine {
     return this.disk.attach(this.process);
   }
 
-  /** Dies, and starts again: the directory as the next incarnation has it. */
+  /** Crashes and restarts the process. Returns the directory as the new process sees it. */
   restart(isPowerLost: boolean): Disk {
     this.process.crash(isPowerLost);
     this.disk.crash(isPowerLost);
@@ -56,7 +56,7 @@ const create = (name: string, content: string): DiskStep => ({
 });
 const append = (name: string, content: string): DiskStep => ({ ...create(name, content), kind: 'append' }) as DiskStep;
 
-test('steps become durable one after the other, then it is told', async (t) => {
+test('a simulated disk applies the steps of a write in order and then calls back', async (t) => {
   const { world, disk, ...machine } = new Machine(1);
   const directory = disk.attach(machine.process);
   let done = false;
@@ -77,7 +77,7 @@ test('steps become durable one after the other, then it is told', async (t) => {
   t.true(world.nowMs >= 4 * 0.5 * STEP_MS && world.nowMs < 4 * 1.5 * STEP_MS);
 });
 
-test('a write goes on where it was when a paused process wakes', async (t) => {
+test('a simulated disk write stops while its process is paused and continues when it resumes', async (t) => {
   const machine = new Machine(2);
   const directory = machine.attach();
   let done = false;
@@ -93,7 +93,7 @@ test('a write goes on where it was when a paused process wakes', async (t) => {
   t.is(text(directory.read('a')), 'one two');
 });
 
-test('a crash spares what was durable and leaves the step under way undone, done or in part', async (t) => {
+test('a crash preserves completed disk steps, and applies the step in flight fully, partly or not at all', async (t) => {
   const seen = new Set<string>();
   for (let seed = 1; seed <= 400; seed += 1) {
     const machine = new Machine(seed);
@@ -112,7 +112,7 @@ test('a crash spares what was durable and leaves the step under way undone, done
   t.deepEqual([...seen].sort(), [...parts, '0 first,', '0 null', '0 null part', '2 first,second', '2 null'].sort());
 });
 
-test('what an incarnation that is over still holds writes nothing', async (t) => {
+test('a write through the disk handle of a crashed process has no effect', async (t) => {
   const machine = new Machine(3);
   const former = machine.attach();
   const directory = machine.restart(false);
@@ -121,7 +121,7 @@ test('what an incarnation that is over still holds writes nothing', async (t) =>
   t.deepEqual(directory.list(), []);
 });
 
-test('a power cut may lose a sector in the middle of what was appended', async (t) => {
+test('a simulated power loss can zero a sector in the middle of an append', async (t) => {
   const long = 'y'.repeat(3000);
   let holes = 0;
   for (let seed = 1; seed <= 60; seed += 1) {
@@ -138,7 +138,7 @@ test('a power cut may lose a sector in the middle of what was appended', async (
   t.true(holes > 0);
 });
 
-test('what a killed process has written is read back, and a power cut takes it still unless it was synced', async (t) => {
+test('unsynced data survives a process kill but can be lost in a later power loss, unlike synced data', async (t) => {
   const seen = new Set<string>();
   for (let seed = 1; seed <= 200; seed += 1) {
     const machine = new Machine(seed);
@@ -154,7 +154,7 @@ test('what a killed process has written is read back, and a power cut takes it s
   t.deepEqual([...seen].sort(), ['kept', 'lost']);
 });
 
-test('a full disk refuses what adds to it until there is room again', async (t) => {
+test('a full simulated disk rejects appends until space is available again', async (t) => {
   const machine = new Machine(4);
   const directory = machine.attach();
   const outcomes: (string | null)[] = [];
@@ -175,7 +175,7 @@ test('a full disk refuses what adds to it until there is room again', async (t) 
   t.is(text(directory.read('a')), 'one two');
 });
 
-test('a slow disk takes up to as long as it is told', async (t) => {
+test('a slowed simulated disk delays writes by up to the configured time, until it is restored', async (t) => {
   const machine = new Machine(5);
   const directory = machine.attach();
   const undo = machine.disk.slowDown(3000);
@@ -200,7 +200,7 @@ test('a slow disk takes up to as long as it is told', async (t) => {
   t.true(machine.world.nowMs - beganMs < 2 * STEP_MS);
 });
 
-// ---- the durable log of Raft on it
+// The following tests run the durable Raft log on the simulated disk.
 
 const members = { voters: [1, 2, 3], learners: [] };
 const identity: Identity = { node: 1, cluster: 'test', promise: Uint8Array.of(1, 2) };
@@ -213,7 +213,7 @@ const nothing: Omit<Ready, 'hardState'> = {
   committed: [],
 };
 
-/** What a node might write one after the other: entries, votes, entries replaced, a snapshot, more entries. */
+/** A typical sequence of Raft writes: entries, votes, a replaced entry, a snapshot and more entries. */
 const readies: readonly Ready[] = [
   { ...nothing, hardState: { term: 1, vote: 1, commit: 0 }, entries: [entry(1, 1, 'one')] },
   { ...nothing, hardState: { term: 1, vote: 1, commit: 1 }, entries: [entry(2, 1), entry(3, 1, 'x'.repeat(1500))] },
@@ -227,7 +227,10 @@ const readies: readonly Ready[] = [
   { ...nothing, hardState: { term: 4, vote: 2, commit: 2 }, entries: [entry(3, 4)] },
 ];
 
-/** Founds a log and writes as far as it comes; `promised` counts the readies that were told durable, −1: not founded. */
+/**
+ * Creates a log and persists the readies in order. `promised` counts the acknowledged ones, and is -1 until the log
+ * exists.
+ */
 function writeAll(directory: Disk): { promised: number } {
   const progress = { promised: -1 };
   DurableLog.create(directory, identity, start, (error) => {
@@ -248,7 +251,7 @@ function writeAll(directory: Disk): { promised: number } {
   return progress;
 }
 
-/** The states after each number of readies. */
+/** Returns the durable state after each number of readies. */
 async function statesInOrder(): Promise<DurableState[]> {
   const states: DurableState[] = [];
   for (let count = 0; count <= readies.length; count += 1) {
@@ -262,7 +265,10 @@ async function statesInOrder(): Promise<DurableState[]> {
   return states;
 }
 
-/** Runs to the `crashAt`-th event; the directory as it was, for the node and for the next incarnation. */
+/**
+ * Crashes the machine after `crashAt` events. Returns the directory after the restart and the number of acknowledged
+ * readies.
+ */
 async function crashed(
   seed: number,
   crashAt: number,
@@ -278,13 +284,13 @@ async function crashed(
   return { machine, directory: machine.restart(isPowerLost), promised };
 }
 
-/** Steps of all writes together. */
+/** Returns the number of simulation events that all writes take together. */
 async function eventsInAll(): Promise<number> {
   const { machine } = await crashed(1, 1e9, false);
   return machine.world.steps;
 }
 
-test('the durable log: a crash at any step loses nothing that was promised, and nothing is half there', async (t) => {
+test('after a crash at any step, the Raft log has every acknowledged write and no partial one', async (t) => {
   const states = await statesInOrder();
   const events = await eventsInAll();
   t.true(events > 10);
@@ -302,7 +308,7 @@ test('the durable log: a crash at any step loses nothing that was promised, and 
       const at = states.findIndex((one) => JSON.stringify(one) === JSON.stringify(state));
       t.true(at === promised || at === promised + 1, `crash at ${crashAt}, seed ${seed}: ${at} of ${promised}`);
       if (at > promised) under += 1;
-      // And from there it goes on.
+      // The recovered log must accept further writes.
       let isDone = false;
       log.persist({ ...nothing, hardState: { term: 9, vote: 2, commit: state.hardState.commit } }, (error) => {
         isDone = error === null;
@@ -315,7 +321,7 @@ test('the durable log: a crash at any step loses nothing that was promised, and 
   t.true(under > 0);
 });
 
-test('the durable log: what was read after a crash outlives a power cut: others may have been answered for it', async (t) => {
+test('the Raft log state that was recovered after a crash survives a later power loss', async (t) => {
   const events = await eventsInAll();
   for (let crashAt = 0; crashAt < events; crashAt += 1) {
     for (let seed = 1; seed <= 30; seed += 1) {
@@ -329,7 +335,7 @@ test('the durable log: what was read after a crash outlives a power cut: others 
   }
 });
 
-test('the durable log: damage is refused, or it hit what does not count any more', async (t) => {
+test('a corrupted Raft log either fails to open or still has every acknowledged write', async (t) => {
   const states = await statesInOrder();
   const events = await eventsInAll();
   let refused = 0;
@@ -351,7 +357,7 @@ test('the durable log: damage is refused, or it hit what does not count any more
   t.true(refused > 200);
 });
 
-test('a wiped disk is that of a new node', async (t) => {
+test('a wiped simulated disk has no node identity', async (t) => {
   const { machine, directory } = await crashed(1, 1e9, false, (disk) => {
     disk.loseInCrash('everything');
   });
@@ -359,7 +365,7 @@ test('a wiped disk is that of a new node', async (t) => {
   t.is(machine.disk.counters.wiped, 1);
 });
 
-test('a full disk stops the log for good in this incarnation; the next one goes on', async (t) => {
+test('a full disk stops writes to the Raft log, and a restart recovers the acknowledged entries', async (t) => {
   const machine = new Machine(6);
   const directory = machine.attach();
   const progress = writeAll(directory);

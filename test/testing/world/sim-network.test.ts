@@ -10,7 +10,7 @@ import fc from '../../helpers/fast-check.ts';
 const QUALITY: LinkQuality = { delayMs: 1, jitterMs: 1, bytesPerMs: 1000, tears: 0.2 };
 const ADDRESS = { host: 'b', port: 1 };
 
-/** One end, and what it has heard. */
+/** One end of a connection. It records what it receives. */
 class Side implements ChannelHandler {
   channel: Channel | null = null;
   readonly bytes: number[] = [];
@@ -89,7 +89,7 @@ function codeOf(error: Error | null | undefined): string | undefined {
   return (error as NodeJS.ErrnoException | null | undefined)?.code;
 }
 
-test('bytes arrive whole and in order, however they are torn, merged and slowed', async (t) => {
+test('the simulated network delivers bytes intact and in order, however it splits, merges or delays them', async (t) => {
   await fc.assert(
     fc.asyncProperty(
       fc.nat(),
@@ -114,11 +114,11 @@ test('bytes arrive whole and in order, however they are torn, merged and slowed'
   );
 });
 
-test('memory is taken when there is room for it, and not before', async (t) => {
+test('a simulated socket copies a written buffer only as space in its send buffer becomes free', async (t) => {
   const pair = await Pair.connected(1, QUALITY, 1000);
   const bytes = new Uint8Array(3000).fill(1);
   t.false(pair.near.channel?.write(bytes));
-  bytes.fill(2, 1000); // against the rule: nothing may be changed before it is drained
+  bytes.fill(2, 1000); // This deliberately changes the buffer before it has drained, which callers must not do.
   await pair.world.run(1000);
   t.is(pair.near.drains, 1);
   t.is(pair.far.bytes.filter((byte) => byte === 1).length, 1000);
@@ -126,7 +126,7 @@ test('memory is taken when there is room for it, and not before', async (t) => {
   t.true(pair.near.channel?.write(new Uint8Array(10)));
 });
 
-test('a chunk is only lent', async (t) => {
+test('the simulated network overwrites a received chunk after its handler returns', async (t) => {
   const pair = await Pair.connected();
   pair.near.channel?.write(new Uint8Array([1, 2, 3]));
   await pair.world.run(100);
@@ -134,7 +134,7 @@ test('a chunk is only lent', async (t) => {
   t.false([...(pair.far.chunks[0] as Uint8Array)].includes(1));
 });
 
-test('a reader that pauses holds the writer up', async (t) => {
+test('a paused reader applies backpressure to the writer in the simulated network', async (t) => {
   const pair = await Pair.connected(1, QUALITY, 1000);
   pair.far.channel?.pause();
   pair.near.channel?.write(new Uint8Array(5000));
@@ -147,7 +147,7 @@ test('a reader that pauses holds the writer up', async (t) => {
   t.is(pair.near.drains, 1);
 });
 
-test('a cut holds bytes back until it heals', async (t) => {
+test('a one-way network partition delays the bytes in that direction until it heals', async (t) => {
   const pair = await Pair.connected();
   pair.network.cut('a', 'b');
   pair.near.channel?.write(new Uint8Array([7]));
@@ -159,7 +159,7 @@ test('a cut holds bytes back until it heals', async (t) => {
   t.deepEqual(pair.far.bytes, [7]);
 });
 
-test('who hears nothing for too long gives up, and the other side learns it when it sends', async (t) => {
+test('during a long partition the sender times out, and the peer gets ECONNRESET when it next sends', async (t) => {
   const pair = await Pair.connected();
   pair.network.cut('a', 'b');
   pair.near.channel?.write(new Uint8Array([7]));
@@ -173,7 +173,7 @@ test('who hears nothing for too long gives up, and the other side learns it when
   t.is(pair.network.counters.timeouts, 1);
 });
 
-test('a process that is killed ends its connections; one whose machine loses power does not', async (t) => {
+test('a killed process closes its simulated connections, but a power loss leaves them half-open', async (t) => {
   for (const silently of [false, true]) {
     const pair = await Pair.connected();
     pair.b.crash(silently);
@@ -188,7 +188,7 @@ test('a process that is killed ends its connections; one whose machine loses pow
   }
 });
 
-test('a paused process is connected to, and answers when it wakes', async (t) => {
+test('a connection to a paused process succeeds, and its data is delivered when the process resumes', async (t) => {
   const pair = new Pair(1);
   pair.listen();
   pair.b.pause();
@@ -203,7 +203,7 @@ test('a paused process is connected to, and answers when it wakes', async (t) =>
   t.deepEqual(pair.far.bytes, [5]);
 });
 
-test('nobody listens: refused; nothing passes: no connection in time; it heals in time: connected', async (t) => {
+test('a simulated connect fails without a listener, times out in a partition, and succeeds if that heals', async (t) => {
   const refused = new Pair(1);
   refused.connect();
   await refused.world.run(100);
@@ -226,7 +226,7 @@ test('nobody listens: refused; nothing passes: no connection in time; it heals i
   t.not(healed.near.channel, null);
 });
 
-test('a reset ends both sides once', async (t) => {
+test('a simulated connection reset delivers ECONNRESET once to each side', async (t) => {
   const pair = await Pair.connected();
   t.is(pair.network.reset('a', 'b'), 1);
   await pair.world.run(100);
@@ -235,7 +235,7 @@ test('a reset ends both sides once', async (t) => {
   t.true(pair.near.channel?.write(new Uint8Array([1])));
 });
 
-test('closing now still sends what the kernel has', async (t) => {
+test('destroying a simulated socket still delivers the bytes in its send buffer', async (t) => {
   const pair = await Pair.connected();
   pair.near.channel?.write(new Uint8Array([1, 2]));
   pair.near.channel?.destroy();

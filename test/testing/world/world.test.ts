@@ -12,7 +12,7 @@ function processIn(world: World, rate = 1): SimProcess {
   return new SimProcess(world, network, 1, { name: 'p', host: 'p', machine, timersLateMs: 0 });
 }
 
-test('events happen by time, and in the order of scheduling at one time', async (t) => {
+test('the simulator runs events in time order, and simultaneous events in the order of scheduling', async (t) => {
   const world = new World(1);
   const seen: string[] = [];
   world.schedule(null, 5, () => seen.push('c'));
@@ -26,7 +26,7 @@ test('events happen by time, and in the order of scheduling at one time', async 
   t.deepEqual(seen, ['a', 'b', 'c', 'd']);
 });
 
-test('promises are told before the next event, and before what is to happen soon', async (t) => {
+test("the simulator runs promise callbacks first, then 'soon' callbacks, then the next event", async (t) => {
   const world = new World(1);
   const process = processIn(world);
   const seen: string[] = [];
@@ -41,7 +41,7 @@ test('promises are told before the next event, and before what is to happen soon
   t.deepEqual(seen, ['promise', 'soon', 'next']);
 });
 
-test('a process that was paused wakes in its own future', async (t) => {
+test('the timers of a paused simulated process fire when it resumes, and see the advanced clock', async (t) => {
   const world = new World(1);
   const process = processIn(world);
   const seen: number[] = [];
@@ -56,7 +56,7 @@ test('a process that was paused wakes in its own future', async (t) => {
   t.deepEqual(seen, [100]);
 });
 
-test('nothing of a dead process happens any more', async (t) => {
+test('the timers of a crashed simulated process never fire', async (t) => {
   const world = new World(1);
   const process = processIn(world);
   process.timers.after(10, () => t.fail());
@@ -65,7 +65,7 @@ test('nothing of a dead process happens any more', async (t) => {
   t.is(world.steps, 0);
 });
 
-test('a fast clock makes timers come earlier', async (t) => {
+test('the timers of a simulated machine with a fast clock fire early', async (t) => {
   const world = new World(1);
   const process = processIn(world, 1.01);
   let cameMs = 0;
@@ -77,7 +77,7 @@ test('a fast clock makes timers come earlier', async (t) => {
   t.true(Math.abs(process.clock.monotonicMs() - 2020) < 0.001);
 });
 
-test('an error in an event ends the run as a breach', async (t) => {
+test('an exception in a simulated event ends the run and is reported as a crash', async (t) => {
   const world = new World(1);
   const process = processIn(world);
   process.timers.after(1, () => {
@@ -89,7 +89,7 @@ test('an error in an event ends the run as a breach', async (t) => {
   t.regex(world.breach?.text ?? '', /on purpose/);
 });
 
-test('a loop that never lets time pass is noticed', async (t) => {
+test('the simulator reports a livelock if events never let time advance', async (t) => {
   const world = new World(1);
   const again = (): void => void world.schedule(null, 0, again);
   again();
@@ -97,7 +97,7 @@ test('a loop that never lets time pass is noticed', async (t) => {
   t.is(world.breach?.rule, 'livelock');
 });
 
-test('what one subsystem draws does not change the luck of another', (t) => {
+test('the simulator gives each subsystem an independent random number stream', (t) => {
   const first = new World(7);
   first.random('a').u32();
   const second = new World(7);

@@ -1,4 +1,4 @@
-/** Random histories of a partition: entries as they stand in a log, and replicas that apply them. */
+/** Generates random histories of a partition as log entries, and provides replicas that apply them. */
 
 import { Arena } from '../../../../src/base/arena.ts';
 import { WriteKind } from '../../../../src/protocol/operations.ts';
@@ -19,7 +19,7 @@ export interface Entry {
   readonly body: Uint8Array;
 }
 
-/** A replica that is given its entries one by one. */
+/** A replica that applies entries one at a time. */
 export class Replica {
   readonly arena: Arena;
   readonly state: PartitionState;
@@ -30,7 +30,7 @@ export class Replica {
     this.state = state;
   }
 
-  /** What came of it, as a text. */
+  /** Applies the entry and returns its outcome as text. */
   apply({ epoch, operation, kind, timeMs, body }: Entry): string {
     const { state } = this;
     const position = this.#log.append(epoch, operation, kind, timeMs, body, 0, body.length);
@@ -43,7 +43,9 @@ export class Replica {
     return `${kind}: ${outcome} granted ${granted} ended ${ended}`;
   }
 
-  /** A session that has attached is old at once: its sequences are about to pass from the largest integer to the smallest. */
+  /**
+   * Sets the first sequence number of a newly attached session. Some sessions start just before the 32-bit wraparound.
+   */
   #age(): void {
     const { attachments } = this.state;
     const slot = attachments.find(this.state.epoch, this.state.operation);
@@ -53,7 +55,7 @@ export class Replica {
   }
 }
 
-/** The upload's number is what its value is filled with, and how long it is. */
+/** Returns an empty state in which an upload's number is both the length and the fill byte of its value. */
 export function emptyState(arena: Arena): PartitionState {
   return new PartitionState(arena, (upload) => new Uint8Array(upload).fill(upload));
 }
@@ -63,7 +65,7 @@ const weights = { attach: 3, detach: 1, put: 6, uploaded: 1, remove: 2, incremen
 const lockWeights = { acquire: 12, permits: 6, convert: 8, release: 3, cancel: 4, endDelay: 1 };
 const watchWeights = { feed: 3, register: 4, ephemeral: 5 };
 
-/** One entry to be, given meaning by the state in which it is made. */
+/** A random step. `History` turns it into an entry that suits the current state. */
 export const step: fc.Arbitrary<Step> = fc.record({
   what: fc.oneof(
     ...Object.entries({ ...weights, ...lockWeights, ...watchWeights }).map(([kind, weight]) => ({
@@ -87,17 +89,17 @@ export interface Step {
 }
 
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'n', 'long'.repeat(100), 'l'.repeat(20_000), '\u0000', 'é'];
-/** One of `KEYS`, so that ordinary writes meet it. */
+/** This is one of `KEYS`, so that ordinary writes conflict with it. */
 const EPHEMERAL_KEY = 'e';
 const SPANS = [0, 0, 0, 50, 2 ** 40];
 const UPLOADED_BYTES = [70_000, 33_000, 1, 200_000];
 const DELAYS = [0, 30, 5000, 5000];
 const LABELS = ['', '', 'nightly job', '\ufeffbatch ö'];
-/** Bytes of the first session's id. */
+/** The fill byte of the first session's ID. */
 const FIRST_SESSION = 160;
 const SEQUENCE_STARTS = [1, 2 ** 31 - 5, -4, 2 ** 30, 77];
 
-/** A replica whose entries are made up as it goes. */
+/** A replica that generates its own entries from random steps. */
 export class History {
   readonly replica: Replica = new Replica();
   readonly #attached: { epoch: number; operation: number }[] = [];
@@ -127,7 +129,7 @@ export class History {
     };
   }
 
-  /** Makes the entry and applies it; null when there is none. */
+  /** Creates and applies the entry for a step. Returns null if the step produces no entry. */
   take(one: Step): { entry: Entry; outcome: string } | null {
     this.timeMs += one.further % 40;
     if (one.what === 'epoch') {
@@ -196,7 +198,7 @@ export class History {
     return { kind: EntryKind.expireKey, body: Buffer.concat([...revision, bodies.bytes16(key)]) };
   }
 
-  /** Of what is free first; time goes on until then. */
+  /** Advances the time to the end of the earliest lock delay, and returns the entry that ends it. */
   #endDelay(): { kind: number; body: Uint8Array } | null {
     const { locks } = this.state;
     const { requests } = locks;
@@ -209,7 +211,7 @@ export class History {
     return { kind: EntryKind.endDelay, body: Buffer.concat([...token, bodies.bytes16(key)]) };
   }
 
-  /** As a primary marks what it has appended. */
+  /** Marks the session's next request as pending, as a primary does when it appends the request. */
   #pend(session: number, { epoch, operation }: { epoch: number; operation: number }): void {
     const { outcomes } = this.state.attachments;
     const slot = this.state.attachments.find(epoch, operation);
@@ -218,7 +220,7 @@ export class History {
     outcomes.markPending(slot, sequence, this.position + 5);
   }
 
-  /** A new one mostly, else one of the last few. */
+  /** Returns a new sequence number, or sometimes a recent one to simulate a retry. */
   #sequence({ session, drawn }: Step, attached: { epoch: number; operation: number }): number {
     const last = this.#sequences[session] as number;
     if (drawn % 8 === 7 && attached.epoch > 1) return (last - (drawn >> 4)) | 0;
@@ -324,7 +326,7 @@ export class History {
     });
   }
 
-  /** Of the session, if it has one; else of anybody. */
+  /** Returns one of the session's grants of the lock, or another holder's grant if the session has none. */
   #grantOf(key: string, { session, drawn }: Step): { token: bigint; sequence: number } {
     const { locks, attachments } = this.state;
     const bytes = Buffer.from(key);

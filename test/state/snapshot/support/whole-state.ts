@@ -1,4 +1,4 @@
-/** All of a state that a later entry may depend on, in a form that two states can be compared by. */
+/** Returns everything in a state that a later entry may depend on, in a form that can be compared. */
 
 import { kindOfId } from '../../../../src/state/feeds/range-map.ts';
 import type { PartitionState } from '../../../../src/state/partition-state.ts';

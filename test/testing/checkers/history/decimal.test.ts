@@ -2,13 +2,13 @@ import test from 'ava';
 import { compareDecimals, toDecimal } from '../../../../src/testing/checkers/history/decimal.ts';
 import fc from '../../../helpers/fast-check.ts';
 
-test('numbers and digit strings become the same digits', (t) => {
+test('toDecimal converts non-negative integers and digit strings to decimal strings', (t) => {
   t.is(toDecimal(0), '0');
   t.is(toDecimal(42), '42');
   t.is(toDecimal('18446744073709551615'), '18446744073709551615');
 });
 
-test('what is no whole number from 0 on is refused', (t) => {
+test('toDecimal rejects anything but a non-negative integer in canonical form and within range', (t) => {
   for (const json of [
     -1,
     1.5,
@@ -27,7 +27,7 @@ test('what is no whole number from 0 on is refused', (t) => {
   }
 });
 
-test('digits compare as the numbers they are', (t) => {
+test('compareDecimals orders decimal strings numerically', (t) => {
   const number = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });
   t.notThrows(() =>
     fc.assert(

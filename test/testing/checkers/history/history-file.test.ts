@@ -14,24 +14,24 @@ function fileOf(name: string, content: string): string {
   return path;
 }
 
-test('lines come as they are, with and without an end of the last one', (t) => {
+test('linesOfFile yields every line, with or without a final newline', (t) => {
   t.deepEqual([...linesOfFile(fileOf('a', 'one\ntwo\n'))], ['one', 'two']);
   t.deepEqual([...linesOfFile(fileOf('b', 'one\n\ntwo'))], ['one', '', 'two']);
   t.deepEqual([...linesOfFile(fileOf('c', ''))], []);
 });
 
-test('lines that end anywhere in a chunk, and characters of several bytes, come whole', (t) => {
-  // 3 MB in lines of uneven length: chunk ends fall into lines, and into characters.
+test('linesOfFile reassembles lines and multi-byte characters that span read chunks', (t) => {
+  // The file has 3 MB in lines of uneven length, so chunk boundaries fall inside lines and inside characters.
   const lines = Array.from({ length: 30_000 }, (_, i) => `${i} ${'äß€😀'.repeat(i % 17)}`);
   t.deepEqual([...linesOfFile(fileOf('d', lines.join('\n')))], lines);
 });
 
-test('a line longer than a chunk comes whole', (t) => {
+test('linesOfFile yields a line that is longer than a read chunk intact', (t) => {
   const long = 'x'.repeat(5_000_000);
   t.deepEqual([...linesOfFile(fileOf('e', `a\n${long}\nb`))], ['a', long, 'b']);
 });
 
-test('a file that cannot be read is a usage error that names it', (t) => {
+test('linesOfFile throws KV_USAGE for a missing file or a directory', (t) => {
   const missing = join(folder, 'missing');
   t.throws(() => [...linesOfFile(missing)], { instanceOf: KeyvalError, code: 'KV_USAGE', message: /missing: ENOENT/ });
   t.throws(() => [...linesOfFile(folder)], { instanceOf: KeyvalError, code: 'KV_USAGE', message: /EISDIR/ });

@@ -1,4 +1,4 @@
-/** A lock service that is right is accepted, whatever its clients do; one that forgets a rule is not. */
+/** The checker accepts every history of a correct lock service, and rejects a history that breaks mutual exclusion. */
 
 import test from 'ava';
 import { KeyvalError } from '../../../../src/errors.ts';
@@ -15,7 +15,7 @@ const options: fc.Arbitrary<LockGeneratorOptions> = fc.record({
   lostShare: fc.constantFrom(0, 0.05, 0.3),
 });
 
-test('a lock service that is right is accepted', (t) => {
+test('the checker accepts random histories of a correct lock service', (t) => {
   const property = fc.property(options, (generated) => {
     const { verdict, violations } = judgeHistory(linesOf(generateLockHistory(generated)));
     t.is(verdict, 'linearizable', violations[0]?.why);
@@ -23,7 +23,7 @@ test('a lock service that is right is accepted', (t) => {
   fc.assert(property, { numRuns: 300 });
 });
 
-test('a refusal turned into a grant is rejected while another surely holds the lock', (t) => {
+test('the checker rejects a history in which a lock is granted while another session holds it', (t) => {
   const history = generateLockHistory({ seed: 3, operations: 200, sessions: 5, locks: 1, lostShare: 0 });
   const refused = history.findIndex(({ f, o }) => f === 'acquire' && (o as { got: boolean }).got === false);
   const changed = history.with(refused, {
@@ -33,7 +33,7 @@ test('a refusal turned into a grant is rejected while another surely holds the l
   t.is(judgeHistory(linesOf(changed)).verdict, 'violation');
 });
 
-test('an acquire without a lease length is malformed', (t) => {
+test('the checker rejects a history as malformed if an acquire has no lease duration', (t) => {
   const lines = linesOf([{ f: 'acquire', a: { s: 's' }, call: 0, ret: 1, o: { got: true, token: 1 } }]);
   t.throws(() => judgeHistory(lines), {
     instanceOf: KeyvalError,

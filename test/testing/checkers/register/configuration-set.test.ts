@@ -2,7 +2,7 @@ import test from 'ava';
 import { ConfigurationSet } from '../../../../src/testing/checkers/register/configuration-set.ts';
 import fc from '../../../helpers/fast-check.ts';
 
-test('a configuration is new once; the order of its operations does not matter', (t) => {
+test('ConfigurationSet recognizes a visited search state regardless of the order of its operations', (t) => {
   const seen = new ConfigurationSet();
   seen.toggle(1);
   seen.toggle(2);
@@ -17,13 +17,13 @@ test('a configuration is new once; the order of its operations does not matter',
   t.false(seen.add([7]));
 });
 
-test('infinite and large fields of a state tell apart', (t) => {
+test('ConfigurationSet distinguishes states with infinite or very large fields', (t) => {
   const seen = new ConfigurationSet();
   for (const field of [0, -1, Infinity, -Infinity, 2 ** 32, 2 ** 32 + 1, 2 ** 52])
     t.true(seen.add([field]), `${field}`);
 });
 
-test('it remembers as a set does, through any number of growths', (t) => {
+test('ConfigurationSet agrees with a Set for random sequences of additions', (t) => {
   const steps = fc.array(fc.record({ toggled: fc.nat(30), state: fc.nat(3) }), { maxLength: 500 });
   const property = fc.property(steps, (taken) => {
     const seen = new ConfigurationSet();

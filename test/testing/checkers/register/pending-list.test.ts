@@ -14,7 +14,7 @@ function ids(list: PendingList): number[] {
   return list.enabled().map(({ source }) => source.id);
 }
 
-/** Two that overlap, one after both; a write of unknown fate from the start. */
+/** Two overlapping reads, a third read that starts after the first, and an early write with an unknown outcome. */
 const written: readonly Written[] = [
   { f: 'get', call: 0, ret: 10, o: { v: null } },
   { f: 'get', call: 5, ret: 20, o: { v: 'u' } },
@@ -22,7 +22,7 @@ const written: readonly Written[] = [
   { f: 'put', a: { v: 'u' }, call: 1 },
 ];
 
-test('enabled is what no pending operation certainly precedes', (t) => {
+test('PendingList enables only the operations that no pending operation must precede', (t) => {
   const list = new PendingList(operationsOf(written), false);
   t.deepEqual(ids(list), [1, 4, 2]);
   t.is(list.barrier, 10);
@@ -31,7 +31,7 @@ test('enabled is what no pending operation certainly precedes', (t) => {
   t.is(list.barrier, 20);
 });
 
-test('putting back undoes removing, in reverse order', (t) => {
+test('PendingList is restored when removed operations are put back in reverse order', (t) => {
   const list = new PendingList(operationsOf(written), false);
   for (const index of [0, 2, 3, 1]) list.remove(index);
   t.deepEqual(ids(list), []);
@@ -40,7 +40,7 @@ test('putting back undoes removing, in reverse order', (t) => {
   t.deepEqual(ids(list), [1, 4, 2]);
 });
 
-test('with clocks that differ, a client still orders its own operations', (t) => {
+test("PendingList can preserve the order of one client's operations despite clock skew", (t) => {
   const skewed: readonly Written[] = [
     { f: 'get', p: 'c1', call: 0, ret: 10, o: { v: null } },
     { f: 'get', p: 'c1', call: 20, ret: 30, o: { v: null } },

@@ -1,4 +1,4 @@
-/** Registers that are right, of all sizes and with all mishaps, are accepted; a read that is wrong is not. */
+/** The checker accepts histories of correct registers of any size, even with lost replies, and rejects a wrong read. */
 
 import test from 'ava';
 import { judgeHistory } from '../../../../src/testing/checkers/index.ts';
@@ -21,7 +21,7 @@ const options: fc.Arbitrary<GeneratorOptions> = fc.record({
   ),
 });
 
-test('a real register with random intervals is accepted', (t) => {
+test('the checker accepts random histories of a correct register', (t) => {
   const property = fc.property(options, (generated) => {
     const { verdict, violations } = judgeHistory(linesOf([...generateHistory(generated)]));
     t.is(verdict, 'linearizable', violations[0]?.why);
@@ -29,7 +29,7 @@ test('a real register with random intervals is accepted', (t) => {
   fc.assert(property, { numRuns: 200 });
 });
 
-test('many clients on one key, with versions and without, are accepted', (t) => {
+test('the checker accepts a correct history of 128 clients on one key, with and without versions', (t) => {
   for (const versions of [false, true]) {
     const generated = generateHistory({
       seed: 1,
@@ -43,7 +43,7 @@ test('many clients on one key, with versions and without, are accepted', (t) => 
   }
 });
 
-/** One read of the history, answered `v` instead. */
+/** Returns the history with the result of one read replaced by `v`, or null if it has no successful read. */
 function withRead(history: readonly Written[], chosen: number, v: string): readonly Written[] | null {
   const reads = history.filter(({ f, r }) => f === 'get' && r === 'ok');
   const read = reads[chosen % Math.max(1, reads.length)];
@@ -51,7 +51,7 @@ function withRead(history: readonly Written[], chosen: number, v: string): reado
   return history.map((written) => (written === read ? { ...written, o: { ...written.o, v } } : written));
 }
 
-test('a read changed to a value that nobody wrote is rejected', (t) => {
+test('the checker rejects a history in which a read returns a value that was never written', (t) => {
   const property = fc.property(options, fc.nat(), (generated, chosen) => {
     const history = withRead([...generateHistory(generated)], chosen, 'impossible');
     if (history === null) return;
@@ -61,7 +61,7 @@ test('a read changed to a value that nobody wrote is rejected', (t) => {
   fc.assert(property);
 });
 
-test('of one client alone, a read changed to any other value is rejected', (t) => {
+test('the checker rejects a single-client history in which a read returns any other written value', (t) => {
   const alone = options.map((generated) => ({ ...generated, clients: 1, unknownShare: 0 }));
   const property = fc.property(alone, fc.nat(), fc.nat(), (generated, chosen, other) => {
     const history = [...generateHistory(generated)];
@@ -74,10 +74,10 @@ test('of one client alone, a read changed to any other value is rejected', (t) =
   fc.assert(property);
 });
 
-test('a contradiction in a long history is shown by the few operations it needs', (t) => {
+test('the checker reduces a violation in a long history to at most six operations', (t) => {
   const generated = [...generateHistory({ seed: 7, operations: 5000, clients: 8, keys: 2 })];
   const end = Math.max(...generated.map(({ ret }) => ret ?? 0));
-  // Two writes of each of two values, and two reads after all of them: only the search finds that.
+  // Each of two values is written twice, and two later reads disagree. Only the full search detects this violation.
   const twice: readonly Written[] = [
     ...['x', 'x', 'y', 'y'].map((v) => ({ f: 'put', k: 'k0', a: { v }, call: end + 10, ret: end + 20 })),
     ...['x', 'y'].map((v, i) => ({ f: 'get', k: 'k0', call: end + 30 + 10 * i, ret: end + 35 + 10 * i, o: { v } })),
@@ -88,14 +88,16 @@ test('a contradiction in a long history is shown by the few operations it needs'
   t.regex(violation?.why ?? '', /^For any initial value of the key/);
 });
 
-test('a search that is given up is undecided, never a pass', (t) => {
+test("the checker's verdict is 'undecided' when its search reaches the step limit", (t) => {
   const { verdict, undecided, violations } = judgeHistory(hopeless(), { maxSteps: 0 });
   t.is(verdict, 'undecided');
   t.deepEqual(undecided, ['k']);
   t.deepEqual(violations, []);
 });
 
-/** Increments of unknown fate, all different, whose sums never come to what is read. */
+/**
+ * Returns a history of distinct increments with unknown outcomes. No subset of them adds up to the value that is read.
+ */
 function hopeless(): string[] {
   const increments = Array.from({ length: 20 }, (_, i) => ({ f: 'incr', a: { by: 3 ** i * 2 }, call: 0 }));
   return linesOf([...increments, { f: 'del', call: 0 }, { f: 'get', call: 10, ret: 20, o: { v: '1' } }]);

@@ -1,4 +1,4 @@
-/** The judge of sets against one that tries every order. */
+/** Compares the checker for sets with an exhaustive search. */
 
 import test from 'ava';
 import { readHistory } from '../../../../src/testing/checkers/history/history-reader.ts';
@@ -17,7 +17,7 @@ const operation: fc.Arbitrary<Written> = fc.oneof(
   read.map(({ es, call, length }) => ({ f: 'sread', call, ret: call + length, o: { es } })),
 );
 
-/** Tries every order; a read must show just what was added before it. */
+/** Returns whether some order is valid, in which each read returns exactly the elements that were added before it. */
 function isRight(left: readonly Operation[], elements: ReadonlySet<string>, now: number): boolean {
   if (left.every(({ outcome }) => outcome === 'unknown')) return true;
   return left.some((operation) => {
@@ -35,7 +35,7 @@ function isRight(left: readonly Operation[], elements: ReadonlySet<string>, now:
   });
 }
 
-test('tiny histories of a set: the judge says what an exhaustive search says', (t) => {
+test('the checker agrees with an exhaustive search on small random histories of a set', (t) => {
   const property = fc.property(fc.array(operation, { minLength: 1, maxLength: 6 }), (written) => {
     const lines = linesOf(written);
     const able = readHistory(lines, 'tiny').operations.filter(({ outcome }) => outcome !== 'fail');

@@ -1,20 +1,23 @@
 /**
- * The plainest judge of one key there can be, to hold the real one against: it tries every order of every choice of the
- * operations. For a handful of operations only.
+ * A minimal linearizability checker for one key, as a reference for the real one. It tries every order of every subset
+ * of the operations, so it can handle only a few.
  */
 
 import type { Operation, Value } from '../../../../src/testing/checkers/index.ts';
 
 interface State {
   readonly value: Value;
-  /** Of the value; null: nobody has told. */
+  /** The version of the value, or null if no reply has revealed it. */
   readonly version: bigint | null;
   readonly newest: bigint;
   readonly expiresAt: number;
   readonly now: number;
 }
 
-/** @param operations get (linearizable), put, del, cas, incr and expire of one key @param initial value at the start */
+/**
+ * Returns whether the operations on one key (linearizable get, put, del, cas, incr and expire) are linearizable from
+ * the value `initial`.
+ */
 export function isLinearizable(operations: readonly Operation[], initial: Value): boolean {
   const able = operations.filter(({ outcome }) => outcome !== 'fail');
   const start = { value: initial, version: null, newest: 0n, expiresAt: Infinity, now: -Infinity };
@@ -37,7 +40,10 @@ function canFinish(state: State, left: readonly Operation[]): boolean {
   });
 }
 
-/** The order a client sees by its own clock; that of different clients shows in the moments. */
+/**
+ * Returns whether one client completed `a` before it sent `b`. The timestamps order the operations of different
+ * clients.
+ */
 function isBefore(a: Operation, b: Operation): boolean {
   return a.outcome === 'ok' && a.client === b.client && a.answeredAt < b.sentAt;
 }
@@ -46,7 +52,7 @@ function expired(state: State): State {
   return { ...state, value: null, version: null, expiresAt: Infinity, now: Math.max(state.now, state.expiresAt) };
 }
 
-/** The state after an operation; null when it cannot come next. */
+/** Returns the state after an operation, or null if the operation cannot come next. */
 function after(before: State, operation: Operation): State | null {
   const now = Math.max(before.now, operation.call);
   if (now > operation.ret) return null;
@@ -103,15 +109,15 @@ function increment(state: State, operation: Operation, known: boolean, version: 
   return { ...state, value: sum, version, newest: version ?? state.newest, expiresAt };
 }
 
-/** A refused cas tells what it found, and that is not what it demanded. */
+/** Applies a failed cas. The state that it observed must not meet its condition. */
 function refuse(state: State, operation: Operation, version: bigint | null): State | null {
-  // A version alone says that something was there.
+  // A positive version implies that the key existed.
   if (operation.found === undefined && version !== null && version > 0n && state.value === null) return null;
   const seen = observe(state, version, operation.found);
   return seen === null || meets(seen, operation) === 'yes' ? null : seen;
 }
 
-/** Whether the condition of a cas holds; `perhaps`: the version of the value is not known. */
+/** Returns whether the condition of a cas holds, or `perhaps` if the version of the value is unknown. */
 function meets(state: State, { expected, expectedVersion }: Operation): 'yes' | 'no' | 'perhaps' {
   if (expected !== undefined && expected !== state.value) return 'no';
   if (expectedVersion === undefined) return 'yes';

@@ -1,7 +1,7 @@
 /**
- * Histories of a store that is right: a real register for each key, asked by clients that take turns at random moments.
- * Each operation takes effect at one moment between its call and its answer; some answers are lost, and some requests
- * whose answer is lost take effect late, or never.
+ * Generates histories of a correct store, with one register per key and clients that send requests at random times.
+ * Each operation takes effect at one instant between its call and its reply. Some replies are lost, and such a request
+ * may take effect late or never.
  */
 
 import { Prng } from '../../../../src/base/prng.ts';
@@ -12,18 +12,18 @@ export interface GeneratorOptions {
   readonly operations: number;
   readonly clients: number;
   readonly keys: number;
-  /** Of all operations, those whose answer is lost. Default 0. */
+  /** The fraction of operations whose reply is lost. The default is 0. */
   readonly unknownShare?: number;
-  /** Answers tell versions. Default false. */
+  /** Whether replies include versions. The default is false. */
   readonly versions?: boolean;
-  /** get, put, cas, del by hundredths. Default 50, 30, 15, 5. */
+  /** The percentages of get, put, cas and del. The default is 50, 30, 15, 5. */
   readonly mix?: readonly [get: number, put: number, cas: number, del: number];
 }
 
-/** Moments, in ns, that an operation spends on its way there, and on its way back, at most. */
+/** The maximum one-way network delay, in nanoseconds. */
 const WAY_NS = 100_000;
 
-/** How long a request whose answer is lost may lie about before it takes effect. */
+/** The maximum additional delay before a request with a lost reply takes effect. */
 const LATE_NS = 20 * WAY_NS;
 
 interface Cell {
@@ -91,7 +91,7 @@ class World {
     if (draw < get) return { f: 'get', k };
     if (draw < get + put) return { f: 'put', k, a: { v: this.#freshValue() } };
     if (draw >= get + put + cas) return { f: 'del', k };
-    // Mostly from the value of the moment, so that many succeed.
+    // A cas usually expects the current value, so that many succeed.
     const from = this.#random.below(10) === 0 ? `v${this.#random.below(this.#values + 1)}` : this.#cell(k).value;
     return { f: 'cas', k, a: { from, to: this.#freshValue() } };
   }

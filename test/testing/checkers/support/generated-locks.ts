@@ -1,6 +1,6 @@
 /**
- * Histories of a lock service that is right: sessions acquire, renew and release a few locks, die with locks in their
- * hands, and lose answers. The service keeps each lease at least as long as its holder believes.
+ * Generates histories of a correct lock service. Sessions acquire, renew and release a few locks, crash while they hold
+ * one, and lose replies. A lease never ends earlier than its holder expects.
  */
 
 import { Prng } from '../../../../src/base/prng.ts';
@@ -11,14 +11,14 @@ export interface LockGeneratorOptions {
   readonly operations: number;
   readonly sessions: number;
   readonly locks: number;
-  /** Of all operations, those whose answer is lost. */
+  /** The fraction of operations whose reply is lost. */
   readonly lostShare: number;
 }
 
-/** Length of every lease, ns. */
+/** The duration of every lease, in nanoseconds. */
 const TTL_NS = 1000;
 
-/** A request spends up to this long on its way there, and on its way back. */
+/** The maximum one-way network delay, in nanoseconds. */
 const WAY_NS = 60;
 
 interface Lock {
@@ -30,7 +30,7 @@ interface Lock {
 interface Session {
   readonly name: string;
   readyAt: number;
-  /** The lock it believes to hold, until it has sent its release. */
+  /** The lock that the session believes it holds, until it sends the release. */
   held: { key: string; token: number } | null;
 }
 
@@ -45,7 +45,7 @@ class Service {
   readonly #random: Prng;
   readonly #locks = new Map<string, Lock>();
   readonly #sessions: Session[];
-  /** Requests on their way, not in order. */
+  /** The requests in flight, in no particular order. */
   readonly #agenda: { at: number; run: () => void }[] = [];
   readonly #history: Written[] = [];
   #token = 0;
@@ -66,7 +66,7 @@ class Service {
     return this.#history;
   }
 
-  /** Sends the next request of a session; it takes effect when the agenda comes to it. */
+  /** Sends the next request of a session. The request takes effect when it is the earliest in the agenda. */
   #plan(session: Session): void {
     const step = this.#choose(session);
     const call = session.readyAt;
@@ -83,7 +83,7 @@ class Service {
     const a = { s, token: held.token };
     if (draw < 3) return { f: 'renew', k: held.key, a: { ...a, ttl: TTL_NS } };
     if (draw < 4) return { f: 'keepalive', a: { s } };
-    // It dies: the lock stays held, and the session comes back without it.
+    // The session either releases its lock or crashes. After a crash, it restarts without the lock, which stays held.
     session.held = null;
     if (draw < 5) return { f: 'acquire', k, a: { s, ttl: TTL_NS } };
     return { f: 'release', k: held.key, a };
@@ -134,7 +134,7 @@ class Service {
     return true;
   }
 
-  /** The lock as it is at a moment: a lease that has run out is over. */
+  /** Returns the state of the lock at time `at`. The lock is free if its lease has expired. */
   #lock(key: string, at: number): Lock {
     const lock = this.#locks.get(key) ?? { holder: null, token: 0, expiresAt: 0 };
     this.#locks.set(key, lock);

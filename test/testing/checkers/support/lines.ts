@@ -1,6 +1,6 @@
-/** Writes histories for tests: the lines of kvh/1 as a client would write them. */
+/** Writes test histories in the kvh/1 format, as a client would. */
 
-/** One operation: what is left out has the obvious default. */
+/** One operation. By default it succeeds, uses the key `k` and has its own client. */
 export interface Written {
   readonly f: string;
   readonly k?: string;
@@ -8,13 +8,13 @@ export interface Written {
   readonly a?: object;
   readonly lvl?: string;
   readonly call: number;
-  /** Left out: nobody answered. */
+  /** The time of the reply. It is omitted if there was no reply. */
   readonly ret?: number;
   readonly r?: 'ok' | 'fail' | 'unknown';
   readonly o?: object;
 }
 
-/** The lines of a history: its meta line, then a call and perhaps a ret for each operation, with ids from 1. */
+/** Returns the lines of a history: the meta line, then each operation's call and its reply, if any. IDs start at 1. */
 export function linesOf(operations: readonly Written[], meta: object = {}): string[] {
   const lines = operations.flatMap((operation, i) => linesOfOne(operation, i + 1));
   return [JSON.stringify({ t: 'meta', fmt: 'kvh/1', ...meta }), ...lines];

@@ -1,4 +1,7 @@
-/** Random histories of a few operations on one key, so dense that most of what can go wrong does. */
+/**
+ * Generates random histories of a few operations on one key. The value ranges are small, so that most kinds of
+ * violation occur.
+ */
 
 import fc from '../../../helpers/fast-check.ts';
 import type { Written } from './lines.ts';
@@ -52,7 +55,9 @@ function operation(said: fc.Arbitrary<Said>): fc.Arbitrary<Written> {
     .map(({ said, call, length, r, p }) => ({ ...said, call, ret: call + length, r, p }));
 }
 
-/** Versions are drawn only in some histories, since a random one is nearly always wrong. */
+/**
+ * Removes the version from a reply. Only some histories have versions, because a random version is nearly always wrong.
+ */
 function withoutVersions(written: Written): Written {
   return { ...written, o: { ...written.o, ver: undefined } };
 }
@@ -72,7 +77,7 @@ export const tinyHistory: fc.Arbitrary<readonly Written[]> = fc
   })
   .map(({ operations, versions }) => (versions ? operations : operations.map(withoutVersions)));
 
-/** What the meta line allows. */
+/** Random settings for the meta line. */
 export const tinyMeta: fc.Arbitrary<object> = fc.record({
   late: fc.option(fc.integer({ min: 1, max: 10 }), { nil: undefined, freq: 1 }),
   skew: fc.option(fc.integer({ min: 1, max: 8 }), { nil: undefined, freq: 1 }),
