@@ -14,6 +14,7 @@
  * only when it needs a new chunk.
  */
 
+import { copyInto } from './arrays.ts';
 import { assert } from './assert.ts';
 import { readU16, writeU16 } from './bytes.ts';
 import type { HashKey } from './keyed-hash.ts';
@@ -289,7 +290,5 @@ function flipBit(chunk: Uint8Array, unit: number): void {
 }
 
 function doubleLength(column: Int32Array): Int32Array<ArrayBuffer> {
-  const grown = new Int32Array(column.length * 2);
-  grown.set(column);
-  return grown;
+  return copyInto(new Int32Array(column.length * 2), column);
 }

@@ -1,6 +1,6 @@
 /**
- * Replacements for calls that spread an array into arguments. Such a call overflows the stack at about 120,000
- * elements.
+ * Helpers for arrays. The first three replace calls that spread an array into arguments, which overflow the stack at
+ * about 120,000 elements.
  */
 
 /** Returns the largest of `values` and `least`. */
@@ -20,4 +20,18 @@ export function smallestOf(values: Iterable<number>, most: number = Number.POSIT
 /** Appends `items` to `target`, which must be a different array. */
 export function pushAll<T>(target: T[], items: Iterable<T>): void {
   for (const item of items) target.push(item);
+}
+
+/** Copies `from` to the start of `larger` and returns `larger`. It is used to grow a typed array. */
+export function copyInto<T extends { set(from: ArrayLike<number>): void }>(larger: T, from: ArrayLike<number>): T {
+  larger.set(from);
+  return larger;
+}
+
+/**
+ * Compares two lists of numbers lexicographically, for sorting by several criteria. A negative result puts `one` first.
+ */
+export function compareRanks(one: readonly number[], other: readonly number[]): number {
+  const at = one.findIndex((number, i) => number !== other[i]);
+  return at === -1 ? 0 : (one[at] as number) - (other[at] as number);
 }

@@ -4,6 +4,7 @@
  * when it reaches the top.
  */
 
+import { copyInto } from './arrays.ts';
 import { assert } from './assert.ts';
 
 const INITIAL_CAPACITY = 16;
@@ -104,11 +105,7 @@ export class BinaryHeap {
   }
 
   #grow(): void {
-    const deadlines = new Float64Array(this.#deadlines.length * 2);
-    const ids = new Int32Array(this.#ids.length * 2);
-    deadlines.set(this.#deadlines);
-    ids.set(this.#ids);
-    this.#deadlines = deadlines;
-    this.#ids = ids;
+    this.#deadlines = copyInto(new Float64Array(this.#deadlines.length * 2), this.#deadlines);
+    this.#ids = copyInto(new Int32Array(this.#ids.length * 2), this.#ids);
   }
 }

@@ -17,6 +17,7 @@
  */
 
 import { type Arena, BLOCK_BYTES_MAX, blockBytes } from './arena.ts';
+import { copyInto } from './arrays.ts';
 import { assert } from './assert.ts';
 import { bytesEqual, copyBytes, readU16, writeU16 } from './bytes.ts';
 import { type HashKey, keyedHash } from './keyed-hash.ts';
@@ -332,9 +333,7 @@ export class KeyIndex {
   }
 
   #growRefs(count: number): void {
-    const grown = new Int32Array(count);
-    grown.set(this.#refs);
-    this.#refs = grown;
+    this.#refs = copyInto(new Int32Array(count), this.#refs);
   }
 
   /** Allocates a new block for the slot. The caller must free the old block, if there is one. */

@@ -1,4 +1,6 @@
 /** A set of small non-negative integers, stored as a bitmap. It uses about a hundredth of the memory of a `Set`. */
+import { copyInto } from './arrays.ts';
+
 const BYTES_MIN = 32;
 
 export class NumberSet {
@@ -16,9 +18,7 @@ export class NumberSet {
   add(number: number): void {
     if (this.has(number)) return;
     if (number >> 3 >= this.#bits.length) {
-      const larger = new Uint8Array(Math.max(this.#bits.length * 2, (number >> 3) + 1));
-      larger.set(this.#bits);
-      this.#bits = larger;
+      this.#bits = copyInto(new Uint8Array(Math.max(this.#bits.length * 2, (number >> 3) + 1)), this.#bits);
     }
     this.#flip(number);
     this.#size += 1;

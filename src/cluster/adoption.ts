@@ -6,7 +6,7 @@
  * data, and the local stores are complete once the file of every member in the newest roster is present. Files from
  * before cluster version 5 have no roster, so the times of their last checkpoints (marks) are the only evidence.
  */
-import { compareRanks } from '../base/ranks.ts';
+import { compareRanks } from '../base/arrays.ts';
 import type { ClusterMap, NodeId } from './cluster-map.ts';
 import type { CopyReport } from './load-choice.ts';
 

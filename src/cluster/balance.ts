@@ -31,18 +31,18 @@ export function balancePrimaries(candidates: readonly (readonly number[])[], cap
 
 class Assignment {
   readonly #candidates: readonly (readonly number[])[];
-  readonly #room: number[]; // remaining capacity for primaries, by member
+  readonly #capacity: number[]; // remaining capacity for primaries, by member
   readonly primaries: number[]; // the chosen member, by partition
 
   constructor(candidates: readonly (readonly number[])[], caps: readonly number[]) {
     this.#candidates = candidates;
-    this.#room = [...caps];
+    this.#capacity = [...caps];
     this.primaries = new Array<number>(candidates.length).fill(NONE);
   }
 
   add(partition: number): void {
     const candidates = this.#candidates[partition] as readonly number[];
-    const direct = candidates.find((member) => this.#hasRoom(member));
+    const direct = candidates.find((member) => this.#hasCapacity(member));
     if (direct !== undefined) this.#assign(partition, direct);
     else if (!this.#augment(partition)) this.#assign(partition, candidates[0] as number);
   }
@@ -52,7 +52,7 @@ class Assignment {
    * primaries along that path. Returns false if there is no such member.
    */
   #augment(partition: number): boolean {
-    const cameBy = new Array<number>(this.#room.length).fill(NONE); // the partition that each member would take over
+    const cameBy = new Array<number>(this.#capacity.length).fill(NONE); // the partition that each member would take over
     const reached: number[] = [];
     const reach = (member: number, by: number): void => {
       if (cameBy[member] !== NONE) return;
@@ -61,7 +61,7 @@ class Assignment {
     };
     for (const member of this.#candidates[partition] as readonly number[]) reach(member, partition);
     for (const member of reached) {
-      if (this.#hasRoom(member)) return this.#shift(member, cameBy, partition);
+      if (this.#hasCapacity(member)) return this.#shift(member, cameBy, partition);
       for (const held of this.#heldBy(member)) {
         for (const other of this.#candidates[held] as readonly number[]) reach(other, held);
       }
@@ -80,18 +80,18 @@ class Assignment {
       const giver = this.primaries[taken] as number;
       this.#assign(taken, taker);
       if (taken === partition) return true;
-      this.#room[giver] = (this.#room[giver] as number) + 1;
+      this.#capacity[giver] = (this.#capacity[giver] as number) + 1;
       taker = giver;
     }
   }
 
   #assign(partition: number, member: number): void {
     this.primaries[partition] = member;
-    this.#room[member] = (this.#room[member] as number) - 1;
+    this.#capacity[member] = (this.#capacity[member] as number) - 1;
   }
 
-  #hasRoom(member: number): boolean {
-    return (this.#room[member] as number) > 0;
+  #hasCapacity(member: number): boolean {
+    return (this.#capacity[member] as number) > 0;
   }
 
   #heldBy(member: number): number[] {

@@ -20,7 +20,7 @@ import {
 import { wantedMin } from './electorate.ts';
 import { placeInGroups } from './group-placement.ts';
 import { firstLeaseBounds } from './lease-bounds.ts';
-import { placeTargets } from './targets.ts';
+import { placeTargets } from './placement.ts';
 
 export type Founder = Pick<MapMember, 'id' | 'incarnation' | 'address' | 'zone' | 'role' | 'protocolVersion'>;
 

@@ -4,8 +4,8 @@
  */
 import { HEALING_VERSION } from '../base/versions.ts';
 import type { ClusterMap, MapMember, MapPartition, MapSettings } from './cluster-map.ts';
+import { placeTargets, withTarget } from './placement.ts';
 import { settle } from './settle.ts';
-import { placeTargets, withTarget } from './targets.ts';
 
 export class MapDraft {
   readonly before: ClusterMap;

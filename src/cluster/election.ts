@@ -30,7 +30,7 @@
  * For the same reasons, the last member of an electorate is never removed for being unresponsive: it may return with
  * all the data.
  */
-import { compareRanks } from '../base/ranks.ts';
+import { compareRanks } from '../base/arrays.ts';
 import { type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { electorateOf, isAlive, isFlapping, type Membership, memberIn } from './electorate.ts';
 
@@ -38,9 +38,9 @@ import { electorateOf, isAlive, isFlapping, type Membership, memberIn } from './
  * Returns the partition in a new epoch with the best available up-to-date replica as primary, or without a primary if
  * no such replica is alive.
  */
-export function elect(partition: MapPartition, roll: Membership, nowMs: number): MapPartition {
-  const primary = choosePrimary(partition, roll, nowMs);
-  return primary === NO_MEMBER ? withoutPrimary(partition) : primaryEpoch(partition, roll, primary);
+export function elect(partition: MapPartition, membership: Membership, nowMs: number): MapPartition {
+  const primary = choosePrimary(partition, membership, nowMs);
+  return primary === NO_MEMBER ? withoutPrimary(partition) : primaryEpoch(partition, membership, primary);
 }
 
 /**
@@ -58,11 +58,11 @@ function withoutPrimary(partition: MapPartition): MapPartition {
  */
 export function primaryEpoch(
   partition: MapPartition,
-  roll: Membership,
+  membership: Membership,
   primary: number,
   ousted: number = NO_MEMBER,
 ): MapPartition {
-  const others = partition.isr.filter((slot) => slot !== primary && slot !== ousted && isAlive(roll, slot));
+  const others = partition.isr.filter((slot) => slot !== primary && slot !== ousted && isAlive(membership, slot));
   const isr = [primary, ...others];
   const eligible = electorateOf(partition).filter((slot) => !isr.includes(slot));
   return { ...partition, epoch: partition.epoch + 1, primary, isr, eligible };
@@ -73,11 +73,11 @@ export function primaryEpoch(
  * preferred to eligible ones, then the placement order decides, then the longest uptime. Members that are leaving or
  * flapping come last.
  */
-export function choosePrimary(partition: MapPartition, roll: Membership, nowMs: number): number {
+export function choosePrimary(partition: MapPartition, membership: Membership, nowMs: number): number {
   let best: readonly number[] | null = null;
   let chosen = NO_MEMBER;
   for (const slot of electorateOf(partition)) {
-    const member = memberIn(roll, slot);
+    const member = memberIn(membership, slot);
     if (member === null || member.health === 'down' || member.role !== 'data') continue;
     const rank = rankOf(member, partition, nowMs);
     if (best !== null && compareRanks(rank, best) >= 0) continue;

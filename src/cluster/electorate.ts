@@ -15,8 +15,8 @@ export type Membership = Pick<ClusterMap, 'members' | 'settings'>;
 export const FLAPPING_MS = 300_000;
 export const FLAPPING_FAILURES = 3;
 
-export function memberIn(roll: Pick<ClusterMap, 'members'>, slot: number): MapMember | null {
-  return roll.members[slot] ?? null;
+export function memberIn(membership: Pick<ClusterMap, 'members'>, slot: number): MapMember | null {
+  return membership.members[slot] ?? null;
 }
 
 export function memberOf(clusterMap: Pick<ClusterMap, 'members'>, id: NodeId): MapMember | null {
@@ -27,8 +27,8 @@ export function memberAt(clusterMap: Pick<ClusterMap, 'members'>, address: strin
   return clusterMap.members.find((member) => member?.address === address) ?? null;
 }
 
-export function dataMembers(roll: Pick<ClusterMap, 'members'>): MapMember[] {
-  return roll.members.filter((member): member is MapMember => member?.role === 'data');
+export function dataMembers(membership: Pick<ClusterMap, 'members'>): MapMember[] {
+  return membership.members.filter((member): member is MapMember => member?.role === 'data');
 }
 
 /** With at least this many data members, a write needs two in-sync replicas by default. */
@@ -39,9 +39,9 @@ const MEMBERS_FOR_TWO = 3;
  * exceeds the replication factor or the number of data members, including those that are down. The default is 2, or 1
  * with fewer than three data members so that a two-node cluster survives the loss of one node.
  */
-export function wantedMin(roll: Membership): number {
-  const { min, replicas } = roll.settings;
-  const keepers = dataMembers(roll).length;
+export function wantedMin(membership: Membership): number {
+  const { min, replicas } = membership.settings;
+  const keepers = dataMembers(membership).length;
   const asked = min === 0 ? (keepers < MEMBERS_FOR_TWO ? 1 : 2) : min;
   return Math.max(1, Math.min(asked, replicas, keepers));
 }
@@ -50,8 +50,8 @@ export function wantedMin(roll: Membership): number {
  * Returns the minimum in-sync set size that currently applies to a partition. It rises to `wantedMin` only once that
  * many replicas are in sync (settle.ts).
  */
-export function minOf(roll: Membership, partition: MapPartition): number {
-  return roll.settings.clusterVersion < SETTINGS_VERSION ? wantedMin(roll) : partition.min;
+export function minOf(membership: Membership, partition: MapPartition): number {
+  return membership.settings.clusterVersion < SETTINGS_VERSION ? wantedMin(membership) : partition.min;
 }
 
 /**
@@ -78,14 +78,14 @@ export function electorateOf(partition: MapPartition): readonly number[] {
 }
 
 /** Returns true if the slot has a member that is not down. A member that is shutting down still counts as alive. */
-export function isAlive(roll: Pick<ClusterMap, 'members'>, slot: number): boolean {
-  const member = memberIn(roll, slot);
+export function isAlive(membership: Pick<ClusterMap, 'members'>, slot: number): boolean {
+  const member = memberIn(membership, slot);
   return member !== null && member.health !== 'down';
 }
 
 /** Returns true if the slot has a data member that is up and not shutting down. */
-export function isUpDataMember(roll: Pick<ClusterMap, 'members'>, slot: number): boolean {
-  const member = memberIn(roll, slot);
+export function isUpDataMember(membership: Pick<ClusterMap, 'members'>, slot: number): boolean {
+  const member = memberIn(membership, slot);
   return member !== null && member.health === 'up' && member.role === 'data';
 }
 

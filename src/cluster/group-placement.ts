@@ -7,8 +7,7 @@
  * (placing.ts).
  */
 
-import { pushAll } from '../base/arrays.ts';
-import { compareRanks } from '../base/ranks.ts';
+import { compareRanks, pushAll } from '../base/arrays.ts';
 import { balancePrimaries } from './balance.ts';
 import type { MapMember } from './cluster-map.ts';
 import { type Copyset, copysetsOf } from './copysets.ts';
@@ -30,17 +29,19 @@ const DEFAULT_TOLERANCE = 2;
  * @param tolerance no replica is moved while every member's replica count differs from its fair share by less than this
  */
 export function placeInGroups(
-  roll: Membership,
+  membership: Membership,
   current: readonly Target[],
   tolerance: number = DEFAULT_TOLERANCE,
 ): readonly Target[] {
-  const dataNodes = dataMembers(roll);
+  const dataNodes = dataMembers(membership);
   if (dataNodes.length === 0) return current.map(() => []);
-  const copies = Math.min(roll.settings.replicas, dataNodes.length);
-  const kept = chooseMembers(roll, current, dataNodes, copies, tolerance).map(sorted);
-  const isTogether = roll.settings.primaries === 'together';
-  const primaries = isTogether ? concentratePrimaries(kept, current) : spreadPrimaries(kept, current, dataNodes);
-  return kept.map((target, index) => {
+  const copies = Math.min(membership.settings.replicas, dataNodes.length);
+  const retained = chooseMembers(membership, current, dataNodes, copies, tolerance).map(sorted);
+  const isTogether = membership.settings.primaries === 'together';
+  const primaries = isTogether
+    ? concentratePrimaries(retained, current)
+    : spreadPrimaries(retained, current, dataNodes);
+  return retained.map((target, index) => {
     const others = target.filter((slot) => slot !== primaries[index]);
     // The order of the backups decides who takes over from a failed primary: one member with `together`, or several
     // members with `spread`.
@@ -53,14 +54,14 @@ export function placeInGroups(
  * Otherwise uses equally sized groups, or a zone-by-zone layout if those groups would span too few zones (H15).
  */
 function chooseMembers(
-  roll: Membership,
+  membership: Membership,
   current: readonly Target[],
   dataNodes: readonly MapMember[],
   copies: number,
   tolerance: number,
 ): readonly Target[] {
   const zones = Math.min(copies, new Set(dataNodes.map(zoneOf)).size);
-  const isSpread = (target: Target): boolean => zonesIn(roll, target) >= zones;
+  const isSpread = (target: Target): boolean => zonesIn(membership, target) >= zones;
   const isFine = (shareOf: (slot: number) => number): boolean =>
     current.every(isSpread) && isBalanced(current, dataNodes, copies, shareOf, tolerance);
   if (isFine(() => (current.length * copies) / dataNodes.length)) return current;
@@ -119,14 +120,14 @@ function assignToCopysets(
   copies: number,
   sets: readonly Copyset[],
 ): Target[] {
-  const room = sets.map(({ partitions }) => partitions);
+  const capacity = sets.map(({ partitions }) => partitions);
   const setsWith = new Map(
     dataNodes.map(({ slot }) => [slot, indexesOf(sets, ({ members }) => members.includes(slot))]),
   );
   const placed = new Array<Target | undefined>(current.length);
   const place = (index: number, set: number | undefined): void => {
     if (set === undefined) return;
-    room[set] = (room[set] as number) - 1;
+    capacity[set] = (capacity[set] as number) - 1;
     placed[index] = sets[set]?.members;
   };
   for (let common = copies; common > 0; common -= 1) {
@@ -134,7 +135,7 @@ function assignToCopysets(
       if (placed[index] !== undefined) continue;
       const near = target.flatMap((slot) => setsWith.get(slot) ?? []);
       const fits = (set: number): boolean => {
-        return (room[set] as number) > 0 && near.filter((other) => other === set).length >= common;
+        return (capacity[set] as number) > 0 && near.filter((other) => other === set).length >= common;
       };
       place(index, near.find(fits));
     }
@@ -142,7 +143,7 @@ function assignToCopysets(
   let next = 0;
   for (let index = 0; index < current.length; index += 1) {
     if (placed[index] !== undefined) continue;
-    while (room[next] === 0) next += 1;
+    while (capacity[next] === 0) next += 1;
     place(index, next);
   }
   return placed as Target[];
@@ -184,18 +185,18 @@ function interleave(members: readonly MapMember[], copies: number): number[] {
 
 /** Chooses the primaries so that every member has about the same number, retaining current primaries where possible. */
 function spreadPrimaries(
-  kept: readonly Target[],
+  retained: readonly Target[],
   current: readonly Target[],
   dataNodes: readonly MapMember[],
 ): readonly number[] {
   const places = new Map(dataNodes.map(({ slot }, place) => [slot, place]));
-  const candidates = kept.map((target, index) => {
+  const candidates = retained.map((target, index) => {
     const now = current[index]?.[0];
     const turned = target.map((_, step) => target[(index + step) % target.length] as number);
     const first = now !== undefined && target.includes(now) ? now : (turned[0] as number);
     return [first, ...turned.filter((slot) => slot !== first)].map((slot) => places.get(slot) as number);
   });
-  const caps = dataNodes.map(() => Math.ceil(kept.length / dataNodes.length));
+  const caps = dataNodes.map(() => Math.ceil(retained.length / dataNodes.length));
   return balancePrimaries(candidates, caps).map((place) => (dataNodes[place] as MapMember).slot);
 }
 
@@ -204,9 +205,9 @@ function spreadPrimaries(
  * replica sets without a primary. Ties go to the member with more current primaries, then to the highest slot, because
  * the commander usually has a low slot and a single failure should not take out both roles.
  */
-function concentratePrimaries(kept: readonly Target[], current: readonly Target[]): number[] {
+function concentratePrimaries(retained: readonly Target[], current: readonly Target[]): number[] {
   const leads = countsOf(current.map((target) => target.slice(0, 1)));
-  const sets = countsOfSets(kept);
+  const sets = countsOfSets(retained);
   const leaders = new Map<string, number>();
   while (leaders.size < sets.size) {
     const open = countsOf([...sets].flatMap(([key, { target }]) => (leaders.has(key) ? [] : [target])));
@@ -214,5 +215,5 @@ function concentratePrimaries(kept: readonly Target[], current: readonly Target[
     const best = [...open.keys()].reduce((one, other) => (compareRanks(rank(other), rank(one)) > 0 ? other : one));
     for (const [key, { target }] of sets) if (!leaders.has(key) && target.includes(best)) leaders.set(key, best);
   }
-  return kept.map((target) => leaders.get(target.join()) as number);
+  return retained.map((target) => leaders.get(target.join()) as number);
 }

@@ -14,13 +14,13 @@
  * assignments. The partitions with the fewest live replicas go first (H4).
  */
 
-import { compareRanks } from '../base/ranks.ts';
+import { compareRanks } from '../base/arrays.ts';
 import { HEALING_VERSION } from '../base/versions.ts';
 import { Absences, type Absentee } from './absence.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER, scaledLimit } from './cluster-map.ts';
 import type { RetargetCommand } from './commands.ts';
 import { dataMembers, electorateOf, isFlapping, isUpDataMember, learnersOf, memberIn, minOf } from './electorate.ts';
-import { StalledRemoval } from './stalled-removal.ts';
+import { StalledRemoval } from './placing.ts';
 
 /** The default for `replace-after`, the time that a member may be down before its replicas are reassigned. */
 export const REPLACE_AFTER_MS = 60_000;

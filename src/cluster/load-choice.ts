@@ -3,9 +3,8 @@
  * to load, or explains why the load is blocked (S14 to S18).
  */
 
-import { largestOf } from '../base/arrays.ts';
+import { compareRanks, largestOf } from '../base/arrays.ts';
 import { describeWrongClock } from '../base/downtime.ts';
-import { compareRanks } from '../base/ranks.ts';
 import { compareRevisions, type Revision } from '../base/revision.ts';
 import { type AdoptionEvidence, adoptionBlocker, missingCopyText } from './adoption.ts';
 import { epochAtClock } from './clock-epochs.ts';

@@ -17,7 +17,7 @@ import { REMOVED_MAX } from './record-fields.ts';
 import { roleAtJoin } from './standby.ts';
 import { zonesIn } from './zones.ts';
 
-const FAILURES_KEPT = 10;
+const FAILURES_RETAINED = 10;
 
 /** The maximum number of members. Every member receives the Raft log, and Raft encodes the member count in one byte. */
 export const MEMBERS_MAX = 255;
@@ -44,11 +44,11 @@ export function join(draft: MapDraft, command: JoinCommand): string | null {
   const known = memberOf(draft, command.id);
   const holder = memberAt(draft, command.address);
   if (holder !== null && holder.id !== command.id) {
-    const refusal =
+    const rejection =
       holder.health === 'up'
         ? `${holder.address} is the address of a member that is up`
         : removalRejection(draft, holder);
-    if (refusal !== null) return refusal;
+    if (rejection !== null) return rejection;
   }
   if (known !== null && known.former === command.incarnation) {
     return `${known.address} has already joined with a newer incarnation; two processes may be using copies of one state directory`;
@@ -185,7 +185,7 @@ function tracksAbsence({ settings }: MapDraft): boolean {
 }
 
 function withFailure(failuresMs: readonly number[], nowMs: number): readonly number[] {
-  return [...failuresMs.filter((ms) => Math.abs(nowMs - ms) < 2 * FLAPPING_MS), nowMs].slice(-FAILURES_KEPT);
+  return [...failuresMs.filter((ms) => Math.abs(nowMs - ms) < 2 * FLAPPING_MS), nowMs].slice(-FAILURES_RETAINED);
 }
 
 function comeUp(draft: MapDraft, member: MapMember, nowMs: number): void {
@@ -202,9 +202,9 @@ export function leave(draft: MapDraft, command: LeaveCommand): string | null {
   const member = findMember(draft, command);
   if (typeof member === 'string') return member;
   if (command.kind === 'remove') {
-    const refusal = removalRejection(draft, member);
-    if (refusal === null) removeMember(draft, member, command.nowMs);
-    return refusal;
+    const rejection = removalRejection(draft, member);
+    if (rejection === null) removeMember(draft, member, command.nowMs);
+    return rejection;
   }
   if (member.health === 'down') return `${member.address} is down`;
   if (member.health === 'up') draft.members[member.slot] = { ...member, health: 'leaving' };

@@ -51,8 +51,8 @@ function rejectIfNotPrimary(partition: MapPartition, by: number, epoch: number):
  * commander looks for a better primary instead (R18).
  */
 function shrink(clusterMap: ClusterMap, partition: MapPartition, command: InSyncCommand): Changed {
-  const refusal = rejectIfNotPrimary(partition, command.by, command.epoch);
-  if (refusal !== null) return refusal;
+  const rejection = rejectIfNotPrimary(partition, command.by, command.epoch);
+  if (rejection !== null) return rejection;
   const gone = command.members.map((member) => member.slot);
   if (gone.includes(partition.primary)) return 'a primary cannot remove itself from the in-sync set';
   if (!gone.every((slot) => partition.isr.includes(slot))) return 'the command lists members that are not in sync';
@@ -67,8 +67,8 @@ function shrink(clusterMap: ClusterMap, partition: MapPartition, command: InSync
  * progress (R19).
  */
 function expand(clusterMap: ClusterMap, partition: MapPartition, command: InSyncCommand): Changed {
-  const refusal = rejectIfNotPrimary(partition, command.by, command.epoch);
-  if (refusal !== null) return refusal;
+  const rejection = rejectIfNotPrimary(partition, command.by, command.epoch);
+  if (rejection !== null) return rejection;
   for (const { slot, incarnation } of command.members) {
     const member = memberIn(clusterMap, slot);
     if (member === null) return `no member has slot ${slot}`;
@@ -101,8 +101,8 @@ function handOver(clusterMap: ClusterMap, partition: MapPartition, command: Hand
     if (!isUpDataMember(clusterMap, to)) return 'the new primary must be up';
     return primaryEpoch(partition, clusterMap, to, to === partition.primary ? NO_MEMBER : partition.primary);
   }
-  const refusal = rejectIfNotPrimary(partition, by, epoch);
-  if (refusal !== null) return refusal;
+  const rejection = rejectIfNotPrimary(partition, by, epoch);
+  if (rejection !== null) return rejection;
   if (!partition.isr.includes(to)) return 'the new primary must be in sync';
   if (to !== by && !isUpDataMember(clusterMap, to)) return 'the new primary must be up';
   return primaryEpoch(partition, clusterMap, to);

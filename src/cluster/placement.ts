@@ -4,7 +4,7 @@
  * ⌈P·k/N⌉ replicas and ⌈P/N⌉ primaries. The result depends only on the arguments, so every node computes the same one.
  *
  * Each partition in turn goes to the highest-scoring members that are below their limit. The limits may add up to
- * exactly what is needed, so a greedy choice could leave fewer than k members with free capacity (`room`) for the last
+ * exactly what is needed, so a greedy choice could leave fewer than k members with free capacity (`capacity`) for the last
  * partitions. Because no member hosts a partition twice, the `left` remaining partitions fit if and only if
  *
  *     Σ min(room of a member, left) ≥ k · left              (Gale 1957, Ryser 1957)
@@ -13,10 +13,11 @@
  * At most `slack` = Σ min(room, left) − k · left of the latter may therefore be chosen. There are always enough of the
  * former, because the condition held for `left + 1`.
  */
-
 import { assert } from '../base/assert.ts';
 import { Rendezvous } from '../base/rendezvous.ts';
 import { balancePrimaries } from './balance.ts';
+import type { MapPartition } from './cluster-map.ts';
+import { dataMembers, type Membership } from './electorate.ts';
 
 export interface Placement {
   /** The member IDs, sorted by code unit. The indexes in `replicas` refer to this list. */
@@ -35,11 +36,11 @@ export function place(members: readonly string[], partitions: number, replicas: 
   const preferences = preferencesOf(sorted, partitions);
   const perPartition = Math.min(replicas, sorted.length);
   const evenCaps = (total: number): number[] => sorted.map(() => Math.ceil(total / sorted.length));
-  const kept = chooseReplicas(preferences, evenCaps(partitions * perPartition), perPartition);
-  const primaries = balancePrimaries(kept, evenCaps(partitions));
+  const assigned = chooseReplicas(preferences, evenCaps(partitions * perPartition), perPartition);
+  const primaries = balancePrimaries(assigned, evenCaps(partitions));
   return {
     members: sorted,
-    replicas: kept.map((chosen, partition) => withFirst(chosen, primaries[partition] as number)),
+    replicas: assigned.map((chosen, partition) => withFirst(chosen, primaries[partition] as number)),
   };
 }
 
@@ -60,10 +61,10 @@ function preferencesOf(sorted: readonly string[], partitions: number): number[][
 }
 
 function chooseReplicas(preferences: readonly number[][], caps: readonly number[], perPartition: number): number[][] {
-  const room = [...caps];
+  const capacity = [...caps];
   return preferences.map((preference, partition) => {
-    const chosen = chooseForOne(preference, room, perPartition, preferences.length - partition - 1);
-    for (const member of chosen) room[member] = (room[member] as number) - 1;
+    const chosen = chooseForOne(preference, capacity, perPartition, preferences.length - partition - 1);
+    for (const member of chosen) capacity[member] = (capacity[member] as number) - 1;
     return chosen;
   });
 }
@@ -71,16 +72,16 @@ function chooseReplicas(preferences: readonly number[][], caps: readonly number[
 /** Returns the best-ranked members for one partition that leave enough capacity for the `left` remaining partitions. */
 function chooseForOne(
   preference: readonly number[],
-  room: readonly number[],
+  capacity: readonly number[],
   perPartition: number,
   left: number,
 ): number[] {
-  let slack = room.reduce((sum, each) => sum + Math.min(each, left), 0) - perPartition * left;
+  let slack = capacity.reduce((sum, each) => sum + Math.min(each, left), 0) - perPartition * left;
   const chosen: number[] = [];
   for (const member of preference) {
-    const roomHere = room[member] as number;
-    if (chosen.length === perPartition || roomHere === 0) continue;
-    if (roomHere > left) chosen.push(member);
+    const ownCapacity = capacity[member] as number;
+    if (chosen.length === perPartition || ownCapacity === 0) continue;
+    if (ownCapacity > left) chosen.push(member);
     else if (slack-- > 0) chosen.push(member);
   }
   assert(chosen.length === perPartition, 'the per-member limits must leave capacity for every replica');
@@ -89,4 +90,30 @@ function chooseForOne(
 
 function withFirst(members: readonly number[], first: number): number[] {
   return [first, ...members.filter((member) => member !== first)];
+}
+
+// The functions below adapt the placement to the cluster map. Members are hashed by
+// address, and the result is translated to slots.
+
+/**
+ * Returns the slots assigned to each partition, with the preferred primary first. The lists are empty if there are no
+ * data members.
+ */
+export function placeTargets(membership: Membership): readonly (readonly number[])[] {
+  const dataNodes = dataMembers(membership);
+  const { partitions, replicas } = membership.settings;
+  if (dataNodes.length === 0) return new Array<readonly number[]>(partitions).fill([]);
+  const slots = new Map(dataNodes.map((member) => [member.address, member.slot]));
+  const placement = place(
+    dataNodes.map((member) => member.address),
+    partitions,
+    Math.min(replicas, dataNodes.length),
+  );
+  const bySorted = placement.members.map((address) => slots.get(address) as number);
+  return placement.replicas.map((assigned) => assigned.map((member) => bySorted[member] as number));
+}
+
+export function withTarget(partition: MapPartition, target: readonly number[]): MapPartition {
+  const isSame = target.length === partition.target.length && target.every((slot, i) => slot === partition.target[i]);
+  return isSame ? partition : { ...partition, target };
 }

@@ -14,7 +14,7 @@ export const WAIT_MS_MAX = 0xffff_ffff;
 
 export const INCARNATION: RegExp = /^[0-9a-f]{16}$/;
 /** Matches a member's previous incarnation, or the empty string if there was none. */
-export const FORMER: RegExp = /^(?:[0-9a-f]{16})?$/;
+export const PREVIOUS_INCARNATION: RegExp = /^(?:[0-9a-f]{16})?$/;
 /** A loose check for `host:port`. The address is fully validated only when a node connects to it. */
 export const ADDRESS: RegExp = /^[!-~]{1,300}$/;
 export const ZONE: RegExp = /^.{0,255}$/su;

@@ -7,27 +7,27 @@
  * Otherwise the version advances even if the change is rejected, so a proposer knows that its proposal has been decided
  * as soon as the partition's version has advanced (R1, R17).
  */
-
 import { STORE_VERSION } from '../base/versions.ts';
-import type { Applied, ClusterMap, MapPartition } from './cluster-map.ts';
+import { type Applied, type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { MapDraft } from './cluster-map-draft.ts';
-import type {
-  AdmitCommand,
-  Command,
-  DrainCommand,
-  DropCommand,
-  HealthCommand,
-  JoinCommand,
-  LeaveCommand,
-  PartitionCommand,
-  PlaceCommand,
+import {
+  type AdmitCommand,
+  type Command,
+  type DrainCommand,
+  type DropCommand,
+  type HealthCommand,
+  type JoinCommand,
+  type LeaveCommand,
+  type PartitionCommand,
+  type PlaceCommand,
+  type RaiseEpochsCommand,
+  versionNeededBy,
 } from './commands.ts';
-import { versionNeededBy } from './commands.ts';
+import { primaryEpoch } from './election.ts';
 import { changeLeaseBounds, withLongestLeases, withPreviousLeases } from './lease-bounds.ts';
 import { isStoreCommand } from './map-store.ts';
 import { admit, changeHealth, join, leave } from './membership-changes.ts';
 import { changePartition, place } from './partition-changes.ts';
-import { raiseEpochs } from './raise-epochs.ts';
 import { drain, drop } from './removals.ts';
 import { changeSettings, upgrade } from './settings-changes.ts';
 import { settle } from './settle.ts';
@@ -139,4 +139,21 @@ function applyToPartitions(clusterMap: ClusterMap, commands: readonly PartitionC
 function hasRecentlyReturned({ members, settings }: ClusterMap, slot: number): boolean {
   const member = settings.clusterVersion < STORE_VERSION ? null : members[slot];
   return member?.health === 'up' && member.drainTo === null && member.absentMs > 0;
+}
+
+// Raises the epochs of all partitions before a backup is restored, so that new revisions and fencing tokens are higher
+// than those of the cluster that made the backup (S26).
+
+/**
+ * Moves every partition with a lower epoch to `epoch`. Each partition retains its primary and its log, and therefore
+ * its keys, sessions and locks.
+ */
+function raiseEpochs(clusterMap: ClusterMap, { epoch }: RaiseEpochsCommand): Applied {
+  const draft = new MapDraft(clusterMap);
+  draft.changePartitions((partition) => {
+    if (partition.epoch >= epoch) return partition;
+    const { primary } = partition;
+    return { ...(primary === NO_MEMBER ? partition : primaryEpoch(partition, clusterMap, primary)), epoch };
+  });
+  return { clusterMap: draft.finish(), refused: null };
 }

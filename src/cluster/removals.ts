@@ -20,11 +20,11 @@ export function drain(draft: MapDraft, command: DrainCommand): string | null {
   const member = findMember(draft, command);
   if (typeof member === 'string') return member;
   if (member.drainTo === command.to) return null;
-  const refusal =
+  const rejection =
     command.to === null
       ? null
       : (rejectIfTooFewRemain(draft, member) ?? rejectIfInvalidSuccessor(draft, member, command.to));
-  if (refusal !== null) return refusal;
+  if (rejection !== null) return rejection;
   draft.members[member.slot] = { ...member, drainTo: command.to };
   if (command.to === null) requestPlacement(draft, member.slot);
   else if (member.role === 'data' && isWithoutSuccessor(draft)) draft.unplacedSince = draft.version;

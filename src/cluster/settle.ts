@@ -16,14 +16,16 @@ import { isUpDataMember, type Membership, memberIn, wantedMin } from './electora
  * Returns the partition with its `min`, in-sync set and eligible set brought up to date. Call it after every change,
  * with the updated membership. No other code clears the eligible set when commits resume (R8).
  */
-export function settle(before: MapPartition, roll: Membership): MapPartition {
-  const isVersion1 = roll.settings.clusterVersion < SETTINGS_VERSION;
-  const min = nextMin(before, roll);
+export function settle(before: MapPartition, membership: Membership): MapPartition {
+  const isVersion1 = membership.settings.clusterVersion < SETTINGS_VERSION;
+  const min = nextMin(before, membership);
   const partition = isVersion1 || min === before.min ? before : { ...before, min };
   // Nothing commits without a primary, so the eligible replicas stay up to date even if `min` has decreased.
   if (partition.primary === NO_MEMBER && !isVersion1) return partition;
   const trimmed =
-    partition.primary === NO_MEMBER ? partition : withoutMoved(withoutLeaving(partition, roll, min), roll, min);
+    partition.primary === NO_MEMBER
+      ? partition
+      : withoutMoved(withoutLeaving(partition, membership, min), membership, min);
   if (trimmed.isr.length < min || trimmed.eligible.length === 0) return trimmed;
   return { ...trimmed, eligible: [] };
 }
@@ -32,16 +34,16 @@ export function settle(before: MapPartition, roll: Membership): MapPartition {
  * Returns the partition's next minimum in-sync set size. It decreases immediately, but increases only as far as
  * replicas are in sync, so that an available partition stays available.
  */
-function nextMin({ min, isr }: MapPartition, roll: Membership): number {
-  const wanted = wantedMin(roll);
-  return roll.settings.clusterVersion < SETTINGS_VERSION ? wanted : Math.min(wanted, Math.max(min, isr.length));
+function nextMin({ min, isr }: MapPartition, membership: Membership): number {
+  const wanted = wantedMin(membership);
+  return membership.settings.clusterVersion < SETTINGS_VERSION ? wanted : Math.min(wanted, Math.max(min, isr.length));
 }
 
 /** Removes backups that are shutting down from the in-sync set, as long as at least `min` replicas remain (R17). */
-function withoutLeaving(partition: MapPartition, roll: Membership, min: number): MapPartition {
+function withoutLeaving(partition: MapPartition, membership: Membership, min: number): MapPartition {
   let isr = partition.isr;
   for (const slot of partition.isr) {
-    const isLeaving = memberIn(roll, slot)?.health === 'leaving' && slot !== partition.primary;
+    const isLeaving = memberIn(membership, slot)?.health === 'leaving' && slot !== partition.primary;
     if (isLeaving && isr.length > min) isr = isr.filter((other) => other !== slot);
   }
   return isr === partition.isr ? partition : { ...partition, isr };
@@ -52,12 +54,12 @@ function withoutLeaving(partition: MapPartition, roll: Membership, min: number):
  * caught up and number at least `min` (R20). From cluster version 3 on, this also waits for assigned members that are
  * down (H5).
  */
-function withoutMoved(partition: MapPartition, roll: Membership, min: number): MapPartition {
+function withoutMoved(partition: MapPartition, membership: Membership, min: number): MapPartition {
   const { isr, target, primary } = partition;
   const stays = (slot: number): boolean => target.includes(slot) || slot === primary;
   if (isr.every(stays)) return partition;
   const isExcused = (slot: number): boolean =>
-    roll.settings.clusterVersion < HEALING_VERSION && !isUpDataMember(roll, slot);
+    membership.settings.clusterVersion < HEALING_VERSION && !isUpDataMember(membership, slot);
   const isCaughtUp = target.every((slot) => isr.includes(slot) || isExcused(slot));
   const inTarget = isr.filter((slot) => target.includes(slot));
   return isCaughtUp && inTarget.length >= min ? { ...partition, isr: isr.filter(stays) } : partition;

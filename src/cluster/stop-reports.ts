@@ -62,7 +62,7 @@ export function checkLoad(
   const problemOf = (member: MapMember): string | null =>
     reportOf(member)?.problem ??
     (reports.get(member.slot)?.isDamaged ? 'the stored copy that the file is based on is damaged' : null);
-  if (newer !== undefined) return rescueObstacle(newer, problemOf(newer));
+  if (newer !== undefined) return rescueBlocker(newer, problemOf(newer));
   if (load.source === null || isDamaged) return load;
 
   // The last up-to-date replica held every committed entry, so its record is an upper bound on the acknowledged writes.
@@ -85,7 +85,7 @@ function contains(mark: Reached | null, end: LogEnd, isFromRescue: boolean): boo
   return mark.epoch >= (isFromRescue ? end.epoch : end.firstEpoch) && mark.position >= end.lastChange;
 }
 
-function rescueObstacle({ address }: MapMember, problem: string | null): Obstacle {
+function rescueBlocker({ address }: MapMember, problem: string | null): Obstacle {
   const override = 'keyval cluster load --accept-loss loads the partition without these writes';
   if (problem === null) {
     const why = `waiting for ${address} to read its store and its rescue file, which has newer writes; ${override}`;

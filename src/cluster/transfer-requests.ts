@@ -41,11 +41,11 @@ export class TransferRequests {
     if (clusterMap !== this.#clusterMap || nowMs - this.#refreshedMs >= RECHECK_MS)
       this.#refresh(clusterMap, nowMs, unixMs);
     this.#requeueExpired(nowMs);
-    let room = scaledLimit(clusterMap, TRANSFER_REQUESTS_MAX);
-    for (const { sentMs } of this.#waiting.values()) if (sentMs !== null) room--;
+    let capacity = scaledLimit(clusterMap, TRANSFER_REQUESTS_MAX);
+    for (const { sentMs } of this.#waiting.values()) if (sentMs !== null) capacity--;
     const transferRequests: TransferRequest[] = [];
     for (const [partition, waiting] of this.#waiting) {
-      if (room <= transferRequests.length) break;
+      if (capacity <= transferRequests.length) break;
       if (waiting.sentMs !== null || nowMs - waiting.sinceMs < IN_SYNC_FOR_MS) continue;
       waiting.sentMs = nowMs;
       transferRequests.push({ partition, to: waiting.to });

@@ -6,6 +6,7 @@
  *
  * A store never has an ephemeral key, so writing or removing one is normally not a change (C21).
  */
+import { copyInto } from '../base/arrays.ts';
 import { copyBytes, hashBytes, readU16, readU48, writeU16, writeU48 } from '../base/bytes.ts';
 import { ChangedHashes } from './changed-hashes.ts';
 import { ChangedPrefixes } from './changed-prefixes.ts';
@@ -182,11 +183,11 @@ export class ChangeTracker {
   }
 
   #moveRemovals(spareBytes: number): void {
-    const kept = this.#removals.subarray(this.#removalsStart, this.#removalsEnd);
-    this.#removals = copyInto(new Uint8Array(kept.length * 2 + spareBytes), kept);
+    const retained = this.#removals.subarray(this.#removalsStart, this.#removalsEnd);
+    this.#removals = copyInto(new Uint8Array(retained.length * 2 + spareBytes), retained);
     this.#summarizedEnd -= this.#removalsStart;
     this.#removalsStart = 0;
-    this.#removalsEnd = kept.length;
+    this.#removalsEnd = retained.length;
   }
 
   /** Returns true if the key in `slot` may have been written after log position `position`. Ignores inherited writes. */
@@ -316,9 +317,4 @@ export function removalEnd(removals: Uint8Array, at: number): number {
 /** Returns false if the key that was written to `slot` has been removed since. It then has a removal record. */
 function hasPersistentKey(table: SlotKeys, slot: number): boolean {
   return table.next(slot, slot + 1) === slot && !table.isEphemeral(slot);
-}
-
-function copyInto<T extends Int32Array | Float64Array | Uint8Array>(larger: T, from: T): T {
-  larger.set(from);
-  return larger;
 }

@@ -10,6 +10,7 @@
  * log, and each replica removes the key when it applies that entry (R23).
  */
 
+import { copyInto } from '../base/arrays.ts';
 import { BinaryHeap } from '../base/binary-heap.ts';
 
 const NONE = -1;
@@ -186,9 +187,7 @@ export class Expiration implements VictimsByDeadline {
   }
 
   #grow(capacity: number): void {
-    const grown = new Float64Array(capacity);
-    grown.set(this.#deadlines);
-    this.#deadlines = grown;
+    this.#deadlines = copyInto(new Float64Array(capacity), this.#deadlines);
   }
 }
 

@@ -34,8 +34,8 @@ export class Conversions {
     this.#pending.delete(request);
   }
 
-  remember(request: number, former: Conversion): void {
-    this.#previousGrants.set(request, former);
+  remember(request: number, previous: Conversion): void {
+    this.#previousGrants.set(request, previous);
   }
 
   forget(request: number): void {

@@ -2,6 +2,8 @@
  * A set of doubly linked lists of small integers, stored in two typed arrays so that no object is allocated per item.
  * An item belongs to at most one list at a time and can be removed in constant time.
  */
+import { copyInto } from '../base/arrays.ts';
+
 const NONE = -1;
 const SIZE_MIN = 8;
 /** Most partitions of a large cluster never have a lock, so their lists share this array. */
@@ -72,7 +74,5 @@ export class LinkedLists {
 function grow(old: Int32Array, index: number): Int32Array {
   let size = Math.max(2 * SIZE_MIN, old.length * 2);
   while (size <= index) size *= 2;
-  const larger = new Int32Array(size).fill(NONE);
-  larger.set(old);
-  return larger;
+  return copyInto(new Int32Array(size).fill(NONE), old);
 }

@@ -3,6 +3,7 @@
  * in a typed array, and it retains that number when it is granted. Rarely used fields, such as the lock-delay and the
  * label, are stored in maps.
  */
+import { copyInto } from '../base/arrays.ts';
 import { assert } from '../base/assert.ts';
 
 const NONE = -1;
@@ -79,8 +80,8 @@ export class Requests {
     this.#end += 1;
     if (request < this.#sinceMs.length) return request;
     const size = this.#sinceMs.length * 2;
-    this.#rows = copyInto(this.#rows, new Int32Array(size * COLUMNS));
-    this.#sinceMs = copyInto(this.#sinceMs, new Float64Array(size));
+    this.#rows = copyInto(new Int32Array(size * COLUMNS), this.#rows);
+    this.#sinceMs = copyInto(new Float64Array(size), this.#sinceMs);
     return request;
   }
 
@@ -261,9 +262,4 @@ export class Requests {
       this.#freed.push(request);
     }
   }
-}
-
-function copyInto<T extends Int32Array | Float64Array>(old: T, larger: T): T {
-  larger.set(old);
-  return larger;
 }

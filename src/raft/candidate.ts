@@ -30,7 +30,7 @@ abstract class Campaign implements Role {
   }
 
   protected abstract request(to: NodeId): Message;
-  protected abstract isAnswer(message: Message): message is VoteReply;
+  protected abstract isReply(message: Message): message is VoteReply;
   protected abstract won(): void;
 
   #requestVotes(): void {
@@ -47,7 +47,7 @@ abstract class Campaign implements Role {
   }
 
   step(message: Message): void {
-    if (this.isAnswer(message)) {
+    if (this.isReply(message)) {
       if (!this.#votes.has(message.from)) this.#votes.set(message.from, message.isGranted);
       return this.#countVotes();
     }
@@ -83,7 +83,7 @@ export class PreCandidate extends Campaign {
     return { type: 'pre-vote', from: id, to, term: term + 1, lastIndex: log.lastIndex, lastTerm: log.lastTerm };
   }
 
-  protected isAnswer(message: Message): message is VoteReply {
+  protected isReply(message: Message): message is VoteReply {
     if (message.type !== 'pre-vote-reply') return false;
     return !message.isGranted || message.term === this.core.term + 1;
   }
@@ -108,7 +108,7 @@ export class Candidate extends Campaign {
     return { type: 'vote', from: id, to, term, lastIndex, lastTerm, isTransfer: this.#isTransfer };
   }
 
-  protected isAnswer(message: Message): message is VoteReply {
+  protected isReply(message: Message): message is VoteReply {
     return message.type === 'vote-reply';
   }
 

@@ -23,7 +23,7 @@ export type RoleName = 'follower' | 'pre-candidate' | 'candidate' | 'leader';
 
 export interface Role {
   readonly name: RoleName;
-  /** Handles a message of the current term. Vote requests never arrive here, because voting.ts handles them. */
+  /** Handles a message of the current term. Vote requests never arrive here, because raft.ts handles them. */
   step(message: Message): void;
   /** Runs the timeouts that are due at `core.nowMs`. */
   tick(): void;
@@ -76,18 +76,18 @@ export class Core {
     id: NodeId,
     settings: RaftSettings,
     restored: DurableState,
-    dice: RandomSource,
+    random: RandomSource,
     nowMs: number,
-    turnInto: Transitions,
+    transitions: Transitions,
   ) {
     const { hardState, snapshot, entries } = restored;
     this.id = id;
     this.settings = settings;
-    this.transitions = turnInto;
+    this.transitions = transitions;
     this.log = new RaftLog(snapshot, entries, hardState.commit);
     this.configurations = new ConfigurationHistory(snapshot.index, snapshot.configuration);
     for (const entry of entries) this.configurations.appended(entry);
-    this.clock = new ElectionClock(settings, dice, nowMs);
+    this.clock = new ElectionClock(settings, random, nowMs);
     this.term = hardState.term;
     this.vote = hardState.vote;
     this.snapshot = snapshot;

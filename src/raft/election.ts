@@ -32,8 +32,8 @@ export function seniorityRank(
 }
 
 /** Returns a randomized election timeout: electionMs + seniorityMs × rank + a jitter of 0 to jitterMs. */
-export function electionTimeoutMs(settings: RaftSettings, rank: number, dice: RandomSource): number {
-  const jitter = Math.floor((dice.u32() / TWO_TO_32) * (settings.jitterMs + 1));
+export function electionTimeoutMs(settings: RaftSettings, rank: number, random: RandomSource): number {
+  const jitter = Math.floor((random.u32() / TWO_TO_32) * (settings.jitterMs + 1));
   return settings.electionMs + settings.seniorityMs * rank + jitter;
 }
 
@@ -47,9 +47,9 @@ export class ElectionClock {
   #countingFromMs: number;
   #timeoutMs = 0;
 
-  constructor(settings: RaftSettings, dice: RandomSource, nowMs: number) {
+  constructor(settings: RaftSettings, random: RandomSource, nowMs: number) {
     this.#settings = settings;
-    this.#random = dice;
+    this.#random = random;
     this.nowMs = nowMs;
     this.heardMs = Number.NEGATIVE_INFINITY;
     this.#countingFromMs = nowMs;

@@ -3,18 +3,15 @@
  * of its own term once a majority has stored it. It steps down if a majority has not replied within the election
  * timeout (Raft thesis 6.2).
  */
-
 import { assert } from '../base/assert.ts';
 import { applyChange, type Change, encodeConfiguration } from './configuration.ts';
 import type { Core, Role } from './core.ts';
 import { type AppendReply, EntryKind, type HeartbeatReply, type Message, NO_NODE, type NodeId } from './messages.ts';
 import { Progress } from './progress.ts';
-import type { ProposeRefusal, TransferRefusal } from './proposals.ts';
+import type { ProposeRejection, TransferRejection } from './proposals.ts';
 import { reachedByMajority } from './quorum.ts';
-import { bytesOf } from './raft-log.ts';
-import { replicate, sendNext } from './replication.ts';
+import { bytesOf, UNKNOWN_TERM } from './raft-log.ts';
 import { snapshotRetryMs } from './settings.ts';
-import { Transfer } from './transfer.ts';
 
 export class Leader implements Role {
   readonly name = 'leader';
@@ -84,7 +81,7 @@ export class Leader implements Role {
 
   // ── proposals ──
 
-  propose(data: Uint8Array): ProposeRefusal | null {
+  propose(data: Uint8Array): ProposeRejection | null {
     const { settings, log } = this.#core;
     if (data.length > settings.entryBytesMax) return 'too-large';
     if (this.#transfer !== null) return 'transferring';
@@ -96,7 +93,7 @@ export class Leader implements Role {
     return null;
   }
 
-  proposeChange(change: Change): ProposeRefusal | null {
+  proposeChange(change: Change): ProposeRejection | null {
     const { configurations, log } = this.#core;
     if (this.#transfer !== null) return 'transferring';
     if (!this.#isConfirmed) return 'unconfirmed';
@@ -234,7 +231,7 @@ export class Leader implements Role {
 
   // ── transfer ──
 
-  transfer(target: NodeId): TransferRefusal | null {
+  transfer(target: NodeId): TransferRejection | null {
     const core = this.#core;
     if (this.#transfer !== null) return 'transferring';
     const progress = this.#progress.get(target);
@@ -302,5 +299,74 @@ export class Leader implements Role {
 
   onLeave(): void {
     this.#core.setLeader(NO_NODE);
+  }
+}
+
+// Sends the Raft leader's log to one follower: as many appends as flow control allows, or a snapshot if the entries
+// that the follower needs have been compacted (Raft §5.3, §7). This runs once per event-loop turn, so the entries
+// proposed during a turn are batched.
+
+/**
+ * Sends the follower the entries it lacks, as far as flow control allows. Sends an empty append if only the commit
+ * index has changed.
+ */
+function replicate(core: Core, progress: Progress): void {
+  const { log } = core;
+  const hasCommitIndex = (): boolean => progress.commitSent >= log.committed;
+  while (!progress.isPaused && (progress.next <= log.lastIndex || !hasCommitIndex() || progress.state === 'probe')) {
+    sendNext(core, progress);
+  }
+}
+
+/**
+ * Sends the follower its next batch of entries, or a snapshot if they have been compacted. An empty batch still checks
+ * whether the logs match.
+ */
+function sendNext(core: Core, progress: Progress): void {
+  const { id, term, log, settings } = core;
+  const previousIndex = progress.next - 1;
+  const previousTerm = log.termAt(previousIndex);
+  if (previousTerm === UNKNOWN_TERM) return sendSnapshot(core, progress);
+  const entries = log.from(progress.next, settings.messageBytesMax);
+  const commit = log.committed;
+  core.send({ type: 'append', from: id, to: progress.id, term, previousIndex, previousTerm, entries, commit });
+  progress.commitSent = commit;
+  progress.sent(entries);
+}
+
+function sendSnapshot(core: Core, progress: Progress): void {
+  const { id, term, snapshot } = core;
+  core.send({ type: 'snapshot', from: id, to: progress.id, term, snapshot });
+  progress.sentSnapshot(snapshot.index, core.nowMs);
+}
+
+/**
+ * Tracks a Raft leadership transfer (Raft thesis 3.10). The leader stops accepting proposals, waits until the target
+ * has its entire log, and then asks the target to start an election immediately. If the transfer has not completed
+ * within one election timeout, the leader aborts it and continues to lead.
+ */
+class Transfer {
+  readonly target: NodeId;
+  readonly #deadlineMs: number;
+  #isTargetNotified = false;
+
+  constructor(target: NodeId, deadlineMs: number) {
+    this.target = target;
+    this.#deadlineMs = deadlineMs;
+  }
+
+  get dueMs(): number {
+    return this.#deadlineMs;
+  }
+
+  isOver(nowMs: number): boolean {
+    return nowMs >= this.#deadlineMs;
+  }
+
+  /** Returns true the first time the target has the leader's entire log. The caller must then send `time-out-now`. */
+  isReady(match: number, lastIndex: number): boolean {
+    if (this.#isTargetNotified || match < lastIndex) return false;
+    this.#isTargetNotified = true;
+    return true;
   }
 }

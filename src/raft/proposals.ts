@@ -3,7 +3,7 @@
  * because most are temporary.
  */
 
-export type ProposeRefusal =
+export type ProposeRejection =
   /** This node is not the leader. */
   | 'not-leader'
   /** The proposal is larger than `entryBytesMax`. */
@@ -23,7 +23,7 @@ export type ProposeRefusal =
   /** The learner is too far behind to be promoted to voter. */
   | 'not-caught-up';
 
-export type TransferRefusal = 'not-leader' | 'not-a-voter' | 'transferring';
+export type TransferRejection = 'not-leader' | 'not-a-voter' | 'transferring';
 
 /**
  * The log position of an accepted proposal. The proposal is committed if the entry applied at `index` has this `term`,
@@ -34,4 +34,4 @@ export interface Accepted {
   readonly term: number;
 }
 
-export type Proposed = { readonly accepted: Accepted } | { readonly refused: ProposeRefusal };
+export type Proposed = { readonly accepted: Accepted } | { readonly refused: ProposeRejection };

@@ -12,7 +12,6 @@
  * In this folder, "Raft §N" refers to the Raft paper (Ongaro and Ousterhout, 2014) and "Raft thesis N" to Ongaro's
  * dissertation.
  */
-
 import { assert } from '../base/assert.ts';
 import { Candidate, PreCandidate } from './candidate.ts';
 import type { Change } from './configuration.ts';
@@ -27,18 +26,19 @@ import {
   type Message,
   NO_NODE,
   type NodeId,
+  type PreVoteRequest,
   type Ready,
+  type VoteRequest,
 } from './messages.ts';
-import type { Proposed, ProposeRefusal, TransferRefusal } from './proposals.ts';
+import type { Proposed, ProposeRejection, TransferRejection } from './proposals.ts';
 import { checkSettings, defaultRaftSettings, type RaftSettings } from './settings.ts';
-import { answerVote, isIgnored } from './voting.ts';
 
 export interface RaftOptions {
   readonly id: NodeId;
   /** The state recovered from the node's state directory. */
   readonly restored: DurableState;
   /** The random source for election timeouts. Each node needs a different sequence, or elections could tie forever. */
-  readonly dice: RandomSource;
+  readonly random: RandomSource;
   readonly nowMs: number;
   readonly settings?: RaftSettings;
 }
@@ -67,10 +67,10 @@ export class Raft {
   #saved: HardState;
   #outstanding: Ready | null = null;
 
-  constructor({ id, restored, dice, nowMs, settings = defaultRaftSettings }: RaftOptions) {
+  constructor({ id, restored, random, nowMs, settings = defaultRaftSettings }: RaftOptions) {
     checkSettings(settings);
     assert(id !== NO_NODE, 'Raft node ID must not be 0');
-    this.#core = new Core(id, settings, restored, dice, nowMs, {
+    this.#core = new Core(id, settings, restored, random, nowMs, {
       follow: (term, leader) => this.#follow(term, leader),
       preCampaign: () => this.#preCampaign(),
       campaign: (isTransfer) => this.#campaign(isTransfer),
@@ -91,7 +91,7 @@ export class Raft {
     if (isRequest && message.term >= core.term && isIgnored(core, message)) return;
     if (message.term > core.term) this.#onHigherTerm(message);
     if (message.term < core.term && !isRequest) return this.#onLowerTerm(message);
-    if (isRequest) answerVote(core, message);
+    if (isRequest) replyToVote(core, message);
     else this.#role.step(message);
   }
 
@@ -137,7 +137,7 @@ export class Raft {
     return this.#proposeWith(nowMs, (leader) => leader.proposeChange(change));
   }
 
-  #proposeWith(nowMs: number, run: (leader: Leader) => ProposeRefusal | null): Proposed {
+  #proposeWith(nowMs: number, run: (leader: Leader) => ProposeRejection | null): Proposed {
     this.#observe(nowMs);
     if (!(this.#role instanceof Leader)) return { refused: 'not-leader' };
     const refused = run(this.#role);
@@ -145,7 +145,7 @@ export class Raft {
     return { accepted: { index: this.#core.log.lastIndex, term: this.#core.term } };
   }
 
-  transfer(target: NodeId, nowMs: number): TransferRefusal | null {
+  transfer(target: NodeId, nowMs: number): TransferRejection | null {
     this.#observe(nowMs);
     return this.#role instanceof Leader ? this.#role.transfer(target) : 'not-leader';
   }
@@ -170,24 +170,20 @@ export class Raft {
 
   // ── roles ──
 
-  #become(role: Role): void {
-    this.#role = role;
-  }
-
   #follow(term: number, leader: NodeId): void {
     const core = this.#core;
     const wasLeader = this.#role instanceof Leader;
     this.#role.onLeave();
     core.enterTerm(term);
     core.setLeader(leader);
-    this.#become(new Follower(core));
+    this.#role = new Follower(core);
     if (wasLeader) core.clock.restart(core.rank);
   }
 
   #preCampaign(): void {
     this.#role.onLeave();
     const role = new PreCandidate(this.#core);
-    this.#become(role);
+    this.#role = role;
     role.begin();
   }
 
@@ -197,7 +193,7 @@ export class Raft {
     core.enterTerm(core.term + 1);
     core.vote = core.id;
     const role = new Candidate(core, isTransfer);
-    this.#become(role);
+    this.#role = role;
     role.begin();
   }
 
@@ -206,7 +202,7 @@ export class Raft {
     this.#role.onLeave();
     core.setLeader(core.id);
     const role = new Leader(core);
-    this.#become(role);
+    this.#role = role;
     role.begin();
     role.tick();
   }
@@ -291,8 +287,8 @@ export class Raft {
     if (index <= core.snapshot.index) return true;
     core.snapshot = { index, term: log.termAt(index), configuration: configurations.at(index), data };
     core.isSnapshotNew = true;
-    const kept = log.bytes >= settings.compactBytes ? 0 : settings.keptEntries;
-    const dropped = Math.min(index - kept, log.stable);
+    const retained = log.bytes >= settings.compactBytes ? 0 : settings.keptEntries;
+    const dropped = Math.min(index - retained, log.stable);
     log.compact(dropped);
     configurations.compact(log.baseIndex);
     return true;
@@ -333,4 +329,39 @@ export class Raft {
   get progress(): Leader['progress'] {
     return this.#role instanceof Leader ? this.#role.progress : new Map();
   }
+}
+
+// Handles Raft vote requests, which all roles treat the same way. A node grants one vote per term, and only to a
+// candidate whose log is at least as up to date as its own (Raft §5.2, §5.4.1). It grants none while its leader is
+// alive (Raft thesis 4.2.3). Granting a vote restarts the node's election timer.
+
+/** Returns true if a vote request must be dropped, without adopting its term, because the current leader is alive. */
+function isIgnored(core: Core, request: PreVoteRequest | VoteRequest): boolean {
+  if (request.type === 'vote' && request.isTransfer) return false;
+  if (core.leader === core.id) return true; // A leader steps down on its own when it loses its quorum.
+  return core.leader !== NO_NODE && core.clock.isSticky;
+}
+
+/** Grants or denies a vote or pre-vote request and sends the reply. */
+function replyToVote(core: Core, request: PreVoteRequest | VoteRequest): void {
+  const isGranted = mayGrant(core, request);
+  const { from } = request;
+  if (request.type === 'pre-vote') {
+    // A granted pre-vote echoes the requested term, so that the candidate cannot count it in another election.
+    const term = isGranted ? request.term : core.term;
+    core.send({ type: 'pre-vote-reply', from: core.id, to: from, term, isGranted });
+    return;
+  }
+  if (isGranted) {
+    core.vote = from;
+    core.clock.restart(core.rank);
+  }
+  core.send({ type: 'vote-reply', from: core.id, to: from, term: core.term, isGranted });
+}
+
+function mayGrant(core: Core, request: PreVoteRequest | VoteRequest): boolean {
+  if (!core.log.isCoveredBy({ index: request.lastIndex, term: request.lastTerm })) return false;
+  if (request.term < core.term) return false;
+  if (request.type === 'pre-vote' && request.term > core.term) return true;
+  return core.vote === request.from || (core.vote === NO_NODE && core.leader === NO_NODE);
 }

@@ -10,12 +10,12 @@
  */
 
 import { Arena } from '../base/arena.ts';
+import { copyInto } from '../base/arrays.ts';
 import { assert } from '../base/assert.ts';
 import { bytesEqual, hexOf, readU16, readU32, writeU16, writeU32 } from '../base/bytes.ts';
 import { keyedHash } from '../base/keyed-hash.ts';
 import { finish } from '../base/mix.ts';
 import { NO_USER } from '../base/shares.ts';
-import { Attachment } from './attachment.ts';
 import { Outcomes } from './outcomes.ts';
 import { Renewals } from './renewals.ts';
 
@@ -301,9 +301,7 @@ export class Attachments {
     if (slot < this.#slots) return;
     if (slot * COLUMNS >= this.#columns.length) {
       const slots = Math.max(SLOTS_MIN, slot + 1, this.#slots + (this.#slots >> 1));
-      const columns = new Int32Array(slots * COLUMNS);
-      columns.set(this.#columns);
-      this.#columns = columns;
+      this.#columns = copyInto(new Int32Array(slots * COLUMNS), this.#columns);
       this.outcomes.resizeSlots(slots);
     }
     for (let at = this.#slots; at <= slot; at += 1) this.#columns[at * COLUMNS + BLOCK] = NONE;
@@ -400,4 +398,43 @@ function sessionBytes(session: string): Uint8Array {
   const bytes = new Uint8Array(SESSION_BYTES);
   for (let at = 0; at < SESSION_BYTES; at += 1) bytes[at] = Number.parseInt(session.slice(at * 2, at * 2 + 2), 16);
   return bytes;
+}
+
+/**
+ * An object view of an attachment, which is a client session's registration with one partition (R22). The data itself
+ * is stored in typed arrays, and these views are created on demand for code that is not on a hot path.
+ */
+export class Attachment {
+  /** The attachment's index in its partition, a small stable integer that other tables use as a key. */
+  readonly slot: number;
+  readonly #table: Attachments;
+
+  constructor(table: Attachments, slot: number) {
+    this.#table = table;
+    this.slot = slot;
+  }
+
+  /** The epoch of the log entry that attached the session. Together with `operation` it identifies the attachment. */
+  get epoch(): number {
+    return this.#table.epoch(this.slot);
+  }
+
+  get operation(): number {
+    return this.#table.operation(this.slot);
+  }
+
+  /** The session ID in lower-case hex. */
+  get session(): string {
+    return this.#table.session(this.slot);
+  }
+
+  /** The session's display name, which identifies the client's host and process. */
+  get name(): string {
+    return this.#table.name(this.slot);
+  }
+
+  /** The longest lease that the session has requested when attaching. */
+  get leaseMs(): number {
+    return this.#table.leaseMs(this.slot);
+  }
 }

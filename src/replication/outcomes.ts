@@ -275,11 +275,11 @@ export class Outcomes {
     const columns = this.#columns;
     if (((lowestUnanswered - (columns[row + LOWEST_UNANSWERED] as number)) | 0) <= 0) return;
     columns[row + LOWEST_UNANSWERED] = lowestUnanswered;
-    const kept = ((columns[row + END] as number) - lowestUnanswered) | 0;
-    if (kept < 0) columns[row + END] = lowestUnanswered;
+    const retained = ((columns[row + END] as number) - lowestUnanswered) | 0;
+    if (retained < 0) columns[row + END] = lowestUnanswered;
     const capacity = (columns[row + MASK] as number) + 1;
     // Shrink at a quarter rather than at half, so that the cost of copying is amortized before the ring grows again.
-    if (capacity >= SHRUNK_MIN && kept * 4 <= capacity) this.#resize(slot, capacity >> 1);
+    if (capacity >= SHRUNK_MIN && retained * 4 <= capacity) this.#resize(slot, capacity >> 1);
   }
 
   /**

@@ -2,6 +2,8 @@
  * Tracks the lease renewals of the sessions attached to a partition: when each was last renewed, and over which
  * connection. Only the primary holds this state. It is not replicated, so a new primary starts every lease again (L3).
  */
+import { copyInto } from '../base/arrays.ts';
+
 const SLOTS_MIN = 4;
 
 export class Renewals {
@@ -27,15 +29,9 @@ export class Renewals {
 
   #grow(slot: number): void {
     const slots = Math.max(SLOTS_MIN, slot + 1, slot + (slot >> 1));
-    const heardAtMs = new Float64Array(slots);
-    heardAtMs.set(this.#renewedAtMs);
-    this.#renewedAtMs = heardAtMs;
-    const endings = new Uint8Array(slots);
-    endings.set(this.#endings);
-    this.#endings = endings;
-    const connectionIds = new Float64Array(slots);
-    connectionIds.set(this.#connectionIds);
-    this.#connectionIds = connectionIds;
+    this.#renewedAtMs = copyInto(new Float64Array(slots), this.#renewedAtMs);
+    this.#endings = copyInto(new Uint8Array(slots), this.#endings);
+    this.#connectionIds = copyInto(new Float64Array(slots), this.#connectionIds);
   }
 
   /** Returns true if the session's detach entry has been appended to the log, after which renewals are rejected. */

@@ -18,7 +18,7 @@ import { copyBytes, readU48, writeU48 } from '../base/bytes.ts';
 const ENTRIES_MIN = 16;
 const BYTES_MIN = 2048;
 /** An empty log gives up a data buffer larger than this in `releaseSpareBytes`. */
-const BYTES_KEPT_MAX: number = 16 * 1024;
+const RETAINED_BYTES_MAX: number = 16 * 1024;
 /** A data buffer larger than this is released as soon as the log becomes empty. */
 const BYTES_REUSED_MAX: number = 512 * 1024;
 /** The size of a log entry's header: kind u8 | timeMs u48. */
@@ -54,7 +54,7 @@ export class ReplicationLog {
 
   /** The part of `bytes` that is released once the log is empty. */
   get temporaryBytes(): number {
-    return this.data.length > BYTES_KEPT_MAX ? this.data.length - BYTES_MIN : 0;
+    return this.data.length > RETAINED_BYTES_MAX ? this.data.length - BYTES_MIN : 0;
   }
 
   /** The total size of the retained entries. */
@@ -225,7 +225,7 @@ export class ReplicationLog {
    * time that the log becomes empty would allocate a new buffer for every batch of a bulk write.
    */
   releaseSpareBytes(): void {
-    const isLarge = this.data.length > BYTES_KEPT_MAX;
+    const isLarge = this.data.length > RETAINED_BYTES_MAX;
     this.#isReleaseDue = isLarge && this.first !== this.next;
     if (isLarge && !this.#isReleaseDue) this.data = new Uint8Array(BYTES_MIN);
   }

@@ -21,7 +21,7 @@ import {
 } from '../protocol/client-codec.ts';
 import { operationOfEntry, WriteKind } from '../protocol/operations.ts';
 import { fenceEpoch, fenceLength, fenceOperation, lockKeyEnd, uploadIn, WriteFlag } from '../protocol/write.ts';
-import type { Attachment } from '../replication/attachment.ts';
+import type { Attachment } from '../replication/attachments.ts';
 import { Attachments } from '../replication/attachments.ts';
 import { EntryKind } from '../replication/entry-kind.ts';
 import * as layout from '../replication/entry-layout.ts';

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { AssertionError } from '../../src/base/assert.ts';
-import { naturalLog } from '../../src/base/natural-log.ts';
+import { naturalLog } from '../../src/base/rendezvous.ts';
 import fc from '../helpers/fast-check.ts';
 
 /** The allowed difference from Math.log, in units in the last place. */

@@ -4,10 +4,9 @@ import test from 'ava';
 import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { Healing } from '../../src/cluster/healing.ts';
-import { placingOf } from '../../src/cluster/placing.ts';
+import { placingOf, STALLED_MS } from '../../src/cluster/placing.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import { drainedMembers } from '../../src/cluster/removals.ts';
-import { STALLED_MS } from '../../src/cluster/stalled-removal.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import {
   after,

@@ -19,9 +19,9 @@ test('seniorityRank ranks a voter by age among the voters, excluding the failed 
 });
 
 test('the election timeout is 600 ms, plus 100 ms per older voter, plus up to 50 ms of jitter', (t) => {
-  const dice = new Prng(1);
+  const random = new Prng(1);
   for (const rank of [0, 1, 5]) {
-    const drawn = Array.from({ length: 2000 }, () => electionTimeoutMs(defaultRaftSettings, rank, dice));
+    const drawn = Array.from({ length: 2000 }, () => electionTimeoutMs(defaultRaftSettings, rank, random));
     t.is(Math.min(...drawn), 600 + 100 * rank);
     t.is(Math.max(...drawn), 650 + 100 * rank);
   }

@@ -28,7 +28,7 @@ function failoverMs(seed: number, size: number): number {
       id,
       founders: { voters, learners: [] },
       settings: defaultRaftSettings,
-      dice: random.fork(`${id}`),
+      random: random.fork(`${id}`),
       watcher: {
         send: (message) => {
           const to = members[message.to - 1] as Member;

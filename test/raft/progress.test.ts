@@ -1,6 +1,5 @@
 import test from 'ava';
-import { InFlight } from '../../src/raft/in-flight.ts';
-import { Progress } from '../../src/raft/progress.ts';
+import { InFlight, Progress } from '../../src/raft/progress.ts';
 import { defaultRaftSettings } from '../../src/raft/settings.ts';
 import { entry } from './support/messages.ts';
 

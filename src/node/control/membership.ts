@@ -12,7 +12,7 @@
  * The target number of voters is always odd. An even number tolerates no more failures than the odd number below it,
  * and a cluster with two voters would stop when either of them fails.
  */
-import { compareRanks } from '../../base/ranks.ts';
+import { compareRanks } from '../../base/arrays.ts';
 import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
 import { zoneOf } from '../../cluster/zones.ts';
 import { type Change, isMember, MEMBERS_MAX } from '../../raft/configuration.ts';

@@ -49,7 +49,7 @@ export class RaftDriver {
   constructor(host: DriverHost, id: NodeId, { storage, state }: Opened) {
     this.#host = host;
     this.#storage = storage;
-    this.raft = new Raft({ id, restored: state, dice: host.ports.random, nowMs: this.#nowMs });
+    this.raft = new Raft({ id, restored: state, random: host.ports.random, nowMs: this.#nowMs });
   }
 
   get #nowMs(): number {

@@ -11,7 +11,7 @@ import { type Loss, LossCause } from '../../lock/losses.ts';
 import { LostCause } from '../../protocol/client-codec.ts';
 import { tokenText } from '../../protocol/lock-facts.ts';
 import { LOST } from '../../protocol/opcode.ts';
-import type { Attachment } from '../../replication/attachment.ts';
+import type { Attachment } from '../../replication/attachments.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
 import { Connection } from '../connection/connection.ts';

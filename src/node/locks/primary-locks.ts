@@ -16,7 +16,7 @@ import {
   WRITE_OPERATION,
   WRITE_SPAN,
 } from '../../protocol/write.ts';
-import type { Attachment } from '../../replication/attachment.ts';
+import type { Attachment } from '../../replication/attachments.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
 import { RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';

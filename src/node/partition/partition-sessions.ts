@@ -3,8 +3,7 @@
  * R22). Only the primary tracks renewals. The log records just the start and the end of a session.
  */
 
-import type { Attachment } from '../../replication/attachment.ts';
-import type { Attachments } from '../../replication/attachments.ts';
+import type { Attachment, Attachments } from '../../replication/attachments.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 import { isLeaseExpired, SessionClock } from './session-clock.ts';
 

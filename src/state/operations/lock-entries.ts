@@ -26,8 +26,7 @@ import {
   requestedMode,
   WriteFlag,
 } from '../../protocol/write.ts';
-import type { Attachment } from '../../replication/attachment.ts';
-import type { Attachments } from '../../replication/attachments.ts';
+import type { Attachment, Attachments } from '../../replication/attachments.ts';
 import * as layout from '../../replication/entry-layout.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { EntryView } from '../entry-view.ts';

@@ -1,7 +1,7 @@
 /** Applies LCKK and ULKK. The rules for granting locks are in locks/lock-entries.ts. */
 import { mayWrite } from '../../base/lock-mode.ts';
 import { WriteFlag } from '../../protocol/write.ts';
-import type { Attachment } from '../../replication/attachment.ts';
+import type { Attachment } from '../../replication/attachments.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { writeValue } from './key-writes.ts';

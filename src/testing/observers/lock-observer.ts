@@ -60,8 +60,8 @@ export class LockObserver {
         );
       if (token > (this.#newest.get(key) ?? 0n)) this.#newest.set(key, token);
       present.add(token);
-      const former = locks.previousGrantOf(held);
-      if (former !== undefined) present.add(tokenOf(former.epoch, former.operation));
+      const previous = locks.previousGrantOf(held);
+      if (previous !== undefined) present.add(tokenOf(previous.epoch, previous.operation));
     }
     this.#known.set(key, present);
   }

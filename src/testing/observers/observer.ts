@@ -66,7 +66,7 @@ const BOUNDS_EVERY_MS = 1000;
  * The number of applied entries that are retained per partition between stages of a long run. No replica lags further
  * behind at that point.
  */
-const APPLIED_KEPT = 50_000;
+const APPLIED_RETAINED = 50_000;
 /** The amount by which a buffer may exceed its limit, because data admitted just below the limit can overshoot it. */
 const SLACK_BYTES: number = 2 * 1024 * 1024;
 
@@ -413,7 +413,7 @@ export class Observer {
   stageEnded(): void {
     this.#seen.clear();
     for (const { applied } of this.#histories) {
-      let excess = applied.size - APPLIED_KEPT;
+      let excess = applied.size - APPLIED_RETAINED;
       for (const name of applied.keys()) {
         if (excess <= 0) break;
         applied.delete(name);

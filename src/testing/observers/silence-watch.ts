@@ -10,7 +10,7 @@
  */
 import { hexOf } from '../../base/bytes.ts';
 import type { PartitionPrimary } from '../../node/partition/partition-primary.ts';
-import type { Attachment } from '../../replication/attachment.ts';
+import type { Attachment } from '../../replication/attachments.ts';
 import type { Seat, SimCluster } from '../cluster/sim-cluster.ts';
 import type { Counters } from '../world/counters.ts';
 

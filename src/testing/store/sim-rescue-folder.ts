@@ -2,6 +2,7 @@
  * The simulated folder for rescue files, in which a stopping node saves writes that it could not flush to the durable
  * store. The files survive a node restart but are lost with the disk.
  */
+import { concatBytes } from '../../base/bytes.ts';
 import { RESCUE_SUFFIX, type RescueFolder } from '../../durable/rescue-port.ts';
 import { StoreError } from '../../durable/store-port.ts';
 import type { SimProcess } from '../world/sim-process.ts';
@@ -52,7 +53,7 @@ export class SimRescueFolder {
             files.delete(name);
             throw new StoreError('transient', `cannot write ${pathOf(name)}: the disk is full`);
           }
-          files.set(name, concat(files.get(name) ?? new Uint8Array(0), chunk));
+          files.set(name, concatBytes(files.get(name) ?? new Uint8Array(0), chunk));
         }
       },
       remove: async (name) => {
@@ -61,11 +62,4 @@ export class SimRescueFolder {
       },
     };
   }
-}
-
-function concat(first: Uint8Array, second: Uint8Array): Uint8Array {
-  const bytes = new Uint8Array(first.length + second.length);
-  bytes.set(first);
-  bytes.set(second, first.length);
-  return bytes;
 }

@@ -11,7 +11,6 @@ import { absorb, finish } from '../../base/mix.ts';
 import { Prng } from '../../base/prng.ts';
 import { EventHeap, SimEvent } from './event-heap.ts';
 import type { SimProcess } from './sim-process.ts';
-import { Trace } from './trace.ts';
 
 /** The maximum number of events at the same virtual time. Exceeding it is reported as a livelock. */
 const EVENTS_PER_INSTANT_MAX = 200_000;
@@ -187,4 +186,38 @@ function never(): boolean {
 /** Resolves after all pending microtasks have run. */
 function drainMicrotasks(): Promise<void> {
   return new Promise((resolve) => process.nextTick(resolve));
+}
+
+/** The number of trace lines that are retained by default. `LINES_MAX` applies when a full trace is requested. */
+const LINES_RETAINED = 400;
+const LINES_MAX = 500_000;
+
+/**
+ * The human-readable log of a simulation run. It retains only the most recent lines unless a full trace is requested,
+ * for example when replaying a seed.
+ */
+class Trace {
+  readonly #now: () => number;
+  readonly #all: boolean;
+  #lines: string[] = [];
+
+  constructor(now: () => number, all: boolean) {
+    this.#now = now;
+    this.#all = all;
+  }
+
+  /** True if a full trace was requested, so callers should also log details that are expensive to format. */
+  get wanted(): boolean {
+    return this.#all;
+  }
+
+  line(who: string, text: string): void {
+    this.#lines.push(`${(this.#now() / 1000).toFixed(4).padStart(9)} s  ${who.padEnd(8)} ${text}`);
+    const retained = this.#all ? LINES_MAX : LINES_RETAINED;
+    if (this.#lines.length > 2 * retained) this.#lines = this.#lines.slice(-retained);
+  }
+
+  get lines(): readonly string[] {
+    return this.#lines;
+  }
 }

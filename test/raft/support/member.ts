@@ -30,7 +30,7 @@ export interface MemberOptions {
   readonly id: NodeId;
   readonly founders: Configuration;
   readonly settings: RaftSettings;
-  readonly dice: RandomSource;
+  readonly random: RandomSource;
   readonly watcher: Watcher;
 }
 
@@ -69,11 +69,11 @@ export class Member {
   }
 
   start(nowMs: number): void {
-    const { id, settings, dice } = this.#options;
+    const { id, settings, random } = this.#options;
     const { log, state: restored } = DurableLog.open(this.disk, this.#identity, 8192);
     this.incarnations += 1;
     this.#log = log;
-    this.#raft = new Raft({ id, restored, dice, nowMs, settings });
+    this.#raft = new Raft({ id, restored, random, nowMs, settings });
     this.state = new StateMachine();
     if (restored.snapshot.index > 0) this.state.load(restored.snapshot.data);
     this.#isBusy = false;

@@ -52,7 +52,7 @@ export class Single {
         snapshot: { index: 0, term: 0, configuration: members, data: new Uint8Array(0) },
         entries: entriesOf(terms),
       },
-      dice: noDice,
+      random: noDice,
       nowMs: 0,
       settings: { ...defaultRaftSettings, ...setting.settings },
     });

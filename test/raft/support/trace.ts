@@ -128,7 +128,7 @@ class Stage {
         id,
         founders: isSpare ? { voters: [], learners: [] } : { voters, learners },
         settings: { ...defaultRaftSettings, keptEntries: 0 },
-        dice: noDice,
+        random: noDice,
         watcher: {
           send: (message) => this.#queue.push(message),
           ready: () => {},

@@ -78,7 +78,7 @@ export class World {
       id,
       founders: { voters: founders, learners: [] },
       settings: this.#settings,
-      dice: this.#random.fork(`dice ${id}`),
+      random: this.#random.fork(`dice ${id}`),
       watcher: {
         send: (message) => this.#send(message),
         ready: (from, ready) => this.#invariants.ready(from, ready),

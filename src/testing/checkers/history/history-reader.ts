@@ -5,7 +5,7 @@
 
 import { KeyvalError } from '../../../errors.ts';
 import { asFields, type Fields, LineError } from './fields.ts';
-import { type Answer, answer, parseAnswer, parseCall } from './line-parser.ts';
+import { type Answer, answer, parseCall, parseReply } from './line-parser.ts';
 import { defaultMeta, type Meta, parseMeta } from './meta.ts';
 import type { Operation } from './operation.ts';
 
@@ -65,7 +65,7 @@ class HistoryReader {
   #takeJson(json: Fields): void {
     const type = json.t;
     if (type === 'call') this.#takeCall(parseCall(json, this.#line));
-    else if (type === 'ret') this.#takeAnswer(parseAnswer(json, this.#line));
+    else if (type === 'ret') this.#takeReply(parseReply(json, this.#line));
     else if (type === 'meta') this.#takeMeta(json);
     else if (type !== 'note') throw new LineError(`"t" is ${JSON.stringify(type)}; it must be call, ret, meta or note`);
   }
@@ -82,7 +82,7 @@ class HistoryReader {
     answer(operation, early);
   }
 
-  #takeAnswer(reply: Answer): void {
+  #takeReply(reply: Answer): void {
     if (this.#answered.has(reply.id)) throw new LineError(`id ${reply.id} has more than one "ret" line`);
     this.#answered.add(reply.id);
     const operation = this.#byId.get(reply.id);

@@ -65,7 +65,7 @@ export function parseCall(json: Fields, line: number): Operation {
  * Parses a response (`ret`) line.
  * @throws LineError if a field is missing or invalid.
  */
-export function parseAnswer(json: Fields, line: number): Answer {
+export function parseReply(json: Fields, line: number): Answer {
   const outcome = json.r;
   if (!OUTCOMES.has(outcome)) throw new LineError(`"r" is ${JSON.stringify(outcome)}; it must be ok, fail or unknown`);
   const fields = json.o === undefined || json.o === null ? NO_FIELDS : asFields(json.o, '"o"');

@@ -2,7 +2,6 @@
  * Checks the history of one key for linearizability. Fast checks for specific anomalies run first, because they give
  * more precise explanations. If they find nothing, an exhaustive search decides.
  */
-
 import { nameOf, show } from '../describe.ts';
 import type { Effort } from '../effort.ts';
 import { type Finding, Findings } from '../finding.ts';
@@ -11,7 +10,6 @@ import type { Operation } from '../history/operation.ts';
 import type { Rule } from '../rules.ts';
 import { checkCounters } from './counters.ts';
 import { checkLevels } from './levels.ts';
-import { checkRefusals } from './refusals.ts';
 import { RegisterHistory } from './register-history.ts';
 import type { RegisterOperation } from './register-operation.ts';
 import { searchOrder } from './search.ts';
@@ -38,7 +36,7 @@ type Check = (history: RegisterHistory, findings: Findings) => void;
 const checks: readonly Check[] = [
   checkSightings,
   checkUpdates,
-  checkRefusals,
+  checkRejections,
   checkCounters,
   checkSources,
   checkZones,
@@ -82,4 +80,25 @@ function ruleForLastOperation({ source, refused }: RegisterOperation): Rule {
   if (source.kind === 'cas') return 'cas-wrong-match';
   if ((source.kind === 'del' || source.kind === 'expire') && source.accepted !== undefined) return 'wrong-found';
   return source.kind === 'get' && source.found === null ? 'lost-write' : 'not-linearizable';
+}
+
+/** Checks that a failed compare-and-set did not return the very value or version that it expected. */
+function checkRejections(history: RegisterHistory, findings: Findings): void {
+  for (const operation of history.sources) {
+    if (operation.kind !== 'cas' || !operation.certain || operation.accepted !== false) continue;
+    if (!contradictsItself(operation)) continue;
+    findings.add(
+      'cas-wrong-refusal',
+      [operation],
+      `${nameOf(operation)} was rejected although it found exactly the state that it expected.`,
+    );
+  }
+}
+
+/** Returns true if the value and version returned by a failed compare-and-set satisfy all of its conditions. */
+function contradictsItself({ expected, expectedVersion, found, version }: Operation): boolean {
+  const absent = found === null || (found === undefined && version === '0');
+  const meetsValue = expected === undefined || (expected === null ? absent : found === expected);
+  if (expectedVersion === undefined) return meetsValue;
+  return meetsValue && (expectedVersion === '0' ? absent : !absent && version === expectedVersion);
 }

@@ -73,11 +73,11 @@ export class PendingList {
 
 /** Filters out each operation that was sent after another operation of the same client in `enabled` had completed. */
 function firstOfEachClient(enabled: readonly RegisterOperation[]): RegisterOperation[] {
-  const firstAnswer = new Map<string, number>();
+  const firstReply = new Map<string, number>();
   for (const { certain, source } of enabled) {
     if (!certain) continue;
-    const first = firstAnswer.get(source.client) ?? Number.POSITIVE_INFINITY;
-    firstAnswer.set(source.client, Math.min(first, source.answeredAt));
+    const first = firstReply.get(source.client) ?? Number.POSITIVE_INFINITY;
+    firstReply.set(source.client, Math.min(first, source.answeredAt));
   }
-  return enabled.filter(({ source }) => source.sentAt <= (firstAnswer.get(source.client) ?? Number.POSITIVE_INFINITY));
+  return enabled.filter(({ source }) => source.sentAt <= (firstReply.get(source.client) ?? Number.POSITIVE_INFINITY));
 }

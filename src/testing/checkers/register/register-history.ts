@@ -2,14 +2,12 @@
  * Prepares the history of one key for the linearizability checks. It drops failed operations, reads without a response
  * and reads with weaker consistency levels, and sorts the rest by invocation time.
  */
-
 import { compareDecimals } from '../history/decimal.ts';
 import { type Meta, shortestRealDuration } from '../history/meta.ts';
 import type { Operation } from '../history/operation.ts';
 import { order } from '../prefix-best.ts';
 import { NONE, RegisterOperation, VERSION_ABSENT } from './register-operation.ts';
-import { withoutUnnoticed } from './unnoticed.ts';
-import { ABSENT, UNKNOWN_VALUE, ValueTable } from './value-table.ts';
+import { ABSENT, UNKNOWN_VALUE, UNOBSERVED_VALUE, ValueTable } from './value-table.ts';
 
 /** The constraints to relax while minimizing a counterexample. */
 export interface Relaxations {
@@ -58,7 +56,7 @@ export class RegisterHistory {
     const weak = sources.filter(({ kind, level }) => kind === 'get' && level !== 'lin');
     const foundByWeak = weak.map(({ found }) => this.values.intern(found ?? null));
     dropUnobservableTtls(judged, sources);
-    this.operations = withoutUnnoticed(judged, foundByWeak);
+    this.operations = withoutUnobserved(judged, foundByWeak);
     this.expires = this.operations.some(({ lifetime }) => lifetime < Number.POSITIVE_INFINITY);
     this.timed = this.expires || this.operations.some(({ certain, ret }) => !certain && ret < Number.POSITIVE_INFINITY);
     this.dynamic = this.operations.some(({ source, makes }) => source.kind === 'incr' && makes === NONE);
@@ -200,4 +198,31 @@ function dropUnobservableTtls(operations: readonly RegisterOperation[], sources:
 
 function signatureOf({ source, needs, makes, needsVersion, lifetime, by }: RegisterOperation): string {
   return [source.kind, needs, makes, needsVersion, lifetime, by].join(' ');
+}
+
+// Simplifies a key's history by merging the values that no operation reads or compares against. Such values are
+// interchangeable, so treating them as one value greatly reduces the number of states in the linearizability search.
+
+/**
+ * Assigns the same ID to all values that are never observed, and returns the operations without the writes that have an
+ * unknown outcome and no observable effect. This preserves linearizability. Writes with a TTL are retained, because
+ * their expiry is observable.
+ *
+ * @param named The IDs of additional values to treat as observed.
+ */
+function withoutUnobserved(operations: RegisterOperation[], named: readonly number[]): RegisterOperation[] {
+  // An increment depends on the previous value, so no value can be treated as unobserved.
+  if (operations.some(({ source }) => source.kind === 'incr')) return operations;
+  const all = new Set([NONE, ABSENT, ...named]);
+  for (const { needs, refusedValue } of operations) all.add(needs).add(refusedValue);
+  for (const operation of operations) if (!all.has(operation.makes)) operation.makes = UNOBSERVED_VALUE;
+  if (operations.some(noticesAnyValue)) return operations;
+  return operations.filter(
+    ({ certain, makes, lifetime }) => certain || makes !== UNOBSERVED_VALUE || lifetime < Number.POSITIVE_INFINITY,
+  );
+}
+
+/** Returns true if the operation's result can reveal that the key exists without revealing its value. */
+function noticesAnyValue({ refused, needs, needsPresence, needsVersion }: RegisterOperation): boolean {
+  return needsPresence || needsVersion > VERSION_ABSENT || (refused && needs === NONE);
 }

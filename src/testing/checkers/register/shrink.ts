@@ -136,10 +136,10 @@ class Shrinker {
   }
 
   #withWriters(core: readonly Operation[]): readonly Operation[] {
-    const kept = new Set(core);
+    const retained = new Set(core);
     const named = new Set(core.flatMap(({ found, expected }) => [found, expected]));
     return this.#history.sources.filter(
-      (operation) => kept.has(operation) || (isWrite(operation) && named.has(operation.value)),
+      (operation) => retained.has(operation) || (isWrite(operation) && named.has(operation.value)),
     );
   }
 }
