@@ -21,6 +21,15 @@ export interface Target {
   run(input: Uint8Array): Promise<void> | undefined;
 }
 
+/** The defaults for a target that retains no state between inputs and whose inputs are not frames. */
+export const STATELESS: Omit<Target, 'name' | 'files' | 'seeds' | 'run'> = {
+  framesFrom: null,
+  inputBytesMax: 1024,
+  inputsPerLife: 1_000_000,
+  words: [],
+  reset: () => undefined,
+};
+
 /** The error for a violated invariant of a target. */
 export class BrokenRule extends Error {
   override readonly name = 'BrokenRule';

@@ -4,7 +4,9 @@
  * inner ranges overriding outer ones, and a character that runs for the first time is new coverage. For reports, a
  * block is the text between two adjacent range boundaries.
  */
+
 import type { Profiler } from 'node:inspector';
+import { copyInto } from '../../../src/base/arrays.ts';
 import type { ScriptCoverage } from './tracer.ts';
 
 const UNKNOWN = 0;
@@ -27,15 +29,9 @@ class File {
 
   grow(length: number): void {
     if (length <= this.reached.length) return;
-    this.reached = longer(this.reached, length * 2);
-    this.painted = longer(this.painted, length * 2);
+    this.reached = copyInto(new Uint8Array(length * 2), this.reached);
+    this.painted = copyInto(new Uint8Array(length * 2), this.painted);
   }
-}
-
-function longer(bytes: Uint8Array, length: number): Uint8Array {
-  const result = new Uint8Array(length);
-  result.set(bytes);
-  return result;
 }
 
 export class Coverage {

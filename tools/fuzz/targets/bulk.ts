@@ -5,12 +5,13 @@
 import { WireRowReader } from '../../../src/base/wire-rows.ts';
 import { lineOf, parseRows, slotOf } from '../../../src/bulk/ndjson-rows.ts';
 import { encodeRows } from '../../../src/bulk/row-text.ts';
-import { mustHold, type Target } from '../target.ts';
+import { mustHold, STATELESS, type Target } from '../target.ts';
 
 const ERRORS_MAX = 5;
 
 export function bulkTarget(): Target {
   return {
+    ...STATELESS,
     name: 'bulk',
     files: [
       'src/bulk/ndjson-rows.ts',
@@ -20,9 +21,6 @@ export function bulkTarget(): Target {
       'src/bulk/row-text.ts',
       'src/base/wire-rows.ts',
     ],
-    framesFrom: null,
-    inputBytesMax: 1024,
-    inputsPerLife: 1_000_000,
     seeds: [],
     words: [
       '"key":',
@@ -40,7 +38,6 @@ export function bulkTarget(): Target {
       '140737488355328',
       '\ufeff',
     ].map((text) => new TextEncoder().encode(text)),
-    reset: () => undefined,
     run,
   };
 }

@@ -54,31 +54,30 @@ async function run(input: Uint8Array): Promise<void> {
   sendRequests(world, requests, (mode & Mode.large) !== 0);
   await world.rest();
   await feed(world, input.subarray(1), (mode & Mode.inOneChunk) !== 0);
-  for (let step = 0; step < STEPS && requests.open > 0; step += 1) await world.pass(STEP_MS);
-  mustHold(requests.open === 0, `every request ends: ${requests.openNames.join(', ')}`);
-  requests.add('close', world.client.close());
-  for (let step = 0; step < STEPS && requests.open > 0; step += 1) await world.pass(STEP_MS * 2);
-  mustHold(requests.open === 0, 'closing ends');
-  if (requests.wrong !== null) throw requests.wrong;
+  for (let step = 0; step < STEPS && requests.pending.size > 0; step += 1) await world.pass(STEP_MS);
+  mustHold(requests.pending.size === 0, `every request ends: ${[...requests.pending].join(', ')}`);
+  await requests.close(world);
 }
 
-/** Requests under way, and the first error that is none of ours. */
-class Requests {
-  open = 0;
-  openNames: string[] = [];
+/** Tracks the pending requests, and the first error that is not a KeyvalError. */
+export class Requests {
+  readonly pending: Set<string> = new Set();
   wrong: unknown = null;
 
   add(name: string, request: Promise<unknown>): void {
-    this.open += 1;
-    this.openNames.push(name);
-    const ended = (): void => {
-      this.open -= 1;
-      this.openNames = this.openNames.filter((other) => other !== name);
-    };
-    request.then(ended, (error: unknown) => {
-      ended();
+    this.pending.add(name);
+    const onError = (error: unknown): void => {
       if (!(error instanceof KeyvalError)) this.wrong ??= error;
-    });
+    };
+    void request.catch(onError).then(() => this.pending.delete(name));
+  }
+
+  /** Closes the client, and checks that this ends all requests with a result or a KeyvalError. */
+  async close(world: ClientWorld): Promise<void> {
+    this.add('close', world.client.close());
+    for (let step = 0; step < STEPS && this.pending.size > 0; step += 1) await world.pass(STEP_MS * 2);
+    mustHold(this.pending.size === 0, `closing the client ends every call: ${[...this.pending].join(', ')}`);
+    if (this.wrong !== null) throw this.wrong;
   }
 }
 

@@ -9,7 +9,7 @@ import { FrameWriter } from '../../../src/protocol/frame-writer.ts';
 import * as hello from '../../../src/protocol/hello-codec.ts';
 import { decodeFail } from '../../../src/protocol/login.ts';
 import * as op from '../../../src/protocol/opcode.ts';
-import { mustHold, type Target } from '../target.ts';
+import { mustHold, STATELESS, type Target } from '../target.ts';
 import { bytes, readStream } from '../world/frames.ts';
 
 interface Codec {
@@ -30,14 +30,10 @@ const writer = new FrameWriter(new Turn(() => undefined), { flush: () => undefin
 /** The first byte of an input selects the codec. */
 export function codecsTarget(seeds: readonly Uint8Array[]): Target {
   return {
+    ...STATELESS,
     name: 'codecs',
     files: ['src/protocol/hello-codec.ts', 'src/protocol/frame-writer.ts', 'src/protocol/login.ts', 'src/errors.ts'],
-    framesFrom: null,
-    inputBytesMax: 1024,
-    inputsPerLife: 1_000_000,
     seeds: seeds.flatMap(seedsOf),
-    words: [],
-    reset: () => undefined,
     run,
   };
 }

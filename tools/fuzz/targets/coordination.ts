@@ -4,15 +4,14 @@
  * a KeyvalError, at the latest when the client is closed.
  */
 import type { Client } from '../../../src/client/client.ts';
-import { KeyvalError } from '../../../src/errors.ts';
 import { FRAME_LENGTH_MAX, PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { A, ATTACHMENT, ClientWorld } from '../../../test/client/support/world.ts';
-import { mustHold, type Target } from '../target.ts';
+import { STATELESS, type Target } from '../target.ts';
 import { bytes, frame, number, readStream } from '../world/frames.ts';
+import { Requests } from './client.ts';
 
 const OPTIONS = { timeoutMs: 300, connectTimeoutMs: 300, renewal: 'main' } as const;
-const CLOSE_STEPS = 12;
 
 const calls: readonly ((client: Client) => Promise<unknown>)[] = [
   (client) =>
@@ -27,14 +26,13 @@ const calls: readonly ((client: Client) => Promise<unknown>)[] = [
 
 export function coordinationTarget(): Target {
   return {
+    ...STATELESS,
     name: 'coordination',
     files: ['src/client/transactions/', 'src/client/watch/', 'src/client/connection/reply-check.ts'],
     framesFrom: 1,
-    inputBytesMax: 1024,
     inputsPerLife: 1,
     seeds: seeds(),
     words: [revision(1), revision(2)],
-    reset: () => undefined,
     run,
   };
 }
@@ -73,11 +71,8 @@ async function run(input: Uint8Array): Promise<void> {
   const node = world.end(A);
   await node.welcome({ version: 1, primaries: [0], members: [A] }, 'c1', PROTOCOL_VERSION);
   const call = calls[(input[0] ?? 0) % calls.length] as (typeof calls)[number];
-  const errors: unknown[] = [];
-  let open = 2;
-  const track = (promise: Promise<unknown>): void =>
-    void promise.catch((error: unknown) => errors.push(error)).then(() => (open -= 1));
-  track(call(world.client));
+  const requests = new Requests();
+  requests.add('call', call(world.client));
   let messageId = 0;
   for (const { opcode, body } of readStream(input.subarray(1), FRAME_LENGTH_MAX).frames) {
     await world.pass(20);
@@ -86,8 +81,5 @@ async function run(input: Uint8Array): Promise<void> {
     await node.say(opcode, messageId, body);
   }
   await world.rest();
-  track(world.client.close());
-  for (let step = 0; step < CLOSE_STEPS && open > 0; step += 1) await world.pass(200);
-  mustHold(open === 0, 'the call ends when the client is closed');
-  for (const error of errors) if (!(error instanceof KeyvalError)) throw error;
+  await requests.close(world);
 }

@@ -6,21 +6,19 @@
 import { hashBytes } from '../../../src/base/bytes.ts';
 import { DecodeStatus, FrameDecoder } from '../../../src/protocol/frame-decoder.ts';
 import { FRAME_LENGTH_MAX, LOGIN_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
-import { mustHold, type Target } from '../target.ts';
+import { mustHold, STATELESS, type Target } from '../target.ts';
 import { type PlainFrame, type PlainStream, readStream } from '../world/frames.ts';
 
 const SCRIBBLE = 0xa5;
 
 export function decoderTarget(seeds: readonly Uint8Array[]): Target {
   return {
+    ...STATELESS,
     name: 'decoder',
     files: ['src/protocol/frame-decoder.ts'],
     framesFrom: 0,
     inputBytesMax: 256,
-    inputsPerLife: 1_000_000,
     seeds,
-    words: [],
-    reset: () => undefined,
     run,
   };
 }

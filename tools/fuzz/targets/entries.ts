@@ -21,6 +21,12 @@ const TIME_MS = 1000;
 /** The revisions of the first and second entry of a seed. */
 const ATTACHMENT: bigint = (BigInt(EPOCH) << 32n) + 1n;
 const TOKEN: bigint = ATTACHMENT + 1n;
+const ATTACH: Uint8Array = frame(
+  APND,
+  0,
+  EntryKind.attach,
+  bodies.attach({ partition: 0, session: SESSION }).subarray(4),
+);
 
 export function entriesTarget(): Target {
   let arena = new Arena({ low: 1, high: 2 });
@@ -46,7 +52,7 @@ function request(kind: number, sequence: number, parts: Partial<bodies.WritePart
 /** Returns a log that takes tokens from a bucket, blocks it and is denied, and then blocks a counter. */
 function rateSeed(): Uint8Array {
   return bytes(
-    frame(APND, 0, EntryKind.attach, bodies.attach({ partition: 0, session: SESSION }).subarray(4)),
+    ATTACH,
     ...[0, 1, 0, 2].map((action, index) =>
       request(WriteKind.rate, index + 1, {
         key: action === 2 ? 'n' : 'e',
@@ -60,7 +66,7 @@ function rateSeed(): Uint8Array {
 /** Returns logs in which two requests wait for a semaphore whose permits are then released, stolen or lost. */
 function semaphoreSeeds(): Uint8Array[] {
   const start = bytes(
-    frame(APND, 0, EntryKind.attach, bodies.attach({ partition: 0, session: SESSION }).subarray(4)),
+    ATTACH,
     ...[3, 1, 2].map((permits, index) =>
       request(WriteKind.acquire, index + 1, {
         span: 1000,
@@ -88,7 +94,7 @@ function seeds(): Uint8Array[] {
     [8, 'n', bytes(number(6, 0), number(8, 1), number(8, -5), number(8, 5))],
   ]);
   const start = bytes(
-    frame(APND, 0, EntryKind.attach, bodies.attach({ partition: 0, session: SESSION }).subarray(4)),
+    ATTACH,
     request(WriteKind.acquire, 1, { payload: bodies.lockOf(0x85, { delayMs: 10 }) }),
     frame(APND, 0, EntryKind.feed, 1, 1),
     frame(APND, 0, EntryKind.feed, 1, 0, 'e'),

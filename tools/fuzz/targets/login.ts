@@ -9,9 +9,8 @@ import { callerProof, isPlain } from '../../../src/protocol/login-proofs.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { hello, peerHello, text8 } from '../../../test/helpers/bodies.ts';
 import { mustHold, type Target } from '../target.ts';
-import { nodeIdOf } from '../world/founded-cluster.ts';
 import { bytes, frame, number, type PlainFrame, readStream } from '../world/frames.ts';
-import { CLUSTER, FuzzedNode, MEMBERS, MEMBERS_PARTITIONS } from '../world/fuzzed-node.ts';
+import { CLUSTER, FuzzedNode, MEMBERS, MEMBERS_PARTITIONS, nodeIdOf } from '../world/fuzzed-node.ts';
 import { readReplies } from './reply-layout.ts';
 
 const SECRET = new TextEncoder().encode('the secret');

@@ -10,20 +10,24 @@ import { SnapStatus } from '../../../src/protocol/peer-codec.ts';
 import { attach, getk, write } from '../../../test/helpers/bodies.ts';
 import { mustHold, type Target } from '../target.ts';
 import type { RecordingChannel } from '../world/channel.ts';
-import { bootstrap, enableEviction, INCARNATION } from '../world/founded-cluster.ts';
 import { bytes, frame, number } from '../world/frames.ts';
-import { FuzzedNode, MEMBERS, MEMBERS_PARTITIONS } from '../world/fuzzed-node.ts';
+import {
+  bootstrap,
+  enableEviction,
+  FuzzedNode,
+  INCARNATION,
+  MEMBERS,
+  MEMBERS_PARTITIONS,
+} from '../world/fuzzed-node.ts';
 import { FIRST_EPOCH } from '../world/manual-time.ts';
 import { helloOfPeer } from './login.ts';
 import { readReplies } from './reply-layout.ts';
-import { HELO, SESSION } from './requests.ts';
+import { ATTACHMENT, HELO, SESSION } from './requests.ts';
 
 const SELF = MEMBERS[2] as string;
 const LIFE = 40;
 /** A time at which the fuzzed node has requested its read leases, on its own clock. */
 const REQUESTED_MICROS = 700_000;
-/** The revision of the client's attachment, which is the second entry of each partition. */
-const ATTACHMENT: bigint = (BigInt(FIRST_EPOCH) << 32n) | 2n;
 /** The first byte of an input selects a member and its control (1) or bulk (2) connection. */
 const LINKS = [
   { member: 0, role: 1 },

@@ -35,6 +35,8 @@ import { readReplies } from './reply-layout.ts';
 const EVENTS_MAX = 60;
 const LIFE = 40;
 
+/** The revision of the session's attachment, which is the second entry of each partition. */
+export const ATTACHMENT: bigint = (BigInt(FIRST_EPOCH) << 32n) + 2n;
 export const HELO: Uint8Array = frame(op.HELO, 0, hello({ name: 'fuzz' }));
 /** The session ID that the committed corpus uses. */
 export const SESSION: Uint8Array = new Uint8Array(16).fill(0xc0);
@@ -96,15 +98,13 @@ function batchOfRows(): Uint8Array {
     ],
     PutMode.ifAbsent,
   );
-  const attachment = (BigInt(FIRST_EPOCH) << 32n) + 2n;
-  return bytes(IDENTIFY, frame(op.PUTS, 1, write({ attachment, sequence: 1, key: '{k}1', payload })));
+  return bytes(IDENTIFY, frame(op.PUTS, 1, write({ attachment: ATTACHMENT, sequence: 1, key: '{k}1', payload })));
 }
 
 /** Returns requests that take all permits of a semaphore, wait with another limit, and then steal its lock. */
 function stolenSemaphore(): Uint8Array {
-  const attachment = (BigInt(FIRST_EPOCH) << 32n) + 2n;
   const requests = [permitsOf(3, 3), permitsOf(2, 4, { label: 'job' }), lockOf(0x45)].map((payload, index) =>
-    frame(op.LCKK, index + 1, write({ attachment, sequence: index + 1, key: '{k}s', span: 100, payload })),
+    frame(op.LCKK, index + 1, write({ attachment: ATTACHMENT, sequence: index + 1, key: '{k}s', span: 100, payload })),
   );
   return bytes(IDENTIFY, ...requests);
 }
@@ -114,10 +114,13 @@ function stolenSemaphore(): Uint8Array {
  * separate because a query does not see the lock requests of its own turn.
  */
 function queriedLocks(): Uint8Array[] {
-  const attachment = (BigInt(FIRST_EPOCH) << 32n) + 2n;
   const key = '{k}/w';
   const requests = [LockMode.protectedRead, LockMode.protectedRead, LockMode.exclusive].map((mode, index) =>
-    frame(op.LCKK, index + 1, write({ attachment, sequence: index + 11, key, span: 100, payload: lockOf(mode) })),
+    frame(
+      op.LCKK,
+      index + 1,
+      write({ attachment: ATTACHMENT, sequence: index + 11, key, span: 100, payload: lockOf(mode) }),
+    ),
   );
   const from = { partition: partitionOf(key, PARTITIONS), slot: 0 };
   const queries: LockRequest[] = [
@@ -136,7 +139,7 @@ function watchedTransaction({ node }: FuzzedNode): Uint8Array {
   const key = '{k}e';
   const partition = partitionOf(key, PARTITIONS);
   const revision = (operation: number): bigint => (BigInt(FIRST_EPOCH) << 32n) + BigInt(operation);
-  const [attachment, registered] = [revision(2), revision(3)];
+  const registered = revision(3);
   const cluster = clusterHashOf(node.context.clusterMap?.settings.clusterId ?? '');
   const changes = poll({ range: '{k}', cluster, positions: [[partition, registered]] });
   const payload = operationsPayload([
@@ -147,7 +150,7 @@ function watchedTransaction({ node }: FuzzedNode): Uint8Array {
     IDENTIFY,
     frame(op.POLL, 1, firstPoll('{k}', [partition])),
     frame(op.POLL, 2, poll({ range: '{k}', flags: 15, positions: [[partition, 0n]] })),
-    frame(op.ATOM, 3, write({ attachment, sequence: 1, key, payload })),
+    frame(op.ATOM, 3, write({ attachment: ATTACHMENT, sequence: 1, key, payload })),
     frame(op.POLL, 4, poll({ range: '{k}', flags: 11, cluster, positions: [[partition, revision(4)]] })),
     frame(op.POLL, 5, changes),
     frame(op.UNPL, 6),

@@ -22,7 +22,7 @@ import { SLICE_HEAD_BYTES } from '../../../src/state/snapshot/layout.ts';
 import { StateLoader } from '../../../src/state/snapshot/state-loader.ts';
 import { StateSnapshot } from '../../../src/state/snapshot/state-snapshot.ts';
 import { attach, permitsOf, write } from '../../../test/helpers/bodies.ts';
-import { mustHold, type Target } from '../target.ts';
+import { mustHold, STATELESS, type Target } from '../target.ts';
 import { bytes, number } from '../world/frames.ts';
 
 const HEAD = { partition: 0, epoch: 7, operation: 10, position: 10, timeMs: 1, epochs: [] };
@@ -38,10 +38,9 @@ export function snapshotTarget(): Target {
   const partsOf = (base: BaseOffer | null, state = primaryState(arena)): Uint8Array =>
     bytes(...slicesOf(state, base).map((slice) => slice.subarray(SLICE_HEAD_BYTES)));
   return {
+    ...STATELESS,
     name: 'snapshot',
     files: ['src/state/snapshot/', 'src/keyspace/bucket-digest.ts'],
-    framesFrom: null,
-    inputBytesMax: 1024,
     inputsPerLife: 1000,
     seeds: [
       bytes(0, partsOf(offer)),
@@ -50,7 +49,6 @@ export function snapshotTarget(): Target {
       bytes(1, number(4, offer.keys), offer.digest.encode()),
       bytes(1, number(4, offer.keys), new BucketDigest(16).encode()),
     ],
-    words: [],
     reset: () => {
       arena = new Arena({ low: 1, high: 2 });
     },

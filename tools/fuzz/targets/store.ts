@@ -17,7 +17,7 @@ import { encodeRescue, RescueReader } from '../../../src/node/durable/rescue-for
 import type { Peer } from '../../../src/node/peers/peer.ts';
 import { FrameWriter } from '../../../src/protocol/frame-writer.ts';
 import { isRowsPayload, PutMode, rowsIn } from '../../../src/protocol/put-rows-codec.ts';
-import { mustHold, type Target } from '../target.ts';
+import { mustHold, STATELESS, type Target } from '../target.ts';
 import { bytes, number, type PlainFrame, readStream } from '../world/frames.ts';
 
 interface Format {
@@ -40,6 +40,7 @@ const formats: readonly Format[] = [
 
 export function storeTarget(): Target {
   return {
+    ...STATELESS,
     name: 'store',
     files: [
       'src/node/durable/messages.ts',
@@ -49,12 +50,7 @@ export function storeTarget(): Target {
       'src/protocol/put-rows-codec.ts',
       'src/base/wire-rows.ts',
     ],
-    framesFrom: null,
-    inputBytesMax: 1024,
-    inputsPerLife: 1_000_000,
     seeds: formats.flatMap((format, index) => format.seeds().map((seed) => bytes(index, seed))),
-    words: [],
-    reset: () => undefined,
     run: async (input) => (formats[(input[0] ?? 0) % formats.length] as Format).run(input.slice(1)),
   };
 }

@@ -9,7 +9,7 @@ import { Cursor } from '../../../src/client/watch/cursor.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { checkNodeOptions } from '../../../src/server/check-options.ts';
 import { isInt64, parseDecimal, writeDecimal } from '../../../src/state/operations/decimal.ts';
-import { mustHold, type Target } from '../target.ts';
+import { mustHold, STATELESS, type Target } from '../target.ts';
 import { bytes } from '../world/frames.ts';
 
 const readers: readonly ((text: string, raw: Uint8Array) => void)[] = [
@@ -29,6 +29,7 @@ const WATCHED = { isPrefix: true, bytes: Uint8Array.of(1) };
 /** The first byte of an input selects the parser. */
 export function textsTarget(): Target {
   return {
+    ...STATELESS,
     name: 'texts',
     files: [
       'src/base/address.ts',
@@ -39,9 +40,7 @@ export function textsTarget(): Target {
       'src/server/node-options.ts',
       'src/state/operations/decimal.ts',
     ],
-    framesFrom: null,
     inputBytesMax: 200,
-    inputsPerLife: 1_000_000,
     seeds: [0, 4].map((count) => bytes(readers.indexOf(cursor), Cursor.empty(WATCHED, count).toString())),
     words: [
       '::',
@@ -60,7 +59,6 @@ export function textsTarget(): Target {
       '1.5G',
       '0.0.0.0',
     ].map((text) => new TextEncoder().encode(text)),
-    reset: () => undefined,
     run,
   };
 }
