@@ -4,13 +4,13 @@
  * ⌈P·k/N⌉ replicas and ⌈P/N⌉ primaries. The result depends only on the arguments, so every node computes the same one.
  *
  * Each partition in turn goes to the highest-scoring members that are below their limit. The limits may add up to
- * exactly what is needed, so a greedy choice could leave fewer than k members with free capacity (`capacity`) for the last
+ * exactly what is needed, so a greedy choice could leave fewer than k members with free capacity for the last
  * partitions. Because no member hosts a partition twice, the `left` remaining partitions fit if and only if
  *
- *     Σ min(room of a member, left) ≥ k · left              (Gale 1957, Ryser 1957)
+ *     Σ min(capacity of a member, left) ≥ k · left              (Gale 1957, Ryser 1957)
  *
- * Choosing a member whose room exceeds `left` does not change the sum, and choosing any other member lowers it by one.
- * At most `slack` = Σ min(room, left) − k · left of the latter may therefore be chosen. There are always enough of the
+ * Choosing a member whose capacity exceeds `left` does not change the sum, and choosing any other member lowers it by one.
+ * At most `slack` = Σ min(capacity, left) − k · left of the latter may therefore be chosen. There are always enough of the
  * former, because the condition held for `left + 1`.
  */
 import { assert } from '../base/assert.ts';
