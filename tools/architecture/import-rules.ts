@@ -26,7 +26,7 @@ function checkRelativeImport(tree: SourceTree, layer: Layer, { target, isTypeOnl
   const mayTypes = layer.mayTypes?.some((entry) => covers(entry, target)) ?? false;
   if (mayTypes) return isTypeOnly ? null : `may import ${target} with \`import type\` only`;
   // package.json is outside src/, and is imported for the version number.
-  if (target === '../package.json' && layer.builtins !== 'none') return null;
+  if (target === '../package.json' && (layer.builtins ?? 'none') !== 'none') return null;
   return `${layer.files} may not import ${target}`;
 }
 

@@ -8,10 +8,10 @@ export interface Layer {
   readonly may: readonly string[];
   /** The paths and packages that the layer may import with `import type` only. */
   readonly mayTypes?: readonly string[];
-  /** The Node.js modules that the layer may import: none, all except `ioModules`, or all. */
-  readonly builtins: 'none' | 'pure' | 'all';
-  /** Whether the layer may import the packages in `dependencies`. */
-  readonly packages: boolean;
+  /** The Node.js modules that the layer may import: none (the default), all except `ioModules`, or all. */
+  readonly builtins?: 'none' | 'pure' | 'all';
+  /** Whether the layer may import the packages in `dependencies`. By default it may not. */
+  readonly packages?: boolean;
 }
 
 /** The cores are synchronous and deterministic, so that the simulator can replay them from a seed. */
@@ -41,16 +41,14 @@ const messages: readonly string[] = cores.map((core) => `${core}/messages.ts`);
 const coreFolders: readonly string[] = cores.map((core) => `${core}/`);
 
 export const layers: readonly Layer[] = [
-  { files: 'errors.ts', may: [], builtins: 'none', packages: false },
-  { files: 'waiting.ts', may: ['base/', 'errors.ts'], builtins: 'none', packages: false },
-  { files: 'base/', may: ['base/'], builtins: 'none', packages: false },
+  { files: 'errors.ts', may: [] },
+  { files: 'waiting.ts', may: ['base/', 'errors.ts'] },
+  { files: 'base/', may: ['base/'] },
   ...cores.map(
     (core): Layer => ({
       files: `${core}/`,
       // Raft uses zlib for the checksums of its files.
       may: [`${core}/`, 'base/', 'errors.ts', ...(core === 'raft' ? ['node:zlib'] : [])],
-      builtins: 'none',
-      packages: false,
     }),
   ),
   {
@@ -58,58 +56,36 @@ export const layers: readonly Layer[] = [
     may: ['bulk/', 'base/', 'errors.ts', 'protocol/error-texts.ts', 'protocol/limits.ts'],
     mayTypes: ['protocol/node-facts.ts'],
     builtins: 'pure',
-    packages: false,
   },
-  {
-    files: 'durable/',
-    may: ['durable/', 'base/', 'errors.ts', 'protocol/limits.ts'],
-    builtins: 'pure',
-    packages: false,
-  },
+  { files: 'durable/', may: ['durable/', 'base/', 'errors.ts', 'protocol/limits.ts'], builtins: 'pure' },
   // The JSON forms of requests and results, which the HTTP API and the command line share.
   {
     files: 'documents/',
     may: ['documents/', 'json/', 'base/', 'protocol/', 'errors.ts'],
     mayTypes: ['client/'],
     builtins: 'pure',
-    packages: false,
   },
-  { files: 'json/', may: ['json/', 'base/'], builtins: 'none', packages: true },
-  { files: 'gossip/core/', may: ['gossip/core/', 'base/', 'errors.ts'], builtins: 'none', packages: false },
-  { files: 'vine.ts', may: ['gossip/vine/', 'errors.ts'], builtins: 'none', packages: false },
+  { files: 'json/', may: ['json/', 'base/'], packages: true },
+  { files: 'gossip/core/', may: ['gossip/core/', 'base/', 'errors.ts'] },
+  { files: 'vine.ts', may: ['gossip/vine/', 'errors.ts'] },
   {
     files: 'gossip/vine/standalone/',
     may: ['gossip/vine/', 'gossip/core/', 'io/', 'node/peers/multicast-search.ts', 'base/', 'errors.ts'],
     builtins: 'pure',
-    packages: false,
   },
-  {
-    files: 'gossip/vine/member/',
-    may: ['gossip/vine/', 'gossip/core/', 'base/', 'errors.ts'],
-    builtins: 'none',
-    packages: false,
-  },
+  { files: 'gossip/vine/member/', may: ['gossip/vine/', 'gossip/core/', 'base/', 'errors.ts'] },
   // Clients load these files, so they must not import the gossip core or sockets.
   {
     files: 'gossip/vine/',
     may: ['gossip/vine/', 'gossip/core/limits.ts', 'base/', 'errors.ts'],
     mayTypes: ['gossip/core/ports.ts'],
     builtins: 'pure',
-    packages: false,
   },
-  {
-    files: 'protocol/',
-    may: ['protocol/', 'base/', 'errors.ts'],
-    mayTypes: messages,
-    builtins: 'pure',
-    packages: false,
-  },
+  { files: 'protocol/', may: ['protocol/', 'base/', 'errors.ts'], mayTypes: messages, builtins: 'pure' },
   // The replicated state machine reads log entries in their wire layout, and uses zlib for the checksum of a snapshot.
   {
     files: 'state/',
     may: ['state/', 'keyspace/', 'lock/', 'replication/', 'base/', 'durable/', 'protocol/', 'errors.ts', 'node:zlib'],
-    builtins: 'none',
-    packages: false,
   },
   {
     files: 'node/',
@@ -135,11 +111,10 @@ export const layers: readonly Layer[] = [
       may: ['base/ports.ts', 'errors.ts', ...clientEdges],
       mayTypes: ['ws'],
       builtins: 'all',
-      packages: false,
     }),
   ),
   // The build replaces this module, so only a node that runs from the sources loads the bundler.
-  { files: 'io/http/ui-files.ts', may: ['../tools/build/ui.ts'], builtins: 'none', packages: false },
+  { files: 'io/http/ui-files.ts', may: ['../tools/build/ui.ts'] },
   {
     files: 'io/store/',
     may: ['io/', 'base/', 'durable/', 'protocol/', 'errors.ts', 'waiting.ts'],
@@ -164,31 +139,19 @@ export const layers: readonly Layer[] = [
     builtins: 'all',
     packages: true,
   },
-  {
-    files: 'client.ts',
-    may: ['client/', 'protocol/', 'errors.ts'],
-    mayTypes: ['gossip/vine/'],
-    builtins: 'none',
-    packages: false,
-  },
+  { files: 'client.ts', may: ['client/', 'protocol/', 'errors.ts'], mayTypes: ['gossip/vine/'] },
   {
     files: 'adapters/',
     may: ['adapters/', 'client/', 'base/', 'protocol/limits.ts', 'errors.ts'],
     builtins: 'pure',
     packages: true,
   },
-  {
-    files: 'client/index.ts',
-    may: ['client/', 'base/', 'protocol/', 'errors.ts', ...clientEdges],
-    builtins: 'pure',
-    packages: false,
-  },
+  { files: 'client/index.ts', may: ['client/', 'base/', 'protocol/', 'errors.ts', ...clientEdges], builtins: 'pure' },
   // The client's renewal thread is an entry point too.
   {
     files: 'client/renewal/worker.ts',
     may: ['client/', 'base/', 'protocol/', 'errors.ts', ...clientEdges],
     builtins: 'pure',
-    packages: false,
   },
   {
     files: 'client/',
@@ -203,14 +166,11 @@ export const layers: readonly Layer[] = [
     ],
     mayTypes: ['gossip/vine/backend.ts', 'gossip/core/ports.ts'],
     builtins: 'pure',
-    packages: false,
   },
   {
     files: 'gossip/node/system-gossip-io.ts',
     may: ['gossip/node/', 'gossip/core/', 'gossip/vine/member/', 'io/', 'base/'],
     mayTypes: ['node/context.ts'],
-    builtins: 'none',
-    packages: false,
   },
   // node/ does not import gossip, and gossip uses only the reply code of node/ at run time (V1).
   {
@@ -225,7 +185,6 @@ export const layers: readonly Layer[] = [
       'errors.ts',
     ],
     mayTypes: ['node/'],
-    builtins: 'none',
     packages: true,
   },
   {
@@ -258,15 +217,9 @@ export const layers: readonly Layer[] = [
     files: 'ui/',
     may: ['ui/', 'base/printable.ts', 'base/raw-text.ts', 'base/arrays.ts'],
     mayTypes: ['documents/', 'protocol/'],
-    builtins: 'none',
     packages: true,
   },
-  {
-    files: 'testing/checkers/',
-    may: ['testing/checkers/', 'base/', 'errors.ts'],
-    builtins: 'all',
-    packages: false,
-  },
+  { files: 'testing/checkers/', may: ['testing/checkers/', 'base/', 'errors.ts'], builtins: 'all' },
   {
     files: 'testing/',
     may: [
@@ -284,45 +237,29 @@ export const layers: readonly Layer[] = [
       'waiting.ts',
     ],
     builtins: 'pure',
-    packages: false,
   },
-  {
-    files: 'server/node-options.ts',
-    may: ['base/', 'node/settings.ts', 'errors.ts'],
-    builtins: 'none',
-    packages: false,
-  },
-  { files: 'server/tls-options.ts', may: ['base/', 'server/node-options.ts'], builtins: 'none', packages: false },
+  { files: 'server/node-options.ts', may: ['base/', 'node/settings.ts', 'errors.ts'] },
+  { files: 'server/tls-options.ts', may: ['base/', 'server/node-options.ts'] },
   {
     files: 'server/check-options.ts',
     may: ['base/', 'durable/', 'node/', 'server/node-options.ts', 'server/tls-options.ts'],
     mayTypes: ['http/'],
     builtins: 'pure',
-    packages: false,
   },
-  { files: 'version.ts', may: [], builtins: 'pure', packages: false },
+  { files: 'version.ts', may: [], builtins: 'pure' },
   {
     files: 'server/running-node.ts',
     may: ['client/', 'base/', 'errors.ts', 'io/net/memory-channel.ts', ...clientEdges],
     mayTypes: ['node/', 'io/', 'gossip/vine/', 'server/start-gossip.ts'],
     builtins: 'pure',
-    packages: false,
   },
   {
     files: 'server/start-gossip.ts',
     may: ['gossip/node/', 'gossip/vine/', 'client/', 'base/', 'errors.ts'],
     mayTypes: ['node/node.ts', 'server/check-options.ts'],
-    builtins: 'none',
-    packages: false,
   },
-  {
-    files: 'server/start-http.ts',
-    may: ['http/', 'node/', 'io/'],
-    mayTypes: ['gossip/vine/member/member-map.ts'],
-    builtins: 'none',
-    packages: false,
-  },
-  { files: 'server/start-users.ts', may: ['node/access/', 'io/', 'base/'], builtins: 'pure', packages: false },
+  { files: 'server/start-http.ts', may: ['http/', 'node/', 'io/'], mayTypes: ['gossip/vine/member/member-map.ts'] },
+  { files: 'server/start-users.ts', may: ['node/access/', 'io/', 'base/'], builtins: 'pure' },
   {
     files: 'server/start-node.ts',
     may: [
