@@ -9,7 +9,7 @@
 import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
 import { HEALING_VERSION } from '../base/versions.ts';
 import { NO_MEMBER } from './cluster-map.ts';
-import type { Command, InSyncCommand, PartitionCommand, PlaceCommand, UpgradeCommand } from './commands.ts';
+import type { Command, InSyncCommand, PartitionCommand, PlaceCommand } from './commands.ts';
 import { isPartitionCommand, versionNeededBy } from './commands.ts';
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
 import { itemsOfLeaseBoundsCommand, readLeaseBoundsCommand } from './lease-bounds.ts';
@@ -120,44 +120,27 @@ function readCommand(fields: JsonFields): Command | null {
     case 'down':
     case 'up':
     case 'leaving':
-    case 'remove': {
-      const slot = fields.integer(SLOT_MAX);
-      const incarnation = fields.text(INCARNATION);
-      return { kind, slot, incarnation, nowMs: fields.integer(UNIX_MS_MAX) };
-    }
+    case 'remove':
+      return { kind, ...readMember(fields), nowMs: fields.integer(UNIX_MS_MAX) };
     case 'raise-epochs':
       return { kind, epoch: fields.integer(EPOCH_MAX) };
     case 'admit':
-      return { kind, slot: fields.integer(SLOT_MAX), incarnation: fields.text(INCARNATION) };
-    case 'drain': {
-      const slot = fields.integer(SLOT_MAX);
-      const incarnation = fields.text(INCARNATION);
-      return { kind, slot, incarnation, to: fields.optional(() => fields.integer(NO_MEMBER)) };
-    }
-    case 'drop': {
-      const slot = fields.integer(SLOT_MAX);
-      const incarnation = fields.text(INCARNATION);
-      return { kind, slot, incarnation, nowMs: fields.integer(UNIX_MS_MAX), mayLose: fields.integer(1) === 1 };
-    }
+      return { kind, ...readMember(fields) };
+    case 'drain':
+      return { kind, ...readMember(fields), to: fields.optional(() => fields.integer(NO_MEMBER)) };
+    case 'drop':
+      return { kind, ...readMember(fields), nowMs: fields.integer(UNIX_MS_MAX), mayLose: fields.flag() };
     case 'shrink':
-    case 'expand': {
-      const { partition, version } = readVersion(fields);
-      const epoch = fields.integer(EPOCH_MAX);
-      const by = fields.integer(NO_MEMBER);
-      return { kind, partition, version, epoch, by, members: fields.list(SLOT_MAX, readMemberIncarnation) };
-    }
-    case 'hand-over': {
-      const { partition, version } = readVersion(fields);
-      const epoch = fields.integer(EPOCH_MAX);
-      const by = fields.integer(NO_MEMBER);
-      return { kind, partition, version, epoch, by, to: fields.integer(SLOT_MAX) };
-    }
+    case 'expand':
+      return { kind, ...readProposer(fields), members: fields.records(SLOT_MAX, readMember) };
+    case 'hand-over':
+      return { kind, ...readProposer(fields), to: fields.integer(SLOT_MAX) };
     case 'retarget':
-      return { kind, ...readVersion(fields), target: fields.integers(SLOT_MAX, SLOT_MAX) };
+      return { kind, ...readTarget(fields) };
     case 'batch':
       return { kind, commands: fields.list(PARTITIONS_MAX, readPartitionCommand) };
     case 'place':
-      return { kind, since: fields.integer(), targets: fields.list(PARTITIONS_MAX, readTarget) };
+      return { kind, since: fields.integer(), targets: fields.records(PARTITIONS_MAX, readTarget) };
     case 'revive':
       return { kind, ...readVersion(fields), nowMs: fields.integer(UNIX_MS_MAX) };
     case 'lease-bounds':
@@ -166,7 +149,10 @@ function readCommand(fields: JsonFields): Command | null {
       return { kind, ...readVersion(fields) };
     case 'upgrade': {
       const clusterVersion = fields.integer(VERSION_MAX, 2);
-      const members = fields.list(SLOT_MAX, readMemberVersion);
+      const members = fields.records(SLOT_MAX, (one) => ({
+        ...readMember(one),
+        protocolVersion: one.integer(VERSION_MAX, 1),
+      }));
       const command = {
         kind,
         clusterVersion,
@@ -207,27 +193,18 @@ function readPartitionCommand(value: unknown): PartitionCommand | null {
   return command !== null && fields.isComplete && isPartitionCommand(command) ? command : null;
 }
 
-function readTarget(value: unknown): PlaceCommand['targets'][number] | null {
-  const fields = new JsonFields(value);
-  const target = { ...readVersion(fields), target: fields.integers(SLOT_MAX, SLOT_MAX) };
-  return fields.isComplete ? target : null;
+function readProposer(fields: JsonFields): Pick<InSyncCommand, 'partition' | 'version' | 'epoch' | 'by'> {
+  return { ...readVersion(fields), epoch: fields.integer(EPOCH_MAX), by: fields.integer(NO_MEMBER) };
+}
+
+function readTarget(fields: JsonFields): PlaceCommand['targets'][number] {
+  return { ...readVersion(fields), target: fields.integers(SLOT_MAX, SLOT_MAX) };
 }
 
 function readIncarnation(value: unknown): string | null {
   return typeof value === 'string' && INCARNATION.test(value) ? value : null;
 }
 
-function readMemberVersion(value: unknown): UpgradeCommand['members'][number] | null {
-  const fields = new JsonFields(value);
-  const slot = fields.integer(SLOT_MAX);
-  const incarnation = fields.text(INCARNATION);
-  const protocolVersion = fields.integer(VERSION_MAX, 1);
-  return fields.isComplete ? { slot, incarnation, protocolVersion } : null;
-}
-
-function readMemberIncarnation(value: unknown): InSyncCommand['members'][number] | null {
-  const fields = new JsonFields(value);
-  const slot = fields.integer(SLOT_MAX);
-  const incarnation = fields.text(INCARNATION);
-  return fields.isComplete ? { slot, incarnation } : null;
+function readMember(fields: JsonFields): InSyncCommand['members'][number] {
+  return { slot: fields.integer(SLOT_MAX), incarnation: fields.text(INCARNATION) };
 }

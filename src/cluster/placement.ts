@@ -92,8 +92,8 @@ function withFirst(members: readonly number[], first: number): number[] {
   return [first, ...members.filter((member) => member !== first)];
 }
 
-// The functions below adapt the placement to the cluster map. Members are hashed by
-// address, and the result is translated to slots.
+// The functions below adapt the placement to the cluster map. Members are hashed by address, and the result is
+// translated to slots.
 
 /**
  * Returns the slots assigned to each partition, with the preferred primary first. The lists are empty if there are no

@@ -19,7 +19,6 @@ import {
   type JoinCommand,
   type LeaveCommand,
   type PartitionCommand,
-  type PlaceCommand,
   type RaiseEpochsCommand,
   versionNeededBy,
 } from './commands.ts';
@@ -54,7 +53,7 @@ function change(clusterMap: ClusterMap, command: Command): Applied {
     case 'admit':
     case 'drain':
     case 'drop':
-      return applyToMember(clusterMap, command);
+      return applyToDraft(clusterMap, (draft) => changeMember(draft, command));
     case 'upgrade':
       return upgrade(clusterMap, command);
     case 'settings':
@@ -64,7 +63,7 @@ function change(clusterMap: ClusterMap, command: Command): Applied {
     case 'lease-bounds':
       return changeLeaseBounds(clusterMap, command);
     case 'place':
-      return applyPlaces(clusterMap, command);
+      return applyToDraft(clusterMap, (draft) => place(draft, command));
     case 'batch':
       return { clusterMap: applyToPartitions(clusterMap, command.commands).clusterMap, refused: null };
     default:
@@ -74,9 +73,10 @@ function change(clusterMap: ClusterMap, command: Command): Applied {
 
 type MemberCommand = JoinCommand | HealthCommand | LeaveCommand | AdmitCommand | DrainCommand | DropCommand;
 
-function applyToMember(clusterMap: ClusterMap, command: MemberCommand): Applied {
+/** Runs `edit` on a draft of the map, and discards the draft if `edit` returns a reason for rejecting the command. */
+function applyToDraft(clusterMap: ClusterMap, edit: (draft: MapDraft) => string | null): Applied {
   const draft = new MapDraft(clusterMap);
-  const refused = changeMember(draft, command);
+  const refused = edit(draft);
   return { clusterMap: refused === null ? draft.finish() : clusterMap, refused };
 }
 
@@ -96,12 +96,6 @@ function changeMember(draft: MapDraft, command: MemberCommand): string | null {
     default:
       return leave(draft, command);
   }
-}
-
-function applyPlaces(clusterMap: ClusterMap, command: PlaceCommand): Applied {
-  const draft = new MapDraft(clusterMap);
-  const refused = place(draft, command);
-  return { clusterMap: refused === null ? draft.finish() : clusterMap, refused };
 }
 
 /** Applies `commands` in a single new version of the cluster map. `refused` explains the last rejection, if any. */
@@ -141,12 +135,10 @@ function hasRecentlyReturned({ members, settings }: ClusterMap, slot: number): b
   return member?.health === 'up' && member.drainTo === null && member.absentMs > 0;
 }
 
-// Raises the epochs of all partitions before a backup is restored, so that new revisions and fencing tokens are higher
-// than those of the cluster that made the backup (S26).
-
 /**
- * Moves every partition with a lower epoch to `epoch`. Each partition retains its primary and its log, and therefore
- * its keys, sessions and locks.
+ * Moves every partition with a lower epoch to `epoch` before a backup is restored, so that new revisions and fencing
+ * tokens are higher than those of the cluster that made the backup (S26). Each partition retains its primary and its
+ * log, and therefore its keys, sessions and locks.
  */
 function raiseEpochs(clusterMap: ClusterMap, { epoch }: RaiseEpochsCommand): Applied {
   const draft = new MapDraft(clusterMap);

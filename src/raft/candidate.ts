@@ -65,14 +65,6 @@ abstract class Campaign implements Role {
     if (this.core.clock.isDue) this.core.transitions.preCampaign();
     else if (this.core.nowMs >= this.#retryAtMs) this.#requestVotes();
   }
-
-  onResume(): void {}
-
-  flush(): void {}
-
-  onAdvanced(): void {}
-
-  onLeave(): void {}
 }
 
 export class PreCandidate extends Campaign {

@@ -30,13 +30,13 @@ export interface Role {
   /** The time at which `tick` next has work to do. */
   readonly dueMs: number;
   /** Called when the process resumes after a pause. The election timer has already been restarted. */
-  onResume(): void;
+  onResume?(): void;
   /** Sends the messages that the role batches until the end of the event-loop turn. */
-  flush(): void;
+  flush?(): void;
   /** Called after more log entries have been persisted or applied. */
-  onAdvanced(): void;
+  onAdvanced?(): void;
   /** Called just before the node switches to another role. */
-  onLeave(): void;
+  onLeave?(): void;
 }
 
 /** The callbacks with which a Raft role switches the node to another role. */

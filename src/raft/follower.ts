@@ -108,12 +108,6 @@ export class Follower implements Role {
     if (from === core.leader && core.mayCampaign) core.transitions.campaign(true);
   }
 
-  onResume(): void {}
-
-  flush(): void {}
-
-  onAdvanced(): void {}
-
   onLeave(): void {
     this.#core.setLeader(NO_NODE);
   }

@@ -126,7 +126,7 @@ export class Raft {
   }
 
   #observe(nowMs: number): void {
-    if (this.#core.clock.observe(nowMs)) this.#role.onResume();
+    if (this.#core.clock.observe(nowMs)) this.#role.onResume?.();
   }
 
   propose(data: Uint8Array, nowMs: number): Proposed {
@@ -173,7 +173,7 @@ export class Raft {
   #follow(term: number, leader: NodeId): void {
     const core = this.#core;
     const wasLeader = this.#role instanceof Leader;
-    this.#role.onLeave();
+    this.#role.onLeave?.();
     core.enterTerm(term);
     core.setLeader(leader);
     this.#role = new Follower(core);
@@ -181,7 +181,7 @@ export class Raft {
   }
 
   #preCampaign(): void {
-    this.#role.onLeave();
+    this.#role.onLeave?.();
     const role = new PreCandidate(this.#core);
     this.#role = role;
     role.begin();
@@ -189,7 +189,7 @@ export class Raft {
 
   #campaign(isTransfer: boolean): void {
     const core = this.#core;
-    this.#role.onLeave();
+    this.#role.onLeave?.();
     core.enterTerm(core.term + 1);
     core.vote = core.id;
     const role = new Candidate(core, isTransfer);
@@ -199,7 +199,7 @@ export class Raft {
 
   #lead(): void {
     const core = this.#core;
-    this.#role.onLeave();
+    this.#role.onLeave?.();
     core.setLeader(core.id);
     const role = new Leader(core);
     this.#role = role;
@@ -215,7 +215,7 @@ export class Raft {
    */
   ready(): Ready | null {
     if (this.#outstanding !== null) return null;
-    this.#role.flush();
+    this.#role.flush?.();
     const core = this.#core;
     const { log, hardState } = core;
     const entries = log.unstable();
@@ -251,7 +251,7 @@ export class Raft {
     const applied = ready.committed.at(-1);
     // A snapshot installed in the meantime may already have moved the applied index past this entry.
     if (applied !== undefined && applied.index > log.applied) log.appliedTo(applied.index);
-    this.#role.onAdvanced();
+    this.#role.onAdvanced?.();
   }
 
   /** True if this node is the leader, has no message to send, and every follower has acknowledged its entire log. */
