@@ -13,7 +13,7 @@ import { nextFreePort, planAddresses } from './cluster/addresses.ts';
 import { NpmStart } from './smoke/npm-start.ts';
 
 const NODES = 3;
-/** Away from the default, on which a developer's own nodes may run. */
+/** This avoids the default port, on which a developer's own nodes may run. */
 const FIRST_PORT = 7234;
 const STEP_MS = 60_000;
 
@@ -63,7 +63,7 @@ for (const [title, step, wanted = /^/] of steps) {
 await stop();
 rmSync(data, { recursive: true });
 
-/** What a program prints. */
+/** Runs a program and returns its output. */
 async function run(program: string, ...args: readonly string[]): Promise<string> {
   const { stdout } = await promisify(execFile)(program, args, { cwd: root, timeout: STEP_MS });
   return stdout.trim();

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, type Lock, startNode } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { usualMaxLeaseSeconds } from '../../tools/start/options.ts';
+import { defaultMaxLeaseSeconds } from '../../tools/start/options.ts';
 import { install, publishedFiles } from '../helpers/installed-package.ts';
 import { needs } from '../helpers/needs.ts';
 import { ExampleRun } from './support/example-run.ts';
@@ -39,7 +39,7 @@ async function setUp(t: ExecutionContext): Promise<Scene> {
   t.teardown(() => relay.close());
   const address = await relay.listen();
   const listen = `127.0.0.1:${await reservePort()}`;
-  const maxLeaseMs = usualMaxLeaseSeconds * 1000;
+  const maxLeaseMs = defaultMaxLeaseSeconds * 1000;
   relay.targetPort = Number(listen.split(':')[1]);
   const node = await startNode({ listen, advertise: address, maxLeaseMs, partitions: 4, logLevel: 'silent' });
   t.teardown(() => node.close());

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Client, KeyvalError } from '../../src/index.ts';
-import { untilKeptBy, untilMember, untilRemoved } from '../chaos/members.ts';
+import { untilMember, untilRemoved, untilReplicatedOn } from '../chaos/members.ts';
 import { loopbackAddresses } from '../cluster/addresses.ts';
 import { ProcessCluster } from '../cluster/cluster.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
@@ -108,7 +108,7 @@ async function shrink(stage: Stage, node: ClusterNode): Promise<void> {
 }
 
 function inPlace({ cluster, client }: Stage): Promise<void> {
-  return must(untilKeptBy(client, cluster.endpoints, STEP_MS_MAX));
+  return must(untilReplicatedOn(client, cluster.endpoints, STEP_MS_MAX));
 }
 
 async function must(wait: Promise<string | null>): Promise<void> {

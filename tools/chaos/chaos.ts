@@ -46,7 +46,7 @@ const scenarios: Readonly<Record<ScenarioName, (course: Course) => Promise<Outco
   'total-loss': runTotalLoss,
 };
 
-/** One bug breaks many keys. */
+/** One bug can cause many failures, so only this many are printed. */
 const FAILURES_SHOWN = 20;
 
 /** Prints the outcome of a scenario, and returns whether it passed. */
@@ -94,7 +94,7 @@ async function runSelected(options: ChaosOptions, operands: readonly string[]): 
     `seed ${options.seed}${options.tls ? ', TLS' : ''}; logs and histories in ${tmpdir()} until all checks have passed`,
   );
   using certificates = options.tls ? certificatesFor(options) : null;
-  // Nodes, threads and programs of the run inherit them.
+  // The nodes, threads and client processes of the run inherit these variables.
   Object.assign(process.env, certificates?.variables);
   process.env.KEYVAL_MAX_MEMORY = `${options.maxMemory}M`;
   if (options.balancer) process.env[BALANCER_VARIABLE] = `${BALANCER_HOST}:${options.port}`;

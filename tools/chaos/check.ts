@@ -11,8 +11,8 @@ export interface Check {
 
 const CHARACTERS_MAX = 300;
 
-/** Holds when nothing was found. */
-export function nothing(what: string, found: readonly string[]): Check {
+/** Returns a check that passes if the list of problems is empty. */
+export function expectNone(what: string, found: readonly string[]): Check {
   const first = found[0]?.replaceAll(/\s+/g, ' ').slice(0, CHARACTERS_MAX) ?? 'none';
   const rest = found.length > 1 ? ` (and ${found.length - 1} more)` : '';
   return { what, found: `${first}${rest}`, held: found.length === 0 };

@@ -9,10 +9,10 @@ import { clientSettings } from '../../src/client/input/options.ts';
 import { tcpTransportOf } from '../../src/io/net/tcp-transport.ts';
 import { TOOL_HOST } from './hosts.ts';
 
-/** Longest wait for the first node. */
+/** The longest time to wait for the first connection. */
 const CONNECT_TIMEOUT_MS = 30_000;
 
-/** Lease of the sessions and so of the locks; histories name it. */
+/** The lease of the clients' sessions, and therefore of their locks. The histories record it. */
 export const LEASE_MS = 10_000;
 /** The deadline of a request. */
 export const DEADLINE_MS = 5000;
@@ -22,7 +22,7 @@ export type Login = { readonly secret: string } | { readonly user: string; reado
 interface Choices {
   readonly leaseMs?: number;
   readonly timeoutMs?: number | undefined;
-  /** Turns TLS on; default: as the nodes of the run have it. */
+  /** Enables TLS with this CA. By default, the client uses TLS if the nodes of the run do. */
   readonly caFile?: string | undefined;
   readonly login?: Login | undefined;
 }
@@ -34,14 +34,14 @@ export function balancerOfRun(): string | undefined {
   return process.env[BALANCER_VARIABLE];
 }
 
-/** @throws KeyvalError as `connect` */
+/** Connects from the source address `host`. @throws KeyvalError in the same cases as `connect` */
 export async function connectFrom(
   host: string,
   endpoints: readonly string[],
   name: string,
   { leaseMs = LEASE_MS, timeoutMs = DEADLINE_MS, caFile = process.env.KEYVAL_TLS_CA, login }: Choices = {},
 ): Promise<Client> {
-  const renewal = 'main' as const; // the thread would call from another address, past the faults
+  const renewal = 'main' as const; // The renewal thread would connect from another address and bypass the faults.
   // The tool's own client observes the cluster, so it always connects directly.
   const balancer = host === TOOL_HOST ? undefined : balancerOfRun();
   const options = {

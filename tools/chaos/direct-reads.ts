@@ -12,18 +12,18 @@ import { bytes16, frame, hello, u8, u32 } from '../../test/helpers/bodies.ts';
 import { codeIn, describeReply, type ReceivedFrame, Wire } from '../hostile/wire.ts';
 import { type RunningLoops, startLoops } from '../load.ts';
 
-/** A value and its place in GOTK. */
+/** The offset of the value in a GOTK reply, and the first byte of a reply that has a value. */
 const VALUE_AT = 15;
 const HAS_VALUE = 1;
 const TIME_LEFT_MS = 10_000;
 const READ_EVERY_MS = 5;
 const WRITE_EVERY_MS = 10;
 
-/** How a read is asked for. */
+/** The consistency modes in which the keys are read. */
 export const readModes = ['strict', 'lease'] as const;
 export type ReadMode = (typeof readModes)[number];
 
-/** Keys whose values count up; what has been acknowledged of each. */
+/** Writes increasing numbers to a set of keys, and records the last acknowledged value of each. */
 export class CountingWrites {
   readonly keys: readonly string[];
   readonly acknowledged: Map<string, number> = new Map();
@@ -55,15 +55,15 @@ export class CountingWrites {
   }
 }
 
-/** A read and what came of it. */
+/** One read and its result. */
 export interface Read {
   readonly key: string;
   readonly mode: ReadMode;
-  /** Acknowledged when it was sent. */
+  /** The last value that had been acknowledged when the read was sent. */
   readonly least: number;
-  /** Sent while the node was paused. */
+  /** Whether the read was sent while the node was paused. */
   readonly isAcrossPause: boolean;
-  /** The value that came, or the code of another answer; null: nothing. */
+  /** The value that was returned, the code of any other reply, or null if there was no reply. */
   answer: number | string | null;
 }
 
@@ -71,17 +71,20 @@ export function isStale({ answer, least }: Read): boolean {
   return typeof answer === 'number' && answer < least;
 }
 
-/** One connection to one node; it reads all keys again and again. */
+/** Reads all keys repeatedly over one connection to one node. */
 export class DirectReader {
   readonly reads: Read[] = [];
-  /** Set while the node is paused. */
+  /** The scenario sets this while the node is paused. */
   isPaused = false;
   readonly #wire: Wire;
   readonly #writes: CountingWrites;
   readonly #keys: readonly string[];
   readonly #timer: NodeJS.Timeout;
 
-  /** `listen`: where the node itself listens. `routes`: it answers MOVD instead of forwarding. */
+  /**
+   * Connects to the node's own address, bypassing its relay. With `routes`, the node replies MOVD instead of
+   * forwarding.
+   */
   static async open(
     listen: string,
     writes: CountingWrites,
@@ -89,8 +92,8 @@ export class DirectReader {
     routes: boolean,
   ): Promise<DirectReader> {
     const wire = await Wire.connect(listen, { caFile: process.env.KEYVAL_TLS_CA });
-    const heard = await wire.request('HELO', 0, hello({ flags: routes ? HelloFlag.routes : 0, name: 'chaos reads' }));
-    if (heard?.opcode !== 'WLCM') throw new Error(`${listen} does not let the tool in: ${describeReply(heard)}`);
+    const reply = await wire.request('HELO', 0, hello({ flags: routes ? HelloFlag.routes : 0, name: 'chaos reads' }));
+    if (reply?.opcode !== 'WLCM') throw new Error(`${listen} does not let the tool in: ${describeReply(reply)}`);
     return new DirectReader(wire, writes, keys);
   }
 
@@ -98,11 +101,11 @@ export class DirectReader {
     this.#wire = wire;
     this.#writes = writes;
     this.#keys = keys;
-    wire.onFrame = (heard): void => this.#answered(heard);
+    wire.onFrame = (reply): void => this.#answered(reply);
     this.#timer = setInterval(() => this.#ask(), READ_EVERY_MS);
   }
 
-  /** Each key in its turn, alternately in either mode. The message id is the place among the reads. */
+  /** Sends the next read, cycling through the keys and modes. The message ID is the read's index in `reads`. */
   #ask(): void {
     const id = this.reads.length;
     const key = this.#keys[Math.floor(id / readModes.length) % this.#keys.length] as string;
@@ -113,12 +116,12 @@ export class DirectReader {
     this.#wire.send(frame('GETK', id, body));
   }
 
-  #answered(heard: ReceivedFrame): void {
-    const read = this.reads[heard.messageId];
+  #answered(reply: ReceivedFrame): void {
+    const read = this.reads[reply.messageId];
     if (read === undefined) return;
-    const hasValue = heard.body[0] === HAS_VALUE;
-    const value = hasValue ? Number(heard.body.toString('latin1', VALUE_AT)) : 0;
-    read.answer = heard.opcode === 'GOTK' ? value : codeIn(heard);
+    const hasValue = reply.body[0] === HAS_VALUE;
+    const value = hasValue ? Number(reply.body.toString('latin1', VALUE_AT)) : 0;
+    read.answer = reply.opcode === 'GOTK' ? value : codeIn(reply);
   }
 
   close(): void {

@@ -5,7 +5,9 @@
 import { dataKey } from '../loadgen/operations.ts';
 import { partitionOfKey } from './watch.ts';
 
-/** Indexes of `count` data keys, from `first` on, of which each partition has as many as the others or one more. */
+/**
+ * Returns `count` key indexes, starting at `first`. The numbers of keys in any two partitions differ by at most one.
+ */
 export function evenKeys(first: number, count: number, partitions: number): number[] {
   const each = Math.floor(count / partitions);
   const taken: number[] = new Array(partitions).fill(0);

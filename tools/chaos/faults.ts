@@ -16,46 +16,52 @@ export const faultKinds = [
 ] as const;
 export type FaultKind = (typeof faultKinds)[number];
 
-/** Which node it falls on. */
+/** The kind of node that a fault targets. */
 export type Aim = 'primary' | 'commander' | 'any';
 
 export interface Fault {
   readonly kind: FaultKind;
   readonly aim: Aim;
-  /** How long it lasts; of a kill: how long the node stays away. */
+  /** The duration of the fault. After a kill, the node stays down for this long. */
   readonly lastsMs: number;
-  /** A killed node comes back without its state directory; the first successor of a lost machine is lost, too. */
+  /**
+   * If true, a killed node restarts without its state directory, and the first replacement of a lost machine is lost
+   * too.
+   */
   readonly forgets: boolean;
-  /** Bytes of a partition are lost and its connections reset, or all comes later; a lost machine is removed at once. */
+  /**
+   * If true, a network partition drops bytes instead of delaying them, and a lost machine is removed from the cluster
+   * immediately.
+   */
   readonly loses: boolean;
-  /** Of a partition: to the node rather than from it. */
+  /** Whether a one-way partition blocks the traffic to the node instead of the traffic from it. */
   readonly inwards: boolean;
-  /** Of the others, how many it falls on, as a part of them: a partition from some, or from all. */
+  /** The fraction of the other nodes from which the node is cut off. */
   readonly share: number;
 }
 
 export interface FaultCounts {
   readonly kills: number;
-  /** Machines that are lost for good and replaced. */
+  /** The number of machines that are lost permanently and replaced. */
   readonly losses?: number;
   readonly pauses: number;
   readonly partitions: number;
-  /** Delays, clogs and resets, so many of each. */
+  /** The number of delays, and likewise of bandwidth limits and of connection resets. */
   readonly nuisances: number;
 }
 
-/** Longer and shorter than the lease and than what counts as death. */
+/** These ranges extend below and above both the lease and the failure detection timeout. */
 const PAUSE_MS = { min: 700, max: 5000 } as const;
 const CUT_MS = { min: 500, max: 4000 } as const;
 const AWAY_MS = { min: 300, max: 3000 } as const;
 const NUISANCE_MS = { min: 1000, max: 3000 } as const;
 
-/** Of the kills, the commander's, and those of any node whatever it leads. */
+/** The fractions of the kills that target the commander, that target any node, and that delete the state directory. */
 const COMMANDER_SHARE = 0.35;
 const ANY_SHARE = 0.1;
 const FORGET_SHARE = 0.3;
 
-/** All faults of a run, in the order that the random numbers give. */
+/** Returns all faults of a run, in random order. */
 export function planFaults({ kills, losses = 0, pauses, partitions, nuisances }: FaultCounts, random: Prng): Fault[] {
   const faults = [
     ...times(kills, () => kill(random)),
@@ -77,7 +83,7 @@ function kill(random: Prng): Fault {
 }
 
 function partition(index: number, random: Prng): Fault {
-  // Clients notice only if they want something of the node.
+  // This fault targets a primary, because clients do not notice when another node is unreachable.
   if (index % 5 === 4) return { ...fault(random, 'clients cut off', CUT_MS), aim: 'primary' };
   return fault(random, index % 2 === 0 ? 'full partition' : 'one-way partition', CUT_MS);
 }
@@ -99,7 +105,7 @@ function times<T>(count: number, make: (index: number) => T): T[] {
   return Array.from({ length: count }, (_, index) => make(index));
 }
 
-/** Fisher and Yates. */
+/** Returns a shuffled copy, using the Fisher-Yates algorithm. */
 export function shuffled<T>(items: readonly T[], random: Prng): T[] {
   const result = [...items];
   for (let at = result.length - 1; at > 0; at -= 1) {

@@ -13,30 +13,30 @@ import { Pacer } from '../loadgen/pacer.ts';
 import { RecordedRequests } from '../loadgen/recorded-requests.ts';
 import { Values } from '../loadgen/values.ts';
 import { LEASE_MS } from './client.ts';
-import { insist } from './insist.ts';
+import { retryUntil } from './insist.ts';
 import type { Watch } from './watch.ts';
 
-/** No deletes: what stays unknown of them costs the judge most. */
+/** The mix has no deletes, because a delete with an unknown outcome is the most expensive case for the checker. */
 const MIX = 'get=45,put=25,cas=10,incr=10,lock=5,trylock=5';
 const VALUE_BYTES = 32;
 const NS_PER_SECOND = 1e9;
 const NS_PER_MS = 1e6;
 
-/** A key is read again and again for so long at the end, which is longer than any fault lasts. */
+/** The final read of a key is retried for this long, which exceeds the duration of any fault. */
 const READ_MS_MAX = 60_000;
 const READ_AGAIN_MS = 100;
 
 export interface GenerationOptions {
-  /** From 0 on. */
+  /** The number of the generation, starting at 0. */
   readonly index: number;
   readonly clients: readonly Client[];
   readonly loopsPerClient: number;
-  /** Indexes of its keys. */
+  /** The indexes of the generation's keys. */
   readonly keys: readonly number[];
-  /** Operations a second. */
+  /** The number of operations per second. */
   readonly rate: number;
   readonly seed: number;
-  /** Its file. */
+  /** The path of the history file. */
   readonly history: string;
   readonly watch: Watch;
 }
@@ -56,7 +56,10 @@ export class Generation {
     this.#stopped = true;
   }
 
-  /** Runs until it is stopped and all is answered; then reads every key. Gives how many could not be read. */
+  /**
+   * Runs until it is stopped and all requests have completed, and then reads every key. Returns the number of
+   * unreadable keys.
+   */
   async run(): Promise<number> {
     const { keys, clients, loopsPerClient } = this.#options;
     const revisions = new BigUint64Array(1 + Math.max(...keys));
@@ -109,12 +112,15 @@ export class Generation {
     return new RecordedRequests({ client, history: this.#history, owner, valueBytes: VALUE_BYTES });
   }
 
-  /** Not counted among the load's requests, but in the history: what was acknowledged and is gone, the judge misses. */
+  /**
+   * Reads every key, so that the checker detects lost writes. These reads are in the history, but not in the
+   * statistics.
+   */
   async #readAll(): Promise<number> {
     const requests = this.#recorded(this.#options.clients[0] as Client, 'end');
     const untilMs = performance.now() + READ_MS_MAX;
     const isRead = (read: () => Promise<unknown>): Promise<true | null> =>
-      insist(() => read().then(() => true as const), untilMs, READ_AGAIN_MS);
+      retryUntil(() => read().then(() => true as const), untilMs, READ_AGAIN_MS);
     const reads = this.#options.keys.flatMap((key) => [
       isRead(() => requests.get(dataKey(key))),
       isRead(() => requests.get(numberKey(key))),

@@ -14,17 +14,17 @@ export const TOOL_HOST: string = `127.0.3.${FIRST}`;
 export const BALANCER_HOST: string = `127.0.4.${FIRST}`;
 
 export interface NodeHosts {
-  /** Where it listens and calls from. */
+  /** The host on which the node listens and from which it connects. */
   readonly host: string;
-  /** The same with the port. */
+  /** The listen address, as `host:port`. */
   readonly listen: string;
-  /** Its relay: its name in the cluster. */
+  /** The address of the node's relay, which is also the node's name in the cluster. */
   readonly address: string;
 }
 
 export interface Hosts {
   readonly nodes: readonly NodeHosts[];
-  /** For machines that come later. */
+  /** The addresses for nodes that join later. */
   readonly spares: readonly NodeHosts[];
   readonly clients: readonly string[];
   readonly tool: string;

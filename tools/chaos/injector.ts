@@ -12,37 +12,37 @@ import { Replacements } from './replacements.ts';
 import type { Scene } from './scene.ts';
 import { partitionsOf, type WhoIsWho } from './who-is-who.ts';
 
-/** What a fault was and what came of it. */
+/** Describes an injected fault and its effects. */
 export interface Incident {
   readonly kind: FaultKind;
-  /** The node it fell on. */
+  /** The address of the affected node. */
   readonly node: string;
-  /** Partitions that the node was primary of. */
+  /** The number of partitions whose primary the node was. */
   readonly primaryOf: number;
   readonly hitCommander: boolean;
   readonly forgot: boolean;
   /**
-   * Of each partition whose primary was killed: ms from the kill to the first success of a request sent after it, Infinity
-   * if there was none. Empty for other faults.
+   * For each partition whose primary was killed, the time from the kill to the first success of a request sent after
+   * it, or Infinity if there was none. It is empty for other faults.
    */
   readonly failoversMs: readonly number[];
-  /** Longest time that any partition did not answer, from the fault until the cluster was whole again. */
+  /** The longest time for which any partition did not reply, between the fault and the full recovery. */
   readonly longestGapMs: number;
-  /** Where that was, and when it ended, counted from the fault. */
+  /** The partition with that gap, and the time from the fault to the end of the gap. */
   readonly longestGapAt: { readonly partition: number; readonly endMs: number };
-  /** Requests of unknown outcome meanwhile. */
+  /** The number of requests with an unknown outcome during the incident. */
   readonly unknown: number;
-  /** What the cluster had not got over when the time for it was up; null: it had. */
-  readonly obstacle: string | null;
+  /** The reason why the cluster did not recover in time, or null if it did. */
+  readonly blocker: string | null;
 }
 
 const NS_PER_MS = 1e6;
 const NO_GAP = { partition: 0, ns: 0, endNs: 0 } as const;
-/** The new primary has to answer within this. */
+/** The new primary must reply within this time. */
 const FAILOVER_MS_MAX = 15_000;
-/** Every replica has to be in sync again within this. */
+/** Every replica must be in sync again within this time. */
 const RECOVERY_MS_MAX = 45_000;
-/** A link with a delay, and one with a clog. */
+/** The settings of the faults `delay` and `clog`, which is a bandwidth limit. */
 const DELAY = { delayMs: 40, jitterMs: 80 } as const;
 const CLOG = { bytesPerSecond: 30_000 } as const;
 
@@ -57,15 +57,18 @@ export class Injector {
     this.#replacements = new Replacements(scene, RECOVERY_MS_MAX);
   }
 
-  /** The cluster must be whole: what one fault did is not mixed with what the next one does. */
-  async bring(fault: Fault): Promise<Incident> {
+  /**
+   * Injects a fault and waits for recovery. The cluster must be healthy first, so that the effects of two faults do not
+   * mix.
+   */
+  async inject(fault: Fault): Promise<Incident> {
     const { load } = this.#scene;
     const before = await this.#scene.whoIsWho();
     const node = this.#target(fault, before);
     const led = partitionsOf(before, node.address);
     const unknownBefore = load.sightings.totals.unknown;
     const failoversMs = await this.#carryOut(fault, node, led);
-    const obstacle = (await this.#comesBack(fault, node)) ?? (await this.#scene.untilHealthy(RECOVERY_MS_MAX));
+    const blocker = (await this.#restore(fault, node)) ?? (await this.#scene.untilHealthy(RECOVERY_MS_MAX));
     return {
       kind: fault.kind,
       node: node.address,
@@ -75,7 +78,7 @@ export class Injector {
       failoversMs,
       ...this.#longestGap(),
       unknown: load.sightings.totals.unknown - unknownBefore,
-      obstacle,
+      blocker,
     };
   }
 
@@ -83,7 +86,7 @@ export class Injector {
     const up = this.#scene.cluster.up;
     const commander = up.find(({ address }) => address === now.commander);
     if (aim === 'commander' && commander !== undefined) return commander;
-    // The commander has kills of its own.
+    // The commander is excluded here, because other faults target it.
     const leading = up.filter((node) => node !== commander && partitionsOf(now, node.address).length > 0);
     const among = aim === 'primary' && leading.length > 0 ? leading : up;
     return among[this.#random.below(among.length)] as ClusterNode;
@@ -121,8 +124,8 @@ export class Injector {
     return failovers.map((ns) => ns / NS_PER_MS);
   }
 
-  /** A killed node is started again, a lost one replaced; gives what is wrong with that. */
-  async #comesBack(fault: Fault, node: ClusterNode): Promise<string | null> {
+  /** Restarts a killed node or replaces a lost one. Returns the problem if that fails. */
+  async #restore(fault: Fault, node: ClusterNode): Promise<string | null> {
     if (node.isUp) return null;
     if (fault.kind === 'loss of a machine') return this.#replacements.replace(node, fault);
     node.launch({ forget: fault.forgets });
@@ -158,7 +161,7 @@ export class Injector {
     else await Promise.all(others.map((other) => relays.set(host, other, { cut })));
   }
 
-  /** At least one. */
+  /** Returns a random share of the hosts, but at least one. */
   #some(hosts: readonly string[], share: number): string[] {
     return shuffled(hosts, this.#random).slice(0, Math.max(1, Math.round(hosts.length * share)));
   }

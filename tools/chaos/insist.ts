@@ -2,8 +2,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { KeyvalError } from '../../src/index.ts';
 
-/** Until it succeeds, with `againMs` between the attempts; null when it does not by `untilMs`, of `performance.now`. */
-export async function insist<T>(send: () => Promise<T>, untilMs: number, againMs: number): Promise<T | null> {
+/** Retries `send` every `againMs` after a KeyvalError. Returns null once `performance.now()` has passed `untilMs`. */
+export async function retryUntil<T>(send: () => Promise<T>, untilMs: number, againMs: number): Promise<T | null> {
   for (;;) {
     try {
       return await send();

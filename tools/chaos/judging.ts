@@ -13,11 +13,11 @@ const OUTPUT_BYTES_MAX: number = 64 * 1024 * 1024;
 export interface Judgement {
   readonly history: string;
   readonly verdict: 'linearizable' | 'violation' | 'undecided';
-  /** One line for each broken key, or one that nothing is known. */
+  /** One line for each key with a violation, and another line if the check was undecided. */
   readonly violations: readonly string[];
 }
 
-/** @throws Error when the judge itself fails */
+/** Checks each history file. @throws Error if the checker itself fails */
 export async function judgeHistories(histories: readonly string[]): Promise<Judgement[]> {
   const judgements: Judgement[] = [];
   for (const history of histories) judgements.push(await judgeOne(history));
@@ -43,7 +43,7 @@ function run(history: string): Promise<string> {
       args,
       { maxBuffer: OUTPUT_BYTES_MAX, timeout: JUDGE_MS_MAX },
       (error, stdout, stderr) => {
-        // It ends with another code than 0 for a violation too, and says so on standard output.
+        // The checker also exits with a non-zero code for a violation, but then it prints its verdict.
         if (stdout.startsWith('{')) resolve(stdout);
         else reject(new Error(`the judge cannot judge ${history}: ${stderr || error?.message}`));
       },

@@ -12,36 +12,36 @@ import { Generation } from './generation.ts';
 import { Sightings } from './sightings.ts';
 import { type Figures, Watch } from './watch.ts';
 
-/** So long the load stays with the same keys. */
+/** The workload switches to new keys after this time. */
 const GENERATION_MS = 30_000;
 
 export interface LoadTask {
   readonly endpoints: readonly string[];
-  /** Where its clients call from: one client each. */
+  /** The source addresses, one for each client. */
   readonly hosts: readonly string[];
   readonly sightings: SharedArrayBuffer;
   /** `process.hrtime.bigint()` at the beginning of the run. */
   readonly originNs: bigint;
   readonly keys: number;
-  /** Indexes of its keys begin here: another load of the same cluster has others. */
+  /** The first key index. Two workloads on the same cluster must use different ranges. */
   readonly firstKey?: number | undefined;
   readonly rate: number;
   readonly seed: number;
-  /** All loops together: what may wait at once. */
+  /** The total number of loops, which limits the operations in flight. */
   readonly loops: number;
-  /** Histories are FILE-1, FILE-2, … */
+  /** The base name of the history files, to which -1, -2 and so on are appended. */
   readonly history: string;
-  /** The deadline of a request, where it is not as usual. */
+  /** The timeout of a request, if it differs from the default. */
   readonly timeoutMs?: number | undefined;
-  /** The clients speak TLS, and trust this authority. */
+  /** If set, the clients use TLS and trust this CA. */
   readonly caFile?: string | undefined;
   readonly login?: Login | undefined;
 }
 
-/** What is left to judge of the load since it began. */
+/** What the workload has recorded since `begin`. */
 export interface Recorded {
   readonly histories: readonly string[];
-  /** Keys that could not be read at the end. */
+  /** The number of keys that could not be read at the end. */
   readonly unread: number;
 }
 
@@ -68,7 +68,7 @@ export class LoadThread {
     this.#timer = setInterval(() => this.#next(), GENERATION_MS);
   }
 
-  /** The one before ends beside the next. */
+  /** Starts the next generation, while the previous one finishes concurrently. */
   #next(): void {
     const { keys, rate, seed, loops } = this.#task;
     this.#generations += 1;
@@ -90,12 +90,14 @@ export class LoadThread {
     this.#running.push(this.#generation.run());
   }
 
-  /** Since the last call. */
+  /** Returns the statistics since the previous call. */
   figures(): Figures {
     return this.#watch.figures();
   }
 
-  /** Stops, waits for what is under way and reads all keys; it may begin again. */
+  /**
+   * Stops the workload, waits for the requests in flight and reads all keys. `begin` may be called again afterwards.
+   */
   async rest(): Promise<Recorded> {
     clearInterval(this.#timer);
     this.#generation?.stop();

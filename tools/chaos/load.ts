@@ -12,7 +12,7 @@ export interface LoadEnd extends Recorded, Pick<Figures, 'errors'> {
 
 export class Load implements AsyncDisposable {
   readonly sightings: Sightings;
-  /** The clock of sightings and histories. */
+  /** The clock that `sightings` and the histories use. */
   readonly nowNs: () => number;
   readonly #thread: Thread<LoadThread>;
   #begunMs = 0;
@@ -32,7 +32,7 @@ export class Load implements AsyncDisposable {
     this.nowNs = nowNs;
   }
 
-  /** Rejects when the thread ends by an error. */
+  /** Rejects if the worker thread fails. */
   get broken(): Promise<never> {
     return this.#thread.broken;
   }
@@ -42,17 +42,17 @@ export class Load implements AsyncDisposable {
     return this.#thread.calls.begin();
   }
 
-  /** Since the last call. */
+  /** Returns the statistics since the previous call. */
   figures(): Promise<Figures> {
     return this.#thread.calls.figures();
   }
 
-  /** Stops it, waits for what is under way and reads all keys. */
+  /** Stops the workload, waits for the requests in flight and reads all keys. */
   rest(): Promise<Recorded> {
     return this.#thread.calls.rest();
   }
 
-  /** The same, for good. */
+  /** Like `rest`, but also closes the clients and returns the totals of the run. */
   async end(): Promise<LoadEnd> {
     const seconds = (performance.now() - this.#begunMs) / 1000;
     const { totals } = this.sightings;
@@ -62,7 +62,7 @@ export class Load implements AsyncDisposable {
     return { ...recorded, errors, totals, seconds };
   }
 
-  /** At once. */
+  /** Terminates the worker thread immediately. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#thread[Symbol.asyncDispose]();
   }

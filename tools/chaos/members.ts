@@ -33,8 +33,12 @@ export function untilRemoved(client: Client, address: string, isLost: boolean, w
   });
 }
 
-/** Until all copies lie where they are to, on each of `addresses` and nowhere else. */
-export function untilKeptBy(client: Client, addresses: readonly string[], waitMs: number): Promise<string | null> {
+/** Waits until every partition is in sync on its target nodes, and exactly the nodes at `addresses` hold replicas. */
+export function untilReplicatedOn(
+  client: Client,
+  addresses: readonly string[],
+  waitMs: number,
+): Promise<string | null> {
   const nameOf = (some: readonly string[]): string => [...new Set(some)].sort().join(', ');
   return untilUnblocked(waitMs, async () => {
     const partitions = await client.admin().partitions();

@@ -36,7 +36,7 @@ export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly user: boolean;
   readonly seed: number;
   readonly port: number;
-  /** Null: as long as nothing is wrong with them, histories are not kept. */
+  /** The base name of the history files. If it is null, the histories are deleted after a successful run. */
   readonly history: string | null;
   readonly tls: boolean;
   readonly balancer: boolean;

@@ -10,18 +10,18 @@ import { createServer, connect as dial, type Server, type Socket } from 'node:ne
 import { Tamperer, type Tampering } from './tampering.ts';
 
 /**
- * What happens to the bytes of a lane. `hold`: they wait, with the connection's end among them, as behind a network that
- * retransmits; `drop`: they are gone, and the connection is reset when the lane opens again.
+ * What happens to the bytes of a lane. With `hold`, they and the end of the stream are delayed, as on a network that
+ * retransmits. With `drop`, they are discarded, and the connection is reset when the lane reopens.
  */
 export type Cut = 'open' | 'hold' | 'drop';
 
 /** One direction between two hosts. */
 export class Lane {
   cut: Cut = 'open';
-  /** Each chunk comes so much later, and up to `jitterMs` more; order stays. */
+  /** Each chunk is delayed by `delayMs` plus up to `jitterMs`. The order is preserved. */
   delayMs = 0;
   jitterMs = 0;
-  /** A clog: so little passes. */
+  /** The bandwidth limit. */
   bytesPerSecond: number = Number.POSITIVE_INFINITY;
 
   get isPlain(): boolean {
@@ -38,7 +38,7 @@ export interface LaneFaults {
 
 export const NO_FAULTS: LaneFaults = { cut: 'open', delayMs: 0, jitterMs: 0, bytesPerSecond: Number.POSITIVE_INFINITY };
 
-/** Bytes of one direction of one connection that wait here; the sender is not read while there are more. */
+/** The relay stops reading from a sender while more than this many of its bytes are queued. */
 const WAITING_BYTES_MAX: number = 4 * 1024 * 1024;
 
 export interface RelayAddress {
@@ -53,7 +53,7 @@ export class RelayNetwork {
   readonly #lanes: Map<string, Lane> = new Map();
   readonly #servers: Server[] = [];
   readonly #connections: Set<RelayedConnection> = new Set();
-  /** Hosts of the nodes, whose links are tampered with; empty: none are. */
+  /** The hosts of the nodes whose peer connections may be tampered with. */
   readonly #tampered: readonly string[];
   readonly #tamperer: Tamperer = new Tamperer();
 
@@ -61,7 +61,7 @@ export class RelayNetwork {
     this.#tampered = tampered;
   }
 
-  /** @throws Error when an address is in use */
+  /** Resolves when all relays listen. @throws Error if an address is in use */
   static async start(relays: readonly RelayAddress[], tampers = false): Promise<RelayNetwork> {
     const network = new RelayNetwork(
       tampers ? relays.flatMap(({ target }) => target).map((target) => parse(target).host) : [],
@@ -108,13 +108,13 @@ export class RelayNetwork {
     return lane;
   }
 
-  /** From now on, for all that passes from `from` to `to`; what is not named stays. */
+  /** Sets the faults of the traffic from `from` to `to`. Omitted settings keep their values. */
   set(from: string, to: string, faults: LaneFaults): void {
     Object.assign(this.#lane(from, to), faults);
     for (const connection of this.#connections) connection.laneChanged();
   }
 
-  /** Both directions between `host` and each of the others. */
+  /** Sets the faults in both directions between `host` and each of the others. */
   between(host: string, others: readonly string[], faults: LaneFaults): void {
     for (const other of others) {
       this.set(host, other, faults);
@@ -122,13 +122,13 @@ export class RelayNetwork {
     }
   }
 
-  /** No faults anywhere. */
+  /** Removes all faults. */
   heal(): void {
     for (const lane of this.#lanes.values()) Object.assign(lane, new Lane());
     for (const connection of this.#connections) connection.laneChanged();
   }
 
-  /** Resets all connections between `host` and the others, whoever called; gives their number. */
+  /** Resets all connections between `host` and the others, whichever side dialled, and returns their number. */
   reset(host: string, others: readonly string[]): number {
     const lanes = others.flatMap((other) => [this.#lane(host, other), this.#lane(other, host)]);
     const hit = [...this.#connections].filter(({ there }) => lanes.includes(there));
@@ -136,7 +136,10 @@ export class RelayNetwork {
     return hit.length;
   }
 
-  /** From now on, with the frames of links; null: nothing more. Gives how many were tampered with since the last call. */
+  /**
+   * Sets how frames between nodes are tampered with, or ends it for null. Returns the number of frames affected since
+   * the previous call.
+   */
   tamper(mode: Tampering | null): number {
     const { tampered } = this.#tamperer;
     Object.assign(this.#tamperer, { mode, tampered: 0 });
@@ -153,11 +156,11 @@ export class RelayNetwork {
   }
 }
 
-/** Gives what goes on instead of a chunk. */
+/** Returns the bytes to forward in place of a chunk. */
 type Change = (chunk: Buffer) => Buffer;
 const same: Change = (chunk) => chunk;
 
-/** A caller's connection and the one to the node, and what passes between them. */
+/** Joins a caller's connection to the relay's connection to the node. */
 class RelayedConnection {
   readonly there: Lane;
   readonly #sockets: readonly [Socket, Socket];
@@ -184,14 +187,14 @@ class RelayedConnection {
     node.on('close', () => this.#closed(1));
   }
 
-  /** One side is gone: the other hears of it behind the bytes under way, and not while its lane is cut. */
+  /** Forwards a close to the other side, after the queued bytes and only while the lane is open. */
   #closed(side: 0 | 1): void {
     this.#directions[side].finish('reset');
     if (this.#sockets.every(({ destroyed }) => destroyed)) this.#forget();
   }
 
   laneChanged(): void {
-    if (this.#directions.some(({ isSpoilt }) => isSpoilt)) this.reset();
+    if (this.#directions.some(({ isCorrupt }) => isCorrupt)) this.reset();
     else for (const direction of this.#directions) direction.pump();
   }
 
@@ -212,7 +215,7 @@ class RelayedConnection {
 type End = 'finish' | 'reset';
 
 interface Waiting {
-  /** What goes on, or how the stream ends. */
+  /** The bytes to forward, or the way in which the stream ends. */
   readonly item: Buffer | End;
   readonly dueMs: number;
 }
@@ -222,10 +225,10 @@ class Direction {
   readonly #from: Socket;
   readonly #to: Socket;
   readonly #lane: Lane;
-  /** In order; due times never fall. */
+  /** The queue of chunks. Their due times never decrease. */
   readonly #waiting: Waiting[] = [];
   #waitingBytes = 0;
-  /** A clog lets the next chunk pass then. */
+  /** The time at which the bandwidth limit lets the next chunk pass. */
   #freeAtMs = 0;
   #timer: NodeJS.Timeout | null = null;
   #lost = false;
@@ -240,8 +243,8 @@ class Direction {
     to.on('drain', () => this.#readOn());
   }
 
-  /** Something of it was dropped, and its lane is open again: what follows would make no sense. */
-  get isSpoilt(): boolean {
+  /** True if bytes were dropped and the lane has reopened. The rest of the stream would be corrupt. */
+  get isCorrupt(): boolean {
     return this.#lost && this.#lane.cut !== 'drop';
   }
 
@@ -272,7 +275,7 @@ class Direction {
     this.pump();
   }
 
-  /** Sends on all that is due. */
+  /** Forwards all chunks that are due. */
   pump(): void {
     if (this.#timer !== null) clearTimeout(this.#timer);
     this.#timer = null;

@@ -6,13 +6,13 @@
 import type { ClusterNode } from '../cluster/cluster-node.ts';
 import type { Fault } from './faults.ts';
 import type { NodeHosts } from './hosts.ts';
-import { untilKeptBy, untilMember, untilRemoved } from './members.ts';
+import { untilMember, untilRemoved, untilReplicatedOn } from './members.ts';
 import type { Scene } from './scene.ts';
 
 export class Replacements {
   readonly #scene: Scene;
   readonly #spares: NodeHosts[];
-  /** For each step. */
+  /** The timeout of each step. */
   readonly #waitMs: number;
 
   constructor(scene: Scene, waitMs: number) {
@@ -21,7 +21,10 @@ export class Replacements {
     this.#waitMs = waitMs;
   }
 
-  /** Gives what did not come about, or null. The lost member is removed at once, or when the cluster has healed by itself. */
+  /**
+   * Replaces a lost node, and returns the blocking reason of a step that timed out, or null. The lost member is removed
+   * either first, or after the cluster has healed by itself.
+   */
   async replace(lost: ClusterNode, { loses: isRemovedAtOnce, forgets: losesSuccessor }: Fault): Promise<string | null> {
     await this.#scene.cluster.lose(lost);
     return (
@@ -36,18 +39,18 @@ export class Replacements {
     return this.#scene.cluster.add(this.#spares.shift() as NodeHosts);
   }
 
-  /** As soon as it is a member, which is when it is being filled. */
+  /** Adds a node and loses it as soon as it is a member, while it is still receiving its replicas. */
   async #addAndLose(): Promise<string | null> {
     const node = this.#add();
-    const obstacle = await untilMember(this.#scene.client, node.address, this.#waitMs);
+    const blocker = await untilMember(this.#scene.client, node.address, this.#waitMs);
     await this.#scene.cluster.lose(node);
-    return obstacle ?? this.#remove(node);
+    return blocker ?? this.#remove(node);
   }
 
   async #addAndFill(): Promise<string | null> {
     const { client, cluster } = this.#scene;
     const node = this.#add();
-    return (await node.untilReady()) ?? untilKeptBy(client, cluster.endpoints, this.#waitMs);
+    return (await node.untilReady()) ?? untilReplicatedOn(client, cluster.endpoints, this.#waitMs);
   }
 
   #remove({ address }: ClusterNode): Promise<string | null> {

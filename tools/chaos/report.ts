@@ -7,14 +7,14 @@ import type { Judgement } from './judging.ts';
 import type { LoadEnd } from './load.ts';
 import type { Recorded } from './load-thread.ts';
 
-/** Of all requests, at most this part may end without anybody knowing. */
+/** At most this fraction of the requests may have an unknown outcome. */
 export const UNKNOWN_SHARE_MAX = 0.05;
 
-/** What a scenario has to say. */
+/** The result of a scenario. */
 export interface Outcome {
   readonly title: string;
   readonly text: string;
-  /** All that did not hold; empty: it passed. */
+  /** The failed checks. The scenario has passed if this is empty. */
   readonly failures: readonly string[];
 }
 
@@ -23,7 +23,7 @@ export interface FaultsReport {
   readonly incidents: readonly Incident[];
   readonly end: LoadEnd;
   readonly judgements: readonly Judgement[];
-  /** Lines of the nodes' logs that speak of a bug. */
+  /** The lines of the nodes' logs that indicate a bug. */
   readonly complaints: readonly string[];
 }
 
@@ -39,21 +39,26 @@ export function faultsOutcome({ planned, incidents, end, judgements, complaints 
   return { title: `faults: ${incidents.length} of ${planned}`, text: blocks.join('\n\n'), failures };
 }
 
-/** Requests that ended in either of three ways. */
+/** Returns the number of completed requests, whatever their outcome. */
 export function requestsOf({ totals }: LoadEnd): number {
   return totals.succeeded + totals.refused + totals.unknown;
 }
 
-/** Faults for which no time was left say nothing of the cluster: each that came had its own time to be got over. */
+/**
+ * Lists the faults from which the cluster did not recover. Faults that were skipped for lack of time are not failures,
+ * unless all were.
+ */
 export function incidentFailures(planned: number, incidents: readonly Incident[]): string[] {
-  const stuck = incidents.filter(({ obstacle }) => obstacle !== null);
+  const stuck = incidents.filter(({ blocker }) => blocker !== null);
   return [
     ...(planned > 0 && incidents.length === 0 ? [`none of ${count(planned, 'fault')} came`] : []),
-    ...stuck.map(({ kind, node, obstacle }) => `not whole in time after a ${kind} at ${node}: ${obstacle}`),
+    ...stuck.map(({ kind, node, blocker }) => `not recovered in time after a ${kind} at ${node}: ${blocker}`),
   ];
 }
 
-/** What was acknowledged and is gone is among what the judge finds: all keys are read at the end. */
+/**
+ * Lists unreadable keys and violations. A lost write is a violation, because the history ends with a read of every key.
+ */
 export function loadFailures({ unread }: Pick<Recorded, 'unread'>, judgements: readonly Judgement[]): string[] {
   return [
     ...(unread > 0 ? [`${count(unread, 'key')} could not be read at the end`] : []),
@@ -61,9 +66,9 @@ export function loadFailures({ unread }: Pick<Recorded, 'unread'>, judgements: r
   ];
 }
 
-/** One row for each kind that came. */
+/** Formats one row for each kind of fault that occurred. */
 function kindTable(incidents: readonly Incident[]): string {
-  const heads = 'fault,count,hit a primary,the commander,gap p50 ms,longest ms,unknown,not whole'.split(',');
+  const heads = 'fault,count,hit a primary,the commander,gap p50 ms,longest ms,unknown,not recovered'.split(',');
   const rows = faultKinds.flatMap((kind) => {
     const those = incidents.filter((incident) => incident.kind === kind);
     if (those.length === 0) return [];
@@ -76,14 +81,14 @@ function kindTable(incidents: readonly Incident[]): string {
       milliseconds(gaps.p50),
       milliseconds(gaps.max),
       rounded(those.reduce((sum, { unknown }) => sum + unknown, 0)),
-      number(({ obstacle }) => obstacle !== null),
+      number(({ blocker }) => blocker !== null),
     ];
     return [[kind, ...cells]];
   });
   return tableText(heads, rows);
 }
 
-/** Kills of primaries, without the commander's and with them: all partitions, and of each kill the one that took longest. */
+/** Formats the failover times, separately for kills that did and did not hit the commander. */
 function failoverTable(incidents: readonly Incident[]): string {
   const heads = ['killed', 'kills', 'failovers', 'p50 ms', 'p99 ms', 'slowest: p50', 'p99', 'max'];
   const rows = [false, true].map((commander) => {

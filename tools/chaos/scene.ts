@@ -15,42 +15,42 @@ import { type Hosts, hostsOf } from './hosts.ts';
 import { Load } from './load.ts';
 import type { ChaosOptions } from './options.ts';
 import type { RelayNetwork } from './relay.ts';
-import { obstacleIn, viewsOf, type WhoIsWho, whoIsWho } from './who-is-who.ts';
+import { findBlocker, viewsOf, type WhoIsWho, whoIsWho } from './who-is-who.ts';
 
-/** Few enough that the load visits each several times in the time that a failover takes. */
+/** With this few partitions, the workload visits each of them several times during a failover. */
 export const PARTITIONS = 64;
 
-/** Clients of the load, each with an address and a session of its own. */
+/** The number of workload clients. Each has its own address and session. */
 const CLIENTS = 4;
 const START_MS_MAX = 60_000;
-const TELL_MS = 10_000;
+const PROGRESS_MS = 10_000;
 
 export type Say = (text: string) => void;
 
-/** What every scenario is given. */
+/** The input of a scenario. */
 export interface Course {
   readonly options: ChaosOptions;
-  /** Of this run: logs, state directories, histories. */
+  /** The folder for this run's logs, state directories and histories. */
   readonly folder: string;
   readonly say: Say;
-  /** Ends the run early; what there is so far is reported. */
+  /** Ends the run early. The scenario then reports the results so far. */
   readonly stop: AbortSignal;
 }
 
 export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rate' | 'keys' | 'loops' | 'seed'> {
   readonly folder: string;
-  /** Machines that will be lost: each may need two new ones. */
+  /** The number of machines that will be lost. Each may need two spare addresses. */
   readonly losses?: number;
   readonly nodeArgs?: readonly string[];
-  /** No locks of a former cluster are waited for. */
+  /** Whether the nodes run with `--new`, and so do not wait for the leases of a previous cluster. */
   readonly isNew?: boolean;
-  /** Programs of the scenario's own, each with an address to call from. */
+  /** The number of additional clients that the scenario starts. Each gets its own source address. */
   readonly programs?: number;
-  /** The relays can tamper with frames. */
+  /** Whether the relays can modify the frames between nodes. */
   readonly tampers?: boolean;
-  /** The histories' name, without the number; null: in the folder. */
+  /** The base name of the history files. By default, they are written to `folder`. */
   readonly history?: string | null;
-  /** See NodeSettings and LoadTask. */
+  /** `NodeSettings` and `LoadTask` describe the next three options. */
   readonly entry?: string;
   readonly ownArgs?: ((directory: string) => readonly string[]) | undefined;
   readonly firstKey?: number;
@@ -58,7 +58,7 @@ export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rat
   readonly login?: Login | undefined;
 }
 
-/** All of the scene ends with `play`, however that ends. */
+/** Starts a scene and runs `play` in it. The scene is stopped afterwards, even if `play` throws. */
 export async function withScene<T>(
   { options, folder, say }: Course,
   play: (scene: Scene) => Promise<T>,
@@ -77,7 +77,7 @@ export class Scene implements AsyncDisposable {
   readonly load: Load;
   readonly #started: AsyncDisposableStack;
 
-  /** Resolves when all nodes serve and the clients are connected. @throws Error saying what does not start */
+  /** Resolves when all nodes serve and the clients are connected. @throws Error if a part does not start */
   static async start({ ownArgs, ...options }: SceneOptions): Promise<Scene> {
     const { folder, nodeArgs = [], isNew, programs = 0, tampers = false, entry, history } = options;
     const hosts = hostsOf(options.nodes, CLIENTS + programs, options.port, 2 * (options.losses ?? 0));
@@ -100,10 +100,10 @@ export class Scene implements AsyncDisposable {
     const load = started.use(await Load.start({ ...task, history: history ?? join(folder, 'history') }, PARTITIONS));
     const parts = { hosts, relays: relays.calls, cluster, client, load };
     const scene = new Scene(parts, started.move());
-    const obstacle = await scene.untilHealthy(START_MS_MAX);
-    if (obstacle === null) return scene;
+    const blocker = await scene.untilHealthy(START_MS_MAX);
+    if (blocker === null) return scene;
     await scene[Symbol.asyncDispose]();
-    throw new Error(`the cluster does not get whole: ${obstacle}`);
+    throw new Error(`the cluster did not become healthy: ${blocker}`);
   }
 
   private constructor(
@@ -118,12 +118,12 @@ export class Scene implements AsyncDisposable {
     this.#started = started;
   }
 
-  /** What clients know the nodes by. */
+  /** The addresses that clients dial, which are those of the relays. */
   get endpoints(): readonly string[] {
     return this.hosts.nodes.map(({ address }) => address);
   }
 
-  /** Where programs of the scenario's own call from: they are clients like those of the load. */
+  /** The source addresses for the scenario's additional clients. */
   get programHosts(): readonly string[] {
     return this.hosts.clients.slice(CLIENTS);
   }
@@ -134,7 +134,7 @@ export class Scene implements AsyncDisposable {
 
   /** Returns null as soon as all replicas are in sync, or the blocking reason after `timeoutMs`. */
   untilHealthy(timeoutMs: number): Promise<string | null> {
-    const read = async (): Promise<string | null> => obstacleIn(await viewsOf(this.client), this.cluster.nodes.length);
+    const read = async (): Promise<string | null> => findBlocker(await viewsOf(this.client), this.cluster.nodes.length);
     return poll(read, (blocker) => blocker === null, { timeoutMs, intervalMs: 200 });
   }
 
@@ -143,25 +143,27 @@ export class Scene implements AsyncDisposable {
     return (await node.untilReady()) ?? (await this.untilHealthy(timeoutMs));
   }
 
-  /** Waits until each of the partitions has answered a request sent after the mark, but not for ever. */
+  /** Waits until each partition has replied to a request sent after the time mark, for at most `waitMs`. */
   async untilSeen(partitions: readonly number[], waitMs: number): Promise<void> {
     const hasReplied = (partition: number): boolean => this.load.sightings.firstSuccessNs(partition) !== null;
     await poll(() => partitions.every(hasReplied), Boolean, { timeoutMs: waitMs, intervalMs: 50 });
   }
 
-  /** A line every ten seconds, so that a long run can be followed. `doing` says how far the scenario is. */
-  tellProgress(say: Say, doing: () => string): Disposable {
+  /**
+   * Prints a progress line every ten seconds until the result is disposed. `doing` describes the scenario's progress.
+   */
+  reportProgress(say: Say, doing: () => string): Disposable {
     const startMs = performance.now();
     let before = 0;
     return setInterval(() => {
       const { succeeded, refused, unknown } = this.load.sightings.totals;
       const all = succeeded + refused + unknown;
       const seconds = Math.round((performance.now() - startMs) / 1000);
-      const rate = ((all - before) / TELL_MS) * 1000;
+      const rate = ((all - before) / PROGRESS_MS) * 1000;
       before = all;
       const requests = `${rounded(rate)} requests/s, ${rounded(refused)} refused, ${percent(unknown, all)} unknown`;
       say(`${seconds} s: ${doing()}; ${requests}; ${this.cluster.up.length} of ${this.cluster.nodes.length} nodes up`);
-    }, TELL_MS);
+    }, PROGRESS_MS);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -7,18 +7,18 @@
  * counted on either side of the mark.
  */
 
-/** Cells before those of the partitions. */
+/** The buffer starts with `HEAD` global cells, followed by `CELLS` cells for each partition. */
 const HEAD = 4;
 const CELLS = 4;
 const At = { mark: 0, succeeded: 1, refused: 2, unknown: 3 } as const;
 const Of = { last: 0, first: 1, longest: 2, longestEnd: 3 } as const;
 
 export interface Totals {
-  /** Answered, be it that a condition or a lock was refused. */
+  /** Requests that received a reply, including a failed condition or a busy lock. */
   readonly succeeded: number;
-  /** Failed, and certainly not done. */
+  /** Requests that failed and certainly had no effect. */
   readonly refused: number;
-  /** Failed, and nobody knows. */
+  /** Requests that failed with an unknown outcome. */
   readonly unknown: number;
 }
 
@@ -37,7 +37,7 @@ export class Sightings {
     return new Sightings(new SharedArrayBuffer((HEAD + partitions * CELLS) * 8));
   }
 
-  // ---- the load's side
+  // The workload thread calls the next two methods.
 
   succeeded(partition: number, calledNs: number, nowNs: number): void {
     const cells = this.#cells;
@@ -58,7 +58,7 @@ export class Sightings {
     this.#cells[at] = (this.#cells[at] as number) + 1;
   }
 
-  // ---- the main thread's side
+  // The main thread calls the remaining methods.
 
   mark(nowNs: number): void {
     const cells = this.#cells;
@@ -69,7 +69,7 @@ export class Sightings {
     }
   }
 
-  /** Nanoseconds from the mark to the first success of a request sent behind it; null: none yet. */
+  /** Returns the time from the mark to the first success of a request sent after it, or null if there was none yet. */
   firstSuccessNs(partition: number): number | null {
     const first = this.#cells[HEAD + partition * CELLS + Of.first] as number;
     return first === 0 ? null : first - (this.#cells[At.mark] as number);
@@ -86,7 +86,7 @@ export class Sightings {
     return { ns, endNs: (cells[at + Of.longestEnd] as number) - markNs };
   }
 
-  /** Partitions that have ever answered: those that the load has keys in. */
+  /** The partitions that have ever replied, which are those in which the workload has keys. */
   get seen(): number[] {
     const partitions = Array.from({ length: this.partitions }, (_, partition) => partition);
     return partitions.filter((partition) => this.#cells[HEAD + partition * CELLS + Of.last] !== 0);

@@ -8,11 +8,11 @@ export const tamperings = ['duplicate', 'drop', 'swap', 'delay', 'replay', 'cros
 export type Tampering = (typeof tamperings)[number];
 
 const HEADER_BYTES = 12;
-/** What is kept for being replayed. */
+/** The number of recent frames that are retained for replays. */
 const RECORDED_MAX = 200;
-/** Frames that make up the state of a link; the login passes. */
+/** Only these replication frames are modified. The login passes unchanged. */
 const replicated = ['APND', 'ACKN', 'BEAT'];
-/** So many frames of a hundred are changed; those that are delayed, all of them are by the relay. */
+/** The percentage of frames that each mode affects. For `delay`, the relay delays all of them. */
 const CHANCE: Readonly<Record<Tampering, number>> = {
   duplicate: 30,
   drop: 5,
@@ -22,15 +22,15 @@ const CHANCE: Readonly<Record<Tampering, number>> = {
   cross: 20,
 };
 
-/** One for all links, so that frames of one can be played to another. */
+/** All connections share one instance, so that frames of one connection can be replayed on another. */
 export class Tamperer {
   mode: Tampering | null = null;
-  /** Frames that were tampered with. */
+  /** The number of frames that were tampered with. */
   tampered = 0;
   readonly #random: Prng = new Prng(1);
   readonly #ofAll: Buffer[] = [];
 
-  /** For one direction of one link: gives what goes on instead of each chunk. */
+  /** Creates the function that transforms the chunks in one direction of one connection. */
   direction(): (chunk: Buffer) => Buffer {
     const own: Buffer[] = [];
     let rest: Buffer = Buffer.alloc(0);
@@ -51,7 +51,7 @@ export class Tamperer {
     };
   }
 
-  /** What goes on instead of the frame; null: it goes behind the next one. */
+  /** Returns the frames to forward in place of `frame`, or null to send it after the next frame. */
   #changed(frame: Buffer, own: Buffer[]): readonly Buffer[] | null {
     for (const list of [own, this.#ofAll]) {
       list.push(Buffer.from(frame));

@@ -7,18 +7,18 @@ import type { Sightings } from './sightings.ts';
 
 const NS_PER_MS = 1e6;
 
-/** Errors of one code. */
+/** Counts the errors with one code. */
 export interface ErrorCount {
   readonly code: string;
   count: number;
-  /** Of these, how many left it open whether they took effect. */
+  /** The number of those errors whose outcome is unknown. */
   unknown: number;
-  /** Message of the first. */
+  /** The message of the first error. */
   readonly message: string;
 }
 
 export interface Figures {
-  /** Operations that were answered; their times count from when they were due. */
+  /** The number of operations that received a reply. Each latency is measured from when the operation was due. */
   readonly operations: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
@@ -26,10 +26,10 @@ export interface Figures {
   readonly errors: readonly ErrorCount[];
 }
 
-/** Codes that are answers: the lock is somebody else's, the lease had run out. */
+/** These codes are regular replies: another client holds the lock, or the lease has expired. */
 const answers: readonly string[] = ['KV_LOCK_BUSY', 'KV_NOT_HELD'];
 
-/** What all loops of a thread share. */
+/** Collects the statistics of all loops in a thread. */
 export class Watch {
   readonly sightings: Sightings;
   readonly nowNs: () => number;
@@ -41,7 +41,7 @@ export class Watch {
     this.nowNs = nowNs;
   }
 
-  /** Since the last call. */
+  /** Returns the statistics since the previous call. */
   figures(): Figures {
     const errors = [...this.#errors.values()];
     const { count: operations, max } = this.#times;
@@ -55,7 +55,7 @@ export class Watch {
     this.#times.record(Math.max(1, Math.round(durationNs)));
   }
 
-  /** The same requests, each noted. */
+  /** Wraps `requests` so that the result of every call is recorded. */
   over(requests: Requests): Requests {
     const noted = async (name: keyof Requests, args: readonly [string | Lock, ...unknown[]]): Promise<unknown> => {
       const [subject] = args;

@@ -5,15 +5,15 @@
 import type { Client, ClusterView } from '../../src/index.ts';
 import type { StatusAnswer } from '../../src/protocol/cluster-facts.ts';
 
-/** A node that is paused says nothing. */
+/** The timeout is short, because a paused node never replies. */
 const ANSWER_MS_MAX = 1000;
 
 export interface WhoIsWho {
-  /** By partition: the address of its primary; null: none. */
+  /** The address of each partition's primary, or null if it has none. */
   readonly primaries: readonly (string | null)[];
-  /** The address of the commander; null: none known. */
+  /** The address of the commander, or null if no node knows one. */
   readonly commander: string | null;
-  /** Tells one bootstrap from another; null: no node knows a cluster. */
+  /** Identifies the cluster's bootstrap. It is null if no node is a member of a cluster. */
   readonly identity: string | null;
 }
 
@@ -36,15 +36,18 @@ function answersIn(views: readonly ClusterView[]): StatusAnswer[] {
   return views.flatMap((view) => ('answer' in view ? [view.answer] : []));
 }
 
-/** Of the highest term that any node has heard of. */
+/** Returns the commander of the highest term that any node knows. */
 function commanderIn(answers: readonly StatusAnswer[]): string | null {
   const named = answers.filter(({ node }) => node.commander !== '');
   const [latest] = named.toSorted((one, other) => other.node.term - one.node.term);
   return latest?.node.commander ?? null;
 }
 
-/** Why it is not so that all `nodes` are there, agree, and hold all that they should; null: it is so. */
-export function obstacleIn(views: readonly ClusterView[], nodes: number): string | null {
+/**
+ * Returns null if all `nodes` are up, agree on the commander and have all replicas in sync. Otherwise it returns the
+ * reason.
+ */
+export function findBlocker(views: readonly ClusterView[], nodes: number): string | null {
   const silent = views.find((view) => 'error' in view);
   if (silent !== undefined) return `${silent.endpoint}: ${silent.error.message}`;
   const answers = answersIn(views);
@@ -67,7 +70,7 @@ function partitionsText({ total, incomplete, belowMin, withoutPrimary, lost }: P
   return `of ${total} partitions ${states}`;
 }
 
-/** Partitions whose primary is `address`. */
+/** Returns the partitions whose primary is `address`. */
 export function partitionsOf({ primaries }: WhoIsWho, address: string): number[] {
   return [...primaries.keys()].filter((partition) => primaries[partition] === address);
 }

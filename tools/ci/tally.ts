@@ -13,7 +13,7 @@ export interface Tally {
   readonly closing: readonly string[];
 }
 
-/** Each of ava's closing lines that counts something bad. */
+/** Matches the lines of ava's summary that count failures. */
 const badLine =
   /^\s*(\d+) (?:tests? failed|hooks? failed|known failures?|unhandled rejections?|uncaught exceptions?|tests? remained pending after a timeout)/;
 const passedLine = /^\s*(\d+) tests? passed/;
@@ -21,7 +21,7 @@ const otherLine = /^\s*\d+ tests? (?:skipped|todo)/;
 const TITLES_MAX = 10;
 const DETAIL_LINES_MAX = 40;
 
-/** `output`: all that `npm test` printed; `exitCode`: with which it ended. */
+/** Counts the tests, given the complete output of `npm test` and its exit code. */
 export function tallyTests(output: string, exitCode: number): Tally {
   const lines = lastStage(output);
   const closing = lines.filter((line) => [badLine, passedLine, otherLine].some((pattern) => pattern.test(line)));
@@ -48,7 +48,7 @@ export function failureReport(output: string): string[] {
   return [...titles, ...details.slice(0, DETAIL_LINES_MAX)];
 }
 
-/** `output`: what tools/smoke.ts printed, `✔` or `✘` for each check. */
+/** Counts the steps in the output of tools/smoke.ts, which prints `✔` or `✘` for each. */
 export function tallySmoke(output: string, exitCode: number): Tally {
   const lines = stripVTControlCharacters(output).split('\n');
   const [passed, failed] = [count(lines, '✔'), count(lines, '✘')];
@@ -56,7 +56,7 @@ export function tallySmoke(output: string, exitCode: number): Tally {
   return { passed, failed: isUnclear ? Math.max(failed, 1) : failed, closing: [] };
 }
 
-/** The lines below the last heading of `npm test`. */
+/** Returns the lines below the last heading that `npm test` printed. */
 function lastStage(output: string): string[] {
   const lines = stripVTControlCharacters(output).split('\n');
   return lines.slice(lines.findLastIndex((line) => line.startsWith('── ')) + 1);

@@ -3,13 +3,13 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 
 export class NpmStart {
-  /** Standard output and errors so far. */
+  /** The standard output and standard error so far. */
   output = '';
   /** Resolves when npm has ended and its output is complete. */
   readonly exit: Promise<number | NodeJS.Signals>;
   readonly #child: ChildProcess;
 
-  /** `root` is the checkout, `args` go behind `--`. */
+  /** Runs `npm start -- ARGS` in the checkout at `root`. */
   constructor(root: string, args: readonly string[]) {
     this.#child = spawn('npm', ['start', '--', ...args], { cwd: root, stdio: ['ignore', 'pipe', 'pipe'] });
     const collect = (chunk: Buffer): void => {
@@ -26,23 +26,23 @@ export class NpmStart {
     this.#child.kill(signal);
   }
 
-  /** Process id of the launcher, which npm started. */
+  /** The process ID of the launcher, which is a child of npm. */
   get launcher(): number {
     return Number(execFileSync('pgrep', ['-P', `${this.#child.pid}`], { encoding: 'utf8' }));
   }
 
-  /** Process id of the node with this address, as the launcher prints it. */
+  /** Returns the process ID that the launcher has printed for the node with this address. */
   nodePid(address: string): number {
     const line = this.output.split('\n').find((text) => text.trim().startsWith(`${address} `));
     return Number(/process (\d+)/.exec(line ?? '')?.[1]);
   }
 
-  /** Resolves when the nodes serve; rejects when npm ends before. */
+  /** Resolves when the nodes serve, and rejects if npm exits first. */
   served(): Promise<void> {
     return this.printed('Ctrl-C');
   }
 
-  /** Resolves when the output contains `text`; rejects when npm ends before. */
+  /** Resolves when the output contains `text`, and rejects if npm exits first. */
   async printed(text: string): Promise<void> {
     const ended = this.exit.then((code) => Promise.reject(new Error(`ended with ${code}:\n${this.output}`)));
     while (!this.output.includes(text)) await Promise.race([once(this.#child, 'output'), ended]);

@@ -7,7 +7,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { join, resolve } from 'node:path';
 import { type KernelLockOutcome, takeKernelLock } from '../../src/io/fs/kernel-lock.ts';
 import { usage } from '../options.ts';
-import { type StartOptions, usualMaxLeaseSeconds } from './options.ts';
+import { defaultMaxLeaseSeconds, type StartOptions } from './options.ts';
 
 export class ClusterDirectory implements Disposable {
   readonly path: string;
@@ -17,7 +17,10 @@ export class ClusterDirectory implements Disposable {
   readonly maxLeaseSeconds: number;
   readonly #lock: KernelLockOutcome;
 
-  /** Null while another `npm start` has the port's directory, as one that starts or stops. @throws KeyvalError KV_USAGE */
+  /**
+   * Opens and locks the directory. Returns null while another `npm start` uses it, for example during its shutdown.
+   * @throws KeyvalError KV_USAGE if it is unusable
+   */
   static open(root: string, options: StartOptions): ClusterDirectory | null {
     const ofPort = resolve(root, options.data, `${options.port}`);
     let lock: KernelLockOutcome;
@@ -45,7 +48,7 @@ export class ClusterDirectory implements Disposable {
     this.isRestart = existsSync(leaseFile);
     if (!this.isRestart) {
       mkdirSync(this.path, { recursive: true });
-      writeFileSync(leaseFile, `${maxLease ?? usualMaxLeaseSeconds}\n`, { flush: true });
+      writeFileSync(leaseFile, `${maxLease ?? defaultMaxLeaseSeconds}\n`, { flush: true });
     }
     this.maxLeaseSeconds = Number(readFileSync(leaseFile, 'utf8'));
     const remedy = '--empty deletes all keys and creates a new cluster';

@@ -3,10 +3,12 @@ import { valueOption } from '../../src/cli/shared/command-line.ts';
 import { flag, type Option, type Tool, text, usage, whole } from '../options.ts';
 
 export const defaultPort = 6234;
-/** More processes than this show nothing new on one machine. */
+/** The limit on `--nodes`. More processes are of no use on one machine. */
 const nodesMax = 16;
-/** The usual lease of a client, and no more: after a crash, locks wait for up to 1.2 times as long. */
-export const usualMaxLeaseSeconds = 10;
+/**
+ * This equals a client's default lease. It is no higher, because after a crash locks wait for up to 1.2 times as long.
+ */
+export const defaultMaxLeaseSeconds = 10;
 
 export interface StartOptions {
   readonly nodes: number;
@@ -14,12 +16,12 @@ export interface StartOptions {
   readonly load: boolean;
   readonly data: string;
   readonly empty: boolean;
-  /** In seconds; null: as in the former run. */
+  /** The maximum lease in seconds, or null to use that of the previous run. */
   readonly maxLease: number | null;
 }
 
 const maxLease: Option<number | null> = {
-  shown: valueOption('maximum lease of a lock, fixed when the cluster is created', `${usualMaxLeaseSeconds}s`),
+  shown: valueOption('maximum lease of a lock, fixed when the cluster is created', `${defaultMaxLeaseSeconds}s`),
   read(values, name) {
     const given = values.text(name);
     if (given === undefined) return null;

@@ -23,22 +23,25 @@ import {
   tooSlowText,
 } from './texts.ts';
 
-/** Nodes on one machine serve within a second or two; a slow machine gets much more. */
+/** Nodes normally start within two seconds. This limit allows for a slow machine. */
 const readyTimeoutMs = 60_000;
 
 /** A killed node stays down long enough for the user to see the other nodes take over. */
 const restartDelayMs = 5_000;
 
-/** How long the nodes may take to stop: they finish what is in flight and store the last writes; without npm we hurry. */
+/**
+ * The time that the nodes get to finish their requests and store the last writes. It is short if npm has already
+ * exited.
+ */
 const graceMs: Record<StopReason, number> = { signal: 40_000, orphaned: 1_000 };
 
-/** How it ends; `text` says why, when nobody asked for it. */
+/** The result of a run. `text` explains an exit that the user did not request. */
 interface Ending {
   readonly exitCode: number;
   readonly text: string | null;
 }
 
-/** Runs to the end and returns the exit code; `stop` is that of `stopSignal`. */
+/** Runs the cluster until it fails or `stop` aborts, and returns the exit code. `stop` comes from `stopSignal`. */
 export async function run(root: string, options: StartOptions, stop: AbortSignal): Promise<number> {
   const { exitCode, text } = await course(root, options, stop);
   if (text !== null) console.error(text);
@@ -135,12 +138,14 @@ function untilTooSlow(cluster: ProcessCluster): Promise<Ending> {
 }
 
 interface Load {
-  /** Exit code; null when a signal ended it. */
+  /** Resolves with the exit code, or with null if a signal ended the process. */
   readonly ended: Promise<number | null>;
   stop(): Promise<void>;
 }
 
-/** It runs until it is stopped and shows its live line on our terminal. */
+/**
+ * Starts the load generator for `--load`. It runs until it is stopped, and prints its live statistics to this terminal.
+ */
 function startLoad(root: string, endpoints: readonly string[]): Load {
   const entry = join(root, 'tools', 'loadgen', 'loadgen.ts');
   const args = [entry, '--endpoints', endpoints.join(','), '--seconds', 'Infinity'];

@@ -5,7 +5,7 @@
 import { outlivesHangUp } from '../../src/io/process/nohup.ts';
 import { npmParents, watchParents } from '../../src/io/process/npm-parent.ts';
 
-/** Why the launcher stops; the reason of the `AbortSignal` of `stopSignal`. */
+/** The reason with which the signal of `stopSignal` aborts. */
 export type StopReason = 'signal' | 'orphaned';
 
 /**
@@ -19,7 +19,7 @@ export function stopSignal(): AbortSignal {
   const leaveNpm = watchParents(parents, () => stop('orphaned'));
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => stop('signal'));
   process.on('SIGHUP', outlivesHangUp(parents) ? leaveNpm : () => stop('signal'));
-  // Whoever read our output may be gone too; that must not keep us from stopping the nodes.
+  // The process that read the output may have exited. A failed write must not prevent the nodes from being stopped.
   process.stdout.on('error', () => stop('orphaned'));
   process.stderr.on('error', () => stop('orphaned'));
   return controller.signal;

@@ -41,7 +41,7 @@ Try these commands in another terminal, in this directory:
   npx --offline keyval get greeting
   npx --offline keyval lock job -- sleep 5
 
-${keptText(directory)}
+${storageText(directory)}
 ${failoverText(nodes)}Ctrl-C stops the nodes.`;
 }
 
@@ -51,7 +51,7 @@ function failoverText(nodes: readonly ClusterNode[]): string {
   return `To try a failover, kill a node: kill -9 ${nodes.at(-1)?.pid}. The other nodes take over, and the killed node is restarted.\n`;
 }
 
-function keptText({ path, isRestart, maxLeaseSeconds }: ClusterDirectory): string {
+function storageText({ path, isRestart, maxLeaseSeconds }: ClusterDirectory): string {
   const waitSeconds = Math.round(grantorWaitMs(maxLeaseSeconds * 1000) / 1000);
   const wait = `\nThis is a restart: if leases from the previous run may still be valid, lock requests wait for up to ${waitSeconds} s.`;
   return `Keys are stored in ${relative('', path)} and survive a restart. Use --empty to delete them.
@@ -62,12 +62,12 @@ export function failedRestartText({ path }: ClusterDirectory): string {
   return `The nodes used the existing data in ${relative('', path)}. Use --empty to delete all keys and create a new cluster.`;
 }
 
-/** `freePort`: the nearest port that would do. */
+/** `freePort` is the nearest free port, which the message suggests. */
 export function portInUseText(taken: Address, freePort: number | null): string {
   return `Port ${taken.port} is in use on ${taken.host} by another \`npm start\` or another program.\n${portHint(freePort)}`;
 }
 
-/** `freePort` is asked for when the node could not have its address. */
+/** Describes why a node exited. The caller passes `freePort` only if the node's address was in use. */
 export function casualtyText({ node, end }: Casualty, freePort: number | null): string {
   if (end.failure === null) return `Node ${node.address} exited with ${how(end)}.${logText(node)}`;
   const { code, message } = end.failure;

@@ -8,7 +8,7 @@ const urlOf = (path: string): string => new URL(path, import.meta.url).href;
 
 interface Replacement {
   readonly url: string;
-  /** The only module that gets the replacement; default: all. */
+  /** The only module whose import is replaced. By default, all modules get the replacement. */
   readonly importer?: string;
 }
 

@@ -7,8 +7,8 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Client, connect, type MembersAnswer } from '../../src/index.ts';
-import { type Check, nothing } from '../chaos/check.ts';
-import { insist } from '../chaos/insist.ts';
+import { type Check, expectNone } from '../chaos/check.ts';
+import { retryUntil } from '../chaos/insist.ts';
 import type { Say } from '../chaos/scene.ts';
 import { loopbackAddresses } from '../cluster/addresses.ts';
 import { sourceEntry } from '../cluster/checkout.ts';
@@ -16,15 +16,15 @@ import { ProcessCluster } from '../cluster/cluster.ts';
 import type { Version } from './versions.ts';
 
 const KEY = 'epochs go on';
-/** Leases of the life before may last that long, and the new one waits for their end. */
+/** The lease is short, because a restarted cluster waits for earlier leases to expire. */
 const LEASE_MS = 1000;
 const ARGS: readonly string[] = ['--partitions', '16', '--on-loss', 'empty', '--max-lease', `${LEASE_MS}ms`];
-const BACK_MS_MAX = 60_000;
+const RECOVERY_MS_MAX = 60_000;
 const AGAIN_MS = 200;
 
 const SECRET = 'the secret of this cluster';
 
-/** From released nodes that serve to present ones that are started. */
+/** The ways to replace running nodes of the release with current ones. */
 const ways = {
   'kill -9 of all': async (cluster: ProcessCluster): Promise<void> => {
     await cluster.kill();
@@ -47,12 +47,12 @@ export type Way = keyof typeof ways;
 export interface DirectoriesOptions {
   readonly folder: string;
   readonly port: number;
-  /** Default: all. */
+  /** The ways to test. The default is all of them. */
   readonly only?: readonly Way[];
   readonly say: Say;
 }
 
-/** What there is of a cluster beyond the lives of its nodes. */
+/** The properties of a cluster that must survive a restart of all its nodes. */
 interface Identity {
   readonly id: string;
   readonly members: string;
@@ -76,27 +76,30 @@ export async function openDirectories(released: Version, options: DirectoriesOpt
       hasState: true,
       entry: sourceEntry(released.root),
     });
-    checks.push(nothing(`directories open after ${way}`, await changesBy(way, cluster)));
+    checks.push(expectNone(`directories open after ${way}`, await changesBy(way, cluster)));
   }
   return checks;
 }
 
-/** What is not as before, or stands in the way. */
+/** Upgrades the cluster, and lists what has changed or failed. */
 async function changesBy(way: Way, cluster: ProcessCluster): Promise<string[]> {
   const { endpoints } = cluster;
   const before = await identityOf(endpoints, true);
   await ways[way](cluster);
-  const obstacles = await Promise.all(cluster.nodes.map((node) => node.untilReady()));
-  const late = obstacles.filter((obstacle) => obstacle !== null);
+  const blockers = await Promise.all(cluster.nodes.map((node) => node.untilReady()));
+  const late = blockers.filter((blocker) => blocker !== null);
   const changes = late.length > 0 ? late : differences(before, await identityOf(endpoints, false));
   return [...changes, ...cluster.complaints];
 }
 
-/** `moves`: a primary is moved by hand first, so that there is more in the cluster map than a bootstrap. */
+/**
+ * Reads the cluster's identity. With `moves`, it first transfers a primary, so that the cluster map differs from its
+ * initial state.
+ */
 async function identityOf(endpoints: readonly string[], moves: boolean): Promise<Identity> {
-  const options = { connectTimeoutMs: BACK_MS_MAX, leaseMs: LEASE_MS, secret: SECRET };
+  const options = { connectTimeoutMs: RECOVERY_MS_MAX, leaseMs: LEASE_MS, secret: SECRET };
   await using client = await connect(endpoints, options);
-  const admin = client.admin({ timeoutMs: BACK_MS_MAX });
+  const admin = client.admin({ timeoutMs: RECOVERY_MS_MAX });
   if (moves) await admin.transfer(0);
   const [view] = await admin.views();
   if (view === undefined || 'error' in view) throw view?.error ?? new Error('no node answers');
@@ -105,9 +108,9 @@ async function identityOf(endpoints: readonly string[], moves: boolean): Promise
 }
 
 async function written(client: Client): Promise<Pick<Identity, 'revision' | 'token'>> {
-  const untilMs = performance.now() + BACK_MS_MAX;
-  const revision = await insist(() => client.put(KEY, 'written'), untilMs, AGAIN_MS);
-  const lock = await insist(() => client.lock(KEY), untilMs, AGAIN_MS);
+  const untilMs = performance.now() + RECOVERY_MS_MAX;
+  const revision = await retryUntil(() => client.put(KEY, 'written'), untilMs, AGAIN_MS);
+  const lock = await retryUntil(() => client.lock(KEY), untilMs, AGAIN_MS);
   await lock?.release({ confirm: true });
   return { revision: revision ?? 0n, token: lock?.token ?? 0n };
 }

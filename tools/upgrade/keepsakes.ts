@@ -3,16 +3,16 @@
  * lock requests.
  */
 import type { Client, Lock } from '../../src/index.ts';
-import { type Check, nothing } from '../chaos/check.ts';
+import { type Check, expectNone } from '../chaos/check.ts';
 import { library, type Version } from './versions.ts';
 
 const KEYS = 300;
-/** Not over before the upgrade is; over before anybody looks at the end. */
+/** The long TTL outlasts the upgrade, and the short one expires before the final check. */
 const LONG_MS = 3_600_000;
 const SHORT_MS = 4000;
 const TIMEOUT_MS = 20_000;
 
-/** A lock that a client of one version holds, and one of the other waits for. */
+/** A lock that a client of one version holds while a client of the other version waits for it. */
 interface HeldLock {
   readonly holder: Version['name'];
   readonly lock: Lock;
@@ -20,13 +20,13 @@ interface HeldLock {
   readonly isGranted: () => boolean;
 }
 
-export class Keepsakes implements AsyncDisposable {
+export class PreservedState implements AsyncDisposable {
   readonly #clients: readonly Client[];
   readonly #revisions: ReadonlyMap<string, bigint>;
   readonly #held: readonly HeldLock[];
 
-  /** Stores and locks all of it, half with either version. */
-  static async leave(versions: readonly [Version, Version], endpoints: readonly string[]): Promise<Keepsakes> {
+  /** Writes the keys and takes the locks, half of them with each version's client. */
+  static async create(versions: readonly [Version, Version], endpoints: readonly string[]): Promise<PreservedState> {
     await using started = new AsyncDisposableStack();
     const connected = versions.map(async (version) => {
       const { connect } = await library(version);
@@ -38,13 +38,13 @@ export class Keepsakes implements AsyncDisposable {
     const puts = Array.from({ length: KEYS }, async (_, index) => {
       const client = clients[index % 2] as Client;
       const key = `kept:${index}`;
-      revisions.set(key, await client.put(key, key, isMortal(key) ? { ttlMs: LONG_MS } : {}));
+      revisions.set(key, await client.put(key, key, hasTtl(key) ? { ttlMs: LONG_MS } : {}));
       await client.put(shortKey(index), 'short', { ttlMs: SHORT_MS });
     });
     await Promise.all(puts);
     const held = await Promise.all(versions.map((version, index) => hold(version, clients, index)));
     started.move();
-    return new Keepsakes(clients, revisions, held);
+    return new PreservedState(clients, revisions, held);
   }
 
   private constructor(clients: readonly Client[], revisions: ReadonlyMap<string, bigint>, held: readonly HeldLock[]) {
@@ -57,8 +57,8 @@ export class Keepsakes implements AsyncDisposable {
     const checked = await Promise.all(this.#clients.map((client) => this.#changed(client)));
     const locks = await Promise.all(this.#held.map(checkLock));
     return [
-      nothing(`${KEYS} keys and their times to live are kept`, checked.flat()),
-      nothing('locks are held across it, and go to who waits, once', locks.flat()),
+      expectNone(`${KEYS} keys and their times to live are kept`, checked.flat()),
+      expectNone('locks are held across it, and go to who waits, once', locks.flat()),
     ];
   }
 
@@ -68,7 +68,7 @@ export class Keepsakes implements AsyncDisposable {
       if (entry?.value !== key || entry.revision !== revision)
         return [`${key} is ${entry?.value} (${entry?.revision})`];
       const lives = entry.ttlMs !== null && entry.ttlMs < LONG_MS;
-      if (lives !== isMortal(key)) return [`${key} has ${entry.ttlMs} ms to live`];
+      if (lives !== hasTtl(key)) return [`${key} has ${entry.ttlMs} ms to live`];
       return short === null ? [] : [`${shortKey(index)} outlives its ${SHORT_MS} ms`];
     });
     return (await Promise.all(found)).flat();
@@ -79,8 +79,8 @@ export class Keepsakes implements AsyncDisposable {
   }
 }
 
-/** Every third. */
-function isMortal(key: string): boolean {
+/** Every third key has a TTL. */
+function hasTtl(key: string): boolean {
   return Number(key.split(':')[1]) % 3 === 0;
 }
 
@@ -96,7 +96,7 @@ async function hold({ name }: Version, clients: readonly [Client, Client], index
     granted = true;
     return other;
   });
-  next.catch(() => undefined); // told when it is checked
+  next.catch(() => undefined); // `checkLock` reports a failure.
   return { holder: name, lock, next, isGranted: () => granted };
 }
 

@@ -7,8 +7,11 @@ import { type Client, KeyvalError } from '../../src/index.ts';
 const KEYS = 20;
 const TTL_MS = 3_600_000;
 
-/** Gives those that were not answered so: `done`, or the code of an error. Keys lie at all nodes. Cached reads work at any version. */
-export async function answeredOtherwise(client: Client, expected: string): Promise<string[]> {
+/**
+ * Sends the newer operations to keys on all nodes, and lists each result that differs from `expected`, which is `done`
+ * or an error code. Cached reads must work in every version.
+ */
+export async function unexpectedReplies(client: Client, expected: string): Promise<string[]> {
   const keys = Array.from({ length: KEYS }, (_, index) => `new:${index}`);
   await Promise.all(keys.map((key) => client.put(key, '1')));
   const cached = await client.getMany(keys, { reads: 'cached' });

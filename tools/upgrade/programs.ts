@@ -7,7 +7,7 @@
 import { execFile } from 'node:child_process';
 import { cp, mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Check, nothing } from '../chaos/check.ts';
+import { type Check, expectNone } from '../chaos/check.ts';
 import type { Say } from '../chaos/scene.ts';
 import { loopbackAddresses } from '../cluster/addresses.ts';
 import { sourceEntry } from '../cluster/checkout.ts';
@@ -18,7 +18,7 @@ const RUN_MS_MAX = 120_000;
 const PROGRAM: readonly string[] = ['tools', 'upgrade', 'program.ts'];
 const TAIL_LINES = 6;
 
-/** They follow one another. */
+/** These commands run in order, and later ones depend on earlier ones. */
 const COMMANDS: readonly string[] = [
   'put seat-7 anna --if-absent --ttl 10m',
   'put seat-7 anna --if-absent',
@@ -50,7 +50,7 @@ const COMMANDS: readonly string[] = [
 export interface ProgramsOptions {
   readonly folder: string;
   readonly port: number;
-  /** The examples of the README and the commands as well. */
+  /** Whether to also run the README's examples and the commands. */
   readonly all: boolean;
   readonly say: Say;
 }
@@ -71,7 +71,7 @@ export async function runPrograms(released: Version, options: ProgramsOptions): 
   return [old, ...fresh];
 }
 
-/** Three nodes, for as long as `use` takes. */
+/** Runs `use` with a cluster of three nodes of this version. */
 async function withNodes<T>(
   version: Version,
   { folder, port }: Pick<ProgramsOptions, 'folder' | 'port'>,
@@ -115,7 +115,7 @@ function complaint({ code, stderr }: Ended): string[] {
 
 async function runAt(client: Version, nodes: Version, endpoints: readonly string[]): Promise<Check> {
   const ended = await run(process.execPath, [join(client.root, ...PROGRAM), ...endpoints], client.root);
-  return nothing(`a program with the ${client.name} library at ${nodes.name} nodes`, complaint(ended));
+  return expectNone(`a program with the ${client.name} library at ${nodes.name} nodes`, complaint(ended));
 }
 
 async function runExamples(released: Version, folder: string, endpoints: readonly string[]): Promise<Check> {
@@ -142,10 +142,10 @@ async function runExamples(released: Version, folder: string, endpoints: readonl
     );
     found.push(...complaint(await run(process.execPath, [file], app)).map((text) => `example ${index + 1}: ${text}`));
   }
-  return nothing(`${examples.length} examples of the released README`, found);
+  return expectNone(`${examples.length} examples of the released README`, found);
 }
 
-/** Both versions' commands at present nodes. */
+/** Runs the commands of both versions against current nodes, and compares the results. */
 async function compareCommands(released: Version, endpoints: readonly string[]): Promise<Check> {
   const env = { KEYVAL_ENDPOINTS: endpoints.join(','), KEYVAL_RUN: process.execPath };
   const endsOf = async ({ root }: Version): Promise<Ended[]> => {
@@ -163,10 +163,13 @@ async function compareCommands(released: Version, endpoints: readonly string[]):
     const missing = missingIn(one.stdout, other.stdout);
     return missing === null ? [] : [`keyval ${command}: ${missing}`];
   });
-  return nothing(`${COMMANDS.length} commands end and print as they did`, found);
+  return expectNone(`${COMMANDS.length} commands end and print as they did`, found);
 }
 
-/** Programs read JSON: each member that was there has to be. Texts are for people, and only their first words are compared. */
+/**
+ * Compares two outputs. JSON must keep every field, because programs read it. Of other text, only the first word must
+ * match.
+ */
 function missingIn(before: string, after: string): string | null {
   if (!/^[{[]/.test(before)) return wordIn(before) === wordIn(after) ? null : `prints ${after}`;
   const names = namesIn(after);

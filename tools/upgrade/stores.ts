@@ -5,7 +5,7 @@
 
 import { join } from 'node:path';
 import { type Client, connect } from '../../src/index.ts';
-import { type Check, nothing } from '../chaos/check.ts';
+import { type Check, expectNone } from '../chaos/check.ts';
 import type { Say } from '../chaos/scene.ts';
 import { loopbackAddresses } from '../cluster/addresses.ts';
 import { runKeyval, sourceEntry } from '../cluster/checkout.ts';
@@ -68,15 +68,15 @@ export async function openStores(released: Version, options: StoresOptions): Pro
       tokens.push(await nextToken(client));
       return [...(await changedSamples(client, samples, 'same')), ...(await untilUpgraded(client))];
     });
-    checks.push(nothing(`${name}: ${samples.length} keys keep value, revision and TTL over ${when}`, found));
+    checks.push(expectNone(`${name}: ${samples.length} keys keep value, revision and TTL over ${when}`, found));
   }
   const repeated = tokens.filter((token, index) => token <= (tokens[index - 1] ?? 0n));
   return [
     ...checks,
-    nothing(`${name}: tokens grow`, repeated.map(String)),
-    nothing(`${name}: no node reports a bug`, cluster.complaints),
-    nothing(`${name}: a released backup of the cluster restores`, await restore(backups.cluster, samples, options)),
-    nothing(`${name}: a released backup of the store restores`, await restore(backups.store, samples, options)),
+    expectNone(`${name}: tokens grow`, repeated.map(String)),
+    expectNone(`${name}: no node reports a bug`, cluster.complaints),
+    expectNone(`${name}: a released backup of the cluster restores`, await restore(backups.cluster, samples, options)),
+    expectNone(`${name}: a released backup of the store restores`, await restore(backups.store, samples, options)),
   ];
 }
 

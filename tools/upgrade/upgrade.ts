@@ -17,7 +17,7 @@ import { rollingUpgrade } from './rolling.ts';
 import { openStores } from './stores.ts';
 import { RELEASED, RELEASED_VERSION_4, RELEASED_VERSION_5, type ReleasedVersion, released } from './versions.ts';
 
-/** Two nodes go back while a released one is left, one of them twice. */
+/** Two nodes are rolled back while the third still runs the release, one of them twice. */
 const ORDER: readonly number[] = [0, 0, 0, 1, 1, 1, 0, 0, 2];
 const MS_PER_SECOND = 1000;
 

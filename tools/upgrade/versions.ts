@@ -10,9 +10,9 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { root as presentRoot, sourceEntry } from '../cluster/checkout.ts';
 
-/** Programs, nodes and state directories of this commit go on working. */
+/** The first release. Its programs, nodes and state directories must keep working. */
 export const RELEASED = '204fead';
-/** And those of this one, which speaks protocol version 2. */
+/** A commit that speaks protocol version 2, which must keep working too. */
 export const RELEASED_VERSION_2 = '519c54e';
 /** The second release, which speaks protocol version 4 and has stores and backups. */
 export const RELEASED_VERSION_4 = '7b741ec';
@@ -22,7 +22,7 @@ export const RELEASED_VERSION_5 = '61967e3';
 const PARTS = ['package.json', 'README.md', 'src', 'tools'] as const;
 const run = promisify(execFile);
 
-/** A checkout: its sources run as they are. */
+/** A checkout whose sources run without a build. */
 export interface Version {
   readonly name: 'released' | 'present';
   readonly root: string;
@@ -32,7 +32,7 @@ export const present: Version = { name: 'present', root: presentRoot };
 
 export interface ReleasedVersion extends Version, AsyncDisposable {}
 
-/** The folder goes with it. @throws Error when git does not have the commit */
+/** Extracts a release into a temporary folder, which disposal deletes. @throws Error if git does not have the commit */
 export async function released(commit: string = RELEASED): Promise<ReleasedVersion> {
   const git = (...args: string[]): Promise<unknown> => run('git', args, { cwd: present.root });
   await git('cat-file', '-e', `${commit}^{commit}`).catch((cause) => {
@@ -55,7 +55,7 @@ export async function released(commit: string = RELEASED): Promise<ReleasedVersi
   return { name: 'released', root, [Symbol.asyncDispose]: remove };
 }
 
-/** The modules of a version; the types are those of the present one, which the released one has to fit. */
+/** Imports a version's library. It is given the current version's types, with which a release must be compatible. */
 export function library({ root }: Version): Promise<typeof import('../../src/index.ts')> {
   return import(join(root, 'src', 'index.ts'));
 }

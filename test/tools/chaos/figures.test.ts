@@ -86,7 +86,7 @@ const incident: Incident = {
   longestGapMs: 0,
   longestGapAt: { partition: 0, endMs: 0 },
   unknown: 0,
-  obstacle: null,
+  blocker: null,
 };
 
 const end: LoadEnd = {
@@ -109,7 +109,7 @@ test('faults by kind; failovers with and without the commander, the slowest part
   const incidents: Incident[] = [
     { ...incident, kind: 'pause', primaryOf: 0 },
     { ...incident, failoversMs: [500, 700], longestGapMs: 10, unknown: 1 },
-    { ...incident, failoversMs: [600], longestGapMs: 30, unknown: 2, obstacle: 'x' },
+    { ...incident, failoversMs: [600], longestGapMs: 30, unknown: 2, blocker: 'x' },
     { ...incident, hitCommander: true, failoversMs: [900, Number.POSITIVE_INFINITY] },
   ];
   const rows = faultsOutcome({ ...good, incidents })
@@ -129,7 +129,7 @@ test('a run passes only if nothing was lost, nothing is wrong and little is unkn
   t.is(failures({ end: { ...end, totals: { succeeded: 940, refused: 9, unknown: 51 } } }), 1);
   t.is(failures({ planned: 2 }), 0, 'no time was left for one');
   t.is(failures({ incidents: [] }), 1);
-  t.is(failures({ incidents: [{ ...incident, obstacle: 'a node is down' }] }), 1);
+  t.is(failures({ incidents: [{ ...incident, blocker: 'a node is down' }] }), 1);
   t.is(failures({ complaints: ['uncaught'] }), 1);
   t.is(failures({ judgements: [{ history: 'h-1', verdict: 'undecided', violations: ['h-1: undecided'] }] }), 1);
   t.is(failures({ judgements: [{ history: 'h-1', verdict: 'violation', violations: ['register k: stale'] }] }), 1);

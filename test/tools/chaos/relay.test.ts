@@ -153,7 +153,7 @@ test('a lane that dropped nothing keeps its connections', async (t) => {
   t.is(pair.caller.error, null);
 });
 
-test('a full cut: neither bytes nor the end of a connection are heard until it is over', async (t) => {
+test('a full cut: neither bytes nor the end of a connection are reply until it is over', async (t) => {
   const { network, open } = await upload(t, 27305);
   const cut = await open(A);
   const other = await open(B);

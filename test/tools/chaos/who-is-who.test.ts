@@ -1,7 +1,7 @@
 /** When a cluster counts as whole, from what the nodes say. */
 import test from 'ava';
 import { type ClusterView, KeyvalError } from '../../../src/index.ts';
-import { obstacleIn, partitionsOf } from '../../../tools/chaos/who-is-who.ts';
+import { findBlocker, partitionsOf } from '../../../tools/chaos/who-is-who.ts';
 
 interface Said {
   readonly commander?: string;
@@ -21,9 +21,9 @@ function view(
 }
 
 test('a cluster is whole when all are there, agree, and hold all they should', (t) => {
-  t.is(obstacleIn([view('a'), view('b')], 2), null);
+  t.is(findBlocker([view('a'), view('b')], 2), null);
   const silent: ClusterView = { endpoint: 'b', error: new KeyvalError('KV_DEADLINE', 'does not answer') };
-  for (const [other, obstacle] of [
+  for (const [other, blocker] of [
     [silent, /b: does not answer/],
     [view('b', { state: 'joining' }), /b is joining/],
     [view('b', { commander: '' }), /b follows nobody, not a/],
@@ -31,9 +31,9 @@ test('a cluster is whole when all are there, agree, and hold all they should', (
     [view('b', { up: 1 }), /b knows of 1 members/],
     [view('b', { ok: 1 }), /b: of 2 partitions 1 incomplete/],
   ] as const)
-    t.regex(obstacleIn([view('a'), other], 2) ?? '', obstacle);
-  t.is(obstacleIn([view('a', { commander: '' })], 1), 'there is no commander');
-  t.regex(obstacleIn([view('a')], 2) ?? '', /knows of 2 members|1 members are known/);
+    t.regex(findBlocker([view('a'), other], 2) ?? '', blocker);
+  t.is(findBlocker([view('a', { commander: '' })], 1), 'there is no commander');
+  t.regex(findBlocker([view('a')], 2) ?? '', /knows of 2 members|1 members are known/);
 });
 
 test('partitions by their primary', (t) => {

@@ -22,7 +22,7 @@ import {
 } from './filling.ts';
 
 const LOOPS = 64;
-/** So many keys, spread over all, are written and judged; the others must stay as they are. */
+/** At most this many keys, spread over the key space, are written and checked. The others must not change. */
 const WRITTEN_KEYS_MAX = 20_000;
 export const PATIENT: { readonly timeoutMs: number; readonly connectTimeoutMs: number } = {
   timeoutMs: 120_000,
@@ -38,25 +38,25 @@ export interface CrashOptions extends StoreSetup {
 
 export interface Round {
   readonly answered: number;
-  /** Answered writes that are gone, and how long before the kill the oldest of them was answered. */
+  /** The number of acknowledged writes that were lost, and how long before the kill the oldest was acknowledged. */
   readonly lost: number;
   readonly oldestLostMs: number;
-  /** From the start of the processes until every partition answers reads. */
+  /** The time from the start of the processes until every partition serves reads. */
   readonly startMs: number;
 }
 
 export interface CrashReport {
   readonly rounds: readonly Round[];
-  /** That the database's own program has read in the end. */
+  /** The number of rows that plain SQL read from the store at the end. */
   readonly rows: number;
   readonly faults: readonly string[];
 }
 
 export interface Write {
   readonly key: string;
-  /** Null: a deletion. */
+  /** The value, or null for a deletion. */
   readonly value: string | null;
-  /** Unix milliseconds, with a fraction; infinity: never answered. */
+  /** Both times are fractional Unix milliseconds. `answeredMs` is Infinity if the write was never acknowledged. */
   readonly calledMs: number;
   answeredMs: number;
 }
@@ -156,7 +156,10 @@ export function isAnswered({ answeredMs }: Write): boolean {
   return answeredMs < Number.POSITIVE_INFINITY;
 }
 
-/** Null: the history is linearizable where only the writes answered before `promisedMs` count as answered. */
+/**
+ * Describes the violation, or returns null if the history is linearizable. Only writes that were acknowledged before
+ * `promisedMs` count as acknowledged.
+ */
 export function faultOf(before: Values, writes: readonly Write[], after: Values, promisedMs: number): string | null {
   const beganMs = writes[0]?.calledMs ?? 0;
   const stamp = (ms: number): number => Math.round((ms - beganMs) * 1e6);
@@ -186,7 +189,7 @@ export function faultOf(before: Values, writes: readonly Write[], after: Values,
   return verdict.verdict === 'linearizable' ? null : formatVerdict(verdict);
 }
 
-/** Answered writes behind the last one of their key that agrees with what was read. */
+/** Returns the lost writes: those acknowledged after the last write of their key that matches the value read. */
 export function lostOf(writes: readonly Write[], after: Values): Write[] {
   return [...Map.groupBy(writes, ({ key }) => key)].flatMap(([key, own]) => {
     return own.slice(own.findLastIndex(({ value }) => value === after.get(key)) + 1).filter(isAnswered);

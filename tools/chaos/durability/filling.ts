@@ -9,7 +9,7 @@ import { runLoops } from '../../load.ts';
 import { until } from '../../until.ts';
 
 export const FILL_LOOPS = 1024;
-/** A store that lags for so long after the last write is stuck. */
+/** A store that still lags this long after the last write is considered stuck. */
 const STORED_MS_MAX = 180_000;
 const LOADS_MS_MAX = 120_000;
 export const STOP_GRACE_MS = 60_000;
@@ -49,7 +49,7 @@ export async function fill(kv: Client, keys: number): Promise<void> {
   await untilStored(kv);
 }
 
-/** Resolves when no store lags. A lag shows with the next tick of a node. */
+/** Resolves when no store lags. It waits before each check, because a node reports a lag only at its next tick. */
 export async function untilStored(kv: Client): Promise<void> {
   const isStored = async (): Promise<boolean> => {
     await setTimeout(250);

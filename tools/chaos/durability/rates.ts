@@ -27,7 +27,7 @@ export interface Turn {
   readonly p99Ms: number;
 }
 
-/** For each setup its turns. */
+/** Returns the measurements of every round, for each setup. */
 export async function rates(setups: readonly StoreSetup[], options: RateOptions): Promise<Turn[][]> {
   await using all = new AsyncDisposableStack();
   const clients: Client[] = [];
@@ -57,7 +57,7 @@ async function maxThroughput(put: () => Promise<unknown>, seconds: number): Prom
   return (done * 1000) / (performance.now() - beganMs);
 }
 
-/** Each latency counts from when the put was due, however late it was sent. */
+/** Sends puts at a fixed rate. Each latency is measured from when the put was due, even if it was sent later. */
 async function pacedLatencies(put: () => Promise<unknown>, { rate, seconds }: RateOptions): Promise<number[]> {
   const beganMs = performance.now();
   const latencies: Promise<number>[] = [];

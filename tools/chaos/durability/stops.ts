@@ -44,7 +44,7 @@ export interface StopRound {
   readonly isOutage: boolean;
   readonly acknowledged: number;
   readonly lost: number;
-  /** Of the nodes that got SIGTERM, in the order of the signals. */
+  /** The exit codes of the nodes that received SIGTERM, in the order of the signals. */
   readonly exitCodes: readonly (number | null)[];
   /** The longest time from a signal to the exit of that node. */
   readonly slowestStopMs: number;

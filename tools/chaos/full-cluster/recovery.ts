@@ -28,9 +28,9 @@ export interface RecoveryOptions {
 
 export interface Step {
   readonly name: string;
-  /** Without the time to read the keys afterwards. */
+  /** The duration of the step, excluding the time to read the keys afterwards. */
   readonly seconds: number;
-  /** The keys that were read and compared afterwards. */
+  /** The number of keys that were read and compared afterwards. */
   readonly keys: number;
   /** The usage of the fullest node afterwards, as a fraction of the limit. */
   readonly fullest: number;

@@ -9,15 +9,15 @@ import type { Journal } from './journal.ts';
 
 const NS_PER_MS = 1e6;
 
-/** How writes of a holder that was stopped meanwhile are called in the history. */
+/** In the history, this suffix of a client's name marks a write that was sent after a pause. */
 export const WOKEN = '/woken';
-/** How the end of a lock that was lost is called: nobody let go of it. */
+/** This suffix marks the end of a lock that was lost instead of released. */
 export const LOST = '/lost';
 
 export interface ClaimOptions {
   readonly client: Client;
   readonly journal: Journal;
-  /** The loop: its name in the history, and that of its session. */
+  /** The name of the loop, which the history uses for both the client and the session. */
   readonly owner: string;
   readonly lock: Lock;
   readonly tag: number;
@@ -38,7 +38,7 @@ export class Claim {
     this.lock = lock;
     this.tag = tag;
     lock.on('lost', ({ cause, error }) => {
-      this.#letGo(LOST);
+      this.#recordEnd(LOST);
       journal.lost(owner, cause, error.message);
     });
   }
@@ -52,9 +52,9 @@ export class Claim {
     return `${this.#owner} ${key.slice(0, 1)}${this.lock.token}.${this.#writes}`;
   }
 
-  /** The history is told from here on: as of now the client counts on the lock, until its lease runs out. */
-  believe(): void {
-    // The stamp comes first: whoever is stopped behind it claims less, not more.
+  /** Records that the client relies on the lock from now until its lease expires. */
+  recordLease(): void {
+    // The timestamp is taken first, so a pause after it can only shorten the recorded lease.
     const nowNs = this.#journal.nowNs();
     const { leaseUntilMs } = this.#client.dispatcher.session.at(this.lock.partition);
     const leftMs = leaseUntilMs - systemClock.monotonicMs();
@@ -64,7 +64,10 @@ export class Claim {
     this.#journal.answered(id, { ok: true }, nowNs);
   }
 
-  /** A write that counts only under the token (L9). `asWoken`: by who was stopped meanwhile. Gives whether it was answered. */
+  /**
+   * Writes with the fencing token (L9), and returns whether the outcome is known. `asWoken` marks a write after a
+   * pause.
+   */
   write(asWoken = false): Promise<boolean> {
     return this.#fenced(
       hotKey('guard', this.tag),
@@ -88,7 +91,9 @@ export class Claim {
     }
   }
 
-  /** Reads a counter, adds one and writes it back under the token: whatever else had come between would be lost. */
+  /**
+   * Reads a counter and writes it back incremented, with the fencing token. An overlapping holder would lose an update.
+   */
   async count(): Promise<void> {
     const key = hotKey('count', this.tag);
     const sum = await this.#read(key);
@@ -120,22 +125,22 @@ export class Claim {
     }
   }
 
-  /** What the lock has brought along (L8); it was asked for at `sentNs`. */
-  tellFetched(sentNs: number): void {
+  /** Records the value that was fetched with the lock as a read that started at `sentNs` (L8). */
+  recordFetch(sentNs: number): void {
     const { value, revision } = this.lock;
     const id = this.#journal.call(this.#owner, 'get', this.lock.key as string, {}, sentNs);
     this.#journal.answered(id, value === null ? { v: null } : { v: value, ver: `${revision}` });
   }
 
-  /** From here on nobody counts on the lock. */
-  #letGo(how = ''): number {
+  /** Records that the client no longer relies on the lock. */
+  #recordEnd(how = ''): number {
     return this.#journal.call(`${this.#owner}${how}`, 'release', this.lock.key as string, this.#terms);
   }
 
-  /** Nothing when it is lost. */
+  /** Releases the lock, unless it has been lost. */
   async release({ confirm = false }: Pick<ReleaseOptions, 'confirm'> = {}): Promise<void> {
     if (!this.lock.held) return;
-    const id = this.#letGo();
+    const id = this.#recordEnd();
     try {
       await this.lock.release({ confirm });
       if (confirm) this.#journal.answered(id, { ok: true });
@@ -149,12 +154,12 @@ export class Claim {
     else this.#journal.doubtful(id, this.#owner, error);
   }
 
-  /** Counts on in the value of the lock's own key, stored and released in one step (L8). */
+  /** Increments the value of the lock's own key and releases the lock, in one atomic step (L8). */
   async releaseCounting(): Promise<void> {
     if (!this.lock.held) return;
     const value = sumText(sumIn(this.lock.value) + 1, this.#name('lock'));
     const put = this.#journal.call(this.#owner, 'put', this.lock.key as string, { v: value });
-    const released = this.#letGo();
+    const released = this.#recordEnd();
     try {
       await this.lock.release({ value });
       this.#journal.answered(put, {});

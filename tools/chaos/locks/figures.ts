@@ -10,29 +10,29 @@ import type { Harmed } from './harms.ts';
 
 const NS_PER_MS = 1e6;
 
-/** Writes of holders that had been stopped, by what became of them. */
+/** The number of writes that holders sent after a pause, by outcome. */
 export interface LateWrites {
   readonly refused: number;
-  /** The lock was theirs still. */
+  /** The writes that were accepted because the client still held the lock. */
   readonly accepted: number;
   readonly unanswered: number;
 }
 
 export interface LockFigures {
   readonly grants: number;
-  /** Of these: somebody else held the lock when it was asked for. */
+  /** The grants for which another client held the lock at the time of the request. */
   readonly afterWait: number;
-  /** Of the waits of programs to which nothing was done meanwhile; two locks at once: until both were granted. */
+  /** The wait times of processes that had no fault during the wait. A request for two locks waits for both. */
   readonly waitsMs: Percentiles;
-  /** Of these: nobody had let go of it before, its lease was over or believed to be. */
+  /** The grants that followed an expired lease instead of a release. */
   readonly afterExpiry: number;
-  /** Pauses of programs that held a lock. */
+  /** The number of pauses that hit a process while it held a lock. */
   readonly holdersPaused: number;
   readonly longestPauseLeases: number;
   readonly late: LateWrites;
-  /** From the kill of a holder to the grant to who was waiting already. */
+  /** The time from the kill of a holder to the grant to a client that was already waiting. */
   readonly afterKillMs: Percentiles;
-  /** The same in leases of the one killed. */
+  /** The same time, as a multiple of the killed holder's lease. */
   readonly afterKillLeases: Percentiles;
   readonly perLoop: { readonly loops: number; readonly min: number; readonly max: number };
 }
@@ -41,7 +41,7 @@ export interface FiguresInput {
   readonly operations: readonly Operation[];
   readonly grants: Grants;
   readonly harmed: readonly Harmed[];
-  /** Of all programs together: one that was granted nothing counts, too. */
+  /** The total number of loops, including those that were never granted a lock. */
   readonly loops: number;
 }
 
@@ -68,14 +68,14 @@ export function lockFigures({ operations, grants, harmed, loops }: FiguresInput)
   };
 }
 
-/** Each grant with the one before it. */
+/** Yields each grant together with the previous grant of the same lock. */
 function* successions(grants: Grants): Generator<[before: LockGrant, next: LockGrant]> {
   for (const list of grants.values()) {
     for (const [index, next] of list.entries()) if (index > 0) yield [list[index - 1] as LockGrant, next];
   }
 }
 
-/** By what the holder said. */
+/** Returns whether the holder still relied on the lock at that moment, according to its journal. */
 function holdsAt({ end }: LockGrant, moment: number): boolean {
   return end === null || end.call > moment;
 }
@@ -84,7 +84,7 @@ function lengthMs({ fromNs, untilNs }: Harmed): number {
   return (untilNs - fromNs) / NS_PER_MS;
 }
 
-/** Harms to programs that held a lock then. */
+/** Returns the faults of this kind that hit a process while it held a lock. */
 function holdersAmong(harmed: readonly Harmed[], kind: Harmed['kind'], grants: Grants): Harmed[] {
   const all = [...grants.values()].flat();
   return harmed.filter(
@@ -114,7 +114,7 @@ function lateWrites(operations: readonly Operation[], harmed: readonly Harmed[])
   return { refused: count(false), accepted: count(true), unanswered: count(undefined) };
 }
 
-/** Whoever stood in line behind a holder that was killed. */
+/** Returns the hand-over time for each request that was queued behind a killed holder. */
 function afterKills(grants: Grants, harmed: readonly Harmed[]): { readonly ms: number; readonly leaseMs: number }[] {
   const kills = new Map(harmed.filter(({ kind }) => kind === 'kill').map((harm) => [harm.name, harm]));
   return [...successions(grants)].flatMap(([before, { acquire }]) => {

@@ -8,13 +8,13 @@ import { partsOf } from './hot-keys.ts';
 export interface LockGrant {
   readonly acquire: Operation;
   readonly token: bigint;
-  /** `p2.5/3`: program, life, loop. */
+  /** The name of the holder. `p2.5/3` is loop 3 in the fifth process of program 2. */
   readonly owner: string;
-  /** The holder let go, or was told that it had lost the lock; null: neither. */
+  /** The operation that records the release or the loss of the lock, or null if there is none. */
   readonly end: Operation | null;
 }
 
-/** By tag. */
+/** The grants of each lock, keyed by its hash tag. */
 export type Grants = ReadonlyMap<number, readonly LockGrant[]>;
 
 export function grantsIn(operations: readonly Operation[]): Grants {
@@ -37,7 +37,7 @@ function endKey({ key, session, token }: Operation): string {
   return `${key} ${session} ${token}`;
 }
 
-/** The first release of each. */
+/** Returns the first release of each grant. */
 function endsIn(operations: readonly Operation[]): ReadonlyMap<string, Operation> {
   const ends = new Map<string, Operation>();
   for (const operation of operations) {
@@ -49,12 +49,12 @@ function endsIn(operations: readonly Operation[]): ReadonlyMap<string, Operation
   return ends;
 }
 
-/** The life that holds it. */
+/** Returns the name of the owner's process, such as `p2.5`. */
 export function lifeOf(owner: string): string {
   return owner.split('/')[0] as string;
 }
 
-/** The loop, whatever the life: `p2/3`. */
+/** Returns a name for the owner's loop that is stable across restarts, such as `p2/3`. */
 export function loopOf(owner: string): string {
   return owner.replace(/\.\d+/, '');
 }

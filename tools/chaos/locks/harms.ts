@@ -14,22 +14,22 @@ export type HarmKind = (typeof harmKinds)[number];
 
 export interface Harm {
   readonly kind: HarmKind;
-  /** From the beginning. */
+  /** The time of the fault, counted from the start of the run. */
   readonly atMs: number;
-  /** How long a pause or a cut lasts, in leases of the program; of a kill: how long it stays away. */
+  /** The duration of a pause, a cut or the downtime after a kill, as a multiple of the process's lease. */
   readonly leases: number;
-  /** Of a cut: bytes are lost, and connections reset, rather than all coming later. */
+  /** Whether a cut drops bytes and resets connections, instead of delaying the traffic. */
   readonly loses: boolean;
-  /** Of a cut: how many of the nodes, as a part of them. */
+  /** The fraction of the nodes from which a cut separates the process. */
   readonly share: number;
-  /** Of a kill or a pause: it waits until the program holds a lock, for a while. */
+  /** Whether a kill or a pause first waits, for a limited time, until the process holds a lock. */
   readonly hitsHolder: boolean;
 }
 
-/** A harm that was done; times as the histories have them. */
+/** A fault that was injected. Its times use the clock of the histories. */
 export interface Harmed {
   readonly kind: HarmKind;
-  /** The life that it was done to. */
+  /** The name of the affected process. */
   readonly name: string;
   readonly leaseMs: number;
   readonly fromNs: number;
@@ -39,15 +39,15 @@ export interface Harmed {
 const EVERY_MS = 2500;
 const KILLS = 0.3;
 const CUTS = 0.2;
-/** Pauses and cuts: their logarithms are spread evenly. The first pause is the longest one. */
+/** The durations of pauses and cuts are log-uniform in this range. The first pause is the longest. */
 const LEASES = { min: 0.5, max: 10 } as const;
 const LONGEST_LEASES = 10.3;
 const CUT_LEASES_MAX = 4;
 const AWAY_LEASES_MAX = 1;
-/** The longest pause takes this part of a run at most. */
+/** The longest pause takes at most this fraction of a run. */
 const LONGEST_SHARE = 0.6;
 const LEASE_MS_MAX = 2000;
-/** Of the programs that are killed or stopped so many hold a lock then, if they get one in time; the others whatever they do. */
+/** This fraction of the kills and pauses waits for the process to hold a lock. */
 const HOLDERS = 0.8;
 const HOLDING_MS_MAX = 3000;
 const SHARE_OF_ALL = 0.5;
@@ -83,21 +83,21 @@ export class Harmer {
     this.#random = random;
   }
 
-  /** Brings them about, several at a time, one for each program; resolves when all are over. */
-  async bringAll(plan: readonly Harm[], stop: AbortSignal): Promise<void> {
+  /** Injects the faults concurrently, but only one per process at a time. Resolves when all have ended. */
+  async injectAll(plan: readonly Harm[], stop: AbortSignal): Promise<void> {
     const startMs = performance.now();
     const running: Promise<void>[] = [];
     for (const harm of plan) {
       await delay(Math.max(0, startMs + harm.atMs - performance.now()), undefined, { signal: stop }).catch(() => null);
       if (stop.aborted) break;
-      running.push(this.#bring(harm));
+      running.push(this.#inject(harm));
     }
     await Promise.all(running);
   }
 
-  async #bring(harm: Harm): Promise<void> {
+  async #inject(harm: Harm): Promise<void> {
     const [program] = shuffled([...this.#idle], this.#random);
-    if (program === undefined) return; // all of them have something else to bear
+    if (program === undefined) return; // Every process already has a fault.
     this.#idle.delete(program);
     const { name, leaseMs } = program;
     const fromNs = await this.#do[harm.kind](program, harm);
@@ -106,7 +106,7 @@ export class Harmer {
     this.#idle.add(program);
   }
 
-  /** Each gives when it began. */
+  /** Each function injects one kind of fault, and returns the time at which it started. */
   readonly #do: Readonly<Record<HarmKind, (program: Program, harm: Harm) => Promise<number>>> = {
     kill: async (program, { hitsHolder }) => {
       if (hitsHolder) await program.untilHolding(HOLDING_MS_MAX);

@@ -6,49 +6,51 @@
 import { performance } from 'node:perf_hooks';
 import type { Claim } from './claim.ts';
 
-const LOOK_MS = 10;
-/** A program that was not run for so long was stopped. */
+const POLL_MS = 10;
+/** If no timer ran for this long, the process is assumed to have been paused. */
 const STOPPED_MS = 150;
-/** Whoever has said that it holds a lock keeps it for a while, so that what is to happen to it happens meanwhile. */
+/** After reporting a grant, the process holds its locks this long, so that the planned fault hits a holder. */
 const LINGER_MS = 400;
-/** A late write whose answer does not say what became of it is sent again. */
+/** A write after a pause is retried while its outcome is unknown, up to this many attempts. */
 const LATE_ATTEMPTS_MAX = 5;
 
 export class HeldClaims {
   readonly #claims: Set<Claim> = new Set();
   readonly #writing: Set<Promise<void>> = new Set();
   #lookedMs: number = performance.now();
-  #told: (() => void) | null = null;
+  #onGranted: (() => void) | null = null;
   #lingersUntilMs = 0;
   readonly #timer: NodeJS.Timeout;
 
   constructor() {
-    this.#timer = setInterval(() => this.look(), LOOK_MS);
+    this.#timer = setInterval(() => this.look(), POLL_MS);
   }
 
   add(claim: Claim): void {
     this.#claims.add(claim);
-    if (this.#told === null) return;
+    if (this.#onGranted === null) return;
     this.#lingersUntilMs = performance.now() + LINGER_MS;
-    this.#told();
-    this.#told = null;
+    this.#onGranted();
+    this.#onGranted = null;
   }
 
   delete(claim: Claim): void {
     this.#claims.delete(claim);
   }
 
-  /** Calls back when the next one is granted: of those there are, some are about to be let go of. */
-  whenGranted(told: () => void): void {
-    this.#told = told;
+  /** Calls back at the next grant. The current locks do not count, because they may be about to be released. */
+  whenGranted(onGranted: () => void): void {
+    this.#onGranted = onGranted;
   }
 
-  /** Locks are not to be let go of yet. */
+  /** True while the loops must not release their locks. */
   get lingers(): boolean {
     return performance.now() < this.#lingersUntilMs;
   }
 
-  /** Also whoever has just waited looks, for its timer may be the first one to run. */
+  /**
+   * Detects a pause. Loops also call it after each sleep, because their timer may be the first to fire after the pause.
+   */
   look(): void {
     const nowMs = performance.now();
     const wasStopped = nowMs - this.#lookedMs > STOPPED_MS;
@@ -60,7 +62,7 @@ export class HeldClaims {
     }
   }
 
-  /** Resolves when what the woken have written is answered. */
+  /** Stops detecting pauses, and waits for the writes that followed one. */
   async settle(): Promise<void> {
     clearInterval(this.#timer);
     await Promise.all(this.#writing);

@@ -14,13 +14,13 @@ export function hotKey(kind: Kind, tag: number): string {
   return `chaos:${kind}:{${tag}}`;
 }
 
-/** Null for any other key. */
+/** Parses a key that `hotKey` has built. Returns null for any other key. */
 export function partsOf(key: string): { readonly kind: Kind; readonly tag: number } | null {
   const [, kind, tag] = /^chaos:(lock|guard|count):\{(\d+)\}$/.exec(key) ?? [];
   return kind === undefined ? null : { kind: kind as Kind, tag: Number(tag) };
 }
 
-/** The sum in a counter's value: what follows it makes the value unlike any other. */
+/** Returns the number at the start of a counter's value. The rest of the value only makes it unique. */
 export function sumIn(value: string | null): number {
   return value === null ? 0 : Number.parseInt(value, 10);
 }

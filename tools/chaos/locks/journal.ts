@@ -6,17 +6,18 @@ import { closeSync, openSync, writeSync } from 'node:fs';
 import { KeyvalError } from '../../../src/index.ts';
 import { NEVER_ANSWERED } from '../../simulate/scenario/never-answered.ts';
 
-/** Ids of a life begin at its number times this. */
+/** Each process has its own range of this many operation IDs. */
 const IDS_PER_LIFE = 1e9;
 
-/** Codes that are a bug here. */
+/** These error codes indicate a bug in this scenario. */
 const NEVER: ReadonlySet<string> = new Set([...NEVER_ANSWERED, 'KV_FENCE_PARTITION']);
 
 type Fields = Readonly<Record<string, unknown>>;
 
 /**
- * What the judge passes over. `code`: of `lost` the cause; of `early`, a wait that ended before its time, and of `error`
- * the code; `bug`: an error that there must not be; of `harm`, which is told from outside, the kind.
+ * A line that the checker ignores. `lost` is a lost lock, `early` a wait that timed out too soon, `error` a failed
+ * request, `bug` an error that must never occur, and `harm` an injected fault. `code` holds the cause, the error code
+ * or the kind of fault.
  */
 export interface JournalNote {
   readonly t: 'note';
@@ -29,7 +30,7 @@ export interface JournalNote {
 
 export interface JournalOptions {
   readonly path: string;
-  /** Of all lives of all programs. */
+  /** The number of this process, which is unique in the run. */
   readonly life: number;
   readonly nowNs: () => number;
 }
@@ -45,7 +46,7 @@ export class Journal {
     this.nowNs = nowNs;
   }
 
-  /** Right before sending; gives the id. */
+  /** Records a call and returns its ID. Call it immediately before sending the request. */
   call(p: string, f: string, k: string, a: Fields, ts: number = this.nowNs()): number {
     const id = this.#nextId;
     this.#nextId += 1;
@@ -57,19 +58,19 @@ export class Journal {
     this.append({ t: 'ret', id, ts, r: 'ok', o });
   }
 
-  /** Certainly without effect, or nobody knows. @throws what is no KeyvalError */
+  /** Records a failure as either without effect or unknown. Rethrows any error that is not a KeyvalError. */
   failed(id: number, p: string, error: unknown): void {
     const { outcome } = this.noted(p, error);
     this.append({ t: 'ret', id, ts: this.nowNs(), r: outcome === 'not-done' ? 'fail' : 'unknown' });
   }
 
-  /** Nobody knows, whatever the error says: other requests hang on it. @throws what is no KeyvalError */
+  /** Records a failure as unknown whatever the error says, because the operation involves other requests too. */
   doubtful(id: number, p: string, error: unknown): void {
     this.noted(p, error);
     this.append({ t: 'ret', id, ts: this.nowNs(), r: 'unknown' });
   }
 
-  /** @throws what is no KeyvalError */
+  /** Records an error as a note and returns it. Rethrows any error that is not a KeyvalError. */
   noted(p: string, error: unknown): KeyvalError {
     if (!(error instanceof KeyvalError)) throw error;
     this.#note(NEVER.has(error.code) ? 'bug' : 'error', p, error.code, error.message);

@@ -7,7 +7,7 @@ import type { Client } from '../../../src/index.ts';
 import { linesOfFile } from '../../../src/testing/checkers/history/history-file.ts';
 import { readHistory } from '../../../src/testing/checkers/history/history-reader.ts';
 import type { Operation } from '../../../src/testing/checkers/index.ts';
-import { insist } from '../insist.ts';
+import { retryUntil } from '../insist.ts';
 import { type Judgement, judgeHistories } from '../judging.ts';
 import { type Grants, grantsIn } from './grants.ts';
 import type { Harmed } from './harms.ts';
@@ -19,7 +19,7 @@ const READ_MS_MAX = 60_000;
 const READ_AGAIN_MS = 100;
 const NS_PER_MS = 1e6;
 
-/** What was read when all programs had ended; null: it could not be. */
+/** The counters and fresh tokens that were read after all processes had ended. Null means that a read failed. */
 export interface Last {
   readonly sums: ReadonlyMap<string, number | null>;
   readonly tokens: ReadonlyMap<number, bigint | null>;
@@ -31,7 +31,7 @@ export interface JudgedLocks {
   readonly notes: readonly JournalNote[];
   readonly judgement: Judgement;
   readonly sections: readonly Sections[];
-  /** In words, one for each: see witness.ts. */
+  /** The next three fields describe the violations that witness.ts has found. */
   readonly letThrough: readonly string[];
   readonly miscounted: readonly string[];
   readonly tokensBack: readonly string[];
@@ -43,19 +43,19 @@ export async function readLast(client: Client, hotKeys: number): Promise<Last> {
   const tokens = new Map<number, bigint | null>();
   for (let tag = 0; tag < hotKeys; tag += 1) {
     for (const key of [hotKey('lock', tag), hotKey('count', tag)]) {
-      sums.set(key, await insist(async () => sumIn(await client.get(key)), untilMs, READ_AGAIN_MS));
+      sums.set(key, await retryUntil(async () => sumIn(await client.get(key)), untilMs, READ_AGAIN_MS));
     }
     const taken = async (): Promise<bigint> => {
       const lock = await client.lock(hotKey('lock', tag), { waitMs: READ_MS_MAX });
       await lock.release({ confirm: true });
       return lock.token;
     };
-    tokens.set(tag, await insist(taken, untilMs, READ_AGAIN_MS));
+    tokens.set(tag, await retryUntil(taken, untilMs, READ_AGAIN_MS));
   }
   return { sums, tokens };
 }
 
-/** The history is written to `file`. */
+/** Merges the journals into the history `file`, and runs all checks on it. */
 export async function judgeLocks(
   journals: readonly string[],
   last: Last,
@@ -79,7 +79,7 @@ export async function judgeLocks(
   };
 }
 
-/** All that should not be, in words. */
+/** Returns a message for every violation. */
 export function lockFailures(judged: Omit<JudgedLocks, 'operations' | 'grants' | 'sections'>): string[] {
   const bugs = judged.notes.filter(({ what }) => what === 'bug');
   return [
@@ -91,12 +91,12 @@ export function lockFailures(judged: Omit<JudgedLocks, 'operations' | 'grants' |
   ];
 }
 
-/** For whoever reads the history it also says what was done to whom. */
+/** Merges the journals into `file`. It adds a note for each injected fault, to help a person who reads the history. */
 export function mergeJournals(journals: readonly string[], file: string, harmed: readonly Harmed[] = []): void {
   writeFileSync(file, '{"t":"meta","fmt":"kvh/1"}\n');
   for (const journal of journals) {
     const text = readFileSync(journal);
-    // A process that is killed may leave its last line unfinished: what it was to tell of had not begun.
+    // A killed process may leave a partial last line. Dropping it is safe, because the process had not yet acted on it.
     appendFileSync(file, text.subarray(0, text.lastIndexOf('\n') + 1));
   }
   for (const { kind, name, fromNs, untilNs } of harmed) {

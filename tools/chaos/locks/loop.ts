@@ -11,19 +11,20 @@ import { hotKey } from './hot-keys.ts';
 import type { Journal } from './journal.ts';
 
 /**
- * Of all sections: those that only try, those that store with their release, those that take two locks. The others wait for one.
+ * The fractions of the iterations that try a lock without waiting, that store a value with the release, and that take
+ * two locks. The rest wait for one lock.
  */
 const TRIES = 0.15;
 const UPDATES = 0.2;
 const GROUPS = 0.1;
-/** Longer than what stands in line ahead, however many holders before are stopped. */
+/** This exceeds the longest possible wait, even if the earlier holders are paused. */
 const WAIT_MS = 60_000;
 const THINK_MS_MAX = 20;
-/** Sections last a moment mostly; some longer than their lease, so that it has to be renewed. */
+/** Most critical sections are short. A few exceed the lease, so that it must be renewed. */
 const SECTION_MS_MAX = 40;
 const LONG_SECTIONS = 0.06;
 const LONG_SECTION_LEASES_MAX = 1.8;
-/** Whoever works long says so often that it still counts on its lock. */
+/** During a long critical section, the holder records this often per lease that it still relies on the lock. */
 const LOOKS_PER_LEASE = 12;
 const CONFIRMED = 0.5;
 const LINGER_STEP_MS = 10;
@@ -86,14 +87,14 @@ export class LockLoop {
     const sentNs = this.#options.journal.nowNs();
     const claim = await this.#acquire(this.#tag(), WAIT_MS, true);
     if (claim === null) return;
-    claim.tellFetched(sentNs);
+    claim.recordFetch(sentNs);
     await this.#sleep(this.#random.float() * SECTION_MS_MAX);
     await this.#linger();
     await claim.releaseCounting();
     this.#options.held.delete(claim);
   }
 
-  /** Null when it is not had. */
+  /** Acquires a lock, or returns null if that fails. */
   async #acquire(tag: number, waitMs: number, fetch = false): Promise<Claim | null> {
     const { client, journal, owner } = this.#options;
     const key = hotKey('lock', tag);
@@ -104,21 +105,24 @@ export class LockLoop {
       return this.#granted(id, lock, tag);
     } catch (error) {
       if (isBusy(error)) journal.answered(id, { got: false });
-      else journal.doubtful(id, owner, error); // it may be held until the client has taken it back
-      this.#tellIfEarly(error, waitMs, sentNs);
+      else journal.doubtful(id, owner, error); // The lock may be held until the client has cancelled the request.
+      this.#recordIfEarly(error, waitMs, sentNs);
       return null;
     }
   }
 
-  /** A wait says KV_LOCK_BUSY when its time is up, and not before. */
-  #tellIfEarly(error: unknown, waitMs: number, sentNs: number): void {
+  /** Records a note if a wait failed with KV_LOCK_BUSY before its time was up. */
+  #recordIfEarly(error: unknown, waitMs: number, sentNs: number): void {
     const { journal, owner } = this.#options;
     const waitedMs = (journal.nowNs() - sentNs) / NS_PER_MS;
     if (!isBusy(error) || waitedMs >= waitMs) return;
     journal.early(owner, 'KV_LOCK_BUSY', `after ${Math.round(waitedMs)} of ${waitMs} ms`);
   }
 
-  /** How long the lease is, is told with the grant: it may have been renewed long before. */
+  /**
+   * Records a lock request with a lease of 0. The real lease is recorded after the grant, because it depends on the
+   * last renewal.
+   */
   #calling(key: string): number {
     const { journal, owner } = this.#options;
     return journal.call(owner, 'acquire', key, { s: owner, ttl: 0 });
@@ -128,12 +132,12 @@ export class LockLoop {
     const { client, journal, owner, held } = this.#options;
     journal.answered(id, { got: true, token: `${lock.token}` });
     const claim = new Claim({ client, journal, owner, lock, tag });
-    claim.believe();
+    claim.recordLease();
     held.add(claim);
     return claim;
   }
 
-  /** L11: others ask for the same two the other way round. */
+  /** Takes two locks together, while other loops may request them in the opposite order (L11). */
   async #two(): Promise<void> {
     const { client, journal, owner, hotKeys, held } = this.#options;
     const first = this.#tag();
@@ -146,8 +150,8 @@ export class LockLoop {
       const { locks } = await client.lock(keys, { waitMs: WAIT_MS, fetch: false });
       claims = locks.map((lock, at) => this.#granted(ids[at] as number, lock, tags[at] as number));
     } catch (error) {
-      for (const id of ids) journal.doubtful(id, owner, error); // one of them may have been held for a while
-      this.#tellIfEarly(error, WAIT_MS, sentNs);
+      for (const id of ids) journal.doubtful(id, owner, error); // One of the locks may have been held for a while.
+      this.#recordIfEarly(error, WAIT_MS, sentNs);
       return;
     }
     await this.#work(claims);
@@ -155,7 +159,7 @@ export class LockLoop {
     for (const claim of claims) held.delete(claim);
   }
 
-  /** Under all of the locks, for as long as they are held. */
+  /** Runs a critical section under all the locks. It ends early if one of them is lost. */
   async #work(claims: readonly Claim[]): Promise<void> {
     const { leaseMs } = this.#options;
     await Promise.all(claims.map((claim) => claim.write()));
@@ -163,7 +167,7 @@ export class LockLoop {
     const isLong = this.#random.float() < LONG_SECTIONS;
     const lastsMs = this.#random.float() * (isLong ? leaseMs * LONG_SECTION_LEASES_MAX : SECTION_MS_MAX);
     for (let leftMs = lastsMs; leftMs > 0; leftMs -= stepMs) {
-      for (const claim of claims) claim.believe();
+      for (const claim of claims) claim.recordLease();
       await this.#sleep(Math.min(leftMs, stepMs));
       if (!claims.every(({ lock }) => lock.held)) return;
     }

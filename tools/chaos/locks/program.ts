@@ -5,7 +5,7 @@
 import { Prng } from '../../../src/base/prng.ts';
 import { clockFrom } from '../../loadgen/clock.ts';
 import { connectFrom, type Login } from '../client.ts';
-import { insist } from '../insist.ts';
+import { retryUntil } from '../insist.ts';
 import { HeldClaims } from './held-claims.ts';
 import { Journal } from './journal.ts';
 import { LockLoop } from './loop.ts';
@@ -15,11 +15,11 @@ const CONNECT_AGAIN_MS = 200;
 
 export interface ProgramTask {
   readonly endpoints: readonly string[];
-  /** Where it calls from. */
+  /** The source address of the client. */
   readonly host: string;
-  /** `p2.5`: the second program in its fifth life. */
+  /** The name of the process. `p2.5` is the fifth process of program 2. */
   readonly name: string;
-  /** Its number among all lives of all programs. */
+  /** The number of this process, which is unique in the run. */
   readonly life: number;
   readonly leaseMs: number;
   readonly loops: number;
@@ -31,7 +31,7 @@ export interface ProgramTask {
   readonly login?: Login | undefined;
 }
 
-/** `tell`: say so when a lock has been granted, and keep it for a moment. */
+/** `tell` asks the process to report its next grant, and to hold that lock for a moment. */
 export type ProgramRequest = 'tell' | 'end';
 export type ProgramAnswer = 'connected' | 'holding' | 'ended';
 
@@ -44,7 +44,7 @@ const { endpoints, host, name, life, leaseMs, loops, hotKeys, seed, login } = ta
 process.once('disconnect', () => process.exit());
 const journal = new Journal({ path: task.journal, life, nowNs: clockFrom(BigInt(task.originNs)) });
 const connect = (): ReturnType<typeof connectFrom> => connectFrom(host, endpoints, name, { leaseMs, login });
-const client = await insist(connect, performance.now() + CONNECT_MS_MAX, CONNECT_AGAIN_MS);
+const client = await retryUntil(connect, performance.now() + CONNECT_MS_MAX, CONNECT_AGAIN_MS);
 if (client === null) throw new Error('no node lets it in');
 const held = new HeldClaims();
 let isRunning = true;

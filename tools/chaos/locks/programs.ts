@@ -16,17 +16,17 @@ import type { ProgramAnswer, ProgramRequest, ProgramTask } from './program.ts';
 const presentEntry: string = fileURLToPath(new URL('program.ts', import.meta.url));
 const CONNECT_MS_MAX = 30_000;
 const TAIL_LINES = 8;
-/** Leases of the programs, one after the other: sessions end at different times. */
+/** The programs use these leases in turn, so that their sessions expire at different times. */
 const LEASES_MS = [1000, 1500, 2000] as const;
 
-/** What all programs share. */
+/** The settings that all client processes share. */
 export interface ProgramsOptions
   extends Pick<ProgramTask, 'endpoints' | 'loops' | 'hotKeys' | 'seed' | 'originNs' | 'login'> {
-  /** Where they call from: a program each. */
+  /** The source addresses, one for each program. */
   readonly hosts: readonly string[];
-  /** By host: what its program runs, where that is not this version's `program.ts`. */
+  /** The entry point for each host. The default is this version's `program.ts`. */
   readonly entries?: readonly string[];
-  /** For journals and logs. */
+  /** The folder for journals and logs. */
   readonly folder: string;
 }
 
@@ -49,17 +49,17 @@ export class Program {
     this.leaseMs = LEASES_MS[index % LEASES_MS.length] as number;
   }
 
-  /** Of its present life. */
+  /** The name of the current process. */
   get name(): string {
     return `p${this.#index + 1}.${this.#lives}`;
   }
 
-  /** One for each life. */
+  /** The journal files, one for each process that this program has had. */
   get journals(): readonly string[] {
     return this.#journals;
   }
 
-  /** Lives that ended by themselves before they were told to. */
+  /** Describes the processes that exited unexpectedly. */
   get complaints(): readonly string[] {
     return this.#complaints;
   }
@@ -88,8 +88,8 @@ export class Program {
     });
   }
 
-  /** Resolves when it has said so, has ended, or after `waitMs`; gives whether it has said so. */
-  async heard(answer: ProgramAnswer, waitMs: number): Promise<boolean> {
+  /** Waits for a message from the process. Returns false if the process exits or `waitMs` passes first. */
+  async untilMessage(answer: ProgramAnswer, waitMs: number): Promise<boolean> {
     const options = { close: ['close'], signal: AbortSignal.timeout(waitMs) };
     try {
       for await (const [message] of on(this.#child as ChildProcess, 'message', options)) {
@@ -102,12 +102,12 @@ export class Program {
   }
 
   untilConnected(): Promise<boolean> {
-    return this.heard('connected', CONNECT_MS_MAX);
+    return this.untilMessage('connected', CONNECT_MS_MAX);
   }
 
-  /** Waits until it holds a lock, but not for long. */
+  /** Waits for at most `waitMs` until the process is granted a lock. */
   async untilHolding(waitMs: number): Promise<void> {
-    const holding = this.heard('holding', waitMs);
+    const holding = this.untilMessage('holding', waitMs);
     this.#tell('tell');
     await holding;
   }
@@ -116,7 +116,7 @@ export class Program {
     if (this.#child?.connected) this.#child.send(request, () => undefined);
   }
 
-  /** kill −9; resolves when it is gone. */
+  /** Sends SIGKILL, and resolves when the process has exited. */
   async kill(): Promise<void> {
     const child = this.#child as ChildProcess;
     this.#isToEnd = true;
@@ -130,16 +130,16 @@ export class Program {
     return pauseProcess((this.#child as ChildProcess).pid as number, ms);
   }
 
-  /** At once and for good: it is not started again. */
+  /** Kills the process and prevents further restarts. */
   async finish(): Promise<void> {
     this.#isOver = true;
     if (this.#child !== null) await this.kill();
   }
 
-  /** Lets it end by itself; kills it when that takes too long, and gives whether it ended. */
+  /** Asks the process to finish, and returns whether it did so within `waitMs`. Otherwise it kills the process. */
   async end(waitMs: number): Promise<boolean> {
     this.#isToEnd = true;
-    const ended = this.heard('ended', waitMs);
+    const ended = this.untilMessage('ended', waitMs);
     this.#tell('end');
     const result = await ended;
     if (!result) await this.kill();
@@ -152,7 +152,7 @@ export class Programs implements AsyncDisposable {
   /** The clock of the journals. */
   readonly nowNs: () => number;
 
-  /** Resolves when all are connected. @throws Error naming one that is not */
+  /** Resolves when all processes are connected. @throws Error if one of them does not connect */
   static async start(options: ProgramsOptions): Promise<Programs> {
     await mkdir(options.folder, { recursive: true });
     await using started = new AsyncDisposableStack();
@@ -170,7 +170,7 @@ export class Programs implements AsyncDisposable {
     this.nowNs = clockFrom(BigInt(options.originNs));
   }
 
-  /** Lets them end; gives all that went wrong with them, in words. */
+  /** Asks all processes to finish, and returns a message for each one that crashed or hung. */
   async end(waitMs: number): Promise<string[]> {
     const ended = await Promise.all(this.all.map((program) => program.end(waitMs)));
     const stuck = this.all.filter((_, index) => !ended[index]);
@@ -180,12 +180,12 @@ export class Programs implements AsyncDisposable {
     ];
   }
 
-  /** Those that were written: a life may be killed before it begins. */
+  /** The journal files that exist. A process may be killed before it creates its journal. */
   get journals(): string[] {
     return this.all.flatMap(({ journals }) => journals).filter((path) => existsSync(path));
   }
 
-  /** At once. */
+  /** Kills all processes. */
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all(this.all.map((program) => program.finish()));
   }

@@ -14,7 +14,7 @@ export interface LocksReport {
   readonly harmed: readonly Harmed[];
   readonly figures: LockFigures;
   readonly judged: Omit<JudgedLocks, 'operations' | 'grants'>;
-  /** Of nodes and of programs. */
+  /** The problems that the nodes and the client processes have reported. */
   readonly complaints: readonly string[];
 }
 

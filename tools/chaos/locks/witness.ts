@@ -8,7 +8,7 @@ import { PrefixBest } from '../../../src/testing/checkers/prefix-best.ts';
 import type { Grants, LockGrant } from './grants.ts';
 import { type Kind, partsOf } from './hot-keys.ts';
 
-/** Accepted writes that should have been refused, in words. */
+/** Describes each fenced write that was accepted although a newer token had been granted. */
 export function letThrough(operations: readonly Operation[], grants: Grants): string[] {
   const newest = new Map([...grants].map(([tag, list]) => [tag, new PrefixBest(list, answeredAt, byToken)]));
   return operations.flatMap((write) => {
@@ -28,11 +28,11 @@ function byToken(one: LockGrant, other: LockGrant): number {
   return Number(one.token - other.token);
 }
 
-/** Sections that counted on in one counter. */
+/** The number of critical sections that incremented one counter. */
 export interface Sections {
   readonly key: string;
   acknowledged: number;
-  /** Nobody knows whether they did. */
+  /** The increments whose outcome is unknown. */
   unknown: number;
 }
 
@@ -50,7 +50,7 @@ export function sectionsIn(operations: readonly Operation[]): Sections[] {
   return [...sections.values()];
 }
 
-/** Counters that do not hold as many as there were, in words. `sums`: what they hold; null: it could not be read. */
+/** Describes each counter whose final value in `sums` does not match its increments, or could not be read. */
 export function miscounted(sections: readonly Sections[], sums: ReadonlyMap<string, number | null>): string[] {
   return sections.flatMap(({ key, acknowledged, unknown }) => {
     const sum = sums.get(key) ?? null;
@@ -60,7 +60,7 @@ export function miscounted(sections: readonly Sections[], sums: ReadonlyMap<stri
   });
 }
 
-/** Locks that were granted at the end under a token no greater than one before. */
+/** Describes each lock whose final token does not exceed its earlier tokens. */
 export function tokensBack(grants: Grants, last: ReadonlyMap<number, bigint | null>): string[] {
   return [...grants].flatMap(([tag, list]) => {
     const token = last.get(tag) ?? null;

@@ -1,7 +1,7 @@
 /** The entry point of a client process in the recipes scenario. It is controlled like those of the lock scenario. */
 import { clockFrom } from '../../loadgen/clock.ts';
 import { connectFrom } from '../client.ts';
-import { insist } from '../insist.ts';
+import { retryUntil } from '../insist.ts';
 import { Journal } from '../locks/journal.ts';
 import type { ProgramAnswer, ProgramRequest, ProgramTask } from '../locks/program.ts';
 import { Workload } from './workload.ts';
@@ -18,7 +18,7 @@ const { endpoints, host, name, life, leaseMs, login } = task;
 process.once('disconnect', () => process.exit());
 const journal = new Journal({ path: task.journal, life, nowNs: clockFrom(BigInt(task.originNs)) });
 const connect = (): ReturnType<typeof connectFrom> => connectFrom(host, endpoints, name, { leaseMs, login });
-const client = await insist(connect, performance.now() + CONNECT_MS_MAX, CONNECT_AGAIN_MS);
+const client = await retryUntil(connect, performance.now() + CONNECT_MS_MAX, CONNECT_AGAIN_MS);
 if (client === null) throw new Error('no node accepted the connection');
 const workload = new Workload(client, journal, task);
 process.on('message', (request: ProgramRequest) => {

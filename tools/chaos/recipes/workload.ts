@@ -3,7 +3,7 @@ import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Client, Leadership, Permit } from '../../../src/index.ts';
-import { insist } from '../insist.ts';
+import { retryUntil } from '../insist.ts';
 import type { Journal } from '../locks/journal.ts';
 import type { ProgramTask } from '../locks/program.ts';
 import { BARRIER, BARRIER_COUNT, CHANNEL, ELECTION, LATCH_COUNT, type Report, ROOT, SEMAPHORES } from './events.ts';
@@ -198,7 +198,7 @@ export class Workload {
   /** Acquires everything once more. This must precede `close`, which would free whatever this client has leaked. */
   async #drain(): Promise<void> {
     const drain = async (name: string, acquire: () => Promise<unknown>): Promise<void> => {
-      const result = await insist(acquire, performance.now() + DRAIN_MS_MAX, RETRY_MS);
+      const result = await retryUntil(acquire, performance.now() + DRAIN_MS_MAX, RETRY_MS);
       if (result !== null) this.#record({ t: 'drained', name });
     };
     const waitMs = DRAIN_MS_MAX;

@@ -76,7 +76,7 @@ class BankRun {
 
     say(`transferring with ${LOOPS} loops in ${BANKS.length} banks`);
     await this.#runPhase(observers, () => injectAll(scene, plan, this.#course, incidents));
-    if (!stop.aborted && incidents.every(({ obstacle }) => obstacle === null)) {
+    if (!stop.aborted && incidents.every(({ blocker }) => blocker === null)) {
       say('restarting each node with SIGTERM');
       const resetsBefore = audit.resets.length;
       const restarts = await this.#runPhase(observers, () => this.#restartNodes());

@@ -11,12 +11,14 @@ import { judgeHistories } from '../judging.ts';
 import { faultsOutcome, type Outcome } from '../report.ts';
 import { type Course, type Scene, type SceneOptions, withScene } from '../scene.ts';
 
-/** The sessions are there and the engines have compiled what they run. */
+/** The time in which the clients open their sessions and the JIT warms up. */
 export const WARM_UP_MS = 3000;
-const NOTHING_ELSE_MS = 20;
-/** Whoever is away for a second is replaced: each longer fault ends in replicas that are made anew, and in places that move back. */
+const SLEEP_MS_MIN = 20;
+/**
+ * The cluster replaces a node that is down for a second, so each longer fault causes re-replication and rebalancing.
+ */
 export const HEALING: Partial<SceneOptions> = { nodeArgs: ['--replace-after', '1s'] };
-/** Faults that take longer than planned stretch the run up to this much of its time. */
+/** Slow faults may extend the run to this multiple of `--seconds`. */
 const STRETCH = 2;
 
 export async function runFaults(course: Course): Promise<Outcome> {
@@ -29,7 +31,7 @@ export async function runFaults(course: Course): Promise<Outcome> {
       await scene.load.begin();
       await delay(WARM_UP_MS);
       {
-        using _progress = scene.tellProgress(say, () => `${incidents.length} of ${plan.length} faults`);
+        using _progress = scene.reportProgress(say, () => `${incidents.length} of ${plan.length} faults`);
         await injectAll(scene, plan, course, incidents);
       }
       say('reading all keys');
@@ -42,7 +44,7 @@ export async function runFaults(course: Course): Promise<Outcome> {
   return faultsOutcome({ planned: plan.length, incidents, end, judgements, complaints });
 }
 
-/** Brings all faults about, spread over the time there is; what came of them is added to `incidents`. */
+/** Injects the planned faults, spread evenly over `--seconds`, and appends their effects to `incidents`. */
 export async function injectAll(
   scene: Scene,
   plan: readonly Fault[],
@@ -55,28 +57,28 @@ export async function injectAll(
   const passedMs = (): number => performance.now() - startMs;
   const endMs = options.seconds * 1000;
   for (const [index, fault] of plan.entries()) {
-    // Percentiles over the time there is; one that comes late comes at once.
+    // A fault that is already overdue starts immediately.
     await rest((index * endMs) / plan.length - passedMs(), stop);
     if (stop.aborted) break;
     if (passedMs() > endMs * STRETCH) {
       return say(`${plan.length - index} of ${plan.length} faults are left out: they need more --seconds`);
     }
-    const incident = await Promise.race([injector.bring(fault), scene.load.broken]);
+    const incident = await Promise.race([injector.inject(fault), scene.load.broken]);
     incidents.push(incident);
-    if (options.verbose || incident.obstacle !== null) say(textOf(incident));
-    // What is lost with a second node, while the first is not back, is lost by right.
-    if (incident.obstacle !== null) return;
+    if (options.verbose || incident.blocker !== null) say(textOf(incident));
+    // A second fault before the first node has recovered could legitimately lose data.
+    if (incident.blocker !== null) return;
   }
   await rest(endMs - passedMs(), stop);
 }
 
-/** Sleeps; a stop wakes it. */
+/** Sleeps for `ms`, or until `stop` aborts. */
 async function rest(ms: number, stop: AbortSignal): Promise<void> {
-  if (ms > NOTHING_ELSE_MS) await delay(ms, undefined, { signal: stop }).catch(() => undefined);
+  if (ms > SLEEP_MS_MIN) await delay(ms, undefined, { signal: stop }).catch(() => undefined);
 }
 
 function textOf(incident: Incident): string {
-  const { kind, node, primaryOf, hitCommander, forgot, failoversMs, longestGapMs, unknown, obstacle } = incident;
+  const { kind, node, primaryOf, hitCommander, forgot, failoversMs, longestGapMs, unknown, blocker } = incident;
   const { partition, endMs } = incident.longestGapAt;
   const role = `primary of ${primaryOf}${hitCommander ? ', commander' : ''}${forgot ? ', forgets' : ''}`;
   const gap = `longest gap ${milliseconds(longestGapMs)} ms of partition ${partition} until ${milliseconds(endMs)} ms`;
@@ -84,6 +86,6 @@ function textOf(incident: Incident): string {
     `${kind} at ${node} (${role})`,
     ...(failoversMs.length === 0 ? [] : [`failover ${milliseconds(Math.max(...failoversMs))} ms`]),
     ...(longestGapMs === 0 ? [] : [gap, `${unknown} unknown`]),
-    ...(obstacle === null ? [] : [`NOT WHOLE: ${obstacle}`]),
+    ...(blocker === null ? [] : [`NOT RECOVERED: ${blocker}`]),
   ].join(', ');
 }

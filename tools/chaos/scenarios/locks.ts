@@ -18,10 +18,10 @@ import { type Course, type Scene, withScene } from '../scene.ts';
 import { HEALING, injectAll } from './faults.ts';
 
 const WARM_UP_MS = 2000;
-/** Loops per hot key: there is always somebody in line. */
+/** With this many loops per lock, some request is always queued. */
 const LOOPS_PER_KEY = 6;
 const HOT_KEYS_MIN = 2;
-/** Whoever stands in line at the end is granted its lock before. */
+/** This is long enough for the requests that are still queued at the end to be granted. */
 const END_MS_MAX = 60_000;
 const PROGRESS_MS = 10_000;
 
@@ -85,7 +85,7 @@ export async function injectAllWithHarms(
   );
   const ended = new AbortController();
   await Promise.all([
-    harmer.bringAll(planHarms(options.seconds, random), AbortSignal.any([stop, ended.signal])),
+    harmer.injectAll(planHarms(options.seconds, random), AbortSignal.any([stop, ended.signal])),
     injectAll(scene, plan, course, incidents),
   ]).finally(() => ended.abort());
   return { planned: plan.length, incidents, harmed: harmer.done };

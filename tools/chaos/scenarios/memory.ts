@@ -48,7 +48,7 @@ export async function runMemory(course: Course): Promise<Outcome> {
   const rounds = [false, true].flatMap((isCache) => FAULTS.map((fault): Round => ({ fault, isCache })));
   const play = async (scene: Scene) => {
     const done: RoundResult[] = [];
-    using _progress = scene.tellProgress(say, () => `${done.length} of ${rounds.length} rounds`);
+    using _progress = scene.reportProgress(say, () => `${done.length} of ${rounds.length} rounds`);
     await scene.load.begin();
     for (const round of rounds) {
       if (stop.aborted) break;
@@ -105,8 +105,8 @@ async function runRound(scene: Scene, round: Round, limitBytes: number, duration
     }
   }
   await watch.close();
-  const obstacle = await scene.untilRecovered(backup, HEAL_MS_MAX);
-  if (obstacle !== null) failures.add(`the cluster did not heal: ${obstacle}`);
+  const blocker = await scene.untilRecovered(backup, HEAL_MS_MAX);
+  if (blocker !== null) failures.add(`the cluster did not heal: ${blocker}`);
   if (writtenBytes === 0) failures.add('no write succeeded');
   const name = `${round.fault} backup ${round.isCache ? 'with' : 'without'} eviction`;
   const { peakBytes } = scene.cluster;

@@ -13,7 +13,7 @@ import { type Course, type Scene, withScene } from '../scene.ts';
 import { partitionsOf } from '../who-is-who.ts';
 import { WARM_UP_MS } from './faults.ts';
 
-/** What was sent before the stop is answered by then, or has failed. */
+/** After this time, every request that was sent before the stop has succeeded or failed. */
 const SETTLE_MS: number = DEADLINE_MS + 500;
 const RECOVERY_MS_MAX = 60_000;
 const NS_PER_MS = 1e6;
@@ -22,24 +22,24 @@ interface Stop {
   readonly node: string;
   readonly wasCommander: boolean;
   readonly primaryOf: number;
-  /** Of each partition that it was primary of: the longest time without an answer. */
+  /** The longest time without a reply, for each partition whose primary the node was. */
   readonly gapsMs: Percentiles;
   readonly tookMs: number;
   readonly exitCode: number | null;
-  /** Requests that failed, from the signal until the node was back and all was whole. */
+  /** The number of requests that failed between the signal and the full recovery. */
   readonly errors: number;
-  readonly obstacle: string | null;
+  readonly blocker: string | null;
 }
 
 export async function runPlannedStop(course: Course): Promise<Outcome> {
   const { stop, say } = course;
   const { stops, end, complaints } = await withScene(course, async (scene) => {
     const done: Stop[] = [];
-    using _progress = scene.tellProgress(say, () => `${done.length} of ${scene.cluster.nodes.length} stops`);
+    using _progress = scene.reportProgress(say, () => `${done.length} of ${scene.cluster.nodes.length} stops`);
     await scene.load.begin();
     await delay(WARM_UP_MS);
     for (const node of scene.cluster.nodes) {
-      if (stop.aborted || done.some(({ obstacle }) => obstacle !== null)) break;
+      if (stop.aborted || done.some(({ blocker }) => blocker !== null)) break;
       done.push(await Promise.race([stopAndStart(scene, node), scene.load.broken]));
     }
     return { stops: done, end: await scene.load.end(), complaints: scene.cluster.complaints };
@@ -65,7 +65,7 @@ async function stopAndStart(scene: Scene, node: ClusterNode): Promise<Stop> {
   const now = load.nowNs();
   const gapsMs = percentilesOf(led.map((partition) => load.sightings.longestGap(partition, now).ns / NS_PER_MS));
   node.launch();
-  const obstacle = await scene.untilRecovered(node, RECOVERY_MS_MAX);
+  const blocker = await scene.untilRecovered(node, RECOVERY_MS_MAX);
   const after = load.sightings.totals;
   return {
     node: node.address,
@@ -75,15 +75,15 @@ async function stopAndStart(scene: Scene, node: ClusterNode): Promise<Stop> {
     tookMs,
     exitCode: code,
     errors: after.refused + after.unknown - refused - unknown,
-    obstacle,
+    blocker,
   };
 }
 
-function failuresOf({ node, errors, exitCode, obstacle }: Stop): string[] {
+function failuresOf({ node, errors, exitCode, blocker }: Stop): string[] {
   return [
     ...(errors > 0 ? [`${node}: ${rounded(errors)} requests failed around its stop`] : []),
     ...(exitCode === 0 ? [] : [`${node}: ended with ${exitCode ?? 'a signal'} instead of 0`]),
-    ...(obstacle === null ? [] : [`${node}: not whole in time after its stop: ${obstacle}`]),
+    ...(blocker === null ? [] : [`${node}: not recovered in time after its stop: ${blocker}`]),
   ];
 }
 

@@ -18,15 +18,15 @@ import { partitionsOf } from '../who-is-who.ts';
 const KEYS = 40;
 const BEFORE_MS = 500;
 const AFTER_MS = 1000;
-/** Longer than what counts as death, and than the lease. */
+/** A pause exceeds both the failure detection timeout and the primary's lease. */
 const PAUSE_MS = { min: 1200, max: 5000 } as const;
 const RECOVERY_MS_MAX = 45_000;
 
 interface Round {
   readonly reads: readonly Read[];
-  /** Partitions of the keys that were led by another node when it woke. */
+  /** The number of the keys' partitions that had another primary when the node resumed. */
   readonly taken: number;
-  readonly obstacle: string | null;
+  readonly blocker: string | null;
 }
 
 export async function runStaleReads(course: Course): Promise<Outcome> {
@@ -40,7 +40,7 @@ export async function runStaleReads(course: Course): Promise<Outcome> {
     writes.start();
     await delay(BEFORE_MS);
     const done: Round[] = [];
-    while (done.length < options.pauses && !stop.aborted && (done.at(-1)?.obstacle ?? null) === null) {
+    while (done.length < options.pauses && !stop.aborted && (done.at(-1)?.blocker ?? null) === null) {
       done.push(await oneRound(scene, writes, random));
       say(`pause ${done.length} of ${options.pauses}: ${rounded(done.at(-1)?.taken ?? 0)} partitions taken over`);
     }
@@ -72,7 +72,7 @@ async function oneRound(scene: Scene, writes: CountingWrites, random: Prng): Pro
   for (const reader of readers) reader.close();
   const led = new Set(keys.map((key) => partitionOfKey(key, PARTITIONS)));
   const taken = [...led].filter((partition) => after.primaries[partition] !== node.address).length;
-  return { reads: readers.flatMap(({ reads }) => reads), taken, obstacle: await scene.untilHealthy(RECOVERY_MS_MAX) };
+  return { reads: readers.flatMap(({ reads }) => reads), taken, blocker: await scene.untilHealthy(RECOVERY_MS_MAX) };
 }
 
 function outcomeOf(rounds: readonly Round[], planned: number, complaints: readonly string[]): Outcome {
@@ -94,7 +94,7 @@ function outcomeOf(rounds: readonly Round[], planned: number, complaints: readon
     ...stale.map(
       ({ mode, key, answer, least }) => `${mode} read of ${key} gave ${answer} after ${least} was acknowledged`,
     ),
-    ...rounds.flatMap(({ obstacle }) => (obstacle === null ? [] : [`not whole in time after a pause: ${obstacle}`])),
+    ...rounds.flatMap(({ blocker }) => (blocker === null ? [] : [`not recovered in time after a pause: ${blocker}`])),
     ...(rounds.length < planned ? [`only ${rounds.length} of ${planned} pauses`] : []),
     ...(taken === 0 ? ['no partition was taken over: nothing was tried'] : []),
     ...complaints,

@@ -6,19 +6,19 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client, KeyvalError, Lock } from '../../../src/index.ts';
-import { type Check, checkTable, nothing } from '../check.ts';
+import { type Check, checkTable, expectNone } from '../check.ts';
 import { connectFrom, LEASE_MS } from '../client.ts';
-import { insist } from '../insist.ts';
+import { retryUntil } from '../insist.ts';
 import type { Outcome } from '../report.ts';
 import { type Course, type Scene, withScene } from '../scene.ts';
 
 const NODES = 3;
 const KEYS = 100;
-/** Leases of the lost life may last that long: the new one waits for their end before it grants a lock. */
+/** After the restart, the cluster waits this long for earlier leases to expire before it grants a lock. */
 const MAX_LEASE = `${LEASE_MS}ms`;
-/** The wait for nodes that may still serve (R9), that for leases, and time to start. */
-const BACK_MS_MAX = 120_000;
-const LOOK_MS = 500;
+/** This covers the wait for nodes that may still serve (R9), the wait for leases, and the start-up. */
+const RECOVERY_MS_MAX = 120_000;
+const POLL_MS = 500;
 const STOPPED_MS = 5000;
 const LOCK = 'chaos:lock';
 const HELD_LOCK = 'chaos:held';
@@ -71,16 +71,16 @@ async function tryPolicy(scene: Scene, policy: Policy, { say }: Course): Promise
       held: identity !== null && identity === before.identity,
     },
     { what: 'the log says what was lost', found: lost[0]?.slice(0, 120) ?? 'no line', held: lost.length > 0 },
-    nothing('no bug in the log', scene.cluster.complaints),
+    expectNone('no bug in the log', scene.cluster.complaints),
   ];
 }
 
 /**
- * A lock whose holder is cut off before the nodes die, so that it believes in its lease to the end: nobody else may be
- * granted the lock before that.
+ * Acquires a lock and disconnects its holder before the nodes are killed. The holder relies on the lock until its lease
+ * expires, so no other client may be granted it earlier.
  */
 async function cutOffHolder({ hosts, relays }: Scene, holder: Client): Promise<Lock> {
-  const lock = await holder.lock(HELD_LOCK, { waitMs: BACK_MS_MAX });
+  const lock = await holder.lock(HELD_LOCK, { waitMs: RECOVERY_MS_MAX });
   const nodes = hosts.nodes.map(({ host }) => host);
   await relays.between(hosts.clients[0] as string, nodes, { cut: 'hold' });
   return lock;
@@ -89,27 +89,27 @@ async function cutOffHolder({ hosts, relays }: Scene, holder: Client): Promise<L
 async function prepare(scene: Scene): Promise<Before> {
   const { client } = scene;
   await Promise.all(keys().map((key) => client.put(key, 'before')));
-  const lock = await client.lock(LOCK, { waitMs: BACK_MS_MAX });
+  const lock = await client.lock(LOCK, { waitMs: RECOVERY_MS_MAX });
   const { token } = lock;
   await lock.release({ confirm: true });
   const revision = await client.put(keys()[0] as string, 'before, again');
   return { identity: (await scene.whoIsWho()).identity, token, revision };
 }
 
-/** Partitions begin anew, empty. */
+/** Checks `--on-loss empty`, under which the lost partitions restart empty. */
 async function checkEmpty(client: Client, before: Before, held: Lock): Promise<Check[]> {
   const startMs = performance.now();
-  const revision = await insistBack(() => client.put(keys()[0] as string, 'after'));
+  const revision = await retryDuringRecovery(() => client.put(keys()[0] as string, 'after'));
   const servedMs = performance.now() - startMs;
-  const token = await insistBack(async () => {
+  const token = await retryDuringRecovery(async () => {
     const lock = await client.lock(LOCK);
     await lock.release({ confirm: true });
     return lock.token;
   });
-  const next = await insistBack(() => client.lock(held.key, { waitMs: BACK_MS_MAX }));
+  const next = await retryDuringRecovery(() => client.lock(held.key, { waitMs: RECOVERY_MS_MAX }));
   const grantedMs = performance.now() - startMs;
   const holderKnew = held.signal.aborted;
-  // Where one key is served, the others are: they need not be waited for as long, one after the other.
+  // These reads need no retries, because the cluster already serves again.
   const results = await Promise.allSettled(keys().map((key) => client.get(key)));
   const read = results.filter((result) => result.status === 'fulfilled');
   const kept = read.filter(({ value }) => value?.startsWith('before')).length;
@@ -134,7 +134,7 @@ async function checkEmpty(client: Client, before: Before, held: Lock): Promise<C
   ];
 }
 
-/** Partitions wait for an operator: nothing is served, and nothing pretends to be. */
+/** Checks `--on-loss stop`, under which the partitions wait for an operator and no read succeeds. */
 async function checkStopped(client: Client): Promise<Check[]> {
   const untilMs = performance.now() + STOPPED_MS;
   const codes = new Set<string>();
@@ -145,7 +145,7 @@ async function checkStopped(client: Client): Promise<Check[]> {
       if (result.status === 'fulfilled') answered += 1;
       else codes.add((result.reason as KeyvalError).code);
     }
-    await delay(LOOK_MS);
+    await delay(POLL_MS);
   }
   return [{ what: 'nothing is served', found: `${answered} answers, ${[...codes].join(', ')}`, held: answered === 0 }];
 }
@@ -154,7 +154,7 @@ function keys(): string[] {
   return Array.from({ length: KEYS }, (_, index) => `chaos:key:${index}`);
 }
 
-/** As `insist`, for as long as the cluster may take to come back. */
-function insistBack<T>(send: () => Promise<T>): Promise<T | null> {
-  return insist(send, performance.now() + BACK_MS_MAX, LOOK_MS);
+/** Retries a request for as long as the cluster may take to recover. */
+function retryDuringRecovery<T>(send: () => Promise<T>): Promise<T | null> {
+  return retryUntil(send, performance.now() + RECOVERY_MS_MAX, POLL_MS);
 }
