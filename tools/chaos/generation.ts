@@ -13,7 +13,7 @@ import { Pacer } from '../loadgen/pacer.ts';
 import { RecordedRequests } from '../loadgen/recorded-requests.ts';
 import { Values } from '../loadgen/values.ts';
 import { LEASE_MS } from './client.ts';
-import { retryUntil } from './insist.ts';
+import { retryUntil } from './retry.ts';
 import type { Watch } from './watch.ts';
 
 /** The mix has no deletes, because a delete with an unknown outcome is the most expensive case for the checker. */

@@ -8,7 +8,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Client, connect, type MembersAnswer } from '../../src/index.ts';
 import { type Check, expectNone } from '../chaos/check.ts';
-import { retryUntil } from '../chaos/insist.ts';
+import { retryUntil } from '../chaos/retry.ts';
 import type { Say } from '../chaos/scene.ts';
 import { loopbackAddresses } from '../cluster/addresses.ts';
 import { sourceEntry } from '../cluster/checkout.ts';

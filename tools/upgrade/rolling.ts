@@ -18,8 +18,8 @@ import type { ClusterNode } from '../cluster/cluster-node.ts';
 import { type StoreSetup, TestStore } from '../cluster/store.ts';
 import { rounded } from '../figures.ts';
 import { untilUpgraded, versionIn } from './cluster-version.ts';
-import { PreservedState } from './keepsakes.ts';
 import { unexpectedReplies } from './new-calls.ts';
+import { PreservedState } from './preserved-state.ts';
 import { present, type Version } from './versions.ts';
 
 const NODES = 3;

@@ -5,7 +5,7 @@
 import { Prng } from '../../../src/base/prng.ts';
 import { clockFrom } from '../../loadgen/clock.ts';
 import { connectFrom, type Login } from '../client.ts';
-import { retryUntil } from '../insist.ts';
+import { retryUntil } from '../retry.ts';
 import { HeldClaims } from './held-claims.ts';
 import { Journal } from './journal.ts';
 import { LockLoop } from './loop.ts';

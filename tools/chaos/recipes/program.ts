@@ -1,9 +1,9 @@
 /** The entry point of a client process in the recipes scenario. It is controlled like those of the lock scenario. */
 import { clockFrom } from '../../loadgen/clock.ts';
 import { connectFrom } from '../client.ts';
-import { retryUntil } from '../insist.ts';
 import { Journal } from '../locks/journal.ts';
 import type { ProgramAnswer, ProgramRequest, ProgramTask } from '../locks/program.ts';
+import { retryUntil } from '../retry.ts';
 import { Workload } from './workload.ts';
 
 const CONNECT_MS_MAX = 120_000;

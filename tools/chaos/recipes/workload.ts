@@ -3,9 +3,9 @@ import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Client, Leadership, Permit } from '../../../src/index.ts';
-import { retryUntil } from '../insist.ts';
 import type { Journal } from '../locks/journal.ts';
 import type { ProgramTask } from '../locks/program.ts';
+import { retryUntil } from '../retry.ts';
 import { BARRIER, BARRIER_COUNT, CHANNEL, ELECTION, LATCH_COUNT, type Report, ROOT, SEMAPHORES } from './events.ts';
 
 const RETRY_MS = 100;

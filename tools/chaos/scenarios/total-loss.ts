@@ -8,8 +8,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Client, KeyvalError, Lock } from '../../../src/index.ts';
 import { type Check, checkTable, expectNone } from '../check.ts';
 import { connectFrom, LEASE_MS } from '../client.ts';
-import { retryUntil } from '../insist.ts';
 import type { Outcome } from '../report.ts';
+import { retryUntil } from '../retry.ts';
 import { type Course, type Scene, withScene } from '../scene.ts';
 
 const NODES = 3;
