@@ -1,4 +1,4 @@
-/** Backup files from plain data, and back. */
+/** Converts plain data to backup files, and back. */
 import type { Revision } from '../../src/base/revision.ts';
 import { WireRowReader } from '../../src/base/wire-rows.ts';
 import type { BackupHead } from '../../src/durable/backup-format.ts';
@@ -38,7 +38,7 @@ export function saved(partition: number, rows: BackupRow[], epoch = 7): Saved {
   return { partition, epoch, operation: 9, unixMs: HEAD.begunMs + 1, rows };
 }
 
-/** The opening, and each block. */
+/** The file's header, followed by each block. */
 export function blocksOf(partitions: readonly Saved[], head: BackupHead = HEAD): Uint8Array[] {
   const blocks: Uint8Array[] = [];
   const writer = new BackupWriter(head, (block) => blocks.push(block));
@@ -72,7 +72,7 @@ export async function partitionsIn(file: Uint8Array, pieceBytes = 65_536): Promi
   return found;
 }
 
-/** As text, in the order of the file. */
+/** The rows as text, in the order of the file. */
 export async function keysIn(file: Uint8Array): Promise<string[]> {
   return (await partitionsIn(file)).flatMap(({ rows }) => rows.map(({ key }) => Buffer.from(key).toString()));
 }

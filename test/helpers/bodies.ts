@@ -1,6 +1,6 @@
 /**
- * Frames and bodies of requests, written down from docs/reference/protocol.md and from nothing else: tests that speak to a node with
- * these would notice if the code and its description drifted apart.
+ * Encodes request frames and bodies. It is written from docs/reference/protocol.md alone, so the tests that use it fail
+ * if the code and the documentation diverge.
  */
 
 export const u8 = (value: number): Buffer => Buffer.from([value]);
@@ -20,9 +20,9 @@ function filled(bytes: number, fill: (buffer: Buffer) => void): Buffer {
   return buffer;
 }
 
-/** With it begin the ids of all raw sessions. */
+/** The prefix of the IDs of all raw sessions. */
 export const OWNER: Buffer = Buffer.from('raw-test');
-/** Longest time left that a request can name. */
+/** The highest remaining time that a request can state. */
 export const PLENTY_MS = 0xffff_ffff;
 /** Flags of writes. */
 export const IF_REVISION = 1;
@@ -34,7 +34,7 @@ export const NAMES_GRANT = 32;
 export const ONLY_ATTEMPT = 128;
 export const GIVEN_BACK = 64;
 
-/** A whole frame. `length` other than the true one makes it a broken one. */
+/** Encodes a complete frame. Passing a wrong `length` produces an invalid frame. */
 export function frame(
   opcode: string,
   messageId: number,
@@ -52,9 +52,9 @@ export interface HelloParts {
   readonly nonce?: Uint8Array;
   readonly cluster?: string;
   readonly name?: string;
-  /** With which the ids of the client's sessions begin; null: it does not say. */
+  /** The prefix of the client's session IDs, or null to omit it. */
   readonly owner?: Uint8Array | null;
-  /** What only nodes append. */
+  /** The part that only nodes append. */
   readonly peer?: Uint8Array;
 }
 
@@ -80,9 +80,9 @@ export interface PeerParts {
   readonly partitions?: number;
   readonly replicas?: number;
   readonly nodeId?: number;
-  /** Sixteen hexadecimal digits; '': it belongs to none. */
+  /** The cluster ID as 16 hex digits, or '' if the node belongs to no cluster. */
   readonly clusterId?: string;
-  /** How many members are announced, if not as many as there are. */
+  /** The member count to announce, if it should differ from the real one. */
   readonly count?: number;
 }
 
@@ -153,7 +153,10 @@ export function rowsPayload(rows: readonly RowParts[], mode = 0): Buffer {
   return Buffer.concat([u8(mode), wireRows(rows)]);
 }
 
-/** Behind the payload of a write with FENCED; without a lock key the lock of the key itself. */
+/**
+ * Encodes the fence that follows the payload of a FENCED write. Without a lock key, it refers to the written key's
+ * lock.
+ */
 export function fence(token: bigint, lockKey: string | Uint8Array = ''): Buffer {
   const key = Buffer.from(lockKey);
   return Buffer.concat([key, u64(token), u16(key.length)]);
@@ -165,7 +168,7 @@ export interface LockParts {
   readonly label?: string | Uint8Array;
 }
 
-/** What LCKK asks for behind its key, when it is not simply exclusive. */
+/** Encodes the part of LCKK after the key, for a request that is not a plain exclusive one. */
 export function lockOf(mode: number, { flow = 0, delayMs = 0, label = '' }: LockParts = {}): Buffer {
   return Buffer.concat([u8(mode), u32(flow), u32(delayMs), Buffer.from(label)]);
 }
@@ -185,7 +188,7 @@ export function rateOf(action: number, fields: Readonly<Record<string, number | 
   return Buffer.concat([u8(action), ...[capacity, cost, refill, periodMs].map((field) => u48(field))]);
 }
 
-/** LCKK with a token: the mode, and the sequence of the grant that is converted; 0: the exclusive one. */
+/** Encodes a lock conversion: the mode, and the sequence of the grant to convert, where 0 means the exclusive grant. */
 export function conversionOf(mode: number, sequence: number): Buffer {
   return Buffer.concat([u8(mode), u32(sequence >>> 0)]);
 }

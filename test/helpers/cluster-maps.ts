@@ -1,4 +1,4 @@
-/** Cluster maps for tests, and the control plane's own words about them. */
+/** Builds cluster maps for tests, and the status that the control plane reports for them. */
 
 import { bootstrapMap } from '../../src/cluster/bootstrap-map.ts';
 import type { ClusterMap, MapMember, MapPartition } from '../../src/cluster/cluster-map.ts';
@@ -14,7 +14,7 @@ export interface MapSketch {
   readonly witnesses?: readonly string[];
 }
 
-/** As it is right after the bootstrap, in 2023. */
+/** Returns a cluster map as it is immediately after a bootstrap in 2023. */
 export function mapOf({ addresses, partitions = 4, replicas = 3, min = 2, witnesses = [] }: MapSketch): ClusterMap {
   return bootstrapMap({
     clusterId: 'c1u573r',
@@ -38,13 +38,13 @@ export function mapOf({ addresses, partitions = 4, replicas = 3, min = 2, witnes
   });
 }
 
-/** The same with changes to one member. */
+/** Returns a copy of the map with changes to one member. */
 export function withMember(clusterMap: ClusterMap, slot: number, changes: Partial<MapMember>): ClusterMap {
   const members = clusterMap.members.map((member) => (member?.slot === slot ? { ...member, ...changes } : member));
   return { ...clusterMap, version: clusterMap.version + 1, members };
 }
 
-/** The same with changes to one partition. */
+/** Returns a copy of the map with changes to one partition. */
 export function withPartition(clusterMap: ClusterMap, partition: number, changes: Partial<MapPartition>): ClusterMap {
   const version = clusterMap.version + 1;
   const partitions = clusterMap.partitions.map((entry, index) =>
@@ -53,7 +53,7 @@ export function withPartition(clusterMap: ClusterMap, partition: number, changes
   return { ...clusterMap, version, partitions };
 }
 
-/** Of a follower in a cluster whose first member leads and whose first three vote. */
+/** The status of a follower in a cluster whose first member is the leader and whose first three members vote. */
 export function controlOf(clusterMap: ClusterMap | null, changes: Partial<ControlStatus> = {}): ControlStatus {
   const addresses =
     clusterMap === null ? [] : clusterMap.members.flatMap((member) => (member === null ? [] : [member.address]));

@@ -1,10 +1,13 @@
-/** A configuration file in a folder of its own, gone with the test. */
+/** Writes a configuration file to a temporary folder, which is deleted when the test ends. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 
-/** Its path. What is no text is written as JSON; `beside`: files next to it. */
+/**
+ * Returns the file's path. Content that is not a string is written as JSON. `beside` lists more files for the same
+ * folder.
+ */
 export function configFile(
   t: ExecutionContext,
   content: unknown,

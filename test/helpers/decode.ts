@@ -1,4 +1,4 @@
-/** Frames out of bytes, by the decoder of src/. */
+/** Decodes frames with the decoder in src/. */
 import { DecodeStatus, FrameDecoder } from '../../src/protocol/frame-decoder.ts';
 import { opcodeName } from '../../src/protocol/opcode.ts';
 
@@ -8,7 +8,7 @@ export interface DecodedFrame {
   readonly body: Uint8Array;
 }
 
-/** Feeds `chunks` one by one; gives every whole frame. @throws Error when a length is refused */
+/** Feeds the chunks to the decoder, and returns every complete frame. @throws Error if a length is rejected */
 export function decodeChunks(
   chunks: readonly Uint8Array[],
   decoder: FrameDecoder = new FrameDecoder(),

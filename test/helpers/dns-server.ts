@@ -1,4 +1,4 @@
-/** A name server on loopback for a few names, over UDP: A, AAAA and SRV records, names that do not exist, and silence. */
+/** A UDP name server on loopback. It serves A, AAAA and SRV records, reports unknown names, and can stay silent. */
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
@@ -9,13 +9,13 @@ const NO_SUCH_NAME = 3;
 /** Points to the name of the question. */
 const SAME_NAME = 0xc00c;
 
-/** `A`: 10.0.0.1; `SRV`: host:port. */
+/** The data of an `A` record is an address such as 10.0.0.1, and that of an `SRV` record is host:port. */
 export type Records = Partial<Record<'A' | 'AAAA' | 'SRV', readonly string[]>>;
 
 export class DnsServer {
-  /** By name, in lower case; it may change. */
+  /** The records by lower-case name. A test may change them at any time. */
   readonly zone: Map<string, Records>;
-  /** It hears and says nothing. */
+  /** While this is true, the server receives queries but does not reply. */
   isSilent = false;
   /** Names asked for, in order. */
   readonly asked: string[] = [];
@@ -73,7 +73,7 @@ function record(type: number, data: Buffer): Buffer {
   head.writeUInt16BE(SAME_NAME, 0);
   head.writeUInt16BE(type, 2);
   head.writeUInt16BE(1, 4);
-  head.writeUInt16BE(data.length, 10); // behind a time to live of 0
+  head.writeUInt16BE(data.length, 10); // This follows a TTL of 0.
   return Buffer.concat([head, data]);
 }
 

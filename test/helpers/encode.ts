@@ -1,4 +1,4 @@
-/** One frame, or several, by the frame writer of src/. */
+/** Encodes frames with the frame writer in src/. */
 import { FrameWriter } from '../../src/protocol/frame-writer.ts';
 import { ManualTurn } from './manual-turn.ts';
 

@@ -1,4 +1,4 @@
-/** A program that takes a lock and then ends in the way that it is told to: without letting go of it, or closing its client. */
+/** A program that takes a lock and then exits in a given way, without releasing the lock or closing its client. */
 import { writeSync } from 'node:fs';
 import { type ConnectOptions, connect, type LockOptions } from '../../src/index.ts';
 
@@ -16,7 +16,7 @@ function tell(what: string): void {
   writeSync(1, `${what}\n`);
 }
 
-/** As packages do that clean up behind a program: where nobody else listens, it ends by the same signal. */
+/** This imitates clean-up packages, which raise the signal again if it has no other listener. */
 function cleanUp(signal: NodeJS.Signals): void {
   if (process.listenerCount(signal) > 1) return tell('others listen');
   tell('cleaned up');

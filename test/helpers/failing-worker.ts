@@ -1,4 +1,4 @@
-/** What threads run in tests of the pool: the first byte of the input says how the task ends. */
+/** The worker for tests of the thread pool. The first byte of the input selects how the task ends. */
 import { sha256 } from '../../src/bulk/tasks.ts';
 import type { WorkerJob, WorkerResult } from '../../src/io/threads/worker.ts';
 

@@ -1,12 +1,12 @@
 /**
- * A channel under the test's control: takes what is written at once, or holds it until `drain`. What it holds is read
- * only when it drains, so bytes that were changed meanwhile would show.
+ * A channel that accepts writes immediately or holds them until `drain`. Held bytes are read only when it drains, so a
+ * test notices if the writer has changed them in the meantime.
  */
 import type { Channel, ChannelHandler } from '../../src/base/ports.ts';
 
 export class FakeChannel implements Channel {
   readonly remoteAddress = 'fake:1';
-  /** Told when what was held is gone. */
+  /** Is called when the held bytes have been sent. */
   handler: Pick<ChannelHandler, 'drained'> | null = null;
   /** Whether the next write is held. */
   holds = false;
@@ -25,7 +25,7 @@ export class FakeChannel implements Channel {
     return this.#held.length === 0;
   }
 
-  /** Sends what is held, and says so. */
+  /** Sends the held bytes and notifies the writer. */
   drain(): void {
     if (this.#held.length === 0) return;
     for (const bytes of this.#held) this.#sent.push(bytes.slice());
@@ -33,7 +33,7 @@ export class FakeChannel implements Channel {
     this.handler?.drained();
   }
 
-  /** The same, again and again, until so many bytes have left or nothing is held. */
+  /** Drains repeatedly, until this many bytes have been sent or nothing is held. */
   drainBytes(bytes: number): void {
     const until = this.sentBytes + bytes;
     while (this.#held.length > 0 && this.sentBytes < until) this.drain();
@@ -47,7 +47,7 @@ export class FakeChannel implements Channel {
     return this.#held.length > 0;
   }
 
-  /** Everything that left. */
+  /** All bytes that have been sent. */
   get sent(): Uint8Array {
     return new Uint8Array(Buffer.concat(this.#sent));
   }

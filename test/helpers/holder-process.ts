@@ -1,4 +1,4 @@
-/** lock-holder.ts as a process: what it has told, and what becomes of its lock meanwhile. */
+/** Runs lock-holder.ts as a process, collects its reports, and observes its lock. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -39,7 +39,7 @@ export class HolderProcess {
     return this.#told.find((told): told is Telling<E> => told.event === event);
   }
 
-  /** Resolves with what it tells so. */
+  /** Resolves with the holder's report of this kind. */
   async tells<E extends Told['event']>(event: E): Promise<Telling<E>> {
     for (;;) {
       const told = this.has(event);
@@ -49,7 +49,7 @@ export class HolderProcess {
     }
   }
 
-  /** Another program tries for the lock again and again, until the holder is back. True: never with success. */
+  /** Tries the lock repeatedly with another client until the holder resumes. Returns true if no attempt succeeded. */
   async keepsFrom(other: Client, key: string): Promise<boolean> {
     while (this.has('back') === undefined && !this.#isOver) {
       const lock = await other.tryLock(key);

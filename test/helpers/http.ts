@@ -1,4 +1,7 @@
-/** HTTP as tests speak it: paths go out as they are written, and every answer is held against the node's OpenAPI description. */
+/**
+ * An HTTP client for tests. It sends paths unmodified, and validates every response against the node's OpenAPI
+ * description.
+ */
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -19,7 +22,7 @@ export interface Answer {
   readonly json: Json;
 }
 
-/** `line`: method and path. */
+/** Sends a request. `line` holds the method and the path. */
 export type Ask = (line: string, body?: string | Buffer, headers?: Record<string, string>) => Promise<Answer>;
 
 export const description: Json = JSON.parse(JSON.stringify(openApi(routes, '')));
@@ -59,7 +62,7 @@ function mustBeDescribed(method: string, path: string, { status, headers, text, 
   assert(content && (json === undefined || fits(json, content.schema)), `${what}: ${text.slice(0, 200)}`);
 }
 
-/** Stricter than JSON Schema: a member that is not described does not fit. */
+/** This is stricter than JSON Schema, because it rejects properties that are not described. */
 export function fits(value: Json, schema: Json): boolean {
   if (schema === undefined) return false;
   if (schema.$ref) return fits(value, description.components.schemas[schema.$ref.split('/').at(-1)]);
@@ -74,11 +77,11 @@ export function fits(value: Json, schema: Json): boolean {
   return [...schema.required, ...Object.keys(value)].every((name) => fits(value[name], schema.properties[name]));
 }
 
-/** A connection that has sent `bytes`, whatever they are. */
+/** A connection that sends arbitrary bytes. */
 export class RawHttp {
   readonly socket: Socket;
   heard = '';
-  /** All that was heard, once the connection is closed. */
+  /** Resolves with everything received when the connection closes. */
   readonly closed: Promise<string>;
 
   constructor(address: string, bytes: string, localAddress = '127.0.0.1') {

@@ -1,4 +1,4 @@
-/** The package as an application has it: its published files and its dependencies, and nothing else of the checkout. */
+/** Installs the package as an application would have it: only its published files and its dependencies. */
 import { execFile } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -12,7 +12,7 @@ export const root: string = fileURLToPath(new URL('../..', import.meta.url));
 const run = promisify(execFile);
 const { bin, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
-/** Builds if need be; gives the files that would be published. */
+/** Builds if necessary, and returns the files that would be published. */
 export async function publishedFiles(): Promise<string[]> {
   const { exitCode } = await buildIfChanged(root);
   if (exitCode !== 0) throw new Error(`the build failed with exit code ${exitCode}`);

@@ -1,6 +1,6 @@
 /**
- * A program that takes a lock and then lets its main thread come round to nothing for a while; it tells what it finds
- * afterwards. Started with `inWorker` all of it runs in a worker thread, whose loop is the one that stands still then.
+ * A program that takes a lock, blocks its main thread for a while, and then reports the state of the lock. With
+ * `inWorker`, it runs in a worker thread and blocks that thread instead.
  */
 import { writeSync } from 'node:fs';
 import { argv } from 'node:process';
@@ -12,18 +12,20 @@ export interface HolderOptions {
   readonly endpoints: readonly string[];
   readonly key: string;
   readonly connect: ConnectOptions;
-  /** How long the main thread stands still; 0: not at all, it waits until its input ends. */
+  /** How long the main thread is blocked. With 0, the program instead waits until its input ends. */
   readonly blockMs: number;
-  /** Ask whether the lock is held while standing still. */
+  /** Whether to check the lock while the thread is blocked. */
   readonly asks?: boolean;
-  /** Stand still only when the thread that renews is connected to every node: a busy machine takes its time. */
+  /**
+   * Whether to block only after the renewal thread has connected to every node, which can be slow on a busy machine.
+   */
   readonly waits?: boolean;
   readonly inWorker?: boolean;
-  /** Be a member, at the first of the endpoints, and take a lock whose partition has another primary. */
+  /** Whether to embed a node at the first endpoint, and take a lock whose partition has another primary. */
   readonly embedded?: boolean;
 }
 
-/** What the program tells, a line of JSON each. */
+/** The program's reports, which it prints as one JSON line each. */
 export type Told =
   | { readonly event: 'granted'; readonly key: string; readonly token: string; readonly partition: number }
   | { readonly event: 'waiting' }
@@ -34,17 +36,17 @@ export type Told =
   | { readonly event: 'warned'; readonly text: string }
   | { readonly event: 'closed' };
 
-/** At once, whatever this thread does next. */
+/** Prints synchronously, because the thread may block next. */
 function tell(told: Told): void {
   writeSync(1, `${JSON.stringify(told)}\n`);
 }
 
 const idle = new Int32Array(new SharedArrayBuffer(4));
 const PAUSE_MS = 5;
-/** Both of its connections bear it. */
+/** Both of the client's connections have this name. */
 const NAME = `holder ${process.pid}`;
 
-/** Nothing else runs in this thread until then; others have the processor. */
+/** Blocks this thread without using the processor. */
 function standStill(forMs: number, look: () => void): void {
   const until = performance.now() + forMs;
   while (performance.now() < until) {
@@ -109,7 +111,7 @@ async function run(options: HolderOptions): Promise<void> {
       tell({ event: 'noticed' });
     });
   }
-  // The token alone: the client does not ask its lock first.
+  // Passing only the token keeps the client from checking its lock first.
   const write = kv.put(key, 'written late', { fence: { key, token: lock.token } });
   const wrote = await write.then(
     () => 'ok',

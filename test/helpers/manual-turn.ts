@@ -1,4 +1,4 @@
-/** A turn that ends when the test says so. */
+/** An event loop turn that the test ends explicitly. */
 import { Turn } from '../../src/base/turn.ts';
 
 export class ManualTurn {
@@ -11,7 +11,7 @@ export class ManualTurn {
     });
   }
 
-  /** Whether somebody waits for the end of the turn. */
+  /** Whether a callback is waiting for the end of the turn. */
   get isAwaited(): boolean {
     return this.#run !== null;
   }

@@ -1,4 +1,4 @@
-/** A node that has nothing but a cluster map: lets clients in on a real socket and answers them what it says. */
+/** A fake node that has only a cluster map. It accepts clients on a real socket and replies from that map. */
 
 import { readFileSync } from 'node:fs';
 import type { ExecutionContext } from 'ava';
@@ -28,16 +28,16 @@ export class MapNode implements ClusterHost {
   readonly address: string;
   readonly context: ClusterHost['context'] = { ports: { clock: { unixMs: () => Date.now() } } };
   clusterMap: ClusterMap | null;
-  /** What of the control plane's status is otherwise than in a cluster that is well. */
+  /** The fields in which the control plane's status differs from that of a healthy cluster. */
   control: Partial<ControlStatus> = {};
-  /** What STAT tells. */
+  /** The fields of the STAT reply. */
   facts: Readonly<Record<string, unknown>> = {};
-  /** A node of a version that does not know CLUS. */
+  /** Whether the node imitates a version that does not know CLUS. */
   isOld = false;
   recover: (isTrial: boolean) => string | null = () => null;
-  /** Hand-overs asked for. */
+  /** The hand-overs that clients have requested. */
   readonly transfers: (readonly [partition: number, to: number])[] = [];
-  /** Does what is asked, or says why not. */
+  /** Performs a request, or returns the reason for rejecting it. */
   handOver: (partition: number, to: number) => string | null = () => null;
 
   private constructor(address: string, clusterMap: ClusterMap | null) {

@@ -1,22 +1,24 @@
-/** A node inside the test's own process: quick to start, keeps nothing, and its state can be looked at. */
+/** Runs a node inside the test's process. It starts quickly, stores nothing, and lets the test inspect its state. */
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect, type NodeOptions, type RunningNode, startNode } from '../../src/index.ts';
 
-/** A cluster of one on a free port; it is closed at the end of the test. */
+/** Starts a single node on a free port, and closes it when the test ends. */
 export async function startedNode(t: ExecutionContext, options: NodeOptions = {}): Promise<RunningNode> {
   const node = await startNode({ port: 0, logLevel: 'silent', data: 'none', new: true, ...options });
   t.teardown(() => node.close());
   return node;
 }
 
-/** The same, when it serves. */
+/** Starts a single node in the same way, and waits until it serves. */
 export async function readyNode(t: ExecutionContext, options: NodeOptions = {}): Promise<RunningNode> {
   const node = await startedNode(t, options);
   await node.ready();
   return node;
 }
 
-/** A node for all tests of a file, and clients of it. Made at the top of the file, it closes them behind the last test. */
+/**
+ * A node and its clients for all tests of a file. Create it at the top level, and it closes them after the last test.
+ */
 export class FileNode {
   readonly #clients: Client[] = [];
   #starting: Promise<RunningNode> | null = null;
@@ -28,7 +30,7 @@ export class FileNode {
     });
   }
 
-  /** When it serves. */
+  /** Resolves when the node serves. */
   node(): Promise<RunningNode> {
     this.#starting ??= this.#start();
     return this.#starting;

@@ -1,4 +1,4 @@
-/** Files that commands write beside what they work on, and a folder for them. */
+/** Provides temporary folders, and waits for the progress files that commands write. */
 import { existsSync, mkdtempSync, readFileSync, rmSync, watch } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -11,7 +11,7 @@ export function folderFor(t: ExecutionContext): string {
   return folder;
 }
 
-/** Resolves when the JSON in the file, which is replaced as a whole now and then, is as wanted. */
+/** Resolves when the JSON in a file, which a command replaces periodically, meets the condition. */
 export function noteWhere<T>(path: string, wanted: (note: T) => boolean): Promise<T> {
   return new Promise((resolve) => {
     const look = (): void => {

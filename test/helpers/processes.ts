@@ -1,4 +1,4 @@
-/** The command lines as real processes, seen from outside: what they print, how they end. */
+/** Runs the command-line programs as real processes, and observes their output and exit. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { fileURLToPath } from 'node:url';
@@ -6,7 +6,7 @@ import type { ExecutionContext } from 'ava';
 
 type Program = 'keyval' | 'keyval-node';
 
-/** What a developer has set must not reach the tests, nor that they run under `nohup`. */
+/** The environment without the developer's own keyval settings, and without any sign of `nohup`. */
 export const cleanEnvironment: NodeJS.ProcessEnv = Object.fromEntries(
   Object.entries(process.env).filter(([name]) => !name.startsWith('KEYVAL_') && name !== '_'),
 );
@@ -26,7 +26,7 @@ export interface Ended {
 
 export interface RunOptions {
   readonly env?: Readonly<Record<string, string>>;
-  /** Standard input; none: it is at its end from the start. */
+  /** The standard input. By default, it is empty. */
   readonly input?: Uint8Array | string;
   /** Gives it an IPC channel. */
   readonly ipc?: boolean;
@@ -99,7 +99,7 @@ export class Run {
     return lines.map((line) => JSON.parse(line) as Record<string, unknown>);
   }
 
-  /** Resolves when `seen` gives something else than undefined; rejects when the process ends before. */
+  /** Resolves when `seen` returns a value other than undefined, and rejects if the process exits first. */
   async until<T>(seen: () => T | undefined): Promise<T> {
     for (;;) {
       const found = seen();
@@ -120,7 +120,7 @@ export class Run {
   }
 }
 
-/** Starts it; ends it, should it still run, with the test. */
+/** Starts a program, and terminates it if it still runs when the test ends. */
 function start(t: ExecutionContext, program: Program, args: readonly string[], options: RunOptions): Run {
   const run = new Run(program, args, options);
   t.teardown(async () => {
@@ -165,14 +165,14 @@ const commands = [
   'ping',
 ];
 
-/** A machine that runs many tests at once may be slow to connect: commands that set no time of their own get plenty. */
+/** Commands without their own timeout get a long one, because connecting can be slow while many tests run. */
 function patient(args: readonly string[]): readonly string[] {
   const [command = '', ...rest] = args;
   if (!commands.includes(command) || args.includes('--timeout') || args.includes('--help')) return args;
   return [command, '--timeout', '30s', ...rest];
 }
 
-/** `keyval …` to its end. */
+/** Runs `keyval` and waits for its exit. */
 export function keyval(
   t: ExecutionContext,
   endpoints: string,
@@ -182,7 +182,7 @@ export function keyval(
   return startKeyval(t, endpoints, args, options).ended;
 }
 
-/** For a node on a port of its own that keeps nothing beyond its incarnation. */
+/** The options for a node that stores nothing across restarts. */
 export const fleeting: readonly string[] = ['--data', 'none', '--new'];
 
 /** `keyval-node …`. */
@@ -190,7 +190,7 @@ export function startKeyvalNode(t: ExecutionContext, args: readonly string[], op
   return start(t, 'keyval-node', args, options);
 }
 
-/** A cluster of one as a process, on a port of its own; resolves when it serves. */
+/** Starts a single node as a process on a free port, and resolves when it serves. */
 export async function servingNode(
   t: ExecutionContext,
   args: readonly string[] = [],

@@ -1,4 +1,4 @@
-/** The pages about the protocol, taken apart: their tables by heading, their byte-by-byte examples. */
+/** Parses the tables and the byte-by-byte examples in the protocol's documentation. */
 import { readFileSync } from 'node:fs';
 
 function readPage(name: string): string {
@@ -13,7 +13,7 @@ export function errorPageCodes(): Set<string> {
 }
 
 export interface Table {
-  /** The heading it stands under. */
+  /** The heading above the table. */
   readonly heading: string;
   readonly columns: readonly string[];
   readonly rows: readonly (readonly string[])[];
@@ -56,12 +56,12 @@ export function tableUnder(heading: string, nth = 0): Table {
   return found;
 }
 
-/** `like this` without its quotes. */
+/** Removes the backticks around a cell's text. */
 export function unquoted(cell: string): string {
   return cell.replaceAll('`', '');
 }
 
-/** 16,777,215 as a number. */
+/** Parses a number with thousands separators, such as 16,777,215. */
 export function numberIn(cell: string): number {
   return Number(cell.replaceAll(',', ''));
 }

@@ -1,4 +1,7 @@
-/** A client of a few lines over a bare socket, for what no well-behaved client would send. It shares no code with src/. */
+/**
+ * A minimal client on a bare socket, which can send what a well-behaved client never would. It shares no code with
+ * src/.
+ */
 import { connect, type Socket } from 'node:net';
 import { frame, type HelloParts, hello } from './bodies.ts';
 
@@ -32,7 +35,7 @@ export class RawClient {
     });
   }
 
-  /** `address`: host:port. */
+  /** Connects to `address`, which has the form host:port. */
   static connect(address: string): Promise<RawClient> {
     const [host = '', port = ''] = address.split(':');
     return new Promise((resolve, reject) => {
@@ -70,7 +73,7 @@ export class RawClient {
     return this.#take(() => true);
   }
 
-  /** The next frame of this message id; others stay for later. */
+  /** Returns the next frame with this message ID, and leaves other frames in the queue. */
   reply(messageId: number): Promise<RawFrame> {
     return this.#take((unread) => unread.messageId === messageId);
   }
@@ -104,13 +107,13 @@ export class RawClient {
     this.#readers.clear();
   }
 
-  /** Closes at once. */
+  /** Closes the connection immediately. */
   destroy(): void {
     this.socket.destroy();
   }
 }
 
-/** Opcode and, for FAIL, its code and text: what an assertion prints. */
+/** Describes a frame for an assertion: its opcode and, for FAIL, its code and text. */
 export function describe({ opcode, body }: RawFrame): string {
   if (opcode !== 'FAIL') return opcode;
   return `FAIL ${body.readUInt16BE(0)} ${body.toString('utf8', 2)}`;

@@ -1,4 +1,4 @@
-/** A session over a raw client: attaches where it must, counts its writes, and lets a test say otherwise. */
+/** A session on a raw client. It attaches to partitions and numbers its writes, unless a test overrides that. */
 import { hashSlot, partitionOfSlot } from '../../src/base/hash-slot.ts';
 import { codeOfWire } from '../../src/errors.ts';
 import { attach, keep, OWNER, u32, type WriteParts, write } from './bodies.ts';
@@ -24,7 +24,7 @@ export function partitionOf(key: string | Uint8Array, partitions: number): numbe
   return partitionOfSlot(hashSlot(bytes, 0, bytes.length), partitions);
 }
 
-/** A write without what the session fills in. */
+/** A write without the fields that the session fills in. */
 export type SessionWrite = Omit<WriteParts, 'attachment' | 'sequence'> & Partial<WriteParts>;
 
 export class RawSession {

@@ -1,4 +1,4 @@
-/** Code and message of what a function throws. */
+/** Returns the code and the message of the error that a function throws. */
 import type { KeyvalError } from '../../src/errors.ts';
 
 export function refusal(run: () => unknown): string {

@@ -1,6 +1,6 @@
 /**
- * A real node without a system around it: its clock stands still until the test moves it, its random bytes count up, its
- * connections are fake channels. The same requests always get the same answers, byte for byte.
+ * A real node with fake ports. Its clock moves only when the test advances it, its random bytes are a counter, and its
+ * connections are fake channels. The same requests therefore always get the same reply bytes.
  */
 import type { ChannelHandler, Clock, LogLevel, Random, TimerHandle, Timers } from '../../src/base/ports.ts';
 import { InlineWorkers } from '../../src/bulk/worker-pool.ts';
@@ -11,7 +11,7 @@ import { defaultSettings, type NodeSettings } from '../../src/node/settings.ts';
 import { FakeChannel } from './fake-channel.ts';
 import { ManualTurn } from './manual-turn.ts';
 
-/** Half a second past a full one; the node's first epoch is the next full second. */
+/** The clock starts in the middle of a second, and the node's first epoch is the next full second. */
 export const STARTED_UNIX_MS = 1_750_000_000_500;
 export const FIRST_EPOCH = 1_750_000_001;
 
@@ -45,7 +45,7 @@ class ManualTimers implements Timers, Clock {
     this.after(0, run);
   }
 
-  /** Moves the clock, and runs what comes due on the way. */
+  /** Advances the clock, and runs the timers that become due. */
   advance(ms: number): void {
     const untilMs = this.#nowMs + ms;
     for (let next = this.#next(untilMs); next !== undefined; next = this.#next(untilMs)) {
@@ -61,7 +61,7 @@ class ManualTimers implements Timers, Clock {
   }
 }
 
-/** 0, 1, 2, … */
+/** The random bytes are 0, 1, 2 and so on. */
 function countingRandom(): Random {
   let next = 0;
   return {
@@ -80,7 +80,7 @@ export interface LogLine {
 
 export class ScriptedNode {
   readonly node: Node;
-  /** What it has logged. */
+  /** The lines that the node has logged. */
   readonly logged: LogLine[] = [];
   readonly #timers: ManualTimers = new ManualTimers();
   readonly #turn: ManualTurn = new ManualTurn();
@@ -131,7 +131,7 @@ export class ScriptedNode {
   }
 }
 
-/** Somebody connected to a scripted node. */
+/** A client's connection to a scripted node. */
 export class ScriptedConnection {
   readonly channel: FakeChannel = new FakeChannel();
   readonly #handler: ChannelHandler;
@@ -144,14 +144,14 @@ export class ScriptedConnection {
     this.#endTurn = endTurn;
   }
 
-  /** Sends bytes in one turn; gives what the node answered in it. */
+  /** Sends bytes in one turn, and returns the node's replies from that turn. */
   send(bytes: Uint8Array): Buffer {
     this.#handler.received(new Uint8Array(bytes));
     this.#endTurn();
     return this.received();
   }
 
-  /** What came since the last look. */
+  /** Returns what has been received since the previous call. */
   received(): Buffer {
     const { sent } = this.channel;
     const news = Buffer.from(sent.subarray(this.#read));
@@ -159,7 +159,7 @@ export class ScriptedConnection {
     return news;
   }
 
-  /** The connection breaks. */
+  /** Breaks the connection. */
   close(): void {
     this.#handler.ended(null);
   }

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 
-/** Its path; it is gone with the test. */
+/** Writes the file and returns its path. The file is deleted when the test ends. */
 export function secretFile(t: ExecutionContext, content: string | Uint8Array): string {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
   t.teardown(() => rmSync(folder, { recursive: true }));

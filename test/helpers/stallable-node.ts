@@ -1,4 +1,4 @@
-/** A node in a process of its own, whose main thread its parent may block: it stands in a loop and comes round to nothing. */
+/** Runs a node in its own process, whose main thread the parent can block with a busy loop. */
 import { startNode } from '../../src/server/start-node.ts';
 
 export interface StallableOptions {

@@ -2,7 +2,7 @@
 import { Duplex } from 'node:stream';
 import { connect } from 'node:tls';
 
-/** The first bytes of a client. */
+/** Returns the ClientHello of a TLS client. */
 export function clientHello(): Promise<Buffer> {
   return new Promise((resolve) => {
     connect({ socket: new Duplex({ read: () => undefined, write: (chunk) => resolve(chunk) }) });

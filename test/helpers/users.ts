@@ -1,4 +1,7 @@
-/** Users files, and the login of a user as docs/reference/protocol.md has it: it shares no code with src/. All have one password. */
+/**
+ * Builds users files, and logs in as docs/reference/protocol.md describes, without using src/. All users have the same
+ * password.
+ */
 import { createHmac, scryptSync } from 'node:crypto';
 import type { UserEntry } from '../../src/node/access/users-document.ts';
 import { hello, OWNER, text8 } from './bodies.ts';
@@ -28,7 +31,7 @@ export function userProof(helloBody: Buffer, challenge: Buffer): Uint8Array {
   return hmac(storedKey, Buffer.concat([helloBody, challenge])).map((byte, at) => byte ^ (clientKey[at] as number));
 }
 
-/** A connection that does not route: the node forwards for it. */
+/** Logs in on a connection without direct routing, whose requests the node forwards. */
 export async function rawUser(address: string, name: string, owner?: Uint8Array): Promise<RawClient> {
   const client = await RawClient.connect(address);
   const body = userHello(name, owner);

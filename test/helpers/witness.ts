@@ -1,4 +1,4 @@
-/** A well-behaved client of the same node: it must not notice what others do there. */
+/** A well-behaved client, which must be unaffected by what other clients do to the same node. */
 import { type Client, connect, type StatusEvent } from '../../src/index.ts';
 
 export class Witness {
@@ -17,7 +17,7 @@ export class Witness {
     return new Witness(await connect(`keyval://${address}`, { timeoutMs: 10_000 }));
   }
 
-  /** Stores something and reads it. @throws Error when that does not work, or the connection was ever lost */
+  /** Writes a key and reads it back. @throws Error if that fails, or if the connection was ever lost */
   async check(): Promise<void> {
     this.#puts += 1;
     const [key, value] = [`witness ${this.#puts}`, `value ${this.#puts}`];
