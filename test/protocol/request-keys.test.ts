@@ -69,7 +69,7 @@ function frameIn(bytes: Buffer): RawFrame {
   return { ...frame, body: Buffer.from(frame.body) };
 }
 
-/** A session on a node whose clock stands still. */
+/** A session on a node whose clock stands still, and on which the first key exists. */
 class Session {
   readonly node: ScriptedNode = new ScriptedNode({ partitions: PARTITIONS });
   readonly #connection: ScriptedConnection = this.node.connect();
@@ -80,6 +80,7 @@ class Session {
     this.#connection.send(b.frame('HELO', 0, b.hello()));
     const attach = b.attach({ partition: partitionOf(FIRST, PARTITIONS), session: Buffer.alloc(16, 7) });
     this.#attachment = revisionIn(this.#request('ATCH', attach));
+    this.write('PUTK', { key: FIRST, payload: 'first' });
   }
 
   #request(opcode: string, body: Buffer): RawFrame {
@@ -94,10 +95,12 @@ class Session {
     return this.#request(opcode, this.#bodyOf(parts));
   }
 
-  /** Sends a multi-key request, and returns its error code or its reply without the revision. */
+  /** Sends a multi-key request, and returns its error code, or its reply without the revision and the first key's value. */
   outcomeOf(row: OperationRow, payload: Buffer): string {
     const reply = this.#request(row.name, bodyOf(row, payload, this.#attachment, ++this.#sequence));
-    return reply.opcode === 'FAIL' ? codeIn(reply) : `${reply.body[0]} ${reply.body.toString('hex', 9)}`;
+    return reply.opcode === 'FAIL'
+      ? codeIn(reply)
+      : `${reply.body[0]} ${reply.body.toString('hex', 9)} ${this.stored(FIRST)}`;
   }
 
   /** Returns the value in the node's memory, even if it has expired. */
@@ -172,7 +175,7 @@ for (const row of multiKeyRows) {
     const session = new Session();
     for (const payloadOf of writing === null ? [reading] : [reading, writing])
       t.is(session.outcomeOf(row, payloadOf(ELSEWHERE)), crossPartitionCode);
-    t.is(session.stored(FIRST), null);
+    t.is(session.stored(FIRST), 'first');
   });
 
   test(`${name} treats an expired second key as absent before the node has removed it`, (t) => {
@@ -196,7 +199,7 @@ for (const row of multiKeyRows) {
     const [persistent, ephemeral] = [new Session().withValue(), new Session().withEphemeralValue()];
     t.not(ephemeral.outcomeOf(row, writing(SECOND)), persistent.outcomeOf(row, writing(SECOND)));
     t.not(persistent.stored(SECOND), 'old');
-    t.deepEqual([ephemeral.stored(FIRST), ephemeral.stored(SECOND)], [null, 'old']);
+    t.deepEqual([ephemeral.stored(FIRST), ephemeral.stored(SECOND)], ['first', 'old']);
   });
 
   test(`${name} includes its second key in the memory check and in the keys that a store may reject`, (t) => {
