@@ -3,7 +3,6 @@
  * The parser records the offsets of the strings instead of copying them. It reports errors in its `code` and `message`
  * fields rather than by throwing, because every line of a chunk may be invalid.
  */
-
 import { isUtf8 } from 'node:buffer';
 import { bytesEqual } from '../base/bytes.ts';
 import type { Code } from '../errors.ts';

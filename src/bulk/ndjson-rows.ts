@@ -6,7 +6,6 @@
  * An invalid line is reported and does not stop the other lines. Empty lines, `\r\n`, a leading byte order mark and a
  * missing final newline are accepted.
  */
-
 import { isUtf8 } from 'node:buffer';
 import { copyBytes } from '../base/bytes.ts';
 import { hashSlot } from '../base/hash-slot.ts';

@@ -3,7 +3,6 @@
  * is not valid UTF-8, or that is large and full of control characters, is written in base64 as `key64` or `value64`. The
  * output is built as bytes, without creating strings.
  */
-
 import { isUtf8 } from 'node:buffer';
 import { copyBytes } from '../base/bytes.ts';
 import { WireRowReader } from '../base/wire-rows.ts';

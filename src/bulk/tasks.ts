@@ -2,7 +2,6 @@
  * Defines the CPU-heavy tasks that can be offloaded to a worker thread. Each takes one byte array and gives the same
  * result on any thread.
  */
-
 import { createHash } from 'node:crypto';
 import { type ParsedRows, parseRows } from './ndjson-rows.ts';
 import { encodeRows } from './row-text.ts';

@@ -3,7 +3,6 @@
  * are only compared, never overwritten, so every request is safe to retry (S26). Values that are too large for a batch
  * and batches that the cluster rejects are restored with one request per row.
  */
-
 import { hash } from 'node:crypto';
 import { hashSlot } from '../../base/hash-slot.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';

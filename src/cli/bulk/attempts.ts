@@ -2,7 +2,6 @@
  * The retry loop of imports, exports, backups and restores. Transient errors are retried until `--retry-for` has
  * elapsed without progress.
  */
-
 import { type Code, codes, hasReason, KeyvalError } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { Backoff } from '../../waiting.ts';

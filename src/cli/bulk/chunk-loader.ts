@@ -2,7 +2,6 @@
  * Imports one chunk of NDJSON lines into the cluster. Lines that fail with a transient error are retried, which is safe
  * because storing a row is idempotent. Invalid lines are reported with their line number in the file.
  */
-
 import { pushAll } from '../../base/arrays.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { KeyvalError } from '../../errors.ts';

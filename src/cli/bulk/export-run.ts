@@ -2,7 +2,6 @@
  * Exports all partitions in order. If the export of a partition fails, for example because its node stopped or dropped
  * the snapshot, the partial output is rolled back and that partition is exported again.
  */
-
 import type { ExportedPage, ExportOptions } from '../../client/bulk/export.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { BytesClient } from '../shared/connection.ts';

@@ -5,7 +5,6 @@
  * progress file `FILE.progress` is replaced atomically. It records the number of completed partitions, the output
  * length at that point and the incarnations of the nodes. `--resume` truncates the output to that length and continues.
  */
-
 import { counted } from '../../base/counted.ts';
 import {
   fileInfo,

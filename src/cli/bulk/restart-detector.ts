@@ -5,7 +5,6 @@
  * restarted or stopped. A restarted node has a new incarnation (a per-process ID), which it reports at login, so the
  * client sees a restart before it receives any reply from the new process.
  */
-
 import { smallestOf } from '../../base/arrays.ts';
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
 import { KeyvalError } from '../../errors.ts';

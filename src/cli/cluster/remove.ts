@@ -2,7 +2,6 @@
  * `keyval cluster remove` and `keyval cluster replace` move a node's replicas to other nodes and then remove the node
  * from the cluster.
  */
-
 import { counted } from '../../base/counted.ts';
 import type { ClusterAdmin, RemovalOptions } from '../../client/admin/cluster-admin.ts';
 import { ExitCode } from '../../errors.ts';

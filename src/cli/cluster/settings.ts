@@ -2,7 +2,6 @@
  * `keyval cluster settings` shows the cluster-wide settings and changes them at run time. To add a setting, add an
  * entry with its parser and display format to `clusterSettings`.
  */
-
 import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
 import { parseDurationMs } from '../../base/quantities.ts';
 import { ExitCode } from '../../errors.ts';

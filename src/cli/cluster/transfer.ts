@@ -2,7 +2,6 @@
  * `keyval cluster transfer` moves primaries to other nodes, without an error for clients. The transfers are started one
  * at a time and then awaited together.
  */
-
 import { counted } from '../../base/counted.ts';
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';

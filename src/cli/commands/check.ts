@@ -1,5 +1,4 @@
 /** `keyval check` verifies that all replicas of each partition hold the same data. */
-
 import { counted } from '../../base/counted.ts';
 import type { PartitionCheck } from '../../client/bulk/check.ts';
 import { ExitCode } from '../../errors.ts';

@@ -1,5 +1,4 @@
 /** `keyval import` loads keys from a file or from standard input into the cluster. */
-
 import { counted } from '../../base/counted.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { fileInfo, readChunks } from '../../io/fs/long-files.ts';

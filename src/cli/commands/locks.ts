@@ -2,7 +2,6 @@
  * `keyval locks ACTION` shows the holders, waiters and past losses of locks, and can forcibly release a lock (L14). The
  * actions are in src/cli/locks.
  */
-
 import { breakAction } from '../locks/break.ts';
 import { graphAction } from '../locks/graph.ts';
 import { lsAction } from '../locks/ls.ts';

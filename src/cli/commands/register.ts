@@ -1,5 +1,4 @@
 /** `keyval register KEY VALUE` maintains an ephemeral key until the process receives a signal. */
-
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { Registration } from '../../client/locks/registration.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';

@@ -1,5 +1,4 @@
 /** `keyval restore` writes the keys of a backup file to a cluster. */
-
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { counted } from '../../base/counted.ts';
 import type { BackupContents } from '../../durable/backup-reader.ts';

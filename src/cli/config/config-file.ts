@@ -2,7 +2,6 @@
  * Reads and validates a configuration file, which is a JSON object keyed by option name. All errors are collected, each
  * with its file, line, column and option.
  */
-
 import { dirname } from 'node:path';
 import * as v from 'valibot';
 import { nearest } from '../../base/nearest.ts';

@@ -4,7 +4,6 @@
  * If keyval has a controlling terminal, the job stays in keyval's process group, so that it can use the terminal.
  * Otherwise it gets a session of its own. In both cases each signal reaches each process once.
  */
-
 import type { ChildProcess } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';

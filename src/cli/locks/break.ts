@@ -1,5 +1,4 @@
 /** `keyval locks break` forcibly releases a lock that a client holds. */
-
 import type { BrokenLock, LockInfo } from '../../client/admin/lock-admin.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';

@@ -2,7 +2,6 @@
  * Defines the options that all `keyval` commands share, and resolves them from the command line, the environment and
  * the client's configuration file.
  */
-
 import { DEFAULT_ENDPOINT } from '../../base/address.ts';
 import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../../base/cluster-name.ts';
 import { DEFAULT_CLUSTER } from '../../node/settings.ts';

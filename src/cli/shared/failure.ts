@@ -1,7 +1,6 @@
 /**
  * Reports a failed command as one line, `keyval: KV_CODE: message`, and an exit code. Stack traces are never printed.
  */
-
 import { constants } from 'node:os';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { printErrorLine, ReaderGone } from './streams.ts';
