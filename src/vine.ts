@@ -8,7 +8,7 @@ import { StandaloneVine } from './gossip/vine/standalone/standalone-vine.ts';
 export { KeyvalError } from './errors.ts';
 export type { SharedVine } from './gossip/vine/shared-vine.ts';
 export type { PlaceArgument, PlaceOptions } from './gossip/vine/standalone/address-arguments.ts';
-export type { VineLog, VineLogLevel } from './gossip/vine/standalone/log.ts';
+export type { VineLog, VineLogLevel } from './gossip/vine/standalone/options.ts';
 export type {
   ElectionOptions,
   ElectionResult,

@@ -2,10 +2,14 @@
  * Protects the HTTP API from malicious web pages. Checks the Host, Origin and Sec-Fetch-Site headers to block DNS
  * rebinding and cross-site requests from forms, scripts or images.
  */
+
 import { parseAddress } from '../base/address.ts';
+import type { Channel, ChannelHandler } from '../base/ports.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { KeyvalError } from '../errors.ts';
+import type { HttpConnection } from '../io/http/http-connections.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
+import type { Node } from '../node/node.ts';
 
 /** The validated node options for the HTTP API. */
 export interface HttpSettings {
@@ -86,4 +90,39 @@ export function answerPreflight(exchange: HttpExchange): void {
 
 function forbidden(message: string): KeyvalError {
   return new KeyvalError('KV_FORBIDDEN', message);
+}
+
+/**
+ * Decides whether a node accepts a WebSocket upgrade, using the same TLS, `Host` and `Origin` checks as for HTTP. The
+ * client authenticates afterwards, over the binary protocol.
+ */
+export class WebSocketGate {
+  readonly #node: Node;
+  readonly #browsers: BrowserGuard;
+
+  constructor(node: Node, settings: HttpSettings) {
+    this.#node = node;
+    // The dashboard opens no WebSocket, so the exception for its requests does not apply.
+    this.#browsers = new BrowserGuard({ ...settings, ui: false }, node.context.settings.address);
+  }
+
+  /** Logs and returns the reason to reject the upgrade, or returns null to allow it. */
+  rejectionOf(connection: HttpConnection, headers: HttpExchange['headers']): KeyvalError | null {
+    try {
+      if (connection.info.isPlainRejected)
+        throw new KeyvalError('KV_TLS', 'this node accepts only TLS connections (--tls require); connect with wss://');
+      // Version 8 of the WebSocket protocol has another name for the header.
+      const origin = headers.origin ?? (headers['sec-websocket-origin'] as string | undefined);
+      this.#browsers.check({ headers: { ...headers, origin }, connection, answerHeaders: [] });
+      return null;
+    } catch (error) {
+      if (!(error instanceof KeyvalError)) throw error;
+      this.#node.refusedOverHttp(connection.remoteAddress, error);
+      return error;
+    }
+  }
+
+  accept(channel: Channel): ChannelHandler {
+    return this.#node.accept(channel);
+  }
 }

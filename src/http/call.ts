@@ -33,6 +33,16 @@ export function requirePermission(caller: User, right: Right, key: Uint8Array): 
 }
 
 /**
+ * Reads the request's body, because an unread body would prevent the node from noticing a disconnect.
+ * @throws KeyvalError KV_USAGE with `message` if the body is not empty.
+ */
+export async function requireEmptyBody({ exchange }: Call, message: string): Promise<void> {
+  await exchange.body(0).catch((error: KeyvalError) => {
+    throw error.code === 'KV_TOO_LARGE' ? new KeyvalError('KV_USAGE', message) : error;
+  });
+}
+
+/**
  * Yields to the event loop so that a long-running request does not block others.
  * @throws KeyvalError KV_STOPPING if the caller has disconnected or the node is stopping.
  */

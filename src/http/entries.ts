@@ -1,14 +1,18 @@
 /** Looks up keys for the HTTP API: directly in this node's memory if possible, otherwise through an internal client. */
+
 import { hashSlot, partitionOfSlot } from '../base/hash-slot.ts';
 import { type Entry, type Outline, Shape } from '../client/connection/reply-decoders.ts';
 import { sendCustomRead } from '../client/requests/custom-read.ts';
 import type { Operation } from '../client/requests/operation.ts';
+import { bytesField, type KeyDetails } from '../documents/key-json.ts';
 import { KeyvalError } from '../errors.ts';
 import type { Node } from '../node/node.ts';
 import { NOT_NOW } from '../node/partition/partition-reads.ts';
-import { ReadsFlag } from '../protocol/client-codec.ts';
+import { OmitFlag, ReadsFlag } from '../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
-import type { Call } from './call.ts';
+import { type Call, yieldTurn } from './call.ts';
+
+const CONCURRENT_READS = 256;
 
 /** The result of a key lookup, or null if the key does not exist. */
 export type Found = Outline<Buffer> | null;
@@ -96,4 +100,33 @@ function read<T>({ clients, node, query }: Call, key: Uint8Array, fill: (operati
     }
     fill(operation);
   });
+}
+
+/** Returns the response to `?details`: the size, revision and TTL of a key. */
+export function detailsToJson(key: Buffer, found: Outline<Buffer>, withValue: boolean): KeyDetails {
+  const { size, revision, ttlMs, value } = found;
+  return {
+    ...bytesField('key', key),
+    bytes: size,
+    revision: `${revision}`,
+    ...(ttlMs !== null && { ttlMs }),
+    ...(withValue && value !== null && bytesField('value', value)),
+  };
+}
+
+/** Returns the details of a listed key, or null if the key was deleted since the scan. */
+export async function readDetails(call: Call, key: Buffer): Promise<KeyDetails | null> {
+  const found = await readOutline(call, key, OmitFlag.any);
+  return found && detailsToJson(key, found, false);
+}
+
+/** Calls `read` for every key, a bounded number at a time, and returns the results in order. */
+export async function readAll<T>(call: Call, keys: readonly Buffer[], read: (key: Buffer) => T): Promise<Awaited<T>[]> {
+  const rows: Awaited<T>[] = [];
+  while (rows.length < keys.length) {
+    const batch = keys.slice(rows.length, rows.length + CONCURRENT_READS);
+    for (const row of await Promise.all(batch.map(read))) rows.push(row);
+    await yieldTurn(call);
+  }
+  return rows;
 }

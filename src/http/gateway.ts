@@ -16,12 +16,10 @@ import { isBrowserAtRoot, isDashboardPath, type LoadUiFiles, serveDashboard } fr
 import { EventStreams } from './event-streams.ts';
 import { Logins } from './logins.ts';
 import { Parameters, percentDecoded } from './parameters.ts';
-import { answerProbe } from './probes.ts';
-import { hostOf, parseTarget, type RequestTarget } from './request-target.ts';
 import { answerError, statusOf, usage } from './responses.ts';
 import { isWatchQuery, type Methods, routeOf, routes, variantOf } from './routes.ts';
+import { answerAnonymous, answerProbe } from './status/routes.ts';
 import { answerReconnect, shouldReconnect } from './watches.ts';
-import { answerAnonymous } from './whoami.ts';
 
 const NO_QUERY = new Parameters('', []);
 const PATHS = [...routes.keys()]
@@ -171,4 +169,39 @@ function rejectMethod(exchange: HttpExchange, methods: Methods, path: string): v
   const hint = HINTS[path] ?? (path.endsWith('/') ? '; for a key that ends in a slash, use the parameter key' : '');
   exchange.answerHeaders.push('Allow', allowed);
   answerError(exchange, usage(`this path supports ${allowed}, not ${exchange.method}${hint}`), 405);
+}
+
+interface RequestTarget {
+  /** The host and port of a target in absolute form, which take precedence over the Host header. */
+  readonly authority: string | undefined;
+  /** The path as it was sent: still percent-encoded, and not normalized. */
+  readonly path: string;
+  /** The query without its question mark. */
+  readonly search: string;
+}
+
+const ABSOLUTE_FORM = /^https?:\/\/([^/?#]*)/i;
+const HOST = /^(?:\[[\w:.%-]+\]|[\w.~%!$&'()*+,;=-]*)(?::\d*)?$/;
+
+/** Splits the target of a request (RFC 9112, section 3.2). */
+function parseTarget(url: string): RequestTarget {
+  const absolute = url.startsWith('/') ? null : ABSOLUTE_FORM.exec(url);
+  const rest = absolute === null ? url : url.slice(absolute[0].length);
+  const pathEnd = rest.search(/[?#]|$/);
+  return { authority: absolute?.[1], path: rest.slice(0, pathEnd), search: rest.slice(pathEnd + 1) };
+}
+
+/**
+ * Returns the host that the request addresses. Only an HTTP/1.0 request may have none.
+ *
+ * @throws KeyvalError KV_BAD_REQUEST if the Host header is missing, repeated or invalid.
+ */
+function hostOf(exchange: HttpExchange, { authority }: RequestTarget): string | undefined {
+  const count = exchange.countHeader('host');
+  if (count > 1 || (count === 0 && !exchange.isHttp10))
+    throw new KeyvalError('KV_BAD_REQUEST', `the request must have one Host header, but it has ${count}`);
+  const host = authority ?? exchange.headers.host;
+  // Some clients omit the brackets of an IPv6 address.
+  if (host === undefined || HOST.test(host) || /^[\da-f:]+$/i.test(host)) return host;
+  throw new KeyvalError('KV_BAD_REQUEST', 'the host of the request must be a name or an address with an optional port');
 }

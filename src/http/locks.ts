@@ -18,7 +18,7 @@ import { httpNameOf } from '../node/access/access.ts';
 import { SESSION_BYTES } from '../protocol/client-codec.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN } from '../protocol/limits.ts';
 import { delay } from '../waiting.ts';
-import { type Call, requirePermission } from './call.ts';
+import { type Call, requireEmptyBody, requirePermission } from './call.ts';
 import { LOCK_OWNER } from './clients.ts';
 import { answerJson, usage } from './responses.ts';
 
@@ -36,13 +36,8 @@ export async function acquireLock(call: Call): Promise<void> {
   const leaseMs = query.durationMs('lease', LEASE_MS_MIN, LEASE_MS_MAX) ?? clients.defaultLeaseMs;
   const waitMs = query.durationMs('wait', 0, WAIT_MS_MAX) ?? 0;
   const leftMs = (): number => Math.max(0, startedMs + waitMs - clock.monotonicMs());
-  // Read the body, which must be empty. An unread body would prevent the node from noticing a disconnect, and a `lease`
-  // sent as a form field would be silently ignored.
-  await call.exchange.body(0).catch((error: KeyvalError) => {
-    throw error.code === 'KV_TOO_LARGE'
-      ? usage('a lock request must not have a body; pass wait and lease in the query string')
-      : error;
-  });
+  // A `lease` that is sent as a form field must not be silently ignored.
+  await requireEmptyBody(call, 'a lock request must not have a body; pass wait and lease in the query string');
   for (;;) {
     try {
       return await tryAcquire(call, leaseMs, leftMs(), startedMs);

@@ -9,12 +9,13 @@ import { compareKeys, writePrefixEnd } from '../base/byte-order.ts';
 import { type KeySpan, spanAfter, spanOf } from '../client/requests/key-span.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import type { Call } from './call.ts';
-import { FirstKeys, PAGE_BYTES_MAX } from './first-keys.ts';
 import { percentEncoded } from './parameters.ts';
 import { usage } from './responses.ts';
 
 export const DEFAULT_LIMIT = 1000;
 export const LIMIT_MAX = 10_000;
+/** The maximum total size of the keys on one page. */
+const PAGE_BYTES_MAX: number = 1024 * 1024;
 /**
  * The maximum number of key bytes in a Link header. Even when percent-encoded, they fit into the 4 KiB that proxies
  * commonly allow for response headers.
@@ -127,4 +128,44 @@ function limitOf({ query }: Call): number {
 
 function hashOf({ node }: Call, key: Uint8Array): string {
   return Buffer.from(node.context.ports.crypto.hmac(HASH_KEY, [key])).toString('hex', 0, HASH_BYTES);
+}
+
+/** Selects the smallest keys, in byte order, from an unsorted stream of any length, using bounded memory. */
+export class FirstKeys {
+  readonly #limit: number;
+  readonly #after: string;
+  /** The candidate keys as latin1 strings (one character per byte), because strings compare faster than Buffers. */
+  readonly #keys: string[] = [];
+  #bytes = 0;
+  /** The smallest key that did not fit on the page, or null if all keys have fit so far. */
+  #firstExcluded: string | null = null;
+
+  constructor(limit: number, after: Buffer | undefined) {
+    this.#limit = limit;
+    this.#after = after?.toString('latin1') ?? '';
+  }
+
+  add(bytes: Uint8Array): void {
+    const key = Buffer.from(bytes).toString('latin1');
+    if (key <= this.#after || (this.#firstExcluded !== null && key >= this.#firstExcluded)) return;
+    this.#bytes += key.length;
+    if (this.#keys.push(key) > 2 * this.#limit || this.#bytes > 2 * PAGE_BYTES_MAX) this.#trim();
+  }
+
+  #trim(): void {
+    this.#keys.sort();
+    while (this.#keys.length > this.#limit || this.#bytes > PAGE_BYTES_MAX) {
+      this.#firstExcluded = this.#keys.pop() as string;
+      this.#bytes -= this.#firstExcluded.length;
+    }
+  }
+
+  page(): Page {
+    this.#trim();
+    // Remove duplicates: a key that was deleted and recreated during the scan may have been added twice.
+    return {
+      keys: [...new Set(this.#keys)].map((key) => Buffer.from(key, 'latin1')),
+      hasMore: this.#firstExcluded !== null,
+    };
+  }
 }

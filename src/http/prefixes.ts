@@ -7,9 +7,8 @@ import { bytesField, type KeyJson, type ListingRow } from '../documents/key-json
 import { KeyvalError } from '../errors.ts';
 import { AGE_UNKNOWN, LISTING_FLAG, OmitFlag } from '../protocol/client-codec.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
-import { type Found, readOutline, readWithValue } from './entries.ts';
+import { type Found, readAll, readDetails, readOutline, readWithValue } from './entries.ts';
 import { delimitersOf, Folders } from './folders.ts';
-import { readAll, readDetails } from './key-details.ts';
 import { readLocalPage } from './local-keys.ts';
 import { linkNextPage, PageBuilder, type ReadPage, readPage } from './paging.ts';
 import { notFound, setAgeHeader } from './reads.ts';

@@ -12,8 +12,15 @@ import type { NextPart } from '../io/http/http-exchange.ts';
 import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
 import type { Call } from './call.ts';
 import { BUFFERED_BYTES_MAX } from './clients.ts';
-import { type Found, partitionOf, readOutline, readWithValue, storedValue, tryReadSync } from './entries.ts';
-import { detailsToJson } from './key-details.ts';
+import {
+  detailsToJson,
+  type Found,
+  partitionOf,
+  readOutline,
+  readWithValue,
+  storedValue,
+  tryReadSync,
+} from './entries.ts';
 import { answerJson, setContentType, usage } from './responses.ts';
 
 /** Sends the response for a large value that was omitted from the initial lookup. */

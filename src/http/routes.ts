@@ -6,17 +6,15 @@ import type { Right } from '../node/access/user.ts';
 import { metricsText } from '../node/admin/metrics-text.ts';
 import { postAtomic } from './atomic.ts';
 import type { Call } from './call.ts';
-import { getHotKeys } from './hot-keys.ts';
-import { lockAdminRoutes } from './lock-admin/routes.ts';
+import { lockAdminRoutes } from './lock-admin.ts';
 import { acquireLock, releaseLock, renewLock } from './locks.ts';
 import { type Described, openApi } from './openapi.ts';
 import { deletePrefix, listPrefix } from './prefixes.ts';
 import { getKey } from './reads.ts';
 import { answerBytes, answerJson } from './responses.ts';
-import { getPartitions, getStatus } from './status/routes.ts';
+import { getHotKeys, getPartitions, getStatus, whoami } from './status/routes.ts';
 import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
 import { watchKey, watchPrefix } from './watches.ts';
-import { whoami } from './whoami.ts';
 import { deleteKey, postForm, postKey, putKey } from './writes.ts';
 
 export interface Route extends Described {

@@ -7,9 +7,9 @@ import { watchUpdateToJson } from '../documents/watch-json.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { POLL_REPLY_BYTES } from '../node/watch/poll-replies.ts';
-import { type Call, requirePermission } from './call.ts';
+import { type Call, requireEmptyBody, requirePermission } from './call.ts';
 import type { EventStream } from './event-streams.ts';
-import { answerBytes, setContentType, statusOf, usage } from './responses.ts';
+import { answerBytes, setContentType, statusOf } from './responses.ts';
 
 /** A cursor for more partitions than this could exceed the header limit of a node or a proxy when it is sent back. */
 const CURSOR_PARTITIONS_MAX = 256;
@@ -47,10 +47,7 @@ export function answerReconnect(exchange: HttpExchange, error: KeyvalError): voi
 async function serveWatch(call: Call, range: WatchRange): Promise<void> {
   const { exchange, caller, key, query, node, streams } = call;
   query.flag('watch'); // Rejects an invalid value.
-  // An unread body would prevent the node from noticing a disconnect.
-  await exchange.body(0).catch((error: KeyvalError) => {
-    throw error.code === 'KV_TOO_LARGE' ? usage('a watch request must not have a body') : error;
-  });
+  await requireEmptyBody(call, 'a watch request must not have a body');
   const nodes = range.isPrefix ? Math.max(1, node.context.table.members.filter((address) => address !== '').length) : 1;
   const stream = streams.open(exchange, () => requirePermission(caller, 'read', key), nodes * POLL_REPLY_BYTES);
   try {

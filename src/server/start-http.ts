@@ -1,11 +1,10 @@
 /** Sets up a node's HTTP server and connects it to the HTTP routes and the WebSocket endpoint. */
 
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
-import type { HttpSettings } from '../http/browsers.ts';
+import { type HttpSettings, WebSocketGate } from '../http/browsers.ts';
 import type { OpenClient } from '../http/clients.ts';
 import type { LoadUiFiles } from '../http/dashboard.ts';
 import { Gateway } from '../http/gateway.ts';
-import { WebSocketGate } from '../http/web-socket-gate.ts';
 import { defaultHttpLimits } from '../io/http/http-connections.ts';
 import { HttpServer } from '../io/http/http-server.ts';
 import type { OnHttp } from '../io/net/acceptor.ts';

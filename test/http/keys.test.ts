@@ -3,7 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import { DatabaseSync } from 'node:sqlite';
 import test from 'ava';
-import { FirstKeys } from '../../src/http/first-keys.ts';
+import { FirstKeys } from '../../src/http/paging.ts';
 import { percentEncoded } from '../../src/http/parameters.ts';
 import { HALF_BYTES } from '../../src/io/store/journal-format.ts';
 import { until } from '../../tools/until.ts';

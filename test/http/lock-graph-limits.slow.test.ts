@@ -1,7 +1,7 @@
 /** The limits on what the wait-for graph of the HTTP API reads and returns. */
 
 import test from 'ava';
-import { graphDocument } from '../../src/http/lock-admin/wait-graph.ts';
+import { graphDocument } from '../../src/http/lock-graph.ts';
 import { until } from '../../tools/until.ts';
 import { readyNode } from '../helpers/node.ts';
 

@@ -2,8 +2,7 @@
 
 import { unreachable } from '../../base/assert.ts';
 import { type GossipContext, TICK_MS } from './context.ts';
-import { ExchangeSchedule } from './exchange-schedule.ts';
-import { Exchanges } from './exchanges.ts';
+import { ExchangeSchedule, Exchanges } from './exchanges.ts';
 import { Fetches } from './fetches.ts';
 import { Joiner } from './joiner.ts';
 import { ClusterTime } from './map/cluster-time.ts';

@@ -7,7 +7,7 @@
 import type { TimerHandle, Timers } from '../../base/ports.ts';
 import { Shares } from '../../base/shares.ts';
 import type { Connection } from '../../node/connection/connection.ts';
-import { maySee } from './change-pages.ts';
+import { maySee } from './change-feed.ts';
 
 const POLLS_MAX = 100_000;
 const POLLS_PER_CONNECTION_MAX = 10_000;

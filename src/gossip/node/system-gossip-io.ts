@@ -2,7 +2,7 @@
  * The production I/O of a node's gossip member: the UDP socket, outgoing TCP connections, advertised addresses and
  * logging. These are set up in the background and never delay the node's startup.
  */
-import { isIp, isLoopback, isWildcard, parseAddress } from '../../base/address.ts';
+import { formatAddress, isIp, isLoopback, isWildcard, parseAddress } from '../../base/address.ts';
 import type { Address, DnsResolver, Log, Transport } from '../../base/ports.ts';
 import { ownAddresses } from '../../io/net/gossip-addresses.ts';
 import { systemCipher } from '../../io/net/gossip-cipher.ts';
@@ -10,7 +10,7 @@ import { type GossipSocket, openGossipSocket } from '../../io/net/gossip-socket.
 import type { NodeContext } from '../../node/context.ts';
 import { ADDRESSES_MAX } from '../core/limits.ts';
 import type { Cipher } from '../core/ports.ts';
-import { MemberAddresses } from './member-addresses.ts';
+import { resolveAddress } from '../vine/member/resolve.ts';
 import type { GossipIo, NodeMember } from './node-member.ts';
 
 /** Matches gossip warnings that are lowered to debug level, because the node already warns about unreachable peers. */
@@ -110,4 +110,42 @@ export class SystemGossipIo implements GossipIo {
 
 function hostOf(address: string): string {
   return (parseAddress(address) as Address).host;
+}
+
+const KNOWN_MAX = 1000;
+/** The minimum interval between re-resolving all node names, which is triggered by an unknown IP address. */
+const REFRESH_INTERVAL_MS = 1000;
+
+/**
+ * Translates between node addresses and IP addresses. The cluster map and TLS certificates may identify nodes by host
+ * name, but gossip uses only IP addresses.
+ */
+class MemberAddresses {
+  readonly #lookUps: DnsResolver;
+  readonly #nodes: Map<string, string> = new Map();
+  #refreshedAtMs: number = Number.NEGATIVE_INFINITY;
+
+  constructor(lookUps: DnsResolver) {
+    this.#lookUps = lookUps;
+  }
+
+  async resolve(node: string): Promise<string[]> {
+    const found = await resolveAddress(parseAddress(node) as Address, this.#lookUps);
+    if (this.#nodes.size >= KNOWN_MAX) this.#nodes.clear();
+    for (const address of found) this.#nodes.set(address, node);
+    return found;
+  }
+
+  /**
+   * Returns the node whose name last resolved to this IP address, or undefined if there is none. In that case all
+   * `nodes` are re-resolved in the background, in case one has moved, so that a later call can succeed.
+   */
+  nodeAt(address: Address, nodes: Iterable<string>, nowMs: number): string | undefined {
+    const node = this.#nodes.get(formatAddress(address));
+    if (node === undefined && nowMs - this.#refreshedAtMs >= REFRESH_INTERVAL_MS) {
+      this.#refreshedAtMs = nowMs;
+      void Promise.allSettled(Array.from(nodes, (one) => this.resolve(one)));
+    }
+    return node;
+  }
 }

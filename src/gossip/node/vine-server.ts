@@ -18,8 +18,7 @@ import {
 import type { Gossip } from '../core/gossip.ts';
 import type { Change, GossipListener, MemberInfo } from '../core/ports.ts';
 import type { MemberMap } from '../vine/member/member-map.ts';
-import { ChangeFeed } from './change-feed.ts';
-import { pageOfAll, pageOfKey, wireChange } from './change-pages.ts';
+import { ChangeFeed, pageOfAll, pageOfKey, wireChange } from './change-feed.ts';
 import { EVERY_KEY, LongPolls } from './long-polls.ts';
 import { malformedVine, readVineRequest, type VineRequest } from './vine-request.ts';
 

@@ -115,7 +115,7 @@ function trackOrder(from: Connection, row: OperationRow, isAdmitted: boolean): v
 
 /**
  * Checks the permission for a gossip request. Requests without a key write nothing and are allowed, because
- * gossip/node/change-pages.ts filters out the keys that the user may not read.
+ * gossip/node/change-feed.ts filters out the keys that the user may not read.
  */
 function admitsGossip(from: Connection, start: number): boolean {
   const { buffer, bodyStart, bodyEnd } = from.decoder;

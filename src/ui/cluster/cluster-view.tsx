@@ -5,9 +5,8 @@ import type { NodeReport, Severity, WarningDocument } from '../../documents/stat
 import { formatCount } from '../shared/format.ts';
 import { Badge, Card, Empty, ErrorNotice, Page, type Tone } from '../shared/page.tsx';
 import type { Route } from '../shared/route.ts';
-import { HealthBadge } from './badges.tsx';
 import { Charts } from './charts.tsx';
-import { type ClusterState, useClusterStatus } from './cluster-status.tsx';
+import { type ClusterState, HealthBadge, useClusterStatus } from './cluster-status.tsx';
 import { hasAllPrimaries } from './history.ts';
 import { NodeTable } from './node-table.tsx';
 import { PartitionMap } from './partition-map.tsx';

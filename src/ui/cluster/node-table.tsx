@@ -4,7 +4,7 @@ import { printable } from '../../base/printable.ts';
 import type { NodeDocument, NodeReport, StatusDocument } from '../../documents/status-json.ts';
 import { formatBytes, formatCount, formatDuration } from '../shared/format.ts';
 import { Badge, Card, Table, UserText } from '../shared/page.tsx';
-import { StateBadge } from './badges.tsx';
+import { StateBadge } from './cluster-status.tsx';
 
 const NONE = '–';
 const TEXT_COLUMNS = ['Node', 'State', 'Role', 'Zone', 'Version', 'Memory'];

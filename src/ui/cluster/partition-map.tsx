@@ -14,7 +14,7 @@ import { usePoll } from '../shared/poll.ts';
 import { withQuery } from '../shared/query.ts';
 import { linkTo, navigate, type Route } from '../shared/route.ts';
 import { useSession } from '../shared/session.ts';
-import { StateBadge } from './badges.tsx';
+import { StateBadge } from './cluster-status.tsx';
 import { type Placement, RECENT_MS, ROLE_LABELS, trackPlacements } from './replica-roles.ts';
 
 const PAGE_SIZE = 64;

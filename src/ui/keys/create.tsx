@@ -2,15 +2,13 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { resolveEscapes } from '../../base/raw-text.ts';
-import { useDraftSlot } from '../shared/drafts.ts';
 import { escapeText } from '../shared/escape.ts';
 import { Notice, Page, UserText } from '../shared/page.tsx';
-import { may, useSession } from '../shared/session.ts';
-import { enteredTtlMs, NO_TTL, type TtlChoice, TtlField, ValueField } from './fields.tsx';
+import { may, useDraftSlot, useSession } from '../shared/session.ts';
+import { enteredTtlMs, NO_TTL, type TtlChoice, TtlField, useSave, ValueField } from './fields.tsx';
 import { isConflict, writeKey } from './key-requests.ts';
 import { fitsInUrl, folderOf, shortenKey } from './key-text.ts';
 import { Breadcrumbs, EscapeNote, linkToKey, linkToPrefix, TooLong, WriteError } from './parts.tsx';
-import { useSave } from './use-save.ts';
 import type { Draft } from './value-text.ts';
 
 interface NewKey {

@@ -1,14 +1,12 @@
 /** The form that edits a key. It saves only over the revision that the user has seen, and never drops a draft itself. */
 import type { VNode } from 'preact';
 import { useRef, useState } from 'preact/hooks';
-import { type DraftSlot, useDraftSlot } from '../shared/drafts.ts';
 import { formatBytes } from '../shared/format.ts';
 import { Card, Empty, Live, Notice, Page } from '../shared/page.tsx';
-import { useSession } from '../shared/session.ts';
-import { enteredTtlMs, NO_TTL, type TtlChoice, TtlField, ValueField } from './fields.tsx';
+import { type DraftSlot, useDraftSlot, useSession } from '../shared/session.ts';
+import { enteredTtlMs, NO_TTL, type TtlChoice, TtlField, useSave, ValueField } from './fields.tsx';
 import { isConflict, PREVIEW_BYTES_MAX, readDetails, readKey, type StoredKey, writeKey } from './key-requests.ts';
 import { Breadcrumbs, linkToKey, WriteError } from './parts.tsx';
-import { useSave } from './use-save.ts';
 import { defaultFormat, KeyFacts, useStoredKey, Value } from './value.tsx';
 import { type Draft, hexDraft, textDraft } from './value-text.ts';
 

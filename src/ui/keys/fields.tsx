@@ -1,10 +1,15 @@
-/** The form fields for a value and a TTL, which creating and editing a key share. */
+/** What the forms that create and edit a key share: the fields for a value and a TTL, and the write. */
+
 import type { VNode } from 'preact';
-import { useId, useState } from 'preact/hooks';
+import { useEffect, useId, useRef, useState } from 'preact/hooks';
+import { ApiError } from '../shared/api.ts';
 import { Notice } from '../shared/page.tsx';
+import { toApiError } from '../shared/poll.ts';
+import { navigate } from '../shared/route.ts';
+import { linkToKey } from './parts.tsx';
 import { type Draft, draftToBytes, hexDraft, textDraft } from './value-text.ts';
 
-export const INVALID_HEX = 'The value is not valid hex. Write each byte as two digits, such as 00 ff 1b.';
+const INVALID_HEX = 'The value is not valid hex. Write each byte as two digits, such as 00 ff 1b.';
 const NOT_TEXT = 'This value can only be edited as hex, because it is not valid UTF-8 or has irregular line endings.';
 const HINTS: Readonly<Record<Draft['format'], string>> = {
   text: 'The text is stored as UTF-8.',
@@ -120,4 +125,43 @@ export function TtlField({ ttl, keepLabel, onChange }: TtlFieldProps): VNode {
       </div>
     </div>
   );
+}
+
+export interface Saving {
+  readonly isRunning: boolean;
+  readonly error: ApiError | null;
+  /**
+   * Passes the draft's bytes to `write`, unless the draft is invalid or a write is in flight. Then opens `key`, or stays on
+   * the form if it is null.
+   */
+  save(key: string | null, draft: Draft, write: (value: Uint8Array<ArrayBuffer>) => Promise<void>): Promise<void>;
+}
+
+/** Runs the write of a form, one at a time, and opens the key when it has been saved. */
+export function useSave(): Saving {
+  const [isRunning, setRunning] = useState(false);
+  const [error, setError] = useState<ApiError | null>(null);
+  const isShown = useRef(true);
+  useEffect(
+    () => () => {
+      isShown.current = false;
+    },
+    [],
+  );
+  const save: Saving['save'] = async (key, draft, write) => {
+    if (isRunning) return;
+    const value = draftToBytes(draft);
+    if (value === null) return setError(new ApiError(400, 'KV_USAGE', INVALID_HEX));
+    setError(null);
+    setRunning(true);
+    try {
+      await write(value);
+      if (key === null) setRunning(false);
+      else if (isShown.current) navigate(linkToKey(key), { replace: true });
+    } catch (failure) {
+      setError(toApiError(failure));
+      setRunning(false);
+    }
+  };
+  return { isRunning, error, save };
 }

@@ -9,9 +9,7 @@ import { withQuery } from '../shared/query.ts';
 import { linkTo, navigate } from '../shared/route.ts';
 import { useSession } from '../shared/session.ts';
 import { GraphPicture } from './graph-picture.tsx';
-import { Clipped, LockLink, MissingNotice } from './parts.tsx';
-import { PrefixSelect, type Scope } from './scope.tsx';
-import { useStableOrder } from './stable-order.ts';
+import { Clipped, LockLink, MissingNotice, PrefixSelect, type Scope, useStableOrder } from './parts.tsx';
 
 const POLL_MS = 2000;
 

@@ -2,19 +2,20 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type {
+  BrokenLockDocument,
   HolderDocument,
   LockDocument,
   LockStateDocument,
   LossDocument,
   WaiterDocument,
 } from '../../documents/lock-json.ts';
+import { Confirm } from '../shared/confirm.tsx';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';
 import { Badge, Card, Live, Notice, Page, Table, UserText } from '../shared/page.tsx';
 import { usePoll } from '../shared/poll.ts';
 import { withQuery } from '../shared/query.ts';
 import { linkTo } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
-import { BreakDialog, type BreakTarget, breakTarget } from './break-dialog.tsx';
 import { Clipped, HolderName, Kind, Lease } from './parts.tsx';
 
 const POLL_MS = 1000;
@@ -238,4 +239,67 @@ function More({ shown, total, noun }: { shown: number; total: number; noun: stri
 function modeText({ mode, permits, limit }: HolderDocument | WaiterDocument): string {
   if (permits === undefined) return mode;
   return limit === undefined ? counted(permits, 'permit') : `${formatCount(permits)} of ${counted(limit, 'permit')}`;
+}
+
+interface BreakTarget {
+  readonly holder: HolderDocument;
+  /** The other listed holders with the same token. They were granted a shared lock together, and lose it together. */
+  readonly others: readonly HolderDocument[];
+  /** True if further holders, which are not listed, may have the same token. */
+  readonly mayHaveMore: boolean;
+}
+
+interface BreakDialogProps {
+  readonly lockKey: string;
+  readonly target: BreakTarget;
+  /** Receives a sentence about the outcome. */
+  onDone(outcome: string): void;
+  onClose(): void;
+}
+
+function breakTarget({ holders, holderCount }: LockDocument, holder: HolderDocument): BreakTarget {
+  const others = holders.filter((other) => other !== holder && other.token === holder.token);
+  return { holder, others, mayHaveMore: holderCount > holders.length };
+}
+
+/** Asks for confirmation, and then breaks a lock for the holders of one fencing token. */
+function BreakDialog({ lockKey, target, onDone, onClose }: BreakDialogProps): VNode {
+  const { api } = useSession();
+  const { holder, others, mayHaveMore } = target;
+  const { token, name, abandonedForMs } = holder;
+  const onConfirm = async (): Promise<void> => {
+    const path = withQuery('locks', { key: lockKey, token });
+    const { broken } = await api.json<BrokenLockDocument>(path, { method: 'DELETE' });
+    onDone(
+      broken.length > 0 ? `The lock with token ${token} was broken.` : 'The holder had already released the lock.',
+    );
+  };
+  return (
+    <Confirm title="Break this lock?" action="Break lock" onConfirm={onConfirm} onClose={onClose}>
+      {abandonedForMs === null ? (
+        <p>
+          <strong>
+            <UserText text={name} />
+          </strong>{' '}
+          will lose <UserText text={lockKey} />, which it holds with token <code>{token}</code>. A later holder is not
+          affected.
+        </p>
+      ) : (
+        <p>
+          The holder has already lost <UserText text={lockKey} />. This ends its lock-delay early.
+        </p>
+      )}
+      {others.length > 0 && (
+        <p>
+          It is also taken from {counted(others.length, 'other holder')} with the same token:{' '}
+          <UserText text={[...new Set(others.map((other) => other.name))].join(', ')} />
+        </p>
+      )}
+      {mayHaveMore && <p>Holders that are not listed lose the lock too if they have the same token.</p>}
+      <Notice tone="warning">
+        The holder may keep working until it is notified, even if another client has acquired the lock by then. Only its
+        fenced writes are rejected immediately.
+      </Notice>
+    </Confirm>
+  );
 }

@@ -9,9 +9,17 @@ import { usePoll } from '../shared/poll.ts';
 import { type Query, withQuery } from '../shared/query.ts';
 import { linkTo, navigate, type Route } from '../shared/route.ts';
 import { useSession } from '../shared/session.ts';
-import { Clipped, HolderName, Kind, Lease, LockLink, MissingNotice } from './parts.tsx';
-import { PrefixSelect, type Scope } from './scope.tsx';
-import { useStableOrder } from './stable-order.ts';
+import {
+  Clipped,
+  HolderName,
+  Kind,
+  Lease,
+  LockLink,
+  MissingNotice,
+  PrefixSelect,
+  type Scope,
+  useStableOrder,
+} from './parts.tsx';
 
 const POLL_MS = 2000;
 const TYPING_PAUSE_MS = 200;

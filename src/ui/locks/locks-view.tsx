@@ -6,7 +6,7 @@ import { useSession } from '../shared/session.ts';
 import { GraphView } from './graph-view.tsx';
 import { LockDetail } from './lock-detail.tsx';
 import { LockTable } from './lock-table.tsx';
-import { visiblePrefixes } from './scope.tsx';
+import { visiblePrefixes } from './parts.tsx';
 
 export function LocksView({ route: { path, query } }: { readonly route: Route }): VNode {
   const prefixes = visiblePrefixes(useSession().user);

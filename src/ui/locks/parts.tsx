@@ -1,7 +1,10 @@
-/** The small components that several Locks views share. */
+/** The small components and hooks that several Locks views share. */
+
 import type { VNode } from 'preact';
+import { useRef } from 'preact/hooks';
 import { printable } from '../../base/printable.ts';
 import type { HolderDocument, ListedKey, LockDocument, LockKind, MissingDocument } from '../../documents/lock-json.ts';
+import type { UserDocument } from '../../documents/status-json.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { escapeText } from '../shared/escape.ts';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';
@@ -89,4 +92,58 @@ export function MissingNotice({ missing }: { readonly missing: MissingDocument }
       <a href={linkTo('cluster')}>Check the cluster</a>
     </Notice>
   );
+}
+
+/** Limits the Locks views to one key prefix, because a restricted user may list only the prefixes that it has. */
+export interface Scope {
+  readonly prefix: string;
+  /** The prefixes that the user may list. */
+  readonly prefixes: readonly string[];
+}
+
+/** Returns the prefixes whose locks the user may see, in order, without those that a shorter one covers. */
+export function visiblePrefixes({ permissions }: UserDocument): string[] {
+  const widest: string[] = [];
+  for (const prefix of [...permissions.lock, ...permissions.admin].sort()) {
+    const last = widest.at(-1);
+    if (last === undefined || !prefix.startsWith(last)) widest.push(prefix);
+  }
+  return widest;
+}
+
+/** Shows nothing if the only choice is all keys. */
+export function PrefixSelect({ scope, onSelect }: { scope: Scope; onSelect(prefix: string): void }): VNode | null {
+  const choices = [...new Set([...scope.prefixes, scope.prefix])];
+  if (choices.length === 1 && scope.prefix === '') return null;
+  return (
+    <label class="lock-prefix">
+      Prefix
+      <select onChange={({ currentTarget }) => onSelect(choices[currentTarget.selectedIndex] as string)}>
+        {choices.map((prefix) => (
+          <option key={prefix} selected={prefix === scope.prefix}>
+            {prefix === '' ? 'All keys' : escapeText(prefix)}
+          </option>
+        ))}
+      </select>
+    </label>
+  );
+}
+
+/**
+ * Returns the items with a unique ID for each row. While a row of a table has the focus, the items keep their previous
+ * order and new ones are appended, because a row loses the focus if a live update moves its element.
+ */
+export function useStableOrder<T>(items: readonly T[], idOf: (item: T) => string): (readonly [id: string, item: T])[] {
+  const positions = useRef<ReadonlyMap<string, number>>(new Map());
+  const counts: Map<string, number> = new Map();
+  const rows = items.map((item) => {
+    const id = idOf(item);
+    const count = counts.get(id) ?? 0;
+    counts.set(id, count + 1);
+    return [`${count} ${id}`, item] as const;
+  });
+  const positionOf = (id: string): number => positions.current.get(id) ?? positions.current.size;
+  if (document.activeElement?.closest('tbody')) rows.sort(([one], [other]) => positionOf(one) - positionOf(other));
+  positions.current = new Map(rows.map(([id], index) => [id, index]));
+  return rows;
 }

@@ -2,8 +2,7 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { printable } from '../../base/printable.ts';
 import type { NodeDocument, StatusDocument } from '../../documents/status-json.ts';
-import { HealthBadge } from '../cluster/badges.tsx';
-import { useClusterStatus } from '../cluster/cluster-status.tsx';
+import { HealthBadge, useClusterStatus } from '../cluster/cluster-status.tsx';
 import { formatTime } from '../shared/format.ts';
 import { Notice } from '../shared/page.tsx';
 import { linkTo } from '../shared/route.ts';

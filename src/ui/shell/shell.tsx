@@ -10,8 +10,7 @@ import { Empty, Live, Notice, Page, UserText } from '../shared/page.tsx';
 import { linkTo, type Route, useRoute } from '../shared/route.ts';
 import { SessionContext } from '../shared/session.ts';
 import { HeaderHealth, StaleGuard } from './health.tsx';
-import { Login } from './login.tsx';
-import { type LoginState, useLogin } from './use-login.ts';
+import { Login, type LoginState, useLogin } from './login.tsx';
 
 /** Each view handles the routes whose path starts with its own. */
 const VIEWS = [

@@ -3,14 +3,41 @@ import { formatAddress, isIp, isWildcard, parseAddress } from '../../../base/add
 import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../../../base/cluster-name.ts';
 import { bytes, describeValue, type Kind, OptionTable, text, texts } from '../../../base/option-table.ts';
 import type { Address, Log } from '../../../base/ports.ts';
+import { printable } from '../../../base/printable.ts';
 import { normalizeSecret } from '../../../base/secret.ts';
 import { DNS_PORT } from '../../../io/net/dns.ts';
 import { ADDRESSES_MAX, NAME_BYTES_MAX } from '../../core/limits.ts';
 import { checked, usage } from '../call-options.ts';
 import { isText } from '../keys.ts';
-import { LOG_LEVELS, logOf, type VineLog, type VineLogLevel } from './log.ts';
 
 export const DEFAULT_CLUSTER = 'vine';
+
+/** The severity of a log message. */
+export type VineLogLevel = 'debug' | 'info' | 'warn' | 'error' | 'fatal';
+/**
+ * A custom logger for the `log` option. It is called asynchronously, and anything it throws becomes an `error` event.
+ */
+export type VineLog = (level: VineLogLevel, message: string, fields: Readonly<Record<string, unknown>>) => unknown;
+
+const LOG_LEVELS: readonly (VineLogLevel | 'silent')[] = ['debug', 'info', 'warn', 'error', 'fatal', 'silent'];
+
+/** The default logger. It leaves standard output to the application. */
+const toStandardError: VineLog = (level, message, fields) => {
+  const details = Object.keys(fields).length === 0 ? '' : ` ${JSON.stringify(fields)}`;
+  console.error(printable(`keyval/vine ${level}: ${message}${details}`));
+};
+
+function logOf(least: VineLogLevel | 'silent', log: VineLog | undefined, report: (error: unknown) => void): Log {
+  return {
+    write(level, message, fields) {
+      if (LOG_LEVELS.indexOf(level) < LOG_LEVELS.indexOf(least)) return;
+      // Defer the call, so that the user's logger does not run while the gossip member is updating its state.
+      Promise.resolve()
+        .then(() => (log ?? toStandardError)(level, message, fields))
+        .catch(report);
+    },
+  };
+}
 
 /** The options of `Vine()`. */
 export interface VineOptions {

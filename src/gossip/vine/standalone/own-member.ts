@@ -1,19 +1,23 @@
 /** The gossip member of a standalone vine. Connects the protocol core to real sockets, clocks and cryptography. */
+
 import { hostname } from 'node:os';
 import { formatAddress, isWildcard } from '../../../base/address.ts';
-import type { Address } from '../../../base/ports.ts';
+import type { Address, Timers } from '../../../base/ports.ts';
 import { isWeakSecret } from '../../../base/weak-secret.ts';
+import { lookUpsOf } from '../../../io/net/dns.ts';
 import { ownAddresses } from '../../../io/net/gossip-addresses.ts';
 import { systemCipher } from '../../../io/net/gossip-cipher.ts';
 import type { GossipPort } from '../../../io/net/gossip-port.ts';
+import { multicastOf } from '../../../io/net/multicast.ts';
 import { systemClock, systemTimers } from '../../../io/process/clock.ts';
 import { systemCrypto, systemRandom } from '../../../io/process/random.ts';
+import { MulticastSearch } from '../../../node/peers/multicast-search.ts';
 import { Gossip } from '../../core/gossip.ts';
 import { ADDRESSES_MAX } from '../../core/limits.ts';
 import type { GossipListener } from '../../core/ports.ts';
+import { resolveSource } from '../member/resolve.ts';
 import { joinSourceOf, type ParsedAddresses } from './address-arguments.ts';
 import type { VineSettings } from './options.ts';
-import { SeedResolver } from './seed-resolver.ts';
 
 const HOSTNAME_MAX = 63;
 
@@ -81,3 +85,73 @@ function defaultName(address: string): string {
     .replaceAll(/[^\w.-]/g, '')
     .slice(0, HOSTNAME_MAX)}/${address}`;
 }
+
+/** Resolves a standalone vine's seeds to addresses, using DNS or the same multicast discovery that nodes use. */
+class SeedResolver {
+  readonly #settings: VineSettings;
+  readonly #bound: Address;
+  readonly #lookUps: ReturnType<typeof lookUpsOf>;
+  readonly #searches = new Map<string, MulticastSearch>();
+
+  constructor(settings: VineSettings, bound: Address) {
+    this.#settings = settings;
+    this.#bound = bound;
+    this.#lookUps = lookUpsOf(settings.dnsServers);
+  }
+
+  async resolve(text: string): Promise<string[]> {
+    const source = joinSourceOf(text);
+    const found =
+      source.kind === 'multicast'
+        ? (await this.#search(source.group).addresses()).map(formatAddress)
+        : await resolveSource(source, this.#lookUps);
+    const { host } = this.#bound;
+    const usable = found.filter((address) => host === '::' || address.startsWith('[') === host.includes(':'));
+    if (usable.length > 0 || found.length === 0) return usable;
+    throw new Error(
+      `${found[0]} cannot be reached from ${host}; call listen() without a host to use both IPv4 and IPv6`,
+    );
+  }
+
+  #search(group: Address): MulticastSearch {
+    const text = formatAddress(group);
+    const search = this.#searches.get(text) ?? this.#newSearch(group);
+    this.#searches.set(text, search);
+    return search;
+  }
+
+  stop(): void {
+    this.#lookUps.cancel();
+    for (const search of this.#searches.values()) search.stop();
+  }
+
+  #newSearch(group: Address): MulticastSearch {
+    const { cluster, secret, advertise } = this.#settings;
+    const { host, port } = advertise[0] ?? this.#bound;
+    const searcher = {
+      // A node's cluster name cannot contain a slash, so this prefix keeps nodes and vines from discovering each other.
+      settings: {
+        cluster: `vine/${cluster}`,
+        secret,
+        address: formatAddress({ host, port: port || this.#bound.port }),
+      },
+      ports: {
+        clock: systemClock,
+        timers: backgroundTimers,
+        crypto: systemCrypto,
+        multicast: multicastOf(this.#bound.host),
+      },
+      random: systemRandom,
+    };
+    return new MulticastSearch(searcher, group, "join('multicast')");
+  }
+}
+
+/** Timers that do not keep the process alive. */
+const backgroundTimers: Pick<Timers, 'after'> = {
+  after(ms, run) {
+    const timer = systemTimers.after(ms, run);
+    timer.keepProcess?.(false);
+    return timer;
+  },
+};

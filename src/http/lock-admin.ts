@@ -1,8 +1,8 @@
 /** Serves the routes under `/locks`, which list, inspect and break locks as `keyval locks` does (L14). */
 
-import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
-import { formatKey } from '../../client/input/key-in-errors.ts';
-import { bytesField } from '../../documents/key-json.ts';
+import type { ClusterAdmin } from '../client/admin/cluster-admin.ts';
+import { formatKey } from '../client/input/key-in-errors.ts';
+import { bytesField } from '../documents/key-json.ts';
 import {
   type BrokenLockDocument,
   type LockListDocument,
@@ -10,14 +10,17 @@ import {
   lockDocument,
   lossDocument,
   missingNodes,
-} from '../../documents/lock-json.ts';
-import { LOCKS_LISTED_MAX } from '../../protocol/lock-facts.ts';
-import { type Call, requirePermission } from '../call.ts';
-import { parseRevision } from '../parameters.ts';
-import { answerJson, usage } from '../responses.ts';
-import { graphDocument } from './wait-graph.ts';
+} from '../documents/lock-json.ts';
+import { PRIMITIVES } from '../documents/schema.ts';
+import { LOCKS_LISTED_MAX } from '../protocol/lock-facts.ts';
+import { SEARCH_LENGTH_MAX } from '../protocol/lock-search.ts';
+import { type Call, requirePermission } from './call.ts';
+import { graphDocument } from './lock-graph.ts';
+import { parseRevision } from './parameters.ts';
+import { answerJson, usage } from './responses.ts';
+import type { Methods } from './routes.ts';
 
-export const LOCKS_DEFAULT_LIMIT = 100;
+const LOCKS_DEFAULT_LIMIT = 100;
 /** A node that takes longer to reply to one page of a listing is reported as missing. */
 const PAGE_TIMEOUT_MS = 1500;
 /** The query for one lock waits long enough for a failover. */
@@ -31,7 +34,62 @@ const REUSE_MS_PER_EDGE = 1;
 const REUSE_MS_MAX = 10_000;
 const NO_PREFIX: Buffer = Buffer.alloc(0);
 
-export async function listLocks(call: Call): Promise<void> {
+const { count, digits, text } = PRIMITIVES;
+const limitSchema = { ...count, minimum: 1, maximum: LOCKS_LISTED_MAX, default: LOCKS_DEFAULT_LIMIT };
+const prefixParameter = { schema: text, description: 'Includes only the locks whose key starts with this prefix.' };
+
+/** The rows of the route table for `/locks`. The read routes accept `lock` or `admin`, which their handlers check. */
+export const lockAdminRoutes: Readonly<Record<string, Methods>> = {
+  '/locks': {
+    GET: {
+      summary: 'List the held locks, those with the most waiters first',
+      right: null,
+      serve: listLocks,
+      query: ['prefix', 'search', 'limit'],
+      parameters: {
+        prefix: prefixParameter,
+        search: {
+          schema: { ...text, maxLength: SEARCH_LENGTH_MAX },
+          description: 'Lists only the locks with this text in the key, a label or a client name, ignoring case.',
+        },
+        limit: { schema: limitSchema, description: 'The maximum number of locks to return.' },
+      },
+      answers: { 200: 'LockQuery' },
+    },
+  },
+  '/locks?key': {
+    GET: {
+      summary: 'Show the holders, waiters and recent losses of a lock',
+      right: null,
+      serve: showLock,
+      query: ['key'],
+      answers: { 200: 'LockQuery' },
+    },
+    DELETE: {
+      summary: 'Break a lock',
+      right: 'admin',
+      serve: breakLock,
+      query: ['key', 'token'],
+      parameters: { token: { schema: digits, description: 'The fencing token of the holder that loses the lock.' } },
+      answers: { 200: 'BrokenLock', 409: 'Error' },
+    },
+  },
+  '/locks/graph': {
+    GET: {
+      summary: 'Read the wait-for graph and its cycles',
+      right: null,
+      serve: getWaitGraph,
+      query: ['prefix', 'limit'],
+      parameters: {
+        prefix: prefixParameter,
+        limit: { schema: limitSchema, description: 'The maximum number of edges to return.' },
+      },
+      answers: { 200: 'WaitGraph' },
+    },
+  },
+};
+
+async function listLocks(call: Call): Promise<void> {
   const { query, exchange, clients } = call;
   const prefix = visiblePrefix(call);
   const search = query.text('search') ?? '';
@@ -46,7 +104,7 @@ export async function listLocks(call: Call): Promise<void> {
   answerJson(exchange, 200, await clients.lockReads.share(id, scan, () => REUSE_MS));
 }
 
-export async function getWaitGraph(call: Call): Promise<void> {
+async function getWaitGraph(call: Call): Promise<void> {
   const { query, exchange, clients, node } = call;
   const { clock } = node.context.ports;
   const prefix = visiblePrefix(call);
@@ -64,7 +122,7 @@ export async function getWaitGraph(call: Call): Promise<void> {
   answerJson(exchange, 200, document);
 }
 
-export async function showLock(call: Call): Promise<void> {
+async function showLock(call: Call): Promise<void> {
   const { key, exchange, clients } = call;
   requireView(call, key);
   const { partition, lock, losses, lossesKnownMs } = await clients.keys.admin({ timeoutMs: LOCK_TIMEOUT_MS }).lock(key);
@@ -79,12 +137,12 @@ export async function showLock(call: Call): Promise<void> {
 }
 
 /** The token is required, so that a late or repeated request cannot break the lock of the next holder. */
-export async function breakLock({ key, query, caller, exchange, clients }: Call): Promise<void> {
-  const text = query.text('token') ?? '';
-  const token = parseRevision(text);
+async function breakLock({ key, query, caller, exchange, clients }: Call): Promise<void> {
+  const given = query.text('token') ?? '';
+  const token = parseRevision(given);
   if (token === null)
     throw usage(
-      `token must be a holder's fencing token from GET /locks?key=KEY, got ${text ? formatKey(text) : 'none'}`,
+      `token must be a holder's fencing token from GET /locks?key=KEY, got ${given ? formatKey(given) : 'none'}`,
     );
   const { broken, lock } = await clients.withUserClient(caller, (client) => client.admin().breakLock(key, { token }));
   clients.lockReads.clear();

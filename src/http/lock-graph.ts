@@ -1,16 +1,10 @@
 /** Builds the response to `GET /locks/graph` from a listing of the locks that have waiters. */
 
-import type { LockInfo, LockList } from '../../client/admin/lock-admin.ts';
-import { isBlockedByDelay, type Wait } from '../../client/admin/waits/listed-lock.ts';
-import { cycleOf, uncertaintyOf, type WaitGraph, waitGraph } from '../../client/admin/waits/wait-graph.ts';
-import {
-  kindOf,
-  listedKey,
-  missingNodes,
-  type WaitDocument,
-  type WaitGraphDocument,
-} from '../../documents/lock-json.ts';
-import { KEY_LISTED_BYTES_MAX } from '../../protocol/lock-facts.ts';
+import type { LockInfo, LockList } from '../client/admin/lock-admin.ts';
+import { isBlockedByDelay, type Wait } from '../client/admin/waits/listed-lock.ts';
+import { cycleOf, uncertaintyOf, type WaitGraph, waitGraph } from '../client/admin/waits/wait-graph.ts';
+import { kindOf, listedKey, missingNodes, type WaitDocument, type WaitGraphDocument } from '../documents/lock-json.ts';
+import { KEY_LISTED_BYTES_MAX } from '../protocol/lock-facts.ts';
 
 /** Every lock gets this many edges before any lock gets more, so that one long queue does not hide the other locks. */
 const EDGES_PER_ROUND = 8;
