@@ -1,9 +1,10 @@
 /** The Cluster view: the health, the warnings, the nodes, the partition map and the charts. */
+
 import type { VNode } from 'preact';
 import { printable } from '../../base/printable.ts';
 import type { NodeReport, Severity, WarningDocument } from '../../documents/status-json.ts';
 import { formatCount } from '../shared/format.ts';
-import { Badge, Card, Empty, ErrorNotice, Page, type Tone } from '../shared/page.tsx';
+import { Badge, Card, Empty, ErrorNotice, Page, Properties, type Tone } from '../shared/page.tsx';
 import type { Route } from '../shared/route.ts';
 import { Charts } from './charts.tsx';
 import { type ClusterState, HealthBadge, useClusterStatus } from './cluster-status.tsx';
@@ -55,16 +56,7 @@ function Figures({ status: { nodesUp, nodes, partitions }, samples }: ClusterSta
     'Waiting for a lock': total(({ waiters }) => waiters),
     'Requests per second': reads === undefined ? '–' : formatCount(reads + writes + lockRequests),
   };
-  return (
-    <dl class="facts figures">
-      {Object.entries(figures).map(([name, value]) => (
-        <div key={name}>
-          <dt>{name}</dt>
-          <dd>{value}</dd>
-        </div>
-      ))}
-    </dl>
-  );
+  return <Properties class="facts figures" values={figures} />;
 }
 
 function Warnings({ warnings }: { readonly warnings: readonly WarningDocument[] }): VNode {

@@ -14,21 +14,10 @@ export function NodeTable({ status }: { readonly status: StatusDocument }): VNod
   const hasBackupOnlyNode = status.nodes.some(({ partitions }) => partitions.primary === 0 && partitions.inSync > 0);
   return (
     <Card title="Nodes" actions={<span class="hint">Keys include backups. Locks are counted at their primary.</span>}>
-      <Table label="Nodes">
-        <thead>
-          <tr>
-            {[...TEXT_COLUMNS, ...NUMBER_COLUMNS].map((name) => (
-              <th key={name} scope="col" class={NUMBER_COLUMNS.includes(name) ? 'number' : undefined}>
-                {name}
-              </th>
-            ))}
-          </tr>
-        </thead>
-        <tbody>
-          {status.nodes.map((node) => (
-            <NodeRow key={node.address} node={node} isServing={node.address === status.servedBy} />
-          ))}
-        </tbody>
+      <Table label="Nodes" columns={[...TEXT_COLUMNS, ...NUMBER_COLUMNS.map((name) => [name, 'number'] as const)]}>
+        {status.nodes.map((node) => (
+          <NodeRow key={node.address} node={node} isServing={node.address === status.servedBy} />
+        ))}
       </Table>
       {hasBackupOnlyNode && (
         <p class="hint">

@@ -114,34 +114,27 @@ function Grid({ page, status }: { readonly page: MapPage; readonly status: Statu
   const showsAll = status.nodes.length <= ALL_ROWS_MAX;
   const nodes = status.nodes.filter(({ address, role }) => hosts.has(address) || (showsAll && role === 'data'));
   const labelStep = partitions.length > 32 || (partitions.at(-1)?.partition ?? 0) > 99 ? 4 : 1;
+  const headings = partitions.map(({ partition }, index) => (
+    <span key={partition} class={index % labelStep === 0 ? 'column-label' : 'visually-hidden'}>
+      {partition}
+    </span>
+  ));
   return (
     <div class={`partition-map ${labelStep === 1 ? 'few' : ''} ${status.isMapOutdated ? 'stale' : ''}`}>
-      <Table label="Partition map">
-        <thead>
+      <Table label="Partition map" columns={['Node', ...headings]}>
+        {nodes.map((node) => (
+          <GridRow key={node.address} node={node} page={page} />
+        ))}
+        {partitions.some(isBlocked) && (
           <tr>
-            <th scope="col">Node</th>
-            {partitions.map(({ partition }, index) => (
-              <th key={partition} scope="col">
-                <span class={index % labelStep === 0 ? 'column-label' : 'visually-hidden'}>{partition}</span>
-              </th>
+            <th scope="row">Rejects writes</th>
+            {partitions.map((one) => (
+              <td key={one.partition} class="blocked" title={`Partition ${one.partition}: ${one.state}`}>
+                {isBlocked(one) && '!'}
+              </td>
             ))}
           </tr>
-        </thead>
-        <tbody>
-          {nodes.map((node) => (
-            <GridRow key={node.address} node={node} page={page} />
-          ))}
-          {partitions.some(isBlocked) && (
-            <tr>
-              <th scope="row">Rejects writes</th>
-              {partitions.map((one) => (
-                <td key={one.partition} class="blocked" title={`Partition ${one.partition}: ${one.state}`}>
-                  {isBlocked(one) && '!'}
-                </td>
-              ))}
-            </tr>
-          )}
-        </tbody>
+        )}
       </Table>
     </div>
   );

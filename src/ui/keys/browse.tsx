@@ -159,35 +159,19 @@ function LivePage({ listing, cursor }: ResultsProps): VNode {
 function Rows({ rows, prefix, flat }: Listing & { readonly rows: readonly Row[] }): VNode {
   const start = flat ? 0 : folderOf(prefix).length;
   return (
-    <Table label="Keys">
-      <thead>
-        <tr>
-          <th scope="col">Name</th>
-          <th scope="col" class="number">
-            Size
+    <Table label="Keys" columns={['Name', ['Size', 'number'], ['TTL', 'number'], ['Revision', 'number key-revision']]}>
+      {rows.map(({ name, details }) => (
+        <tr key={name}>
+          <th scope="row" class="key-name">
+            <a class={details ? 'key' : 'folder'} href={details ? linkToKey(name) : linkToPrefix(name, flat)}>
+              <UserText text={shortenKey(name.slice(start) || name)} />
+            </a>
           </th>
-          <th scope="col" class="number">
-            TTL
-          </th>
-          <th scope="col" class="number key-revision">
-            Revision
-          </th>
+          <td class="number">{details ? formatBytes(details.bytes) : <span class="hint">Folder</span>}</td>
+          <td class={details?.ttlMs ? 'number' : 'number hint'}>{details && formatTtl(details.ttlMs)}</td>
+          <td class="number key-revision hint">{details?.revision}</td>
         </tr>
-      </thead>
-      <tbody>
-        {rows.map(({ name, details }) => (
-          <tr key={name}>
-            <th scope="row" class="key-name">
-              <a class={details ? 'key' : 'folder'} href={details ? linkToKey(name) : linkToPrefix(name, flat)}>
-                <UserText text={shortenKey(name.slice(start) || name)} />
-              </a>
-            </th>
-            <td class="number">{details ? formatBytes(details.bytes) : <span class="hint">Folder</span>}</td>
-            <td class={details?.ttlMs ? 'number' : 'number hint'}>{details && formatTtl(details.ttlMs)}</td>
-            <td class="number key-revision hint">{details?.revision}</td>
-          </tr>
-        ))}
-      </tbody>
+      ))}
     </Table>
   );
 }

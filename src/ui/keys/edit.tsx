@@ -7,7 +7,7 @@ import { type DraftSlot, useDraftSlot, useSession } from '../shared/session.ts';
 import { enteredTtlMs, NO_TTL, type TtlChoice, TtlField, useSave, ValueField } from './fields.tsx';
 import { isConflict, PREVIEW_BYTES_MAX, readDetails, readKey, type StoredKey, writeKey } from './key-requests.ts';
 import { Breadcrumbs, linkToKey, WriteError } from './parts.tsx';
-import { defaultFormat, KeyFacts, useStoredKey, Value } from './value.tsx';
+import { defaultFormat, KeyProperties, useStoredKey, Value } from './value.tsx';
 import { type Draft, hexDraft, textDraft } from './value-text.ts';
 
 type Editable = StoredKey & { readonly value: Uint8Array };
@@ -151,7 +151,7 @@ function Editor({ name, base, live, onRestart }: EditorProps): VNode {
             </p>
           ) : (
             <>
-              <KeyFacts stored={current} />
+              <KeyProperties stored={current} />
               <Value value={current.value} format={defaultFormat(current.value)} />
             </>
           )}

@@ -1,19 +1,25 @@
 /** The live table of the most frequently read keys. */
+
 import type { VNode } from 'preact';
 import type { HotKey, HotKeysDocument } from '../../documents/key-json.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { formatCount } from '../shared/format.ts';
 import { Empty, Live, Notice, Page, Table, UserText } from '../shared/page.tsx';
-import { usePoll } from '../shared/poll.ts';
-import { useSession } from '../shared/session.ts';
+import { useDocument } from '../shared/poll.ts';
 import { shortenKey } from './key-text.ts';
 import { KeysTabs, linkToKey } from './parts.tsx';
 
 const RELOAD_MS = 2000;
+const COLUMNS = [
+  'Key',
+  ['Reads/s', 'number'],
+  'Primary',
+  ['Node copies', 'number'],
+  ['Near caches', 'number'],
+] as const;
 
 export function HotKeys(): VNode {
-  const { api } = useSession();
-  const polled = usePoll('hot', RELOAD_MS, (signal) => api.json<HotKeysDocument>('hot-keys', { signal }));
+  const polled = useDocument<HotKeysDocument>('hot-keys', RELOAD_MS);
   return (
     <Page title="Hot keys" actions={<KeysTabs current="hot" />}>
       <section class="card">
@@ -43,40 +49,23 @@ export function HotKeys(): VNode {
 
 function HotTable({ keys }: { readonly keys: readonly HotKey[] }): VNode {
   return (
-    <Table label="Hot keys">
-      <thead>
-        <tr>
-          <th scope="col">Key</th>
-          <th scope="col" class="number">
-            Reads/s
-          </th>
-          <th scope="col">Primary</th>
-          <th scope="col" class="number">
-            Node copies
-          </th>
-          <th scope="col" class="number">
-            Near caches
-          </th>
-        </tr>
-      </thead>
-      <tbody>
-        {keys.map((hot) => {
-          const key = keyOf(hot);
-          return (
-            <tr key={key}>
-              <th scope="row" class="key-name">
-                <a href={linkToKey(key)}>
-                  <UserText text={shortenKey(key)} />
-                </a>
-              </th>
-              <td class="number">{formatCount(hot.readsPerSecond)}</td>
-              <td>{hot.primary ?? 'Unknown'}</td>
-              <td class="number">{formatCount(hot.nodeCopies)}</td>
-              <td class="number">{formatCount(hot.nearCaches)}</td>
-            </tr>
-          );
-        })}
-      </tbody>
+    <Table label="Hot keys" columns={COLUMNS}>
+      {keys.map((hot) => {
+        const key = keyOf(hot);
+        return (
+          <tr key={key}>
+            <th scope="row" class="key-name">
+              <a href={linkToKey(key)}>
+                <UserText text={shortenKey(key)} />
+              </a>
+            </th>
+            <td class="number">{formatCount(hot.readsPerSecond)}</td>
+            <td>{hot.primary ?? 'Unknown'}</td>
+            <td class="number">{formatCount(hot.nodeCopies)}</td>
+            <td class="number">{formatCount(hot.nearCaches)}</td>
+          </tr>
+        );
+      })}
     </Table>
   );
 }

@@ -1,11 +1,12 @@
 /** The live view of one key, from which it can be downloaded, edited and deleted. */
+
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import type { LockStateDocument } from '../../documents/lock-json.ts';
 import type { ApiError } from '../shared/api.ts';
 import { Confirm } from '../shared/confirm.tsx';
 import { Card, Empty, Live, Notice, Page, UserText } from '../shared/page.tsx';
-import { toApiError, usePoll } from '../shared/poll.ts';
+import { toApiError, useDocument } from '../shared/poll.ts';
 import { withQuery } from '../shared/query.ts';
 import { linkTo, navigate } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
@@ -13,7 +14,7 @@ import { useEditSlot } from './edit.tsx';
 import { deleteKey, downloadKey, isConflict, type StoredKey } from './key-requests.ts';
 import { folderOf, shortenKey } from './key-text.ts';
 import { Breadcrumbs, Ephemeral, linkToPrefix, WriteError } from './parts.tsx';
-import { defaultFormat, FORMATS, type Format, KeyFacts, useStoredKey, Value } from './value.tsx';
+import { defaultFormat, FORMATS, type Format, KeyProperties, useStoredKey, Value } from './value.tsx';
 
 const LOCK_RELOAD_MS = 2000;
 /** The kinds of lock whose holder has an ephemeral key. */
@@ -125,9 +126,7 @@ export function KeyPage({ name, format }: KeyPageProps): VNode {
 
 /** Shows a notice if the key is ephemeral, which only the lock on the same key reveals. */
 function EphemeralCheck({ name }: { readonly name: string }): VNode | null {
-  const { api } = useSession();
-  const path = withQuery('locks', { key: name });
-  const { data } = usePoll(path, LOCK_RELOAD_MS, (signal) => api.json<LockStateDocument>(path, { signal }));
+  const { data } = useDocument<LockStateDocument>(withQuery('locks', { key: name }), LOCK_RELOAD_MS);
   return data?.lock && EPHEMERAL_KINDS.includes(data.lock.kind) ? <Ephemeral name={name} tone="info" /> : null;
 }
 
@@ -148,7 +147,7 @@ function ValueCard({ name, format, stored }: KeyPageProps & { readonly stored: S
   );
   return (
     <Card title="Value" actions={tabs}>
-      <KeyFacts stored={stored} />
+      <KeyProperties stored={stored} />
       <Value value={value} format={shown} />
     </Card>
   );

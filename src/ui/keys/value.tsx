@@ -1,10 +1,11 @@
 /** Shows a stored key: its size, TTL and revision, and its value as text, JSON or hex. */
+
 import type { VNode } from 'preact';
 import { useMemo, useRef } from 'preact/hooks';
 import { printable } from '../../base/printable.ts';
 import { bytesToText, decodeUtf8 } from '../shared/bytes.ts';
 import { counted, formatBytes } from '../shared/format.ts';
-import { Empty } from '../shared/page.tsx';
+import { Empty, Properties } from '../shared/page.tsx';
 import { type Polled, usePoll } from '../shared/poll.ts';
 import { useSession } from '../shared/session.ts';
 import { PREVIEW_BYTES_MAX, readKey, type StoredKey } from './key-requests.ts';
@@ -35,20 +36,11 @@ export function defaultFormat(value: Uint8Array | null): Format {
   return /^\s*[[{]/.test(text) && formatJson(text) !== null ? 'json' : 'text';
 }
 
-export function KeyFacts({ stored }: { readonly stored: StoredKey }): VNode {
+export function KeyProperties({ stored }: { readonly stored: StoredKey }): VNode {
   const exact = counted(stored.bytes, 'byte');
   const size = stored.bytes < 1024 ? exact : `${exact} (${formatBytes(stored.bytes)})`;
-  const facts = { Size: size, TTL: formatTtl(stored.ttlMs), Revision: stored.revision };
-  return (
-    <dl class="facts">
-      {Object.entries(facts).map(([name, value]) => (
-        <div key={name}>
-          <dt>{name}</dt>
-          <dd>{value}</dd>
-        </div>
-      ))}
-    </dl>
-  );
+  const values = { Size: size, TTL: formatTtl(stored.ttlMs), Revision: stored.revision };
+  return <Properties class="facts" values={values} />;
 }
 
 export function Value({ value, format }: { readonly value: Uint8Array | null; readonly format: Format }): VNode {

@@ -1,22 +1,21 @@
 /** The wait-for graph: its cycles in words, a picture, and a table with the same edges. */
+
 import type { VNode } from 'preact';
 import type { OwnerDocument, WaitDocument, WaitGraphDocument } from '../../documents/lock-json.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';
 import { Badge, Card, Empty, Live, Notice, Table, UserText } from '../shared/page.tsx';
-import { usePoll } from '../shared/poll.ts';
+import { useDocument } from '../shared/poll.ts';
 import { withQuery } from '../shared/query.ts';
 import { linkTo, navigate } from '../shared/route.ts';
-import { useSession } from '../shared/session.ts';
 import { GraphPicture } from './graph-picture.tsx';
 import { Clipped, LockLink, MissingNotice, PrefixSelect, type Scope, useStableOrder } from './parts.tsx';
 
 const POLL_MS = 2000;
 
 export function GraphView({ scope }: { readonly scope: Scope }): VNode {
-  const { api } = useSession();
   const path = withQuery('locks/graph', { prefix: scope.prefix || undefined });
-  const polled = usePoll(path, POLL_MS, (signal) => api.json<WaitGraphDocument>(path, { signal }));
+  const polled = useDocument<WaitGraphDocument>(path, POLL_MS);
   return (
     <>
       <PrefixSelect scope={scope} onSelect={(prefix) => navigate(linkTo('locks/graph', { prefix }))} />
@@ -88,37 +87,24 @@ function WaitTable({ waits }: { readonly waits: readonly WaitDocument[] }): VNod
   const rows = useStableOrder(waits, (wait) => `${wait.from.id} ${wait.to?.id} ${wait.held} ${keyOf(wait)}`);
   return (
     <Card title="Waits">
-      <Table label="Waits">
-        <thead>
-          <tr>
-            <th>Client</th>
-            <th>Lock</th>
-            <th>Wants</th>
-            <th class="number">Waited</th>
-            <th>Blocked by</th>
-            <th>Reason</th>
-            <th>Cycle</th>
+      <Table label="Waits" columns={['Client', 'Lock', 'Wants', ['Waited', 'number'], 'Blocked by', 'Reason', 'Cycle']}>
+        {rows.map(([id, wait]) => (
+          <tr key={id}>
+            <th scope="row">
+              <Owner owner={wait.from} />
+            </th>
+            <td>
+              <LockLink lock={wait} />
+            </td>
+            <td>{modeText(wait, wait.wanted)}</td>
+            <td class="number">{formatDuration(wait.waitedMs)}</td>
+            <td>{wait.to ? <Owner owner={wait.to} /> : <Badge tone="warning">Lock-delay</Badge>}</td>
+            <td>{wait.held === null ? 'ahead in the queue' : `holds it (${modeText(wait, wait.held)})`}</td>
+            <td>
+              {wait.cycle === null ? <span class="hint">–</span> : <Badge tone="danger">Cycle {wait.cycle}</Badge>}
+            </td>
           </tr>
-        </thead>
-        <tbody>
-          {rows.map(([id, wait]) => (
-            <tr key={id}>
-              <th scope="row">
-                <Owner owner={wait.from} />
-              </th>
-              <td>
-                <LockLink lock={wait} />
-              </td>
-              <td>{modeText(wait, wait.wanted)}</td>
-              <td class="number">{formatDuration(wait.waitedMs)}</td>
-              <td>{wait.to ? <Owner owner={wait.to} /> : <Badge tone="warning">Lock-delay</Badge>}</td>
-              <td>{wait.held === null ? 'ahead in the queue' : `holds it (${modeText(wait, wait.held)})`}</td>
-              <td>
-                {wait.cycle === null ? <span class="hint">–</span> : <Badge tone="danger">Cycle {wait.cycle}</Badge>}
-              </td>
-            </tr>
-          ))}
-        </tbody>
+        ))}
       </Table>
     </Card>
   );

@@ -1,4 +1,5 @@
 /** The details of one lock: its holders, its queue and its recent losses. An administrator can break it here. */
+
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type {
@@ -11,8 +12,8 @@ import type {
 } from '../../documents/lock-json.ts';
 import { Confirm } from '../shared/confirm.tsx';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';
-import { Badge, Card, Live, Notice, Page, Table, UserText } from '../shared/page.tsx';
-import { usePoll } from '../shared/poll.ts';
+import { Badge, Card, Live, Notice, Page, Properties, Table, UserText } from '../shared/page.tsx';
+import { useDocument } from '../shared/poll.ts';
 import { withQuery } from '../shared/query.ts';
 import { linkTo } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
@@ -23,9 +24,8 @@ const POLL_MS = 1000;
 const SUPERUSER_OVER_HTTP = /^[^@\s]+ \(HTTP\)$/;
 
 export function LockDetail({ lockKey }: { readonly lockKey: string }): VNode {
-  const { api, user } = useSession();
-  const path = withQuery('locks', { key: lockKey });
-  const polled = usePoll(path, POLL_MS, (signal) => api.json<LockStateDocument>(path, { signal }));
+  const { user } = useSession();
+  const polled = useDocument<LockStateDocument>(withQuery('locks', { key: lockKey }), POLL_MS);
   // The dialog has its own copy of the holder, so that an update neither closes it nor changes what it breaks.
   const [target, setTarget] = useState<BreakTarget | null>(null);
   const [outcome, setOutcome] = useState<string | null>(null);
@@ -55,59 +55,46 @@ export function LockDetail({ lockKey }: { readonly lockKey: string }): VNode {
 }
 
 function Summary({ state: { lock, partition } }: { readonly state: LockStateDocument }): VNode {
-  const facts = {
+  const values = {
     [lock ? 'Kind' : 'State']: lock ? <Kind lock={lock} /> : <Badge>Not held</Badge>,
     Holders: formatCount(lock?.holderCount ?? 0),
     Waiters: formatCount(lock?.waiterCount ?? 0),
     Partition: partition,
   };
-  return (
-    <dl class="card facts lock-facts">
-      {Object.entries(facts).map(([term, value]) => (
-        <div key={term}>
-          <dt>{term}</dt>
-          <dd>{value}</dd>
-        </div>
-      ))}
-    </dl>
-  );
+  return <Properties class="card facts lock-facts" values={values} />;
 }
 
 function Holders({ lock, onBreak }: { lock: LockDocument; onBreak: ((target: BreakTarget) => void) | null }): VNode {
+  const action = onBreak ? [['Action', 'lock-action'] as const] : [];
   return (
     <Card title="Holders">
-      <Table label="Holders">
-        <Headings
-          names={['Client', 'Mode', 'Held for', 'Lease left', 'Token', 'Label', ...(onBreak ? ['Action'] : [])]}
-        />
-        <tbody>
-          {lock.holders.map((holder) => (
-            <tr key={`${holder.session} ${holder.flow} ${holder.token}`}>
-              <th scope="row" class="lock-client">
-                <HolderName holder={holder} />
-                <Origin request={holder} />
-              </th>
-              <td>{modeText(holder)}</td>
-              <td>{formatDuration(holder.heldMs)}</td>
-              <td>
-                <Lease holder={holder} />
+      <Table label="Holders" columns={['Client', 'Mode', 'Held for', 'Lease left', 'Token', 'Label', ...action]}>
+        {lock.holders.map((holder) => (
+          <tr key={`${holder.session} ${holder.flow} ${holder.token}`}>
+            <th scope="row" class="lock-client">
+              <HolderName holder={holder} />
+              <Origin request={holder} />
+            </th>
+            <td>{modeText(holder)}</td>
+            <td>{formatDuration(holder.heldMs)}</td>
+            <td>
+              <Lease holder={holder} />
+            </td>
+            <td>
+              <code>{holder.token}</code>
+            </td>
+            <td>
+              <Clipped text={holder.label} />
+            </td>
+            {onBreak && (
+              <td class="lock-action">
+                <button type="button" class="danger" onClick={() => onBreak(breakTarget(lock, holder))}>
+                  Break…
+                </button>
               </td>
-              <td>
-                <code>{holder.token}</code>
-              </td>
-              <td>
-                <Clipped text={holder.label} />
-              </td>
-              {onBreak && (
-                <td class="lock-action">
-                  <button type="button" class="danger" onClick={() => onBreak(breakTarget(lock, holder))}>
-                    Break…
-                  </button>
-                </td>
-              )}
-            </tr>
-          ))}
-        </tbody>
+            )}
+          </tr>
+        ))}
       </Table>
       <More shown={lock.holders.length} total={lock.holderCount} noun="holder" />
     </Card>
@@ -120,26 +107,23 @@ function Queue({ lock: { waiters, waiterCount } }: { readonly lock: LockDocument
       {waiterCount === 0 ? (
         <p class="hint">No client is waiting for this lock.</p>
       ) : (
-        <Table label="Queue">
-          <Headings names={['Position', 'Client', 'Wants', 'Waited', 'Label']} />
-          <tbody>
-            {waiters.map((waiter, index) => (
-              <tr key={index}>
-                <td>{index + 1}</td>
-                <th scope="row" class="lock-client">
-                  <Clipped text={waiter.name} />
-                  <Origin request={waiter} />
-                </th>
-                <td>
-                  {modeText(waiter)} {waiter.holds !== null && <Badge>Conversion</Badge>}
-                </td>
-                <td>{formatDuration(waiter.waitedMs)}</td>
-                <td>
-                  <Clipped text={waiter.label} />
-                </td>
-              </tr>
-            ))}
-          </tbody>
+        <Table label="Queue" columns={['Position', 'Client', 'Wants', 'Waited', 'Label']}>
+          {waiters.map((waiter, index) => (
+            <tr key={index}>
+              <td>{index + 1}</td>
+              <th scope="row" class="lock-client">
+                <Clipped text={waiter.name} />
+                <Origin request={waiter} />
+              </th>
+              <td>
+                {modeText(waiter)} {waiter.holds !== null && <Badge>Conversion</Badge>}
+              </td>
+              <td>{formatDuration(waiter.waitedMs)}</td>
+              <td>
+                <Clipped text={waiter.label} />
+              </td>
+            </tr>
+          ))}
         </Table>
       )}
       <More shown={waiters.length} total={waiterCount} noun="waiter" />
@@ -152,28 +136,25 @@ function Losses({ state: { losses, lossesKnownMs } }: { readonly state: LockStat
   return (
     <Card title="Recent losses">
       {losses.length > 0 && (
-        <Table label="Recent losses">
-          <Headings names={['When', 'Client', 'Cause', 'Held for', 'Token', 'Label']} />
-          <tbody>
-            {losses.map((loss, index) => (
-              <tr key={index}>
-                <td>{formatDuration(loss.lostMs)} ago</td>
-                <th scope="row" class="lock-client">
-                  <Clipped text={loss.name} />
-                </th>
-                <td>
-                  <Cause loss={loss} />
-                </td>
-                <td>{formatDuration(loss.heldMs)}</td>
-                <td>
-                  <code>{loss.token}</code>
-                </td>
-                <td>
-                  <Clipped text={loss.label} />
-                </td>
-              </tr>
-            ))}
-          </tbody>
+        <Table label="Recent losses" columns={['When', 'Client', 'Cause', 'Held for', 'Token', 'Label']}>
+          {losses.map((loss, index) => (
+            <tr key={index}>
+              <td>{formatDuration(loss.lostMs)} ago</td>
+              <th scope="row" class="lock-client">
+                <Clipped text={loss.name} />
+              </th>
+              <td>
+                <Cause loss={loss} />
+              </td>
+              <td>{formatDuration(loss.heldMs)}</td>
+              <td>
+                <code>{loss.token}</code>
+              </td>
+              <td>
+                <Clipped text={loss.label} />
+              </td>
+            </tr>
+          ))}
         </Table>
       )}
       <p class="hint">
@@ -208,20 +189,6 @@ function Cause({ loss: { cause, by, delayMs } }: { readonly loss: LossDocument }
     case 'delay-ended':
       return <>Lock-delay ended by {actor}</>;
   }
-}
-
-function Headings({ names }: { readonly names: readonly string[] }): VNode {
-  return (
-    <thead>
-      <tr>
-        {names.map((name) => (
-          <th key={name} class={name === 'Action' ? 'lock-action' : undefined}>
-            {name}
-          </th>
-        ))}
-      </tr>
-    </thead>
-  );
 }
 
 /** Shows where a request comes from, which distinguishes clients that have the same name. */

@@ -1,14 +1,14 @@
 /** The searchable live table of the held locks. */
+
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { LockDocument, LockListDocument } from '../../documents/lock-json.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';
 import { Badge, Empty, Live, Notice, Table, UserText } from '../shared/page.tsx';
-import { usePoll } from '../shared/poll.ts';
+import { useDocument } from '../shared/poll.ts';
 import { type Query, withQuery } from '../shared/query.ts';
 import { linkTo, navigate, type Route } from '../shared/route.ts';
-import { useSession } from '../shared/session.ts';
 import {
   Clipped,
   HolderName,
@@ -26,10 +26,9 @@ const TYPING_PAUSE_MS = 200;
 const SEARCH_LENGTH_MAX = 256;
 
 export function LockTable({ scope, query }: { readonly scope: Scope; readonly query: Route['query'] }): VNode {
-  const { api } = useSession();
   const search = query.get('search') ?? '';
   const path = withQuery('locks', { prefix: scope.prefix || undefined, search: search || undefined });
-  const polled = usePoll(path, POLL_MS, (signal) => api.json<LockListDocument>(path, { signal }));
+  const polled = useDocument<LockListDocument>(path, POLL_MS);
   const hrefWith = (change: Query): string => linkTo('locks', { ...Object.fromEntries(query), ...change });
   return (
     <section class="card">
@@ -124,26 +123,27 @@ function NoLocks({ search, isComplete }: { readonly search: string; readonly isC
 
 function Rows({ locks }: { readonly locks: readonly LockDocument[] }): VNode {
   const ordered = useStableOrder(locks, keyOf);
+  const key = (
+    <>
+      Key<span class="lock-holders-below"> and holders</span>
+    </>
+  );
   return (
-    <Table label="Held locks">
-      <thead>
-        <tr>
-          <th>
-            Key<span class="lock-holders-below"> and holders</span>
-          </th>
-          <th class="number">Waiters</th>
-          <th class="lock-holders">Holders</th>
-          <th class="number">Held for</th>
-          <th>Kind</th>
-          <th>Lease left</th>
-          <th>Label</th>
-        </tr>
-      </thead>
-      <tbody>
-        {ordered.map(([id, lock]) => (
-          <Row key={id} lock={lock} />
-        ))}
-      </tbody>
+    <Table
+      label="Held locks"
+      columns={[
+        key,
+        ['Waiters', 'number'],
+        ['Holders', 'lock-holders'],
+        ['Held for', 'number'],
+        'Kind',
+        'Lease left',
+        'Label',
+      ]}
+    >
+      {ordered.map(([id, lock]) => (
+        <Row key={id} lock={lock} />
+      ))}
     </Table>
   );
 }

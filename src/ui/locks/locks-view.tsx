@@ -24,13 +24,13 @@ export function LocksView({ route: { path, query } }: { readonly route: Route })
     );
   const scope = { prefix, prefixes };
   const isGraph = path === 'locks/graph';
-  const kept = { prefix: query.get('prefix') };
+  const sharedQuery = { prefix: query.get('prefix') };
   const tabs = (
     <nav class="tabs" aria-label="Table or graph">
-      <a href={linkTo('locks', kept)} aria-current={isGraph ? undefined : 'page'}>
+      <a href={linkTo('locks', sharedQuery)} aria-current={isGraph ? undefined : 'page'}>
         Held locks
       </a>
-      <a href={linkTo('locks/graph', kept)} aria-current={isGraph ? 'page' : undefined}>
+      <a href={linkTo('locks/graph', sharedQuery)} aria-current={isGraph ? 'page' : undefined}>
         Wait-for graph
       </a>
     </nav>

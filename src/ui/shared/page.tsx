@@ -74,13 +74,53 @@ export function Empty({ children }: { readonly children: ComponentChildren }): V
   return <p class="empty">{children}</p>;
 }
 
+interface TableProps {
+  readonly label: string;
+  /** The heading of each column, alone or with its CSS class. */
+  readonly columns: readonly (string | VNode | readonly [heading: string, className: string])[];
+  /** The rows. */
+  readonly children: ComponentChildren;
+}
+
 /** A table that scrolls sideways, also by keyboard, if the screen is too narrow for it. */
-export function Table({ label, children }: { readonly label: string; readonly children: ComponentChildren }): VNode {
+export function Table({ label, columns, children }: TableProps): VNode {
+  const headings = columns.map((column) => (Array.isArray(column) ? column : [column]));
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must be able to focus a region to scroll it
     <section class="scroll" aria-label={label} tabIndex={0}>
-      <table>{children}</table>
+      <table>
+        <thead>
+          <tr>
+            {headings.map(([heading, className], index) => (
+              <th key={index} scope="col" class={className}>
+                {heading}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>{children}</tbody>
+      </table>
     </section>
+  );
+}
+
+/** A list of named values, such as the size and revision of a key. */
+export function Properties({
+  values,
+  class: css,
+}: {
+  values: Record<string, ComponentChildren>;
+  class: string;
+}): VNode {
+  return (
+    <dl class={css}>
+      {Object.entries(values).map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
   );
 }
 

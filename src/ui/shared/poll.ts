@@ -2,8 +2,10 @@
  * Keeps data up to date by loading it repeatedly. The dashboard polls instead of streaming, because a browser opens only
  * six connections to a node for all its tabs.
  */
+
 import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
 import { ApiError } from './api.ts';
+import { useSession } from './session.ts';
 
 /** Data counts as stale if a reload has been in flight for this long. */
 const OVERDUE_MS = 2000;
@@ -69,6 +71,12 @@ export function usePoll<T>(
 
   const refresh = useCallback(() => setRefreshes((count) => count + 1), []);
   return { ...(state.id === id ? state : NOTHING), refresh };
+}
+
+/** Polls the JSON document at `path` as the logged-in user. */
+export function useDocument<T>(path: string, intervalMs: number): Polled<T> {
+  const { api } = useSession();
+  return usePoll(path, intervalMs, (signal) => api.json<T>(path, { signal }));
 }
 
 export function toApiError(error: unknown): ApiError {
