@@ -5,7 +5,7 @@ import { KeyvalError } from '../errors.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import { ATOMIC_OPERATIONS_MAX, ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import type { Call } from './call.ts';
-import { answerBytes, usage } from './responses.ts';
+import { sendBytes, usage } from './responses.ts';
 import { bodyOf, fenceOf } from './writes.ts';
 
 /** The permissions of each kind of operation, as in node/requests/user-gate.ts (C6). */
@@ -34,7 +34,7 @@ export async function postAtomic(call: Call): Promise<void> {
   const gets = Math.min(operations.filter((operation) => 'get' in operation).length, ATOMIC_OPERATIONS_MAX);
   exchange.reserve(Math.max(body.length, gets * ATOMIC_VALUE_BYTES_MAX));
   const result = atomicResultToJson(await clients.keys.atomic(operations, fence));
-  answerBytes(exchange, 200, 'application/json', Buffer.from(`${JSON.stringify(result)}\n`));
+  sendBytes(exchange, 200, 'application/json', Buffer.from(`${JSON.stringify(result)}\n`));
 }
 
 /** @throws KeyvalError KV_FORBIDDEN with the index of the first operation that the caller may not run. */

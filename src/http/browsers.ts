@@ -81,7 +81,7 @@ function isFromDashboard(headers: HttpExchange['headers']): boolean {
 }
 
 /** Responds to a CORS preflight request. Browsers send these without credentials, so no login is required. */
-export function answerPreflight(exchange: HttpExchange): void {
+export function servePreflight(exchange: HttpExchange): void {
   exchange.connection.isLast = true;
   exchange.answerHeaders.push('Access-Control-Allow-Methods', 'GET, HEAD, PUT, POST, DELETE');
   exchange.answerHeaders.push('Access-Control-Allow-Headers', ALLOWED, 'Access-Control-Max-Age', '600');

@@ -6,7 +6,7 @@ import { gunzipSync } from 'node:zlib';
 import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { UiFiles } from '../io/http/ui-files.ts';
-import { answerError, usage } from './responses.ts';
+import { sendError, usage } from './responses.ts';
 
 export type LoadUiFiles = () => Promise<UiFiles>;
 
@@ -50,17 +50,17 @@ export async function serveDashboard(
   const { method, headers, answerHeaders } = exchange;
   exchange.connection.isLast = true; // Only connections that have logged in are kept alive.
   if (loadFiles === null)
-    return answerNotFound(exchange, 'the dashboard is disabled on this node (--ui off); restart it with --ui on');
+    return sendNotFound(exchange, 'the dashboard is disabled on this node (--ui off); restart it with --ui on');
   if (method !== 'GET' && method !== 'HEAD') {
     answerHeaders.push('Allow', 'GET, HEAD');
-    return answerError(exchange, usage(`this path supports GET, HEAD, not ${method}`), 405);
+    return sendError(exchange, usage(`this path supports GET, HEAD, not ${method}`), 405);
   }
   if (!path.startsWith('/ui/')) {
     answerHeaders.push('Location', 'ui/', 'Cache-Control', 'no-store');
     return exchange.answer(302, Buffer.alloc(0));
   }
   const file = (await loadFiles()).find(({ name }) => name === (path.slice('/ui/'.length) || 'index.html'));
-  if (file === undefined) return answerNotFound(exchange, 'the dashboard has no such file; open /ui/');
+  if (file === undefined) return sendNotFound(exchange, 'the dashboard has no such file; open /ui/');
   for (const [name, value] of Object.entries(HEADERS)) answerHeaders.push(name, value);
   // Browsers send Sec-Fetch-Site only to secure origins. On any other origin, they log an error for this policy.
   if (headers['sec-fetch-site'] !== undefined) answerHeaders.push('Cross-Origin-Opener-Policy', 'same-origin');
@@ -73,6 +73,6 @@ export async function serveDashboard(
   exchange.answer(200, compressed);
 }
 
-function answerNotFound(exchange: HttpExchange, message: string): void {
-  answerError(exchange, new KeyvalError('KV_NOT_FOUND', message));
+function sendNotFound(exchange: HttpExchange, message: string): void {
+  sendError(exchange, new KeyvalError('KV_NOT_FOUND', message));
 }

@@ -8,18 +8,17 @@ import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
-import type { HttpSettings } from './browsers.ts';
-import { answerPreflight, BrowserGuard } from './browsers.ts';
+import { BrowserGuard, type HttpSettings, servePreflight } from './browsers.ts';
 import { requirePermission } from './call.ts';
 import { Clients, type OpenClient } from './clients.ts';
 import { isBrowserAtRoot, isDashboardPath, type LoadUiFiles, serveDashboard } from './dashboard.ts';
 import { EventStreams } from './event-streams.ts';
 import { Logins } from './logins.ts';
 import { Parameters, percentDecoded } from './parameters.ts';
-import { answerError, statusOf, usage } from './responses.ts';
+import { sendError, statusOf, usage } from './responses.ts';
 import { isWatchQuery, type Methods, routeOf, routes, variantOf } from './routes.ts';
-import { answerAnonymous, answerProbe } from './status/routes.ts';
-import { answerReconnect, shouldReconnect } from './watches.ts';
+import { serveAnonymous, serveProbe } from './status/routes.ts';
+import { sendReconnect, shouldReconnect } from './watches.ts';
 
 const NO_QUERY = new Parameters('', []);
 const PATHS = [...routes.keys()]
@@ -66,7 +65,7 @@ export class Gateway {
     const { path } = target;
     let caller: User | null = null;
     try {
-      if (path === '/livez' || path === '/readyz') return answerProbe(exchange, path, this.#node);
+      if (path === '/livez' || path === '/readyz') return serveProbe(exchange, path, this.#node);
       if (connection.info.isPlainRejected)
         throw new KeyvalError('KV_FORBIDDEN', 'this node accepts only TLS connections (--tls require); use https://');
       headers.host = hostOf(exchange, target);
@@ -75,7 +74,7 @@ export class Gateway {
         return await serveDashboard(exchange, path, this.#settings.ui ? this.#loadUiFiles : null);
       }
       this.#browsers.check(exchange);
-      if (method === 'OPTIONS' && headers.origin !== undefined) return answerPreflight(exchange);
+      if (method === 'OPTIONS' && headers.origin !== undefined) return servePreflight(exchange);
       const user = this.#logins.known(exchange) ?? (await this.#logins.logIn(exchange));
       connection.all.admit(connection, this.#node.context.access.shareOf(user));
       caller = user;
@@ -84,7 +83,7 @@ export class Gateway {
       if (working !== undefined) await working;
     } catch (error) {
       if (path === '/whoami' && (method === 'GET' || method === 'HEAD') && isMissingLogin(exchange, error))
-        return answerAnonymous(exchange, this.#node, error);
+        return serveAnonymous(exchange, this.#node, error);
       this.#fail(
         exchange,
         target,
@@ -100,8 +99,8 @@ export class Gateway {
     if (!connection.isClosed) this.#node.requestStats.httpFailed(statusOf(error));
     if (!isLoggedIn) connection.isLast = true;
     if (!isLoggedIn && isWorthLogging(exchange, error)) this.#node.refusedOverHttp(connection.remoteAddress, error);
-    if (isWatchQuery(search) && shouldReconnect(exchange, error)) answerReconnect(exchange, error);
-    else answerError(exchange, error);
+    if (isWatchQuery(search) && shouldReconnect(exchange, error)) sendReconnect(exchange, error);
+    else sendError(exchange, error);
   }
 
   #route(exchange: HttpExchange, caller: User, { path, search }: RequestTarget): Promise<void> | void {
@@ -168,7 +167,7 @@ function rejectMethod(exchange: HttpExchange, methods: Methods, path: string): v
   const allowed = Object.keys(methods).join(', ').replace('GET', 'GET, HEAD');
   const hint = HINTS[path] ?? (path.endsWith('/') ? '; for a key that ends in a slash, use the parameter key' : '');
   exchange.answerHeaders.push('Allow', allowed);
-  answerError(exchange, usage(`this path supports ${allowed}, not ${exchange.method}${hint}`), 405);
+  sendError(exchange, usage(`this path supports ${allowed}, not ${exchange.method}${hint}`), 405);
 }
 
 interface RequestTarget {

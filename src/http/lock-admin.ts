@@ -17,7 +17,7 @@ import { SEARCH_LENGTH_MAX } from '../protocol/lock-search.ts';
 import { type Call, requirePermission } from './call.ts';
 import { graphDocument } from './lock-graph.ts';
 import { parseRevision } from './parameters.ts';
-import { answerJson, usage } from './responses.ts';
+import { sendJson, usage } from './responses.ts';
 import type { Methods } from './routes.ts';
 
 const LOCKS_DEFAULT_LIMIT = 100;
@@ -54,7 +54,7 @@ export const lockAdminRoutes: Readonly<Record<string, Methods>> = {
         },
         limit: { schema: limitSchema, description: 'The maximum number of locks to return.' },
       },
-      answers: { 200: 'LockQuery' },
+      responses: { 200: 'LockQuery' },
     },
   },
   '/locks?key': {
@@ -63,7 +63,7 @@ export const lockAdminRoutes: Readonly<Record<string, Methods>> = {
       right: null,
       serve: showLock,
       query: ['key'],
-      answers: { 200: 'LockQuery' },
+      responses: { 200: 'LockQuery' },
     },
     DELETE: {
       summary: 'Break a lock',
@@ -71,7 +71,7 @@ export const lockAdminRoutes: Readonly<Record<string, Methods>> = {
       serve: breakLock,
       query: ['key', 'token'],
       parameters: { token: { schema: digits, description: 'The fencing token of the holder that loses the lock.' } },
-      answers: { 200: 'BrokenLock', 409: 'Error' },
+      responses: { 200: 'BrokenLock', 409: 'Error' },
     },
   },
   '/locks/graph': {
@@ -84,7 +84,7 @@ export const lockAdminRoutes: Readonly<Record<string, Methods>> = {
         prefix: prefixParameter,
         limit: { schema: limitSchema, description: 'The maximum number of edges to return.' },
       },
-      answers: { 200: 'WaitGraph' },
+      responses: { 200: 'WaitGraph' },
     },
   },
 };
@@ -101,7 +101,7 @@ async function listLocks(call: Call): Promise<void> {
   };
   const id = `list ${limit} ${prefix.toString('base64')} ${search}`;
   const scan = () => clients.runScan(call.caller, read);
-  answerJson(exchange, 200, await clients.lockReads.share(id, scan, () => REUSE_MS));
+  sendJson(exchange, 200, await clients.lockReads.share(id, scan, () => REUSE_MS));
 }
 
 async function getWaitGraph(call: Call): Promise<void> {
@@ -119,7 +119,7 @@ async function getWaitGraph(call: Call): Promise<void> {
     () => clients.runScan(call.caller, read),
     ({ waitCount }) => Math.min(REUSE_MS + waitCount * REUSE_MS_PER_EDGE, REUSE_MS_MAX),
   );
-  answerJson(exchange, 200, document);
+  sendJson(exchange, 200, document);
 }
 
 async function showLock(call: Call): Promise<void> {
@@ -133,7 +133,7 @@ async function showLock(call: Call): Promise<void> {
     losses: losses.map(lossDocument),
     lossesKnownMs,
   };
-  answerJson(exchange, 200, document);
+  sendJson(exchange, 200, document);
 }
 
 /** The token is required, so that a late or repeated request cannot break the lock of the next holder. */
@@ -151,7 +151,7 @@ async function breakLock({ key, query, caller, exchange, clients }: Call): Promi
     broken: broken.map(lossDocument),
     lock: lock && lockDocument(lock),
   };
-  answerJson(exchange, 200, document);
+  sendJson(exchange, 200, document);
 }
 
 function listingAdmin({ clients }: Call): ClusterAdmin {

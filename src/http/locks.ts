@@ -20,7 +20,7 @@ import { LEASE_MS_MAX, LEASE_MS_MIN } from '../protocol/limits.ts';
 import { delay } from '../waiting.ts';
 import { type Call, requireEmptyBody, requirePermission } from './call.ts';
 import { LOCK_OWNER } from './clients.ts';
-import { answerJson, usage } from './responses.ts';
+import { sendJson, usage } from './responses.ts';
 
 const LEASE = 16;
 const ATTACHMENT = 20;
@@ -71,17 +71,17 @@ function tryAcquire(call: Call, leaseMs: number, waitMs: number, startedMs: numb
     // The caller adds `waitedMs` to its send time to find the start of the lease. Its clock may be slower than the
     // node's, so reduce the value by the maximum drift.
     const waitedMs = Math.floor((lock.renewedAtMs - startedMs) / (1 + CLOCK_DRIFT));
-    answerJson(exchange, 200, { ...describeSession(session), waitedMs });
+    sendJson(exchange, 200, { ...describeSession(session), waitedMs });
   });
 }
 
 export async function renewLock(call: Call): Promise<void> {
-  answerJson(call.exchange, 200, describeSession(await renewOrRelease(call, 'renew')));
+  sendJson(call.exchange, 200, describeSession(await renewOrRelease(call, 'renew')));
 }
 
 export async function releaseLock(call: Call): Promise<void> {
   await renewOrRelease(call, 'release');
-  answerJson(call.exchange, 200, { released: true } satisfies LockJson<'Released'>);
+  sendJson(call.exchange, 200, { released: true } satisfies LockJson<'Released'>);
 }
 
 /**

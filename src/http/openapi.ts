@@ -12,7 +12,7 @@ import { codes } from '../errors.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from './paging.ts';
 
-export interface Described {
+export interface RouteDescription {
   readonly summary: string;
   readonly query?: readonly string[];
   /** Describes the query parameters that are specific to this route or have a different meaning in it. */
@@ -20,9 +20,9 @@ export interface Described {
   readonly headers?: readonly string[];
   readonly body?: 'bytes' | 'form' | 'gossiped' | 'Transaction';
   /** The response body for each status code: `value`, `gossiped`, `events`, `text`, `nothing`, or the name of a schema. */
-  readonly answers: Readonly<Record<number, string>>;
+  readonly responses: Readonly<Record<number, string>>;
   /** The route that replaces this one if the request has the parameter `watch`. */
-  readonly watch?: Described;
+  readonly watch?: RouteDescription;
 }
 
 type Fields = Readonly<Record<string, { readonly schema: object; readonly description: string }>>;
@@ -136,7 +136,10 @@ const statusDescriptions: Readonly<Record<string, string>> = {
 
 const COMMON_ERRORS = { 400: 'Error', 401: 'Error', 403: 'Error', 429: 'Error', 503: 'Error', 504: 'Error' };
 
-export function openApi(routes: ReadonlyMap<string, Readonly<Record<string, Described>>>, version: string): object {
+export function openApi(
+  routes: ReadonlyMap<string, Readonly<Record<string, RouteDescription>>>,
+  version: string,
+): object {
   const probe = (summary: string): object => ({
     get: { summary, security: [], responses: responsesOf([{ 200: 'Health', 503: 'Health' }], true) },
   });
@@ -189,7 +192,7 @@ function schemas(): object {
   };
 }
 
-type Entry = readonly [target: string, methods: Readonly<Record<string, Described>>];
+type Entry = readonly [target: string, methods: Readonly<Record<string, RouteDescription>>];
 
 function pathItemOf(path: string, entries: readonly Entry[]): object {
   const all = entries.flatMap(([, methods]) =>
@@ -203,7 +206,11 @@ function pathItemOf(path: string, entries: readonly Entry[]): object {
   return { parameters: parametersIn('path', path.match(/(?<=\{)\w+/g) ?? []), ...Object.fromEntries(operations) };
 }
 
-function operationOf(variants: readonly Described[], errors: Described['answers'], hasContent: boolean): object {
+function operationOf(
+  variants: readonly RouteDescription[],
+  errors: RouteDescription['responses'],
+  hasContent: boolean,
+): object {
   const query = variants.flatMap((route) => route.query ?? []);
   const headers = variants.flatMap((route) => route.headers ?? []);
   const own: Fields = Object.assign({}, ...variants.map((route) => route.parameters));
@@ -212,11 +219,11 @@ function operationOf(variants: readonly Described[], errors: Described['answers'
     summary: variants.map(summaryOf).join('. '),
     parameters: [...parametersIn('query', query, own), ...parametersIn('header', headers)],
     requestBody: bodies.length > 0 ? { content: Object.assign({}, ...bodies.map(bodyContentOf)) } : undefined,
-    responses: responsesOf([errors, ...variants.map(({ answers }) => answers)], hasContent),
+    responses: responsesOf([errors, ...variants.map(({ responses }) => responses)], hasContent),
   };
 }
 
-function summaryOf({ summary, query = [], parameters: own = {} }: Described): string {
+function summaryOf({ summary, query = [], parameters: own = {} }: RouteDescription): string {
   const selector = query.find((name) => (name === 'key' || name === 'prefix') && !(name in own));
   return selector === undefined ? summary : `${summary} (with the parameter ${selector})`;
 }
@@ -230,7 +237,7 @@ function parametersIn(location: string, names: readonly string[], own: Fields = 
   }));
 }
 
-function responsesOf(variants: readonly Described['answers'][], hasContent: boolean): object {
+function responsesOf(variants: readonly RouteDescription['responses'][], hasContent: boolean): object {
   const byStatus = Map.groupBy(variants.flatMap(Object.entries<string>), ([status]) => status);
   const responses = [...byStatus].map(([status, found]) => {
     const kinds = found.map(([, kind]) => kind);

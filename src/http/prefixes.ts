@@ -12,7 +12,7 @@ import { delimitersOf, Folders } from './folders.ts';
 import { readLocalPage } from './local-keys.ts';
 import { linkNextPage, PageBuilder, type ReadPage, readPage } from './paging.ts';
 import { notFound, setAgeHeader } from './reads.ts';
-import { answerJson, usage } from './responses.ts';
+import { sendJson, usage } from './responses.ts';
 
 const KEYS_PER_TURN = 256;
 /** The number of keys that a listing requests at a time. It covers a page of the default size and one more key. */
@@ -55,7 +55,7 @@ export function listPrefix(call: Call): Promise<void> {
     requirePermission(call.caller, 'read', call.key); // The permission may have been revoked during the scan.
     if (hasMore || rows.length < keys.length) linkNextPage(call, keys[rows.length - 1] as Buffer);
     const present = rows.filter((row) => row !== null);
-    answerJson(exchange, 200, present);
+    sendJson(exchange, 200, present);
   });
 }
 
@@ -133,7 +133,7 @@ export async function deletePrefix(call: Call): Promise<void> {
   const { deleted, ephemeral } = await clients.runScan(call.caller, () => deleteAll(call));
   if (isStrict && deleted === 0)
     notFound(call, ephemeral === 0 ? 'no key has this prefix' : 'only ephemeral keys have this prefix');
-  else answerJson(exchange, 200, { deleted, ...(ephemeral > 0 && { ephemeral }) } satisfies KeyJson<'Deleted'>);
+  else sendJson(exchange, 200, { deleted, ...(ephemeral > 0 && { ephemeral }) } satisfies KeyJson<'Deleted'>);
 }
 
 /**

@@ -21,7 +21,7 @@ import {
   storedValue,
   tryReadSync,
 } from './entries.ts';
-import { answerJson, setContentType, usage } from './responses.ts';
+import { sendJson, setContentType, usage } from './responses.ts';
 
 /** Sends the response for a large value that was omitted from the initial lookup. */
 type SendLarge = (call: Call, outline: Outline<Buffer>) => Promise<void>;
@@ -31,7 +31,7 @@ export function getKey(call: Call): Promise<void> | void {
     throw usage('for a single key, values requires details or watch; omit it to read the value');
   if (call.query.flag('local')) return getLocal(call);
   const found = tryReadSync(call.node, call.key);
-  return found === undefined ? readAndRespond(call) : answer(call, found);
+  return found === undefined ? readAndRespond(call) : respond(call, found);
 }
 
 async function getLocal(call: Call): Promise<void> {
@@ -52,10 +52,10 @@ async function readAndRespond(call: Call): Promise<void> {
   const { exchange, query } = call;
   const needsValue = query.flag('details') ? query.flag('values') : exchange.method !== 'HEAD';
   const omit = needsValue ? OmitFlag.large : OmitFlag.any;
-  return answer(call, await readOutline(call, call.key, omit));
+  return respond(call, await readOutline(call, call.key, omit));
 }
 
-function answer(call: Call, found: Found, sendLarge: SendLarge = sendStored): Promise<void> | void {
+function respond(call: Call, found: Found, sendLarge: SendLarge = sendStored): Promise<void> | void {
   if (found === null) return notFound(call);
   const { exchange, key } = call;
   const { revision, value, size } = found;
@@ -69,7 +69,7 @@ function answer(call: Call, found: Found, sendLarge: SendLarge = sendStored): Pr
   }
   if (call.query.flag('details')) {
     setRevisionHeaders(call, found);
-    return answerJson(exchange, 200, detailsToJson(key, found, call.query.flag('values')));
+    return sendJson(exchange, 200, detailsToJson(key, found, call.query.flag('values')));
   }
   if (value === null && exchange.method !== 'HEAD') return sendLarge(call, found);
   setValueHeaders(call, found);
@@ -97,13 +97,13 @@ function sendStored(call: Call, outline: Outline<Buffer>): Promise<void> {
 async function fetchLarge(call: Call, size: number): Promise<void> {
   const { exchange, key, query, clients, node } = call;
   if (query.flag('local') || size <= BUFFERED_BYTES_MAX)
-    return answer(call, await readWithValue(call, key, (bytes) => exchange.reserve(bytes)));
+    return respond(call, await readWithValue(call, key, (bytes) => exchange.reserve(bytes)));
   return clients.withStreamClient(call.caller, 0, async ({ dispatcher, timeoutMs }) => {
     const read = new StreamedRead<Buffer>(dispatcher, key, timeoutMs, (endpoint, bytes) => {
       // This node may have become the primary. In-memory channels have no backpressure, so reserve the full size.
       if (endpoint === node.context.settings.address) exchange.reserve(bytes);
     });
-    return answer(call, await read.outline, (_, outline) => {
+    return respond(call, await read.outline, (_, outline) => {
       setValueHeaders(call, outline);
       return stream(call, outline.size, () => read.next());
     });
@@ -138,7 +138,7 @@ function matchesWeakly(condition: string, revision: bigint): boolean {
 
 /** Sends a 404 response. Missing keys are common, so this avoids the cost of creating an Error with a stack trace. */
 export function notFound({ exchange, key }: Call, message: string = `there is no key ${formatKey(key)}`): void {
-  answerJson(exchange, 404, { code: 'KV_NOT_FOUND', message, outcome: 'not-done' } satisfies ErrorJson);
+  sendJson(exchange, 404, { code: 'KV_NOT_FOUND', message, outcome: 'not-done' } satisfies ErrorJson);
 }
 
 export function setAgeHeader({ exchange }: Call, ageMs: number): void {

@@ -34,24 +34,24 @@ export function setContentType(exchange: HttpExchange, type: string): void {
   exchange.answerHeaders.push('Content-Type', type, 'Cache-Control', 'no-store', 'X-Content-Type-Options', 'nosniff');
 }
 
-export function answerBytes(exchange: HttpExchange, status: number, type: string, body: Buffer): void {
+export function sendBytes(exchange: HttpExchange, status: number, type: string, body: Buffer): void {
   setContentType(exchange, type);
   exchange.answer(status, body);
 }
 
-export function answerJson(exchange: HttpExchange, status: number, document: object): void {
+export function sendJson(exchange: HttpExchange, status: number, document: object): void {
   const body = Buffer.from(`${JSON.stringify(document)}\n`);
   if (status < 400) exchange.reserve(body.length);
-  answerBytes(exchange, status, 'application/json', body);
+  sendBytes(exchange, status, 'application/json', body);
 }
 
-export function answerError(exchange: HttpExchange, error: KeyvalError, status: number = statusOf(error)): void {
+export function sendError(exchange: HttpExchange, error: KeyvalError, status: number = statusOf(error)): void {
   const { revision } = error;
   const { answerHeaders } = exchange;
   if (status === 401) answerHeaders.push('WWW-Authenticate', challengeFor(exchange));
   if (status === 429 || status === 503) answerHeaders.push('Retry-After', '1');
   if (revision) answerHeaders.push('ETag', `"${revision}"`);
-  answerJson(exchange, status, errorToJson(error));
+  sendJson(exchange, status, errorToJson(error));
 }
 
 /** The dashboard has its own login form, so it gets no Basic challenge, which would open the browser's dialog. */

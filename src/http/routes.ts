@@ -8,16 +8,16 @@ import { postAtomic } from './atomic.ts';
 import type { Call } from './call.ts';
 import { lockAdminRoutes } from './lock-admin.ts';
 import { acquireLock, releaseLock, renewLock } from './locks.ts';
-import { type Described, openApi } from './openapi.ts';
+import { openApi, type RouteDescription } from './openapi.ts';
 import { deletePrefix, listPrefix } from './prefixes.ts';
 import { getKey } from './reads.ts';
-import { answerBytes, answerJson } from './responses.ts';
+import { sendBytes, sendJson } from './responses.ts';
 import { getHotKeys, getPartitions, getStatus, whoami } from './status/routes.ts';
 import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
 import { watchKey, watchPrefix } from './watches.ts';
 import { deleteKey, postForm, postKey, putKey } from './writes.ts';
 
-export interface Route extends Described {
+export interface Route extends RouteDescription {
   /** The permission required for the request's key or prefix, or null if the gateway does not check one. */
   readonly right: Right | null;
   readonly watch?: Route;
@@ -36,7 +36,7 @@ const watched = {
   right: 'read',
   query: ['watch', 'after', 'values'],
   headers: ['Last-Event-ID'],
-  answers: { 200: 'events' },
+  responses: { 200: 'events' },
 } as const;
 
 const key: Methods = {
@@ -46,7 +46,7 @@ const key: Methods = {
     serve: getKey,
     query: ['local', 'details', 'values', 'watch'],
     headers: CONDITION,
-    answers: { 200: 'value', 304: 'nothing', 404: 'Error', 412: 'Error' },
+    responses: { 200: 'value', 304: 'nothing', 404: 'Error', 412: 'Error' },
     watch: { ...watched, summary: 'With watch, stream the changes to a key', serve: watchKey },
   },
   PUT: {
@@ -56,7 +56,7 @@ const key: Methods = {
     query: ['ttlMs', 'ephemeral'],
     headers: ['X-TTL', ...CONDITION, ...FENCE],
     body: 'bytes',
-    answers: { 200: 'Stored', 412: 'Error', 413: 'Error' },
+    responses: { 200: 'Stored', 412: 'Error', 413: 'Error' },
   },
   POST: {
     summary: 'Create a key',
@@ -65,7 +65,7 @@ const key: Methods = {
     query: ['ttlMs'],
     headers: ['X-TTL', ...FENCE],
     body: 'bytes',
-    answers: { 201: 'Stored', 409: 'Error', 412: 'Error', 413: 'Error' },
+    responses: { 201: 'Stored', 409: 'Error', 412: 'Error', 413: 'Error' },
   },
   DELETE: {
     summary: 'Delete a key',
@@ -73,7 +73,7 @@ const key: Methods = {
     serve: deleteKey,
     query: ['strict'],
     headers: [...CONDITION, ...FENCE],
-    answers: { 200: 'Deleted', 404: 'Error', 412: 'Error' },
+    responses: { 200: 'Deleted', 404: 'Error', 412: 'Error' },
   },
 };
 
@@ -96,7 +96,7 @@ const prefix: Methods = {
       'local',
       'watch',
     ],
-    answers: { 200: 'Listing' },
+    responses: { 200: 'Listing' },
     watch: { ...watched, summary: 'With watch, stream the changes to all keys with a prefix', serve: watchPrefix },
   },
   DELETE: {
@@ -104,7 +104,7 @@ const prefix: Methods = {
     right: 'write',
     serve: deletePrefix,
     query: ['all', 'strict'],
-    answers: { 200: 'Deleted', 404: 'Error' },
+    responses: { 200: 'Deleted', 404: 'Error' },
   },
 };
 
@@ -112,7 +112,7 @@ const prefix: Methods = {
  * Settings shared by the routes that renew and release a lock. They need no permission, because the session is bound to
  * its user and key. As in the binary protocol, a holder keeps its lock if its permission is revoked.
  */
-const held = { right: null, query: ['session'], headers: ['Lock-Session'] } as const;
+const withSession = { right: null, query: ['session'], headers: ['Lock-Session'] } as const;
 
 const lock: Methods = {
   POST: {
@@ -120,10 +120,15 @@ const lock: Methods = {
     right: 'lock',
     serve: acquireLock,
     query: ['wait', 'lease'],
-    answers: { 200: 'Lock', 409: 'Error' },
+    responses: { 200: 'Lock', 409: 'Error' },
   },
-  PUT: { ...held, summary: 'Renew a lock', serve: renewLock, answers: { 200: 'Lock', 409: 'Error' } },
-  DELETE: { ...held, summary: 'Release a lock', serve: releaseLock, answers: { 200: 'Released', 409: 'Error' } },
+  PUT: { ...withSession, summary: 'Renew a lock', serve: renewLock, responses: { 200: 'Lock', 409: 'Error' } },
+  DELETE: {
+    ...withSession,
+    summary: 'Release a lock',
+    serve: releaseLock,
+    responses: { 200: 'Released', 409: 'Error' },
+  },
 };
 
 const vineKey: Methods = {
@@ -131,20 +136,20 @@ const vineKey: Methods = {
     summary: "Read a value from this node's copy of the gossiped map",
     right: 'read',
     serve: getVineKey,
-    answers: { 200: 'gossiped', 404: 'Error' },
+    responses: { 200: 'gossiped', 404: 'Error' },
   },
   PUT: {
     summary: 'Store a value in the gossiped map without waiting for other nodes',
     right: 'write',
     serve: putVineKey,
     body: 'gossiped',
-    answers: { 200: 'Accepted', 413: 'Error' },
+    responses: { 200: 'Accepted', 413: 'Error' },
   },
   DELETE: {
     summary: 'Delete a key of the gossiped map without waiting for other nodes',
     right: 'write',
     serve: deleteVineKey,
-    answers: { 200: 'Accepted' },
+    responses: { 200: 'Accepted' },
   },
 };
 
@@ -154,7 +159,7 @@ const vinePrefix: Methods = {
     right: 'read',
     serve: listVine,
     query: ['limit', 'after', 'values'],
-    answers: { 200: 'Listing' },
+    responses: { 200: 'Listing' },
   },
 };
 
@@ -166,7 +171,7 @@ const form: Methods = {
     query: ['ttlMs', 'overwrite'],
     headers: ['X-TTL', ...CONDITION, ...FENCE],
     body: 'form',
-    answers: { 200: 'Stored', 201: 'Stored', 409: 'Error', 412: 'Error', 413: 'Error' },
+    responses: { 200: 'Stored', 201: 'Stored', 409: 'Error', 412: 'Error', 413: 'Error' },
   },
 };
 
@@ -177,7 +182,7 @@ const atomic: Methods = {
     serve: postAtomic,
     headers: FENCE,
     body: 'Transaction',
-    answers: { 200: 'Committed', 409: 'Error', 412: 'Error', 413: 'Error' },
+    responses: { 200: 'Committed', 409: 'Error', 412: 'Error', 413: 'Error' },
   },
 };
 
@@ -216,7 +221,7 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
         summary: 'The health of the cluster, its nodes and warnings',
         right: null,
         serve: getStatus,
-        answers: { 200: 'Status' },
+        responses: { 200: 'Status' },
       },
     },
     '/partitions': {
@@ -225,18 +230,18 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
         right: null,
         serve: getPartitions,
         query: ['offset', 'limit', 'unhealthy'],
-        answers: { 200: 'Partitions' },
+        responses: { 200: 'Partitions' },
       },
     },
     '/hot-keys': {
-      GET: { summary: 'The most frequently read keys', right: null, serve: getHotKeys, answers: { 200: 'HotKeys' } },
+      GET: { summary: 'The most frequently read keys', right: null, serve: getHotKeys, responses: { 200: 'HotKeys' } },
     },
     '/whoami': {
-      GET: { summary: "The caller's name and permissions", right: null, serve: whoami, answers: { 200: 'Whoami' } },
+      GET: { summary: "The caller's name and permissions", right: null, serve: whoami, responses: { 200: 'Whoami' } },
     },
-    '/metrics': { GET: { summary: 'Metrics for Prometheus', right: null, serve: metrics, answers: { 200: 'text' } } },
+    '/metrics': { GET: { summary: 'Metrics for Prometheus', right: null, serve: metrics, responses: { 200: 'text' } } },
     '/openapi.json': {
-      GET: { summary: 'This OpenAPI document', right: null, serve: describe, answers: { 200: 'Description' } },
+      GET: { summary: 'This OpenAPI document', right: null, serve: describe, responses: { 200: 'Description' } },
     },
   }),
 );
@@ -268,9 +273,9 @@ export function isWatchQuery(search: string): boolean {
 }
 
 function metrics({ exchange, node }: Call): void {
-  answerBytes(exchange, 200, 'text/plain; version=0.0.4; charset=utf-8', Buffer.from(metricsText(node)));
+  sendBytes(exchange, 200, 'text/plain; version=0.0.4; charset=utf-8', Buffer.from(metricsText(node)));
 }
 
 function describe({ exchange, node }: Call): void {
-  answerJson(exchange, 200, openApi(routes, node.context.settings.version));
+  sendJson(exchange, 200, openApi(routes, node.context.settings.version));
 }

@@ -15,7 +15,7 @@ import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { findPage, type KeySink, linkNextPage } from './paging.ts';
 import { VALUES_BYTES_MAX } from './prefixes.ts';
 import { notFound } from './reads.ts';
-import { answerBytes, answerJson, usage } from './responses.ts';
+import { sendBytes, sendJson, usage } from './responses.ts';
 import { bodyOf } from './writes.ts';
 
 const KEYS_PER_TURN = 2048;
@@ -27,7 +27,7 @@ export function getVineKey(call: Call): void {
   if (!stored) return notFound(call, `this node's copy of the gossiped map has no key ${formatKey(call.key)}`);
   const { type, body } = splitValue(stored);
   call.exchange.answerHeaders.push('X-Value-Type', type);
-  answerBytes(call.exchange, 200, 'application/octet-stream', body);
+  sendBytes(call.exchange, 200, 'application/octet-stream', body);
 }
 
 export async function putVineKey(call: Call): Promise<void> {
@@ -36,7 +36,7 @@ export async function putVineKey(call: Call): Promise<void> {
   const body = await bodyOf(call, VALUE_BYTES_MAX);
   requirePermission(call.caller, 'write', call.key); // The permission may have been revoked while the body arrived.
   memberOf(call).set(key, joinValue(typeOf(call.exchange.header('content-type') ?? '', body), body));
-  answerJson(call.exchange, 200, { accepted: true } satisfies KeyJson<'Accepted'>);
+  sendJson(call.exchange, 200, { accepted: true } satisfies KeyJson<'Accepted'>);
 }
 
 /**
@@ -46,7 +46,7 @@ export async function putVineKey(call: Call): Promise<void> {
 export function deleteVineKey(call: Call): void {
   rejectUnsupportedHeaders(call);
   memberOf(call).set(keyOf(call), null);
-  answerJson(call.exchange, 200, { accepted: true } satisfies KeyJson<'Accepted'>);
+  sendJson(call.exchange, 200, { accepted: true } satisfies KeyJson<'Accepted'>);
 }
 
 export function listVine(call: Call): Promise<void> {
@@ -58,7 +58,7 @@ export function listVine(call: Call): Promise<void> {
     const rows = withValues ? rowsOf(member, keys) : keys.map(String);
     if (hasMore || rows.length < keys.length) linkNextPage(call, keys[rows.length - 1] as Buffer);
     const present = rows.filter((row) => row !== null);
-    answerJson(call.exchange, 200, present);
+    sendJson(call.exchange, 200, present);
   });
 }
 

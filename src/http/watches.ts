@@ -9,7 +9,7 @@ import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { POLL_REPLY_BYTES } from '../node/watch/poll-replies.ts';
 import { type Call, requireEmptyBody, requirePermission } from './call.ts';
 import type { EventStream } from './event-streams.ts';
-import { answerBytes, setContentType, statusOf } from './responses.ts';
+import { sendBytes, setContentType, statusOf } from './responses.ts';
 
 /** A cursor for more partitions than this could exceed the header limit of a node or a proxy when it is sent back. */
 const CURSOR_PARTITIONS_MAX = 256;
@@ -39,9 +39,9 @@ export function shouldReconnect({ method, headers }: HttpExchange, error: Keyval
  * Responds with a stream that has only an error event. An `EventSource` reconnects when a stream ends, but never after
  * an error status.
  */
-export function answerReconnect(exchange: HttpExchange, error: KeyvalError): void {
+export function sendReconnect(exchange: HttpExchange, error: KeyvalError): void {
   exchange.connection.isLast = true;
-  answerBytes(exchange, 200, EVENT_STREAM, Buffer.from(RETRY_FIELD + errorEventOf(error)));
+  sendBytes(exchange, 200, EVENT_STREAM, Buffer.from(RETRY_FIELD + errorEventOf(error)));
 }
 
 async function serveWatch(call: Call, range: WatchRange): Promise<void> {

@@ -12,7 +12,7 @@ import { BUFFERED_BYTES_MAX } from './clients.ts';
 import { parseForm } from './forms.ts';
 import { parseRevision, percentDecoded, percentEncoded } from './parameters.ts';
 import { notFound } from './reads.ts';
-import { answerError, answerJson, usage } from './responses.ts';
+import { sendError, sendJson, usage } from './responses.ts';
 
 const TTL_MS_MAX: number = 2 ** 47;
 /** The maximum size of a form. It is small because forms are parsed synchronously. */
@@ -112,7 +112,7 @@ async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOption
   } catch (error) {
     const { code, revision } = error as KeyvalError;
     if (code !== 'KV_CONFLICT' || !revision) throw error;
-    answerError(
+    sendError(
       exchange,
       new KeyvalError(code, `the key ${formatKey(key)} already exists; use PUT or POST /kv?overwrite to replace it`, {
         revision,
@@ -139,12 +139,12 @@ export async function deleteKey(call: Call): Promise<void> {
     call.clients.keys.delete(call.key, { ...fence, ...precondition }),
   );
   if (isStrict && !existed) notFound(call);
-  else answerJson(call.exchange, 200, { deleted: Number(existed) } satisfies KeyJson<'Deleted'>);
+  else sendJson(call.exchange, 200, { deleted: Number(existed) } satisfies KeyJson<'Deleted'>);
 }
 
 function respondStored({ exchange }: Call, status: number, revision: bigint): void {
   exchange.answerHeaders.push('ETag', `"${revision}"`);
-  answerJson(exchange, status, { revision: `${revision}` } satisfies KeyJson<'Stored'>);
+  sendJson(exchange, status, { revision: `${revision}` } satisfies KeyJson<'Stored'>);
 }
 
 export function bodyOf(call: Call, bytesMax: number): Promise<Buffer> {

@@ -5,7 +5,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { KeyvalError } from '../../src/errors.ts';
 import { type EventStream, EventStreams } from '../../src/http/event-streams.ts';
-import { answerError } from '../../src/http/responses.ts';
+import { sendError } from '../../src/http/responses.ts';
 import { defaultHttpLimits, type HttpLimits } from '../../src/io/http/http-connections.ts';
 import type { HttpExchange } from '../../src/io/http/http-exchange.ts';
 import { HttpServer } from '../../src/io/http/http-server.ts';
@@ -39,7 +39,7 @@ async function setUp(t: ExecutionContext, limits: Partial<HttpLimits> = {}) {
       stream.start();
       void stream.send(Buffer.from('first')).then(() => opened.push(stream));
     } catch (error) {
-      answerError(exchange, error as KeyvalError);
+      sendError(exchange, error as KeyvalError);
     }
   };
   const http = new HttpServer({ ...defaultHttpLimits, ...limits }, serve, {} as WebSocketOwner);

@@ -4,7 +4,7 @@
  */
 import { compareWireStamps, type WireChange, type WireStamp } from '../../protocol/vine-codec.ts';
 
-const DELETIONS_KEPT = 100_000;
+const DELETIONS_RETAINED = 100_000;
 
 export interface UnverifiedKey {
   readonly key: string;
@@ -69,7 +69,7 @@ export class DeliveredKeys {
     this.#deletions.delete(key);
     const hadValue = this.#values.delete(key);
     (value === null ? this.#deletions : this.#values).set(key, stamp);
-    if (this.#deletions.size > DELETIONS_KEPT) this.#forgetDeletions();
+    if (this.#deletions.size > DELETIONS_RETAINED) this.#forgetDeletions();
     return value !== null || hadValue;
   }
 
@@ -83,7 +83,7 @@ export class DeliveredKeys {
   }
 
   #forgetDeletions(): void {
-    for (const key of firstOf(this.#deletions.keys(), DELETIONS_KEPT / 10)) {
+    for (const key of firstOf(this.#deletions.keys(), DELETIONS_RETAINED / 10)) {
       this.#deletions.delete(key);
       this.#unverifiedDeletions.delete(key);
     }

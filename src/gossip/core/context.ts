@@ -44,9 +44,9 @@ export class GossipContext {
   /** Returns up to `count` distinct items, chosen at random. */
   sample<T>(items: readonly T[], count: number): T[] {
     if (items.length <= count) return [...items];
-    const places = new Set<number>();
-    while (places.size < count) places.add(this.randomBelow(items.length));
-    return [...places].map((at) => items[at] as T);
+    const indexes = new Set<number>();
+    while (indexes.size < count) indexes.add(this.randomBelow(items.length));
+    return [...indexes].map((at) => items[at] as T);
   }
 
   /**

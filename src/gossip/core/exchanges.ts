@@ -35,13 +35,13 @@ const BATCH_PAUSE_MS = 25;
 /** The encoded size of an entry's fixed-length fields, in bytes. */
 const ENTRY_BYTES = 34;
 /** How many entries received in one exchange are rebroadcast by UDP. The rest spread through later exchanges. */
-const NEWS_MAX = 256;
+const BROADCASTS_MAX = 256;
 
 /**
- * The result of an exchange. `kept`: the peer stored everything it was sent. `unkept`: the exchange completed, but the
- * peer is shutting down or rejected some entries. `failed`: the exchange did not complete.
+ * The result of an exchange. `stored`: the peer stored everything it was sent. `not-stored`: the exchange completed, but
+ * the peer is shutting down or rejected some entries. `failed`: the exchange did not complete.
  */
-export type Outcome = 'kept' | 'unkept' | 'failed';
+export type Outcome = 'stored' | 'not-stored' | 'failed';
 
 export class Exchanges {
   /** True once a complete exchange has delivered the state that the cluster had before this member started (V20). */
@@ -83,12 +83,12 @@ export class Exchanges {
     const { context, time, map, members } = this.#parts;
     const sendClock = (): void =>
       stream.send(CLOCK, { timeMs: time.nowMs, upMs: time.upMs, isSettled: time.isSettled });
-    const askedMs = context.nowMs;
+    const requestedMs = context.nowMs;
     if (stream.calledAt !== null) sendClock();
     const theirs = await stream.receive(CLOCK);
     if (!time.isSettled) {
       const follows = theirs.isSettled || theirs.upMs > time.upMs;
-      map.shiftStamps(time.settle(follows ? theirs.timeMs : time.nowMs, context.nowMs - askedMs));
+      map.shiftStamps(time.settle(follows ? theirs.timeMs : time.nowMs, context.nowMs - requestedMs));
       members.self.startedMs = Math.max(0, time.nowMs - time.upMs);
     }
     if (stream.calledAt === null) sendClock();
@@ -128,7 +128,7 @@ export class Exchanges {
       const hasAll = !differs || (await this.#reconcileMap(stream, spreads));
       this.isSynced ||= hasAll && (theirs.isSynced || this.#canBootstrapWith(id));
       context.counts.exchanges += 1;
-      return (await stream.swap(RECEIPT, hasAll && !this.#parts.isEnding)) ? 'kept' : 'unkept';
+      return (await stream.swap(RECEIPT, hasAll && !this.#parts.isEnding)) ? 'stored' : 'not-stored';
     } finally {
       if (!mine.isBusy) this.#running -= 1;
     }
@@ -151,39 +151,39 @@ export class Exchanges {
     const { map, members } = this.#parts;
     const before = map.snapshot();
     const theirs = await stream.swap(DIGESTS, before.digests());
-    const refused = await this.#swapEntries(stream, before.unseenBy(theirs), spreads ? NEWS_MAX : 0);
+    const rejected = await this.#swapEntries(stream, before.unseenBy(theirs), spreads ? BROADCASTS_MAX : 0);
     const after = map.snapshot();
     const differing = after.differingFrom(theirs);
-    const asked = await stream.swap(
+    const requested = await stream.swap(
       WRITERS,
       differing.map(({ writer }) => writer),
     );
-    const held = await stream.swap(HASHES, before.hashesOf(asked));
+    const held = await stream.swap(HASHES, before.hashesOf(requested));
     const peerName = members.get(stream.id)?.name ?? '';
-    for (const entry of after.droppedBy(differing, held)) if (!refused.has(entry.key)) map.drop(entry, peerName);
-    if (refused.size === 0) map.mergeVector(theirs);
-    return refused.size === 0;
+    for (const entry of after.droppedBy(differing, held)) if (!rejected.has(entry.key)) map.drop(entry, peerName);
+    if (rejected.size === 0) map.mergeVector(theirs);
+    return rejected.size === 0;
   }
 
   /** Sends `unseen` in batches while applying the peer's batches. Returns the keys of the entries rejected locally. */
-  async #swapEntries(stream: Stream, unseen: readonly Slot[], newsMax: number): Promise<Set<string>> {
+  async #swapEntries(stream: Stream, unseen: readonly Slot[], broadcastsMax: number): Promise<Set<string>> {
     const { context, map, news } = this.#parts;
-    const refused = new Set<string>();
+    const rejected = new Set<string>();
     for (let at = 0, taken = 0; ; await context.sleep(BATCH_PAUSE_MS)) {
       const entries: Entry[] = [];
-      for (let room = BATCH_BYTES; at < unseen.length; at += 1) {
+      for (let freeBytes = BATCH_BYTES; at < unseen.length; at += 1) {
         const entry = map.entryOf(unseen[at] as Slot);
-        room -= ENTRY_BYTES + entry.origin.length + sizeOf(entry);
-        if (room < 0) break;
+        freeBytes -= ENTRY_BYTES + entry.origin.length + sizeOf(entry);
+        if (freeBytes < 0) break;
         entries.push(entry);
       }
       const theirs = await stream.swap(BATCH, { entries, isLast: at === unseen.length });
       for (const entry of theirs.entries) {
         const outcome = map.applyRemote(entry);
-        if (outcome === 'refused') refused.add(entry.key);
-        if (outcome === 'taken' && taken++ < newsMax) news.spread(entry.key);
+        if (outcome === 'refused') rejected.add(entry.key);
+        if (outcome === 'taken' && taken++ < broadcastsMax) news.spread(entry.key);
       }
-      if (theirs.isLast && at === unseen.length) return refused;
+      if (theirs.isLast && at === unseen.length) return rejected;
     }
   }
 }

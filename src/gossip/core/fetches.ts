@@ -14,32 +14,32 @@ const SLOT_TIMEOUT_MS = 1000;
 
 export class Fetches {
   readonly #parts: Parts;
-  readonly #waiting = new Map<string, { readonly write: Write; readonly teller: Member }>();
+  readonly #waiting = new Map<string, { readonly write: Write; readonly announcer: Member }>();
   readonly #running = new Set<string>();
 
   constructor(parts: Parts) {
     this.#parts = parts;
   }
 
-  onNotice(write: Write, teller: Member | undefined): void {
-    if (teller === undefined || !this.#parts.map.lacks(write) || this.#waiting.size >= WAITING_MAX) return;
-    this.#waiting.set(write.key, { write, teller });
+  onNotice(write: Write, announcer: Member | undefined): void {
+    if (announcer === undefined || !this.#parts.map.lacks(write) || this.#waiting.size >= WAITING_MAX) return;
+    this.#waiting.set(write.key, { write, announcer });
     this.#start();
   }
 
   #start(): void {
-    for (const [key, { write, teller }] of this.#waiting) {
+    for (const [key, { write, announcer }] of this.#waiting) {
       if (this.#running.size >= CONCURRENCY_MAX || this.#parts.context.isStopped) return;
       if (this.#running.has(key)) continue;
       this.#waiting.delete(key);
-      if (this.#parts.map.lacks(write)) void this.#fetch(key, teller);
+      if (this.#parts.map.lacks(write)) void this.#fetch(key, announcer);
     }
   }
 
-  async #fetch(key: string, teller: Member): Promise<void> {
+  async #fetch(key: string, announcer: Member): Promise<void> {
     const { context, requests } = this.#parts;
     this.#running.add(key);
-    const fetched = requests.request(teller, { kind: 'read', key }).then((reply) => {
+    const fetched = requests.request(announcer, { kind: 'read', key }).then((reply) => {
       if (reply?.kind === 'found' && reply.entry !== null) this.#parts.applyRemote(reply.entry);
     });
     await context.withTimeout(SLOT_TIMEOUT_MS, fetched);

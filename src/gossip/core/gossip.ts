@@ -132,7 +132,7 @@ export class Gossip {
   }
 
   replicasOf(key: string, n: number): MemberInfo[] {
-    return this.#infos(this.#parts.places.of(key, n));
+    return this.#infos(this.#parts.placement.of(key, n));
   }
 
   /** Returns all known members, starting with this one. Includes members that died or left in the last 24 hours. */
@@ -199,27 +199,28 @@ function valueIn(entry: Entry | null): Change | undefined {
 async function handOver(parts: Parts): Promise<void> {
   const { context, members, exchanges } = parts;
   const untilMs = context.nowMs + HAND_OVER_MS;
-  const asked = new Set<Member>();
+  const contacted = new Set<Member>();
   let running = 0;
-  let isKept = false;
+  let isStored = false;
   const offer = async (member: Member): Promise<void> => {
-    asked.add(member);
+    contacted.add(member);
     running += 1;
     const outcome = await exchanges.runWith(member);
     running -= 1;
-    isKept ||= outcome === 'kept';
+    isStored ||= outcome === 'stored';
     if (outcome !== 'failed') return;
-    asked.delete(member);
+    contacted.delete(member);
     await context.sleep(RETRY_MS);
   };
-  while (!isKept && !context.isStopped && context.nowMs < untilMs) {
+  while (!isStored && !context.isStopped && context.nowMs < untilMs) {
     const [member] = context.sample(
-      members.live.filter((one) => !asked.has(one)),
+      members.live.filter((one) => !contacted.has(one)),
       1,
     );
-    if (member === undefined && running === 0 && (parts.isSynced || asked.size > 0)) return;
+    if (member === undefined && running === 0 && (parts.isSynced || contacted.size > 0)) return;
     const waitMs = Math.min(member === undefined ? RETRY_MS : PEER_TIMEOUT_MS, untilMs - context.nowMs);
     await context.withTimeout(waitMs, member && offer(member));
   }
-  if (!isKept && parts.hasWritten) context.warn('gossip ends before another member has confirmed its last writes', {});
+  if (!isStored && parts.hasWritten)
+    context.warn('gossip ends before another member has confirmed its last writes', {});
 }

@@ -119,15 +119,15 @@ export class News {
   #takeDue(round: Round): Map<Subject, Item> {
     const { nowMs } = this.#parts.context;
     const due = new Map<Subject, Item>();
-    let room = DATAGRAMS_MAX * PAYLOAD_BYTES_MAX;
+    let freeBytes = DATAGRAMS_MAX * PAYLOAD_BYTES_MAX;
     for (const items of [round.members, round.keys]) {
       for (const [subject, item] of items) {
-        if (room <= 0) return due;
+        if (freeBytes <= 0) return due;
         items.delete(subject);
         if (nowMs - item.addedMs > STALE_MS) continue;
         item.bytes ??= this.#encode(subject);
         if (item.bytes === null) continue;
-        room -= item.bytes.length;
+        freeBytes -= item.bytes.length;
         due.set(subject, item);
       }
     }
@@ -143,22 +143,22 @@ export class News {
 }
 
 function entryOrNotice(entry: Entry): Uint8Array {
-  const whole = (entry.value?.length ?? 0) < PAYLOAD_BYTES_MAX ? encode(MESSAGE, { kind: 'entry', entry }) : null;
-  return whole !== null && whole.length <= PAYLOAD_BYTES_MAX
-    ? whole
+  const complete = (entry.value?.length ?? 0) < PAYLOAD_BYTES_MAX ? encode(MESSAGE, { kind: 'entry', entry }) : null;
+  return complete !== null && complete.length <= PAYLOAD_BYTES_MAX
+    ? complete
     : encode(MESSAGE, { kind: 'notice', write: entry });
 }
 
 function packMessages(messages: readonly Uint8Array[]): Uint8Array[] {
   const payloads: Uint8Array[][] = [];
-  let room = 0;
+  let freeBytes = 0;
   for (const message of messages) {
-    if (message.length > room) {
+    if (message.length > freeBytes) {
       payloads.push([]);
-      room = PAYLOAD_BYTES_MAX;
+      freeBytes = PAYLOAD_BYTES_MAX;
     }
     payloads.at(-1)?.push(message);
-    room -= message.length;
+    freeBytes -= message.length;
   }
   return payloads.map(concatBytes);
 }

@@ -28,7 +28,7 @@ export class Parts {
   readonly time: ClusterTime;
   readonly map: GossipMap;
   readonly members: MemberTable;
-  readonly places: ReplicaPlacement;
+  readonly placement: ReplicaPlacement;
   readonly datagrams: Datagrams;
   readonly streams: Streams;
   readonly requests: Requests;
@@ -56,7 +56,7 @@ export class Parts {
         if (wasDead) this.datagrams.markLinksUnconfirmed();
       },
     });
-    this.places = new ReplicaPlacement(this.members);
+    this.placement = new ReplicaPlacement(this.members);
     this.datagrams = new Datagrams(context, handshake, (messages, link) => this.#onMessages(messages, link));
     this.streams = new Streams(context, handshake);
     this.requests = new Requests(context, this.streams);

@@ -17,7 +17,7 @@ export interface GossipSettings {
   /**
    * The maximum number of incoming connections still in the handshake. Default: 256. Lower it to save file descriptors.
    */
-  readonly strangersMax?: number;
+  readonly unauthenticatedMax?: number;
 }
 
 /** Encrypts and decrypts with AES-256-GCM, using `counter` as the nonce. A 16-byte tag follows the ciphertext. */

@@ -29,11 +29,11 @@ interface Probe {
   readonly halfTicks: number;
   readonly isRepeated: boolean;
   ticks: number;
-  isAnswered: boolean;
+  isAcknowledged: boolean;
   /**
    * True if other members were asked to ping the target and none has replied, which suggests a local network problem.
    */
-  isUnheard: boolean;
+  areHelpersSilent: boolean;
 }
 
 export class Prober {
@@ -47,7 +47,7 @@ export class Prober {
   #probe: Probe | null = null;
   #sequence = 0;
   #healthPenalty = 0;
-  #tcpAnswers = 0;
+  #tcpAckCount = 0;
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -76,20 +76,20 @@ export class Prober {
     if (probe === null) return this.#startProbe(this.#next());
     // Restart the probe after a process pause, but only once, so that a member that pauses often still detects
     // failures.
-    if (hasPaused && !probe.isAnswered && !probe.isRepeated && isLive(probe.target))
+    if (hasPaused && !probe.isAcknowledged && !probe.isRepeated && isLive(probe.target))
       return this.#startProbe(probe.target, true);
     probe.ticks += 1;
-    if (probe.ticks === probe.halfTicks && !probe.isAnswered) this.#probeIndirectly(probe);
-    if (probe.ticks < 2 * (probe.isAnswered ? HALF_TICKS : probe.halfTicks)) return;
+    if (probe.ticks === probe.halfTicks && !probe.isAcknowledged) this.#probeIndirectly(probe);
+    if (probe.ticks < 2 * (probe.isAcknowledged ? HALF_TICKS : probe.halfTicks)) return;
     this.#finishProbe(probe);
     this.#startProbe(this.#next());
   }
 
   onDatagram(link: Link): void {
     const member = this.#parts.members.get(link.id);
-    this.#tcpAnswers = 0;
+    this.#tcpAckCount = 0;
     if (member === undefined) return;
-    member.tcpAnswers = 0;
+    member.tcpAckCount = 0;
     member.recordReply(link.id, link.address);
   }
 
@@ -108,9 +108,9 @@ export class Prober {
 
   /**
    * Handles the acknowledgement of a ping.
-   * @param askedMs The monotonic time at which the ping was sent over TCP, or undefined if it was sent over UDP.
+   * @param requestedMs The monotonic time at which the ping was sent over TCP, or undefined if it was sent over UDP.
    */
-  onAck(ack: Ack, askedMs?: number): void {
+  onAck(ack: Ack, requestedMs?: number): void {
     const { members, datagrams, time, schedule } = this.#parts;
     for (const record of ack.records) members.merge(record);
     const relay = this.#relays.get(ack.sequence);
@@ -120,9 +120,9 @@ export class Prober {
     }
     const probe = this.#probe;
     if (probe?.sequence !== ack.sequence) return;
-    probe.isAnswered = true;
-    time.sample(ack.timeMs, askedMs ?? probe.sentMs);
-    schedule.compare(probe.target, ack, askedMs !== undefined && this.#isBlocked(probe.target));
+    probe.isAcknowledged = true;
+    time.sample(ack.timeMs, requestedMs ?? probe.sentMs);
+    schedule.compare(probe.target, ack, requestedMs !== undefined && this.#isBlocked(probe.target));
   }
 
   /** Handles an indirect probe request: pings the member `id` on behalf of the member at the other end of `link`. */
@@ -139,8 +139,8 @@ export class Prober {
 
   onIndirectReply(sequence: number, isAlive: boolean): void {
     if (this.#probe?.sequence !== sequence) return;
-    this.#probe.isUnheard = false;
-    this.#probe.isAnswered ||= isAlive;
+    this.#probe.areHelpersSilent = false;
+    this.#probe.isAcknowledged ||= isAlive;
   }
 
   #shuffleIn(member: Member): void {
@@ -180,8 +180,8 @@ export class Prober {
       halfTicks: HALF_TICKS * (1 + this.#healthPenalty),
       isRepeated,
       ticks: 0,
-      isAnswered: false,
-      isUnheard: false,
+      isAcknowledged: false,
+      areHelpersSilent: false,
     };
     target.isReplaced = false;
     this.#parts.datagrams.sendMessage(target, this.#ping(target, this.#sequence));
@@ -195,17 +195,17 @@ export class Prober {
       members.live.filter((member) => member !== target && member.state === 'alive'),
       HELPERS,
     );
-    probe.isUnheard = helpers.length > 0;
+    probe.areHelpersSilent = helpers.length > 0;
     for (const helper of helpers) datagrams.sendMessage(helper, { kind: 'pingFor', sequence, target: target.id });
     datagrams.greet(target, encode(MESSAGE, ping));
-    const askedMs = context.nowMs;
-    void requests.request(target, ping).then((reply) => reply?.kind === 'ack' && this.onAck(reply, askedMs));
+    const requestedMs = context.nowMs;
+    void requests.request(target, ping).then((reply) => reply?.kind === 'ack' && this.onAck(reply, requestedMs));
   }
 
   #isBlocked(target: Member): boolean {
-    target.tcpAnswers += 1;
-    this.#tcpAnswers += 1;
-    if (Math.max(target.tcpAnswers, this.#tcpAnswers) < BLOCKED_AFTER) return false;
+    target.tcpAckCount += 1;
+    this.#tcpAckCount += 1;
+    if (Math.max(target.tcpAckCount, this.#tcpAckCount) < BLOCKED_AFTER) return false;
     this.#parts.context.warn('UDP is blocked: gossip goes by TCP, and more slowly', {
       member: target.name,
       address: target.reachedAt,
@@ -213,15 +213,15 @@ export class Prober {
     return true;
   }
 
-  #finishProbe({ target, sequence, refutation, ticks, isAnswered, isUnheard }: Probe): void {
+  #finishProbe({ target, sequence, refutation, ticks, isAcknowledged, areHelpersSilent }: Probe): void {
     const { context, members, datagrams } = this.#parts;
-    if (isAnswered) {
+    if (isAcknowledged) {
       // Shorten the probe timeout again only if the reply would also have met the base timeout.
       if (ticks <= 2 * HALF_TICKS) this.#healthPenalty = Math.max(0, this.#healthPenalty - 1);
       if (this.#sameNameMembers.delete(target)) this.#reportNameConflict(target);
       return;
     }
-    if (isUnheard) this.penalizeLocalHealth();
+    if (areHelpersSilent) this.penalizeLocalHealth();
     if (!isLive(target) || target.refutation !== refutation) return;
     if (target.isReplaced) return members.declare(target, 'dead');
     members.declare(target, 'suspect', [context.id]);

@@ -34,11 +34,11 @@ export class QuorumCall {
   async get(): Promise<Entry | null> {
     const { needed } = this.#quorum;
     await this.#selectReplicas(needed);
-    const answers = await this.#read(needed);
-    const newest = newestOf(answers);
+    const results = await this.#read(needed);
+    const newest = newestOf(results);
     if (newest === null) return null;
-    const agree = answers.every((answer) => answer !== null && compareStamps(answer, newest) === 0);
-    const entry = agree ? newest : await this.#repair(newest, answers.includes(null));
+    const agree = results.every((result) => result !== null && compareStamps(result, newest) === 0);
+    const entry = agree ? newest : await this.#repair(newest, results.includes(null));
     if (entry !== null) this.#parts.applyRemote(entry);
     return entry;
   }
@@ -65,12 +65,12 @@ export class QuorumCall {
     }
     // Wait for enough members to join. The first member of a group counts as synced at once, and may get a call just
     // before the others arrive.
-    while (parts.places.of(this.#key, needed).length < needed && this.#leftMs > 0)
+    while (parts.placement.of(this.#key, needed).length < needed && this.#leftMs > 0)
       await parts.context.sleep(Math.min(RETRY_MS, this.#leftMs));
-    const places = parts.places.of(this.#key, this.#quorum.n);
-    this.#replicas = places.filter(isLive);
+    const replicas = parts.placement.of(this.#key, this.#quorum.n);
+    this.#replicas = replicas.filter(isLive);
     if (this.#replicas.length >= needed) return;
-    const dead = places.filter((member) => !isLive(member));
+    const dead = replicas.filter((member) => !isLive(member));
     const why = dead.length > 0 ? `dead: ${namesOf(dead)}` : 'no other members have joined';
     throw this.#error(
       `need ${needed} of ${this.#quorum.n} replicas, but found only ${this.#replicas.length} alive (${why})`,
@@ -104,32 +104,32 @@ export class QuorumCall {
 
   /**
    * Sends `request` to all live replicas and returns the results once there are `needed` of them. A replica is retried
-   * until `answerOf` returns a result for its reply. Throws if the deadline passes first.
+   * until `resultOf` returns a result for its reply. Throws if the deadline passes first.
    */
-  async #gather<T>(request: Request, needed: number, answerOf: (reply: Reply) => T | undefined): Promise<T[]> {
+  async #gather<T>(request: Request, needed: number, resultOf: (reply: Reply) => T | undefined): Promise<T[]> {
     const { context, members, requests } = this.#parts;
-    const answers = new Map<Member, T>();
+    const results = new Map<Member, T>();
     const enough = Promise.withResolvers<void>();
-    const ask = async (member: Member): Promise<void> => {
+    const query = async (member: Member): Promise<void> => {
       do {
         const reply = await (member === members.self
           ? this.#parts.handleRequest(request, member.id)
           : requests.request(member, request));
-        const answer = reply === null ? undefined : answerOf(reply);
-        if (answer !== undefined) {
-          if (answers.set(member, answer).size >= needed) enough.resolve();
+        const result = reply === null ? undefined : resultOf(reply);
+        if (result !== undefined) {
+          if (results.set(member, result).size >= needed) enough.resolve();
           return;
         }
         await context.sleep(RETRY_MS);
-      } while (answers.size < needed && this.#leftMs > 0);
+      } while (results.size < needed && this.#leftMs > 0);
     };
-    for (const member of this.#replicas) void ask(member);
+    for (const member of this.#replicas) void query(member);
     await context.withTimeout(this.#leftMs, enough.promise);
-    if (answers.size >= needed) return [...answers.values()];
-    const silent = namesOf(this.#replicas.filter((member) => !answers.has(member)));
+    if (results.size >= needed) return [...results.values()];
+    const silent = namesOf(this.#replicas.filter((member) => !results.has(member)));
     const { n, timeoutMs } = this.#quorum;
     throw this.#error(
-      `need ${needed} of ${n} replicas, but only ${answers.size} replied within ${timeoutMs} ms${silent && ` (no reply from ${silent})`}`,
+      `need ${needed} of ${n} replicas, but only ${results.size} replied within ${timeoutMs} ms${silent && ` (no reply from ${silent})`}`,
     );
   }
 

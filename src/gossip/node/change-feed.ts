@@ -8,7 +8,7 @@ import { type ChangePage, toBase64, type WireChange } from '../../protocol/vine-
 import type { Change } from '../core/ports.ts';
 import { isReserved } from '../vine/keys.ts';
 
-export const DELETIONS_KEPT = 10_000;
+export const DELETIONS_RETAINED = 10_000;
 /** How many superseded log entries are tolerated, beyond one per key, before the log is compacted. */
 const SLACK = 1000;
 
@@ -40,7 +40,7 @@ export class ChangeFeed {
     this.#entries.push(entry);
     this.#byKey.set(change.key, entry);
     if (change.value === null) this.#deletions.set(change.key, entry);
-    if (this.#deletions.size > DELETIONS_KEPT) {
+    if (this.#deletions.size > DELETIONS_RETAINED) {
       const [key, oldest] = this.#deletions.entries().next().value as [string, FeedEntry];
       this.floor = oldest.cursor;
       this.#forget(key);

@@ -19,7 +19,7 @@ interface Poll {
   readonly from: Connection;
   readonly key: string;
   readonly timer: TimerHandle;
-  readonly answer: () => void;
+  readonly reply: () => void;
 }
 
 export class LongPolls {
@@ -35,13 +35,13 @@ export class LongPolls {
   }
 
   /**
-   * Registers a poll. `answer` is called when the key changes or `waitMs` elapses. Returns false if the node or the
+   * Registers a poll. `reply` is called when the key changes or `waitMs` elapses. Returns false if the node or the
    * connection already has too many polls.
    */
-  add(from: Connection, key: string, waitMs: number, answer: () => void): boolean {
+  add(from: Connection, key: string, waitMs: number, reply: () => void): boolean {
     if (!this.#shares.admits(from.userId, 1, POLLS_MAX) || (this.#counts.get(from) ?? 0) >= POLLS_PER_CONNECTION_MAX)
       return false;
-    const poll: Poll = { from, key, answer, timer: this.#timers.after(waitMs, () => this.#wake(poll)) };
+    const poll: Poll = { from, key, reply, timer: this.#timers.after(waitMs, () => this.#wake(poll)) };
     this.#byKey.set(key, (this.#byKey.get(key) ?? new Set<Poll>()).add(poll));
     this.#count(from, 1);
     return true;
@@ -65,9 +65,9 @@ export class LongPolls {
   }
 
   #sendReplies(): void {
-    for (const { from, answer } of this.#woken.splice(0, REPLIES_PER_TURN)) {
+    for (const { from, reply } of this.#woken.splice(0, REPLIES_PER_TURN)) {
       this.#count(from, -1);
-      answer();
+      reply();
     }
     if (this.#woken.length > 0) this.#timers.atTurnEnd(() => this.#sendReplies());
   }

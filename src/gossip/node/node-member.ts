@@ -61,7 +61,7 @@ export class NodeMember implements GossipService {
       secret: secret && normalizeSecret(secret),
       acceptSecret,
       addresses,
-      strangersMax: Math.min(PENDING_HANDSHAKES_MAX, Math.ceil(connectionsFit / 8)),
+      unauthenticatedMax: Math.min(PENDING_HANDSHAKES_MAX, Math.ceil(connectionsFit / 8)),
     };
     const gossip = new Gossip(settings, this.#ports(), combineListeners(this.#map, this.#server));
     this.#gossip = gossip;

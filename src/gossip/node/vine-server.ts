@@ -134,8 +134,8 @@ export class VineServer implements GossipListener {
     const isKnown = call.feed === feed.id;
     const after = isKnown ? cursor : 0;
     const page = key === EVERY_KEY ? pageOfAll(feed, after, from, keysOnly) : pageOfKey(feed, after, key);
-    const isNews = !isKnown || page.hasMore || page.changes.length > 0 || page.floor > after;
-    if (isNews || waitMs === 0) return this.#reply(call, page);
+    const hasChanges = !isKnown || page.hasMore || page.changes.length > 0 || page.floor > after;
+    if (hasChanges || waitMs === 0) return this.#reply(call, page);
     if (!this.#polls.add(from, key, waitMs, () => this.#reply({ from, messageId }, page)))
       throw new KeyvalError(
         'KV_OVERLOADED',
@@ -158,7 +158,7 @@ export class VineServer implements GossipListener {
     this.#countQuorumCalls(call.from, 1);
     void running
       .then(
-        (answer) => this.#reply(call, answer),
+        (result) => this.#reply(call, result),
         (error) => replyWithError(call.from, call.messageId, error),
       )
       .finally(() => this.#countQuorumCalls(call.from, -1));
@@ -169,9 +169,9 @@ export class VineServer implements GossipListener {
     this.#quorumCallsOf.set(from, (this.#quorumCallsOf.get(from) ?? 0) + more);
   }
 
-  #reply({ from, messageId }: Pick<Call, 'from' | 'messageId'>, answer: object): void {
+  #reply({ from, messageId }: Pick<Call, 'from' | 'messageId'>, result: object): void {
     if (from.closed) return;
-    const body = utf8.encode(JSON.stringify({ ...answer, nowMs: Math.floor(this.#context.ports.clock.monotonicMs()) }));
+    const body = utf8.encode(JSON.stringify({ ...result, nowMs: Math.floor(this.#context.ports.clock.monotonicMs()) }));
     from.frames.begin(VIND, messageId);
     from.frames.bytes(body, 0, body.length);
     from.frames.end();

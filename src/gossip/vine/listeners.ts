@@ -60,10 +60,10 @@ export class Listeners {
     this.#backend = backend;
   }
 
-  add(interest: ListenerSpec, isOnce: boolean): void {
-    const listener: Listener = { ...interest, isOnce };
-    if (interest.event === 'data') listener.unwatch = this.#watchData(listener);
-    if (interest.event === 'member') listener.unwatch = this.#watchMembers(listener);
+  add(spec: ListenerSpec, isOnce: boolean): void {
+    const listener: Listener = { ...spec, isOnce };
+    if (spec.event === 'data') listener.unwatch = this.#watchData(listener);
+    if (spec.event === 'member') listener.unwatch = this.#watchMembers(listener);
     this.#all.add(listener);
     addTo(this.#byEvent, listener.event, listener);
     addTo(this.#byKey, listener.key, listener);

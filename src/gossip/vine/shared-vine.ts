@@ -422,14 +422,14 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
     return this.#failure ?? new KeyvalError('KV_CLOSED', 'the vine has ended');
   }
 
-  #mapResult<T, U>(answer: T | Promise<T>, convert: (value: T) => U): Answer<U, IsRemote> {
-    return (answer instanceof Promise ? answer.then(convert) : convert(answer)) as Answer<U, IsRemote>;
+  #mapResult<T, U>(result: T | Promise<T>, convert: (value: T) => U): Answer<U, IsRemote> {
+    return (result instanceof Promise ? result.then(convert) : convert(result)) as Answer<U, IsRemote>;
   }
 
-  #listen(interest: ListenerSpec, isOnce: boolean): this | KeyValues {
-    if (interest.event !== 'error') this.throwIfEnded();
-    if (interest.callback === undefined) return this.#iterators.valuesOf(interest.key as string);
-    this.#listeners.add(interest, isOnce);
+  #listen(spec: ListenerSpec, isOnce: boolean): this | KeyValues {
+    if (spec.event !== 'error') this.throwIfEnded();
+    if (spec.callback === undefined) return this.#iterators.valuesOf(spec.key as string);
+    this.#listeners.add(spec, isOnce);
     return this;
   }
 

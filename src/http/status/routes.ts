@@ -11,7 +11,7 @@ import { partitionsDocument } from '../../node/admin/partitions-document.ts';
 import type { Node } from '../../node/node.ts';
 import type { Call } from '../call.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from '../paging.ts';
-import { answerJson } from '../responses.ts';
+import { sendJson } from '../responses.ts';
 import { statusDocument } from './status-document.ts';
 import { recentSurvey, type SurveyedMember } from './survey.ts';
 
@@ -25,7 +25,7 @@ const REASONS_MAX = 10;
 const FAILED = 'the node has failed and must be restarted; its log has the reason';
 
 export async function getStatus({ exchange, node, clients }: Call): Promise<void> {
-  answerJson(exchange, 200, statusDocument(await recentSurvey(node, clients)));
+  sendJson(exchange, 200, statusDocument(await recentSurvey(node, clients)));
 }
 
 export function getPartitions({ exchange, node, query }: Call): void {
@@ -34,13 +34,13 @@ export function getPartitions({ exchange, node, query }: Call): void {
   const selection = { offset, limit, isUnhealthyOnly: query.flag('unhealthy') };
   if (node.clusterMap === null)
     throw new KeyvalError('KV_NO_QUORUM', 'this node has not joined a cluster yet; GET /status shows why');
-  answerJson(exchange, 200, partitionsDocument(node.clusterMap, node.controlStatus(), selection));
+  sendJson(exchange, 200, partitionsDocument(node.clusterMap, node.controlStatus(), selection));
 }
 
 /** Serves `GET /hot-keys`, the most frequently read keys of the cluster among those that the caller may read. */
 export async function getHotKeys({ exchange, caller, node, clients }: Call): Promise<void> {
   const { members } = await recentSurvey(node, clients);
-  answerJson(exchange, 200, hotKeysDocument(members, caller));
+  sendJson(exchange, 200, hotKeysDocument(members, caller));
 }
 
 /** Omits a key whose exact bytes are unknown, because the caller's permission for it cannot be checked. */
@@ -66,14 +66,14 @@ export function hotKeysDocument(members: readonly SurveyedMember[], caller: User
 /** Serves `GET /whoami`, which tells a caller whether it must log in and which permissions it has. */
 export function whoami({ exchange, caller, node }: Call): void {
   const document: WhoamiDocument = { user: userDocument(caller), acceptsLogins: !node.context.access.isOpen };
-  answerJson(exchange, 200, document);
+  sendJson(exchange, 200, document);
 }
 
 /** Responds to `GET /whoami` without credentials. That request is a question, so its response is not an error. */
-export function answerAnonymous(exchange: HttpExchange, node: Node, { message }: KeyvalError): void {
+export function serveAnonymous(exchange: HttpExchange, node: Node, { message }: KeyvalError): void {
   const document: WhoamiDocument = { user: null, acceptsLogins: !node.context.access.isOpen, reason: message };
   exchange.connection.isLast = true;
-  answerJson(exchange, 200, document);
+  sendJson(exchange, 200, document);
 }
 
 function userDocument(user: User): UserDocument {
@@ -89,16 +89,16 @@ function userDocument(user: User): UserDocument {
 /**
  * Serves the health probes `/livez` and `/readyz`. They need no login, and the connection is closed after the response.
  */
-export function answerProbe(exchange: HttpExchange, path: '/livez' | '/readyz', node: Node): void {
+export function serveProbe(exchange: HttpExchange, path: '/livez' | '/readyz', node: Node): void {
   exchange.connection.isLast = true;
   if (exchange.method !== 'GET' && exchange.method !== 'HEAD') {
     exchange.answerHeaders.push('Allow', 'GET, HEAD');
-    return answerJson(exchange, 405, { error: 'only GET and HEAD are allowed' });
+    return sendJson(exchange, 405, { error: 'only GET and HEAD are allowed' });
   }
   const hasFailed = node.controlStatus().state === 'failed';
   const reasons = hasFailed ? [FAILED] : path === '/livez' ? [] : notReadyReasons(node);
-  if (reasons.length === 0) answerJson(exchange, 200, { status: 'ok' } satisfies StatusJson<'Health'>);
-  else answerJson(exchange, 503, { status: 'no', reasons } satisfies StatusJson<'Health'>);
+  if (reasons.length === 0) sendJson(exchange, 200, { status: 'ok' } satisfies StatusJson<'Health'>);
+  else sendJson(exchange, 503, { status: 'no', reasons } satisfies StatusJson<'Health'>);
 }
 
 /**

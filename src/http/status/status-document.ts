@@ -52,8 +52,8 @@ function healthOf({ control, summary, members }: Survey, warnings: readonly Warn
   const nodesText = `${shareText(up, members.length, 'node')} ${members.length === 1 || up === 1 ? 'is' : 'are'} up`;
   const writesText = `${shareText(writable, total, 'partition')} ${writable === 1 ? 'accepts' : 'accept'} writes`;
   const memoryText = full === 0 ? '' : `: ${counted(full, 'node has', 'nodes have')} reached --max-memory`;
-  const facts = `${nodesText} and ${writesText}${memoryText}.`;
-  if (control.leader === '') return { level, summary: `${facts} A commander is being elected.`, ...unknown };
+  const state = `${nodesText} and ${writesText}${memoryText}.`;
+  if (control.leader === '') return { level, summary: `${state} A commander is being elected.`, ...unknown };
 
   // The cluster map does not include the failures that only this node has noticed so far.
   const unrecorded = members.filter(({ health, state }) => health === 'up' && state !== 'up').length;
@@ -62,7 +62,7 @@ function healthOf({ control, summary, members }: Survey, warnings: readonly Warn
   const tolerance = writable < total ? dataLossText(canLose) : toleranceText(goesOnWithout, canLose, summary, members);
   return {
     level,
-    summary: `${facts} ${toSentence(tolerance)}`,
+    summary: `${state} ${toSentence(tolerance)}`,
     canLoseAndStayAvailable: goesOnWithout,
     canLoseWithoutDataLoss: canLose,
   };

@@ -42,7 +42,7 @@ export interface Survey {
 
 type ClusterMap = NonNullable<Node['clusterMap']>;
 
-interface MapFacts {
+interface MapSummary {
   /** The Raft state from which the facts were derived, besides the map. */
   readonly raft: string;
   readonly summary: ClusterSummary;
@@ -50,7 +50,7 @@ interface MapFacts {
 }
 
 /** Summarizing a map takes time in proportion to partitions times members, so it is done once for each map. */
-const factsOfMaps: WeakMap<ClusterMap, MapFacts> = new WeakMap();
+const mapSummaries: WeakMap<ClusterMap, MapSummary> = new WeakMap();
 
 /** Returns a survey that is in flight or has just finished, and otherwise starts one. */
 export function recentSurvey(node: Node, clients: Clients): Promise<Survey> {
@@ -75,7 +75,7 @@ async function surveyCluster(node: Node, clients: Clients): Promise<Survey> {
   const facts = new Map([...replies, own].map((reply) => [reply.endpoint, reply]));
 
   const control = node.controlStatus();
-  const known = node.clusterMap && factsOfMap(node.clusterMap, control);
+  const known = node.clusterMap && summaryOfMap(node.clusterMap, control);
   const alive = new Set([node.address, ...reachable()]);
   const members = (known?.members ?? []).map((member): SurveyedMember => {
     const isReachable = alive.has(member.address);
@@ -101,12 +101,12 @@ function stateOf(
   return health === 'up' && !isReachable ? 'unreachable' : health;
 }
 
-function factsOfMap(clusterMap: ClusterMap, control: ControlStatus): MapFacts {
+function summaryOfMap(clusterMap: ClusterMap, control: ControlStatus): MapSummary {
   const raft = [control.leader, ...control.voters].join(' ');
-  const cached = factsOfMaps.get(clusterMap);
+  const cached = mapSummaries.get(clusterMap);
   if (cached?.raft === raft) return cached;
   const facts = { raft, summary: clusterSummary(clusterMap, control), members: memberFacts(clusterMap, control) };
-  factsOfMaps.set(clusterMap, facts);
+  mapSummaries.set(clusterMap, facts);
   return facts;
 }
 

@@ -1,5 +1,5 @@
 /** `kv.vine` in a simulated cluster whose nodes fail, freeze and lag. */
-import { DELETIONS_KEPT } from '../../../src/gossip/node/change-feed.ts';
+import { DELETIONS_RETAINED } from '../../../src/gossip/node/change-feed.ts';
 import { gossiping } from '../../gossip/node/support/gossiping-cluster.ts';
 
 gossiping('calls keep their order, and listings go over several pages', {}, async (t, { client: { vine } }) => {
@@ -71,13 +71,13 @@ gossiping(
     await cluster.sleep(500);
     process.pause();
     gossip.set(primary, 'old');
-    for (let count = 1; count <= DELETIONS_KEPT; count += 1) {
+    for (let count = 1; count <= DELETIONS_RETAINED; count += 1) {
       for (const key of ['count', `brief${count}`]) gossip.set(primary, key, count);
       gossip.set(primary, `brief${count}`);
     }
     process.resume();
     await cluster.sleep(2000);
-    t.deepEqual(heard, ['old=0', `count=${DELETIONS_KEPT}`, 'old=undefined']);
+    t.deepEqual(heard, ['old=0', `count=${DELETIONS_RETAINED}`, 'old=undefined']);
   },
 );
 

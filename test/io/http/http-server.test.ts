@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { KeyvalError } from '../../../src/errors.ts';
-import { answerError, statusOf } from '../../../src/http/responses.ts';
+import { sendError, statusOf } from '../../../src/http/responses.ts';
 import { defaultHttpLimits, type HttpLimits } from '../../../src/io/http/http-connections.ts';
 import type { HttpExchange } from '../../../src/io/http/http-exchange.ts';
 import { HttpServer } from '../../../src/io/http/http-server.ts';
@@ -26,7 +26,7 @@ async function echo(t: ExecutionContext, limits: Partial<HttpLimits>) {
       exchange.connection.all.admit(exchange.connection, Number(exchange.header('user') ?? 0));
       exchange.answer(200, await exchange.body(2 ** 25));
     } catch (error) {
-      answerError(exchange, error as KeyvalError);
+      sendError(exchange, error as KeyvalError);
     }
   };
   const webSockets = { rejectionOf: () => null, accept: () => t.fail('no test opens a WebSocket') };

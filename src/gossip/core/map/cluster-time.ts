@@ -58,13 +58,13 @@ export class ClusterTime {
   }
 
   /**
-   * Records the peer's time from the reply to a probe sent at `askedMs`. Moves the local offset to the median of itself
-   * and the last two samples if it is at least 100 ms off.
+   * Records the peer's time from the reply to a probe sent at `requestedMs`. Moves the local offset to the median of
+   * itself and the last two samples if it is at least 100 ms off.
    */
-  sample(timeMs: number, askedMs: number): void {
+  sample(timeMs: number, requestedMs: number): void {
     const { nowMs } = this.#context;
-    if (nowMs - askedMs > ROUND_TRIP_MS_MAX) return;
-    const sampleMs = timeMs - (askedMs + nowMs) / 2;
+    if (nowMs - requestedMs > ROUND_TRIP_MS_MAX) return;
+    const sampleMs = timeMs - (requestedMs + nowMs) / 2;
     const medianMs = [this.#offsetMs, sampleMs, this.#lastSampleMs ?? this.#offsetMs].sort(
       (a, b) => a - b,
     )[1] as number;

@@ -56,8 +56,8 @@ export class GossipMap {
 
   /** Returns a slot's entry as it is sent to peers, with its current tombstone age and list of superseded writes. */
   entryOf(slot: Slot): Entry {
-    const { entry, keptSinceMs } = slot;
-    const ageMs = entry.value === null ? Math.min(DAY_MS, Math.ceil(this.#context.nowMs - keptSinceMs)) : 0;
+    const { entry, retainedSinceMs } = slot;
+    const ageMs = entry.value === null ? Math.min(DAY_MS, Math.ceil(this.#context.nowMs - retainedSinceMs)) : 0;
     return { ...entry, ageMs, beaten: this.#uncovered(slot.beaten) };
   }
 
@@ -172,10 +172,11 @@ export class GossipMap {
     const timeMs = this.#time.nowMs;
     const { oldestGapMs } = this.vector;
     for (const slot of this.#deletions) {
-      const keptMs = nowMs - slot.keptSinceMs;
+      const retainedMs = nowMs - slot.retainedSinceMs;
       // A tombstone with a future timestamp must stay, so that the next write of the key gets a later timestamp.
-      if (keptMs < HOUR_MS || slot.entry.timeMs >= timeMs || this.#uncovered(slot.beaten).length > 0) continue;
-      const mayBeNeeded = keptMs < DAY_MS && (hasUnreachableMembers || oldestGapMs <= slot.keptSinceMs + HOUR_MS);
+      if (retainedMs < HOUR_MS || slot.entry.timeMs >= timeMs || this.#uncovered(slot.beaten).length > 0) continue;
+      const mayBeNeeded =
+        retainedMs < DAY_MS && (hasUnreachableMembers || oldestGapMs <= slot.retainedSinceMs + HOUR_MS);
       if (!mayBeNeeded || this.#slots.size > CROWDED_KEYS) this.#remove(slot);
     }
   }
@@ -220,13 +221,13 @@ export class GossipMap {
   }
 
   /**
-   * Records that the entry in `slot` supersedes `loser`, and also the writes that `loser` had superseded (`keptOut`).
+   * Records that the entry in `slot` supersedes `loser`, and also the writes that `loser` had superseded (`superseded`).
    */
-  #recordSuperseded(slot: Slot, loser: Entry, keptOut: Entry['beaten']): void {
+  #recordSuperseded(slot: Slot, loser: Entry, superseded: Entry['beaten']): void {
     const { value, writer, number } = loser;
     const isValue = value !== null && compareStamps(slot.entry, loser) !== 0;
-    if (isValue) slot.keptSinceMs = this.#context.nowMs;
-    slot.beaten = this.#uncovered([...slot.beaten, ...keptOut, ...(isValue ? [{ writer, number }] : [])]);
+    if (isValue) slot.retainedSinceMs = this.#context.nowMs;
+    slot.beaten = this.#uncovered([...slot.beaten, ...superseded, ...(isValue ? [{ writer, number }] : [])]);
   }
 
   /** Filters a list of superseded writes down to the highest of each writer that the version vector does not cover. */
@@ -239,7 +240,7 @@ export class GossipMap {
 
   #insert(entry: Entry): Slot {
     const hash = entry.value === null ? 0 : hashOf(entry.key, entry.timeMs, entry.counter, entry.writer);
-    const slot: Slot = { entry, hash, keptSinceMs: this.#context.nowMs - entry.ageMs, beaten: entry.beaten };
+    const slot: Slot = { entry, hash, retainedSinceMs: this.#context.nowMs - entry.ageMs, beaten: entry.beaten };
     this.#slots.set(entry.key, slot);
     if (entry.value === null) this.#deletions.add(slot);
     this.#count(slot, 1);

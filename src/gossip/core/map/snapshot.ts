@@ -12,7 +12,7 @@ export interface Slot {
   /** The hash of the entry's key and timestamp, or 0 for a tombstone. */
   readonly hash: number;
   /** The monotonic time at which a tombstone's retention period started. Reset whenever it supersedes another value. */
-  keptSinceMs: number;
+  retainedSinceMs: number;
   /** The superseded writes that the version vector does not cover yet: an up-to-date version of `Entry.beaten`. */
   beaten: Entry['beaten'];
 }

@@ -55,7 +55,7 @@ export class Member {
   /** True if a different process has replied at `reachedAt`, which suggests that this one is gone. */
   isReplaced = false;
   /** The number of probes that the member has acknowledged over TCP since its last UDP datagram arrived. */
-  tcpAnswers = 0;
+  tcpAckCount = 0;
 
   constructor({ id, name, startedMs, addresses }: Pick<MemberRecord, 'id' | 'name' | 'startedMs' | 'addresses'>) {
     this.id = id;

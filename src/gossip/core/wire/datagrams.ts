@@ -32,7 +32,7 @@ const LINKS_MAX = 6 * MEMBERS_MAX;
  * How many idle links are retained per live member. More than one is needed because both sides may have started a
  * handshake, and each sends on the link on which it last received.
  */
-const LINKS_KEPT = 3;
+const LINKS_RETAINED = 3;
 /**
  * How long an idle link is retained. It must outlast the link's cookie, or a replayed datagram could recreate the link.
  */
@@ -118,12 +118,12 @@ export class Datagrams {
   sweep(isLive: (id: number) => boolean): void {
     const { nowMs } = this.#context;
     for (const [id, links] of this.#links) {
-      const count = isLive(id) ? LINKS_KEPT : 0;
+      const count = isLive(id) ? LINKS_RETAINED : 0;
       if (links.length <= count) continue;
-      const kept = links.filter((link, at) => at < count || nowMs - link.lastReceivedMs < LINK_IDLE_MS);
-      this.#linkCount -= links.length - kept.length;
-      if (kept.length === 0) this.#links.delete(id);
-      else this.#links.set(id, kept);
+      const retained = links.filter((link, at) => at < count || nowMs - link.lastReceivedMs < LINK_IDLE_MS);
+      this.#linkCount -= links.length - retained.length;
+      if (retained.length === 0) this.#links.delete(id);
+      else this.#links.set(id, retained);
     }
   }
 

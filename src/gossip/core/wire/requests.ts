@@ -84,9 +84,9 @@ async function replyTo(request: Request, opening: Pipeline['stream'], before: Pi
 }
 
 /** Replies to the requests on a connection, one at a time. Rejects with a `StreamError` when the connection closes. */
-export async function serveRequests(stream: Stream, answer: (request: Request) => Reply): Promise<never> {
+export async function serveRequests(stream: Stream, handle: (request: Request) => Reply): Promise<never> {
   for (;;) {
-    stream.send(REPLY, answer(await stream.receive(REQUEST)));
+    stream.send(REPLY, handle(await stream.receive(REQUEST)));
     await stream.flushed();
   }
 }

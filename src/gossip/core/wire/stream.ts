@@ -64,7 +64,7 @@ export class Stream implements ChannelHandler {
     this.#keys = this.#handshake.keys(challenge, true);
   }
 
-  async answerGreeting(): Promise<void> {
+  async acceptGreeting(): Promise<void> {
     const hello = await this.#greeting(Kind.hello);
     const cookie = randomId(this.#context.ports.random);
     this.#keys = this.#handshake.keys({ ...hello, cookie }, false);

@@ -58,8 +58,8 @@ export class Streams {
   accept(channel: Channel, serve: (stream: Stream, purpose: Purpose) => Promise<unknown>): ChannelHandler {
     const stream = this.#streamOn(channel);
     this.#unauthenticated.add(stream);
-    const { strangersMax = PENDING_HANDSHAKES_MAX } = this.#context.settings;
-    if (this.#unauthenticated.size > strangersMax) this.#unauthenticated.values().next().value?.close();
+    const { unauthenticatedMax = PENDING_HANDSHAKES_MAX } = this.#context.settings;
+    if (this.#unauthenticated.size > unauthenticatedMax) this.#unauthenticated.values().next().value?.close();
     const run = async (): Promise<void> => {
       if (
         this.#context.isStopped ||
@@ -67,7 +67,7 @@ export class Streams {
         !this.#handshake.admitSender(channel.remoteAddress)
       )
         return;
-      await stream.answerGreeting();
+      await stream.acceptGreeting();
       const purpose = await stream.receive(PURPOSE);
       this.#unauthenticated.delete(stream);
       stream.bytesMax = BYTES_MAX[purpose];

@@ -10,7 +10,7 @@ import { MapElection } from './map-election.ts';
 import type { Member, MemberMap } from './member-map.ts';
 
 /** How long a ballot is retained after its deadline and its last update, so that all voters can see the outcome. */
-const KEPT_MS = 60_000;
+const RETAINED_MS = 60_000;
 const SWEEP_MS = 10_000;
 
 interface Ports {
@@ -99,7 +99,7 @@ export class MapElections implements ElectionBackend {
       const ballot = decodeBallot(change);
       const hasVoter = ballot !== null && living.has(ballot.incarnation);
       const isInUse = hasVoter && !ballot.isClosed && [...this.#open].some(({ topic }) => topic === ballot.topic);
-      const isOld = member.nowMs() > Math.max(ballot?.endsMs ?? 0, change.timeMs) + KEPT_MS;
+      const isOld = member.nowMs() > Math.max(ballot?.endsMs ?? 0, change.timeMs) + RETAINED_MS;
       if (isOld && !isInUse && (hasVoter ? ballot.incarnation : cleaner) === self) member.set(change.key, null);
     }
   }

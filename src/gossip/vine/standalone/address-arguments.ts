@@ -86,13 +86,13 @@ export function parseListenArguments(given: readonly unknown[]): {
 }
 
 export function parseJoinArguments(given: readonly unknown[]): ParsedAddresses {
-  const places = parseArguments('join', given);
+  const addresses = parseArguments('join', given);
   // An empty list of hosts is valid and joins nothing, because the first member of a group has no seeds.
-  if (places.hosts.length === 0 && given.some((one) => Array.isArray(one) && one.length === 0))
-    return { ...places, port: undefined };
-  if (places.hosts.length === 0 && places.port === undefined)
+  if (addresses.hosts.length === 0 && given.some((one) => Array.isArray(one) && one.length === 0))
+    return { ...addresses, port: undefined };
+  if (addresses.hosts.length === 0 && addresses.port === undefined)
     throw usage(`join: no address given; expected a port, or ${JOIN_RULE}`);
-  return places;
+  return addresses;
 }
 
 export function joinSourceOf(host: string, port?: number): JoinSource {

@@ -27,10 +27,10 @@ const toStandardError: VineLog = (level, message, fields) => {
   console.error(printable(`keyval/vine ${level}: ${message}${details}`));
 };
 
-function logOf(least: VineLogLevel | 'silent', log: VineLog | undefined, report: (error: unknown) => void): Log {
+function logOf(minLevel: VineLogLevel | 'silent', log: VineLog | undefined, report: (error: unknown) => void): Log {
   return {
     write(level, message, fields) {
-      if (LOG_LEVELS.indexOf(level) < LOG_LEVELS.indexOf(least)) return;
+      if (LOG_LEVELS.indexOf(level) < LOG_LEVELS.indexOf(minLevel)) return;
       // Defer the call, so that the user's logger does not run while the gossip member is updating its state.
       Promise.resolve()
         .then(() => (log ?? toStandardError)(level, message, fields))

@@ -25,7 +25,7 @@ export class OwnMember {
   readonly gossip: Gossip;
   readonly address: Address;
   readonly #port: GossipPort;
-  readonly #finder: SeedResolver;
+  readonly #seeds: SeedResolver;
 
   constructor(settings: VineSettings, port: GossipPort, listener: GossipListener) {
     const { cluster, secret, log } = settings;
@@ -33,7 +33,7 @@ export class OwnMember {
     const name = settings.name ?? defaultName(addresses[0] as string);
     this.address = port.address;
     this.#port = port;
-    this.#finder = new SeedResolver(settings, port.address);
+    this.#seeds = new SeedResolver(settings, port.address);
     const ports = {
       clock: systemClock,
       timers: systemTimers,
@@ -43,7 +43,7 @@ export class OwnMember {
       log,
       transport: port.transport,
       send: port.send,
-      resolve: (source: string) => this.#finder.resolve(source),
+      resolve: (source: string) => this.#seeds.resolve(source),
     };
     this.gossip = new Gossip({ name, cluster, secret, addresses }, ports, listener);
     port.serve(this.gossip);
@@ -66,7 +66,7 @@ export class OwnMember {
 
   async end(): Promise<void> {
     await this.gossip.end();
-    this.#finder.stop();
+    this.#seeds.stop();
     await this.#port.close();
   }
 }

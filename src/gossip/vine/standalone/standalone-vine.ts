@@ -112,8 +112,8 @@ export class StandaloneVine extends SharedVine<false> {
    */
   join(...place: (PlaceArgument | readonly string[])[]): this {
     this.throwIfEnded();
-    const places = parseJoinArguments(place);
-    const sources = places.hosts.map((host) => joinSourceOf(host));
+    const addresses = parseJoinArguments(place);
+    const sources = addresses.hosts.map((host) => joinSourceOf(host));
     const { cluster, secret } = this.#settings;
     // Unrelated groups with the default settings must not merge (V10).
     const isAnonymous = cluster === DEFAULT_CLUSTER && secret === null;
@@ -121,10 +121,10 @@ export class StandaloneVine extends SharedVine<false> {
       throw usage(
         "join('multicast') requires Vine({ cluster }) or Vine({ secret }); otherwise unrelated applications on this network would merge their maps",
       );
-    if (this.#member === null) this.#earlyJoins.push(places);
-    else this.#member.join(places);
+    if (this.#member === null) this.#earlyJoins.push(addresses);
+    else this.#member.join(addresses);
     systemTimers.atTurnEnd(() => this.#listenIfJoining());
-    if (places.callback !== undefined) this.#callAfter(this.#map.ready(), places.callback);
+    if (addresses.callback !== undefined) this.#callAfter(this.#map.ready(), addresses.callback);
     return this;
   }
 
@@ -171,7 +171,7 @@ export class StandaloneVine extends SharedVine<false> {
   async #start(host: string | null, port: number): Promise<void> {
     const member = new OwnMember(this.#settings, await openGossipPort(host, port), this.#map);
     this.#member = member;
-    for (const places of this.#earlyJoins.splice(0)) member.join(places);
+    for (const addresses of this.#earlyJoins.splice(0)) member.join(addresses);
     this.#map.attach(member.gossip);
   }
 
