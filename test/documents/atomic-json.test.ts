@@ -4,7 +4,7 @@ import type { KeyvalError } from '../../src/errors.ts';
 
 const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
 
-test('every kind of operation is parsed, and 64-bit integers stay exact', (t) => {
+test('parseAtomicJson parses every kind of operation, and 64-bit integers stay exact', (t) => {
   const text = `{"operations": [
     {"check": "a", "revision": 18446744073709551615}, {"check": "a", "revision": "0"},
     {"check64": "/w==", "value64": "_-8"}, {"check": "a", "exists": false}, {"get": "é"},
@@ -24,7 +24,7 @@ test('every kind of operation is parsed, and 64-bit integers stay exact', (t) =>
   ]);
 });
 
-test('byte order marks, CRLF and UTF-16 are accepted', (t) => {
+test('parseAtomicJson accepts byte order marks, CRLF and UTF-16', (t) => {
   const text = '\uFEFF[\r\n\t{"get": "é"}\r\n]\r\n';
   for (const input of [text, Buffer.from(text), Buffer.from(text, 'utf16le'), Buffer.from(text, 'utf16le').swap16()])
     t.deepEqual(parseAtomicJson(input), [{ get: Buffer.from('é') }]);
@@ -60,7 +60,7 @@ test('an invalid operation is reported with its index and field', (t) => {
   }
 });
 
-test('an invalid or oversized document is rejected', (t) => {
+test('parseAtomicJson rejects an invalid or oversized document', (t) => {
   const cases: [string | Buffer, string, RegExp][] = [
     [' \n', 'KV_USAGE', /is empty/],
     ['[]', 'KV_USAGE', /at least one operation/],
@@ -76,7 +76,7 @@ test('an invalid or oversized document is rejected', (t) => {
   for (const [input, code, message] of cases) t.throws(() => parseAtomicJson(input), { code, message });
 });
 
-test('a result has decimal strings, and base64 for binary values', (t) => {
+test('atomicResultToJson encodes integers as decimal strings and binary values in base64', (t) => {
   const values = [bytes('a'), bytes(''), null, bytes('\xff')];
   t.deepEqual(atomicResultToJson({ revision: 2n ** 60n, sum: 0n, values }), {
     revision: '1152921504606846976',

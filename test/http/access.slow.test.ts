@@ -1,5 +1,4 @@
-/** Who gets in over HTTP and HTTPS, and what each may do. */
-
+/** Authentication and permissions over HTTP and HTTPS. */
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -31,7 +30,7 @@ async function guarded(t: ExecutionContext, options: NodeOptions = {}) {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText(USERS));
   const { address } = await readyNode(t, { secret: 'swordfish', users, ...options });
-  // One connection for all callers, as behind a proxy.
+  // All callers share one connection, as they do behind a proxy.
   const agent = new Agent({ keepAlive: true, maxSockets: 1 });
   const as = (name: string) => httpOf(address, { agent, auth: `${name}:${PASSWORD}` });
   return { address, users, anna: as('anna'), ben: as('ben'), nobody: as('nobody'), ask: httpOf(address, { agent }) };
@@ -79,40 +78,46 @@ needs('curl').serial(
   },
 );
 
-test.serial('each request needs its own credentials, for as long as they are valid', async (t) => {
-  const { ask, anna, nobody, users } = await guarded(t);
-  for (const path of ['/kv/app/', '/metrics', '/openapi.json']) {
-    t.like(await anna(`GET ${path}`), { status: 200 });
-    t.like(await ask(`GET ${path}`), { status: 401, headers: { connection: 'close' } });
-  }
-  const bearer = (token: string) =>
-    ask('GET /kv/app/', Buffer.alloc(0), { authorization: `Bearer ${Buffer.from(token).toString('latin1')}` });
-  for (const token of ['swordfish', ':swordfish', `anna:${PASSWORD}`]) t.like(await bearer(token), { status: 200 });
-  t.like(await bearer('sardine'), { status: 401 });
-  const undated = (reply: Answer): Answer => ({ ...reply, headers: { ...reply.headers, date: undefined } });
-  t.deepEqual(undated(await bearer('anna:wrong')), undated(await nobody('GET /kv/app/')));
-  t.like(await anna('GET /metrics'), { status: 200 });
-  writeFileSync(users, usersText(USERS.slice(1)));
-  await until(async () => (await anna('GET /metrics')).status === 401);
-});
+test.serial(
+  'every request on a shared connection needs its own credentials, and a removed user gets 401',
+  async (t) => {
+    const { ask, anna, nobody, users } = await guarded(t);
+    for (const path of ['/kv/app/', '/metrics', '/openapi.json']) {
+      t.like(await anna(`GET ${path}`), { status: 200 });
+      t.like(await ask(`GET ${path}`), { status: 401, headers: { connection: 'close' } });
+    }
+    const bearer = (token: string) =>
+      ask('GET /kv/app/', Buffer.alloc(0), { authorization: `Bearer ${Buffer.from(token).toString('latin1')}` });
+    for (const token of ['swordfish', ':swordfish', `anna:${PASSWORD}`]) t.like(await bearer(token), { status: 200 });
+    t.like(await bearer('sardine'), { status: 401 });
+    const undated = (reply: Answer): Answer => ({ ...reply, headers: { ...reply.headers, date: undefined } });
+    t.deepEqual(undated(await bearer('anna:wrong')), undated(await nobody('GET /kv/app/')));
+    t.like(await anna('GET /metrics'), { status: 200 });
+    writeFileSync(users, usersText(USERS.slice(1)));
+    await until(async () => (await anna('GET /metrics')).status === 401);
+  },
+);
 
-test.serial('rights hold on every route, and a session is of no use to another user', async (t) => {
-  const { anna, ben, users } = await guarded(t);
-  for (const line of ['GET /kv/log/1', 'GET /kv/x?local', 'GET /kv/', 'DELETE /kv/?all', 'POST /lock/log/1'])
-    t.like(await anna(line), FORBIDDEN, line);
-  for (const line of ['PUT /kv/app/1', 'POST /kv/app/1', 'DELETE /kv/app/1', 'DELETE /kv/app/'])
-    t.like(await ben(line), FORBIDDEN, line);
-  t.like(
-    await ben('POST /kv', 'key=app/1&value=1', { 'content-type': 'application/x-www-form-urlencoded' }),
-    FORBIDDEN,
-  );
-  t.like(await anna('PUT /kv/log/1', '', { 'fencing-token': '1' }), FORBIDDEN);
-  const path = `/lock/app/1?session=${(await anna('POST /lock/app/1?lease=1m')).json.session}`;
-  for (const method of ['PUT', 'DELETE']) t.like(await ben(`${method} ${path}`), { status: 409 });
-  writeFileSync(users, usersText([{ name: 'anna' }]));
-  await until(async () => (await anna('GET /kv/app/')).status === 403);
-  t.like(await anna(`DELETE ${path}`), { status: 200 });
-});
+test.serial(
+  'every route checks the permissions, and a user cannot renew or release the lock session of another',
+  async (t) => {
+    const { anna, ben, users } = await guarded(t);
+    for (const line of ['GET /kv/log/1', 'GET /kv/x?local', 'GET /kv/', 'DELETE /kv/?all', 'POST /lock/log/1'])
+      t.like(await anna(line), FORBIDDEN, line);
+    for (const line of ['PUT /kv/app/1', 'POST /kv/app/1', 'DELETE /kv/app/1', 'DELETE /kv/app/'])
+      t.like(await ben(line), FORBIDDEN, line);
+    t.like(
+      await ben('POST /kv', 'key=app/1&value=1', { 'content-type': 'application/x-www-form-urlencoded' }),
+      FORBIDDEN,
+    );
+    t.like(await anna('PUT /kv/log/1', '', { 'fencing-token': '1' }), FORBIDDEN);
+    const path = `/lock/app/1?session=${(await anna('POST /lock/app/1?lease=1m')).json.session}`;
+    for (const method of ['PUT', 'DELETE']) t.like(await ben(`${method} ${path}`), { status: 409 });
+    writeFileSync(users, usersText([{ name: 'anna' }]));
+    await until(async () => (await anna('GET /kv/app/')).status === 403);
+    t.like(await anna(`DELETE ${path}`), { status: 200 });
+  },
+);
 
 test.serial('a download ends when its user is removed', async (t) => {
   const { address, anna, users } = await guarded(t);
@@ -124,7 +129,7 @@ test.serial('a download ends when its user is removed', async (t) => {
   await t.throwsAsync(buffer(response), { code: 'ECONNRESET' });
 });
 
-test.serial('refused logins and rights are counted, over HTTP and frames', async (t) => {
+test.serial('the metrics count rejected logins and permission errors, over HTTP and the binary protocol', async (t) => {
   const { address, anna, ask, nobody } = await guarded(t);
   await nobody('GET /kv/app/');
   await anna('GET /kv/other');
@@ -144,7 +149,7 @@ test.serial('refused logins and rights are counted, over HTTP and frames', async
   t.regex((await anna('GET /metrics')).text, /^keyval_logins_refused_total 1$/m, 'no credentials, no login');
 });
 
-test('an open node serves loopback alone, whatever others send; a login is remembered for its connection', async (t) => {
+test('a node without authentication accepts only loopback callers, and caches a login per connection', async (t) => {
   const logins = new Logins({ isOpen: true } as Access);
   const from = (remoteHost: string) =>
     ({
@@ -157,7 +162,7 @@ test('an open node serves loopback alone, whatever others send; a login is remem
   t.deepEqual([logins.known(near), logins.known(from('::1'))], [SUPERUSER, null]);
 });
 
-test('browsers get in only under allowed hosts, from allowed origins', async (t) => {
+test('a request gets 403 unless its host and origin are allowed, but the probes are always served', async (t) => {
   const origin = 'https://app.example';
   const ask = httpOf((await readyNode(t, { httpHosts: ['KV.example'], httpOrigins: [`${origin}/`] })).address);
   for (const headers of [

@@ -50,7 +50,7 @@ async function listAll(ask: Ask, query: string): Promise<string[]> {
   });
 }
 
-test('the pages of a listing with delimiters equal a model, for any bytes and in both directions', async (t) => {
+test('a listing with delimiters returns the same rows as a model, for any bytes and in both directions', async (t) => {
   const { root, client } = await start(t);
   const unit = fc.constantFrom('a', '/', '0', '\0', '\xff');
   const name = fc.oneof(
@@ -84,7 +84,7 @@ test('the pages of a listing with delimiters equal a model, for any bytes and in
   await fc.assert(property, { numRuns: 40 });
 });
 
-test('a page reads a few keys of each folder, and ends early if the reads are slow', async (t) => {
+test('a listing with folders reads only a few keys of each folder, and ends its page early if the reads are slow', async (t) => {
   const keys = Array.from(
     { length: 20_000 },
     (_, index) => `${10 + Math.floor(index / 1000)}/${1000 + (index % 1000)}`,
@@ -108,7 +108,7 @@ test('a page reads a few keys of each folder, and ends early if the reads are sl
   t.like(await folders.read(all, 50, readKeys), { keys: { length: 2 }, hasMore: true });
 });
 
-test('details have the size, revision and TTL, and a value only if it is requested and small', async (t) => {
+test('?details returns the size, revision and TTL, and the value only if it is requested and small', async (t) => {
   const { root, client } = await start(t);
   const large = { key: 'd/large', bytes: 70_000, revision: `${await client.put('d/large', 'x'.repeat(70_000))}` };
   const small = { key: 'd/small', bytes: 2, revision: `${await client.put('d/small', 'é')}` };

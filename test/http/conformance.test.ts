@@ -18,7 +18,7 @@ test('If-Match compares strongly, If-None-Match weakly, and a 304 repeats Cache-
   t.like(unchanged, { status: 304, headers: { etag, 'cache-control': 'no-store' } });
 });
 
-test('replies have a Date, also those to requests that cannot be parsed', async (t) => {
+test('every response has a Date header, even if the request cannot be parsed', async (t) => {
   for (const head of ['GET /kv/absent HTTP/1.0', 'GET /kv/a b c'])
     t.regex(await send(head), /\r\nDate: \w{3}, \d\d \w{3} \d{4} [\d:]{8} GMT\r\n/);
 });

@@ -22,7 +22,7 @@ const OTHER = 'https://other.example';
 const SECRET = 'swordfish';
 const shared = new FileNode();
 
-test('only a browser is redirected from /, and the redirects are relative', async (t) => {
+test('GET / redirects only browsers to the dashboard, and the redirects are relative', async (t) => {
   const ask = httpOf((await startedNode(t, { secret: SECRET })).address);
   t.like(await ask('GET /', '', BROWSER), { status: 302, headers: { location: 'ui/', 'cache-control': 'no-store' } });
   t.like(await ask('GET /ui'), { status: 302, headers: { location: 'ui/' } });
@@ -37,7 +37,7 @@ test('the error for an unknown path lists every route', async (t) => {
   for (const path of routes.keys()) if (!/[?{]/.test(path)) t.true(message.includes(` ${path},`), path);
 });
 
-test('the files need no login, forbid framing and other hosts, and total at most 150 KB compressed', async (t) => {
+test('the dashboard files need no login, forbid framing and other hosts, and total at most 150 KB compressed', async (t) => {
   const ask = httpOf((await startedNode(t, { secret: SECRET })).address);
   let compressedBytes = 0;
   for (const [path, type] of Object.entries(FILES)) {
@@ -55,7 +55,7 @@ test('the files need no login, forbid framing and other hosts, and total at most
   t.deepEqual(linked.sort(), Object.keys(FILES).slice(1).sort());
 });
 
-test('files are revalidated by ETag, and not compressed for a caller that rejects gzip', async (t) => {
+test('dashboard files are revalidated by ETag, and are sent uncompressed to a caller that does not accept gzip', async (t) => {
   const ask = httpOf((await shared.node()).address);
   const { headers, bytes } = await ask('GET /ui/app.js', '', { 'accept-encoding': 'gzip;q=0, identity' });
   const { etag = '' } = headers;
@@ -65,7 +65,7 @@ test('files are revalidated by ETag, and not compressed for a caller that reject
   t.like(await ask('HEAD /ui/app.js'), { status: 200, text: '', headers: { 'content-length': `${bytes.length}` } });
 });
 
-test('other names, methods and hosts are rejected under /ui/', async (t) => {
+test('requests under /ui/ are rejected for an unknown file, an unsupported method or a host that is not allowed', async (t) => {
   const ask = httpOf((await shared.node()).address);
   for (const name of ['missing.js', '../package.json', '%00', 'app.js/', '__proto__'])
     t.like(await ask(`GET /ui/${name}`), { status: 404, json: { code: 'KV_NOT_FOUND' } });
@@ -97,7 +97,7 @@ test('with ui off, /ui/ reports why it is missing, and pages of the same origin 
   await t.throwsAsync(startedNode(t, invalid), { code: 'KV_USAGE', message: /--ui must be on or off/ });
 });
 
-test('/whoami returns the caller and its permissions, and is no error without credentials', async (t) => {
+test('/whoami returns the caller and its permissions, and succeeds without credentials', async (t) => {
   const users = join(folderFor(t), 'users.json');
   const many = Array.from({ length: 1001 }, (_, index) => `p${index}/`);
   const entries = [

@@ -40,7 +40,7 @@ test('a node without a cluster sends an error event to an EventSource, and 503 t
     t.is((await ask(line, '', ACCEPT)).status, 503, line);
 });
 
-test('a permanent error keeps its status for an EventSource', async (t) => {
+test('an EventSource gets an HTTP error status instead of an error event if the error is permanent', async (t) => {
   const { address } = await waitingNode(t, await reservePort(), 'swordfish');
   const ask = httpOf(address, { auth: ':swordfish' });
   t.is((await httpOf(address)('GET /kv/a?watch', '', ACCEPT)).status, 401);

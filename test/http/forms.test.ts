@@ -17,12 +17,12 @@ function parsedValue(body: string, type = TYPE): string {
   return parseForm(type, Buffer.from(body, 'latin1')).value.toString('latin1');
 }
 
-test('a multipart value retains its bytes', (t) => {
+test('parseForm returns the bytes of a multipart value unchanged', (t) => {
   for (const value of ['', '\xef\xbb\xbfv', '\xff\0', '\r\n', 'a\nb\r\n\r\n', 'x--b', '\r\n--'])
     t.is(parsedValue(`${KEY}${part('name="value"', value)}${END}`), value);
 });
 
-test('what FormData encodes is parsed to the same bytes', async (t) => {
+test('parseForm returns the same bytes that FormData encoded', async (t) => {
   const property = fc.asyncProperty(fc.uint8Array(), async (bytes) => {
     const form = new FormData();
     form.set('value', new Blob([bytes]), 'a"; name="key');
@@ -34,7 +34,7 @@ test('what FormData encodes is parsed to the same bytes', async (t) => {
   await fc.assert(property, { seed: 1, numRuns: 30 });
 });
 
-test('the variations that MIME allows are accepted', (t) => {
+test('parseForm accepts the header and boundary variations that MIME allows', (t) => {
   const bodies = [
     `${KEY}${part("name=value; filename=a.txt; filename*=utf-8''a.txt", 'v')}--b--`,
     `${KEY}${part('filename="x\\"; name=key"; NAME="value"', 'v')}${END}`,

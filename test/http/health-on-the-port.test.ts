@@ -1,4 +1,4 @@
-/** `/livez` and `/readyz` on the port of a node, over real sockets and as a process. */
+/** `/livez` and `/readyz` on a node's main port, for embedded nodes and for the `keyval-node` process. */
 import { once } from 'node:events';
 import { connect as dial, type Socket } from 'node:net';
 import test from 'ava';
@@ -13,7 +13,7 @@ async function open(address: string): Promise<Socket> {
   return socket;
 }
 
-/** All that it says until it closes its side. */
+/** Returns everything that the node sends until it closes its side of the connection. */
 async function heard(socket: Socket): Promise<string> {
   const chunks: Buffer[] = [];
   for await (const chunk of socket) chunks.push(chunk as Buffer);
@@ -25,7 +25,7 @@ async function get(address: string, path: string): Promise<{ status: number; doc
   return { status: response.status, document: await response.json() };
 }
 
-test('a node that serves lives and is ready', async (t) => {
+test('a serving node responds to /livez and /readyz with 200, and rejects POST with 405', async (t) => {
   const { address } = await readyNode(t);
   t.deepEqual(await get(address, '/livez'), { status: 200, document: { status: 'ok' } });
   t.deepEqual(await get(address, '/readyz'), { status: 200, document: { status: 'ok' } });
@@ -34,7 +34,7 @@ test('a node that serves lives and is ready', async (t) => {
   t.deepEqual([posted.status, await posted.json()], [405, { error: 'only GET and HEAD are allowed' }]);
 });
 
-test('one that waits for its peers lives and is not ready', async (t) => {
+test('a node that waits for its peers passes /livez and fails /readyz with reasons', async (t) => {
   const [listen, missing] = ['127.0.0.1:26900', '127.0.0.2:26900'];
   await startedNode(t, { peers: [listen, missing], listen, partitions: 4 });
   t.is((await get(listen, '/livez')).status, 200);
@@ -44,7 +44,7 @@ test('one that waits for its peers lives and is not ready', async (t) => {
   t.true((document as { reasons: string[] }).reasons.length > 0);
 });
 
-test('where there is a secret, who does not know it learns that it is not ready, and no more', async (t) => {
+test('on a node with a secret, /readyz reveals no details about why the node is not ready', async (t) => {
   const [listen, missing] = ['127.0.0.1:26901', '127.0.0.2:26901'];
   await startedNode(t, { peers: [listen, missing], listen, partitions: 4, secret: 'swordfish' });
   const { status, document } = await get(listen, '/readyz');
@@ -52,14 +52,14 @@ test('where there is a secret, who does not know it learns that it is not ready,
   t.deepEqual(document, { status: 'no', reasons: ['not ready; `keyval status` shows why'] });
 });
 
-test('a cluster with a secret answers as well: probes have none', async (t) => {
+test('a probe needs no secret and is served even if clients use all allowed connections', async (t) => {
   const { address } = await readyNode(t, { secret: 'swordfish', maxConnections: 1 });
   await using client = await connect(address, { secret: 'swordfish' });
   await client.ping();
   t.is((await get(address, '/readyz')).status, 200, 'and it takes the place of no client');
 });
 
-test('a request in single bytes, and one whose sender half-closes, are answered; then the node closes', async (t) => {
+test('a probe that arrives byte by byte or on a half-closed connection is served, and the node then closes the connection', async (t) => {
   const { address } = await readyNode(t);
   const slow = await open(address);
   slow.setNoDelay(true);
@@ -72,7 +72,7 @@ test('a request in single bytes, and one whose sender half-closes, are answered;
   t.regex(await heard(ended), /^HTTP\/1\.1 200 OK\r\n.*\r\n\r\n$/s);
 });
 
-test('one answer, whatever follows; what is no request is told so', async (t) => {
+test('pipelined probes get only one response, and an invalid request gets 400', async (t) => {
   const { address } = await readyNode(t);
   const eager = await open(address);
   const said = heard(eager);
@@ -85,21 +85,21 @@ test('one answer, whatever follows; what is no request is told so', async (t) =>
   strange.destroy();
 });
 
-test('a request that never ends is closed, with no frame in it', async (t) => {
+test('the node closes a connection whose HTTP request stays incomplete, without sending a FAIL frame', async (t) => {
   const socket = await open((await readyNode(t)).address);
   socket.write('GET /livez HTTP/1.1\r\nHost: ');
   t.notRegex(await heard(socket), /FAIL/);
   socket.destroy();
 });
 
-test('frames still come in by the same port', async (t) => {
+test('the port that serves the probes also serves the binary protocol', async (t) => {
   const { address } = await readyNode(t);
   await using client = await connect(address);
   await client.put('k', 'v');
   t.is(await client.get('k'), 'v');
 });
 
-test('keyval-node answers too', async (t) => {
+test('the keyval-node program serves /readyz', async (t) => {
   const { address } = await servingNode(t);
   t.deepEqual(await get(address, '/readyz'), { status: 200, document: { status: 'ok' } });
 });

@@ -19,7 +19,7 @@ const started = (async () => {
 })();
 const FORM = { 'content-type': 'application/x-www-form-urlencoded' };
 
-test('a value comes back as it was stored, with its revision, and never as HTML', async (t) => {
+test('GET returns a stored value unchanged, with its revision as the ETag, and never as HTML', async (t) => {
   const { ask, client } = await started;
   t.like(await ask('GET /kv/page'), { status: 404, json: { code: 'KV_NOT_FOUND', outcome: 'not-done' } });
   const { json } = await ask('PUT /kv/page', '<script>é', { 'content-type': 'text/html' });
@@ -41,7 +41,7 @@ test('a value comes back as it was stored, with its revision, and never as HTML'
   t.like(await ask('DELETE /kv/page?strict'), { status: 404 });
 });
 
-test('values of every size, announced or chunked', async (t) => {
+test('PUT stores values of all size classes, with Content-Length or chunked encoding', async (t) => {
   const { ask } = await started;
   for (const size of [0, 1024, 1025, 65_536, 65_537, 3_000_000]) {
     for (const headers of [{}, { 'transfer-encoding': 'chunked' }]) {
@@ -52,7 +52,7 @@ test('values of every size, announced or chunked', async (t) => {
   }
 });
 
-test('a key is decoded once, and then taken as it is', async (t) => {
+test('a key in the path is percent-decoded once and is not normalized', async (t) => {
   const { ask, client } = await started;
   const keys = {
     'a//b': 'a//b',
@@ -71,7 +71,7 @@ test('a key is decoded once, and then taken as it is', async (t) => {
   t.like(await ask('PUT /kv/a/'), { status: 405, headers: { allow: 'GET, HEAD, DELETE' } });
 });
 
-test('times to live', async (t) => {
+test('X-TTL and ttlMs set the TTL of a key, which GET reports until the key expires', async (t) => {
   const { ask } = await started;
   await ask('PUT /kv/seconds', 'v', { 'x-ttl': '3600' });
   await ask('POST /kv/ms?ttlMs=3600000', 'v');
@@ -81,7 +81,7 @@ test('times to live', async (t) => {
   await until(async () => (await ask('GET /kv/ms')).status === 404);
 });
 
-test('conditions', async (t) => {
+test('a write fails with 412 if its If-Match or If-None-Match does not hold, and POST with 409 if the key exists', async (t) => {
   const { ask } = await started;
   t.like(await ask('PUT /kv/if', '0', { 'if-match': '*' }), { status: 412 });
   const { etag = '' } = (await ask('PUT /kv/if', '1', { 'if-none-match': '*' })).headers;
@@ -94,7 +94,7 @@ test('conditions', async (t) => {
   t.like(await ask('DELETE /kv/if', '', { 'if-match': '*' }), { json: { deleted: 1 } });
 });
 
-test('forms', async (t) => {
+test('POST /kv creates a key from a URL-encoded or multipart form, and rejects invalid and oversized forms', async (t) => {
   const { ask, address, client } = await started;
   t.like(await ask('POST /kv', 'key=a+form&value=%C3%A9=é', FORM), { status: 201 });
   t.like(await ask('POST /kv', 'key=a+form&value=', FORM), { status: 409 });
@@ -113,7 +113,7 @@ test('forms', async (t) => {
   t.like(await ask('POST /kv', 'x'.repeat(2_000_000), { ...FORM, 'transfer-encoding': 'chunked' }), { status: 413 });
 });
 
-test('a mistake is named, and nothing is stored', async (t) => {
+test('a write with an invalid parameter or header gets an error that names it, and stores nothing', async (t) => {
   const { ask, client } = await started;
   for (const rest of ['?ttl=5', '?ttlMs=0', '?ttlMs=', '?ttlMs=1&ttlMs=2', '%', '%zz', '#x'])
     t.like(await ask(`PUT /kv/wrong${rest}`, 'v'), { status: 400, json: { code: 'KV_USAGE' } }, rest);
@@ -125,7 +125,7 @@ test('a mistake is named, and nothing is stored', async (t) => {
   t.regex((await ask('POST /kv/')).json.message, /a form to/);
 });
 
-test('listings are sorted, and their pages bring every key once', async (t) => {
+test('the pages of a listing return every key once and in order, and DELETE removes only the keys with the prefix', async (t) => {
   const { ask, client } = await started;
   const keys = Array.from({ length: 300 }, (_, index) => `list/${index} +&`).sort();
   await Promise.all([...keys, 'list', 'lists/1'].map((key) => client.put(key, 'v'.repeat(10_000))));
@@ -148,7 +148,7 @@ test('listings are sorted, and their pages bring every key once', async (t) => {
   t.deepEqual((await ask('GET /kv/lists/')).json, ['lists/1']);
 });
 
-test('a listing shows what is no text in base64, and of a large value the size', async (t) => {
+test('a listing encodes binary keys and values in base64, and returns only the size of a large value', async (t) => {
   const { ask } = await started;
   const key = Buffer.from('odd/\xff', 'latin1');
   const key64 = key.toString('base64');
@@ -161,13 +161,13 @@ test('a listing shows what is no text in base64, and of a large value the size',
   ]);
 });
 
-test('values that are too large for a page do not end it', async (t) => {
+test('a listing with values continues past values that are too large to include', async (t) => {
   const { ask } = await started;
   for (const name of 'abcde') await ask(`PUT /kv/blobs/${name}`, Buffer.alloc(1_100_000));
   t.is((await ask('GET /kv/blobs/?values')).json.length, 5);
 });
 
-test('the first keys are those of a full sort', (t) => {
+test('FirstKeys selects the same keys as sorting all of them', (t) => {
   const keys = fc.uniqueArray(fc.uint8Array({ minLength: 1, maxLength: 2 }), { selector: String, size: 'medium' });
   const property = fc.property(keys, fc.integer({ min: 1, max: 9 }), (all, limit) => {
     const found = new FirstKeys(limit, undefined);
@@ -178,7 +178,7 @@ test('the first keys are those of a full sort', (t) => {
   fc.assert(property, { seed: 1 });
 });
 
-test('the root is deleted only with ?all', async (t) => {
+test('DELETE /kv/ deletes all keys only if the request has ?all', async (t) => {
   const ask = httpOf((await readyNode(t)).address);
   await ask('PUT /kv/k', 'v');
   for (const query of ['', '?all=false', '?all=no']) t.like(await ask(`DELETE /kv/${query}`), { status: 400 });
@@ -186,11 +186,11 @@ test('the root is deleted only with ?all', async (t) => {
   t.like(await ask('DELETE /kv/?all'), { json: { deleted: 1 } });
 });
 
-test('?local is served as the first request of a node', async (t) => {
+test('a ?local read works even if it is the first HTTP request to a node', async (t) => {
   t.like(await httpOf((await readyNode(t)).address)('GET /kv/k?local'), { status: 404 });
 });
 
-test('pipelined requests take effect in their order', async (t) => {
+test('pipelined requests take effect in the order in which they were sent', async (t) => {
   const { address } = await started;
   const put = (value: string): string =>
     `PUT /kv/piped HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\n${value}`;
@@ -199,14 +199,14 @@ test('pipelined requests take effect in their order', async (t) => {
   t.regex(await closed, /\noneHTTP.*\ntwo$/s);
 });
 
-test('a node without a cluster: 503, certainly not done', async (t) => {
+test('a node that has not joined a cluster responds with 503 and the outcome not-done', async (t) => {
   const listen = '127.0.0.1:26905';
   await startedNode(t, { listen, peers: [listen, '127.0.0.2:26905'] });
   for (const line of ['PUT /kv/k', 'GET /kv/', 'POST /lock/k'])
     t.like(await httpOf(listen)(line), { status: 503, headers: { 'retry-after': '1' }, json: { outcome: 'not-done' } });
 });
 
-test('the description that is served is the one that all answers are held against; each operation exists', async (t) => {
+test('/openapi.json is the document against which the tests check responses, and each of its operations is served', async (t) => {
   const ask = httpOf((await readyNode(t)).address);
   const { paths, components } = (await ask('GET /openapi.json')).json;
   t.deepEqual([paths, components], [description.paths, description.components]);
@@ -220,7 +220,7 @@ test('the description that is served is the one that all answers are held agains
   t.regex((await ask('GET /metrics')).text, /^# TYPE keyval_/m);
 });
 
-test('S11: what the store lacks is neither read nor listed, not even locally', async (t) => {
+test('S11: a write that has not reached the write-through store is neither read nor listed, even with ?local', async (t) => {
   const folder = folderFor(t);
   const node = await readyNode(t, { store: `sqlite:${folder}/keys.db`, storeMode: 'through', partitions: 1 });
   const ask = httpOf(node.address);

@@ -1,5 +1,4 @@
-/** Large values over HTTP, at the node that keeps them and at one that does not. */
-
+/** Large values over HTTP, through the node that stores them and through a node that does not. */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
@@ -18,7 +17,7 @@ const nodes = await Promise.all(peers.map((listen) => startNode({ ...options, li
 await Promise.all(nodes.map((node) => node.ready()));
 test.after.always(async () => void (await Promise.all(nodes.map((node) => node.close()))));
 
-/** Asks again where it is told to. */
+/** Returns a function that sends a request and retries it while the status is 503. */
 function patient(address: string): Ask {
   return async (...request) => {
     const answers: Answer[] = [];
@@ -27,7 +26,7 @@ function patient(address: string): Ask {
   };
 }
 
-/** The answer, of which only the head is read. */
+/** Starts a download, retrying after 503, and returns the response with its body still unread. */
 async function beginReading(url: string): Promise<IncomingMessage> {
   for (;;) {
     const [response] = await once(get(url), 'response');
@@ -41,7 +40,7 @@ for (const [index, node] of nodes.entries()) {
   const ask = patient(address);
   const at = `node ${index + 1}`;
 
-  test.serial(`${at}: conditions, fences and times to live hold for large values`, async (t) => {
+  test.serial(`${at}: conditions, fencing tokens and TTLs also apply to large values`, async (t) => {
     const path = `/kv/if${index}`;
     const value = VALUE.subarray(0, 1_100_000);
     const { etag = '' } = (await ask(`POST ${path}?ttlMs=3600000`, value)).headers;
@@ -58,10 +57,10 @@ for (const [index, node] of nodes.entries()) {
   });
 
   test.serial(
-    `${at}: readers that stand still hold up nobody, and get the revision that they began with`,
+    `${at}: stalled downloads block no other request, and still get the revision that they started with`,
     async (t) => {
       const { etag } = (await ask('PUT /kv/slow', VALUE)).headers;
-      // More than would fit the budget of bodies that are kept whole.
+      // These downloads would exceed the memory budget if the node buffered their bodies.
       const begun = Array.from({ length: 17 }, () => beginReading(`http://${address}/kv/slow`));
       const readers = await Promise.all(begun);
       for (const { statusCode, headers } of readers) t.deepEqual([statusCode, headers.etag], [200, etag]);
@@ -72,28 +71,31 @@ for (const [index, node] of nodes.entries()) {
     },
   );
 
-  test.serial(`${at}: a body is at the primary before it ends; one that ends badly stores nothing`, async (t) => {
-    await using client = await node.client();
-    const size = 3_000_000;
-    const isUnderWay = async (): Promise<boolean> =>
-      (await client.connections()).some(({ connections }) =>
-        connections.some(({ memoryBytes }) => memoryBytes >= size),
-      );
-    for (const rest of ['', 'more than announced']) {
-      const begin = () =>
-        new RawHttp(
-          address,
-          `PUT /kv/cut HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${size}\r\n\r\n${'x'.repeat(size - 1)}`,
+  test.serial(
+    `${at}: an upload is streamed to the primary, and stores nothing if its body is too short or too long`,
+    async (t) => {
+      await using client = await node.client();
+      const size = 3_000_000;
+      const isUnderWay = async (): Promise<boolean> =>
+        (await client.connections()).some(({ connections }) =>
+          connections.some(({ memoryBytes }) => memoryBytes >= size),
         );
-      let raw = begin();
-      await until(() => {
-        if (raw.heard.startsWith('HTTP/1.1 503 ')) raw = begin();
-        return isUnderWay();
-      });
-      raw.socket.end(rest);
-      t.regex(await raw.closed, /^HTTP\/1.1 (400|503) /);
-      await until(async () => !(await isUnderWay()));
-      t.is((await ask('GET /kv/cut')).status, 404);
-    }
-  });
+      for (const rest of ['', 'more than announced']) {
+        const begin = () =>
+          new RawHttp(
+            address,
+            `PUT /kv/cut HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${size}\r\n\r\n${'x'.repeat(size - 1)}`,
+          );
+        let raw = begin();
+        await until(() => {
+          if (raw.heard.startsWith('HTTP/1.1 503 ')) raw = begin();
+          return isUnderWay();
+        });
+        raw.socket.end(rest);
+        t.regex(await raw.closed, /^HTTP\/1.1 (400|503) /);
+        await until(async () => !(await isUnderWay()));
+        t.is((await ask('GET /kv/cut')).status, 404);
+      }
+    },
+  );
 }

@@ -113,7 +113,7 @@ test.serial('the graph lists cycles first, and listings survive a frozen and a d
   await nodes.node(2).kill();
   t.like(await read(ops, '/locks', ({ matching }) => matching === 42), { truncated: false });
 
-  // Without a majority, no primary can vouch for its locks.
+  // Without a majority, no primary can confirm that its locks are current.
   await nodes.node(1).kill();
   await until(async () => (await ops('GET /locks')).json.silentPartitions === 8);
   t.like((await ops('GET /locks?limit=5')).json, { locks: { length: 0 }, truncated: true });

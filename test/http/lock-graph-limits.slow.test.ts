@@ -5,7 +5,7 @@ import { graphDocument } from '../../src/http/lock-graph.ts';
 import { until } from '../../tools/until.ts';
 import { readyNode } from '../helpers/node.ts';
 
-test('a graph stops reading at its limit and says so, and one long queue does not hide the other locks', async (t) => {
+test('the wait-for graph reports when it reaches its limit, and one long queue does not hide the other locks', async (t) => {
   t.timeout(120_000);
   const node = await readyNode(t);
   const [holder, waiter] = await Promise.all([node.client({ leaseMs: 60_000 }), node.client({ leaseMs: 60_000 })]);

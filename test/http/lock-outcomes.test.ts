@@ -1,4 +1,4 @@
-/** What POST of a lock tells its caller, in virtual time; the test plays the primaries. */
+/** The responses to a lock request over HTTP, in virtual time. The test sends the primaries' replies itself. */
 import test from 'ava';
 import { CLOCK_DRIFT } from '../../src/base/clock-drift.ts';
 import { KeyvalError } from '../../src/errors.ts';
@@ -14,7 +14,7 @@ import { A, ATTACHMENT, B, ClientWorld } from '../client/support/world.ts';
 
 const WAIT_MS = 13_000;
 
-/** A request that stands in line at A. */
+/** Starts a lock request and returns once it is queued at node A. */
 async function inLine() {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] });
   const { dispatcher } = world.client;
@@ -49,7 +49,7 @@ async function inLine() {
   return { world, node, request, told, grant, stop };
 }
 
-test('L4: waitedMs ends when the first renewal was sent, also by a clock that is slow', async (t) => {
+test('L4: waitedMs counts until the first renewal was sent, and is reduced by the maximum clock drift', async (t) => {
   const { world, node, told, grant } = await inLine();
   await world.pass(12_000);
   await grant();
@@ -64,7 +64,7 @@ for (const [fate, status] of [
   ['unanswered', 504],
 ] as const) {
   for (const what of ['a grant that cannot be renewed', 'a wait at a node that stops']) {
-    test(`R24: ${what} is ${status} when the end of its session is ${fate}`, async (t) => {
+    test(`R24: ${what} gets status ${status} if the request to close its session is ${fate}`, async (t) => {
       const { world, node, told, grant, stop } = await inLine();
       await world.pass(100);
       if (what.includes('grant')) {
@@ -84,7 +84,7 @@ for (const [passedMs, leftMs] of [
   [9000, 4000],
   [WAIT_MS + 500, 1],
 ] as const) {
-  test(`L5: a new primary is told what is left of a wait: ${leftMs} ms`, async (t) => {
+  test(`L5: after a failover, a queued lock request is resent with the remaining wait of ${leftMs} ms`, async (t) => {
     const { world, request } = await inLine();
     t.is(request.body.readUIntBE(WRITE_SPAN, 6), WAIT_MS);
     await world.pass(passedMs);

@@ -1,5 +1,4 @@
-/** Locks over HTTP, and what differs from node to node. Ports 26906 and 26907. */
-
+/** Locks over HTTP, on one node and across the nodes of a cluster. Uses the ports 26906 and 26907. */
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import type { NodeOptions } from '../../src/index.ts';
@@ -27,7 +26,7 @@ async function three(t: ExecutionContext, port: number, options: NodeOptions = {
   return { nodes, asks: peers.map((address) => httpOf(address)) as [Ask, Ask, Ask] };
 }
 
-test.serial('a lock keeps all others out, and its token guards writes until it is released', async (t) => {
+test.serial('a held lock excludes other callers, and its token fences writes until it is released', async (t) => {
   const { ask, client } = await lone(t);
   const { token, session } = (await ask('POST /lock/job?lease=1m')).json;
   const fence = { 'fencing-token': token };
@@ -44,54 +43,63 @@ test.serial('a lock keeps all others out, and its token guards writes until it i
   t.true(BigInt((await ask('POST /lock/job')).json.token) > BigInt(token));
 });
 
-test.serial('L3: only the caller renews a lease; a wait may be longer than it', async (t) => {
-  const { ask, inLine } = await lone(t);
-  const { session } = (await ask('POST /lock/job?lease=3s')).json;
-  const next = ask('POST /lock/job?lease=3s&wait=50s');
-  await inLine(1);
-  for (let renewal = 0; renewal < 20; renewal += 1) {
-    await delay(200);
-    t.like(await ask(`PUT /lock/job?session=${session}`), { status: 200 });
-  }
-  t.like(await next, { status: 200 });
-  t.like(await ask(`PUT /lock/job?session=${session}`), NOT_HELD);
-});
+test.serial(
+  'L3: a lease expires once its caller stops renewing it, and a request may wait longer than its own lease',
+  async (t) => {
+    const { ask, inLine } = await lone(t);
+    const { session } = (await ask('POST /lock/job?lease=3s')).json;
+    const next = ask('POST /lock/job?lease=3s&wait=50s');
+    await inLine(1);
+    for (let renewal = 0; renewal < 20; renewal += 1) {
+      await delay(200);
+      t.like(await ask(`PUT /lock/job?session=${session}`), { status: 200 });
+    }
+    t.like(await next, { status: 200 });
+    t.like(await ask(`PUT /lock/job?session=${session}`), NOT_HELD);
+  },
+);
 
-test.serial('L5: a waiter that hangs up leaves the line; a node that stops tells its waiters', async (t) => {
-  const { ask, node, inLine } = await lone(t);
-  await ask('POST /lock/job?lease=1m');
-  const { socket } = new RawHttp(node.address, 'POST /lock/job?wait=1h&lease=1m HTTP/1.1\r\nHost: localhost\r\n\r\n');
-  await inLine(1);
-  socket.destroy();
-  await inLine(0);
-  const waiting = ask('POST /lock/job?wait=1h');
-  await inLine(1);
-  await node.close();
-  t.like(await waiting, { status: 503, json: { code: 'KV_STOPPING' } });
-});
+test.serial(
+  'L5: a waiter that disconnects leaves the queue, and a stopping node fails its waiters with KV_STOPPING',
+  async (t) => {
+    const { ask, node, inLine } = await lone(t);
+    await ask('POST /lock/job?lease=1m');
+    const { socket } = new RawHttp(node.address, 'POST /lock/job?wait=1h&lease=1m HTTP/1.1\r\nHost: localhost\r\n\r\n');
+    await inLine(1);
+    socket.destroy();
+    await inLine(0);
+    const waiting = ask('POST /lock/job?wait=1h');
+    await inLine(1);
+    await node.close();
+    t.like(await waiting, { status: 503, json: { code: 'KV_STOPPING' } });
+  },
+);
 
-test.serial('L14: a lock that was broken is not renewed', async (t) => {
+test.serial('L14: renewing a broken lock fails with KV_NOT_HELD', async (t) => {
   const { ask, admin } = await lone(t);
   const { session } = (await ask('POST /lock/job?lease=1m')).json;
   await admin.breakLock('job');
   t.like(await ask(`PUT /lock/job?session=${session}`), NOT_HELD);
 });
 
-test.serial('a session that was changed, or is that of another key, releases nothing', async (t) => {
-  const { ask } = await lone(t);
-  const { session } = (await ask('POST /lock/job?lease=1m')).json;
-  for (let at = 0; at < session.length; at += 3) {
-    const changed = [...session].with(at, session[at] === '0' ? '1' : '0').join('');
-    t.like(await ask(`DELETE /lock/job?session=${changed}`), NOT_HELD);
-  }
-  t.like(await ask(`DELETE /lock/{job}2?session=${session}`), NOT_HELD);
-  for (const line of ['DELETE /lock/job', 'POST /lock/job?lease=5', 'POST /lock/job?wait=-1'])
-    t.like(await ask(line), { status: 400 });
-  t.like(await ask('POST /lock/job', 'lease=1m'), { status: 400 });
-  t.like(await ask('POST /lock/job'), BUSY);
-});
+test.serial(
+  'a release with a modified session or the session of another key fails and leaves the lock held',
+  async (t) => {
+    const { ask } = await lone(t);
+    const { session } = (await ask('POST /lock/job?lease=1m')).json;
+    for (let at = 0; at < session.length; at += 3) {
+      const changed = [...session].with(at, session[at] === '0' ? '1' : '0').join('');
+      t.like(await ask(`DELETE /lock/job?session=${changed}`), NOT_HELD);
+    }
+    t.like(await ask(`DELETE /lock/{job}2?session=${session}`), NOT_HELD);
+    for (const line of ['DELETE /lock/job', 'POST /lock/job?lease=5', 'POST /lock/job?wait=-1'])
+      t.like(await ask(line), { status: 400 });
+    t.like(await ask('POST /lock/job', 'lease=1m'), { status: 400 });
+    t.like(await ask('POST /lock/job'), BUSY);
+  },
+);
 
-test.serial('more locks than one connection may bring sessions', async (t) => {
+test.serial('a node grants more locks over HTTP than the session limit of one connection', async (t) => {
   const { ask } = await lone(t);
   const { session } = (await ask('POST /lock/job?lease=1m')).json;
   for (let index = 0; index < 1010; index += 1) t.is((await ask(`POST /lock/${index}`)).status, 200);
@@ -100,7 +108,7 @@ test.serial('more locks than one connection may bring sessions', async (t) => {
 
 for (const first of [0, 1, 2]) {
   test.serial(
-    `a lock and its line outlive node ${first + 1}, which gave it; any other renews and releases it`,
+    `a lock and its queue survive when node ${first + 1}, which served the request, stops, and other nodes renew and release it`,
     async (t) => {
       const { nodes, asks } = await three(t, 26_906);
       const [one, two, other] = [...asks, ...asks].slice(first) as typeof asks;
@@ -115,16 +123,19 @@ for (const first of [0, 1, 2]) {
   );
 }
 
-test.serial('R13: every node serves every key; with ?local only its own copies, and tells their age', async (t) => {
-  const { asks } = await three(t, 26_907, { replicas: 2 });
-  await asks[0]('PUT /kv/k', 'v');
-  const everywhere = (line: string) => Promise.all(asks.map((ask) => ask(line)));
-  for (const { text } of await everywhere('GET /kv/k')) t.is(text, 'v');
-  await until(async () => (await everywhere('GET /kv/k?local')).filter(({ text }) => text === 'v').length === 2);
-  for (const ask of asks) {
-    const { status, headers, json } = await ask('GET /kv/k?local');
-    if (status === 200) t.regex(`${headers['x-age-ms']}`, /^(\d+|unknown)$/);
-    else t.regex(json.message, /has no replica/);
-    t.deepEqual((await ask('GET /kv/?local')).json, status === 200 ? ['k'] : []);
-  }
-});
+test.serial(
+  'R13: every node serves every key, but ?local reads only its own replicas and reports their age',
+  async (t) => {
+    const { asks } = await three(t, 26_907, { replicas: 2 });
+    await asks[0]('PUT /kv/k', 'v');
+    const everywhere = (line: string) => Promise.all(asks.map((ask) => ask(line)));
+    for (const { text } of await everywhere('GET /kv/k')) t.is(text, 'v');
+    await until(async () => (await everywhere('GET /kv/k?local')).filter(({ text }) => text === 'v').length === 2);
+    for (const ask of asks) {
+      const { status, headers, json } = await ask('GET /kv/k?local');
+      if (status === 200) t.regex(`${headers['x-age-ms']}`, /^(\d+|unknown)$/);
+      else t.regex(json.message, /has no replica/);
+      t.deepEqual((await ask('GET /kv/?local')).json, status === 200 ? ['k'] : []);
+    }
+  },
+);

@@ -12,7 +12,7 @@ const FORM = { 'content-type': 'application/x-www-form-urlencoded' };
 const encode = (key: string): string => percentEncoded(Buffer.from(key));
 const nextOf = ({ headers }: Answer): string | undefined => /<(.*)>/.exec(`${headers.link}`)?.[1];
 
-test('the parameter key names keys that a path cannot, and Location leads to them', async (t) => {
+test('the parameter key addresses keys that a path cannot express, and the Location header points to them', async (t) => {
   const { ask, client } = await started;
   for (const key of ['.', '..', 'a/', '/a', 'a//b', 'a/../b', 'a/.', 'nul\0/', 'a b+&=?#%/']) {
     const target = `/kv?key=${encode(key)}`;
@@ -28,7 +28,7 @@ test('the parameter key names keys that a path cannot, and Location leads to the
   t.like(long, { status: 201, headers: { location: undefined } });
 });
 
-test('a lock is the same whether the path or the query names it', async (t) => {
+test('a key in the path and the same key in the query address the same lock', async (t) => {
   const { ask } = await started;
   const session = { 'lock-session': (await ask('POST /lock?key=job//&wait=20s')).json.session };
   t.is((await ask('POST /lock/job//')).status, 409);
@@ -36,7 +36,7 @@ test('a lock is the same whether the path or the query names it', async (t) => {
   t.deepEqual((await ask('DELETE /lock?key=job//', '', session)).json, { released: true });
 });
 
-test('a request with an empty, repeated or conflicting name deletes nothing', async (t) => {
+test('a DELETE with an empty, repeated or conflicting key or prefix is rejected and deletes nothing', async (t) => {
   const { ask, client } = await started;
   await client.put('safe/1', 'v');
   const queries = ['key=', 'key', 'prefix=', 'key=safe/1&key=b', 'key=safe/1&prefix=safe/', 'prefix=safe/&key=x'];

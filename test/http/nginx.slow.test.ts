@@ -169,7 +169,7 @@ test('the node applies its rules for Host and Origin to the headers of the origi
   t.is((await ask('GET /kv/k', '', { host: 'kv.example.com', origin: 'https://other.example' })).status, 403);
 });
 
-test('keys in the query survive a proxy that rewrites paths, and an explicit node loses no prefix', async (t) => {
+test('keys in the query survive a proxy that rewrites paths, and with httpPrefixDelete explicit no prefix is deleted by accident', async (t) => {
   const { address } = await readyNode(t, { httpPrefixDelete: 'explicit' });
   const rewriting = 'location /keyval/ { proxy_pass http://keyval/; }\nlocation / {';
   const proxy = await startNginx(t, { upstreams: [address], edits: [['location / {', rewriting]] });

@@ -1,4 +1,4 @@
-/** Real callers whose address is not of loopback, in a network namespace of their own. */
+/** Callers with a non-loopback address. The test runs in its own network namespace. */
 import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -22,16 +22,23 @@ const OTHERS = [
   'GET /openapi.json',
 ];
 
-needs('ip', 'user-namespaces')('without a user nothing but the probes answers off loopback', async (t) => {
-  const users = join(folderFor(t), 'users.json');
-  writeFileSync(users, usersText([{ name: 'anna', read: [''], write: [''], lock: [''] }]));
-  const program = [process.execPath, join(import.meta.dirname, 'support/off-loopback.ts')];
-  const { stdout } = await promisify(execFile)('unshare', [...INSIDE, ...program, HOST, users, ...PROBES, ...OTHERS], {
-    env: { ...process.env, PATH: PATH_WITH_SBIN },
-  });
-  const [served, refused] = [200, 401].map((status) => [...PROBES.map(() => 200), ...OTHERS.map(() => status)]);
-  t.deepEqual(JSON.parse(stdout), {
-    open: { stranger: refused, user: refused, loopback: served },
-    guarded: { stranger: refused, user: served, loopback: refused },
-  });
-});
+needs('ip', 'user-namespaces')(
+  'an unauthenticated caller from a non-loopback address gets 401 on every route except the probes',
+  async (t) => {
+    const users = join(folderFor(t), 'users.json');
+    writeFileSync(users, usersText([{ name: 'anna', read: [''], write: [''], lock: [''] }]));
+    const program = [process.execPath, join(import.meta.dirname, 'support/off-loopback.ts')];
+    const { stdout } = await promisify(execFile)(
+      'unshare',
+      [...INSIDE, ...program, HOST, users, ...PROBES, ...OTHERS],
+      {
+        env: { ...process.env, PATH: PATH_WITH_SBIN },
+      },
+    );
+    const [served, refused] = [200, 401].map((status) => [...PROBES.map(() => 200), ...OTHERS.map(() => status)]);
+    t.deepEqual(JSON.parse(stdout), {
+      open: { stranger: refused, user: refused, loopback: served },
+      guarded: { stranger: refused, user: served, loopback: refused },
+    });
+  },
+);

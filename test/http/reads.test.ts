@@ -1,4 +1,4 @@
-/** What a node that is not primary asks for, and takes from its own copy; the test plays the primary. */
+/** Reads of large values through a node that is not the primary. The test sends the primary's replies itself. */
 import test from 'ava';
 import type { Call } from '../../src/http/call.ts';
 import { storedValue } from '../../src/http/entries.ts';
@@ -33,7 +33,7 @@ for (const [method, headers, omit, status] of [
   });
 }
 
-test('a copy gives its large value only for the revision that it has', (t) => {
+test('storedValue returns a large value from the local replica only if the revision matches', (t) => {
   const { node } = new ScriptedNode({ partitions: 1 });
   const value = new Uint8Array(2 ** 20);
   node.context.replicas[0]?.state.keys.putLarge(key, 0, key.length, value, 1, 2, 0);

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { SharedReads } from '../../src/http/shared-reads.ts';
 
-test('a result is shared until it expires or is cleared, and an error is not shared', async (t) => {
+test('SharedReads shares a result until it expires or is cleared, and does not share an error', async (t) => {
   const expiries: (() => void)[] = [];
   const reads = new SharedReads({ after: (_, run) => ({ cancel: () => undefined, index: expiries.push(run) }) });
   let count = 0;

@@ -105,7 +105,7 @@ const CASES: readonly (readonly [level: string, codes: string, Changes])[] = [
 ];
 
 for (const [level, codes, changes] of CASES)
-  test(`the cluster is ${level} with the warnings [${codes}]`, (t) => {
+  test(`the status reports the level ${level} for a cluster with the warnings [${codes}]`, (t) => {
     const status = statusOf(changes);
     t.deepEqual([status.health.level, status.warnings.map(({ code }) => code).join(' ')], [level, codes]);
     t.true(fits(status, description.components.schemas.Status));
@@ -163,7 +163,7 @@ test('a node that restarts alone counts as up, and waits for a majority to rejoi
   ]);
 });
 
-test('hot keys and the keys that the store rejects are not revealed', (t) => {
+test('the status reveals neither hot keys nor the keys that the store rejects', (t) => {
   const hot = [{ key: 'payroll/hot', role: 'primary', readsPerSecond: 1, nodes: 0, clients: 0 }] as const;
   const status = statusOf({ facts: { hot, store: { ...STORE, refusedRows: 1, refusedKeys: ['payroll/row'] } } });
   t.is(status.warnings[0]?.code, 'store-rejects-rows');

@@ -9,7 +9,7 @@ import { PASSWORD, usersText } from '../helpers/users.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json; charset=utf-8' };
 
-test('HTTP and node.vine share values and their types, apart from the keys of /kv', async (t) => {
+test('/vine and node.vine see the same values and types, which are separate from the keys of /kv', async (t) => {
   const { address, vine } = await readyNode(t);
   const ask = httpOf(address);
   t.like(await ask('PUT /vine/text', 'é'), { status: 200, json: { accepted: true } });
@@ -35,7 +35,7 @@ test('HTTP and node.vine share values and their types, apart from the keys of /k
   t.is((await ask('GET /vine/k')).status, 404);
 });
 
-test('listings are sorted and paged by count and by size', async (t) => {
+test('listings of /vine are sorted, and their pages are limited by count and by size', async (t) => {
   const { address, vine } = await readyNode(t);
   const ask = httpOf(address);
   const keys = Array.from({ length: 20 }, (_, index) => `p/${index + 10}`);
@@ -50,7 +50,7 @@ test('listings are sorted and paged by count and by size', async (t) => {
   t.deepEqual((await ask('GET /vine/?after=p/29&values')).json, [{ key: 'q', value: '{"a":1}', type: 'json' }]);
 });
 
-test('what the gossiped map cannot honour is rejected, and nothing is stored', async (t) => {
+test('/vine rejects requests that the gossiped map does not support, and stores nothing', async (t) => {
   const { address, vine } = await readyNode(t);
   const ask = httpOf(address);
   for (const name of ['If-Match', 'If-None-Match', 'X-TTL', 'Fencing-Token'])
@@ -82,7 +82,7 @@ test('permissions apply to the gossiped map, to keys in the query and to forms t
   t.is((await anna('POST /kv?overwrite', 'key=ro/k&value=v', form)).status, 403);
 });
 
-test('a node with gossip off, or without a cluster, reports that', async (t) => {
+test('/vine returns an error that explains it if gossip is off or the node has not joined a cluster', async (t) => {
   const off = httpOf((await readyNode(t, { gossip: 'off' })).address);
   const listen = '127.0.0.3:26905';
   await startedNode(t, { listen, peers: [listen, '127.0.0.4:26905'] });

@@ -24,7 +24,7 @@ async function setUp(t: ExecutionContext, options: NodeOptions = {}) {
   return { node, watch, ask: httpOf(node.address) };
 }
 
-test('a stream has the existing keys and then the changes, in every form of the URL', async (t) => {
+test('a watch streams the existing keys and then the changes, for every form of the URL', async (t) => {
   const { ask, watch } = await setUp(t);
   const { revision } = (await ask('PUT /kv/a/1', 'one\r\n\r\ndata: two')).json;
   const paths = ['/kv/a/?watch', '/kv/a/1?watch=true', '/kv?watch&key=a/1', '/kv?prefix=a&watch', '/kv/?watch&values'];
@@ -69,7 +69,7 @@ test('an invalid watch gets an ordinary error, and HEAD gets only the headers', 
   t.like(await ask('HEAD /kv/a?watch'), { status: 200, headers: { 'content-type': 'text/event-stream' } });
 });
 
-test('above 256 partitions, a reconnect resets unless the watch covers one partition', async (t) => {
+test('with more than 256 partitions, a reconnected watch starts with a reset unless it covers only one partition', async (t) => {
   const { watch } = await setUp(t, { partitions: 512 });
   for (const [path, names] of Object.entries({ '/kv/a/': ['reset', 'synced'], '/kv/a': ['synced'] })) {
     const { lastId } = await watch(`${path}?watch`);
@@ -135,7 +135,7 @@ test('a stream over TLS ends with an error event when the node stops', async (t)
   t.true(reader.response.complete);
 });
 
-needs('nginx')('events pass through nginx one by one', async (t) => {
+needs('nginx')('nginx forwards each server-sent event without buffering', async (t) => {
   const { node, ask } = await setUp(t);
   const proxy = await startNginx(t, { upstreams: [node.address] });
   const reader = await (await EventReader.open(t, `http://${proxy.address}/kv/a?watch`)).synced();

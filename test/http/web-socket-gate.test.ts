@@ -1,4 +1,4 @@
-/** Which upgrade requests a node allows. */
+/** The checks that a node applies to WebSocket upgrade requests. */
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { get } from 'node:http';
@@ -48,7 +48,7 @@ test('--tls require allows only wss://', async (t) => {
   t.is(await logIn(`wss://${address}/`, { ca: readFileSync(certificates.options.tlsCa) }), 'WLCM');
 });
 
-test('a request that offers another upgrade is served as HTTP', async (t) => {
+test('a request to upgrade to a protocol other than WebSocket is served as plain HTTP', async (t) => {
   const node = await readyNode(t);
   await using kv = await node.client();
   await kv.put('k', 'v');

@@ -1,4 +1,4 @@
-/** JSON with places: the same documents as JSON.parse, and every mistake at its line and column. */
+/** `JsonDocument` accepts the same documents as `JSON.parse`, and reports the line and column of each error. */
 import test from 'ava';
 import { JsonDocument, JsonSyntaxError } from '../../src/json/json-text.ts';
 import fc from '../helpers/fast-check.ts';
@@ -13,7 +13,7 @@ function mistake(text: string): string {
   }
 }
 
-test('every document has the value that JSON.parse gives it', (t) => {
+test('JsonDocument parses any valid document to the same value as JSON.parse', (t) => {
   fc.assert(
     fc.property(fc.json(), fc.constantFrom(0, 1, 2), (text, indent) => {
       const pretty = JSON.stringify(JSON.parse(text), null, indent);
@@ -22,12 +22,12 @@ test('every document has the value that JSON.parse gives it', (t) => {
   );
 });
 
-/** A valid document with one character replaced, removed or added. */
+/** Generates valid documents in which one character was then replaced or removed. */
 const damaged = fc
   .tuple(fc.json({ maxDepth: 2 }), fc.nat(), fc.constantFrom('', '"', '\\', ',', '}', ']', '0', 'x', '\n', '-', '.'))
   .map(([text, at, sign]) => `${text.slice(0, at % text.length)}${sign}${text.slice((at % text.length) + 1)}`);
 
-test('damaged documents are refused where JSON.parse refuses them', (t) => {
+test('JsonDocument rejects a damaged document exactly when JSON.parse does, except for duplicate properties', (t) => {
   fc.assert(
     fc.property(damaged, (text) => {
       let accepted = true;
@@ -66,12 +66,12 @@ const cases: readonly (readonly [string, string])[] = [
   ['['.repeat(1000), '1:66: nested more than 64 levels deep'],
 ];
 for (const [text, expected] of cases) {
-  test(`${JSON.stringify(text.slice(0, 30))}: ${expected}`, (t) => {
+  test(`parsing ${JSON.stringify(text.slice(0, 30))} fails at ${expected}`, (t) => {
     t.is(mistake(text), expected);
   });
 }
 
-test('where each part stands', (t) => {
+test('positionOf returns the line and column of the value at a path, or of its nearest existing parent', (t) => {
   const document = new JsonDocument('\n{"a": 1,\n  "b": [true, {"c": "x"}]}');
   const places = ([[], ['a'], ['b'], ['b', 1], ['b', 1, 'c']] as const).map((path) => document.positionOf(path));
   t.deepEqual(
@@ -87,7 +87,7 @@ test('where each part stands', (t) => {
   t.deepEqual(document.positionOf(['b', 9, 'c']), { line: 3, column: 8 }, 'of what is not there: the nearest that is');
 });
 
-test('a member named __proto__ is one like any other', (t) => {
+test('a property named __proto__ is parsed as an ordinary property', (t) => {
   const { value } = new JsonDocument('{"__proto__": 1}');
   t.deepEqual(Object.keys(value as object), ['__proto__']);
 });

@@ -40,7 +40,7 @@ function samplesOf(...polls: [atMs: number, ...nodes: NodeDocument[]][]): readon
     .samples;
 }
 
-test('rates and percentiles come from the differences of all nodes, each on its own clock', (t) => {
+test('the charts compute rates and percentiles from the counter differences of all nodes, each by its own clock', (t) => {
   const samples = samplesOf(
     [0, node('a', 1000, 500, [900, 0, 0]), node('b', 7000, 0)],
     [1000, node('a', 2000, 600, [925, 0, 0]), node('b', 9000, 100, [0, 50, 25])],
@@ -49,7 +49,7 @@ test('rates and percentiles come from the differences of all nodes, each on its 
   t.like(samples[1], { reads: 150, latencyP50: 15, latencyP99: 20 });
 });
 
-test('a node that disappears or restarts causes no spike, and its locks do not look released', (t) => {
+test('a node that disappears or restarts causes no spike in the charts, and its locks do not look released', (t) => {
   const samples = samplesOf(
     [0, node('a', 0, 0), node('b', 0, 9000)],
     [1000, node('a', 1000, 10), { ...node('b', 0, 0), report: null }],
@@ -66,7 +66,7 @@ test('a node that disappears or restarts causes no spike, and its locks do not l
   );
 });
 
-test('a repeated reply adds nothing, a pause leaves a gap, and old samples are dropped', (t) => {
+test('the chart history ignores a repeated reply, leaves a gap for a pause and drops old samples', (t) => {
   const at = (ms: number): [number, NodeDocument] => [ms, node('a', ms, ms)];
   t.is(samplesOf(at(0), [300, node('a', 0, 0)]).length, 1);
   t.deepEqual(
@@ -76,7 +76,7 @@ test('a repeated reply adds nothing, a pause leaves a gap, and old samples are d
   t.is(samplesOf(at(0), at(HISTORY_MS + 1)).length, 1);
 });
 
-test('a failover marks only the nodes whose role changed, and the marks outlast later loads', (t) => {
+test('after a failover, the partition map highlights only the nodes whose role changed, also after later reloads', (t) => {
   const common = {
     partition: 7,
     state: 'ok',

@@ -48,7 +48,7 @@ async function checkLayout({ t, page }: Scene): Promise<void> {
   t.false(await scrollsSideways(page));
 }
 
-needs('chromium')('users browse, create, edit and delete keys', async (t) => {
+needs('chromium')('users can browse, create, edit and delete keys in the dashboard', async (t) => {
   const { url, nodes, connect } = await dashboardCluster(t, PORT, '--hot-copy', '5s');
   const client = await connect();
   const ask = httpOf(nodes.endpoints[0] as string, { auth: `:${SECRET}` });

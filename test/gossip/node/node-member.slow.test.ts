@@ -1,10 +1,10 @@
-/** Gossip follows the cluster map, and never the other way round. */
+/** A node's gossip member follows the cluster map, and never influences it. */
 import test from 'ava';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { cores, layerOf } from '../../../tools/architecture/layers.ts';
 import { gossiping } from './support/gossiping-cluster.ts';
 
-test('V1: no layer that decides may import gossip', (t) => {
+test('V1: the layer table forbids node/ and the cores to import gossip', (t) => {
   for (const folder of ['node', ...cores]) {
     const layer = layerOf(`${folder}/any.ts`);
     t.notRegex([layer?.may, layer?.mayTypes].join(), /gossip|vine/);
@@ -12,7 +12,7 @@ test('V1: no layer that decides may import gossip', (t) => {
 });
 
 gossiping(
-  'V1: a primary that gossip takes for dead keeps its partition and its locks',
+  'V1: a primary that gossip considers dead retains its partition and its locks',
   {},
   async (t, cluster, gossip) => {
     const lock = await cluster.client.lock('k');
@@ -25,29 +25,37 @@ gossiping(
   },
 );
 
-gossiping('only nodes that speak version 4 are joined and asked', { isUpgraded: true }, async (t, cluster, gossip) => {
-  const [first, second] = cluster.seats as [Seat, Seat];
-  await t.throwsAsync(cluster.client.vine.get('k'), { code: 'KV_VERSION', message: /does not support gossip/ });
-  await cluster.roll(null, [first, second]);
-  t.deepEqual([...gossip.at(first).member.joined], [second.address]);
-  await cluster.client.vine.set('k', 1, { n: 2, w: 2 });
-  t.deepEqual([gossip.get(first, 'k'), gossip.get(second, 'k')], [1, 1]);
-});
-
-gossiping('a new node gets the map, and a removed one is not sought', {}, async (t, cluster, gossip) => {
-  const [first] = cluster.seats as [Seat];
-  gossip.set(first, 'k', 1);
-  const added = cluster.sim.addSeat('');
-  await cluster.until(() => gossip.get(added, 'k') === 1 && gossip.at(first).member.joined.size === 3);
-  cluster.sim.removeSeat(added);
-  await cluster.sleep(5000);
-  await cluster.client.admin().removeMember(added.address);
-  await cluster.until(() => gossip.at(first).member.joined.size === 2);
-  t.false(gossip.at(first).member.joined.has(added.address));
-});
+gossiping(
+  'during an upgrade, members join and clients use only the nodes that support protocol version 4',
+  { isUpgraded: true },
+  async (t, cluster, gossip) => {
+    const [first, second] = cluster.seats as [Seat, Seat];
+    await t.throwsAsync(cluster.client.vine.get('k'), { code: 'KV_VERSION', message: /does not support gossip/ });
+    await cluster.roll(null, [first, second]);
+    t.deepEqual([...gossip.at(first).member.joined], [second.address]);
+    await cluster.client.vine.set('k', 1, { n: 2, w: 2 });
+    t.deepEqual([gossip.get(first, 'k'), gossip.get(second, 'k')], [1, 1]);
+  },
+);
 
 gossiping(
-  'V10: a forced recovery begins another gossip with the same values',
+  'a new node receives the gossiped map, and the others stop contacting it after its removal',
+  {},
+  async (t, cluster, gossip) => {
+    const [first] = cluster.seats as [Seat];
+    gossip.set(first, 'k', 1);
+    const added = cluster.sim.addSeat('');
+    await cluster.until(() => gossip.get(added, 'k') === 1 && gossip.at(first).member.joined.size === 3);
+    cluster.sim.removeSeat(added);
+    await cluster.sleep(5000);
+    await cluster.client.admin().removeMember(added.address);
+    await cluster.until(() => gossip.at(first).member.joined.size === 2);
+    t.false(gossip.at(first).member.joined.has(added.address));
+  },
+);
+
+gossiping(
+  'V10: a forced recovery starts a separate gossip group that retains the existing values',
   { isObserved: false },
   async (t, cluster, gossip) => {
     const { primary, backups } = cluster;

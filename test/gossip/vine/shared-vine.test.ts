@@ -1,11 +1,11 @@
-/** Values, listeners and loops, on one member. */
+/** The values, listeners and async iterators of a vine with one member. */
 import { type EventEmitter, once } from 'node:events';
 import test from 'ava';
 import { decodeValue } from '../../../src/gossip/vine/values.ts';
 import fc from '../../helpers/fast-check.ts';
 import { idle, listening, settled } from './support/vines.ts';
 
-test('values come back as they went in, and as copies', async (t) => {
+test('get returns a copy of the value that was set, with the same type', async (t) => {
   const vine = await listening(t);
   for (const value of [
     '',
@@ -26,12 +26,12 @@ test('values come back as they went in, and as copies', async (t) => {
   t.deepEqual(vine.get('k'), Uint8Array.of(1));
 });
 
-test('whatever bytes another member has written are some value', (t) => {
+test('decodeValue returns a value for any bytes that another member may have written', (t) => {
   for (const bytes of fc.sample(fc.uint8Array({ max: 4 }), { seed: 1, numRuns: 50 }))
     t.not(decodeValue(bytes), undefined);
 });
 
-test('bad keys, values and events are refused', async (t) => {
+test('a vine rejects invalid keys, values and event names', async (t) => {
   const vine = idle(t);
   const circle: unknown[] = [];
   circle.push(circle);
@@ -56,7 +56,7 @@ test('bad keys, values and events are refused', async (t) => {
   t.deepEqual(vine.keys(), []);
 });
 
-test('V18: what a vine takes before it listens fits afterwards', async (t) => {
+test('V18: all writes that a vine accepts before it listens fit into the map afterwards', async (t) => {
   const vine = idle(t);
   const value = new Uint8Array(64 * 1024);
   let count = 0;
@@ -67,7 +67,7 @@ test('V18: what a vine takes before it listens fits afterwards', async (t) => {
   t.is((await vine.listen('127.0.0.1').ready()).keys().length, count);
 });
 
-test('V19: the present value comes in a later turn, then newer ones, and no equal one twice', async (t) => {
+test('V19: a data listener gets the current value asynchronously, then newer values, and never the same value twice in a row', async (t) => {
   const vine = await listening(t, { name: 'a' });
   const heard: unknown[] = [];
   const all: string[] = [];
@@ -90,7 +90,7 @@ test('V19: the present value comes in a later turn, then newer ones, and no equa
   t.deepEqual(all, ['k=1 a', 'other=1 a', 'k=3 a', 'k=undefined a', 'k=3 a']);
 });
 
-test('V19: a slow loop gets only the newest value, and ends with the vine', async (t) => {
+test('V19: a slow iterator gets only the newest value, and finishes when the vine ends', async (t) => {
   const vine = await listening(t);
   const values = vine.on('data', 'k')[Symbol.asyncIterator]();
   for (const value of [1, 2, 3]) {
@@ -108,7 +108,7 @@ test('V19: a slow loop gets only the newest value, and ends with the vine', asyn
   t.throws(() => vine.get('k'), { code: 'KV_CLOSED' });
 });
 
-test('once hears once, off also stops what is on its way', async (t) => {
+test('a once listener is called once, and off also cancels pending notifications', async (t) => {
   const vine = await listening(t);
   const heard: unknown[] = [];
   const hear = (value: unknown): number => heard.push(value);
@@ -123,7 +123,7 @@ test('once hears once, off also stops what is on its way', async (t) => {
   t.deepEqual(heard, ['a', 2]);
 });
 
-test('a listener or a log that throws becomes an error event and stops nobody', async (t) => {
+test('an error thrown by a listener or logger becomes an error event and does not affect other listeners', async (t) => {
   const heard: unknown[] = [];
   const fail = (message: string) => (): never => {
     throw new Error(message);
@@ -141,7 +141,7 @@ test('a listener or a log that throws becomes an error event and stops nobody', 
   t.deepEqual(heard, ['log', 'thrown', 'rejected', 1, 'thrown', 'rejected', 2]);
 });
 
-test('V23: a vote needs its election and is final; a late one is ignored', async (t) => {
+test('V23: vote throws without an election or with a changed value, and is ignored after the election has ended', async (t) => {
   const vine = await listening(t);
   t.throws(() => vine.vote('t', 1), { message: /no election 't'/ });
   vine

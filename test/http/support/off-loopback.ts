@@ -1,4 +1,7 @@
-/** Runs in a network namespace that has the address given. Prints the statuses with which nodes there answer HTTP. */
+/**
+ * Runs in a network namespace that owns the given address. Starts nodes there, and prints the HTTP status of each
+ * request.
+ */
 import { type NodeOptions, startNode } from '../../../src/index.ts';
 import { httpOf } from '../../helpers/http.ts';
 import { PASSWORD } from '../../helpers/users.ts';

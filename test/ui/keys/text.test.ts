@@ -10,7 +10,7 @@ import fc from '../../helpers/fast-check.ts';
 const chunk = fc.constantFrom('\r', '\n', '\r\n', '\\', 'n', 'x41', '\0', '\x85', '\xc2\x85', '\xef\xbb\xbf', '\xff');
 const bytes = fc.array(chunk, { maxLength: 6 }).map((chunks) => new Uint8Array(Buffer.from(chunks.join(''), 'latin1')));
 
-test('any key survives an input field', (t) => {
+test('any key is unchanged after it is escaped for an input field and read back', (t) => {
   fc.assert(
     fc.property(bytes.map(bytesToText), (key) => {
       t.notRegex(escapeText(key), /[\p{Cc}\p{Cs}]/u);
@@ -44,7 +44,7 @@ test('each escape sequence in a field is explained once', (t) => {
   ]);
 });
 
-test('any value survives a textarea, which holds no carriage returns', (t) => {
+test('any value is unchanged after a round trip through a textarea, which cannot hold carriage returns', (t) => {
   fc.assert(
     fc.property(bytes, (value) => {
       const draft = textDraft(value) ?? hexDraft(value);

@@ -3,7 +3,7 @@ import test from 'ava';
 import { BOX_HEIGHT, BOX_WIDTH, layOut, type Point } from '../../../src/ui/locks/graph-layout.ts';
 import fc from '../../helpers/fast-check.ts';
 
-test('a cycle forms one row, and other waiters are placed below it, to the left of their lock', (t) => {
+test('the layout puts a cycle in one row, and other waiters below it, to the left of their lock', (t) => {
   const { boxes } = layOut(
     ['ax', 'xb', 'by', 'ya', 'cy'].map(([from = '', to = '']) => ({ from, to })),
     1200,

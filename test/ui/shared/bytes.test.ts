@@ -16,7 +16,7 @@ const keys = fc
   )
   .map((parts) => Buffer.concat(parts));
 
-test('any bytes survive the conversion to text and back, also from key64', (t) => {
+test('any bytes are unchanged after the conversion to text and back, also if they arrive as key64', (t) => {
   fc.assert(
     fc.property(keys, (bytes) => {
       t.deepEqual(Buffer.from(textToBytes(bytesToText(bytes))), bytes);

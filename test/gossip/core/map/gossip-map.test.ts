@@ -1,4 +1,6 @@
-/** Replicas of the map without a network: the test decides which write reaches whom, and when hours pass. */
+/**
+ * Replicas of the gossiped map without a network. Each test controls the clock and which replica receives which write.
+ */
 import test from 'ava';
 import { Prng } from '../../../../src/base/prng.ts';
 import { GossipContext } from '../../../../src/gossip/core/context.ts';
@@ -31,7 +33,7 @@ function replicas() {
   return { all, a: all[0], b: all[1], c: all[2], pass };
 }
 
-/** One direction of an exchange; other things may happen at each `yield`. */
+/** Runs one direction of a state sync. The test can interleave other steps at each `yield`. */
 function* transfer(from: GossipMap, to: GossipMap): Generator<void> {
   const sent = from.snapshot();
   for (const slot of sent.unseenBy(to.vector.progress())) {
@@ -50,7 +52,7 @@ function reconcile(maps: readonly GossipMap[]): void {
   for (const from of [...maps, ...maps]) for (const to of maps) if (from !== to) Array.from(transfer(from, to));
 }
 
-test('V5, V14, V15: whatever is lost, repeated or broken off, replicas end equal, with every last value and no deleted one', (t) => {
+test('V5, V14, V15: despite lost or repeated writes and aborted syncs, the replicas converge on the latest values and no deleted one', (t) => {
   const kinds = fc.constantFrom('set', 'set', 'delete', 'news', 'news', 'begin', 'step', 'step', 'step', 'days');
   const steps = fc.array(fc.tuple(kinds, fc.nat(2), fc.nat(99)), { maxLength: 80, size: 'max' });
   const holds = fc.property(steps, (script) => {
@@ -83,7 +85,7 @@ test('V5, V14, V15: whatever is lost, repeated or broken off, replicas end equal
   t.notThrows(() => fc.assert(holds, { seed: 15, numRuns: 1000 }));
 });
 
-test('V15: a deletion goes after an hour, also at a member that was handed it late', (t) => {
+test('V15: a tombstone is dropped an hour after the deletion, even by a member that received it late', (t) => {
   const { a, b, pass } = replicas();
   a.write('k', VALUE);
   a.write('k', null);
@@ -94,7 +96,7 @@ test('V15: a deletion goes after an hour, also at a member that was handed it la
   t.deepEqual([a.get('k'), b.get('k'), a.bytes, b.bytes], [null, null, 0, 0]);
 });
 
-test('V15: a gap keeps deletions for a day, and that of a value beyond it until it is closed', (t) => {
+test('V15: a replica that has missed a write retains tombstones for a day, and that of a later value until it has caught up', (t) => {
   const { a, b, pass } = replicas();
   const missed = a.write('k', VALUE);
   b.applyRemote(a.write('k', VALUE));
@@ -110,7 +112,7 @@ test('V15: a gap keeps deletions for a day, and that of a value beyond it until 
   t.deepEqual([a.get('k'), b.get('k')], [null, null]);
 });
 
-test('V15: a newcomer is told which value beyond a gap a deletion keeps out', (t) => {
+test('V15: a new member learns from a tombstone which value it deleted, and ignores that value when it arrives late', (t) => {
   const { a, b, c, pass } = replicas();
   a.write('k', VALUE);
   const second = a.write('k', VALUE);
@@ -121,7 +123,7 @@ test('V15: a newcomer is told which value beyond a gap a deletion keeps out', (t
   t.is(c.applyRemote(second), 'old');
 });
 
-test('V15: while members are missing, a deletion waits a day for their older writes', (t) => {
+test('V15: while members are unreachable, a tombstone is retained for a day to override their older writes', (t) => {
   const { a, b, pass } = replicas();
   const older = b.write('k', VALUE);
   pass(60_000);
@@ -133,7 +135,7 @@ test('V15: while members are missing, a deletion waits a day for their older wri
   t.is(a.get('other'), null);
 });
 
-test('V15: a key that was stamped a year ahead and deleted can be written again', (t) => {
+test('V15: a deleted key whose timestamp was a year ahead can be written again', (t) => {
   const { a, b, pass } = replicas();
   b.write('k', VALUE);
   b.shiftStamps(8760 * HOUR_MS);
@@ -145,7 +147,7 @@ test('V15: a key that was stamped a year ahead and deleted can be written again'
   t.deepEqual([a.get('k'), b.get('k')], [again, again]);
 });
 
-test('V15: of writers without entries the oldest are forgotten, and no writer with one', (t) => {
+test('V15: the version vector drops the oldest writers that have no entries, and never a writer that has one', (t) => {
   const { a, b } = replicas();
   const entry = { ...b.write('k', VALUE), timeMs: 0 };
   a.applyRemote(entry);
@@ -156,7 +158,7 @@ test('V15: of writers without entries the oldest are forgotten, and no writer wi
   );
 });
 
-test('V14: a member that hears of a number which it never gave goes on as a new writer', (t) => {
+test('V14: a member takes a new writer ID when a peer reports a sequence number that the member never used', (t) => {
   const { a } = replicas();
   const { writer } = a.write('k', VALUE);
   a.mergeVector([{ writer, upTo: 1, lastMs: 0 }]);
@@ -165,7 +167,7 @@ test('V14: a member that hears of a number which it never gave goes on as a new 
   t.not(a.write('k', VALUE).writer, writer);
 });
 
-test('V12: a stamp rises above the last one, also when its counter is full', (t) => {
+test('V12: stampAbove returns a later timestamp even if the counter is at its maximum', (t) => {
   for (const counter of [0, 0xffff]) {
     const last = { timeMs: 100, counter, writer: 9 };
     const next = stampAbove(last, 5, 1);
@@ -173,7 +175,7 @@ test('V12: a stamp rises above the last one, also when its counter is full', (t)
   }
 });
 
-test('V18: keys are measured in bytes, and must survive UTF-8', (t) => {
+test('V18: checkWrite rejects a key that is empty, exceeds 512 bytes or is not well-formed Unicode', (t) => {
   t.notThrows(() => checkWrite('é'.repeat(256), VALUE));
   for (const key of ['', 'é'.repeat(257), 'half \ud83d'])
     t.throws(() => checkWrite(key, VALUE), { code: 'KV_BAD_KEY' });

@@ -7,7 +7,7 @@ const STRANGER = '10.9.9.9:8000';
 for (const secret of [null, 'a secret']) {
   const how = secret === null ? 'without a secret' : 'with a secret';
 
-  test(`V2: values of every size around the limit spread in datagrams of at most 1,200 bytes, ${how}`, async (t) => {
+  test(`V2: values with sizes near the datagram limit are gossiped in datagrams of at most 1,200 bytes, ${how}`, async (t) => {
     const { sim, a, b } = await scene(3, { secret });
     const sent = tapped(sim);
     for (let size = 1080; size < 1210; size += 1) a.set(`k${size}`, 'v'.repeat(size));
@@ -18,7 +18,7 @@ for (const secret of [null, 'a secret']) {
     t.is(b.gossip.size.keys, 138);
   });
 
-  test(`V3: garbage is counted, logged once and never answered, ${how}`, async (t) => {
+  test(`V3: a member counts invalid datagrams, logs them once and never replies to them, ${how}`, async (t) => {
     const { sim, a, told } = await scene(3, { secret });
     const sent = tapped(sim);
     const random = sim.world.random('garbage');
@@ -34,7 +34,7 @@ for (const secret of [null, 'a secret']) {
     t.deepEqual(told(/./), []);
   });
 
-  test(`V3: under a forged address a member's datagrams earn only greetings of 64 bytes, ${how}`, async (t) => {
+  test(`V3: datagrams with a forged sender address get only 64-byte handshake replies, ${how}`, async (t) => {
     const { sim, a } = await scene(1, { secret });
     const sent: Datagram[] = [];
     sim.network.block((_, to, protocol) => to === a.host && protocol === 'udp');
@@ -42,7 +42,7 @@ for (const secret of [null, 'a secret']) {
       sent.push(datagram);
       if (datagram.to !== a.address) return;
       sim.network.deliver({ ...datagram, from: STRANGER }, 1);
-      if (datagram.bytes[1] === 1) sim.network.deliver(datagram, 1); // the true sender gets its cookie
+      if (datagram.bytes[1] === 1) sim.network.deliver(datagram, 1); // The real sender must get its cookie too.
     };
     sim.start();
     await sim.run(5000);
@@ -50,7 +50,7 @@ for (const secret of [null, 'a secret']) {
     t.deepEqual(new Set(sent.filter(({ to }) => to === STRANGER).map(({ bytes }) => bytes.length)), new Set([64]));
   });
 
-  test(`V5: duplicated, reordered and replayed datagrams tell no change twice, ${how}`, async (t) => {
+  test(`V5: duplicated, reordered and replayed datagrams never report a change twice, ${how}`, async (t) => {
     const { sim, all, a, told } = await scene(4, {
       secret,
       duplicates: 0.5,
@@ -70,7 +70,7 @@ for (const secret of [null, 'a secret']) {
     t.deepEqual(valuesOf(all, 'k'), ['49']);
   });
 
-  test(`V4: a datagram shows its value only without a secret: ${how}`, async (t) => {
+  test(`V4: a datagram contains the value ${secret === null ? 'in plain text' : 'encrypted'}, ${how}`, async (t) => {
     const { sim, a } = await scene(2, { secret });
     const sent = tapped(sim);
     a.set('k', 'confidential');
@@ -78,7 +78,7 @@ for (const secret of [null, 'a secret']) {
     t.is(carrying(sent, 'confidential').length > 0, secret === null);
   });
 
-  test(`V4: a public address is heard only with a secret: ${how}`, async (t) => {
+  test(`V4: a member with a public address is ${secret === null ? 'ignored' : 'admitted'} by a group ${how}`, async (t) => {
     const { sim, a } = await scene(2, { secret });
     const outside = sim.start({ host: '203.0.113.7' });
     await sim.run(5000);
@@ -87,7 +87,7 @@ for (const secret of [null, 'a secret']) {
   });
 }
 
-test('V4: replayed datagrams are dropped, also minutes later and by a restarted member', async (t) => {
+test('V4: a member drops replayed datagrams, even minutes later and after a restart', async (t) => {
   const { sim, a } = await scene(1, { secret: 'a secret' });
   const sent = tapped(sim);
   const b = sim.start();
@@ -122,7 +122,7 @@ test('V5: a suspicion that arrives after its refutation changes nothing', async 
 });
 
 for (const other of [{ cluster: 'theirs' }, { secret: 'another secret' }, { secret: null }]) {
-  test(`V10: a cluster with ${JSON.stringify(other)} neither joins nor is answered`, async (t) => {
+  test(`V10: members with the different setting ${JSON.stringify(other)} cannot join the group and get no replies`, async (t) => {
     const { sim, a } = await scene(2, { secret: 'a secret' });
     const first = sim.start(other);
     const second = sim.start({ ...other, join: [first.address] });

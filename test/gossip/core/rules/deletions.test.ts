@@ -1,7 +1,7 @@
 import test from 'ava';
 import { carrying, DAY, HOUR, logOf, MINUTE, scene, sleep, tapped, valuesOf, YEAR } from './scene.ts';
 
-test('V14: news that waited in a socket for hours does not bring back what was deleted', async (t) => {
+test('V14: a datagram that is delayed for hours does not restore a deleted key', async (t) => {
   const { sim, all, a, b, told } = await scene(3);
   const sent = tapped(sim);
   const heal = sim.cutOneWay([a], [b]);
@@ -18,7 +18,7 @@ test('V14: news that waited in a socket for hours does not bring back what was d
   t.deepEqual(valuesOf(all, 'k'), [undefined]);
 });
 
-test('V14: a number that news has skipped is not taken for seen', async (t) => {
+test('V14: a member that receives a later write of a writer still syncs the earlier write that it missed', async (t) => {
   const { sim, all, a, b } = await scene(3);
   const heal = sim.cut([b]);
   a.set('skipped', '1');
@@ -31,7 +31,7 @@ test('V14: a number that news has skipped is not taken for seen', async (t) => {
   t.deepEqual(valuesOf(all, 'skipped'), ['1']);
 });
 
-test('V14: a member that is restored from a snapshot goes on as a new writer', async (t) => {
+test('V14: a member that is restored from a process snapshot continues with a new writer ID', async (t) => {
   const { sim, a, b } = await scene(3);
   b.set('before', '1');
   await sim.converge();
@@ -44,7 +44,7 @@ test('V14: a member that is restored from a snapshot goes on as a new writer', a
   t.regex(logOf(restored), /new writer/);
 });
 
-test('V15: a half that is cut off for over an hour comes back with its own changes', async (t) => {
+test('V15: after a network partition of over an hour, the writes and deletions of both sides are merged', async (t) => {
   const { sim, a, c, d } = await scene(4);
   const keys = ['deleted here', 'deleted there', 'here', 'there', 'both', 'untouched'];
   for (const key of keys) a.set(key, 'old');
@@ -63,7 +63,7 @@ test('V15: a half that is cut off for over an hour comes back with its own chang
   );
 });
 
-test('V15: a member that was away for days brings back nothing deleted, even to members that never saw the deletion', async (t) => {
+test('V15: a member that returns after days restores no deleted key, even on members that never saw the deletion', async (t) => {
   const { sim, a, b, c, told } = await scene(3);
   a.set('theirs', 'doomed');
   c.set('its own', 'doomed');
@@ -88,7 +88,7 @@ test('V15: a member that was away for days brings back nothing deleted, even to 
   t.is(told(/m3: .* = null/).length, 2);
 });
 
-test('V15: while a member is missing, a deletion of hours ago beats an older write that it has never met', async (t) => {
+test('V15: a deletion overrides an older write that an unreachable member delivers 23 hours later', async (t) => {
   const { sim, all, a, c } = await scene(3);
   const heal = sim.cut([c]);
   c.set('k', 'older');
@@ -101,7 +101,7 @@ test('V15: while a member is missing, a deletion of hours ago beats an older wri
   t.deepEqual(valuesOf(all, 'k'), [undefined]);
 });
 
-test('V15: a deletion is kept for days, also by newcomers, while the value that it beat lies beyond a gap', async (t) => {
+test('V15: members, including new ones, retain a tombstone for days while they lack an earlier write of the writer of the deleted value', async (t) => {
   const { sim, a, b, c } = await scene(3);
   c.set('k', 'never news');
   c.set('k', 'doomed');
@@ -119,7 +119,7 @@ test('V15: a deletion is kept for days, also by newcomers, while the value that 
   t.deepEqual(valuesOf([b, heir], 'k'), [undefined]);
 });
 
-test('V15: a key that was stamped a year ahead, and deleted days ago, can be written again', async (t) => {
+test('V15: a key whose timestamp was a year ahead can be written again days after its deletion', async (t) => {
   const { sim, all, a, c } = await scene(4);
   const ahead = sim.start({ join: [], clockOffsetMs: YEAR });
   const witness = sim.start({ join: [ahead.address], clockOffsetMs: YEAR });
@@ -141,7 +141,7 @@ test('V15: a key that was stamped a year ahead, and deleted days ago, can be wri
   t.deepEqual(valuesOf(all, 'k'), ['new']);
 });
 
-test('V15: exchanges that break off lose nothing', async (t) => {
+test('V15: a new member receives all keys even if its state syncs are interrupted', async (t) => {
   const { sim, a } = await scene(1);
   for (let key = 0; key < 40; key += 1) a.gossip.set(`k${key}`, new Uint8Array(30_000));
   const b = sim.start();

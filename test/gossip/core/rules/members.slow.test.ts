@@ -2,7 +2,7 @@ import test from 'ava';
 import { falseAlarms } from '../../../../tools/simulate/gossip/measures.ts';
 import { DAY, HOUR, logOf, MINUTE, scene, sleep, valuesOf } from './scene.ts';
 
-test('V6: a successor does not answer for its predecessor, which is dead without suspicion', async (t) => {
+test('V6: when a member restarts at the same address, its previous incarnation is declared dead without a suspicion', async (t) => {
   const { sim, a, b, told } = await scene(4);
   const successor = sim.restart(b);
   await sim.converge(3500);
@@ -19,7 +19,7 @@ for (const count of [2, 4]) {
   });
 }
 
-test('V6: of the addresses of a member, others use the one at which it answers', async (t) => {
+test('V6: if a member advertises several addresses, its peers use the one at which it replies', async (t) => {
   const { sim, a, b, told } = await scene(3);
   const added = sim.start({ host: '10.1.0.1', addresses: ['172.17.0.1:8000', b.address, '10.1.0.1:8000'] });
   await sim.run(30_000);
@@ -29,7 +29,7 @@ test('V6: of the addresses of a member, others use the one at which it answers',
   t.deepEqual(told(/suspected|dead/), []);
 });
 
-test('V6: of two members with one name the older keeps its place, both are told, and the writes of both count', async (t) => {
+test('V6: if two members have the same name, both are notified, the older stays the replica, and the writes of both spread', async (t) => {
   const { sim, a, b, told } = await scene(3);
   const twin = sim.start({ name: b.name, clockOffsetMs: -DAY });
   b.set('older', '1');
@@ -47,7 +47,7 @@ test('V6: of two members with one name the older keeps its place, both are told,
 });
 
 for (const count of [2, 3, 10]) {
-  test(`V7: a killed one of ${count} members is suspected for at least 4 s, and then dead for all`, async (t) => {
+  test(`V7: in a group of ${count}, a killed member is suspect for at least 4 s and is then declared dead by all others`, async (t) => {
     const { sim, b, told } = await scene(count);
     b.kill(true);
     t.true(await sim.run(6000, () => told(/m2 suspected/).length > 0));
@@ -58,7 +58,7 @@ for (const count of [2, 3, 10]) {
   });
 }
 
-test('V7: a suspicion that nobody confirms lasts six times as long', async (t) => {
+test('V7: a suspicion that no other member confirms takes six times as long to time out', async (t) => {
   const { sim, a, told } = await scene(6);
   sim.cut([a]);
   await sim.run(24_000);
@@ -67,14 +67,14 @@ test('V7: a suspicion that nobody confirms lasts six times as long', async (t) =
   t.notDeepEqual(told(/m1: .* dead/), []);
 });
 
-test('V7: one bad link raises no suspicion', async (t) => {
+test('V7: a one-way network failure between two members causes no suspicion', async (t) => {
   const { sim, a, b, told } = await scene(5);
   sim.cutOneWay([a], [b]);
   await sim.run(MINUTE);
   t.deepEqual(told(/./), []);
 });
 
-test('V7: a suspect that refutes in time stays alive', async (t) => {
+test('V7: a suspected member that refutes the suspicion in time stays alive', async (t) => {
   const { sim, b, told } = await scene(3);
   b.pause(4000);
   await sim.run(MINUTE);
@@ -82,7 +82,7 @@ test('V7: a suspect that refutes in time stays alive', async (t) => {
   t.deepEqual(told(/dead/), []);
 });
 
-test('V7: a member that was cut off and holds all others dead convinces nobody', async (t) => {
+test('V7: an isolated member that considers all others dead causes no death when it reconnects', async (t) => {
   const { sim, a, e, told } = await scene(5);
   const heal = sim.cut([e]);
   await sim.run(2 * MINUTE);
@@ -93,7 +93,7 @@ test('V7: a member that was cut off and holds all others dead convinces nobody',
   t.deepEqual(told(/m[1-4]: m[1-4] dead/), []);
 });
 
-test('V7: nor does a majority convince the members that it has retired of each other', async (t) => {
+test('V7: members that the majority has retired do not declare each other dead when they reconnect', async (t) => {
   const { sim, d, e, told } = await scene(5);
   const heal = sim.cut([d, e]);
   await sim.run(MINUTE);
@@ -103,7 +103,7 @@ test('V7: nor does a majority convince the members that it has retired of each o
   t.deepEqual(told(/m[45]: m[45] dead/), []);
 });
 
-test('V7: a cut that heals just as a suspicion runs out brings no death to the other side', async (t) => {
+test('V7: a network partition that heals just as a suspicion times out causes no death on the other side', async (t) => {
   const { sim, e, told } = await scene(6);
   const heal = sim.cut([e]);
   t.true(await sim.run(MINUTE, () => told(/m5: .* dead/).length > 0));
@@ -112,7 +112,7 @@ test('V7: a cut that heals just as a suspicion runs out brings no death to the o
   t.deepEqual(told(/m[^5]: m[^5] dead/), []);
 });
 
-test('V7: a member whose UDP is blocked stays alive, keeps up by TCP and logs it', async (t) => {
+test('V7: a member whose UDP is blocked stays alive, receives changes over TCP and logs a warning', async (t) => {
   const { sim, all, a, d, told } = await scene(4);
   sim.cut([d], 'udp');
   await sim.run(20_000);
@@ -125,7 +125,7 @@ test('V7: a member whose UDP is blocked stays alive, keeps up by TCP and logs it
   t.regex(logOf(d), /UDP is blocked/);
 });
 
-test('V7: at 30 % loss members join, nobody dies, and changes arrive', async (t) => {
+test('V7: with 30 % packet loss, members join, none is declared dead, and all changes arrive', async (t) => {
   const { sim, all, a, told } = await scene(8, { loss: 0.3, secret: 'a secret' });
   for (const member of all) {
     member.set(member.name, 'v');
@@ -136,7 +136,7 @@ test('V7: at 30 % loss members join, nobody dies, and changes arrive', async (t)
   t.deepEqual(told(/dead/), []);
 });
 
-test('V8: slow members suspect no healthy one', async (t) => {
+test('V8: slow members do not suspect healthy members', async (t) => {
   const { sim, a, b } = await scene(6);
   a.slowDown(3000, 300);
   b.slowDown(3000, 5);
@@ -145,7 +145,7 @@ test('V8: slow members suspect no healthy one', async (t) => {
   t.deepEqual(healthy, { suspicions: 0, deaths: 0 });
 });
 
-test('V8: a member whose packets are late stretches its probes', async (t) => {
+test('V8: a member with a slow network extends its probe timeout, so it raises few suspicions and causes no death', async (t) => {
   const { sim, a, told } = await scene(6);
   sim.network.lagsMs.set(a.host, 800);
   await sim.run(MINUTE);
@@ -153,7 +153,7 @@ test('V8: a member whose packets are late stretches its probes', async (t) => {
   t.deepEqual(told(/dead/), []);
 });
 
-test('V8: answers that arrived during a pause are read before a time-out counts', async (t) => {
+test('V8: replies that arrive while a member is paused are read before their timeout fires', async (t) => {
   const { sim, a, b } = await scene(3);
   await sim.finish(a.quorumSet('k', 'v', 3, 3));
   sim.network.lagsMs.set(b.host, 100);
@@ -163,7 +163,7 @@ test('V8: answers that arrived during a pause are read before a time-out counts'
   t.is(await sim.finish(read), 'v');
 });
 
-test("V8: a member's own pause does not count against its suspects", async (t) => {
+test('V8: the time for which a member is paused does not count towards its suspicion timeouts', async (t) => {
   const { sim, a, b, told } = await scene(2);
   b.pause(12_000);
   t.true(await sim.run(3000, () => a.stateOf(b) === 'suspect'));
@@ -172,7 +172,7 @@ test("V8: a member's own pause does not count against its suspects", async (t) =
   t.deepEqual(told(/dead/), []);
 });
 
-test('V8: a member that stalls all the time still finds the dead', async (t) => {
+test('V8: a member that pauses repeatedly still detects a dead member', async (t) => {
   const { sim, a, b } = await scene(2);
   for (let stall = 0; stall < 40; stall += 1) {
     if (stall === 5) b.kill();
@@ -182,7 +182,7 @@ test('V8: a member that stalls all the time still finds the dead', async (t) => 
   t.is(a.stateOf(b), 'dead');
 });
 
-test('V9: a balanced join address that first leads to the caller itself is called again', async (t) => {
+test('V9: a member retries a load-balanced seed address that first connected it to itself', async (t) => {
   const { sim, a } = await scene(2);
   const balanced = '10.9.9.9:8000';
   const added = sim.start({ join: [balanced] });
@@ -193,7 +193,7 @@ test('V9: a balanced join address that first leads to the caller itself is calle
   t.is(a.stateOf(added), 'alive');
 });
 
-test('V9: halves that hold each other dead meet again, though their join address is gone', async (t) => {
+test('V9: two sides of a network partition that consider each other dead reconnect even if their seed is gone', async (t) => {
   const { sim, a, b, c, d } = await scene(5);
   a.kill();
   const heal = sim.cut([b, c]);
@@ -203,7 +203,7 @@ test('V9: halves that hold each other dead meet again, though their join address
   await sim.converge(20_000);
 });
 
-test('V9: a join name is resolved again until groups that began apart have met', async (t) => {
+test('V9: a seed name is resolved repeatedly, so that groups that started separately merge', async (t) => {
   const { sim, a, b } = await scene(2);
   b.gossip.join('later.test');
   await sim.run(10_000);
@@ -216,14 +216,14 @@ test('V9: a join name is resolved again until groups that began apart have met',
   t.is(a.get('k'), 'v');
 });
 
-test("V9: a stranger at a dead member's address is not drawn in", async (t) => {
+test("V9: an unrelated process at a dead member's address is not added to the group", async (t) => {
   const { sim, a, c } = await scene(3);
   const stranger = sim.restart(c, { name: 'stranger', join: [] });
   await sim.run(MINUTE);
   t.deepEqual([a.stateOf(c), a.stateOf(stranger), stranger.stateOf(a)], ['dead', undefined, undefined]);
 });
 
-test('V9: a death is forgotten after a day, also by members that learnt of it late', async (t) => {
+test('V9: a dead member is forgotten a day after its death, even by members that learned of it late', async (t) => {
   const { sim, a, c } = await scene(3);
   c.kill();
   await sim.converge();
@@ -235,7 +235,7 @@ test('V9: a death is forgotten after a day, also by members that learnt of it la
   t.deepEqual([a.stateOf(c), late.stateOf(c)], [undefined, undefined]);
 });
 
-test('V11: a rolling restart brings no suspicion and no death, and keeps the last writes', async (t) => {
+test('V11: a rolling restart causes no suspicion or death, and loses none of the last writes', async (t) => {
   const { sim, all, told } = await scene(5);
   for (const member of all) {
     member.set(member.name, 'last words'.padEnd(5000));
@@ -249,7 +249,7 @@ test('V11: a rolling restart brings no suspicion and no death, and keeps the las
   t.is(sim.members[0]?.gossip.size.keys, 5);
 });
 
-test('V11: members that end together hand their writes to the one that stays', async (t) => {
+test('V11: members that shut down concurrently hand their writes to the remaining member', async (t) => {
   for (const seed of [1, 2, 3, 4]) {
     const { sim, all, a } = await scene(5, { seed });
     const ending = all.slice(1);
@@ -260,7 +260,7 @@ test('V11: members that end together hand their writes to the one that stays', a
   }
 });
 
-test('V11: a member that is cut off ends all the same, logs what it could not hand over, and falls silent', async (t) => {
+test('V11: an isolated member shuts down anyway, logs that its writes are unconfirmed, and sends nothing afterwards', async (t) => {
   const { sim, b } = await scene(3);
   const heal = sim.cut([b]);
   b.set('k', 'v');
@@ -272,7 +272,7 @@ test('V11: a member that is cut off ends all the same, logs what it could not ha
   t.is(b.gossip.counts.bytesSent, bytesSent);
 });
 
-test('V11: a member that flaps is announced three times, and again once it has been steady for 30 s', async (t) => {
+test('V11: only three failures of a flapping member are reported, and its return once it has been stable for 30 s', async (t) => {
   const { sim, a, c, told } = await scene(3);
   for (let flap = 0; flap < 8; flap += 1) {
     c.pause(12_000);

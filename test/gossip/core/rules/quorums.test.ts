@@ -9,12 +9,12 @@ function placesOf({ gossip }: SimMember): string[] {
   return gossip.replicasOf('k', 3).map(({ name }) => name);
 }
 
-/** For the next seconds only quorum calls carry writes. */
+/** Blocks UDP, so that for the next few seconds writes spread only through quorum calls. */
 function stopNews(sim: SimGossip): void {
   sim.network.block((_from, _to, protocol) => protocol === 'udp');
 }
 
-test('V20: only the side of a cut with most of the places says yes, and the map brings the others what they missed', async (t) => {
+test('V20: in a network partition, quorum writes succeed only on the side with most replicas, and reach the other side after healing', async (t) => {
   const { sim, all, a } = await scene(6);
   const two = all.filter(({ name }) => placesOf(a).slice(1).includes(name));
   const heal = sim.cut(two);
@@ -28,7 +28,7 @@ test('V20: only the side of a cut with most of the places says yes, and the map 
   t.deepEqual(valuesOf(all, 'k'), ['yes']);
 });
 
-test('V20: the dead lose their places after 10 minutes where most are alive; a member that ends, at once', async (t) => {
+test('V20: dead members stop being replicas after 10 minutes on the majority side, and a member that leaves stops immediately', async (t) => {
   const { sim, a, c, d, e } = await scene(5);
   const places = (): number[] => [a, e].map(({ gossip }) => gossip.replicasOf('k', 5).length);
   sim.cut([d, e]);
@@ -41,7 +41,7 @@ test('V20: the dead lose their places after 10 minutes where most are alive; a m
   t.deepEqual(places(), [2, 5]);
 });
 
-test('V20: a new member does not say that there is nothing before its first exchange is complete', async (t) => {
+test('V20: a new member does not report a key as missing to a quorum read before its first state sync is complete', async (t) => {
   const { sim, a } = await scene(2);
   const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
   for (let key = 0; key < 30; key += 1) a.gossip.set(`ballast${key}`, new Uint8Array(60_000));
@@ -56,7 +56,7 @@ test('V20: a new member does not say that there is nothing before its first exch
 });
 
 for (const isCut of [false, true]) {
-  test(`V20: newcomers that meet each other first do not answer for the cluster${isCut ? ' that they cannot reach' : ''}`, async (t) => {
+  test(`V20: quorum reads on new members that find each other first ${isCut ? 'fail if the group is unreachable' : 'return the value of the group'}`, async (t) => {
     for (const seed of [1, 2, 3, 4, 5]) {
       const { sim, all, a } = await scene(3, { seed });
       await sim.finish(a.quorumSet('k', 'v', 3, 3));
@@ -74,7 +74,7 @@ for (const isCut of [false, true]) {
   });
 }
 
-test('V21: the later of two sets wins, though its clock is behind and no news has reached it', async (t) => {
+test('V21: the later of two quorum writes wins, even if its member has a slow clock and has not received the earlier one', async (t) => {
   const { sim, a } = await scene(2);
   const behind = sim.start({ clockOffsetMs: -80 });
   await sim.run(3000);
@@ -86,7 +86,7 @@ test('V21: the later of two sets wins, though its clock is behind and no news ha
   t.is(await sim.finish(a.quorumGet('k', 3, 2)), 'second');
 });
 
-test('V21: once a get has shown a value, no later get shows the one before', async (t) => {
+test('V21: after a quorum read has returned a value, no later quorum read returns an older one', async (t) => {
   const { sim, a, c } = await scene(3);
   await sim.finish(a.quorumSet('k', 'old', 3, 3));
   stopNews(sim);
@@ -96,7 +96,7 @@ test('V21: once a get has shown a value, no later get shows the one before', asy
   t.is(await sim.finish(c.quorumGet('k', 3, 2)), 'new');
 });
 
-test('V21: read repair does not undo a deletion that is no longer kept', async (t) => {
+test('V21: read repair does not restore a deleted key whose tombstone has been dropped', async (t) => {
   const { sim, a, b, c } = await scene(3);
   await sim.finish(a.quorumSet('k', 'doomed', 3, 3));
   const heal = sim.cut([c]);
@@ -111,7 +111,7 @@ test('V21: read repair does not undo a deletion that is no longer kept', async (
   t.deepEqual(valuesOf([a, b], 'k'), [undefined]);
 });
 
-test('V21: nor does it where one member has forgotten the deletion and another still keeps it', async (t) => {
+test('V21: read repair does not restore a deleted key if one replica has dropped the tombstone and another retains it', async (t) => {
   const { sim, a: forgetful, b: stale } = await scene(2);
   const keeper = sim.start({ clockRate: 0.99 });
   await sim.converge();
@@ -127,7 +127,7 @@ test('V21: nor does it where one member has forgotten the deletion and another s
     [forgetful.gossip.last('k'), keeper.gossip.last('k')?.value, stale.get('k')],
     [undefined, null, 'doomed'],
   );
-  // The forgetful one answers the read, the keeper the repair.
+  // The pauses make `forgetful` reply to the read, and `keeper` to the repair.
   keeper.pause(100);
   const { bytesSent } = forgetful.gossip.counts;
   const read = stale.quorumGet('k', 3, 2);
@@ -136,7 +136,7 @@ test('V21: nor does it where one member has forgotten the deletion and another s
   t.is(await sim.finish(read), undefined);
 });
 
-test('V22: calls fail after 1 s while too few answer, at once when too few are alive, and change nothing', async (t) => {
+test('V22: quorum calls fail without effect, after 1 s if too few replicas reply and immediately if too few are alive', async (t) => {
   const { sim, a } = await scene(3);
   const heal = sim.cut([a]);
   for (const withinMs of [1010, 0]) {
@@ -149,7 +149,7 @@ test('V22: calls fail after 1 s while too few answer, at once when too few are a
   t.is(a.get('k'), undefined);
 });
 
-test('V22: a set that too few have confirmed is ambiguous, and may still win', async (t) => {
+test('V22: a quorum write with too few acknowledgements fails with KV_AMBIGUOUS and may still take effect', async (t) => {
   const { sim, all, a, c } = await scene(3);
   c.pause(2000);
   await t.throwsAsync(sim.finish(a.quorumSet('k', 'v', 3, 3), 1010), { code: 'KV_AMBIGUOUS' });

@@ -1,4 +1,4 @@
-/** What the tests of gossip's rules begin with. All their times are virtual. */
+/** The simulated groups from which the tests of the gossip rules start. All times are virtual. */
 import type { Datagram } from '../../../../tools/simulate/gossip/lossy-network.ts';
 import { SimGossip, type SimGossipOptions } from '../../../../tools/simulate/gossip/sim-gossip.ts';
 import type { SimMember } from '../../../../tools/simulate/gossip/sim-member.ts';
@@ -10,15 +10,15 @@ export const YEAR: number = 365 * DAY;
 
 type Five = [SimMember, SimMember, SimMember, SimMember, SimMember];
 
-/** `a` to `e` are the first five, as far as there are so many; they are named m1 to m5, and all have joined `a`. */
+/** `a` to `e` are the first five members, if they exist. They are named m1 to m5, and all have joined through `a`. */
 interface Scene extends Record<'a' | 'b' | 'c' | 'd' | 'e', SimMember> {
   readonly sim: SimGossip;
   readonly all: SimMember[];
-  /** What listeners have heard since: `m1: m2 dead`, `m1: m2 suspected`, `m1: key = value`. */
+  /** Returns the matching events since the setup, such as `m1: m2 dead`, `m1: m2 suspected` or `m1: key = value`. */
   told(pattern: RegExp): string[];
 }
 
-/** Members that know each other and have no news left. */
+/** Starts `count` members, and runs until they know each other and have nothing left to broadcast. */
 export async function scene(count: number, options: SimGossipOptions = {}): Promise<Scene> {
   const sim = new SimGossip(options);
   const all = await sim.grow(count);
@@ -34,7 +34,7 @@ export async function scene(count: number, options: SimGossipOptions = {}): Prom
   return { sim, all, a, b, c, d, e, told: (pattern) => lines.filter((line) => pattern.test(line)) };
 }
 
-/** The datagrams that are sent from now on. */
+/** Returns a list that collects every datagram sent from now on. */
 export function tapped(sim: SimGossip): Datagram[] {
   const sent: Datagram[] = [];
   sim.network.tap = (datagram) => sent.push(datagram);
@@ -45,13 +45,13 @@ export function carrying(sent: readonly Datagram[], text: string): Datagram[] {
   return sent.filter(({ bytes }) => Buffer.from(bytes).includes(text));
 }
 
-/** All machines are suspended, which costs no events, and then run for a while. */
+/** Pauses all members for `forMs`, which is cheap to simulate, and then runs them for 15 s. */
 export async function sleep(sim: SimGossip, forMs: number): Promise<void> {
   for (const member of sim.members) member.pause(forMs);
   await sim.run(forMs + 15_000);
 }
 
-/** The different values that members have of a key. */
+/** Returns the distinct values that the members have for a key. */
 export function valuesOf(members: readonly SimMember[], key: string): (string | undefined)[] {
   return [...new Set(members.map((member) => member.get(key)))];
 }

@@ -5,7 +5,7 @@ import { carrying, MINUTE, scene, tapped } from './scene.ts';
 
 const LARGEST = new Uint8Array(64 * 1024);
 
-test('V16: the newest write of a key leaves within 20 ms for three members, and in eight datagrams in all', async (t) => {
+test('V16: a writer sends only the newest write of a key, to three members within 20 ms and in eight datagrams in total', async (t) => {
   const { sim, a } = await scene(6);
   await sim.run(10_000);
   const sent = tapped(sim);
@@ -22,7 +22,7 @@ test('V16: the newest write of a key leaves within 20 ms for three members, and 
   t.deepEqual(carrying(sent, 'overwritten'), []);
 });
 
-test('V16: at 10 % loss a change reaches 32 members within 2·log₂ N hops, and rest costs under 1 kB/s each', async (t) => {
+test('V16: with 10 % packet loss a change reaches 32 members within 2·log₂ N hops, and an idle member sends under 1 kB/s', async (t) => {
   const { sim, all } = await scene(32, { loss: 0.1 });
   for (const writer of all.slice(0, 5)) {
     const { ms, hops } = await spread(sim, writer, writer.name, 'v');
@@ -32,7 +32,7 @@ test('V16: at 10 % loss a change reaches 32 members within 2·log₂ N hops, and
   t.true((await bytesPerSecond(sim, () => sim.run(10_000))) < 1000);
 });
 
-test('V16: each member is sent every repeat of some other, so that chance leaves nobody out', async (t) => {
+test('V16: every member has one peer that retransmits each change to it, so random choice cannot skip a member', async (t) => {
   const { sim, all, a } = await scene(12);
   const sent = tapped(sim);
   const values = ['first', 'second', 'third', 'fourth'];
@@ -47,7 +47,7 @@ test('V16: each member is sent every repeat of some other, so that chance leaves
   t.true(all.every((receiver) => all.some((sender) => repeats(sender.address, receiver.address))));
 });
 
-test('V16: each member fetches a large value once, and most not from its writer', async (t) => {
+test('V16: each member fetches a large value once, and most fetch it from a member other than its writer', async (t) => {
   const { sim, all, a } = await scene(16);
   const before = a.gossip.counts.bytesSent;
   const { ms } = await spread(sim, a, 'k', 'v'.repeat(LARGEST.length));
@@ -57,7 +57,7 @@ test('V16: each member fetches a large value once, and most not from its writer'
   t.true(all.every(({ traffic }) => traffic.streamBytesReceived < 2 * LARGEST.length));
 });
 
-test('V17: checksums bring what all datagrams have lost', async (t) => {
+test('V17: a checksum mismatch triggers a state sync that delivers a write whose datagrams were all lost', async (t) => {
   const { sim, a, b } = await scene(3);
   const heal = sim.cut([b], 'udp');
   a.set('k', 'v');
@@ -68,7 +68,7 @@ test('V17: checksums bring what all datagrams have lost', async (t) => {
   t.is(b.get('k'), 'v');
 });
 
-test('V17: while news never ceases, the timer brings what was lost', async (t) => {
+test('V17: under continuous writes, the periodic state sync delivers a write that was lost', async (t) => {
   const { sim, a, b } = await scene(2);
   const heal = sim.cut([b]);
   a.set('k', 'v');
@@ -81,7 +81,7 @@ test('V17: while news never ceases, the timer brings what was lost', async (t) =
   t.is(b.get('k'), 'v');
 });
 
-test('V17: an exchange moves at most 10 MiB a second, and equal maps cost next to nothing', async (t) => {
+test('V17: a state sync transfers at most 10 MiB/s, and members with equal maps send under 1 kB/s', async (t) => {
   const { sim, a } = await scene(1);
   for (let key = 0; key < 64; key += 1) a.gossip.set(`k${key}`, LARGEST);
   const b = sim.start();
@@ -92,7 +92,7 @@ test('V17: an exchange moves at most 10 MiB a second, and equal maps cost next t
   t.true((await bytesPerSecond(sim, () => sim.run(MINUTE))) < 1000);
 });
 
-test('V18: a member refuses key 100,001, and still overwrites the others', (t) => {
+test('V18: a member with 100,000 keys rejects a new key but still overwrites existing ones', (t) => {
   const { gossip } = new SimGossip().start();
   const value = new Uint8Array(1);
   for (let key = 0; key < 100_000; key += 1) gossip.set(`k${key}`, value);
@@ -100,7 +100,7 @@ test('V18: a member refuses key 100,001, and still overwrites the others', (t) =
   t.notThrows(() => gossip.set('k0', LARGEST));
 });
 
-test('V18: a full member refuses its own writes, and takes those of the other half', async (t) => {
+test('V18: a full member rejects local writes, but accepts the writes from the other side of a healed network partition', async (t) => {
   const { sim, a, b } = await scene(2);
   const heal = sim.cut([b]);
   for (let key = 0; key < 1023; key += 1) a.gossip.set(`a${key}`, LARGEST);

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { logOf, MINUTE, scene, valuesOf, YEAR } from './scene.ts';
 
-test('V12: of writes in one millisecond all members keep the same', async (t) => {
+test('V12: all members choose the same winner among writes made in the same millisecond', async (t) => {
   const { sim, all, told } = await scene(5);
   for (const member of all) member.set('k', member.name);
   await sim.run(1000);
@@ -9,7 +9,7 @@ test('V12: of writes in one millisecond all members keep the same', async (t) =>
   t.deepEqual(told(/null/), []);
 });
 
-test('V12: a member whose clock is behind overwrites what it has seen', async (t) => {
+test('V12: a member whose clock is behind can still overwrite a value that it has received', async (t) => {
   const { sim, a } = await scene(2);
   const behind = sim.start({ clockOffsetMs: -80 });
   await sim.run(5000);
@@ -21,7 +21,7 @@ test('V12: a member whose clock is behind overwrites what it has seen', async (t
   t.is(a.get('k'), 'second');
 });
 
-test('V12: a stamp more than ten years ahead is refused and logged', async (t) => {
+test('V12: a write whose timestamp is more than ten years ahead is rejected and logged', async (t) => {
   const { sim, all, a } = await scene(8);
   const ahead = sim.start({ join: [], clockOffsetMs: 11 * YEAR });
   const witness = sim.start({ join: [ahead.address], clockOffsetMs: 11 * YEAR });
@@ -39,7 +39,7 @@ for (const [clock, clockOffsetMs] of [
   ['a year ahead', YEAR],
   ['fifty years behind', -50 * YEAR],
 ] as const) {
-  test(`V13: a clock ${clock} is logged, and wins exactly the writes that came last`, async (t) => {
+  test(`V13: a member whose clock is ${clock} logs a warning, and its writes win only if they were really made last`, async (t) => {
     const { sim, a } = await scene(3);
     const wrong = sim.start({ join: [], clockOffsetMs });
     for (const [key, writers] of [
@@ -60,7 +60,7 @@ for (const [clock, clockOffsetMs] of [
   });
 }
 
-test('V13: a wall clock that jumps a year moves no stamp', async (t) => {
+test('V13: a jump of the wall clock by a year does not affect timestamps', async (t) => {
   const { sim, a, b } = await scene(3);
   b.machine.jump(YEAR);
   b.set('k', 'v');
@@ -69,7 +69,7 @@ test('V13: a wall clock that jumps a year moves no stamp', async (t) => {
   t.regex(logOf(b), /clock is off/);
 });
 
-test('V13: groups that began a year apart, and clocks that drift, come to one time', async (t) => {
+test('V13: members converge on one cluster time even if their groups started a year apart and their clocks drift', async (t) => {
   const { sim, a } = await scene(3);
   const other = sim.start({ join: [], clockOffsetMs: YEAR, clockRate: 1.01 });
   sim.start({ join: [other.address], clockRate: 0.99 });

@@ -42,20 +42,20 @@ const messages = fc.oneof(
   fc.array(records, { maxLength: 2 }).map((both): wire.Message => ({ kind: 'ping', sequence: 7, records: both })),
 );
 
-test('messages come back as they were written, several in a datagram', (t) => {
+test('several messages in one datagram decode to the messages that were encoded', (t) => {
   for (const all of fc.sample(fc.array(messages), RUNS)) {
     t.deepEqual(wire.readMessages(concatBytes(all.map((message) => encode(wire.MESSAGE, message)))), all);
   }
 });
 
-test('a message that is cut short is refused', (t) => {
+test('decode rejects a truncated message', (t) => {
   for (const [message, cut] of fc.sample(fc.tuple(messages, fc.nat()), RUNS)) {
     const bytes = encode(wire.MESSAGE, message);
     t.is(decode(wire.MESSAGE, bytes.subarray(0, cut % bytes.length)), null);
   }
 });
 
-test('a damaged message is refused, or is another message with exactly these bytes', (t) => {
+test('a corrupted message is rejected, or decodes to a message that encodes to exactly the same bytes', (t) => {
   let refused = 0;
   for (const [message, at, byte] of fc.sample(fc.tuple(messages, fc.nat(), fc.nat(255)), RUNS)) {
     const bytes = encode(wire.MESSAGE, message);
@@ -67,11 +67,11 @@ test('a damaged message is refused, or is another message with exactly these byt
   t.true(refused > 0 && refused < RUNS.numRuns);
 });
 
-test('a list that announces more than has come is refused', (t) => {
+test('decode rejects a list whose declared length exceeds the received bytes', (t) => {
   t.is(decode(wire.BATCH, Uint8Array.of(255, 255, 255, 255, 1)), null);
 });
 
-test('version 1 keeps its bytes', (t) => {
+test('messages encode to the fixed bytes of wire format version 1', (t) => {
   const is = <T>(layout: Layout<T>, value: NoInfer<T>, hex: string): boolean =>
     t.is(Buffer.from(encode(layout, value)).toString('hex'), hex.replaceAll(' ', ''));
   const u48 = (digit: number): string => `${digit}`.padStart(12, '0');

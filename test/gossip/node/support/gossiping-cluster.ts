@@ -1,4 +1,4 @@
-/** A simulated cluster whose nodes gossip, on a port beside their own. */
+/** A simulated cluster whose nodes gossip on a second port. */
 import type { ExecutionContext } from 'ava';
 import type { Channel, ChannelHandler } from '../../../../src/base/ports.ts';
 import type { Client } from '../../../../src/client/client.ts';
@@ -24,7 +24,7 @@ const gossipAddress = (node: string): string => node.replace(/\d+$/, '7002');
 const hostOf = (address: string): string => address.split(':')[0] as string;
 
 export class SimMembers {
-  /** Hosts that no gossip reaches or leaves, whatever else does. */
+  /** The hosts whose gossip traffic is blocked in both directions. Their other traffic is not affected. */
   readonly muted: Set<string> = new Set();
   readonly #cluster: StoredCluster;
   readonly #parts = new Map<string, NodeIncarnation & { member: NodeMember; map: MemberMap }>();
@@ -51,7 +51,7 @@ export class SimMembers {
     this.at(seat).map.set(key, value === undefined ? null : encodeValue(value, key));
   }
 
-  /** The node that the client asks, then the others. */
+  /** Returns all nodes, starting with the one that serves the client's vine. */
   async seatsOf({ vine }: Client): Promise<[Seat, Seat, Seat]> {
     const name = (await vine.members()).find(({ isSelf }) => isSelf)?.name;
     const rank = ({ address }: Seat): number => Number(address !== name);

@@ -1,4 +1,4 @@
-/** Elections without a cluster, over the real core in the simulator. */
+/** Elections without a cluster, on real gossip members in the simulator. */
 import test from 'ava';
 import { MapElections } from '../../../../src/gossip/vine/member/map-elections.ts';
 import { MemberMap } from '../../../../src/gossip/vine/member/member-map.ts';
@@ -11,9 +11,9 @@ type Three = [SimMember, SimMember, SimMember];
 class Voters extends SimGossip {
   readonly told: { member: SimMember; value: unknown }[] = [];
   readonly expired: string[] = [];
-  /** What a voter does when it is told. */
+  /** Runs in a voter's `quorum` listener. */
   act: (member: SimMember) => unknown = () => undefined;
-  /** Whether a member's elections have yet to hear of a writer's ballot. */
+  /** Returns true to hide the ballots of the writer `origin` from the elections of the member `at`. */
   isLate: (at: SimMember, origin: string) => boolean = () => false;
   readonly #vines = new Map<SimMember, SharedVine>();
 
@@ -50,7 +50,7 @@ class Voters extends SimGossip {
 
 const forEver = (): Promise<never> => new Promise(() => undefined);
 
-test.serial('V24: of voters that vote at once under loss exactly one is told', async (t) => {
+test.serial('V24: exactly one voter gets the quorum event when all vote concurrently under packet loss', async (t) => {
   for (let seed = 1; seed <= 12; seed += 1) {
     const sim = new Voters({ seed, loss: 0.3 });
     for (const [index, member] of (await sim.grow(5)).entries())
@@ -61,39 +61,45 @@ test.serial('V24: of voters that vote at once under loss exactly one is told', a
   }
 });
 
-test.serial('V24: nobody else is told while the first acts, even beyond the time of the election', async (t) => {
-  for (let seed = 1; seed <= 8; seed += 1) {
-    const sim = new Voters({ seed });
-    sim.act = forEver;
-    for (const member of await sim.grow(3)) {
-      sim.vote(member, 'yes', 3, 5000);
-      await sim.run(1000);
+test.serial(
+  'V24: no other voter gets the quorum event while the first is still acting, even after the election expires',
+  async (t) => {
+    for (let seed = 1; seed <= 8; seed += 1) {
+      const sim = new Voters({ seed });
+      sim.act = forEver;
+      for (const member of await sim.grow(3)) {
+        sim.vote(member, 'yes', 3, 5000);
+        await sim.run(1000);
+      }
+      await sim.run(seed === 1 ? 90_000 : 6000);
+      t.deepEqual([sim.values, sim.expired], [['yes'], []], `seed ${seed}`);
     }
-    await sim.run(seed === 1 ? 90_000 : 6000);
-    t.deepEqual([sim.values, sim.expired], [['yes'], []], `seed ${seed}`);
-  }
-});
+  },
+);
 
-test.serial('V24: a late voter that sees a quorum without the one who acts is not told', async (t) => {
-  const sim = new Voters();
-  sim.act = forEver;
-  const inOrder = (await sim.grow(3)).sort((one, other) => (one.incarnation < other.incarnation ? -1 : 1));
-  const [late, acting, between] = inOrder as Three;
-  sim.isLate = (at, origin) => at === late && origin === acting.name;
-  sim.vineOf(late);
-  for (const member of [acting, between, late]) {
-    sim.vote(member, 'yes');
-    await sim.run(2000);
-  }
-  t.deepEqual(
-    sim.told.map(({ member }) => member.name),
-    [acting.name],
-  );
-});
+test.serial(
+  'V24: a late voter gets no quorum event even if it sees a quorum before the ballot of the acting voter',
+  async (t) => {
+    const sim = new Voters();
+    sim.act = forEver;
+    const inOrder = (await sim.grow(3)).sort((one, other) => (one.incarnation < other.incarnation ? -1 : 1));
+    const [late, acting, between] = inOrder as Three;
+    sim.isLate = (at, origin) => at === late && origin === acting.name;
+    sim.vineOf(late);
+    for (const member of [acting, between, late]) {
+      sim.vote(member, 'yes');
+      await sim.run(2000);
+    }
+    t.deepEqual(
+      sim.told.map(({ member }) => member.name),
+      [acting.name],
+    );
+  },
+);
 
 for (const [title, act, count] of [
-  ['another voter is told when the first dies while it acts', forEver, 2],
-  ['nobody else is told when the first dies after it has acted', () => undefined, 1],
+  ['another voter gets the quorum event if the first dies while it is acting', forEver, 2],
+  ['no other voter gets the quorum event if the first dies after it has acted', () => undefined, 1],
 ] as const) {
   test.serial(`V24: ${title}`, async (t) => {
     const sim = new Voters();
@@ -106,23 +112,26 @@ for (const [title, act, count] of [
   });
 }
 
-test.serial('V24: a vote outlives its voter, and one that ends in its listener has acted', async (t) => {
-  const sim = new Voters();
-  const end = (member: SimMember): Promise<void> =>
-    sim
-      .vineOf(member)
-      .end()
-      .then(() => member.end());
-  sim.act = end;
-  const [a, ...others] = (await sim.grow(3)) as Three;
-  sim.vote(a, 'yes', 5);
-  await sim.finish(end(a));
-  for (const member of others) sim.vote(member, 'yes', 5);
-  await sim.run(70_000);
-  t.deepEqual([sim.values, sim.expired], [['yes'], []]);
-});
+test.serial(
+  'V24: a vote still counts after its voter has left, and a voter that shuts down in its listener counts as having acted',
+  async (t) => {
+    const sim = new Voters();
+    const end = (member: SimMember): Promise<void> =>
+      sim
+        .vineOf(member)
+        .end()
+        .then(() => member.end());
+    sim.act = end;
+    const [a, ...others] = (await sim.grow(3)) as Three;
+    sim.vote(a, 'yes', 5);
+    await sim.finish(end(a));
+    for (const member of others) sim.vote(member, 'yes', 5);
+    await sim.run(70_000);
+    t.deepEqual([sim.values, sim.expired], [['yes'], []]);
+  },
+);
 
-test.serial('V23: a minority that is cut off decides nothing', async (t) => {
+test.serial('V23: an isolated minority gets the expire event while the majority decides the election', async (t) => {
   const sim = new Voters();
   const [a, b, c] = (await sim.grow(3)) as Three;
   sim.cut([a]);
@@ -131,7 +140,7 @@ test.serial('V23: a minority that is cut off decides nothing', async (t) => {
   t.deepEqual([sim.values, sim.expired], [['yes'], [a.name]]);
 });
 
-test.serial('V23: a member that restarts has no second vote', async (t) => {
+test.serial('V23: a member that restarts cannot vote a second time', async (t) => {
   const sim = new Voters();
   const [, b] = (await sim.grow(3)) as Three;
   sim.vote(b, 'yes');
@@ -141,7 +150,7 @@ test.serial('V23: a member that restarts has no second vote', async (t) => {
   t.deepEqual([sim.values, sim.expired], [[], [b.name]]);
 });
 
-test.serial('V23: votes beyond total do not count', async (t) => {
+test.serial('V23: only the first `total` votes of an election count', async (t) => {
   const sim = new Voters();
   for (const [index, member] of (await sim.grow(4)).entries()) {
     sim.vote(member, index % 3, 3, 20_000 - index * 2000);
@@ -151,30 +160,36 @@ test.serial('V23: votes beyond total do not count', async (t) => {
   t.deepEqual([sim.values, sim.expired.length], [[], 4]);
 });
 
-test.serial('a vote cast before the first meeting counts, whatever the clock says', async (t) => {
-  const sim = new Voters();
-  sim.vote(sim.start(), 'yes');
-  await sim.run(1000);
-  sim.vote(sim.start({ clockOffsetMs: -365 * 86_400_000 }), 'yes');
-  await sim.run(5000);
-  t.deepEqual(sim.values, ['yes']);
-});
+test.serial(
+  'a vote cast before the first state sync counts even if the clock of the voter is a year behind',
+  async (t) => {
+    const sim = new Voters();
+    sim.vote(sim.start(), 'yes');
+    await sim.run(1000);
+    sim.vote(sim.start({ clockOffsetMs: -365 * 86_400_000 }), 'yes');
+    await sim.run(5000);
+    t.deepEqual(sim.values, ['yes']);
+  },
+);
 
-test.serial('a topic stays decided until it expires, is free afterwards, and leaves nothing behind', async (t) => {
-  const sim = new Voters();
-  const [a, b, c] = (await sim.grow(3)) as Three;
-  for (const value of ['first', 'too soon', 'second']) {
-    for (const member of [a, b, c]) sim.vote(member, value, 3, 10_000);
-    await sim.run(6000);
-  }
-  t.deepEqual([sim.values, sim.expired], [['first', 'second'], []]);
-  a.gossip.set('\0vote/garbage', Uint8Array.of(2, 49));
-  c.kill();
-  await sim.run(90_000);
-  t.deepEqual([a.gossip.size.keys, b.gossip.size.keys], [0, 0]);
-});
+test.serial(
+  'a decided topic can be reused only after its election expires, and its ballots are eventually deleted',
+  async (t) => {
+    const sim = new Voters();
+    const [a, b, c] = (await sim.grow(3)) as Three;
+    for (const value of ['first', 'too soon', 'second']) {
+      for (const member of [a, b, c]) sim.vote(member, value, 3, 10_000);
+      await sim.run(6000);
+    }
+    t.deepEqual([sim.values, sim.expired], [['first', 'second'], []]);
+    a.gossip.set('\0vote/garbage', Uint8Array.of(2, 49));
+    c.kill();
+    await sim.run(90_000);
+    t.deepEqual([a.gossip.size.keys, b.gossip.size.keys], [0, 0]);
+  },
+);
 
-test.serial('votes for objects that differ only in the order of their properties agree', async (t) => {
+test.serial('votes for objects that differ only in the order of their properties count as equal', async (t) => {
   const sim = new Voters({ seed: 1 });
   const [first, second, third] = (await sim.grow(3)) as Three;
   sim.vote(first, { id: 1, tag: 'x' });

@@ -1,10 +1,10 @@
-/** The arguments of listen and join. */
+/** Parsing the arguments of `listen` and `join`. */
 import test from 'ava';
 import { parseJoinArguments, parseListenArguments } from '../../../../src/gossip/vine/standalone/address-arguments.ts';
 
 const callback = (): void => undefined;
 
-test('port, host, options and callback come in any order', (t) => {
+test('listen and join accept the port, host, options and callback in any order', (t) => {
   for (const given of [
     [80, 'a', callback],
     [callback, 'a', '80'],
@@ -21,7 +21,7 @@ test('port, host, options and callback come in any order', (t) => {
   t.deepEqual(parseJoinArguments([[], 80]), { hosts: [], port: undefined, callback: undefined });
 });
 
-test('what is neither, or ambiguous, is refused', (t) => {
+test('listen and join reject invalid or ambiguous arguments with KV_USAGE', (t) => {
   for (const given of [
     [-1],
     [1.5],

@@ -1,4 +1,4 @@
-/** Vines on real sockets: finding each other, quorums, elections, ports in use, garbage, and the end. */
+/** Standalone vines on real sockets: discovery, quorums, elections, ports in use, invalid traffic and shutdown. */
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { createSocket } from 'node:dgram';
@@ -18,7 +18,7 @@ function run(program: string): Promise<{ stdout: string }> {
   return promisify(execFile)(process.execPath, ['--input-type=module', '-e', source], { timeout: 50_000 });
 }
 
-test('with new or without it is a Vine, and no thenable', async (t) => {
+test('Vine() and new Vine() both return a Vine instance that is not a thenable', async (t) => {
   class Special extends Vine {}
   for (const vine of [Vine('a'), new Vine({ name: 'a' }), new Special('a')]) {
     t.true(vine instanceof Vine);
@@ -29,7 +29,7 @@ test('with new or without it is a Vine, and no thenable', async (t) => {
 });
 
 for (const secret of [undefined, 'q7Zp1xW9vK3mB8nR5tY2']) {
-  test(`values, deletions and members travel ${secret ? 'with' : 'without'} a secret`, async (t) => {
+  test(`two vines exchange values, deletions and member events ${secret ? 'with' : 'without'} a secret`, async (t) => {
     const members: string[] = [];
     const a = idle(t, { name: 'a', secret }).set('early', 1).set('gone', 1).delete('gone').listen('127.0.0.1');
     t.deepEqual([a.get('early'), a.keys(), a.address()], [1, ['early'], null]);
@@ -47,7 +47,7 @@ for (const secret of [undefined, 'q7Zp1xW9vK3mB8nR5tY2']) {
   });
 }
 
-test('joins by host name, dns: and srv:, and calls back', async (t) => {
+test('join accepts a host name, dns: and srv:, and calls its callback once the map has arrived', async (t) => {
   const port = portOf((await listening(t)).set('foo', 'found'));
   const zone = { 'seed.test': { A: ['127.0.0.1'] }, '_vine._tcp.test': { SRV: ['gone.test:1', `seed.test:${port}`] } };
   const dns = await DnsServer.start(t, zone);
@@ -59,7 +59,7 @@ test('joins by host name, dns: and srv:, and calls back', async (t) => {
   }
 });
 
-test('V10: another cluster name or secret keeps a vine out', async (t) => {
+test('V10: a vine with a different cluster name or secret cannot join', async (t) => {
   const refusals: string[] = [];
   const ours = { cluster: 'ours', secret: 'q7Zp1xW9vK3mB8nR5tY2' };
   for (const odd of [{ cluster: 'theirs' }, { secret: 'another' }]) {
@@ -73,8 +73,8 @@ test('V10: another cluster name or secret keeps a vine out', async (t) => {
   }
 });
 
-test('V10: multicast needs a cluster name or a secret', async (t) => {
-  // On a port in use: even a vine that took the call would send nothing.
+test('V10: joining by multicast throws unless the vine has a cluster name or a secret', async (t) => {
+  // The port is in use, so the vine would send no multicast even if `join` wrongly accepted the call.
   const port = portOf(await listening(t));
   const vine = idle(t).listen(port, '127.0.0.1');
   const failed = new Promise((resolve) => vine.on('error', resolve));
@@ -82,7 +82,7 @@ test('V10: multicast needs a cluster name or a secret', async (t) => {
   await failed;
 });
 
-test('quorum calls, also while the members still join', async (t) => {
+test('quorum reads, writes and deletions succeed even if they start while the members are still joining', async (t) => {
   const a = await listening(t);
   await t.throwsAsync(a.set('k', 0, { timeoutMs: 10 }), { code: 'KV_NO_QUORUM' });
   const b = joining(t, a);
@@ -92,7 +92,7 @@ test('quorum calls, also while the members still join', async (t) => {
   t.is(await b.get('k', PATIENT), undefined);
 });
 
-test('an election is decided on keys that users do not see', async (t) => {
+test('an election emits one quorum event, and its ballots are hidden from keys() and data listeners', async (t) => {
   const heard: unknown[] = [];
   const a = await listening(t, { name: 'a' });
   const rules = { topic: 'mail', expire: String(new Date(Date.now() + 300_000)), min: 2, total: 2 };
@@ -106,7 +106,7 @@ test('an election is decided on keys that users do not see', async (t) => {
   t.deepEqual(a.keys(), []);
 });
 
-test('a port in use reaches ready, loops, listeners and later calls, or else ends the program', async (t) => {
+test('a port in use fails ready(), iterators and later calls and emits an error, and ends the program if that is unhandled', async (t) => {
   const inUse = { code: 'KV_ADDRESS_IN_USE' };
   const port = portOf(await listening(t));
   const second = (): Vine => idle(t).listen(port, '127.0.0.1', () => t.fail());
@@ -118,14 +118,14 @@ test('a port in use reaches ready, loops, listeners and later calls, or else end
   await t.throwsAsync(run(`Vine().listen('127.0.0.1:${port}').set('k', 1)`), { code: 1, message: /port is in use/ });
 });
 
-test('a port in use for UDP alone is told too', async (t) => {
+test('ready() fails with KV_ADDRESS_IN_USE if only the UDP port is in use', async (t) => {
   const socket = createSocket('udp4').bind(0, '127.0.0.1');
   t.teardown(() => void socket.close());
   await once(socket, 'listening');
   await t.throwsAsync(idle(t).listen(socket.address().port, '127.0.0.1').ready(), { code: 'KV_ADDRESS_IN_USE' });
 });
 
-test('garbage by datagram and connection gets no answer and does no harm', async (t) => {
+test('a vine does not reply to invalid UDP or TCP data and keeps working', async (t) => {
   const a = (await listening(t)).set('foo', 'still here');
   const socket = createSocket('udp4').bind(0, '127.0.0.1');
   t.teardown(() => void socket.close());
@@ -141,7 +141,7 @@ test('garbage by datagram and connection gets no answer and does no harm', async
   t.is(await joining(t, a).on('data', 'foo'), 'still here');
 });
 
-test('after end() the process exits, whatever was under way', async (t) => {
+test('the process exits after end(), even with pending elections, listeners and connections', async (t) => {
   const { stdout } = await run(`import { connect } from 'node:net';
     await Vine().listen('127.0.0.1').set('k', 1).election({ topic: 't', total: 3, expire: '1h' }).vote('t', 1).end();
     await using a = await Vine().listen('127.0.0.1').ready({ timeoutMs: 3_600_000 });
@@ -153,7 +153,7 @@ test('after end() the process exits, whatever was under way', async (t) => {
   t.is(stdout, 'KV_CLOSED\n');
 });
 
-test('wrong options and calls out of order are named', async (t) => {
+test('invalid options and calls in the wrong order throw errors that name the problem', async (t) => {
   for (const [options, message] of [
     [{ secert: 'x' }, /did you mean secret/],
     [{ secret: '\n' }, /secret is empty/],

@@ -1,4 +1,4 @@
-/** Programs as users write them, with the installed package, on two hosts that own their addresses. */
+/** User programs that import the installed package, on two hosts with their own IP addresses. */
 import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
@@ -19,7 +19,7 @@ ava.before('build and list', async () => {
   files = await publishedFiles();
 });
 
-test('the two programs of the manual run unchanged, the reader first', async (t) => {
+test('the two programs in the vine guide exchange a value even if the reader starts first', async (t) => {
   const manual = readFileSync(join(root, 'docs/guide/vine.md'), 'utf8');
   const [writing = '', reading = ''] = [...manual.matchAll(/^```javascript\n(.*?)^```$/gms)].map(([, code]) => code);
   const [first, second] = await twoHosts(t, installed(t, files), ...PRIVATE);
@@ -31,7 +31,7 @@ test('the two programs of the manual run unchanged, the reader first', async (t)
   t.is(reader.stdout, 'hello, world\n');
 });
 
-test('default names tell hosts with one host name and port apart, and survive a restart', async (t) => {
+test('default member names differ between hosts with the same host name and port, and are stable across a restart', async (t) => {
   const [first, second] = await twoHosts(t, installed(t, files), ...PRIVATE);
   first(`${IMPORT} Vine().listen(8000);`);
   for (const run of ['first', 'second']) {
@@ -42,8 +42,8 @@ test('default names tell hosts with one host name and port apart, and survive a 
   }
 });
 
-test('V4: a public address is unheard without a secret, and heard with one', async (t) => {
-  // Only the caller's address is public, so that the refusal is the callee's.
+test('V4: a vine rejects a peer with a public address unless they share a secret', async (t) => {
+  // Only the joining vine has a public address, so it is the listening vine that rejects the other.
   const [first, second] = await twoHosts(
     t,
     installed(t, files),
@@ -60,7 +60,7 @@ test('V4: a public address is unheard without a secret, and heard with one', asy
   t.deepEqual([unheard.stdout, heard.stdout], ['', 'sealed\n']);
 });
 
-test('over IPv6, and with a join but no listen', async (t) => {
+test('a vine joins over IPv6 without a call to listen', async (t) => {
   const [first, second] = await twoHosts(t, installed(t, files), 'fd00::2/64 nodad', 'fd00::3/64 nodad');
   first(`${IMPORT} Vine().listen(8000).set('foo', 6);`);
   const reader = second(`${IMPORT} const vine = Vine().join('[fd00::2]:8000'); ${PRINT_AND_END}`);
@@ -77,7 +77,7 @@ test('V10: multicast finds the members of the same cluster name and no others', 
   t.is(reader.stdout, 'ours 2\n');
 });
 
-test('the example shows who is there', async (t) => {
+test('examples/presence.ts shows the members on both hosts', async (t) => {
   const [first, second] = await twoHosts(t, root, ...PRIVATE);
   const example = (...args: string[]): string =>
     `process.argv = ${JSON.stringify(['node', 'presence.ts', ...args])}; await import('./examples/presence.ts');`;

@@ -1,4 +1,4 @@
-/** Two network namespaces with one cable between them and no other way out: any address may be used there. */
+/** Two network namespaces that are connected only to each other, so tests can use any IP address in them. */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { promisify } from 'node:util';
@@ -7,7 +7,7 @@ import { PATH_WITH_SBIN } from '../../../../tools/test/requirements.ts';
 
 const env = { PATH: PATH_WITH_SBIN };
 const UNSHARE = ['--user', '--map-root-user', '--net'];
-/** Lives as long as its standard input, and so no longer than the test. */
+/** A command that keeps a namespace alive until its standard input closes, so it cannot outlive the test. */
 const HOLD = ['sh', '-c', 'echo; exec cat'];
 
 export interface Program {
@@ -30,7 +30,7 @@ async function holder(t: ExecutionContext, command: string, args: string[]): Pro
   return child;
 }
 
-/** The addresses as `ip address add` takes them; programs run in the folder `cwd`. */
+/** Creates the two hosts. The addresses use the syntax of `ip address add`, and programs run in the folder `cwd`. */
 export async function twoHosts(t: ExecutionContext, cwd: string, one: string, other: string): Promise<[Host, Host]> {
   const first = await holder(t, 'unshare', UNSHARE);
   const second = await holder(t, 'nsenter', [...inside(first), 'unshare', '--net']);

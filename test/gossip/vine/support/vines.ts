@@ -1,4 +1,4 @@
-/** Vines on free loopback ports, ended with their test. */
+/** Creates vines on free loopback ports, and ends them when the test finishes. */
 import { setImmediate as turn } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { Vine, type VineOptions } from '../../../../src/vine.ts';
@@ -23,7 +23,7 @@ export function portOf(vine: Vine): number {
   return vine.address()?.port as number;
 }
 
-/** Until listeners have heard what was written, and what they wrote in answer. */
+/** Waits until the listeners have received all writes, including those that they made themselves. */
 export async function settled(): Promise<void> {
   for (let turns = 0; turns < 5; turns += 1) await turn();
 }
