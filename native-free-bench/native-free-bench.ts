@@ -3,8 +3,8 @@
  * requests over WebSocket and keyval's own hot paths, each with bufferutil, without bufferutil and with all add-ons
  * disabled. With `--suite`, it runs the tests with add-ons disabled instead.
  */
-import { machineFacts } from '../tools/figures.ts';
-import { decimal, flag, runTool, usage, whole, wholes } from '../tools/options.ts';
+import { currentMachine } from '../tools/figures.ts';
+import { decimal, flag, integer, integers, runTool, usage } from '../tools/options.ts';
 import type { ModeAnswer } from './child.ts';
 import { ask, modes } from './modes.ts';
 import { toMarkdown } from './report.ts';
@@ -18,10 +18,10 @@ await runTool(
     name: 'native-free-bench',
     about: 'Measures how much native add-ons speed up WebSocket framing and keyval itself.',
     options: {
-      sizes: wholes('sizes of WebSocket payloads and keyval values, in bytes', SIZES, 64 * KIB * KIB),
-      keys: whole('number of keys in the key table benchmarks', 100_000, 1, 1_000_000),
+      sizes: integers('sizes of WebSocket payloads and keyval values, in bytes', SIZES, 64 * KIB * KIB),
+      keys: integer('number of keys in the key table benchmarks', 100_000, 1, 1_000_000),
       seconds: decimal('measurement time per code path, size and round', 0.15),
-      rounds: whole('number of rounds; each starts one process per mode', 5),
+      rounds: integer('number of rounds; each starts one process per mode', 5),
       json: flag('print JSON instead of tables'),
       suite: flag(
         'instead of measuring, run all tests (or the given files) with --no-addons in every process and thread',
@@ -39,7 +39,7 @@ Exit codes: 0 success; 1 failure, or the loaded add-ons did not match the mode; 
       process.stdout.write(`${text}\n`);
       return isGood ? 0 : outcome.exitCode || 1;
     }
-    const machine = machineFacts();
+    const machine = currentMachine();
     const answers: Record<string, ModeAnswer[]> = Object.fromEntries(modes.map(({ name }) => [name, []]));
     for (let turn = 0; turn < rounds * modes.length; turn += 1) {
       // Rotate the order in each round, so that every mode runs first equally often.

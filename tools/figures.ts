@@ -108,7 +108,7 @@ export interface Machine {
   readonly load: number;
 }
 
-export function machineFacts(): Machine {
+export function currentMachine(): Machine {
   return {
     cores: cpus().length,
     processor: cpus()[0]?.model.trim() ?? 'unknown',

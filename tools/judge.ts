@@ -5,7 +5,7 @@
  */
 import { KeyvalError } from '../src/errors.ts';
 import { formatVerdict, judgeHistory, type Verdict } from '../src/testing/checkers/index.ts';
-import { flag, runTool, usage, whole } from './options.ts';
+import { flag, integer, runTool, usage } from './options.ts';
 
 const ExitCode = { linearizable: 0, violation: 1, usage: 2, undecided: 3 } as const;
 type ExitCode = (typeof ExitCode)[keyof typeof ExitCode];
@@ -45,7 +45,7 @@ await runTool(
     about: 'Checks client histories (format kvh/1) for linearizability, and explains each violation.',
     options: {
       json: flag('print one JSON object per file'),
-      maxSteps: whole('give up a search after this many backtracking steps (undecided, exit code 3)', null, 0),
+      maxSteps: integer('give up a search after this many backtracking steps (undecided, exit code 3)', null, 0),
     },
     operands: 'FILE…',
     notes: 'Exit codes: 0 linearizable; 1 not linearizable; 2 invalid options or a malformed file; 3 undecided.',

@@ -3,7 +3,7 @@
  * receives their values. An invalid option prints an error and exits with code 2, and `--help` prints the table.
  *
  *     await runTool(
- *       { name: 'sums', about: 'Adds numbers.', options: { upTo: whole('the last number', 10), json: flag('as JSON') } },
+ *       { name: 'sums', about: 'Adds numbers.', options: { upTo: integer('the last number', 10), json: flag('as JSON') } },
  *       async ({ upTo, json }) => …, // returns the exit code
  *     );
  */
@@ -49,7 +49,7 @@ export function text<S extends string | null>(what: string, fallback: S): Option
 }
 
 /** Declares an integer option. */
-export function whole<S extends DefaultNumber>(what: string, fallback: S, min = 1, max?: number): Option<number | S> {
+export function integer<S extends DefaultNumber>(what: string, fallback: S, min = 1, max?: number): Option<number | S> {
   return { shown: shown(what, fallback), read: (values, name) => values.integerInRange(name, min, max) ?? fallback };
 }
 
@@ -122,7 +122,7 @@ export function someOf<T extends string>(
 }
 
 /** Declares a comma-separated list of positive integers. */
-export function wholes(what: string, fallback: readonly number[], max: number): Option<readonly number[]> {
+export function integers(what: string, fallback: readonly number[], max: number): Option<readonly number[]> {
   const read = (values: Values, name: string): readonly number[] => {
     return (
       values.list(name)?.map((one) => new Values({ _: [], [name]: one }).integerInRange(name, 1, max) as number) ??

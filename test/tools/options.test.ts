@@ -1,19 +1,19 @@
 /** How the tools read their command lines. */
 import test from 'ava';
 import { KeyvalError } from '../../src/errors.ts';
-import { decimal, flag, oneOf, parseOptions, seed, someOf, text, whole, wholes } from '../../tools/options.ts';
+import { decimal, flag, integer, integers, oneOf, parseOptions, seed, someOf, text } from '../../tools/options.ts';
 
 const tool = {
   name: 'sums',
   about: 'Adds numbers.',
   options: {
-    upTo: whole('the last number', 10, 1, 99),
+    upTo: integer('the last number', 10, 1, 99),
     share: decimal('of them', 0.5, 1),
     zipf: decimal('how uneven', 0, 10, 0),
     file: text('where to', null),
     form: oneOf('what it looks like', ['md', 'json'], 'md'),
     only: someOf('kinds', ['odd', 'even', 'prime']),
-    sizes: wholes('sizes', [16, 64], 1000),
+    sizes: integers('sizes', [16, 64], 1000),
     seed: seed('which numbers come'),
     noShow: flag('nothing is shown'),
   },

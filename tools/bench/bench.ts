@@ -9,8 +9,8 @@ import { Certificates } from '../certificates.ts';
 import { Child } from '../child.ts';
 import { root } from '../cluster/checkout.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { machineFacts } from '../figures.ts';
-import { decimal, flag, oneOf, runTool, someOf, text, usage, whole } from '../options.ts';
+import { currentMachine } from '../figures.ts';
+import { decimal, flag, integer, oneOf, runTool, someOf, text, usage } from '../options.ts';
 import { isRedisInstalled } from '../redis.ts';
 import { type Case, cases, type Operation } from './cases.ts';
 import { agentArg } from './gc-watch.ts';
@@ -109,13 +109,13 @@ await runTool(
     options: {
       seconds: decimal('duration of each sample', 1),
       warmUp: decimal('duration in seconds of each of the two warm-up runs per system and case', 4),
-      pairs: whole('number of samples per system and case', 5),
+      pairs: integer('number of samples per system and case', 5),
       cases: someOf(
         'cases to run, named by operation and number of concurrent loops',
         cases.map(({ name }) => name),
       ),
-      keys: whole('number of keys to store before measuring', 100_000, 1, 10_000_000),
-      port: whole('the first port to try', 26_234, 1, 65_000),
+      keys: integer('number of keys to store before measuring', 100_000, 1, 10_000_000),
+      port: integer('the first port to try', 26_234, 1, 65_000),
       against: text('path of another checkout, with its dependencies installed, to compare with this one', null),
       tls: flag('also measure a cluster and a client that use TLS'),
       peers: flag(
@@ -137,7 +137,7 @@ await runTool(
       throw usage('--cases: Redis and redlock support none of the selected cases; select others or omit --peers');
     const cpuProf = options.cpuProf === null ? null : resolve(options.cpuProf);
     if (cpuProf !== null) mkdirSync(cpuProf, { recursive: true });
-    const machine = machineFacts();
+    const machine = currentMachine();
     const startedAt = new Date().toISOString();
     await using started = new AsyncDisposableStack();
     const contenders = [started.use(await keyval('keyval', { checkout: root, port, keys, cpuProf }))];

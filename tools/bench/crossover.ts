@@ -8,7 +8,7 @@ import { WireRowWriter } from '../../src/base/wire-rows.ts';
 import { encodeRows } from '../../src/bulk/row-text.ts';
 import { runTask, type TaskKind } from '../../src/bulk/tasks.ts';
 import { digits, table } from '../figures.ts';
-import { decimal, flag, runTool, someOf, wholes } from '../options.ts';
+import { decimal, flag, integers, runTool, someOf } from '../options.ts';
 
 /** For each task, a function that creates an input of approximately the given size. */
 const inputs = {
@@ -43,7 +43,7 @@ await runTool(
     about: 'Finds the input size above which a task should run on a worker thread instead of the main thread.',
     options: {
       only: someOf('tasks to measure', Object.keys(inputs) as TaskKind[]),
-      sizes: wholes('input sizes in bytes', [64, 256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576], 2 ** 26),
+      sizes: integers('input sizes in bytes', [64, 256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576], 2 ** 26),
       milliseconds: decimal('measurement time per size, on each of the two threads', 300, 60_000),
       json: flag('print JSON instead of tables'),
     },

@@ -7,9 +7,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { type Browser, chromium, type Page } from 'playwright-core';
 import type { Client } from '../../src/client.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { digits, machineFacts, machineText, spreadOf, spreadText, table } from '../figures.ts';
+import { currentMachine, digits, machineText, spreadOf, spreadText, table } from '../figures.ts';
 import { inBatches } from '../load.ts';
-import { decimal, runTool, someOf, usage, whole } from '../options.ts';
+import { decimal, integer, runTool, someOf, usage } from '../options.ts';
 import { chromiumProgram } from '../test/requirements.ts';
 import { cpuPercents } from './sampling.ts';
 
@@ -45,19 +45,19 @@ await runTool(
     name: 'bench -- dashboard',
     about: "Measures the dashboard's load times, its CPU cost for the nodes, and how soon it shows a killed node.",
     options: {
-      keys: whole('number of keys', 1_000_000, 100),
-      locks: whole(`number of held locks, of which one in ${WAITER_EVERY} has a waiter`, 10_000, 2),
+      keys: integer('number of keys', 1_000_000, 100),
+      locks: integer(`number of held locks, of which one in ${WAITER_EVERY} has a waiter`, 10_000, 2),
       views: someOf('the views to measure', Object.keys(VIEWS) as (keyof typeof VIEWS)[]),
-      rounds: whole('number of loads of each view', 3),
+      rounds: integer('number of loads of each view', 3),
       seconds: decimal('duration of each CPU measurement', 15),
-      port: whole('the first port to try', 26_940, 1, 65_000),
+      port: integer('the first port to try', 26_940, 1, 65_000),
     },
   },
   async ({ keys, locks, views, rounds, seconds, port }) => {
     const executablePath = chromiumProgram();
     if (executablePath === undefined) throw usage('this benchmark needs Chromium; install the package chromium');
     print(
-      `${machineText(machineFacts())}\n${keys.toLocaleString('en')} keys and ${locks.toLocaleString('en')} locks on three nodes.`,
+      `${machineText(currentMachine())}\n${keys.toLocaleString('en')} keys and ${locks.toLocaleString('en')} locks on three nodes.`,
     );
     await using cluster = await startBuiltCluster({ port });
     const options = { timeoutMs: TIMEOUT_MS };

@@ -10,8 +10,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../src/index.ts';
 import { DEFAULT_DEADLOCK_PERIOD_MS as PERIOD_MS } from '../../src/node/settings.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { digits, machineFacts, machineText, table } from '../figures.ts';
-import { runTool, someOf, whole, wholes } from '../options.ts';
+import { currentMachine, digits, machineText, table } from '../figures.ts';
+import { integer, integers, runTool, someOf } from '../options.ts';
 import { until } from '../until.ts';
 import { loadBetween, probeArguments } from './loop-probe.ts';
 import { type CrowdShape, crowdKey, crowdShapes, deadlockPair, formCrowd } from './wait-crowds.ts';
@@ -37,8 +37,8 @@ await runTool(
       'Measures deadlock detection in a partition with many waiting lock requests, for deadlocks that do and do not involve them.',
     options: {
       shapes: someOf('shapes of the wait-for graph', crowdShapes),
-      waits: wholes('numbers of waiting lock requests', [10_000, 100_000], 130_000),
-      port: whole('the first port to try', 25_700, 1, 65_000),
+      waits: integers('numbers of waiting lock requests', [10_000, 100_000], 130_000),
+      port: integer('the first port to try', 25_700, 1, 65_000),
     },
     notes: `CPU time is the sum over the main threads of the three nodes. A stall is the longest pause of an event loop on any node.
 The exit code is 1 if an unrelated deadlock lasts more than ${PERIODS_MAX} periods or a wait outside a deadlock fails.`,
@@ -54,7 +54,7 @@ The exit code is 1 if an unrelated deadlock lasts more than ${PERIODS_MAX} perio
         process.stderr.write(`measured: ${rows.at(-1)?.join(' ')}\n`);
       }
     }
-    process.stdout.write(`${table(COLUMNS, rows)}\n${machineText(machineFacts())}\n`);
+    process.stdout.write(`${table(COLUMNS, rows)}\n${machineText(currentMachine())}\n`);
     return isPassed ? 0 : 1;
   },
 );

@@ -5,10 +5,10 @@
 
 import { Prng } from '../../src/base/prng.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { machineFacts, machineText, table } from '../figures.ts';
+import { currentMachine, machineText, table } from '../figures.ts';
 import { runLoops } from '../load.ts';
 import { pickerOf } from '../loadgen/zipf.ts';
-import { decimal, oneOf, runTool, usage, whole } from '../options.ts';
+import { decimal, integer, oneOf, runTool, usage } from '../options.ts';
 import { isRedisInstalled, RedisServer } from '../redis.ts';
 import { until } from '../until.ts';
 
@@ -51,12 +51,12 @@ await runTool(
     name: 'bench -- eviction',
     about: "Compares the hit rates of eviction=lru and eviction=ttl with that of Redis's volatile-lru.",
     options: {
-      memory: whole('the memory limit of each node in MiB', 16, 8, 4096),
+      memory: integer('the memory limit of each node in MiB', 16, 8, 4096),
       exponent: decimal('the exponent of the Zipf distribution', 0.99),
-      reads: whole('the number of measured reads, which follow a warm-up with as many', 200_000, 10_000, 100_000_000),
+      reads: integer('the number of measured reads, which follow a warm-up with as many', 200_000, 10_000, 100_000_000),
       primaries: oneOf('the cluster setting primaries', ['spread', 'together'] as const, 'spread'),
-      seed: whole('the seed of the sequence of keys', 1),
-      port: whole('the first port to try', 25_900, 1, 65_000),
+      seed: integer('the seed of the sequence of keys', 1),
+      port: integer('the first port to try', 25_900, 1, 65_000),
     },
     notes: `Each miss writes a value of ${VALUE_BYTES} bytes with a TTL. The values total ${DATA_PER_MEMORY} times the memory limit.
 The exit code is 1 if eviction=lru has less than ${RATIO_MIN} of Redis's hit rate, or if they hold different numbers of keys.`,
@@ -71,7 +71,7 @@ The exit code is 1 if eviction=lru has less than ${RATIO_MIN} of Redis's hit rat
       ([name, { keys, hitRate }]) => [name, keys.toFixed(0), hitRate.toFixed(4), (hitRate / redis.hitRate).toFixed(3)],
     );
     const text = table(['cache', 'keys held', 'hit rate', '÷ Redis'], rows);
-    process.stdout.write(`${text}\n${workload.keys} keys in the workload\n${machineText(machineFacts())}\n`);
+    process.stdout.write(`${text}\n${workload.keys} keys in the workload\n${machineText(currentMachine())}\n`);
     const isComparable = Math.abs(redis.keys / lru.keys - 1) < KEYS_TOLERANCE;
     if (!isComparable) process.stderr.write('Redis and keyval held different numbers of keys; raise --reads\n');
     return isComparable && lru.hitRate >= RATIO_MIN * redis.hitRate ? 0 : 1;

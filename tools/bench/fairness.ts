@@ -7,7 +7,7 @@ import { cpus } from 'node:os';
 import { connect } from '../../src/index.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, percentile } from '../figures.ts';
-import { decimal, runTool, whole } from '../options.ts';
+import { decimal, integer, runTool } from '../options.ts';
 import { machineTime } from '../proc.ts';
 
 interface Section {
@@ -22,11 +22,11 @@ await runTool(
     name: 'bench -- fairness',
     about: 'Measures how evenly one contended lock is granted, and how long each contender waits.',
     options: {
-      clients: whole('number of clients, all in this process', 4),
-      loops: whole('number of loops that compete for the lock, spread over the clients', 64, 2),
+      clients: integer('number of clients, all in this process', 4),
+      loops: integer('number of loops that compete for the lock, spread over the clients', 64, 2),
       seconds: decimal('measurement time', 10),
       warmUp: decimal('warm-up time in seconds', 10),
-      port: whole('the first port to try', 25_600, 1, 65_000),
+      port: integer('the first port to try', 25_600, 1, 65_000),
     },
   },
   async ({ clients, loops, seconds, warmUp, port }) => {

@@ -13,14 +13,14 @@ import { untilMember, untilRemoved, untilReplicatedOn } from '../chaos/members.t
 import { loopbackAddresses } from '../cluster/addresses.ts';
 import { ProcessCluster } from '../cluster/cluster.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
-import { digits, machineFacts, machineText, table } from '../figures.ts';
+import { currentMachine, digits, machineText, table } from '../figures.ts';
 import { runLoops } from '../load.ts';
 import { beginCounters, compareCounters, takeCounters } from '../loadgen/increments.ts';
 import type { Kind } from '../loadgen/mix.ts';
 import { type LoadOptions, loadTool } from '../loadgen/options.ts';
 import { plainRequests } from '../loadgen/requests.ts';
 import { connectTo, LoadThread } from '../loadgen/thread.ts';
-import { bytes, decimal, flag, oneOf, parseOptions, runTool, whole } from '../options.ts';
+import { bytes, decimal, flag, integer, oneOf, parseOptions, runTool } from '../options.ts';
 
 const NS_PER_MS = 1e6;
 const columns = ['phase', 'seconds', 'operations/s', 'get, put: p50 ms', 'p99 ms', 'max ms', 'all: p99 ms'];
@@ -136,9 +136,9 @@ const tool = {
     ),
     size: bytes('total size of the stored values, such as 100M or 1G', 100 * MIB, 16_384 * MIB),
     valueBytes: bytes('size of each stored value', 1024, MIB),
-    rate: whole('operations per second, generated as by `npm run loadgen -- --verify`', 5000),
+    rate: integer('operations per second, generated as by `npm run loadgen -- --verify`', 5000),
     seconds: decimal('duration of the warm-up, and of the measurements before and after the change', 4, 600),
-    port: whole('port of the nodes, which listen on 127.0.0.11 and up', 27_460, 1024, 65_535),
+    port: integer('port of the nodes, which listen on 127.0.0.11 and up', 27_460, 1024, 65_535),
     logs: flag('keep the node logs even if nothing failed'),
   },
   notes: 'Exit codes: 0 success; 1 a request failed, or an update or a key was lost; 2 invalid options.',
@@ -184,7 +184,7 @@ await runTool(tool, async ({ case: name, size, valueBytes, rate, seconds, port, 
   const spares = loopbackAddresses(MACHINES, port, 11);
   const addresses = spares.splice(0, founders);
   const folder = await mkdtemp(join(tmpdir(), 'keyval-healing-'));
-  console.log(`${machineText(machineFacts())}\nlogs: ${folder}`);
+  console.log(`${machineText(currentMachine())}\nlogs: ${folder}`);
   let hasHeld = false;
   await using cleanUp = new AsyncDisposableStack();
   cleanUp.defer(() => (hasHeld && !logs ? rm(folder, { recursive: true }) : undefined));

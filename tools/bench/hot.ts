@@ -8,9 +8,9 @@ import { type Client, connect } from '../../src/client.ts';
 import { judgeHistory } from '../../src/testing/checkers/index.ts';
 import { Child } from '../child.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { digits, machineFacts, machineText, percentile, rounded, table } from '../figures.ts';
+import { currentMachine, digits, machineText, percentile, rounded, table } from '../figures.ts';
 import { runLoops } from '../load.ts';
-import { decimal, runTool, whole } from '../options.ts';
+import { decimal, integer, runTool } from '../options.ts';
 import type { Counted, Reading } from './hot-reader.ts';
 
 const WAYS: Readonly<Record<string, Reading['options'] | null>> = {
@@ -96,17 +96,17 @@ await runTool(
     about:
       'Measures the read throughput of one hot key: from the primary only, from cached copies on the nodes, and from client near caches. Concurrent writes and lease reads of the key are checked for linearizability.',
     options: {
-      clients: whole('number of reader processes', 8),
-      loops: whole('concurrent reads per process', 64),
-      nodes: whole('number of nodes', 3),
+      clients: integer('number of reader processes', 8),
+      loops: integer('concurrent reads per process', 64),
+      nodes: integer('number of nodes', 3),
       seconds: decimal('measurement time per read mode', 10),
       warmUp: decimal('warm-up time in seconds, during which the caches fill', 6),
-      port: whole('the first port to try', 28_100, 1, 65_000),
+      port: integer('the first port to try', 28_100, 1, 65_000),
     },
     notes: 'The exit code is 1 if a history is not linearizable.',
   },
   async ({ clients, loops, nodes, seconds, warmUp, port }) => {
-    console.log(machineText(machineFacts()));
+    console.log(machineText(currentMachine()));
     await using cluster = await startBuiltCluster({ port, nodes });
     const { endpoints } = cluster;
     await using writer = await connect(endpoints, { timeoutMs: 30_000 });

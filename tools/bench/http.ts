@@ -7,8 +7,8 @@ import { connect } from 'node:net';
 import { RawHttp } from '../../test/helpers/http.ts';
 import { Child } from '../child.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { machineFacts, machineText, ratiosOf, spreadOf, spreadText, table } from '../figures.ts';
-import { decimal, runTool, whole, wholes } from '../options.ts';
+import { currentMachine, machineText, ratiosOf, spreadOf, spreadText, table } from '../figures.ts';
+import { decimal, integer, integers, runTool } from '../options.ts';
 import { until } from '../until.ts';
 import { alternateAfterWarmUp } from './sampling.ts';
 
@@ -67,14 +67,14 @@ await runTool(
     about:
       'Measures HTTP reads of a 100-byte value from one node, compared with a bare node:http server that sends the same response.',
     options: {
-      connections: wholes('numbers of keep-alive connections', [1, 64], 1000),
+      connections: integers('numbers of keep-alive connections', [1, 64], 1000),
       seconds: decimal('duration of each round', 2),
-      rounds: whole('number of rounds, after one warm-up round', 5),
-      port: whole('the first port to try', 27_900),
+      rounds: integer('number of rounds, after one warm-up round', 5),
+      port: integer('the first port to try', 27_900),
     },
   },
   async ({ connections, seconds, rounds, port }) => {
-    console.log(machineText(machineFacts()));
+    console.log(machineText(currentMachine()));
     await using cluster = await startBuiltCluster({ port, nodes: 1 });
     await using child = new Child(new URL('./baseline-servers.ts', import.meta.url));
     const node = cluster.endpoints[0] as string;

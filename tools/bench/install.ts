@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
-import { runTool, text, whole } from '../options.ts';
+import { integer, runTool, text } from '../options.ts';
 import { present, RELEASED_VERSION_5 } from '../upgrade/versions.ts';
 
 const run = promisify(execFile);
@@ -66,7 +66,7 @@ await runTool(
     about: 'Measures a first npm start and an installation from a git URL. Uncommitted changes are not included.',
     options: {
       against: text('the commit to compare with', RELEASED_VERSION_5),
-      port: whole('the port for npm start', 26234),
+      port: integer('the port for npm start', 26234),
     },
   },
   async ({ against, port }) => {

@@ -6,9 +6,9 @@
 import { type Client, connect } from '../../src/index.ts';
 import type { RelayNetwork } from '../chaos/relay.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { digits, machineFacts, machineText, medianOf, ratiosOf, table } from '../figures.ts';
+import { currentMachine, digits, machineText, medianOf, ratiosOf, table } from '../figures.ts';
 import { runLoops } from '../load.ts';
-import { runTool, whole, wholes } from '../options.ts';
+import { integer, integers, runTool } from '../options.ts';
 import { startThread } from '../thread.ts';
 import { alternateAfterWarmUp } from './sampling.ts';
 
@@ -22,9 +22,9 @@ await runTool(
     about:
       'Measures the throughput of 80 % gets and 20 % puts on three nodes over three routes: direct connections, a round-robin TCP load balancer in front of all nodes, and a balancer in front of only the two other nodes, which relay the connection to the primary.',
     options: {
-      loops: wholes('numbers of concurrent requests', [1, 64, 512], 10_000),
-      rounds: whole('samples per route; the median is reported', 15),
-      port: whole('the first port to try', 25_800, 1, 65_000),
+      loops: integers('numbers of concurrent requests', [1, 64, 512], 10_000),
+      rounds: integer('samples per route; the median is reported', 15),
+      port: integer('the first port to try', 25_800, 1, 65_000),
     },
   },
   async ({ loops, rounds, port }) => {
@@ -52,7 +52,7 @@ await runTool(
       rows.push([`${count}`, ...columns.map((figures) => digits(medianOf(figures)))]);
     }
     console.log(table(['in flight', 'direct, requests/s', 'balancer', 'balancer and relaying node'], rows));
-    console.log(machineText(machineFacts()));
+    console.log(machineText(currentMachine()));
     return 0;
   },
 );

@@ -6,8 +6,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../src/client.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { digits, machineFacts, machineText, spreadOf, spreadText, table } from '../figures.ts';
-import { runTool, whole, wholes } from '../options.ts';
+import { currentMachine, digits, machineText, spreadOf, spreadText, table } from '../figures.ts';
+import { integer, integers, runTool } from '../options.ts';
 import { until } from '../until.ts';
 import { cpuPercents } from './sampling.ts';
 
@@ -23,16 +23,16 @@ await runTool(
     about:
       'Measures the CPU usage of idle nodes in clusters of several sizes. Then kills up to two nodes and times the re-replication.',
     options: {
-      nodes: wholes('cluster sizes', [3, 6, 12], 100),
-      seconds: whole('duration of the idle measurement, and of the settling time before it', 10),
-      port: whole('the first port to try', 26_930, 1, 65_000),
+      nodes: integers('cluster sizes', [3, 6, 12], 100),
+      seconds: integer('duration of the idle measurement, and of the settling time before it', 10),
+      port: integer('the first port to try', 26_930, 1, 65_000),
     },
   },
   async ({ nodes, seconds, port }) => {
     const rows: string[][] = [];
     for (const count of nodes) rows.push(await measure(count, seconds, port));
     const columns = ['members', 'idle node, % of a core', 'killed', 'whole again after, s'];
-    process.stdout.write(`${machineText(machineFacts())}\n\n${table(columns, rows)}\n`);
+    process.stdout.write(`${machineText(currentMachine())}\n\n${table(columns, rows)}\n`);
     return 0;
   },
 );

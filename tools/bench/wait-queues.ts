@@ -5,8 +5,8 @@
 
 import { type Client, connect } from '../../src/index.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { digits, machineFacts, machineText, table } from '../figures.ts';
-import { runTool, whole } from '../options.ts';
+import { currentMachine, digits, machineText, table } from '../figures.ts';
+import { integer, runTool } from '../options.ts';
 import { until } from '../until.ts';
 
 const CLIENTS = 10;
@@ -21,8 +21,8 @@ await runTool(
     name: 'bench -- queue',
     about: "Measures a node's CPU time for N and for 10 × N waiters of one lock.",
     options: {
-      waits: whole('N, the number of waiters in the smaller run', 10_000, CLIENTS, 13_000),
-      port: whole('the first port to try', 25_750, 1, 65_000),
+      waits: integer('N, the number of waiters in the smaller run', 10_000, CLIENTS, 13_000),
+      port: integer('the first port to try', 25_750, 1, 65_000),
     },
     notes: `The exit code is 1 if ten times the waiters take more than ${RATIO_MAX} times the CPU time.`,
   },
@@ -35,7 +35,7 @@ await runTool(
     const rows = [...small].map(([phase, ms]) => ({ phase, ms, largeMs: large.get(phase) as number }));
     const cells = rows.map(({ phase, ms, largeMs }) => [phase, ...[ms, largeMs, largeMs / ms].map(digits)]);
     const columns = ['operation', `CPU ms for ${waits}`, `CPU ms for ${10 * waits}`, 'ratio'];
-    process.stdout.write(`${table(columns, cells)}\n${machineText(machineFacts())}\n`);
+    process.stdout.write(`${table(columns, cells)}\n${machineText(currentMachine())}\n`);
     return rows.every(({ ms, largeMs }) => largeMs <= RATIO_MAX * ms) ? 0 : 1;
   },
 );

@@ -14,7 +14,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Certificates } from '../certificates.ts';
-import { machineFacts, machineText } from '../figures.ts';
+import { currentMachine, machineText } from '../figures.ts';
 import { runTool, type Tool } from '../options.ts';
 import { BALANCER_VARIABLE } from './client.ts';
 import { BALANCER_HOST, hostsOf } from './hosts.ts';
@@ -73,7 +73,7 @@ async function runScenario(name: ScenarioName, options: ChaosOptions, stop: Abor
 function runAlone<Options>(tool: Tool<Options>, run: (options: Options) => Promise<Outcome>): Promise<void> {
   const [name = ''] = process.argv.splice(2, 1);
   return runTool(tool, async (options) => {
-    console.log(machineText(machineFacts()));
+    console.log(machineText(currentMachine()));
     return report(name, await run(options)) ? 0 : 1;
   });
 }

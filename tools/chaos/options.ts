@@ -1,7 +1,7 @@
 /** Defines the command-line options of `npm run chaos`. */
 
 import { STORE_KINDS, STORE_MODES, type StoreSetup } from '../cluster/store.ts';
-import { flag, oneOf, seed, someOf, type Tool, text, usage, whole } from '../options.ts';
+import { flag, integer, oneOf, seed, someOf, type Tool, text, usage } from '../options.ts';
 import type { FaultCounts } from './faults.ts';
 import { FAULTS, type PlanOptions } from './service/plan.ts';
 
@@ -73,32 +73,32 @@ export const chaosTool: Tool<ChaosOptions> = {
   notes: NOTES,
   options: {
     scenario: someOf('scenarios to run, unless they are given as arguments', scenarioNames, ['faults']),
-    nodes: whole('number of nodes', 5, 3, 20),
-    maxMemory: whole('--max-memory of each node in MiB', 256, 128, 65_536),
-    seconds: whole(
+    nodes: integer('number of nodes', 5, 3, 20),
+    maxMemory: integer('--max-memory of each node in MiB', 256, 128, 65_536),
+    seconds: integer(
       'time over which the faults are spread; faults still pending after twice this time are skipped',
       900,
       1,
       86_400,
     ),
-    rate: whole('operations per second', 5000, 1, 100_000),
-    kills: whole('number of SIGKILLs, each followed by a restart', 100, 0, 10_000),
-    losses: whole('number of machines that are lost permanently and replaced at new addresses', 0, 0, 100),
-    pauses: whole('number of SIGSTOP pauses of 0.7 to 5 s', 30, 0, 10_000),
-    partitions: whole('number of network partitions, both one-way and two-way', 30, 0, 10_000),
-    nuisances: whole('number of each minor network fault: delay, bandwidth limit and connection reset', 5, 0, 10_000),
-    keys: whole('number of keys in use at a time', 200, 1, 10_000),
-    loops: whole('maximum number of operations in flight', 3000, 1, 20_000),
-    lockClients: whole('locks and recipes: number of client processes', 6, 2, 40),
-    lockLoops: whole('locks and recipes: number of loops per process that compete for locks or permits', 6, 1, 200),
+    rate: integer('operations per second', 5000, 1, 100_000),
+    kills: integer('number of SIGKILLs, each followed by a restart', 100, 0, 10_000),
+    losses: integer('number of machines that are lost permanently and replaced at new addresses', 0, 0, 100),
+    pauses: integer('number of SIGSTOP pauses of 0.7 to 5 s', 30, 0, 10_000),
+    partitions: integer('number of network partitions, both one-way and two-way', 30, 0, 10_000),
+    nuisances: integer('number of each minor network fault: delay, bandwidth limit and connection reset', 5, 0, 10_000),
+    keys: integer('number of keys in use at a time', 200, 1, 10_000),
+    loops: integer('maximum number of operations in flight', 3000, 1, 20_000),
+    lockClients: integer('locks and recipes: number of client processes', 6, 2, 40),
+    lockLoops: integer('locks and recipes: number of loops per process that compete for locks or permits', 6, 1, 200),
     store: oneOf('bank and recipes: durable store of the nodes', ['none', ...STORE_KINDS], 'none'),
     storeMode: oneOf('bank, recipes and service: mode of the store', STORE_MODES, 'behind'),
     user: flag('bank and recipes: clients log in as a user who may access only the keys of the scenario'),
-    rounds: whole('service: number of rounds, each with one fault', 30, 1, 1000),
+    rounds: integer('service: number of rounds, each with one fault', 30, 1, 1000),
     faults: someOf('service: faults to inject', FAULTS),
-    longestOutage: whole('service: length of the longest outage in seconds', 60, 1, 600),
+    longestOutage: integer('service: length of the longest outage in seconds', 60, 1, 600),
     seed: seed('random seed that selects the faults and operations'),
-    port: whole('port of the nodes and proxies, each of which has its own address', 27_360, 1024, 65_535),
+    port: integer('port of the nodes and proxies, each of which has its own address', 27_360, 1024, 65_535),
     history: text('save the histories as FILE-1, FILE-2, … and FILE-locks, for `npm run judge`', null),
     tls: flag('require TLS between nodes and from clients'),
     balancer: flag('clients dial only one round-robin load balancer, and nodes relay their connections'),

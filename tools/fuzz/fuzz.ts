@@ -5,7 +5,7 @@
  * Exit codes: 0 if nothing was found; 1 if there are findings; 2 for invalid options.
  */
 import { ExitCode } from '../../src/errors.ts';
-import { decimal, flag, runTool, seed, someOf, text, whole } from '../options.ts';
+import { decimal, flag, integer, runTool, seed, someOf, text } from '../options.ts';
 import { describeError, readFinding } from './engine/finding.ts';
 import { catchUnhandledRejections, Runner } from './engine/runner.ts';
 import { findingText, liveLine, reportText } from './report.ts';
@@ -59,7 +59,7 @@ Exit codes: 0 no findings; 1 at least one finding; 2 invalid options.`,
       target: someOf('targets to fuzz', targetNames),
       seed: seed('random seed for the mutations'),
       corpus: text('directory for the inputs that reached new code', '.cache/fuzz'),
-      workers: whole('number of threads; each fuzzes all selected targets', 1, 1, 64),
+      workers: integer('number of threads; each fuzzes all selected targets', 1, 1, 64),
       json: flag('print the report as JSON'),
       reproduce: text('instead of fuzzing, replay the finding in this file', null),
       distil: text('write a reduced corpus with the same coverage to this directory', null),

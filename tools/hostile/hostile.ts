@@ -3,7 +3,7 @@
  * Well-behaved clients run at the same time and must be unaffected.
  */
 
-import { decimal, flag, runTool, seed, text, usage, whole } from '../options.ts';
+import { decimal, flag, integer, runTool, seed, text, usage } from '../options.ts';
 import type { Attack } from './attack.ts';
 import { attacks } from './attacks/index.ts';
 import { type Row, runHostile } from './run.ts';
@@ -88,16 +88,16 @@ await runTool(
     options: {
       seconds: decimal('approximate duration of each attack', 3, 600),
       only: text('run only the attacks whose names start with one of these comma-separated prefixes', null),
-      connections: whole(
+      connections: integer(
         `number of connections to hold open concurrently; the default needs ulimit -n ${CONNECTIONS + 2000}`,
         CONNECTIONS,
         1,
         100_000,
       ),
-      requests: whole('number of requests per burst', 50_000, 1, 1_000_000),
-      rate: whole('operations per second of the well-behaved clients', 300, 1, 10_000),
+      requests: integer('number of requests per burst', 50_000, 1, 1_000_000),
+      rate: integer('operations per second of the well-behaved clients', 300, 1, 10_000),
       seed: seed('random seed, which is printed so that a run can be repeated'),
-      port: whole('port of the nodes; the next two ports are also used', 27_100, 1, 65_533),
+      port: integer('port of the nodes; the next two ports are also used', 27_100, 1, 65_533),
       json: flag('print the results as JSON'),
     },
   },

@@ -1,7 +1,7 @@
 /** Defines and validates the command-line options of `npm run loadgen`. */
 import { parseEndpoints } from '../../src/client/input/endpoints.ts';
 import { VALUE_BYTES_MAX } from '../../src/protocol/limits.ts';
-import { bytes, decimal, flag, type Option, oneOf, seed, type Tool, text, usage, whole } from '../options.ts';
+import { bytes, decimal, flag, integer, type Option, oneOf, seed, type Tool, text, usage } from '../options.ts';
 import { parseMix } from './mix.ts';
 import { UNIQUE_VALUE_BYTES } from './values.ts';
 
@@ -48,11 +48,11 @@ export const loadTool: Tool<LoadOptions & { readonly output: 'table' | 'json' }>
     endpoints: checked(text('comma-separated node addresses; one is enough', '127.0.0.1:6234'), parseEndpoints),
     cluster: text('cluster name', 'keyval'),
     secretFile: text('file that contains the cluster secret', null),
-    threads: whole('number of worker threads, each with its own client', 1, 1, THREADS_MAX),
-    loops: whole('number of concurrent request loops per thread', 64, 1, LOOPS_MAX),
+    threads: integer('number of worker threads, each with its own client', 1, 1, THREADS_MAX),
+    loops: integer('number of concurrent request loops per thread', 64, 1, LOOPS_MAX),
     seconds,
-    ops: whole('stop after this many operations in total', null),
-    keys: whole('number of keys', 10_000, 1, KEYS_MAX),
+    ops: integer('stop after this many operations in total', null),
+    keys: integer('number of keys', 10_000, 1, KEYS_MAX),
     valueBytes: bytes('size of each value, such as 64, 64K or 1M', 64, VALUE_BYTES_MAX),
     mix: checked(
       text('relative weights of get, put, cas, delete, incr, lock and trylock', 'get=80,put=15,lock=5'),

@@ -5,7 +5,7 @@
  * Exit codes: 0 if all mutants were detected; 1 if one survived; 2 for invalid options, a patch that no longer applies,
  * or a seed that fails on the unmodified source.
  */
-import { decimal, flag, runTool, text, usage, whole } from '../options.ts';
+import { decimal, flag, integer, runTool, text, usage } from '../options.ts';
 import { Baseline, type Hunted, hunt } from './hunt.ts';
 import { type Mutant, readMutants, unfit } from './mutant.ts';
 import { Scratch } from './scratch.ts';
@@ -81,12 +81,12 @@ await runTool(
         'run only the mutants that match this rule, part of a name, simulation (simulate, campaign, coordination, raft) or test path',
         null,
       ),
-      seeds: whole('maximum number of seeds per mutant, overriding the limit in its patch', null),
+      seeds: integer('maximum number of seeds per mutant, overriding the limit in its patch', null),
       seconds: decimal(
         'simulated seconds per seed, instead of 30 (simulate), 60 (campaign, coordination) or 20 (raft)',
         null,
       ),
-      jobs: whole('number of mutants to test concurrently', 1),
+      jobs: integer('number of mutants to test concurrently', 1),
       fit: flag('only check that the patches still apply to the source'),
     },
   },

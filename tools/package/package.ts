@@ -5,7 +5,7 @@ import { mkdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { buildIfChanged } from '../build/build.ts';
-import { oneOf, runTool, text, usage, whole } from '../options.ts';
+import { integer, oneOf, runTool, text, usage } from '../options.ts';
 import { addDocuments, type Release } from './documents.ts';
 import { addProgram, manifestOf } from './program.ts';
 import { EXECUTABLE, Tree } from './tree.ts';
@@ -92,7 +92,7 @@ await runTool(
     about: 'Builds a Debian package of keyval that bundles Node.js. Requires dpkg, but not root.',
     options: {
       out: text('output directory', join('.cache', 'package')),
-      revision: whole('Debian revision, which is appended to the version', 1),
+      revision: integer('Debian revision, which is appended to the version', 1),
       maintainer: text(
         'name and email address of the package maintainer',
         'keyval contributors <keyval@keyval.invalid>',

@@ -4,7 +4,7 @@
  */
 import { MEMBERS_MAX } from '../../src/gossip/core/limits.ts';
 import { digits } from '../figures.ts';
-import { decimal, runTool, someOf, usage, whole, wholes } from '../options.ts';
+import { decimal, integer, integers, runTool, someOf, usage } from '../options.ts';
 import { runFaults } from './gossip/fault-run.ts';
 import { FIGURE_KINDS, gossipFigures } from './gossip-figures.ts';
 
@@ -37,15 +37,15 @@ await runTool(
     notes:
       'For example: npm run simulate -- gossip --members 100 --minutes 60\n1,000 members need 5 GB of memory and 3 minutes per simulated minute.\nThe exit code is 1 if an invariant was violated.',
     options: {
-      members: wholes('cluster sizes to measure', [100], MEMBERS_MAX),
+      members: integers('cluster sizes to measure', [100], MEMBERS_MAX),
       figures: someOf('measurements to take', FIGURE_KINDS),
       loss: decimal('packet loss in percent', 10, 50, 0),
       slow: decimal('percentage of members that are slow while false alarms are counted', 5, 100, 0),
       minutes: decimal('simulated minutes in which false alarms are counted', 10),
-      changes: whole('number of changes whose propagation is timed', 50),
-      seed: whole('random seed of the measurements, or the first seed with --seeds', 1, 0),
-      seeds: whole('run this many seeds with random faults', null),
-      replay: whole('run this seed with random faults and print its trace', null, 0),
+      changes: integer('number of changes whose propagation is timed', 50),
+      seed: integer('random seed of the measurements, or the first seed with --seeds', 1, 0),
+      seeds: integer('run this many seeds with random faults', null),
+      replay: integer('run this seed with random faults and print its trace', null, 0),
     },
   },
   async ({ members, seeds, replay, ...options }) => {

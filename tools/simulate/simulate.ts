@@ -5,7 +5,7 @@
 
 import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { decimal, flag, oneOf, runTool, text, whole } from '../options.ts';
+import { decimal, flag, integer, oneOf, runTool, text } from '../options.ts';
 import { ingredients } from './combined/plan.ts';
 import { runShared } from './jobs.ts';
 import { formatCounters, formatFailure, SEEDS_FOR_ALL } from './report.ts';
@@ -100,10 +100,10 @@ await runTool<Options>(
     about:
       'Simulates clusters under random faults, deterministically from a seed, and checks the results that clients received.',
     options: {
-      seeds: whole('number of seeds', 20),
-      seed: whole('the first seed', 1, 0),
-      seconds: whole('simulated seconds of fault injection per seed', DEFAULT_MIX.seconds),
-      nodes: whole('number of nodes per cluster; by default the seed decides', null),
+      seeds: integer('number of seeds', 20),
+      seed: integer('the first seed', 1, 0),
+      seconds: integer('simulated seconds of fault injection per seed', DEFAULT_MIX.seconds),
+      nodes: integer('number of nodes per cluster; by default the seed decides', null),
       load: oneOf(
         'workload (all is the full mix, with hot keys in every tenth seed; the others focus on locks, large values or hot keys)',
         ['all', 'locks', 'large', 'popular'],
@@ -135,8 +135,8 @@ await runTool<Options>(
       ),
       once: flag('run each seed once instead of twice'),
       keepGoing: flag('continue after a seed fails'),
-      jobs: whole('number of processes', availableParallelism()),
-      replay: whole('run only this seed and print its full trace', null, 0),
+      jobs: integer('number of processes', availableParallelism()),
+      replay: integer('run only this seed and print its full trace', null, 0),
       until: decimal('with --replay: end all faults after this many seconds', null),
       only: text('with --replay: inject only these faults, as INDEX or INDEX:DURATION, such as 3,7:250', null),
       history: text('with --replay: write the history to this file, for npm run judge', null),

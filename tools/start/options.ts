@@ -1,6 +1,6 @@
 /** Defines the command-line options of `npm start`. */
 import { valueOption } from '../../src/cli/shared/command-line.ts';
-import { flag, type Option, type Tool, text, usage, whole } from '../options.ts';
+import { flag, integer, type Option, type Tool, text, usage } from '../options.ts';
 
 export const defaultPort = 6234;
 /** The limit on `--nodes`. More processes are of no use on one machine. */
@@ -35,8 +35,8 @@ export const startTool: Tool<StartOptions> = {
   name: 'start',
   about: 'Runs a local cluster, with one process per node, until you press Ctrl-C.',
   options: {
-    nodes: whole('number of nodes', 3, 1, nodesMax),
-    port: whole('port that the nodes listen on', defaultPort, 1, 65_535),
+    nodes: integer('number of nodes', 3, 1, nodesMax),
+    port: integer('port that the nodes listen on', defaultPort, 1, 65_535),
     load: flag('also run the load generator against the cluster'),
     data: text('directory for data and logs; each combination of port and node count has its own data', '.cache/start'),
     empty: flag('delete the data of previous runs before starting'),

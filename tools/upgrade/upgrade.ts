@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Check, checkTable } from '../chaos/check.ts';
 import { STORE_KINDS, type StoreSetup } from '../cluster/store.ts';
-import { decimal, runTool, seed, someOf, text, whole } from '../options.ts';
+import { decimal, integer, runTool, seed, someOf, text } from '../options.ts';
 import { openDirectories } from './directories.ts';
 import { runPrograms } from './programs.ts';
 import { rollingUpgrade } from './rolling.ts';
@@ -74,8 +74,8 @@ await runTool(
         RELEASED_VERSION_5,
       ),
       seconds: decimal('rolling upgrade: time between two node restarts', 5),
-      rate: whole('rolling upgrade: operations per second for the clients of each version', 1000),
-      port: whole('the first of the ports to use', 28_960, 1, 65_500),
+      rate: integer('rolling upgrade: operations per second for the clients of each version', 1000),
+      port: integer('the first of the ports to use', 28_960, 1, 65_500),
       seed: seed('random seed that selects the operations'),
     },
   },

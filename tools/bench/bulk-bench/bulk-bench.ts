@@ -9,7 +9,7 @@ import { connect } from '../../../src/index.ts';
 import { Child } from '../../child.ts';
 import { startBuiltCluster } from '../../cluster/cluster.ts';
 import { digits, spreadOf, spreadText, table } from '../../figures.ts';
-import { flag, runTool, whole } from '../../options.ts';
+import { flag, integer, runTool } from '../../options.ts';
 import type { ImportAnswer, ImportQuestion } from './importer.ts';
 import type { SmallAnswer } from './small-requests.ts';
 
@@ -32,10 +32,10 @@ await runTool(
     name: 'bench -- bulk',
     about: 'Measures how a large import affects the latency of small requests, with and without worker threads.',
     options: {
-      rows: whole('number of rows per import', 400_000, 1, 100_000_000),
-      rounds: whole('number of rounds; each runs one import with worker threads and one without', 3),
-      threads: whole('worker threads per node, in the runs that use them', 1, 1, 64),
-      port: whole('the first port to try', 26_830, 1, 65_000),
+      rows: integer('number of rows per import', 400_000, 1, 100_000_000),
+      rounds: integer('number of rounds; each runs one import with worker threads and one without', 3),
+      threads: integer('worker threads per node, in the runs that use them', 1, 1, 64),
+      port: integer('the first port to try', 26_830, 1, 65_000),
       json: flag('print JSON instead of a table'),
     },
   },

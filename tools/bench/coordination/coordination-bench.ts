@@ -7,7 +7,7 @@
 import { existsSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { isEtcdInstalled } from '../../etcd.ts';
-import { decimal, runTool, someOf, text, usage, whole } from '../../options.ts';
+import { decimal, integer, runTool, someOf, text, usage } from '../../options.ts';
 import { type Group, measureGroups, type Settings as StoreSettings } from '../store/comparison.ts';
 import { DataSet } from '../store/data-set.ts';
 import { prepareRun } from '../store/systems.ts';
@@ -45,17 +45,22 @@ await runTool(
       'Compares transactions and watches with etcd and semaphores with Redis, and measures watchers in a failover, bursts of transactions and barriers.',
     options: {
       groups: someOf('the measurements to run', Object.keys(GROUPS)),
-      rounds: whole('the number of rounds of each comparison', 5, 1, 50),
+      rounds: integer('the number of rounds of each comparison', 5, 1, 50),
       seconds: decimal('the duration of a round of repeated requests', 2, 600),
-      watchers: whole('failover: the number of watchers', 10_000, 1, 16_000),
-      failovers: whole('failover: the number of rounds, each with a new cluster', 3),
-      keys: whole('start: the number of keys, which is compared with a tenth of it', 1_000_000, 10_000, 10_000_000),
-      warmUpGrants: whole('semaphore: the number of grants before the first round', 20_000, 1, 1_000_000),
-      burst: whole('burst: the number of transactions that start together', 2000, 1, 1_000_000),
-      participants: whole('barrier: the number of participants, which is compared with an eighth of it', 1024, 2, 1024),
+      watchers: integer('failover: the number of watchers', 10_000, 1, 16_000),
+      failovers: integer('failover: the number of rounds, each with a new cluster', 3),
+      keys: integer('start: the number of keys, which is compared with a tenth of it', 1_000_000, 10_000, 10_000_000),
+      warmUpGrants: integer('semaphore: the number of grants before the first round', 20_000, 1, 1_000_000),
+      burst: integer('burst: the number of transactions that start together', 2000, 1, 1_000_000),
+      participants: integer(
+        'barrier: the number of participants, which is compared with an eighth of it',
+        1024,
+        2,
+        1024,
+      ),
       folder: text("where to create keyval's logs and the files to import", tmpdir()),
       etcdFolder: text("where to create etcd's data; it should be on tmpfs", '/dev/shm'),
-      port: whole('the first port to try', 26_900, 1, 65_000),
+      port: integer('the first port to try', 26_900, 1, 65_000),
     },
   },
   async ({ groups, keys, seconds, folder: parentFolder, ...options }) => {

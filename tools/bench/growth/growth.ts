@@ -3,8 +3,8 @@
  * scale, such as the number of keys or locks.
  */
 import { Child } from '../../child.ts';
-import { machineFacts, machineText, table } from '../../figures.ts';
-import { flag, runTool, someOf, whole } from '../../options.ts';
+import { currentMachine, machineText, table } from '../../figures.ts';
+import { flag, integer, runTool, someOf } from '../../options.ts';
 import { settlingArgs } from '../gc-watch.ts';
 import type { Question, Result } from './measure.ts';
 import { type Costs, cellOf, FACTOR, growsTooFast, RATIO_MAX, RESOLUTION } from './ratios.ts';
@@ -38,14 +38,14 @@ await runTool(
     about: `Measures CPU time and memory for each input at a typical size and at ${FACTOR} times that size.`,
     options: {
       rows: someOf('the rows to measure', Object.keys(rows)),
-      rounds: whole('CPU time samples per size; the median is reported', 7),
+      rounds: integer('CPU time samples per size; the median is reported', 7),
       smallHeap: flag('use a young generation of 1 MiB, to see whether the garbage collector explains a high ratio'),
-      port: whole('the first port to try for the node', 27_400, 1024, 65_000),
+      port: integer('the first port to try for the node', 27_400, 1024, 65_000),
     },
     notes: `Exits with 1 if a ratio is above ${RATIO_MAX}.`,
   },
   async ({ rows: names, rounds, smallHeap, port }) => {
-    console.log(machineText(machineFacts()));
+    console.log(machineText(currentMachine()));
     const execArgv = smallHeap ? [...settlingArgs, SMALL_YOUNG_GENERATION] : settlingArgs;
     const lines: string[][] = [];
     const failed: string[] = [];

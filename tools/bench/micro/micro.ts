@@ -3,8 +3,8 @@
  * key, and the garbage collection pauses of a process with many keys. Each measurement runs in its own process.
  */
 import { Child } from '../../child.ts';
-import { machineFacts, spreadOf } from '../../figures.ts';
-import { decimal, flag, runTool, someOf, whole, wholes } from '../../options.ts';
+import { currentMachine, spreadOf } from '../../figures.ts';
+import { decimal, flag, integer, integers, runTool, someOf } from '../../options.ts';
 import { isRedisInstalled } from '../../redis.ts';
 import { settlingArgs } from '../gc-watch.ts';
 import type { MicroQuestion, SubjectName } from './child.ts';
@@ -29,19 +29,19 @@ await runTool(
       'Measures the time per operation on the hot paths, the memory per key, and garbage collection pauses with many keys.',
     options: {
       only: someOf('hot paths and key containers to measure', [...new Set([...pathGroups, ...subjectNames])]),
-      sizes: wholes('key counts at which memory and pauses are measured', [10_000, 1_000_000, 5_000_000], KEYS_MAX),
-      keys: whole('number of keys in the tables for the get and put benchmarks', 1_000_000, 1, KEYS_MAX),
+      sizes: integers('key counts at which memory and pauses are measured', [10_000, 1_000_000, 5_000_000], KEYS_MAX),
+      keys: integer('number of keys in the tables for the get and put benchmarks', 1_000_000, 1, KEYS_MAX),
       seconds: decimal(
         'measurement time per path and round; the mixed get/put workloads run four times as long',
         0.5,
         600,
       ),
-      rounds: whole('number of rounds over all paths', 5, 1, 1000),
+      rounds: integer('number of rounds over all paths', 5, 1, 1000),
       json: flag('print JSON instead of tables'),
     },
   },
   async ({ only, sizes, keys, seconds, rounds, json }) => {
-    const machine = machineFacts();
+    const machine = currentMachine();
     const nanos = new Map<string, number[]>();
     for (let round = 1; round <= rounds; round++) {
       for (const paths of pathGroups.filter((group) => only.includes(group))) {

@@ -1,6 +1,6 @@
 /** The common parts of the store and coordination benchmarks, which run groups of measurements and print one report. */
 import { isEtcdInstalled } from '../../etcd.ts';
-import { digits, machineFacts, machineText, medianOf, ratiosOf, spreadOf, spreadText, table } from '../../figures.ts';
+import { currentMachine, digits, machineText, medianOf, ratiosOf, spreadOf, spreadText, table } from '../../figures.ts';
 import { isRedisInstalled } from '../../redis.ts';
 import type { DataSet } from './data-set.ts';
 
@@ -55,7 +55,7 @@ export async function measureGroups<S extends Settings>(
   settings: S,
   title: string,
 ): Promise<void> {
-  const heading = `${machineText(machineFacts())}\n${title}`;
+  const heading = `${machineText(currentMachine())}\n${title}`;
   const rows: (Comparison | Measurement)[] = [];
   const skipped: string[] = [];
   for (const name of names) {

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { EtcdCluster } from '../../etcd.ts';
-import { decimal, runTool, someOf, text, usage, whole } from '../../options.ts';
+import { decimal, integer, runTool, someOf, text, usage } from '../../options.ts';
 import { threadsCpuMs } from '../../proc.ts';
 import { type Comparison, type Group, measureGroups, type Settings } from './comparison.ts';
 import { DataSet } from './data-set.ts';
@@ -65,12 +65,12 @@ await runTool(
     about: 'Compares listings, restarts, durable writes, bulk transfers and idle CPU usage with Redis and etcd.',
     options: {
       groups: someOf('the measurements to run', Object.keys(GROUPS)),
-      keys: whole('the number of keys; page and durable also use a tenth of it', 1_000_000, 1000, 10_000_000),
-      rounds: whole('the number of rounds', 5),
+      keys: integer('the number of keys; page and durable also use a tenth of it', 1_000_000, 1000, 10_000_000),
+      rounds: integer('the number of rounds', 5),
       seconds: decimal('the duration of a round of repeated requests', 2, 600),
       against: text('another built checkout, with which the import is compared', null),
       folder: text('where to create temporary files; its disk determines the durable writes', tmpdir()),
-      port: whole('the first port to try', 26_950, 1, 65_000),
+      port: integer('the first port to try', 26_950, 1, 65_000),
     },
   },
   async ({ groups, keys, rounds, seconds, against, folder: parentFolder, port }) => {

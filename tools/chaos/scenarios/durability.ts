@@ -4,7 +4,7 @@
  */
 import { STORE_KINDS, STORE_MODES, type StoreSetup } from '../../cluster/store.ts';
 import { digits, medianOf, spreadOf, spreadText, table } from '../../figures.ts';
-import { decimal, flag, someOf, type Tool, whole } from '../../options.ts';
+import { decimal, flag, integer, someOf, type Tool } from '../../options.ts';
 import { type CrashOptions, crashes } from '../durability/crashes.ts';
 import { type RateOptions, rates, type Turn } from '../durability/rates.ts';
 import { type StopOptions, type StopRound, stops } from '../durability/stops.ts';
@@ -26,8 +26,8 @@ export const durabilityTool: Tool<Options> = {
   options: {
     stores: someOf('stores to test', STORE_KINDS),
     modes: someOf('store modes to test', STORE_MODES),
-    keys: whole('number of keys in the cluster', 1_000_000, 64),
-    rounds: whole('number of kills, stops or measurement rounds', 20),
+    keys: integer('number of keys in the cluster', 1_000_000, 64),
+    rounds: integer('number of kills, stops or measurement rounds', 20),
     seconds: decimal(
       'duration of the load per round; use 6 or more with --rates, because backups write to the store every 5 s',
       2,
@@ -36,10 +36,10 @@ export const durabilityTool: Tool<Options> = {
       'instead of killing the nodes, stop them with SIGTERM in random order; every second round has a store outage',
     ),
     killFirst: flag('with --stops: kill the first node of each round'),
-    seed: whole('with --stops: random seed for the order and timing of the signals', 1),
+    seed: integer('with --stops: random seed for the order and timing of the signals', 1),
     rates: flag('instead of killing the nodes, compare put performance with a cluster that has no store'),
-    rate: whole('with --rates: puts per second at which latency is measured', 10_000),
-    port: whole('the first port to try', 25_900, 1, 65_000),
+    rate: integer('with --rates: puts per second at which latency is measured', 10_000),
+    port: integer('the first port to try', 25_900, 1, 65_000),
   },
 };
 

@@ -4,7 +4,7 @@
  * memory reaches a plateau. A failed check throws, because each step depends on the previous one.
  */
 import { STORE_KINDS } from '../../cluster/store.ts';
-import { bytes, flag, someOf, type Tool, text, whole } from '../../options.ts';
+import { bytes, flag, integer, someOf, type Tool, text } from '../../options.ts';
 import { present, released } from '../../upgrade/versions.ts';
 import { type EvictionOptions, overfillCache, type Round } from '../full-cluster/eviction.ts';
 import { type RecoveryOptions, recoverFullCluster, type Step } from '../full-cluster/recovery.ts';
@@ -28,8 +28,8 @@ export const fullClusterTool: Tool<Options> = {
     maxMemory: bytes('memory limit of each node', 256 * MIB, 16 * 1024 * MIB),
     filledBy: text('fill the cluster with the release at this commit, then upgrade it by a full restart', null),
     eviction: flag('instead, write keys with a TTL to nodes with --eviction ttl and no store, and check their memory'),
-    rounds: whole('with --eviction, how many times to write the limit', 30, ROUNDS_MIN, 100),
-    port: whole('the first port to try', 25_300, 1, 65_000),
+    rounds: integer('with --eviction, how many times to write the limit', 30, ROUNDS_MIN, 100),
+    port: integer('the first port to try', 25_300, 1, 65_000),
   },
 };
 

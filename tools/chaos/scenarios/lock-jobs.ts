@@ -8,7 +8,7 @@ import { Prng } from '../../../src/base/prng.ts';
 import { root } from '../../cluster/checkout.ts';
 import { startBuiltCluster } from '../../cluster/cluster.ts';
 import { milliseconds, tableText } from '../../figures.ts';
-import { seed, type Tool, whole } from '../../options.ts';
+import { integer, seed, type Tool } from '../../options.ts';
 import {
   CHILDREN,
   type Disturbance,
@@ -30,9 +30,9 @@ export const lockJobsTool: Tool<Options> = {
   about:
     'Runs jobs with children and pipelines under keyval lock while a second job waits. Each job gets a random signal or loses its lock, with or without a terminal. Needs Linux with script, flock and setsid.',
   options: {
-    runs: whole('the number of runs', 200),
+    runs: integer('the number of runs', 200),
     seed: seed('random seed that selects the jobs and how they are interrupted'),
-    port: whole('the first port to try', 25_400, 1, 65_000),
+    port: integer('the first port to try', 25_400, 1, 65_000),
   },
   notes:
     'The exit code is 1 if two jobs overlapped, a job outlived its lost lock by a second, or a clean-up was cut short.',
