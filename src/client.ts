@@ -36,8 +36,7 @@ export type { Endpoint, HostAndPort } from './client/input/endpoints.ts';
 export type { Fence } from './client/input/fence.ts';
 export type { Key } from './client/input/key-buffer.ts';
 export type { ConvertOptions, FullLockModeName, LockModeName, LockOptions } from './client/input/lock-options.ts';
-export type { NearCacheOptions } from './client/input/near-cache-options.ts';
-export type { ConnectOptions, ReadMode, RenewalMode } from './client/input/options.ts';
+export type { ConnectOptions, NearCacheOptions, ReadMode, RenewalMode } from './client/input/options.ts';
 export type {
   DeleteOptions,
   ExpireOptions,
@@ -51,9 +50,9 @@ export type {
 } from './client/input/request-options.ts';
 export type { TlsOptions } from './client/input/tls-options.ts';
 export type { LockWanted } from './client/locks/held-lock.ts';
+export { LOCK_LOST_CHANNEL, type LockLoss, type LossCause } from './client/locks/held-lock.ts';
 export { Lock, type ReleaseOptions } from './client/locks/lock.ts';
 export { LockGroup } from './client/locks/lock-group.ts';
-export { LOCK_LOST_CHANNEL, type LockLoss, type LossCause } from './client/locks/lock-loss.ts';
 export { Permit, type PermitSlot } from './client/locks/permit.ts';
 export { type RegisterOptions, Registration, type RegistrationEvents } from './client/locks/registration.ts';
 export { Namespace } from './client/namespaces/namespace.ts';

@@ -1,9 +1,9 @@
 /** The entry point `keyval/express-rate-limit`: a store of fixed-window counters for express-rate-limit. */
 import { describeValue, OptionTable, text } from '../base/option-table.ts';
+import { TTL_MS_MAX } from '../client/input/codecs.ts';
 import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
-import { TTL_MS_MAX } from '../client/input/values.ts';
-import { isOutage } from '../client/requests/outages.ts';
+import { isOutage } from '../client/requests/error-classification.ts';
 import { KeyvalError } from '../errors.ts';
 import { KEEP_SUFFIX } from '../protocol/limits.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';

@@ -8,8 +8,8 @@
 import { createHash } from 'node:crypto';
 import { describeValue } from '../base/option-table.ts';
 import type { TextView } from '../client/client.ts';
+import { TTL_MS_MAX } from '../client/input/codecs.ts';
 import { rejectOversizedKey, requireWellFormed } from '../client/input/key-buffer.ts';
-import { TTL_MS_MAX } from '../client/input/values.ts';
 import { forEachInBatches, skipEphemeralKey } from '../client/requests/delete-prefix.ts';
 import { KeyvalError } from '../errors.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';

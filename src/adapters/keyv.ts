@@ -3,8 +3,8 @@ import { EventEmitter } from 'node:events';
 import { flag, OptionTable, text } from '../base/option-table.ts';
 import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
+import { isOutage } from '../client/requests/error-classification.ts';
 import { awaitAllWrites } from '../client/requests/many-keys.ts';
-import { isOutage } from '../client/requests/outages.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
 import { escapeName, KeySpace, normalizePrefix } from './key-space.ts';
 

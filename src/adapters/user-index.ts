@@ -8,7 +8,7 @@
 import type { SessionData } from 'express-session';
 import { describeValue } from '../base/option-table.ts';
 import type { TextView } from '../client/client.ts';
-import { tagOf } from '../client/transactions/shared-tag.ts';
+import { tagOf } from '../client/transactions/operations.ts';
 import { KeyvalError } from '../errors.ts';
 import { KEEP_SUFFIX } from '../protocol/limits.ts';
 import { escapeName, KeySpace } from './key-space.ts';

@@ -3,7 +3,7 @@
  * views send their requests through it, and recipes are built on it.
  */
 import { printable } from '../base/printable.ts';
-import type { KeyvalError } from '../errors.ts';
+import { KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
 import { CachedReads } from './cache/cached-reads.ts';
 import type { Client } from './client.ts';
@@ -14,14 +14,14 @@ import type { Fence } from './input/fence.ts';
 import type { Key } from './input/key-buffer.ts';
 import { type LockOptions, type LockSettings, lockSettings } from './input/lock-options.ts';
 import { type ClientSettings, withLease } from './input/options.ts';
-import { checkFenceLock, heldUnder } from './locks/fence-check.ts';
 import { type Flow, Flows, runOutsideFlow } from './locks/flows.ts';
 import type { HeldLock } from './locks/held-lock.ts';
 import { LeaseSessions } from './locks/lease-sessions.ts';
 import { emitSafely } from './locks/listeners.ts';
-import type { Lock } from './locks/lock.ts';
+import { Lock } from './locks/lock.ts';
 import { type LockGroup, lockAll } from './locks/lock-group.ts';
 import { Locks } from './locks/locks.ts';
+import { Permit } from './locks/permit.ts';
 import { CallOrder } from './order/call-order.ts';
 import { KeepAlive } from './renewal/keep-alive.ts';
 import { Renewal } from './renewal/renewal.ts';
@@ -361,4 +361,34 @@ export class ClientCore<V> {
 
 function isKey(wanted: Key | readonly Key[]): wanted is Key {
   return !Array.isArray(wanted);
+}
+
+// Checks locally, before a fenced write is sent, whether the client still holds the lock that guards the write (L4,
+// L9).
+
+/**
+ * Returns the lock that a fence refers to: the grant of a `Lock` or `Permit`, or the lock with the fence's key and token in
+ * one of `sessions`. Returns null if there is no match.
+ */
+function heldUnder(fence: Fence, sessions: Iterable<{ heldUnder(fence: Fence): HeldLock | null }>): HeldLock | null {
+  if (fence instanceof Lock || fence instanceof Permit) return fence.grant;
+  for (const session of sessions) {
+    const held = session.heldUnder(fence);
+    if (held !== null) return held;
+  }
+  return null;
+}
+
+/**
+ * Checks the lease and the hang budget of the lock that guards a write, and releases the lock if either has expired
+ * (L4). If the lock belongs to the session that sends the write, the release precedes the write and the node rejects
+ * the write. Another session's release uses other connections and could be overtaken, so the write is rejected here.
+ * @throws KeyvalError KV_FENCED if the lock belongs to another session and is no longer held.
+ */
+function checkFenceLock(held: HeldLock, sender: HeldLock['owner']): void {
+  const { owner, name } = held;
+  const isHeld = owner.leaseHolds(held) && (held.state === 'held' || held.state === 'storing');
+  if (isHeld || owner === sender) return;
+  const how = held.loss === null ? `the lock on ${name} was already released` : held.loss.error.message;
+  throw new KeyvalError('KV_FENCED', `the write was not sent: ${how}`, { cause: held.loss?.error });
 }

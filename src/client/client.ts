@@ -31,16 +31,21 @@ import { ClientCore, NO_OPTIONS, type SharedParts } from './client-core.ts';
 import type { ClientPorts } from './connection/node-link.ts';
 import { type Content, type Entry, Shape, type SwapResult } from './connection/reply-decoders.ts';
 import type { ClientEvents } from './events.ts';
-import { bufferCodec, type Codec, type Stated, stringCodec } from './input/codecs.ts';
-import { requireRevision } from './input/conditions.ts';
-import { rejectExtraArgument } from './input/extra-arguments.ts';
-import { applyFence } from './input/fence.ts';
+import {
+  bufferCodec,
+  type Codec,
+  encodeIncrement,
+  encodeTtl,
+  encodeValue,
+  type Stated,
+  stringCodec,
+} from './input/codecs.ts';
+import { applyFence, requireRevision } from './input/fence.ts';
 import { type Key, keyText } from './input/key-buffer.ts';
 import { formatKey } from './input/key-in-errors.ts';
 import { type LockOptions, lockTable, missingBodyError, tryLockTable, withLockTable } from './input/lock-options.ts';
 import * as tables from './input/option-tables.ts';
 import type { ClientSettings } from './input/options.ts';
-import { validatePutOptions } from './input/put-options.ts';
 import {
   type DeleteOptions,
   type ExpireOptions,
@@ -48,11 +53,12 @@ import {
   type PutOptions,
   type ReadOptions,
   type RequestOptions,
+  rejectExtraArgument,
   type SwapOptions,
   validateOptions,
+  validatePutOptions,
   type WriteOptions,
 } from './input/request-options.ts';
-import { encodeIncrement, encodeTtl, encodeValue } from './input/values.ts';
 import { endingClaim } from './locks/flows.ts';
 import type { Lock } from './locks/lock.ts';
 import type { LockGroup } from './locks/lock-group.ts';

@@ -11,9 +11,14 @@ import { traceRejection } from './call-traces.ts';
 import { Client } from './client.ts';
 import type { ClientPorts } from './connection/node-link.ts';
 import { waitForFirstConnection } from './first-connection.ts';
-import { type ConnectTarget, resolveConnectArguments } from './input/connect-arguments.ts';
 import type { Endpoint, HostAndPort } from './input/endpoints.ts';
-import { type ClientSettings, type ConnectOptions, clientSettings } from './input/options.ts';
+import {
+  type ClientSettings,
+  type ConnectOptions,
+  type ConnectTarget,
+  clientSettings,
+  resolveConnectArguments,
+} from './input/options.ts';
 import { RenewalThread } from './renewal/thread.ts';
 
 /**

@@ -5,7 +5,7 @@
 
 import type { Outline } from '../client/connection/reply-decoders.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
-import { StreamedRead } from '../client/requests/streamed-read.ts';
+import { StreamedRead } from '../client/requests/streamed-values.ts';
 import type { ErrorJson } from '../documents/error-json.ts';
 import { KeyvalError } from '../errors.ts';
 import type { NextPart } from '../io/http/http-exchange.ts';

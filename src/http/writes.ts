@@ -2,7 +2,7 @@
 
 import { formatKey } from '../client/input/key-in-errors.ts';
 import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/request-options.ts';
-import { putStreamed, type StreamedOptions } from '../client/requests/streamed-write.ts';
+import { putStreamed, type StreamedOptions } from '../client/requests/streamed-values.ts';
 import type { KeyJson } from '../documents/key-json.ts';
 import { KeyvalError } from '../errors.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';

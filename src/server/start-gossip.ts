@@ -1,7 +1,7 @@
 /** Sets up gossip for a node: the gossip member, its sockets and `node.vine`. */
 import type { Address, Channel, ChannelHandler } from '../base/ports.ts';
 import type { Client } from '../client/client.ts';
-import { ClusterElections } from '../client/vine/cluster-elections.ts';
+import { ClusterElections } from '../client/vine/cluster-election.ts';
 import { KeyvalError } from '../errors.ts';
 import { NodeMember } from '../gossip/node/node-member.ts';
 import { SystemGossipIo } from '../gossip/node/system-gossip-io.ts';

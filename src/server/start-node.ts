@@ -8,7 +8,7 @@ import { formatAddress } from '../base/address.ts';
 import type { Address, Log } from '../base/ports.ts';
 import { Turn } from '../base/turn.ts';
 import { isWeakSecret, WEAK_SECRET } from '../base/weak-secret.ts';
-import { bulkWriterOf } from '../client/bulk/bulk-writer.ts';
+import { bulkWriterOf } from '../client/bulk/put-rows.ts';
 import type { KeyvalError } from '../errors.ts';
 import { HeldElsewhere } from '../io/fs/directory-lock.ts';
 import { warnOfFileMounts } from '../io/fs/file-mounts.ts';

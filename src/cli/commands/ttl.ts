@@ -1,7 +1,7 @@
 /** `keyval ttl KEY` prints the remaining TTL of a key. */
 import { type Outline, Shape } from '../../client/connection/reply-decoders.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
-import { sendCustomRead } from '../../client/requests/custom-read.ts';
+import { sendCustomRead } from '../../client/requests/requester.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { LISTING_FLAG, OmitFlag } from '../../protocol/client-codec.ts';
 import type { Command } from '../shared/command.ts';

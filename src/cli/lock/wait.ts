@@ -1,5 +1,5 @@
 /** Lets the wait of `keyval lock` for a busy lock continue across outages of the cluster. */
-import { isOutage, OUTAGE_BACKOFF } from '../../client/requests/outages.ts';
+import { isOutage, OUTAGE_BACKOFF } from '../../client/requests/error-classification.ts';
 import { codes, ExitCode, hasReason, type KeyvalError } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { systemRandom } from '../../io/process/random.ts';

@@ -1,5 +1,4 @@
 /** The cluster administration API. Any node can answer its queries from its own copy of the cluster map. */
-
 import { pushAll } from '../../base/arrays.ts';
 import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
@@ -18,14 +17,15 @@ import type {
   StatusAnswer,
   TransferAnswer,
 } from '../../protocol/cluster-facts.ts';
+import { haveSameOrigin } from '../../protocol/cluster-id.ts';
+import { CLUS } from '../../protocol/opcode.ts';
 import { delay } from '../../waiting.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { combineSignals } from '../requests/aborts.ts';
-import type { Bounds } from '../requests/body-request.ts';
+import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { ASK_OTHERS_MS, requestCluster } from './cluster-request.ts';
 import {
   type BreakOptions,
   type BrokenLock,
@@ -34,7 +34,6 @@ import {
   type LockState,
   type LocksOptions,
 } from './lock-admin.ts';
-import { findRecoveryBlocker, type SeenNode } from './recovery-check.ts';
 
 /** One node's view of the cluster (`answer`), or the `error` that prevented the node at `endpoint` from replying. */
 export type ClusterView =
@@ -487,4 +486,78 @@ export class ClusterAdmin {
   async #request<T>(link: NodeLink, request: ClusterRequest, bounds?: Bounds): Promise<T> {
     return requestCluster<T>(this.#dispatcher, link, request, bounds ?? this.#bounds());
   }
+}
+
+// The client's safety check before a forced recovery (R9). Another member that this client can reach may still be
+// serving, or may get a commander again, even if the recovering node cannot reach it. The recovering node checks its
+// own connections separately (node/control/forced-recovery.ts).
+
+/** The parts of a node's status that the check before a forced recovery needs. */
+export interface SeenNode {
+  readonly address: string;
+  /** The ID of the node's cluster, or '' if it has not joined one. */
+  readonly clusterId: string;
+  /** The address of the commander according to this node, or '' if it has none. */
+  readonly commander: string;
+}
+
+/**
+ * Returns the reason why `node` must not force a recovery, or null if no other member of its cluster is reachable.
+ * Members whose cluster ID differs only because of an earlier forced recovery count too.
+ */
+export function findRecoveryBlocker(node: SeenNode, all: readonly SeenNode[]): string | null {
+  if (node.clusterId === '') return null;
+  const others = all.filter(
+    ({ address, clusterId }) => address !== node.address && haveSameOrigin(clusterId, node.clusterId),
+  );
+  const [first] = others;
+  if (first === undefined) return null;
+  const led = others.filter(({ commander }) => commander !== '');
+  if (led.length > 0) {
+    const verb = led.length === 1 ? 'sees' : 'see';
+    return (
+      `${namesOf(led)} ${verb} a commander, ${led[0]?.commander}: the cluster is running without ${node.address}; ` +
+      'repair the network between them'
+    );
+  }
+  return `${namesOf(others)} ${others.length === 1 ? 'is' : 'are'} still reachable; permanently stop every other member of the cluster first`;
+}
+
+function namesOf(nodes: readonly SeenNode[]): string {
+  return nodes.map(({ address }) => address).join(', ');
+}
+
+/** A node that has not replied within this time may be frozen, so a read-only request is also sent to the others. */
+export const ASK_OTHERS_MS = 500;
+
+const encoder = new TextEncoder();
+const decoder = new TextDecoder();
+
+/** Sends one cluster administration request (CLUS) to one node and parses the JSON reply. */
+export async function requestCluster<T>(
+  dispatcher: Dispatcher,
+  link: NodeLink,
+  request: ClusterRequest,
+  bounds: Bounds,
+): Promise<T> {
+  const reply = await requestBody(dispatcher, {
+    opcode: CLUS,
+    body: encoder.encode(JSON.stringify(request)),
+    partition: NO_PARTITION,
+    link,
+    ...bounds,
+    once: true,
+    changes: changesCluster(request),
+  });
+  try {
+    return JSON.parse(decoder.decode(reply)) as T;
+  } catch (cause) {
+    throw new KeyvalError('KV_BAD_FRAME', `the reply of ${link.endpoint} to CLUS is not valid JSON`, { cause });
+  }
+}
+
+/** Returns true if the request may change the cluster, so that its outcome is unknown when the reply is lost. */
+function changesCluster(request: ClusterRequest): boolean {
+  if (request.command === 'reform') return !request.isTrial;
+  return request.command !== 'status' && request.command !== 'members' && request.command !== 'partitions';
 }

@@ -9,7 +9,7 @@ import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import { combineSignals } from '../requests/aborts.ts';
 import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { ASK_OTHERS_MS, requestCluster } from './cluster-request.ts';
+import { ASK_OTHERS_MS, requestCluster } from './cluster-admin.ts';
 
 /** Where a key is stored, or would be stored if it existed. Nodes are named by their addresses. */
 export interface KeyLocation {

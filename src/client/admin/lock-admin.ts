@@ -30,9 +30,7 @@ import { type FullLockModeName, modeName } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { mergeListings } from './lock-lists.ts';
-import { fetchFullLists, isTruncated } from './lock-pages.ts';
-import { type SearchedPage, searchPage } from './search-fallback.ts';
+import { fetchFullLists, isTruncated, mergeListings, type SearchedPage, searchPage } from './lock-pages.ts';
 
 /** A lock record from a node's reply, with the numeric lock mode replaced by its name and the token fields removed. */
 type Named<T extends OwnerFacts | LossFacts> = Omit<T, 'mode' | 'token' | 'holds'> & {

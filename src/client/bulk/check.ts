@@ -7,11 +7,11 @@
  * each replica computes its digest when it gets there.
  */
 import { KeyvalError } from '../../errors.ts';
+import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.ts';
 import { ClusterAdmin } from '../admin/cluster-admin.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { CheckScope } from './check-scope.ts';
 import { digestOfReplica, type ReplicaDigest } from './digest.ts';
 
 /** The state of one replica at the revision at which a partition's replicas were compared. */
@@ -225,3 +225,46 @@ export async function* checkReplicas(dispatcher: Dispatcher, boundsOf: () => Bou
  * The number of partitions that are checked concurrently. Each check has at most one digest request in flight per node.
  */
 const CONCURRENT_CHECKS = 8;
+
+/** A snapshot of the partition assignments and member health at the start of a replica consistency check. */
+class CheckScope {
+  readonly #partitions: readonly PartitionFacts[];
+  readonly #down: ReadonlySet<string>;
+
+  constructor(partitions: readonly PartitionFacts[], members: readonly MemberFacts[]) {
+    this.#partitions = partitions;
+    this.#down = new Set(members.filter(({ health }) => health === 'down').map(({ address }) => address));
+  }
+
+  /**
+   * Reads the cluster map and creates the scope. If the map is unavailable, every node is required for every partition.
+   * @throws KeyvalError KV_ABORTED or KV_USAGE.
+   */
+  static async load(admin: ClusterAdmin): Promise<CheckScope> {
+    try {
+      const [partitions, { members }] = await Promise.all([admin.partitions(), admin.members()]);
+      return new CheckScope(partitions, members);
+    } catch (error) {
+      if (!(error instanceof KeyvalError) || error.code === 'KV_ABORTED' || error.code === 'KV_USAGE') throw error;
+      return new CheckScope([], []);
+    }
+  }
+
+  /**
+   * Returns whether the node must reply for the partition's check to be complete. It is false only if the partition is
+   * fully replicated and the node is neither a replica nor assigned to become one.
+   */
+  requires(address: string, partition: number): boolean {
+    const entry = this.#partitions[partition];
+    if (entry?.state !== 'ok') return true;
+    return entry.inSync.includes(address) || entry.eligible.includes(address) || entry.target.includes(address);
+  }
+
+  /**
+   * Returns whether to query the node. A node that is not required is still queried unless it is down, because it may
+   * have become a replica since the check started.
+   */
+  includes(address: string, partition: number): boolean {
+    return !this.#down.has(address) || this.requires(address, partition);
+  }
+}

@@ -2,21 +2,22 @@
  * Exports a consistent snapshot of a partition as pages of NDJSON. The last page carries a checksum over all pages, so
  * the client detects missing, corrupted or reordered pages.
  */
+
 import { createHash } from 'node:crypto';
 import { bytesEqual, readBigU64, readU32, writeU16, writeU32 } from '../../base/bytes.ts';
 import { bytes, type Kinds, number, OptionTable } from '../../base/option-table.ts';
+import type { TimerHandle, Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import { XPRT } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS } from '../../protocol/time-left.ts';
 import { type PageAnswer, Shape } from '../connection/reply-decoders.ts';
+import { allPartitions } from '../connection/router.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
-import { allPartitions } from '../requests/all-partitions.ts';
 import { requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
-import { ExportKeeper } from './export-keeper.ts';
 
 /** The options of `Client.export` and `Client.exportPartition`. `timeoutMs` applies to each page. */
 export interface ExportOptions extends RequestOptions {
@@ -159,4 +160,43 @@ function primaryChangedError(partition: number): KeyvalError {
 
 function checksumError(partition: number): KeyvalError {
   return new KeyvalError('KV_INTERNAL', `partition ${partition}: the exported data does not match the node's checksum`);
+}
+
+/** The interval between keep-alive requests: a third of the time after which a node discards an idle export. */
+const KEEP_PERIOD_MS = 10_000;
+/** The maximum number of keep-alive requests between two pages of an export, which covers ten minutes. */
+export const KEEPS_MAX = 60;
+
+/**
+ * Sends keep-alive requests for an export while its consumer is paused, for example by a slow pipe, so that the node
+ * retains the snapshot. The keep-alives eventually stop, because the snapshot uses memory on the node.
+ */
+export class ExportKeeper {
+  readonly #timers: Pick<Timers, 'after'>;
+  readonly #keep: () => Promise<unknown>;
+  #timer: TimerHandle | null = null;
+  #left: number = KEEPS_MAX;
+
+  /**
+   * `keep` sends one keep-alive request. After a failure no more are sent, and the next page request reports the error.
+   */
+  constructor(timers: Pick<Timers, 'after'>, keep: () => Promise<unknown>) {
+    this.#timers = timers;
+    this.#keep = keep;
+    this.#wait();
+  }
+
+  #wait(): void {
+    this.#timer = this.#timers.after(KEEP_PERIOD_MS, () => {
+      this.#left -= 1;
+      this.#keep().catch(() => this.stop());
+      if (this.#left > 0 && this.#timer !== null) this.#wait();
+    });
+    this.#timer.keepProcess?.(false);
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
 }

@@ -3,16 +3,15 @@
  * on every hit, so callers may safely mutate the values that they receive.
  */
 import { readU32 } from '../../base/bytes.ts';
-import type { Clock } from '../../base/ports.ts';
+import type { Clock, Timers } from '../../base/ports.ts';
 import { COPY_LENT } from '../../protocol/copy-codec.ts';
 import { type Asked, LentCopy } from '../../protocol/lent-copy.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import { readCopy } from '../connection/reply-decoders.ts';
 import { type Codec, decodeError } from '../input/codecs.ts';
 import { withKeyInMessage } from '../input/key-in-errors.ts';
-import type { NearCacheSettings } from '../input/near-cache-options.ts';
-import type { Operation } from '../requests/operation.ts';
-import { HitPacer } from './hit-pacer.ts';
+import type { NearCacheSettings } from '../input/options.ts';
+import type { Operation, Settle } from '../requests/operation.ts';
 import { LruMap } from './lru-map.ts';
 
 /** The memory limits for the cached values and for the per-key read counters (P6). */
@@ -89,4 +88,38 @@ export class NearCache {
   clear(): void {
     this.#copies.clear();
   }
+}
+
+const TURN_MS_MAX = 1;
+const TURN_HITS_MAX = 1000;
+
+/**
+ * Keeps near cache hits from starving the event loop. A loop that awaits only cache hits would never leave the
+ * microtask queue, so timers, socket reads and lock renewals would not run. After 1 ms or 1000 hits, further hits are
+ * deferred to the next event-loop turn.
+ */
+class HitPacer {
+  readonly #timers: Timers;
+  readonly #waiting: [Settle, unknown][] = [];
+  #hits = 0;
+  #firstHitMs = 0;
+
+  constructor(timers: Timers) {
+    this.#timers = timers;
+  }
+
+  settle(resolve: Settle, result: unknown, nowMs: number): void {
+    if (this.#hits === 0) {
+      this.#firstHitMs = nowMs;
+      this.#timers.atTurnEnd(this.#onTurnEnd);
+    }
+    this.#hits += 1;
+    if (this.#hits <= TURN_HITS_MAX && nowMs - this.#firstHitMs <= TURN_MS_MAX) resolve(result);
+    else this.#waiting.push([resolve, result]);
+  }
+
+  readonly #onTurnEnd = (): void => {
+    this.#hits = 0;
+    for (const [resolve, result] of this.#waiting.splice(0)) resolve(result);
+  };
 }

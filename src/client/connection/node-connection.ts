@@ -9,7 +9,7 @@ import { BY_CERTIFICATE, HelloFlag, Role, type Welcome } from '../../protocol/he
 import { Caller } from '../../protocol/login.ts';
 import { CHAL, PROV } from '../../protocol/opcode.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
-import type { ClientPorts, LinkOptions } from './link-options.ts';
+import type { ClientPorts, LinkOptions } from './node-link.ts';
 import { PasswordLogin, type RefusalMemory } from './password-login.ts';
 
 /** The first four bytes of an HTTP response, read as the length of a frame. */

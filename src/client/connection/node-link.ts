@@ -7,22 +7,32 @@
  * is not a member's address is a seed: it accepts whichever node responds and transfers its connection to that node's
  * link.
  */
-
 import { hexOf, readU16, readU32 } from '../../base/bytes.ts';
-import type { TimerHandle } from '../../base/ports.ts';
+import type {
+  Clock,
+  Crypto,
+  ProcessExit,
+  Random,
+  TimerHandle,
+  Timers,
+  TlsSettings,
+  Transport,
+} from '../../base/ports.ts';
+import type { Turn } from '../../base/turn.ts';
 import { KeyvalError } from '../../errors.ts';
 import { LIMITS_BYTES, LIMITS_OTHER, LIMITS_REQUEST } from '../../protocol/client-codec.ts';
 import { isCopy } from '../../protocol/copy-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { decodeTable, type Welcome } from '../../protocol/hello-codec.ts';
+import { decodeTable, type RoutingTable, type Welcome } from '../../protocol/hello-codec.ts';
 import { checkTable, decodeFail } from '../../protocol/login.ts';
 import { COPY, FAIL, LMTS, LOST, opcodeName, PING, TABL, WNTD } from '../../protocol/opcode.ts';
 import type { WriterQueue } from '../../protocol/writer-queue.ts';
 import { Backoff, withTimeout } from '../../waiting.ts';
-import type { ClientPorts, LinkOptions } from './link-options.ts';
-import type { LinkOwner } from './link-owner.ts';
-import { MemberRoutes } from './member-routes.ts';
+import type { UserLogin } from '../input/user-login.ts';
+import type { RenewalHost } from '../renewal/work.ts';
+import type { Operation } from '../requests/operation.ts';
+import { type FailedRoute, MemberRoutes, RouteSearch, type SearchPlan } from './member-routes.ts';
 import {
   brokenConnection,
   type ConnectionParts,
@@ -31,11 +41,8 @@ import {
   type Route,
 } from './node-connection.ts';
 import { Pending, PUSH_MESSAGE_ID } from './pending.ts';
-import { isReplyTo } from './reply-check.ts';
-import { type FailedRoute, RouteSearch, type SearchPlan } from './route-search.ts';
+import { isReplyTo } from './reply-decoders.ts';
 import { isUploading, SILENCE_MS, SilenceWatch } from './silence-watch.ts';
-
-export type { ClientPorts, LinkOptions } from './link-options.ts';
 
 const RETRY_BACKOFF = { baseMs: 20, capMs: 500, growsFirstDelay: true } as const;
 /** The backoff between attempts to replace a relayed connection with a direct one. */
@@ -386,4 +393,95 @@ export class NodeLink implements ConnectionReader {
     connection.channel.end();
     connection.channel.destroy();
   }
+}
+
+/**
+ * The interface through which a `NodeLink`, the client's link to one node, queries its dispatcher and reports events.
+ */
+export interface LinkOwner {
+  /** Returns true if the link's address is in the routing table. */
+  isMember(link: NodeLink): boolean;
+  /** Returns true if the application passed `endpoint` to `connect`. */
+  isGiven(endpoint: string): boolean;
+  /** Returns true if the link's node is a primary or a request is waiting for it. */
+  isNeeded(link: NodeLink): boolean;
+  /** Returns the endpoints that may be able to relay a connection to the link's node, best candidate first. */
+  gatewaysFor(link: NodeLink): readonly string[];
+  /** Returns true if the link's connection can be replaced now without failing a request. */
+  canSwitch(link: NodeLink): boolean;
+  /**
+   * Checks that a node belongs to the expected cluster. `isTrusted` is true if the endpoint was passed to `connect` or
+   * has led to this cluster before.
+   * @throws KeyvalError KV_WRONG_CLUSTER if the node belongs to another cluster.
+   */
+  admit(welcome: Welcome, isTrusted: boolean): void;
+  /**
+   * Called when a seed endpoint turns out to lead to the member at `address`. `handOver` transfers the connection to
+   * that member's link.
+   */
+  seedResolved(seed: NodeLink, address: string, handOver: (member: NodeLink) => void): void;
+  /**
+   * Called when the link has switched to a new connection, with the requests that were pending on the previous one.
+   * `linkUp` is called next.
+   */
+  linkReplaced(link: NodeLink, unanswered: readonly Operation[]): void;
+  linkUp(link: NodeLink, table: RoutingTable): void;
+  /** Called when the connection has broken, with the requests that were pending on it. */
+  linkDown(link: NodeLink, unanswered: readonly Operation[], error: KeyvalError): void;
+  /** Called when the node could not be reached. The link keeps retrying. */
+  linkFailed(link: NodeLink, error: KeyvalError): void;
+  /** Called when the login was rejected, with the reason in `error`. */
+  linkRefused(link: NodeLink, error: KeyvalError): void;
+  /** Called when the node pushes a routing table. */
+  tablePushed(link: NodeLink, table: RoutingTable): void;
+  /**
+   * Called when the node reports that another session is waiting for one of this client's locks. The WNTD body is in
+   * `bytes[start, end)`.
+   */
+  onLockWanted(bytes: Uint8Array, start: number, end: number): void;
+  /** Called when the node reports that this client has lost a lock. The LOST body is in `bytes[start, end)`. */
+  onLockLost(bytes: Uint8Array, start: number, end: number): void;
+  /**
+   * Called when the node pushes the new value of a key that this client caches. `body` is the body of the COPY frame.
+   */
+  copyPushed(body: Uint8Array): void;
+  /** Called with each `frame` that is a reply to `operation`. */
+  reply(link: NodeLink, operation: Operation, frame: FrameDecoder): void;
+}
+
+/** The I/O dependencies and login options shared by all connections of a client. */
+export interface ClientPorts {
+  readonly transport: Transport;
+  readonly timers: Timers;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly crypto: Crypto;
+  readonly turn: Turn;
+  /** Renews leases off the main thread. */
+  readonly renewal?: RenewalHost;
+  readonly programEnd?: ProcessExit;
+}
+
+export interface LinkOptions {
+  readonly tls?: TlsSettings | null;
+  readonly cluster: string;
+  readonly name: string;
+  readonly secret: Uint8Array | null;
+  /** The user name and password to log in with. If they are set, `secret` is null. */
+  readonly user?: UserLogin | null;
+  readonly connectTimeoutMs: number;
+  /** The client's default request timeout, if it has one. */
+  readonly timeoutMs?: number;
+  /** The prefix shared by the IDs of all sessions of this client. */
+  readonly owner: Uint8Array;
+  /**
+   * If false, the client dials only the endpoints passed to `connect`, and never the addresses that nodes advertise.
+   * The default is true.
+   */
+  readonly directRouting?: boolean;
+  /**
+   * How long a connection may be silent while a reply is pending before the client sends a PING. Tests with scripted
+   * nodes raise it.
+   */
+  readonly silenceMs?: number;
 }

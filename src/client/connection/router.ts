@@ -4,9 +4,9 @@
  * A redirect (MOVD) from a node overrides the table as a hint. The hint may be more or less recent than the table, so
  * it is dropped as soon as a table of the same or a newer version arrives.
  */
-
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
 import type { Random } from '../../base/ports.ts';
+import { KeyvalError } from '../../errors.ts';
 import { NO_MEMBER, type RoutingTable } from '../../protocol/hello-codec.ts';
 import type { KeyBuffer } from '../input/key-buffer.ts';
 import type { NodeLink } from './node-link.ts';
@@ -122,4 +122,26 @@ export class Router {
   ownedBy(link: NodeLink, among: readonly number[]): number[] {
     return among.filter((partition) => this.linkOf(partition) === link);
   }
+}
+
+/**
+ * Yields each partition number in order. Partition 0 is yielded even if the client does not know the partition count
+ * yet, because the count is known once the first request has completed.
+ * @throws KeyvalError KV_RESTARTED if the cluster is bootstrapped again with a different partition count during the
+ *   iteration.
+ */
+export function* allPartitions(router: Pick<Router, 'partitions'>): Generator<number> {
+  let { partitions } = router;
+  for (let partition = 0; partition === 0 || partition < partitions; partition += 1) {
+    yield partition;
+    if (partitions !== 0) throwIfPartitionsChanged(router, partitions);
+    ({ partitions } = router);
+  }
+}
+
+/** @throws KeyvalError KV_RESTARTED if the cluster no longer has `partitions` partitions. */
+export function throwIfPartitionsChanged(router: Pick<Router, 'partitions'>, partitions: number): void {
+  if (router.partitions === partitions) return;
+  const text = `the cluster was bootstrapped again and now has ${router.partitions} partitions instead of ${partitions}; start the operation again`;
+  throw new KeyvalError('KV_RESTARTED', text);
 }

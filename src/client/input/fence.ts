@@ -1,8 +1,9 @@
 /**
- * Validates the `fence` option, which makes a write conditional on holding a lock. The partition checks the fencing
- * token when it applies the write, so a previous holder cannot modify data, however long it was paused.
+ * Makes a write conditional on a revision, or with the `fence` option on holding a lock. The partition checks the
+ * fencing token when it applies the write, so a previous holder cannot modify data, however long it was paused.
  */
 
+import { highU32, lowU32 } from '../../base/bytes.ts';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
@@ -80,4 +81,17 @@ function withLockTag(key: string, lock: string): string {
   // Only the first opening brace of a key can start its tag.
   const keepsPrefix = directory !== undefined && key.startsWith(directory) && !untagged.includes('{');
   return keepsPrefix ? `${untagged}{${tag}}` : `{${tag}}${untagged}`;
+}
+
+/**
+ * Makes the write conditional on the key having `revision`. The revision 0n requires that the key does not exist.
+ * @throws KeyvalError KV_USAGE if `revision` is not an unsigned 64-bit bigint.
+ */
+export function requireRevision(operation: Operation, revision: bigint): void {
+  if (typeof revision !== 'bigint' || BigInt.asUintN(64, revision) !== revision) {
+    throw new KeyvalError('KV_USAGE', `revision must be an unsigned 64-bit bigint, got ${describeValue(revision)}`);
+  }
+  operation.flags |= WriteFlag.ifRevision;
+  operation.epoch = highU32(revision);
+  operation.operation = lowU32(revision);
 }

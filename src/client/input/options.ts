@@ -1,4 +1,6 @@
-/** Defines and validates the options of `connect`, and applies their defaults. */
+/** Defines and validates the arguments and options of `connect`, and applies their defaults. */
+
+import { DEFAULT_ENDPOINT } from '../../base/address.ts';
 import { isWebSocketEndpoint } from '../../base/endpoint.ts';
 import {
   anything,
@@ -16,9 +18,8 @@ import { normalizeSecret } from '../../base/secret.ts';
 import { KeyvalError } from '../../errors.ts';
 import { CACHED_READ, ReadsFlag } from '../../protocol/client-codec.ts';
 import { bufferCodec, type Codec, jsonCodec, stringCodec } from './codecs.ts';
-import { type Endpoint, hasTlsScheme, parseEndpoints } from './endpoints.ts';
+import { type Endpoint, type HostAndPort, hasTlsScheme, isOptionsObject, parseEndpoints } from './endpoints.ts';
 import { validateLease } from './lock-options.ts';
-import { type NearCacheOptions, type NearCacheSettings, nearCacheOf } from './near-cache-options.ts';
 import { validateOptions } from './request-options.ts';
 import { type TlsOptions, tlsSettingsOf } from './tls-options.ts';
 import { type UserLogin, userLoginOf } from './user-login.ts';
@@ -323,4 +324,87 @@ function secretOf(secret: string | Uint8Array | undefined): Uint8Array | null {
 /** @internal Returns the flags of a read that never returns a stale or cached value, given the client's default flags. */
 export function freshReadFlagsOf(flags: number): number {
   return flags === ReadsFlag.stale || flags === CACHED_READ ? ReadsFlag.strict : flags;
+}
+
+/** The limits of the near cache, which caches frequently read keys inside the client's process. */
+export interface NearCacheOptions {
+  /** The maximum number of cached keys, up to 1,000,000. The default is 10,000. The cache also never exceeds 64 MiB. */
+  readonly keys?: number;
+  /**
+   * The maximum age of a cached value, in milliseconds. The nodes' `--hot-copy` setting is both the default and the
+   * upper limit.
+   */
+  readonly maxAgeMs?: number;
+}
+
+export type NearCacheSettings = Required<NearCacheOptions>;
+
+const KEYS_MAX = 1_000_000;
+const table: OptionTable<NearCacheOptions> = new OptionTable('connect, nearCache', { keys: number, maxAgeMs: number });
+
+/**
+ * Returns the near cache settings, or null if the cache is disabled.
+ * @throws KeyvalError KV_USAGE if an option is invalid.
+ */
+export function nearCacheOf(given: boolean | NearCacheOptions = false): NearCacheSettings | null {
+  if (given === false) return null;
+  const options = given === true ? {} : given;
+  validateOptions(table, options);
+  const { keys = 10_000, maxAgeMs = Number.POSITIVE_INFINITY } = options;
+  if (!Number.isInteger(keys) || keys < 1 || keys > KEYS_MAX)
+    throw new KeyvalError('KV_USAGE', `nearCache.keys must be an integer from 1 to ${KEYS_MAX}, got ${keys}`);
+  if (!(maxAgeMs >= 1)) throw new KeyvalError('KV_USAGE', `nearCache.maxAgeMs must be 1 or more, got ${maxAgeMs}`);
+  return { keys, maxAgeMs: Math.floor(maxAgeMs) };
+}
+
+/** The first argument of `connect`. */
+export type ConnectTarget<V> = Endpoint | readonly Endpoint[] | (HostAndPort & ConnectOptions<V>) | undefined;
+
+interface ConnectArguments<V> {
+  readonly endpoints: Endpoint | readonly Endpoint[];
+  readonly options: ConnectOptions<V>;
+}
+
+/** The option names that other client libraries use for server addresses. `connect` rejects them with a hint. */
+const FOREIGN_ADDRESS_OPTIONS: readonly string[] = ['url', 'hosts', 'endpoints', 'socket'];
+
+/**
+ * Returns the endpoints and the options of a `connect` call. If the call names no node, the endpoints are `variable`,
+ * the value of KEYVAL_ENDPOINTS, or else the local node. An option in the second argument overrides the same option in
+ * the first.
+ * @throws KeyvalError KV_USAGE
+ */
+export function resolveConnectArguments<V>(
+  target: ConnectTarget<V>,
+  options: ConnectOptions<V>,
+  variable: string | undefined,
+): ConnectArguments<V> {
+  if (target === undefined) return { endpoints: defaultEndpoints(variable), options };
+  if (!isOptionsObject(target)) return { endpoints: target, options };
+  const { host, port, ...inline } = target as HostAndPort & ConnectOptions<V>;
+  const foreign = FOREIGN_ADDRESS_OPTIONS.find((name) => Reflect.get(inline, name) !== undefined);
+  if (foreign !== undefined) {
+    const fix = "pass the endpoints first, as in connect('db1,db2', options), or use { host, port }";
+    throw new KeyvalError('KV_USAGE', `connect: unknown option '${foreign}'; ${fix}`);
+  }
+  const endpoints = host === undefined && port === undefined ? defaultEndpoints(variable) : { host, port };
+  // A second argument that is not an object is passed through, so that option validation rejects it later.
+  if (!isOptionsObject(options)) return { endpoints, options };
+  const overrides = Object.entries(options).filter(([, value]) => value !== undefined);
+  return { endpoints, options: { ...inline, ...Object.fromEntries(overrides) } };
+}
+
+/**
+ * Returns the value of KEYVAL_ENDPOINTS, or the local node if the variable is unset or empty. An invalid value throws
+ * KV_USAGE and never falls back to the local node.
+ */
+function defaultEndpoints(variable: string | undefined): string {
+  if (variable === undefined || variable === '') return DEFAULT_ENDPOINT;
+  try {
+    parseEndpoints(variable);
+  } catch (error) {
+    if (!(error instanceof KeyvalError)) throw error;
+    throw new KeyvalError(error.code, `KEYVAL_ENDPOINTS: ${error.message}`);
+  }
+  return variable;
 }

@@ -1,5 +1,5 @@
 /** Defines the options of client requests. They are validated against an `OptionTable` before a request is sent. */
-import { anything, type Kinds, number, type OptionTable, signal } from '../../base/option-table.ts';
+import { anything, describeValue, type Kinds, number, type OptionTable, signal } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Fence } from './fence.ts';
 import type { ReadMode } from './options.ts';
@@ -91,3 +91,58 @@ export function validateOptions<T extends object>(table: OptionTable<T>, options
 export const requestKinds: Kinds<RequestOptions> = { timeoutMs: number, signal };
 /** The option types of reads. Any `reads` value is accepted here, because `readFlagsOf` validates it. */
 export const readKinds: Kinds<ReadOptions> = { ...requestKinds, reads: anything };
+
+/**
+ * Maps each upper-cased Redis SET option to its keyval equivalent. `expiration` and `condition` are option names of
+ * node-redis.
+ */
+const REPLACEMENTS: ReadonlyMap<string, string> = new Map([
+  ['EX', '{ ttlMs: seconds * 1000 }'],
+  ['PX', '{ ttlMs: milliseconds }'],
+  ['EXAT', '{ ttlMs: unixSeconds * 1000 - Date.now() }'],
+  ['PXAT', '{ ttlMs: unixMilliseconds - Date.now() }'],
+  ['EXPIRATION', '{ ttlMs: milliseconds }'],
+  ['KEEPTTL', '{ ttlMs } with the ttlMs that getEntry returns'],
+  ['NX', '{ ifAbsent: true }'],
+  ['XX', '{ ifRevision } with the revision that getEntry returns'],
+  ['CONDITION', '{ ifAbsent: true } or { ifRevision }'],
+]);
+
+/**
+ * Rejects invalid options, and any argument after them: ignoring `'EX', 10` would store a key that never expires.
+ * @throws KeyvalError KV_USAGE
+ */
+export function validatePutOptions(
+  method: 'put' | 'set',
+  table: OptionTable<PutOptions>,
+  options: PutOptions | undefined,
+  surplus: readonly unknown[] = [],
+): void {
+  const fault = options === undefined ? null : table.validate(options);
+  if (fault === null && surplus.every((argument) => argument === undefined)) return;
+  const redis = [options, ...surplus].flatMap(namesIn).find((name) => REPLACEMENTS.has(name.toUpperCase()));
+  if (redis !== undefined) {
+    const fix = `pass ${REPLACEMENTS.get(redis.toUpperCase())} as the third argument`;
+    throw new KeyvalError('KV_USAGE', `${method}: the Redis option ${redis} is not supported; ${fix}`);
+  }
+  throw new KeyvalError('KV_USAGE', fault ?? `${method} takes a key, a value and one object of options, but got more`);
+}
+
+function namesIn(argument: unknown): string[] {
+  if (typeof argument === 'string') return [argument];
+  return typeof argument === 'object' && argument !== null ? Object.keys(argument) : [];
+}
+
+/** @throws KeyvalError KV_USAGE unless `extra` is undefined. `call` is the method with the parameters that it has. */
+export function rejectExtraArgument(call: string, extra: unknown, advice: string): void {
+  if (extra !== undefined)
+    throw new KeyvalError('KV_USAGE', `${call} takes no further argument, got ${describeValue(extra)}; ${advice}`);
+}
+
+/**
+ * Other values are ignored, because a bound `close` is often a listener that receives an event or a signal name.
+ * @throws KeyvalError KV_USAGE if `extra` is a plain object.
+ */
+export function rejectCloseOptions(call: string, extra: unknown): void {
+  if (extra?.constructor === Object) rejectExtraArgument(call, extra, 'it has no options');
+}

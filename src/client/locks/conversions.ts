@@ -29,8 +29,7 @@ import { throwIfAborted } from '../requests/aborts.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { ambiguous } from '../requests/error-classification.ts';
 import type { Operation } from '../requests/operation.ts';
-import type { HeldLock } from './held-lock.ts';
-import type { HeldLocks } from './held-locks.ts';
+import type { HeldLock, HeldLocks } from './held-lock.ts';
 import type { Granted, LockRequests } from './lock-requests.ts';
 
 /** A sentinel for a key's value that was requested but could not be read. */

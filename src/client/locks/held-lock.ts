@@ -1,14 +1,17 @@
 /**
- * The client's internal state of a granted lock. A flow that re-enters a lock gets several `Lock` handles that share
- * this state.
+ * The client's internal state of a granted lock, the collections of such locks in a session, and the report of a loss.
+ * A flow that re-enters a lock gets several `Lock` handles that share this state.
  */
+
+import { channel } from 'node:diagnostics_channel';
+import { Bag } from '../../base/bag.ts';
+import { BinaryHeap } from '../../base/binary-heap.ts';
 import { KeyvalError } from '../../errors.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { FullLockModeName } from '../input/lock-options.ts';
 import type { Operation } from '../requests/operation.ts';
 import { type Flow, type Flows, runOutsideFlow } from './flows.ts';
 import { notifyAll } from './listeners.ts';
-import { type LockLoss, type LossCause, publishLoss } from './lock-loss.ts';
 
 /** The payload of a lock's `wanted` event: the lock is blocking another request. */
 export interface LockWanted {
@@ -168,4 +171,179 @@ export class HeldLock<O extends LockOwner = LockOwner> {
     runOutsideFlow(() => publishLoss(loss));
     return loss;
   }
+}
+
+const NONE: readonly HeldLock[] = [];
+
+/** The collection of locks that a session holds, indexed by partition and by fencing token. */
+export class HeldLocks {
+  /** The held locks, indexed by partition. Each bag is created on first use and never removed. */
+  readonly #bags: Bag<HeldLock>[] = [];
+  /** The index by fencing token. It is built on the first lookup by token, which most programs never make. */
+  #byToken: Map<bigint, Set<HeldLock>> | null = null;
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  add(held: HeldLock): void {
+    let bag = this.#bags[held.partition];
+    if (bag === undefined) {
+      bag = new Bag();
+      this.#bags[held.partition] = bag;
+    }
+    bag.add(held);
+    this.#size += 1;
+    if (held.flow !== null) held.flow.heldCount += 1;
+    this.#index(held);
+  }
+
+  /** Removes a lock. Does nothing if the lock is not in the collection. */
+  delete(held: HeldLock): void {
+    if (!this.#bags[held.partition]?.delete(held)) return;
+    this.#size -= 1;
+    if (held.flow !== null) held.flow.heldCount -= 1;
+    this.#unindex(held);
+  }
+
+  /** Replaces a lock's fencing token after an upgrade, and updates the index. */
+  setToken(held: HeldLock, token: bigint): void {
+    this.#unindex(held);
+    held.token = token;
+    if (this.#bags[held.partition]?.has(held)) this.#index(held);
+  }
+
+  /** Returns the locks with this fencing token. There can be several, because tokens are unique only per key. */
+  withToken(token: bigint): HeldLock[] {
+    if (this.#byToken === null) {
+      if (this.#size === 0) return [];
+      this.#byToken = new Map();
+      for (const held of this.all()) this.#index(held);
+    }
+    return [...(this.#byToken.get(token) ?? NONE)];
+  }
+
+  #index(held: HeldLock): void {
+    this.#byToken?.set(held.token, (this.#byToken.get(held.token) ?? new Set<HeldLock>()).add(held));
+  }
+
+  #unindex(held: HeldLock): void {
+    const locks = this.#byToken?.get(held.token);
+    if (locks?.delete(held) && locks.size === 0) this.#byToken?.delete(held.token);
+  }
+
+  /** Returns a snapshot of the locks held in `partition`. Later changes to the collection do not affect it. */
+  at(partition: number): readonly HeldLock[] {
+    const bag = this.#bags[partition];
+    return bag === undefined || bag.size === 0 ? NONE : bag.all();
+  }
+
+  all(): HeldLock[] {
+    return this.#bags.flatMap((bag) => bag.all());
+  }
+
+  /** Returns the partitions in which at least one lock is held. */
+  partitions(): number[] {
+    const found: number[] = [];
+    this.#bags.forEach((bag, partition) => {
+      if (bag.size > 0) found.push(partition);
+    });
+    return found;
+  }
+}
+
+const IDS = 2 ** 31;
+
+/**
+ * The deadlines of locks taken with `renew: false`, ordered so that the next one is found without visiting every lock.
+ */
+export class LockExpiries {
+  /**
+   * The deadlines in a min-heap. An entry may be earlier than its lock's deadline, because extending a lock does not
+   * update the heap.
+   */
+  readonly #heap: BinaryHeap = new BinaryHeap();
+  /** The locks, keyed by the ID of their heap entry. Entries of removed locks stay in the heap until they are due. */
+  readonly #locks: Map<number, HeldLock> = new Map();
+  #lastId = 0;
+
+  /** A lower bound for the next lock expiry, in monotonic milliseconds. Infinity if no lock has a deadline. */
+  get nextMs(): number {
+    return this.#heap.peekDeadline();
+  }
+
+  /** Schedules the lock to expire at `held.untilMs`. Call it again if that deadline moves to an earlier time. */
+  add(held: HeldLock): void {
+    this.delete(held);
+    this.#lastId = (this.#lastId + 1) % IDS;
+    held.expiryId = this.#lastId;
+    this.#locks.set(held.expiryId, held);
+    this.#heap.push(held.untilMs, held.expiryId);
+  }
+
+  delete(held: HeldLock): void {
+    if (held.expiryId < 0) return;
+    this.#locks.delete(held.expiryId);
+    held.expiryId = -1;
+    if (this.#locks.size === 0) this.#heap.clear();
+  }
+
+  /** Removes and returns a lock whose deadline has passed, or null if there is none. */
+  takeExpired(nowMs: number): HeldLock | null {
+    while (this.nextMs <= nowMs) {
+      const held = this.#locks.get(this.#heap.pop());
+      if (held === undefined) continue;
+      if (held.untilMs <= nowMs) {
+        this.delete(held);
+        return held;
+      }
+      this.#heap.push(held.untilMs, held.expiryId);
+    }
+    return null;
+  }
+}
+
+/**
+ * The reason why a lock was lost.
+ *
+ * - `lease`: the lease expired in the client before a renewal was acknowledged.
+ * - `session`: the node ended the session because it received no renewal for a full lease.
+ * - `hang`: the main thread was blocked for longer than `hangBudgetMs`.
+ * - `broken`: an operator broke the lock.
+ * - `closed`: the client was closed.
+ * - `release`: the node rejected the release of the lock.
+ *
+ * A failed unconfirmed release is also reported as a loss. In that case, `session`, `broken` and `closed` name the
+ * event that occurred before the release was acknowledged.
+ */
+export type LossCause = 'lease' | 'session' | 'hang' | 'broken' | 'closed' | 'release';
+
+/** The payload of a lock's `lost` event and of the messages on {@link LOCK_LOST_CHANNEL}. */
+export interface LockLoss {
+  /** The key of the lost lock. */
+  readonly key: Key;
+  /** The fencing token with which the lock was held. */
+  readonly token: bigint;
+  /** The reason why the lock was lost. */
+  readonly cause: LossCause;
+  /** A KV_LOCK_LOST error whose message describes the loss. */
+  readonly error: KeyvalError;
+}
+
+/**
+ * The name of the `node:diagnostics_channel` on which every lock loss in this process is published as a {@link
+ * LockLoss}.
+ * @example
+ * ```ts
+ * diagnosticsChannel.subscribe(LOCK_LOST_CHANNEL, (loss) => console.error('lock lost', loss));
+ * ```
+ */
+export const LOCK_LOST_CHANNEL = 'keyval:lock:lost';
+
+const lost = channel(LOCK_LOST_CHANNEL);
+
+/** Describes the loss of a lock, and publishes losses on a `node:diagnostics_channel` for monitoring tools. */
+function publishLoss(loss: LockLoss): void {
+  if (lost.hasSubscribers) lost.publish(loss);
 }

@@ -24,8 +24,7 @@ import {
   type ReadOptions,
   validateOptions,
 } from '../input/request-options.ts';
-import type { HeldLock, LockWanted } from './held-lock.ts';
-import type { LockLoss } from './lock-loss.ts';
+import type { HeldLock, LockLoss, LockWanted } from './held-lock.ts';
 
 /** The operations that a `Lock` handle delegates to the session that holds the lock. */
 export interface LockHost<V, Input = V> {

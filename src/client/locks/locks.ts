@@ -10,25 +10,29 @@ import { WriteFlag } from '../../protocol/write.ts';
 import { withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
+import { encodeTtl, encodeValue } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
-import { type ConvertOptions, type LockModeName, type LockSettings, validateLease } from '../input/lock-options.ts';
+import {
+  type ConvertOptions,
+  type LockModeName,
+  type LockSettings,
+  modeName,
+  validateLease,
+} from '../input/lock-options.ts';
 import type { DeleteOptions, PutOptions, ReadOptions } from '../input/request-options.ts';
-import { encodeTtl, encodeValue } from '../input/values.ts';
 import type { Renewal } from '../renewal/renewal.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { Operation } from '../requests/operation.ts';
 import { NO_SEQUENCE } from '../requests/session.ts';
 import { Conversions, isUnstored, UNREAD } from './conversions.ts';
 import type { Flow, Flows } from './flows.ts';
-import { HeldLock } from './held-lock.ts';
-import { HeldLocks } from './held-locks.ts';
+import type { LossCause } from './held-lock.ts';
+import { HeldLock, HeldLocks, LockExpiries } from './held-lock.ts';
+import { notifyAll } from './listeners.ts';
 import { isHeldAfter, Lock, type LockHost } from './lock.ts';
-import { LockExpiries } from './lock-expiries.ts';
-import type { LossCause } from './lock-loss.ts';
 import { LockRequests } from './lock-requests.ts';
 import { Releases } from './releases.ts';
-import { WantedLocks } from './wanted-locks.ts';
 
 const CLOSED_TEXT = 'the client was closed';
 
@@ -55,7 +59,6 @@ export class Locks<V> implements LockHost<V> {
   readonly #requests: LockRequests;
   readonly #conversions: Conversions;
   readonly #releases: Releases;
-  readonly #wanted: WantedLocks;
   readonly #held: HeldLocks = new HeldLocks();
   readonly #expiries: LockExpiries = new LockExpiries();
   /** True once the session has started to close. No more locks are acquired after that. */
@@ -79,7 +82,6 @@ export class Locks<V> implements LockHost<V> {
       this.#onConversionSettled(held),
     );
     this.#releases = new Releases(dispatcher, this.#requests);
-    this.#wanted = new WantedLocks(this.#requests);
   }
 
   get(key: Key, options?: ReadOptions): Promise<V | null> {
@@ -339,12 +341,18 @@ export class Locks<V> implements LockHost<V> {
    * verifies that the locks there are still held.
    */
   onPrimariesFound(partitions: readonly number[]): void {
-    for (const partition of partitions) for (const held of this.#held.at(partition)) this.#wanted.resubscribe(held);
+    for (const partition of partitions) for (const held of this.#held.at(partition)) this.#resubscribe(held);
     this.verifyLocks(partitions);
   }
 
+  /** Subscribes at the primary to the lock's `wanted` event, which reports that it blocks another request (L7). */
   watch(held: HeldLock): void {
-    this.#wanted.watch(held);
+    this.#requests.watch(held);
+  }
+
+  /** Renews the subscription of a watched lock, which is necessary after a failover, a reconnect or a conversion. */
+  #resubscribe(held: HeldLock): void {
+    if (held.isWatched && held.state === 'held') this.#requests.watch(held);
   }
 
   /**
@@ -353,8 +361,8 @@ export class Locks<V> implements LockHost<V> {
    */
   wanted(partition: number, token: bigint, sequence: number, mode: number): void {
     for (const held of this.#held.withToken(token))
-      if (held.partition === partition && (held.sequence === sequence || sequence === NO_SEQUENCE))
-        this.#wanted.notify(held, mode);
+      if (held.isWatched && held.partition === partition && (held.sequence === sequence || sequence === NO_SEQUENCE))
+        notifyAll(held.wanted, { key: held.key, mode: modeName(mode) });
   }
 
   /**
@@ -404,7 +412,7 @@ export class Locks<V> implements LockHost<V> {
     const suspicions = this.#breakSuspicions;
     try {
       const content = await this.#conversions.convert(held, mode, options);
-      if (held.state === 'held') this.#wanted.resubscribe(held);
+      if (held.state === 'held') this.#resubscribe(held);
       return content === UNREAD ? undefined : content;
     } catch (error) {
       if (!(error instanceof KeyvalError && error.code === 'KV_USAGE')) this.#breakSuspicions += 1;
@@ -419,7 +427,7 @@ export class Locks<V> implements LockHost<V> {
    * conversion.
    */
   #onConversionSettled(held: HeldLock): void {
-    this.#wanted.resubscribe(held);
+    this.#resubscribe(held);
     this.#verifyHeld(held);
   }
 

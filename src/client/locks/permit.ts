@@ -4,9 +4,8 @@ import { KeyvalError } from '../../errors.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { validateOptions } from '../input/request-options.ts';
-import type { HeldLock } from './held-lock.ts';
+import type { HeldLock, LockLoss } from './held-lock.ts';
 import type { Lock } from './lock.ts';
-import type { LockLoss } from './lock-loss.ts';
 
 /** One of a semaphore's numbered slots. No other permit has the same index at the same time. */
 export interface PermitSlot {

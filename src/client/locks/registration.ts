@@ -5,17 +5,16 @@ import { number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { Backoff } from '../../waiting.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
-import { rejectCloseOptions } from '../input/extra-arguments.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
-import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
+import { type RequestOptions, rejectCloseOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import type { ClosingTime } from '../requests/closing-time.ts';
-import { isOutage, OUTAGE_BACKOFF } from '../requests/outages.ts';
+import { isOutage, OUTAGE_BACKOFF } from '../requests/error-classification.ts';
+import type { LockLoss } from './held-lock.ts';
 import { emitSafely } from './listeners.ts';
 import type { Lock } from './lock.ts';
-import type { LockLoss } from './lock-loss.ts';
 
 /** The options of `register`. They apply to the first registration; a lost one is restored without a time limit. */
 export interface RegisterOptions extends RequestOptions {

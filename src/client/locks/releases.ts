@@ -5,8 +5,7 @@
  */
 import type { KeyvalError } from '../../errors.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import type { HeldLock } from './held-lock.ts';
-import type { LossCause } from './lock-loss.ts';
+import type { HeldLock, LossCause } from './held-lock.ts';
 import type { LockRequests } from './lock-requests.ts';
 
 /** A release that is queued on its connection, or that will be sent when the node is reachable again. */

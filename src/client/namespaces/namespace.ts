@@ -2,14 +2,14 @@
  * The `Namespace` class. Each method translates keys and values, and leaves everything else to the client. It submits
  * its request before it returns, so the client's order of operations on a key also holds across namespaces.
  */
-import type { Entry, SwapResult } from '../connection/reply-decoders.ts';
+
+import { KeyvalError } from '../../errors.ts';
+import type { Content, Entry, SwapResult } from '../connection/reply-decoders.ts';
 import type { Codec, Stated } from '../input/codecs.ts';
-import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { LockOptions } from '../input/lock-options.ts';
 import * as tables from '../input/option-tables.ts';
-import { validatePutOptions } from '../input/put-options.ts';
 import {
   type DeleteOptions,
   type ExpireOptions,
@@ -17,12 +17,14 @@ import {
   type PutOptions,
   type ReadOptions,
   type RequestOptions,
+  rejectExtraArgument,
   type SwapOptions,
   validateOptions,
+  validatePutOptions,
   type WriteOptions,
 } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
-import type { LockGroup } from '../locks/lock-group.ts';
+import { LockGroup } from '../locks/lock-group.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { type BatchOperation, type BatchResult, runBatch } from '../requests/batch.ts';
 import { requireDeletablePrefix } from '../requests/delete-prefix.ts';
@@ -32,13 +34,11 @@ import type { AtomicOperation } from '../transactions/operations.ts';
 import type { AtomicResult } from '../transactions/run.ts';
 import type { Transaction } from '../transactions/transaction.ts';
 import type { Mirror } from '../watch/mirror.ts';
-import type { SubscribeOptions, Subscription } from '../watch/subscription.ts';
-import type { MirrorOptions, WatchOptions } from '../watch/updates.ts';
-import { mirrorWatchOptions, type Watch } from '../watch/watch.ts';
+import { messageOf, type SubscribeOptions, type Subscription, type SubscriptionUpdate } from '../watch/subscription.ts';
+import type { MirrorOptions, WatchOptions, WatchUpdate } from '../watch/updates.ts';
+import { mirrorWatchOptions, validationOf, type Watch } from '../watch/watch.ts';
 import { runScopedAtomic } from './atomic.ts';
 import { limitValidation, type NamespaceHost, readValue, writeValue } from './host.ts';
-import { scopeEntries, scopeSubscription, scopeWatch } from './listings.ts';
-import { scopeLocks } from './locks.ts';
 import type { Schema } from './schema.ts';
 import type { NamespaceOptions, Scope } from './scope.ts';
 
@@ -312,3 +312,77 @@ export class Namespace<V = string, Input = V> {
 }
 
 defineInspect(Namespace, ({ prefix }) => ({ prefix }));
+
+/** @internal */
+async function* scopeEntries<V>(
+  scope: Scope<V>,
+  entries: AsyncIterable<ScannedEntry<Uint8Array>>,
+): AsyncGenerator<ScannedEntry<V>> {
+  for await (const entry of entries) yield scope.present(entry);
+}
+
+/** @internal Converts a watch of bytes in place, before it is read. */
+function scopeWatch<V>(scope: Scope<V>, watch: Watch<unknown>): Watch<V> {
+  watch.validate = scope.schema === null ? validationOf(scope.codec) : (key, value) => scope.decode(key, value);
+  watch.convertWith(async (update: WatchUpdate<Uint8Array>) => {
+    if (update.type !== 'changes') return update;
+    return { ...update, events: await Promise.all(update.events.map((event) => scope.present(event))) };
+  });
+  return watch as Watch<V>;
+}
+
+/** @internal Converts a subscription to bytes in place, before it is read. */
+function scopeSubscription<V>(scope: Scope<V>, subscription: Subscription<unknown>): Subscription<V> {
+  subscription.convertWith(async (update: SubscriptionUpdate<Uint8Array>) => {
+    if (update.type !== 'message') return update;
+    const { channel: key, channelBytes: keyBytes, value, revision, cursor } = update;
+    return messageOf(await scope.present({ key, keyBytes, value, revision }), cursor);
+  });
+  return subscription as Subscription<V>;
+}
+
+/** @internal Converts a newly acquired lock or group in place. `wanted` has the relative keys. It never rejects. */
+async function scopeLocks(
+  host: NamespaceHost,
+  scope: Scope<unknown>,
+  wanted: Key | readonly Key[],
+  acquired: Lock<unknown> | LockGroup<unknown>,
+): Promise<void> {
+  if (!(acquired instanceof LockGroup)) return scopeLock(host, scope, wanted as Key, acquired);
+  await Promise.all(acquired.locks.map((lock, index) => scopeLock(host, scope, wanted[index] as Key, lock)));
+}
+
+/**
+ * `lock.value` is synchronous, so the value is validated whenever it is fetched. An invalid value fails only that
+ * property, so that the holder can replace the value.
+ */
+function scopeLock(host: NamespaceHost, scope: Scope<unknown>, key: Key, lock: Lock<unknown>): Promise<void> {
+  const { key: fullKey, host: session } = lock;
+  const { bytes: view } = session;
+  let decoded: PromiseSettledResult<unknown> = { status: 'fulfilled', value: null };
+  const decodeFetched = async (content: Content | KeyvalError | null | undefined): Promise<void> => {
+    if (content && !(content instanceof KeyvalError))
+      [decoded] = await Promise.allSettled([readValue(host, scope, fullKey, content.bytes, undefined)]);
+  };
+  const content = lock.enterNamespace({
+    key,
+    decode: () => {
+      if (decoded.status === 'rejected') throw decoded.reason;
+      return decoded.value;
+    },
+    convert: async (held, mode, options) => {
+      const fetched = await session.convert(held, mode, options);
+      await decodeFetched(fetched);
+      return fetched;
+    },
+    get: async (_, options) => readValue(host, scope, fullKey, await view.getFresh(fullKey, options), options),
+    delete: (_, options) => view.delete(fullKey, options),
+    put: (_, value, options) =>
+      writeValue(host, scope, key, value, options, (full, bytes) => view.put(full, bytes, options)),
+    putEphemeral: (_, value, options) =>
+      writeValue(host, scope, key, value, options, (full, bytes) => view.putEphemeral(full, bytes, options)),
+    store: (held, value, ttlMs) =>
+      writeValue(host, scope, key, value, undefined, (_, bytes) => session.storeBytes(held, bytes, ttlMs)),
+  });
+  return decodeFetched(content);
+}

@@ -2,13 +2,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import { describeValue, bytes as keyKind, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
-import { type Codec, stringCodec } from '../input/codecs.ts';
+import { type Codec, decodeValue, encodeValue, stringCodec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { codecKind, codecOf } from '../input/options.ts';
 import { validateOptions, type WriteOptions } from '../input/request-options.ts';
-import { decodeValue, encodeValue } from '../input/values.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
 import { withoutValue } from '../requests/scan-entries.ts';
 import { type Schema, schemaKind, validate } from './schema.ts';

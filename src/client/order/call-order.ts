@@ -20,7 +20,7 @@ import type { Session } from '../requests/session.ts';
 import type { Waiting } from '../requests/waiting.ts';
 import { BlockedRequests } from './blocked-requests.ts';
 import { Access, hashOfBytes, hashOfKey, KeyLists, KeyUse } from './key-lists.ts';
-import { PrefixSweeps } from './prefix-sweeps.ts';
+import { PrefixSweeps } from './sweeps.ts';
 
 /** A position among the operations on some keys, reserved for a call that submits its requests later. */
 export interface Reservation {
@@ -356,8 +356,7 @@ function maySend(operation: Operation, link: NodeLink | null, session: Session):
 }
 
 function mayRead(operation: Operation, use: KeyUse, link: NodeLink | null): boolean {
-  if (!use.isReadable && isBehindOwnGuard(operation, use.previous as KeyUse, link)) return true;
-  if (!use.isReadable) return isTurnRead(operation) && isTurnCommitInFlight(use.previous as KeyUse, link);
+  if (!use.isReadable) return isTurnRead(operation) && isOrderedByPrimary(operation, use.previous as KeyUse, link);
   const earlier = use.access === Access.read ? (use.previousRead()?.operation ?? null) : null;
   // The replies to reads with different consistency levels would overtake each other.
   return earlier === null || (isInFlight(earlier, link) && ((earlier.flags ^ operation.flags) & ReadsFlag.mask) === 0);
@@ -386,16 +385,17 @@ function isTurnRead({ opcode, flags }: Operation): boolean {
   return opcode === MGET && (flags & TurnFlag.named) !== 0;
 }
 
-/** Returns true if the only earlier use is the commit of a turn, which the primary orders before the next turn (C40). */
-function isTurnCommitInFlight({ operation, previous }: KeyUse, link: NodeLink | null): boolean {
-  return previous === null && operation?.opcode === ATOM && operation.operation !== 0 && isInFlight(operation, link);
-}
-
 /**
- * Returns true for a later read of a guarded turn whose earlier write is in flight. The primary serves the read after
- * that write, unless the turn's own guard delays the write, in which case waiting would outlast the guard (C42).
+ * Returns true if the read of a turn need not wait for the request before it, because that request is in flight on the
+ * same connection and the primary orders the two. The primary serves the read after:
+ *
+ * - the commit of the previous turn, if no other use of the key precedes that commit (C40);
+ * - a write that is not large, if the read is a later read of a guarded turn. The exception is a write that the turn's
+ *   own guard delays, and waiting for that write would outlast the guard (C42).
  */
-function isBehindOwnGuard(read: Operation, { operation, access }: KeyUse, link: NodeLink | null): boolean {
-  if (!isTurnRead(read) || (read.ordering?.overtakes ?? null) === null) return false;
-  return operation !== null && access === Access.write && !operation.isLarge && isInFlight(operation, link);
+function isOrderedByPrimary(read: Operation, { operation, previous, access }: KeyUse, link: NodeLink | null): boolean {
+  if (operation === null || !isInFlight(operation, link)) return false;
+  const isTurnCommit = operation.opcode === ATOM && operation.operation !== 0;
+  const isGuarded = (read.ordering?.overtakes ?? null) !== null;
+  return (isTurnCommit && previous === null) || (isGuarded && access === Access.write && !operation.isLarge);
 }

@@ -4,6 +4,10 @@
  * No call waits for a sweep to end. Instead, a key that is in use when the sweep starts, or that a later call is about to
  * use, is deleted at that moment and skipped in the listing. The order of the operations on that key does the rest.
  */
+import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
+import { type Key, keyText } from '../input/key-buffer.ts';
+import type { Operation } from '../requests/operation.ts';
+import { Access, type KeyLists, type KeyUse } from './key-lists.ts';
 
 /** The keys of a sweep, each of which is identified by a string. */
 export interface SweptKeys {
@@ -74,4 +78,62 @@ export class Sweeps {
       this.#isRemoving = false;
     }
   }
+}
+
+/** Applies {@link Sweeps} to the keys of a client's requests, for `deletePrefix`. A key's name is its `keyText`. */
+export class PrefixSweeps extends Sweeps {
+  readonly #lists: KeyLists;
+  /** The keys of each reservation, of which the lists have only the hashes. */
+  readonly #reservations: Set<readonly Key[]> = new Set();
+
+  constructor(lists: KeyLists) {
+    super();
+    this.#lists = lists;
+  }
+
+  /** Starts a sweep of the keys with `prefix`. */
+  startForPrefix(prefix: Uint8Array, remove: (key: Buffer) => Promise<boolean>): RunningSweep {
+    const start = keyText(prefix);
+    return this.start({
+      unfinished: Array.from(this.#unfinishedKeys(), nameOf),
+      includes: (name) => name.startsWith(start),
+      remove: (name) => remove(Buffer.from(name, 'latin1')),
+    });
+  }
+
+  includesKey(key: Key): boolean {
+    return this.isActive && this.includes(nameOf(key));
+  }
+
+  beforeUseOfKey(key: Key): void {
+    this.beforeUse(nameOf(key));
+  }
+
+  /** Call this before a position on `keys` is reserved, and call the returned function when it is released. */
+  beforeReservation(keys: readonly Key[]): () => void {
+    if (this.isActive) for (const key of keys) this.beforeUseOfKey(key);
+    this.#reservations.add(keys);
+    return () => void this.#reservations.delete(keys);
+  }
+
+  *#unfinishedKeys(): Generator<Key> {
+    for (const keys of this.#reservations) yield* keys;
+    const writes = new Set<Operation>();
+    for (const last of this.#lists.lasts())
+      for (let use: KeyUse | null = last; use !== null; use = use.previous)
+        if (use.access === Access.write && use.operation !== null) writes.add(use.operation);
+    for (const { row, key, payload } of writes) {
+      if (row.keys === null || payload === null) yield key;
+      else
+        for (const step = row.keys.keysIn(payload, 0, payload.length); step.next(); )
+          yield payload.subarray(step.keyStart, step.keyEnd);
+    }
+  }
+}
+
+/** An invalid key, which its own request rejects, has the empty name. No prefix includes that. */
+function nameOf(key: Key): string {
+  const isKey = typeof key === 'string' || key instanceof Uint8Array;
+  if (!isKey || key.length > KEY_BYTES_MAX || Buffer.byteLength(key) > KEY_BYTES_MAX) return '';
+  return typeof key === 'string' && !key.isWellFormed() ? '' : keyText(key);
 }

@@ -4,7 +4,7 @@ import { onAbort } from '../../base/abort-listeners.ts';
 import { KeyvalError } from '../../errors.ts';
 import { Backoff } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
-import { isOutage, OUTAGE_BACKOFF } from '../requests/outages.ts';
+import { isOutage, OUTAGE_BACKOFF } from '../requests/error-classification.ts';
 
 /** The part of a client that recipes with locks use. */
 export type RecipeCore<V> = Pick<ClientCore<V>, 'dispatcher' | 'lock' | 'onClose'>;

@@ -8,7 +8,7 @@ import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
-import { isOutage, isUnavailable, keyvalErrorsIn, limitWarnings } from '../requests/outages.ts';
+import { isOutage, isUnavailable, keyvalErrorsIn, limitWarnings } from '../requests/error-classification.ts';
 import { withoutValue } from '../requests/scan-entries.ts';
 import { valueStep } from '../transactions/operations.ts';
 import type { MirrorOptions, WatchEvent } from '../watch/updates.ts';

@@ -3,12 +3,11 @@ import { describeValue, type Kinds, number, OptionTable, text } from '../../base
 import { KeyvalError } from '../../errors.ts';
 import { PERMITS_MAX } from '../../protocol/write.ts';
 import type { ClientCore } from '../client-core.ts';
-import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { type Key, keyTypeError } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions, LockProgress } from '../input/lock-options.ts';
-import { requestKinds, validateOptions } from '../input/request-options.ts';
+import { rejectExtraArgument, requestKinds, validateOptions } from '../input/request-options.ts';
 import { Permit } from '../locks/permit.ts';
 
 /** The options of `Semaphore.acquire`. Apart from `permits`, they have the same meaning as for a lock. */

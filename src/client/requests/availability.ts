@@ -7,7 +7,8 @@
  */
 import { largestOf, smallestOf } from '../../base/arrays.ts';
 import type { TimerHandle } from '../../base/ports.ts';
-import { KEEP } from '../../protocol/opcode.ts';
+import { OmitFlag, ReadsFlag } from '../../protocol/client-codec.ts';
+import { GETK, KEEP } from '../../protocol/opcode.ts';
 import { keepBody, keptIn } from '../connection/keep-codec.ts';
 import type { LinkSet } from '../connection/link-set.ts';
 import type { ClientPorts, NodeLink } from '../connection/node-link.ts';
@@ -202,5 +203,52 @@ export class Availability {
     const link = this.#parts.router.linkOf(partition);
     if (this.#probes.get(link)?.served.has(partition) && !link?.isSilent) return false;
     return this.#isOutage((this.#servedAtMs[partition] ?? NEVER) + HALF_PROBE_MS, this.#now());
+  }
+}
+
+/** The interval between queries. A failover needs no explanation, so a request that can wait also delays the first. */
+const QUERY_MS = 1000;
+
+/**
+ * Finds out why a partition has no primary. The routing table does not say, and the right advice depends on it: a
+ * partition may be waiting for its store, or be lost until an operator restarts it. Any node explains that when it
+ * rejects a read.
+ */
+export class MissingPrimaries {
+  readonly #send: (query: Operation) => void;
+  readonly #partitions: Map<number, { queryAtMs: number; reason: string | null }> = new Map();
+
+  /** @param send Sends a request that has no deadline and does not keep the process alive. */
+  constructor(send: (query: Operation) => void) {
+    this.#send = send;
+  }
+
+  /** Queries one of `links` about the partition for which `operation` is waiting, unless that was done recently. */
+  query({ partition, key, body, failsFast }: Operation, links: readonly NodeLink[], nowMs: number): void {
+    const known = this.#partitions.get(partition) ?? { queryAtMs: failsFast ? nowMs : nowMs + QUERY_MS, reason: null };
+    this.#partitions.set(partition, known);
+    const link = links.find(({ up, isSilent }) => up && !isSilent);
+    if (nowMs < known.queryAtMs || body !== null || link === undefined) return;
+    known.queryAtMs = nowMs + QUERY_MS;
+    const onEnd = (): void => {
+      if (query.lastError?.code === 'KV_NO_QUORUM') known.reason = query.lastError.message;
+    };
+    const query = new Operation(GETK, key, null, Number.POSITIVE_INFINITY, onEnd, onEnd);
+    query.flags = ReadsFlag.lease | OmitFlag.any;
+    query.shape = Shape.body;
+    query.link = link;
+    query.once = true;
+    this.#send(query);
+  }
+
+  /** Returns the message for a request that fails because its partition has no primary. */
+  reasonFor(partition: number): string {
+    const unknown = `partition ${partition} currently has no primary; 'keyval status' shows why and what to do`;
+    return this.#partitions.get(partition)?.reason ?? unknown;
+  }
+
+  /** Discards the reasons, because the routing table has changed. */
+  clear(): void {
+    this.#partitions.clear();
   }
 }

@@ -2,45 +2,21 @@
  * Periodically fails requests whose deadline has passed, whether they are in flight or still waiting to be sent. Time
  * during which the process was paused does not count. It also ends the requests that fail fast in an outage.
  */
-import type { Clock, TimerHandle, Timers } from '../../base/ports.ts';
+
+import type { TimerHandle } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { CNCL, ULKK, WANT } from '../../protocol/opcode.ts';
-import type { LinkSet } from '../connection/link-set.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import type { Router } from '../connection/router.ts';
-import type { CallOrder } from '../order/call-order.ts';
-import { type Availability, OUTAGE_MS } from './availability.ts';
-import type { Endings } from './endings.ts';
-import type { MissingPrimaries } from './missing-primaries.ts';
+import { OUTAGE_MS } from './availability.ts';
+import type { RequestParts } from './dispatcher.ts';
 import type { Operation } from './operation.ts';
 import { SWEEP_MS } from './pause-detector.ts';
-import type { Session } from './session.ts';
-import type { Waiting } from './waiting.ts';
 
 /** How long a read that any replica can serve waits for one node before it is sent to another. */
 const REPLICA_TIMEOUT_MS = 300;
 
-export interface DeadlineParts {
-  readonly timers: Timers;
-  readonly clock: Clock;
-  readonly router: Router;
-  readonly session: Session;
-  readonly links: LinkSet;
-  readonly waiting: Waiting;
-  readonly endings: Endings;
-  readonly availability: Availability;
-  readonly order: CallOrder;
-  readonly missingPrimaries: MissingPrimaries;
-  /** The client's default request timeout. */
-  readonly timeoutMs: number;
-  /** Resends a read that any replica can serve to a different node. */
-  retryOnOtherNode(operation: Operation): void;
-  /** Called after each periodic check of the deadlines. */
-  swept(): void;
-}
-
 export class Deadlines {
-  readonly #parts: DeadlineParts;
+  readonly #parts: RequestParts;
   /** The timer callback. It is allocated only once because `watch` is called for every request. */
   readonly #onTimer: () => void;
   #timer: TimerHandle | null = null;
@@ -50,7 +26,7 @@ export class Deadlines {
   /** The total time for which the process had been paused as of the previous deadline check. */
   #pausedMs = 0;
 
-  constructor(parts: DeadlineParts) {
+  constructor(parts: RequestParts) {
     this.#parts = parts;
     // Node.js runs timers before it reads sockets. The check is deferred to the end of the event-loop turn, so that
     // replies that have already arrived are processed first.
@@ -97,7 +73,8 @@ export class Deadlines {
     const { opcode, deadlineMs } = operation;
     if (deadlineMs !== Number.POSITIVE_INFINITY || (opcode !== ULKK && opcode !== CNCL && opcode !== WANT))
       return false;
-    operation.keepsProcessUntilMs ??= now + Math.min(this.#parts.session.leaseMs, this.#parts.timeoutMs);
+    operation.keepsProcessUntilMs ??=
+      now + Math.min(this.#parts.session.leaseMs, this.#parts.options.timeoutMs ?? Infinity);
     return now >= operation.keepsProcessUntilMs;
   }
 

@@ -15,19 +15,18 @@ import type { RoutingTable, Welcome } from '../../protocol/hello-codec.ts';
 import { ATCH, KEEP, PING } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import { FragmentedReplies } from '../connection/fragmented-replies.ts';
-import type { LinkOwner } from '../connection/link-owner.ts';
 import { LinkSet } from '../connection/link-set.ts';
+import type { LinkOwner } from '../connection/node-link.ts';
 import { type ClientPorts, type LinkOptions, NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import { Router } from '../connection/router.ts';
 import { TableRollback } from '../connection/table-rollback.ts';
 import type { Codec } from '../input/codecs.ts';
 import { CallOrder } from '../order/call-order.ts';
-import { Availability } from './availability.ts';
+import { Availability, MissingPrimaries } from './availability.ts';
 import { Deadlines } from './deadlines.ts';
 import { Endings } from './endings.ts';
 import { ambiguous, mayFailFast, survivesNewConnection } from './error-classification.ts';
-import { MissingPrimaries } from './missing-primaries.ts';
 import { Operation } from './operation.ts';
 import { Replies } from './replies.ts';
 import { Retries } from './retries.ts';
@@ -67,6 +66,30 @@ export interface DispatcherEvents {
   lockWanted(partition: number, token: bigint, sequence: number, mode: number): void;
   /** Called when one of the session's locks in `partition` has been forcibly released. */
   lockBroken(partition: number): void;
+}
+
+/** What a dispatcher shares with the objects that send its requests, handle their replies, retry them and time them out. */
+export interface RequestParts extends Pick<ClientPorts, 'clock' | 'timers' | 'random'> {
+  readonly router: Router;
+  readonly links: LinkSet;
+  readonly session: Session;
+  readonly waiting: Waiting;
+  readonly endings: Endings;
+  readonly fragments: FragmentedReplies;
+  readonly availability: Availability;
+  readonly missingPrimaries: MissingPrimaries;
+  readonly order: CallOrder;
+  readonly cache: CachedReads | null;
+  readonly decode: Codec<unknown>;
+  readonly options: LinkOptions;
+  readonly events: DispatcherEvents;
+  attachmentLost(partition: number, reason: string): void;
+  /** Fails a request that is blocked by an outage. */
+  failSoon(operation: Operation): void;
+  /** Immediately resends a read that any replica can serve, choosing the node again. */
+  retryOnOtherNode(operation: Operation): void;
+  /** Called after each periodic check of the deadlines. */
+  swept(): void;
 }
 
 export class Dispatcher implements LinkOwner {
@@ -113,7 +136,6 @@ export class Dispatcher implements LinkOwner {
     const fragments = this.#fragments;
     const endings = new Endings(session, waiting, fragments, cache, order);
     const links = new LinkSet(endpoints, (endpoint) => new NodeLink(endpoint, ports, options, this));
-    const attachmentLost = this.attachmentLost.bind(this);
     const { router } = this;
     const availability = new Availability({
       ports,
@@ -124,7 +146,28 @@ export class Dispatcher implements LinkOwner {
       onConnectedChange: (isConnected) => events.connectedChanged?.(isConnected),
       onOutage: () => this.#deadlines.failBlocked(),
     });
-    const retries = new Retries({ clock, session, waiting, endings, fragments, order, attachmentLost });
+    const parts: RequestParts = {
+      clock,
+      timers,
+      random,
+      router,
+      links,
+      session,
+      waiting,
+      endings,
+      fragments,
+      availability,
+      order,
+      cache,
+      decode,
+      options,
+      events,
+      missingPrimaries: this.#missingPrimaries,
+      attachmentLost: (partition, reason) => this.attachmentLost(partition, reason),
+      failSoon: (operation) => this.#deadlines.failSoon(operation),
+      retryOnOtherNode: (operation) => this.#retryOnOtherNode(operation),
+      swept: () => this.#afterSweep(),
+    };
     this.availability = availability;
     this.order = order;
     this.ports = ports;
@@ -134,53 +177,10 @@ export class Dispatcher implements LinkOwner {
     this.#waiting = waiting;
     this.#endings = endings;
     this.#links = links;
-    this.#retries = retries;
-    const { name } = options;
-    const attached = events.attached.bind(events);
-    const leaseLowered = (): void => events.leaseLowered?.();
-    this.#sender = new Sender({
-      clock,
-      random,
-      name,
-      router,
-      session,
-      waiting,
-      endings,
-      retries,
-      availability,
-      order,
-      failSoon: (operation) => this.#deadlines.failSoon(operation),
-      attached,
-      leaseLowered,
-      // A listener may send requests, so it must not run while one is being encoded.
-      warn: (warning) => timers.soon(() => events.warning?.(warning)),
-    });
-    const retryOnOtherNode = this.#retryOnOtherNode.bind(this);
-    this.#replies = new Replies({
-      router,
-      session,
-      endings,
-      retries,
-      fragments,
-      decode,
-      cache,
-      retryOnOtherNode,
-    });
-    this.#deadlines = new Deadlines({
-      timers,
-      clock,
-      router,
-      session,
-      links,
-      waiting,
-      endings,
-      availability,
-      order,
-      missingPrimaries: this.#missingPrimaries,
-      timeoutMs: options.timeoutMs ?? Number.POSITIVE_INFINITY,
-      swept: () => this.#afterSweep(),
-      retryOnOtherNode,
-    });
+    this.#retries = new Retries(parts);
+    this.#sender = new Sender(parts, this.#retries);
+    this.#replies = new Replies(parts, this.#retries);
+    this.#deadlines = new Deadlines(parts);
     this.#rollback = new TableRollback(timers, router, links, {
       probe: (link) => this.#ping(link),
       rolledBack: (table) => this.#switchToTable(table, true),

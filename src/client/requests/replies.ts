@@ -1,4 +1,5 @@
 /** Handles the replies from nodes. Depending on the reply, a request is resolved, rejected, retried or left waiting. */
+
 import type { KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
@@ -7,27 +8,16 @@ import * as op from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import { isEarlyWrite } from '../connection/reply-check.ts';
 import * as answers from '../connection/reply-decoders.ts';
+import { isEarlyWrite } from '../connection/reply-decoders.ts';
 import type { Router } from '../connection/router.ts';
 import { type Codec, decodeError } from '../input/codecs.ts';
 import { isEarlyRead } from '../order/call-order.ts';
+import type { RequestParts } from './dispatcher.ts';
 import type { Endings } from './endings.ts';
 import type { Operation } from './operation.ts';
 import type { Retries } from './retries.ts';
 import type { Session } from './session.ts';
-
-export interface ReplyParts {
-  readonly router: Router;
-  readonly session: Session;
-  readonly endings: Endings;
-  readonly retries: Retries;
-  readonly fragments: FragmentedReplies;
-  readonly decode: Codec<unknown>;
-  readonly cache: CachedReads | null;
-  /** Retries a read immediately, choosing the node again. */
-  retryOnOtherNode(operation: Operation): void;
-}
 
 export class Replies {
   readonly #router: Router;
@@ -39,7 +29,10 @@ export class Replies {
   readonly #cache: CachedReads | null;
   readonly #retryOnOtherNode: (operation: Operation) => void;
 
-  constructor({ router, session, endings, retries, fragments, decode, cache, retryOnOtherNode }: ReplyParts) {
+  constructor(
+    { router, session, endings, fragments, decode, cache, retryOnOtherNode }: RequestParts,
+    retries: Retries,
+  ) {
     this.#router = router;
     this.#session = session;
     this.#endings = endings;

@@ -1,13 +1,14 @@
 /** Builds the requests of a client or a view with its codec, timeout and read mode, and submits them to the session. */
+
 import type { OptionTable } from '../../base/option-table.ts';
 import type { Clock } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { LISTING_FLAG } from '../../protocol/client-codec.ts';
 import * as op from '../../protocol/opcode.ts';
+import { GETK } from '../../protocol/opcode.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type Entry, Shape } from '../connection/reply-decoders.ts';
-import { requireRevision } from '../input/conditions.ts';
-import { applyFence } from '../input/fence.ts';
+import { applyFence, requireRevision } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type ClientSettings, freshReadFlagsOf, readFlagsOf } from '../input/options.ts';
 import {
@@ -18,7 +19,8 @@ import {
 } from '../input/request-options.ts';
 import { throwIfAborted } from './aborts.ts';
 import type { Bounds } from './body-request.ts';
-import { Operation } from './operation.ts';
+import type { Dispatcher } from './dispatcher.ts';
+import { Operation, type Settle } from './operation.ts';
 
 /** @internal */
 export class Requester<V> {
@@ -155,4 +157,21 @@ export class Requester<V> {
       if (options?.ifRevision !== undefined) requireRevision(operation, options.ifRevision);
     });
   }
+}
+
+/**
+ * Reads a key within the client's default timeout. `fill` sets the request's flags and the shape of its result, which
+ * must match `T`. An exception from `fill` rejects the promise.
+ */
+export function sendCustomRead<T>(
+  { dispatcher, timeoutMs }: { readonly dispatcher: Dispatcher; readonly timeoutMs: number },
+  key: Key,
+  fill: (operation: Operation) => void,
+): Promise<T> {
+  const deadlineMs = dispatcher.ports.clock.monotonicMs() + timeoutMs;
+  return new Promise((resolve, reject) => {
+    const operation = new Operation(GETK, key, null, deadlineMs, resolve as Settle, reject);
+    fill(operation);
+    dispatcher.submit(operation);
+  });
 }

@@ -8,32 +8,19 @@
  * A KV_AMBIGUOUS reply from a node is final. When a retry could still determine the outcome, the node replies with a
  * redirect (MOVD) instead.
  */
-import type { Clock } from '../../base/ports.ts';
+
 import { hasReason, KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
-import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import type { CallOrder } from '../order/call-order.ts';
-import type { Endings } from './endings.ts';
+import type { RequestParts } from './dispatcher.ts';
 import { isFinalOutcome, retried } from './error-classification.ts';
 import type { Operation } from './operation.ts';
-import { NO_SEQUENCE, type Session } from './session.ts';
-import type { Waiting } from './waiting.ts';
-
-export interface RetryParts {
-  readonly clock: Clock;
-  readonly session: Session;
-  readonly waiting: Waiting;
-  readonly endings: Endings;
-  readonly fragments: FragmentedReplies;
-  readonly order: CallOrder;
-  attachmentLost(partition: number, reason: string): void;
-}
+import { NO_SEQUENCE } from './session.ts';
 
 export class Retries {
-  readonly #parts: RetryParts;
+  readonly #parts: RequestParts;
 
-  constructor(parts: RetryParts) {
+  constructor(parts: RequestParts) {
     this.#parts = parts;
   }
 

@@ -4,8 +4,9 @@
  * event-loop turn are flushed in one socket write per node.
  */
 
+import { readU32 } from '../../base/bytes.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
-import type { Clock, Random } from '../../base/ports.ts';
+import type { Clock } from '../../base/ports.ts';
 import { COPIES_VERSION, VERSION_5, VERSION_6 } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
@@ -17,13 +18,13 @@ import { type Fence, fenceByChanceWarning, fencePartitionError } from '../input/
 import { type CallOrder, predecessorOf } from '../order/call-order.ts';
 import { Attacher, leaseAboveLimit } from './attacher.ts';
 import type { Availability } from './availability.ts';
+import type { RequestParts } from './dispatcher.ts';
 import type { Endings } from './endings.ts';
 import { uploadValue } from './large-values.ts';
 import type { Operation, ValueSource } from './operation.ts';
 import { RequestEncoder } from './request-encoder.ts';
 import type { Retries } from './retries.ts';
 import { type Attachment, NO_SEQUENCE, type Session } from './session.ts';
-import { withdrawUnsentWrites } from './unsent-writes.ts';
 import type { Waiting } from './waiting.ts';
 
 /**
@@ -32,29 +33,8 @@ import type { Waiting } from './waiting.ts';
  */
 const VERIFICATIONS_MAX = 3;
 
-export interface SenderParts {
-  readonly clock: Clock;
-  readonly random: Random;
-  /** The client's name, as shown in session listings. */
-  readonly name: string;
-  readonly router: Router;
-  readonly session: Session;
-  readonly waiting: Waiting;
-  readonly endings: Endings;
-  readonly retries: Retries;
-  readonly availability: Availability;
-  readonly order: CallOrder;
-  /** Fails a request that is blocked by an outage. */
-  failSoon(operation: Operation): void;
-  /**
-   * Called when an attempt to attach the session to `partition` has finished. The session is not necessarily attached.
-   */
-  attached(partition: number): void;
-  leaseLowered(): void;
-  warn(warning: KeyvalError): void;
-}
-
 export class Sender {
+  readonly #parts: RequestParts;
   readonly #router: Router;
   readonly #session: Session;
   readonly #waiting: Waiting;
@@ -62,14 +42,9 @@ export class Sender {
   readonly #retries: Retries;
   readonly #availability: Availability;
   readonly #order: CallOrder;
-  readonly #failSoon: (operation: Operation) => void;
   readonly #clock: Clock;
-  readonly #random: Random;
   readonly #encoder: RequestEncoder;
   readonly #attacher: Attacher;
-  readonly #attached: (partition: number) => void;
-  readonly #leaseLowered: () => void;
-  readonly #warn: (warning: KeyvalError) => void;
   #hasWarnedOfFence = false;
   /**
    * For each partition, the writes that are held back because too many writes are unacknowledged. They are in FIFO
@@ -77,22 +52,9 @@ export class Sender {
    */
   readonly #held: Map<number, { readonly operations: Operation[]; at: number }> = new Map();
 
-  constructor({
-    clock,
-    random,
-    name,
-    router,
-    session,
-    waiting,
-    endings,
-    retries,
-    availability,
-    order,
-    failSoon,
-    attached,
-    leaseLowered,
-    warn,
-  }: SenderParts) {
+  constructor(parts: RequestParts, retries: Retries) {
+    const { clock, router, session, waiting, endings, availability, order } = parts;
+    this.#parts = parts;
     this.#router = router;
     this.#session = session;
     this.#waiting = waiting;
@@ -100,14 +62,9 @@ export class Sender {
     this.#retries = retries;
     this.#availability = availability;
     this.#order = order;
-    this.#failSoon = failSoon;
     this.#clock = clock;
-    this.#random = random;
     this.#encoder = new RequestEncoder();
-    this.#attacher = new Attacher(session, name, clock);
-    this.#attached = attached;
-    this.#leaseLowered = leaseLowered;
-    this.#warn = warn;
+    this.#attacher = new Attacher(session, parts.options.name, clock);
     session.hasRoom = (partition): void => this.#sendHeldWrites(partition);
     session.onVerified = (partition): void => waiting.wakeAt(partition);
     session.pauses.onLongPause(() => this.#reconsiderUnsentWrites());
@@ -143,7 +100,7 @@ export class Sender {
     const isKeyed = isRoutable && (operation.body === null || operation.key !== '');
     if (isKeyed && !this.#assignPartition(operation)) return;
     if (isNew) this.#order.enter(operation, isKeyed ? this.#encoder.key : null, this.#waiting);
-    if (operation.failsFast && this.#availability.isBlocked(operation)) return this.#failSoon(operation);
+    if (operation.failsFast && this.#availability.isBlocked(operation)) return this.#parts.failSoon(operation);
     if (!isRoutable) return this.#waiting.add(operation);
     const link = operation.link ?? this.#linkFor(operation);
     const isInOrder = this.#order.admits(operation, link, this.#session, this.#waiting);
@@ -190,7 +147,7 @@ export class Sender {
     const primary = this.#primaryOf(operation);
     const { asked, hasMissedReplica } = operation;
     if (hasMissedReplica && primary?.up && primary !== asked) return primary;
-    return this.#router.pickConnected(this.#random, asked) ?? primary;
+    return this.#router.pickConnected(this.#parts.random, asked) ?? primary;
   }
 
   /**
@@ -225,7 +182,9 @@ export class Sender {
     if (fence.key === key || this.#hasWarnedOfFence || this.#router.partitions === 1) return;
     if (hashSlot(lockKey.bytes, 0, lockKey.length) === hashSlot(written.bytes, 0, written.length)) return;
     this.#hasWarnedOfFence = true;
-    this.#warn(fenceByChanceWarning(key, fence));
+    const warning = fenceByChanceWarning(key, fence);
+    // A listener may send requests, so it must not run while one is being encoded.
+    this.#parts.timers.soon(() => this.#parts.events.warning?.(warning));
   }
 
   #waitFor(operation: Operation, link: NodeLink): void {
@@ -390,11 +349,11 @@ export class Sender {
     this.#waiting.add(operation);
     const request = this.#attacher.begin(partition, link, {
       attached: () => {
-        this.#attached(partition);
+        this.#parts.events.attached(partition);
         this.#waiting.wakeAt(partition);
       },
       leaseLowered: () => {
-        this.#leaseLowered();
+        this.#parts.events.leaseLowered?.();
         this.#waiting.wakeAt(partition);
       },
       leave: (leaving) => {
@@ -429,4 +388,43 @@ function allowsFastRejection({ opcode, flags, span, unknown, keyUse }: Operation
 function tooOld({ endpoint }: NodeLink): KeyvalError {
   const text = `${endpoint} is too old to support this request; upgrade every node first (see 'keyval cluster status')`;
   return new KeyvalError('KV_VERSION', text);
+}
+
+// Withdraws writes that are still in a connection's send buffer. No node can have received them, so they are safe to
+// send again.
+
+const LENGTH_BYTES = 4;
+const MESSAGE_ID_OFFSET = 8;
+
+/**
+ * Removes the unsent writes from the send buffer and the pending requests of `link`, and returns them in their original
+ * order.
+ */
+function withdrawUnsentWrites(link: NodeLink): Operation[] {
+  const { frames, pending } = link;
+  const { buffer, length } = frames;
+  const withdrawn: Operation[] = [];
+  let retained = 0;
+  for (let start = 0, end = 0; start < length; start = end) {
+    end = start + LENGTH_BYTES + readU32(buffer, start);
+    const operation = pending.get(readU32(buffer, start + MESSAGE_ID_OFFSET));
+    if (operation !== null && isWithdrawable(operation)) {
+      pending.remove(operation);
+      operation.attempts -= 1;
+      withdrawn.push(operation);
+    } else {
+      buffer.copyWithin(retained, start, end);
+      retained += end - start;
+    }
+  }
+  frames.length = retained;
+  return withdrawn;
+}
+
+/**
+ * Returns true for a write that can be resent on any connection. A write that refers to an uploaded value cannot,
+ * because the upload is tied to its connection.
+ */
+function isWithdrawable({ row, body, flags }: Operation): boolean {
+  return body === null && row.mutates && (flags & WriteFlag.uploaded) === 0;
 }

@@ -9,8 +9,17 @@ import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../proto
 import { ATOM, MGET } from '../../protocol/opcode.ts';
 import { TurnFlag, withTurn } from '../../protocol/turn-codec.ts';
 import type { Conflict, Contention } from './contention.ts';
-import { encodeSteps, failedIndex, failureError, isWrite, plainStep, revisionCheck, type Step } from './operations.ts';
-import { requireSharedTag, tagOf } from './shared-tag.ts';
+import {
+  encodeSteps,
+  failedIndex,
+  failureError,
+  isWrite,
+  plainStep,
+  requireSharedTag,
+  revisionCheck,
+  type Step,
+  tagOf,
+} from './operations.ts';
 
 /** The turn to which a request belongs. */
 export interface RequestTurn {

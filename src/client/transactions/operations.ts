@@ -1,15 +1,15 @@
 /** Validates and encodes the operations of a transaction, and explains why one of them failed. */
+
 import { readBigU64, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import { anything, bigint, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { type Code, KeyvalError, type KeyvalErrorOptions, reasonOf, withReason } from '../../errors.ts';
 import * as wire from '../../protocol/atomic-codec.ts';
 import { AtomicFailure, AtomicKind } from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH } from '../../protocol/client-codec.ts';
-import type { Codec } from '../input/codecs.ts';
+import { type Codec, encodeTtl, encodeValue } from '../input/codecs.ts';
 import { type Key, KeyBuffer, requireChannel } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
-import { encodeTtl, encodeValue } from '../input/values.ts';
 
 /** Forbids the fields that name the other kinds of operation. */
 type Only<Kind> = {
@@ -407,4 +407,49 @@ export function withoutIndex(error: unknown): unknown {
   if (reason?.kind !== 'operation') return error;
   const { code, cause, revision } = error as KeyvalError;
   return new KeyvalError(code, reason.problem, { cause, ...(revision !== undefined && { revision }) });
+}
+
+// Checks that the keys of a transaction share a hash tag (C5). Keys that merely hash to the same partition are rejected
+// too, so that the mistake shows in the first test and not with some later pair of keys.
+
+/** Returns the part of a key that determines its partition, as base/hash-slot.ts defines it. */
+export function tagOf(key: string): string {
+  const start = key.indexOf('{') + 1;
+  const end = start === 0 ? -1 : key.indexOf('}', start);
+  return end > start ? key.slice(start, end) : key;
+}
+
+/**
+ * `partitions` is 0 if the cluster's size is not known yet. The node then checks the partition instead.
+ * @throws KeyvalError KV_CROSS_PARTITION if two steps have different tags.
+ */
+export function requireSharedTag(steps: readonly Step[], partitions: number): void {
+  if (partitions <= 1) return;
+  const first = steps[0] as Step;
+  const tag = tagOf(first.key);
+  const other = steps.find(({ key }) => tagOf(key) !== tag);
+  if (other === undefined) return;
+  const shared = [first, other].find(({ key }) => tagOf(key) !== key)?.key ?? '{app}';
+  let common = 0;
+  while (common < first.key.length && first.key[common] === other.key[common]) common += 1;
+  const example = [first, other].map(({ key }) => nameOf({ key: withTag(key, tagOf(shared), common) })).join(' and ');
+  const text = `a transaction's keys must share a hash tag, but ${nameOf(first)} and ${nameOf(other)} do not; use keys such as ${example}`;
+  throw new KeyvalError('KV_CROSS_PARTITION', text);
+}
+
+/**
+ * Returns a name for `key` that has the tag. It retains the key's prefix, on which permissions may depend: the segments
+ * within the first `common` characters, or else the first segment.
+ */
+function withTag(key: string, tag: string, common: number): string {
+  const own = tagOf(key);
+  if (own === tag && key !== tag) return key;
+  const separator = /[/:]/.exec(key)?.[0] ?? '/';
+  if (own !== key) {
+    const start = key.indexOf('{');
+    const rest = key.slice(start + own.length + 2);
+    return `${key.slice(0, start)}{${tag}}${separator}${own}${/^[^/:]/.test(rest) ? separator : ''}${rest}`;
+  }
+  const prefix = /^[^{]*[/:]/.exec(key.slice(0, common))?.[0] ?? /^[^{/:]*[/:]/.exec(key)?.[0] ?? '';
+  return `${prefix}{${tag}}${separator}${key.slice(prefix.length)}`;
 }

@@ -6,13 +6,20 @@ import { KeyvalError } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import { delay, nextDelayMs } from '../../waiting.ts';
 import type { Codec } from '../input/codecs.ts';
-import { decodeValue } from '../input/values.ts';
+import { decodeValue } from '../input/codecs.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import { Attempt, type TransactionLink } from './attempt.ts';
 import { Contention, type ContentionParts } from './contention.ts';
-import { type AtomicOperation, encodeSteps, isWrite, keyBytesOf, type Step, stepsOf } from './operations.ts';
-import { requireSharedTag } from './shared-tag.ts';
+import {
+  type AtomicOperation,
+  encodeSteps,
+  isWrite,
+  keyBytesOf,
+  requireSharedTag,
+  type Step,
+  stepsOf,
+} from './operations.ts';
 import { RunState, Transaction } from './transaction.ts';
 
 /** A transaction that still fails after a plain and a guarded turn also backs off, as it must with older nodes. */

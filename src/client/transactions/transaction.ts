@@ -2,12 +2,10 @@
 import { describeValue, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
-import { bufferCodec, type Codec, type Stated } from '../input/codecs.ts';
-import { rejectExtraArgument } from '../input/extra-arguments.ts';
+import { bufferCodec, type Codec, decodeValue, type Stated } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
-import { validateOptions } from '../input/request-options.ts';
-import { decodeValue } from '../input/values.ts';
+import { rejectExtraArgument, validateOptions } from '../input/request-options.ts';
 import type { Namespace } from '../namespaces/namespace.ts';
 import type { Scope } from '../namespaces/scope.ts';
 import type { CallOrder } from '../order/call-order.ts';

@@ -2,8 +2,8 @@
 import { SharedVine } from '../../gossip/vine/shared-vine.ts';
 import type { Client } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
-import { limitWarnings } from '../requests/outages.ts';
-import { ClusterElections } from './cluster-elections.ts';
+import { limitWarnings } from '../requests/error-classification.ts';
+import { ClusterElections } from './cluster-election.ts';
 import { RemoteMap } from './remote-map.ts';
 
 /**

@@ -9,18 +9,18 @@
  * for that lock, and a voter that acquires it while the state is still `decided` takes over. The election's deadline is
  * derived from the key's TTL.
  */
-
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Clock, Timers } from '../../base/ports.ts';
 import { ELECTION_PREFIX } from '../../base/protected-keys.ts';
 import { KeyvalError } from '../../errors.ts';
-import type { ElectionListener, ElectionRules, OpenElection } from '../../gossip/vine/backend.ts';
+import type { ElectionBackend, ElectionListener, ElectionRules, OpenElection } from '../../gossip/vine/backend.ts';
+import { canonicalChoice } from '../../gossip/vine/values.ts';
 import { fromBase64, toBase64 } from '../../protocol/vine-codec.ts';
 import { delay } from '../../waiting.ts';
 import type { Client } from '../client.ts';
+import { runOutsideFlow } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
-import { isOutage } from '../requests/outages.ts';
-import { type BallotBox, type Choice, nextBox, parseBox, withVote } from './ballot-box.ts';
+import { isOutage } from '../requests/error-classification.ts';
 
 /** How long the election's key is retained after the deadline, for voters that arrive late or need to take over. */
 const KEPT_MS = 3_600_000;
@@ -222,4 +222,101 @@ export class ClusterElection implements OpenElection {
 /** Returns true if a voter arriving now should join the stored election rather than start the topic's next round. */
 function isCurrent(found: StoredElection | null): boolean {
   return found !== null && found.box.state !== 'expired' && (found.leftMs > 0 || found.box.state === 'decided');
+}
+
+const STATES = ['open', 'decided', 'done', 'expired'] as const;
+
+interface Choice {
+  /** The value voted for, encoded as a vine value and then in base64. */
+  readonly value: string;
+  readonly voters: readonly string[];
+}
+
+interface BallotBox {
+  /** The sequence number of this election on its topic. It starts at 1, and restarts when the key expires. */
+  readonly round: number;
+  /** The most recent earlier round that reached a quorum and completed, or 0 if there is none. */
+  readonly lastDone: number;
+  readonly min: number;
+  readonly total: number;
+  /** The election's phase. `decided` means that a value has won but no `quorum` listener has finished yet. */
+  readonly state: (typeof STATES)[number];
+  /**
+   * The values voted for, with their voters. Only the winner remains in `decided`, and nothing in `done` or `expired`.
+   */
+  readonly choices: readonly Choice[];
+}
+
+/**
+ * The state of an election in a cluster, which is stored as JSON in one key, and how a vote changes that state (V23).
+ */
+function nextBox({ min, total }: ElectionRules, previous: BallotBox | null): BallotBox {
+  const lastDone = previous?.state === 'done' ? previous.round : (previous?.lastDone ?? 0);
+  return { round: (previous?.round ?? 0) + 1, lastDone, min, total, state: 'open', choices: [] };
+}
+
+/**
+ * Returns the election state with a vote added. Returns null if `name` has already voted or all `total` votes are cast.
+ */
+function withVote(box: BallotBox, name: string, value: string): BallotBox | null {
+  const voted = box.choices.flatMap(({ voters }) => voters);
+  if (voted.includes(name) || voted.length >= box.total) return null;
+  const canonical = canonicalChoice(value);
+  const before = box.choices.find((choice) => canonicalChoice(choice.value) === canonical);
+  const choice = { value: before?.value ?? value, voters: [...(before?.voters ?? []), name] };
+  if (choice.voters.length >= box.min) return { ...box, state: 'decided', choices: [choice] };
+  return { ...box, choices: [...box.choices.filter((other) => other !== before), choice] };
+}
+
+/**
+ * Parses the value of an election's key.
+ * @throws KeyvalError KV_USAGE if the value is not a valid election state.
+ */
+function parseBox(key: string, text: string): BallotBox {
+  let cause: unknown;
+  try {
+    const box = JSON.parse(text) as BallotBox;
+    const isWellFormed = box.choices.every(({ value, voters }) => typeof value === 'string' && Array.isArray(voters));
+    const hasWinner = box.state !== 'decided' || box.choices.length === 1;
+    if (isWellFormed && hasWinner && STATES.includes(box.state) && box.round >= 1) return box;
+  } catch (error) {
+    cause = error;
+  }
+  throw new KeyvalError(
+    'KV_USAGE',
+    `the key '${key}' does not contain a valid election; delete the key or use a different topic`,
+    { cause },
+  );
+}
+
+/**
+ * The election backend of `kv.vine` and `node.vine`. Elections use a dedicated client, which is opened on first use.
+ */
+export class ClusterElections implements ElectionBackend {
+  readonly #voter: Omit<Voter, 'kv'>;
+  readonly #openClient: () => Client;
+  readonly #running: Map<ClusterElection, Promise<unknown>> = new Map();
+  #kv: Client | null = null;
+
+  constructor(voter: Omit<Voter, 'kv'>, openClient: () => Client) {
+    this.#voter = voter;
+    this.#openClient = openClient;
+  }
+
+  open(rules: ElectionRules, listener: ElectionListener): OpenElection {
+    this.#kv ??= this.#openClient();
+    const election = new ClusterElection({ ...this.#voter, kv: this.#kv }, rules, listener);
+    const forget = (): boolean => this.#running.delete(election);
+    runOutsideFlow(() => this.#running.set(election, election.run().then(forget)));
+    return election;
+  }
+
+  /**
+   * Ends all elections and closes their client, after writing any pending votes and completed results to the cluster.
+   */
+  async end(): Promise<void> {
+    for (const election of this.#running.keys()) election.end();
+    await Promise.all(this.#running.values());
+    await this.#kv?.close();
+  }
 }

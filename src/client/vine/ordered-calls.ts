@@ -7,7 +7,7 @@ import { KeyvalError } from '../../errors.ts';
 import { type VineArguments, VineCommand } from '../../protocol/vine-codec.ts';
 import { delay } from '../../waiting.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
-import type { NodeChoice } from './node-choice.ts';
+import type { NodeChoice } from './vine-node.ts';
 import { isNodeLost, type VineNode } from './vine-node.ts';
 
 const BATCH_CALLS = 64;

@@ -18,9 +18,8 @@ import {
 import { delay } from '../../waiting.ts';
 import { runOutsideFlow } from '../locks/flows.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { NodeChoice } from './node-choice.ts';
 import { OrderedCalls, RETRY_MS } from './ordered-calls.ts';
-import { isNodeLost, type VineNode } from './vine-node.ts';
+import { isNodeLost, NodeChoice, type VineNode } from './vine-node.ts';
 import { changeWatch, heartbeat, type MembersReply, memberWatch, type WatchStep } from './watches.ts';
 
 type Failed = (error: Error) => void;

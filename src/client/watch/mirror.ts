@@ -1,17 +1,16 @@
 /** Implements `mirror`, a local copy of the keys with one prefix that a watch keeps up to date (C17). */
 
+import { isUtf8 } from 'node:buffer';
 import { EventEmitter } from 'node:events';
 import { OptionTable } from '../../base/option-table.ts';
 import type { Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
-import { rejectCloseOptions } from '../input/extra-arguments.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
-import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
+import { type RequestOptions, rejectCloseOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { emitSafely, notifyAll } from '../locks/listeners.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
-import { type MirrorChanges, MirrorContents, mapKeyOf, spellingOf } from './mirror-contents.ts';
 import type { WatchEvent, WatchUpdate } from './updates.ts';
 import type { Watch } from './watch.ts';
 
@@ -284,3 +283,77 @@ export class Mirror<V = string>
 }
 
 defineInspect(Mirror, ({ size, stale }) => ({ size, stale }));
+
+// The keys and values of a mirror. An invalid value never replaces a valid one (C17).
+
+/** @internal The events that have changed a mirror, and those with a new invalid value. */
+interface MirrorChanges<V> {
+  readonly applied: readonly WatchEvent<V>[];
+  readonly rejected: readonly WatchEvent<V>[];
+}
+
+/** @internal */
+class MirrorContents<V> {
+  /** The last event with a valid value for each existing key. */
+  readonly entries: Map<string, WatchEvent<V>> = new Map();
+  /** The last event of each key whose current value is invalid. */
+  readonly rejected: Map<string, WatchEvent<V>> = new Map();
+  /** The contents before the reset, while the keys are being listed again. */
+  #previous: MirrorContents<V> | null;
+
+  constructor(previous: MirrorContents<V> | null = null) {
+    this.#previous = previous;
+  }
+
+  apply(events: readonly WatchEvent<V>[]): MirrorChanges<V> {
+    const applied: WatchEvent<V>[] = [];
+    const rejected: WatchEvent<V>[] = [];
+    for (const event of events) {
+      const key = mapKeyOf(event);
+      if (event.error !== undefined) {
+        this.rejected.set(key, event);
+        rejected.push(event);
+        continue;
+      }
+      const wasOmitted = this.rejected.delete(key) && !this.entries.has(key);
+      if (event.type === 'put') this.entries.set(key, event);
+      else this.entries.delete(key);
+      if (event.type === 'put' || !wasOmitted) applied.push(event);
+    }
+    return { applied, rejected };
+  }
+
+  /** Takes over the last valid values from before the reset, and returns the difference from those contents. */
+  finishListing(): MirrorChanges<V> {
+    const previous = this.#previous as MirrorContents<V>;
+    this.#previous = null;
+    const applied: WatchEvent<V>[] = [];
+    for (const [name, event] of previous.entries) {
+      if (this.entries.has(name)) continue;
+      const { key, keyBytes } = event;
+      if (this.rejected.has(name)) this.entries.set(name, event);
+      else applied.push({ type: 'delete', key, keyBytes, value: null, size: null, revision: 0n, cause: 'reset' });
+    }
+    return {
+      applied: applied.concat(newEvents(previous.entries, this.entries)),
+      rejected: newEvents(previous.rejected, this.rejected),
+    };
+  }
+}
+
+function newEvents<V>(before: Map<string, WatchEvent<V>>, after: Map<string, WatchEvent<V>>): WatchEvent<V>[] {
+  const events: WatchEvent<V>[] = [];
+  for (const [name, event] of after) if (before.get(name)?.revision !== event.revision) events.push(event);
+  return events;
+}
+
+/** @internal Returns the key under which a mirror holds an event. */
+function mapKeyOf({ key, keyBytes }: WatchEvent<unknown>): string {
+  return key.includes('\ufffd') ? spellingOf(keyBytes) : key;
+}
+
+/** @internal A key that is not valid UTF-8 gets a lone surrogate for each byte above 127, so that it collides with no other key. */
+function spellingOf(keyBytes: Uint8Array): string {
+  if (isUtf8(keyBytes)) return Buffer.from(keyBytes).toString();
+  return Array.from(keyBytes, (byte) => String.fromCharCode(byte < 0x80 ? byte : 0xdc00 + byte)).join('');
+}

@@ -1,12 +1,11 @@
 /** Implements the `LockManager` interface of the W3C Web Locks API on the cluster's locks (C29). */
 
 import { defineInspect } from '../input/inspect.ts';
-import { parseRequestArguments } from './arguments.ts';
 import { prefixOfScope } from './names.ts';
 import { ScopeQuery } from './scope-query.ts';
 import { StepOrder } from './step-order.ts';
 import type { WebLockCallback, WebLockOptions, WebLockSnapshot } from './types.ts';
-import { type WebLockHost, WebLockRequest } from './web-lock-request.ts';
+import { parseRequestArguments, type WebLockHost, WebLockRequest } from './web-lock-request.ts';
 
 /** The state of each client that has used Web Locks. Managers have none, so they can be created freely. */
 const hosts: WeakMap<WebLockHost['core'], WebLockHost> = new WeakMap();

@@ -1,6 +1,6 @@
 /** Serves the routes that report on the node, the cluster and the caller. None of them needs a permission. */
 
-import { exactKeyOf, type HotRow, hotGroups, totalReads } from '../../client/admin/hot-keys.ts';
+import { exactKeyOf, type HotRow, hotGroups, totalReads } from '../../client/admin/cluster-status.ts';
 import { bytesField, type HotKey, type HotKeysDocument } from '../../documents/key-json.ts';
 import type { StatusJson, UserDocument, WhoamiDocument } from '../../documents/status-json.ts';
 import { KeyvalError } from '../../errors.ts';

@@ -6,7 +6,7 @@
 import type { Disk, Log, LogLevel } from '../../base/ports.ts';
 import { Turn } from '../../base/turn.ts';
 import { InlineWorkers } from '../../bulk/worker-pool.ts';
-import { bulkWriterOf } from '../../client/bulk/bulk-writer.ts';
+import { bulkWriterOf } from '../../client/bulk/put-rows.ts';
 import { Client } from '../../client/client.ts';
 import { clientSettings } from '../../client/input/options.ts';
 import { Node } from '../../node/node.ts';

@@ -8,7 +8,7 @@
  */
 
 import type { Prng } from '../../base/prng.ts';
-import type { NearCacheSettings } from '../../client/input/near-cache-options.ts';
+import type { NearCacheSettings } from '../../client/input/options.ts';
 import type { StoreChoice } from '../../cluster/map-store.ts';
 import type { HotSettings, NodeSettings } from '../../node/settings.ts';
 import { PROTOCOL_VERSION } from '../../protocol/limits.ts';

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { mergeListings } from '../../../src/client/admin/lock-lists.ts';
+import { mergeListings } from '../../../src/client/admin/lock-pages.ts';
 import type { LockFacts, LocksAnswer } from '../../../src/protocol/lock-facts.ts';
 
 function lockOf(key: string, partition: number): LockFacts {

@@ -1,6 +1,6 @@
 /** R9: a cluster is begun anew by one node only where nobody else of it is there, as far as the operator's client sees, too. */
 import test from 'ava';
-import { findRecoveryBlocker, type SeenNode } from '../../../src/client/admin/recovery-check.ts';
+import { findRecoveryBlocker, type SeenNode } from '../../../src/client/admin/cluster-admin.ts';
 import type { KeyvalError } from '../../../src/errors.ts';
 import { type SimulatedCluster, simulate } from '../../../src/testing/index.ts';
 

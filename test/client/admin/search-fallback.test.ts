@@ -1,6 +1,6 @@
 /** Searching the lock listing of a node that ignores the `search` field. */
 import test from 'ava';
-import { searchPage } from '../../../src/client/admin/search-fallback.ts';
+import { searchPage } from '../../../src/client/admin/lock-pages.ts';
 import type { HolderFacts, LockFacts, LocksAnswer } from '../../../src/protocol/lock-facts.ts';
 
 function lock(key: string, name: string, changes: object = {}): LockFacts {

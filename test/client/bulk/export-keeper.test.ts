@@ -1,5 +1,5 @@
 import test from 'ava';
-import { ExportKeeper, KEEPS_MAX } from '../../../src/client/bulk/export-keeper.ts';
+import { ExportKeeper, KEEPS_MAX } from '../../../src/client/bulk/export.ts';
 
 class ManualTimers {
   #run: (() => void) | null = null;

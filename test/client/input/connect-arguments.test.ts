@@ -1,7 +1,6 @@
 /** The forms of the arguments of `connect`. Nothing here opens a connection. */
 import test from 'ava';
-import { resolveConnectArguments } from '../../../src/client/input/connect-arguments.ts';
-import { type ClientSettings, clientSettings } from '../../../src/client/input/options.ts';
+import { type ClientSettings, clientSettings, resolveConnectArguments } from '../../../src/client/input/options.ts';
 import { refusal } from '../../helpers/refusal.ts';
 
 function settingsOf(target: unknown, given: unknown = {}, variable?: string): ClientSettings<unknown> {

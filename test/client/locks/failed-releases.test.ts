@@ -1,8 +1,8 @@
 /** L6: nobody waits for the answer to a plain release; when it fails, the holder is told, and only then. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import test, { type ExecutionContext } from 'ava';
+import { LOCK_LOST_CHANNEL, type LockLoss } from '../../../src/client/locks/held-lock.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
-import { LOCK_LOST_CHANNEL, type LockLoss } from '../../../src/client/locks/lock-loss.ts';
 import { codes } from '../../../src/errors.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';

@@ -2,8 +2,7 @@
 import test from 'ava';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { Flows } from '../../../src/client/locks/flows.ts';
-import { HeldLock, type LockOwner } from '../../../src/client/locks/held-lock.ts';
-import { HeldLocks } from '../../../src/client/locks/held-locks.ts';
+import { HeldLock, HeldLocks, type LockOwner } from '../../../src/client/locks/held-lock.ts';
 import { Operation } from '../../../src/client/requests/operation.ts';
 import { LCKK } from '../../../src/protocol/opcode.ts';
 

@@ -1,7 +1,7 @@
 // The deadlines of locks that are not renewed.
 import test from 'ava';
 import type { HeldLock } from '../../../src/client/locks/held-lock.ts';
-import { LockExpiries } from '../../../src/client/locks/lock-expiries.ts';
+import { LockExpiries } from '../../../src/client/locks/held-lock.ts';
 
 test('locks expire in the order of their current deadlines', (t) => {
   const expiries = new LockExpiries();

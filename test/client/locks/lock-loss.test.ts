@@ -3,8 +3,8 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import test, { type ExecutionContext } from 'ava';
 import { hashSlot, partitionShift } from '../../../src/base/hash-slot.ts';
+import { LOCK_LOST_CHANNEL, type LockLoss } from '../../../src/client/locks/held-lock.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
-import { LOCK_LOST_CHANNEL, type LockLoss } from '../../../src/client/locks/lock-loss.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { WRITE_FLAGS, WriteFlag } from '../../../src/protocol/write.ts';
 import { bytes, frame, number } from '../../../tools/fuzz/world/frames.ts';

@@ -1,8 +1,8 @@
 /** L4: the main thread's side. The test is the nodes, the clock and the renewal thread. */
 import test from 'ava';
 import type { ConnectOptions } from '../../../src/client/input/options.ts';
+import type { LockLoss } from '../../../src/client/locks/held-lock.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
-import type { LockLoss } from '../../../src/client/locks/lock-loss.ts';
 import { LeaseBoard } from '../../../src/client/renewal/lease-board.ts';
 import { Pulse } from '../../../src/client/renewal/pulse.ts';
 import type { RenewalEnd, RenewalHost, RenewalWork } from '../../../src/client/renewal/work.ts';

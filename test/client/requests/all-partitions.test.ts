@@ -1,5 +1,5 @@
 import test from 'ava';
-import { allPartitions } from '../../../src/client/requests/all-partitions.ts';
+import { allPartitions } from '../../../src/client/connection/router.ts';
 
 test('all partitions, as many as there are once one has answered', (t) => {
   t.deepEqual([...allPartitions({ partitions: 3 })], [0, 1, 2]);

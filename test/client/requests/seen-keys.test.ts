@@ -1,6 +1,6 @@
 import test from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
-import { SeenKeys } from '../../../src/client/requests/seen-keys.ts';
+import { SeenKeys } from '../../../src/client/requests/unordered-scan.ts';
 import fc from '../../helpers/fast-check.ts';
 
 function keyOf(index: number): Uint8Array {

@@ -1,7 +1,6 @@
 /** Values that pass through a client piece by piece, while callers are slow and primaries change. */
 import test from 'ava';
-import { StreamedRead } from '../../../src/client/requests/streamed-read.ts';
-import { putStreamed } from '../../../src/client/requests/streamed-write.ts';
+import { putStreamed, StreamedRead } from '../../../src/client/requests/streamed-values.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { GotFlag } from '../../../src/protocol/client-codec.ts';
 import { FRAG, GOTK, STGD } from '../../../src/protocol/opcode.ts';

@@ -1,4 +1,4 @@
-import { putStreamed } from '../../../src/client/requests/streamed-write.ts';
+import { putStreamed } from '../../../src/client/requests/streamed-values.ts';
 import { scenario } from '../support/stored-cluster.ts';
 
 const VALUE_BYTES = 4 * 2 ** 20;

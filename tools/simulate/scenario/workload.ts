@@ -3,7 +3,9 @@
  * use locks, and record every operation for the history checker. Each loop has its own random number generator.
  */
 import type { Prng } from '../../../src/base/prng.ts';
-import type { NearCacheSettings } from '../../../src/client/input/near-cache-options.ts';
+
+import type { NearCacheSettings } from '../../../src/client/input/options.ts';
+
 import type { SimClient, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { LoadSettings } from '../../../src/testing/cluster/swarm.ts';
 import type { Counters } from '../../../src/testing/world/counters.ts';

@@ -1,16 +1,17 @@
-/**
- * Reads a large value as a stream of chunks. Backpressure pauses the whole connection, so a streamed read needs its own
- * dispatcher. After a failover, the read resumes at the same offset if the key's revision has not changed.
- */
+/** Reads and writes large values as streams of chunks. */
 import { readU32 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
+import { sendUploadPiece } from '../../protocol/chunks.ts';
 import { FRAG_BYTES } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
-import { GETK } from '../../protocol/opcode.ts';
+import { GETK, PUTK } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { type Outline, Shape } from '../connection/reply-decoders.ts';
+import { encodeTtl } from '../input/codecs.ts';
+import { applyFence, requireRevision } from '../input/fence.ts';
+import type { PutOptions } from '../input/request-options.ts';
 import type { Dispatcher } from './dispatcher.ts';
-import { Operation, type ValueSink } from './operation.ts';
+import { Operation, type Settle, type ValueSink, type ValueSource } from './operation.ts';
 
 const BUFFERED_CHUNKS_MAX = 4;
 
@@ -20,6 +21,10 @@ const BUFFERED_CHUNKS_MAX = 4;
  */
 type Admit = (endpoint: string, bytes: number) => void;
 
+/**
+ * Reads a large value as a stream of chunks. Backpressure pauses the whole connection, so a streamed read needs its own
+ * dispatcher. After a failover, the read resumes at the same offset if the key's revision has not changed.
+ */
 export class StreamedRead<V> implements ValueSink {
   /**
    * Resolves to the value's size, revision and TTL, or to null if the key does not exist. If its `value` is null, read
@@ -114,4 +119,80 @@ export class StreamedRead<V> implements ValueSink {
 
 function replaced(): KeyvalError {
   return new KeyvalError('KV_MOVED', 'the read was interrupted, and the key has changed since; read it again');
+}
+
+// Writes a large value from a stream of chunks. The key is not changed until the last chunk has arrived, and the chunks
+// are not buffered for a retry. The write occupies a sequence number and an upload for its whole duration, so it needs
+// its own dispatcher.
+
+/**
+ * The assumed rate at which the primary replicates the value to its backups after the last chunk. The write's timeout
+ * is extended accordingly.
+ */
+const COPIED_BYTES_PER_MS = 4096;
+
+interface ChunkSource {
+  /** The total length of all chunks, in bytes. */
+  readonly length: number;
+  /** Returns the next chunk, and may reuse the previous chunk's buffer. A rejection fails the write. */
+  next(): Promise<Uint8Array>;
+}
+
+export type StreamedOptions = Pick<PutOptions, 'ttlMs' | 'fence' | 'ifRevision'>;
+
+/** Like `put`, but streams the value. `timeoutMs` applies to each chunk, and to the write after the last chunk. */
+export function putStreamed(
+  dispatcher: Dispatcher,
+  key: Uint8Array,
+  chunks: ChunkSource,
+  options: StreamedOptions,
+  timeoutMs: number,
+): Promise<bigint> {
+  return new Promise((resolve, reject) => {
+    const deadlineMs = dispatcher.ports.clock.monotonicMs() + timeoutMs;
+    const write = new Operation(PUTK, key, null, deadlineMs, resolve as Settle, reject);
+    write.shape = Shape.revision;
+    write.timeoutMs = timeoutMs;
+    write.span = encodeTtl(options.ttlMs);
+    applyFence(write, options.fence);
+    if (options.ifRevision !== undefined) requireRevision(write, options.ifRevision);
+    write.source = new Source(dispatcher, write, chunks);
+    dispatcher.submit(write);
+  });
+}
+
+class Source implements ValueSource {
+  readonly length: number;
+  isUsed = false;
+  readonly #dispatcher: Dispatcher;
+  readonly #write: Operation;
+  readonly #chunks: ChunkSource;
+
+  constructor(dispatcher: Dispatcher, write: Operation, chunks: ChunkSource) {
+    this.length = chunks.length;
+    this.#dispatcher = dispatcher;
+    this.#write = write;
+    this.#chunks = chunks;
+  }
+
+  async send({ queue }: NodeLink, upload: Operation, givenUp: () => boolean): Promise<void> {
+    this.isUsed = true;
+    try {
+      for (let offset = 0; offset < this.length && !givenUp(); ) {
+        this.#setTimeout(upload, Number.POSITIVE_INFINITY);
+        const chunk = await this.#chunks.next();
+        const copyingMs = offset + chunk.length < this.length ? 0 : this.length / COPIED_BYTES_PER_MS;
+        this.#setTimeout(upload, this.#write.timeoutMs + copyingMs);
+        if (givenUp() || !(await sendUploadPiece(queue, upload.messageId, this.length, offset, chunk))) return;
+        offset += chunk.length;
+      }
+    } catch (error) {
+      for (const operation of [this.#write, upload]) this.#dispatcher.giveUp(operation, error as KeyvalError);
+    }
+  }
+
+  #setTimeout(upload: Operation, ms: number): void {
+    upload.deadlineMs = this.#dispatcher.ports.clock.monotonicMs() + ms;
+    this.#write.deadlineMs = upload.deadlineMs;
+  }
 }
