@@ -3,8 +3,8 @@
 import { hashSlot, partitionOfSlot } from '../base/hash-slot.ts';
 import { type Entry, type Outline, Shape } from '../client/connection/reply-decoders.ts';
 import type { Operation } from '../client/requests/operation.ts';
-import { bytesField, type KeyDetails } from '../documents/key-json.ts';
 import { sendCustomRead } from '../client/requests/requester.ts';
+import { bytesField, type KeyDetails } from '../documents/key-json.ts';
 import { KeyvalError } from '../errors.ts';
 import type { Node } from '../node/node.ts';
 import { NOT_NOW } from '../node/partition/partition-reads.ts';

@@ -1,7 +1,7 @@
 /** `keyval status` shows the state and statistics that each node reports about itself. */
 import { counted } from '../../base/counted.ts';
 import type { ClusterStatus, NodeFacts, NodeStatus } from '../../client/admin/cluster-status.ts';
-import { type HotRow, hotGroups, hotGroups } from '../../client/admin/cluster-status.ts';
+import { type HotRow, hotGroups } from '../../client/admin/cluster-status.ts';
 import {
   canLoseText,
   countPartitions,
@@ -14,7 +14,6 @@ import {
   type UpNode,
   upNodes,
 } from '../../client/admin/health.ts';
-
 
 import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';

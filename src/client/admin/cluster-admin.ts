@@ -469,11 +469,11 @@ export class ClusterAdmin {
     const { deadlineMs, signal } = this.#bounds();
     const bounds = { deadlineMs, signal: combineSignals(signal, over.signal) };
     const { promise, resolve, reject } = Promise.withResolvers<NodeReply<T>>();
-    const ask = async (by: NodeLink): Promise<void> =>
+    const query = async (by: NodeLink): Promise<void> =>
       resolve({ by, answer: await this.#request<T>(by, request, bounds) });
-    ask(first).catch(reject);
-    const timer = this.#dispatcher.ports.timers.after(ASK_OTHERS_MS, () => {
-      if (this.#chosen === undefined) void Promise.allSettled(this.#links.filter((link) => link !== first).map(ask));
+    query(first).catch(reject);
+    const timer = this.#dispatcher.ports.timers.after(QUERY_OTHERS_MS, () => {
+      if (this.#chosen === undefined) void Promise.allSettled(this.#links.filter((link) => link !== first).map(query));
     });
     try {
       return await promise;
@@ -528,7 +528,7 @@ function namesOf(nodes: readonly SeenNode[]): string {
 }
 
 /** A node that has not replied within this time may be frozen, so a read-only request is also sent to the others. */
-export const ASK_OTHERS_MS = 500;
+export const QUERY_OTHERS_MS = 500;
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();

@@ -190,8 +190,8 @@ export async function nodeStatus(dispatcher: Dispatcher, link: NodeLink, bounds:
   const { endpoint } = link;
   try {
     if (!link.up && link.lastError !== null) throw link.lastError;
-    const facts = JSON.parse(utf8.decode(await request(dispatcher, link, STAT, bounds))) as NodeFacts;
-    return { endpoint, state: 'up', ...facts };
+    const info = JSON.parse(utf8.decode(await request(dispatcher, link, STAT, bounds))) as NodeFacts;
+    return { endpoint, state: 'up', ...info };
   } catch (error) {
     return { endpoint, state: 'down', error: failureOf(error) };
   }
@@ -231,7 +231,7 @@ export type HotRow = HotKeyFacts & { readonly node: string };
  */
 export function hotGroups({ nodes }: Pick<ClusterStatus, 'nodes'>): HotRow[][] {
   const rows = nodes.flatMap((node) =>
-    node.state === 'up' ? (node.hot ?? []).map((facts) => ({ ...facts, node: node.endpoint })) : [],
+    node.state === 'up' ? (node.hot ?? []).map((info) => ({ ...info, node: node.endpoint })) : [],
   );
   rows.sort((one, other) => Number(one.role === 'copy') - Number(other.role === 'copy'));
   const groups = Map.groupBy(rows, ({ key, key64 = '' }) => `${key64} ${key}`);

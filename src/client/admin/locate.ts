@@ -9,7 +9,7 @@ import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import { combineSignals } from '../requests/aborts.ts';
 import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { ASK_OTHERS_MS, requestCluster } from './cluster-admin.ts';
+import { QUERY_OTHERS_MS, requestCluster } from './cluster-admin.ts';
 
 /** Where a key is stored, or would be stored if it existed. Nodes are named by their addresses. */
 export interface KeyLocation {
@@ -72,7 +72,7 @@ async function requestNewest(dispatcher: Dispatcher, partition: number, bounds: 
     throw new KeyvalError('KV_NO_QUORUM', `${link.endpoint} has an outdated cluster map`);
   };
   const fallback = Promise.withResolvers<void>();
-  const timer = ports.timers.after(ASK_OTHERS_MS, fallback.resolve);
+  const timer = ports.timers.after(QUERY_OTHERS_MS, fallback.resolve);
   const firstReply = query(first as NodeLink);
   firstReply.catch(() => fallback.resolve());
   try {

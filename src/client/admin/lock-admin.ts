@@ -426,11 +426,10 @@ function decodeKey(name: KeyName): Key {
   return 'key' in name ? name.key : new Uint8Array(Buffer.from(name.key64, 'base64'));
 }
 
-function decodeLock(facts: LockFacts): LockInfo {
-  const { partition, keyBytes, limit, permitsHeld, hasEphemeralKey, holders, holderCount, waiters, waiterCount } =
-    facts;
+function decodeLock(info: LockFacts): LockInfo {
+  const { partition, keyBytes, limit, permitsHeld, hasEphemeralKey, holders, holderCount, waiters, waiterCount } = info;
   return {
-    key: decodeKey(facts),
+    key: decodeKey(info),
     partition,
     keyBytes,
     ...(limit !== undefined && { limit }),
@@ -447,6 +446,6 @@ function decodeLock(facts: LockFacts): LockInfo {
   };
 }
 
-function decodeLoss(facts: LossFacts): PastLoss {
-  return { ...facts, mode: modeName(facts.mode), token: BigInt(facts.token) };
+function decodeLoss(info: LossFacts): PastLoss {
+  return { ...info, mode: modeName(info.mode), token: BigInt(info.token) };
 }

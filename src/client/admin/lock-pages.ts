@@ -81,22 +81,22 @@ interface MergedLocks {
   readonly partitions: number;
 }
 
-/** Merges the lock listings of all nodes. `answers` holds, for each node, all pages of its listing. */
-export function mergeListings(answers: readonly (readonly LocksAnswer[])[]): MergedLocks {
+/** Merges the lock listings of all nodes. `replies` holds, for each node, all pages of its listing. */
+export function mergeListings(replies: readonly (readonly LocksAnswer[])[]): MergedLocks {
   const locks: LockFacts[] = [];
   const counted = new Set<number>();
   let matching = 0;
   let partitions = 0;
-  for (const pages of answers) {
+  for (const pages of replies) {
     const own = new Set<number>();
-    for (const { locks: listed, walked, ...piece } of pages) {
+    for (const { locks: listed, walked, ...page } of pages) {
       const shown = listed.filter(({ partition }) => !counted.has(partition));
       for (const lock of shown) locks.push(lock);
       if (walked === undefined) {
         // Older nodes do not list the partitions that they covered, so infer those from the locks that they returned.
         for (const { partition } of shown) own.add(partition);
-        matching += piece.matching - (listed.length - shown.length);
-        partitions += piece.partitions;
+        matching += page.matching - (listed.length - shown.length);
+        partitions += page.partitions;
         continue;
       }
       for (const [partition, count] of walked) {

@@ -55,7 +55,7 @@ export class BulkLoader {
   #send(body: Uint8Array, deadlineMs: number, listen: (operation: Operation) => boolean): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
       const failed = (error: KeyvalError): void => reject(classifyFailure(operation, error));
-      const operation = new Operation(LOAD, '', null, deadlineMs, resolve as (answer: unknown) => void, failed);
+      const operation = new Operation(LOAD, '', null, deadlineMs, resolve as (reply: unknown) => void, failed);
       operation.body = body;
       operation.link = this.#nextLink();
       operation.shape = Shape.raw;

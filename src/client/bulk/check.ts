@@ -83,7 +83,7 @@ export class PartitionChecker {
   async check(): Promise<PartitionCheck> {
     let ahead = AHEAD_MIN;
     let target = 0n;
-    let answers: readonly Reply[] = [];
+    let replies: readonly Reply[] = [];
     for (let attempt = 0; attempt < ATTEMPTS && (attempt === 0 || this.#leftMs > 0); attempt += 1) {
       const primary = this.#primary;
       if (primary === null) return this.#unknown([], 'the partition currently has no primary');
@@ -91,9 +91,9 @@ export class PartitionChecker {
       if (began?.kind === 'none' && primary !== this.#primary) continue;
       if (began !== null && began.kind !== 'digest') return this.#withoutPrimary(began);
       const at = began?.digest.revision ?? target;
-      answers = [...(began === null ? [] : [began]), ...(await this.#queryReplicas(at, began === null))];
-      const digests = answers.flatMap((answer) => (answer.kind === 'digest' ? [answer.digest] : []));
-      if (digests.every(({ state }) => state === 'digest')) return this.#compare(answers, at);
+      replies = [...(began === null ? [] : [began]), ...(await this.#queryReplicas(at, began === null))];
+      const digests = replies.flatMap((reply) => (reply.kind === 'digest' ? [reply.digest] : []));
+      if (digests.every(({ state }) => state === 'digest')) return this.#compare(replies, at);
       const furthest = digests.reduce((most, { revision }) => (revision > most ? revision : most), 0n);
       // No replica reached the target, so writes have paused. The next attempt uses the primary's current revision.
       if (furthest < at) target = 0n;
@@ -102,7 +102,7 @@ export class PartitionChecker {
         target = furthest + BigInt(ahead);
       }
     }
-    return this.#unknown(answers, describeLag(answers) ?? TOO_FAST);
+    return this.#unknown(replies, describeLag(replies) ?? TOO_FAST);
   }
 
   /** Compares the backups at their current revision. The primary is not serving, so no writes are changing them. */
@@ -112,7 +112,7 @@ export class PartitionChecker {
       (most, one) => (one.kind === 'digest' && most < one.digest.revision ? one.digest.revision : most),
       0n,
     );
-    const answers = backups.map((one): Reply => {
+    const replies = backups.map((one): Reply => {
       if (one.kind !== 'digest' || one.digest.revision === at) return one;
       const error = new KeyvalError(
         'KV_NO_QUORUM',
@@ -120,8 +120,8 @@ export class PartitionChecker {
       );
       return { link: one.link, kind: 'failed', error };
     });
-    if (answers.filter(({ kind }) => kind === 'digest').length < 2) return this.#unknown([primary, ...answers]);
-    return this.#compare([primary, ...answers], at);
+    if (replies.filter(({ kind }) => kind === 'digest').length < 2) return this.#unknown([primary, ...replies]);
+    return this.#compare([primary, ...replies], at);
   }
 
   /**
@@ -156,33 +156,33 @@ export class PartitionChecker {
     }
   }
 
-  #compare(answers: readonly Reply[], revision: bigint): PartitionCheck {
-    const replicas = this.#replicas(answers);
+  #compare(replies: readonly Reply[], revision: bigint): PartitionCheck {
+    const replicas = this.#replicas(replies);
     const [first] = replicas;
     const same = replicas.every(({ digest, keys }) => digest === first?.digest && keys === first.keys);
-    const failed = answers.filter((answer) => answer.kind === 'failed');
+    const failed = replies.filter((reply) => reply.kind === 'failed');
     const verdict = !same ? 'differs' : failed.length > 0 ? 'unknown' : 'same';
-    return { partition: this.#partition, verdict, revision, replicas, reason: reasonOf(answers) };
+    return { partition: this.#partition, verdict, revision, replicas, reason: reasonOf(replies) };
   }
 
-  #unknown(answers: readonly Reply[], why: string | null = null): PartitionCheck {
-    const reason = reasonOf(answers) ?? why;
+  #unknown(replies: readonly Reply[], why: string | null = null): PartitionCheck {
+    const reason = reasonOf(replies) ?? why;
     return { partition: this.#partition, verdict: 'unknown', revision: 0n, replicas: [], reason };
   }
 
-  #replicas(answers: readonly Reply[]): CheckedReplica[] {
+  #replicas(replies: readonly Reply[]): CheckedReplica[] {
     const primary = this.#primary;
-    return answers.flatMap((answer) => {
-      if (answer.kind !== 'digest') return [];
-      const { keys, digest } = answer.digest;
-      return [{ node: answer.link.endpoint, primary: answer.link === primary, keys, digest }];
+    return replies.flatMap((reply) => {
+      if (reply.kind !== 'digest') return [];
+      const { keys, digest } = reply.digest;
+      return [{ node: reply.link.endpoint, primary: reply.link === primary, keys, digest }];
     });
   }
 }
 
-function reasonOf(answers: readonly Reply[]): string | null {
-  const reasons = answers.flatMap((answer) =>
-    answer.kind === 'failed' ? [`${answer.link.endpoint}: ${answer.error.code}: ${answer.error.message}`] : [],
+function reasonOf(replies: readonly Reply[]): string | null {
+  const reasons = replies.flatMap((reply) =>
+    reply.kind === 'failed' ? [`${reply.link.endpoint}: ${reply.error.code}: ${reply.error.message}`] : [],
   );
   return reasons.length === 0 ? null : reasons.join('; ');
 }
@@ -193,9 +193,9 @@ const NOTHING_TEXT = 'this replica has no data yet, or was restarted';
  * Returns a message that lists the replicas that did not reach the target revision in time, or null if lag was not the
  * cause.
  */
-function describeLag(answers: readonly Reply[]): string | null {
-  if (answers.some((answer) => answer.kind === 'digest' && answer.digest.state === 'passed')) return null;
-  const late = answers.filter((answer) => answer.kind === 'digest' && answer.digest.state === 'notReached');
+function describeLag(replies: readonly Reply[]): string | null {
+  if (replies.some((reply) => reply.kind === 'digest' && reply.digest.state === 'passed')) return null;
+  const late = replies.filter((reply) => reply.kind === 'digest' && reply.digest.state === 'notReached');
   if (late.length === 0) return null;
   return `${late.map(({ link }) => link.endpoint).join(', ')} did not reach the requested revision in time`;
 }

@@ -37,12 +37,12 @@ export async function digestOfValue(dispatcher: Dispatcher, key: Key, bounds: Bo
   body[codec.HASH_KIND] = codec.HashKind.value;
   writeU16(body, codec.HASH_KEY_LENGTH, buffer.length);
   body.set(buffer.bytes.subarray(0, buffer.length), codec.HASH_KEY);
-  const answer = await requestBody(dispatcher, { opcode: HASH, key, body, partition: NO_PARTITION, ...bounds });
-  if (answer[codec.HASHED_STATE] === codec.HashedState.absent) return null;
+  const reply = await requestBody(dispatcher, { opcode: HASH, key, body, partition: NO_PARTITION, ...bounds });
+  if (reply[codec.HASHED_STATE] === codec.HashedState.absent) return null;
   return {
-    sha256: hexOf(answer, codec.HASHED_DIGEST),
-    length: readU48(answer, codec.HASHED_COUNT),
-    revision: readBigU64(answer, codec.HASHED_EPOCH),
+    sha256: hexOf(reply, codec.HASHED_DIGEST),
+    length: readU48(reply, codec.HASHED_COUNT),
+    revision: readBigU64(reply, codec.HASHED_EPOCH),
   };
 }
 
@@ -66,13 +66,13 @@ export async function digestOfReplica(
   writeU16(body, codec.HASH_PARTITION, partition);
   writeU32(body, codec.HASH_EPOCH, highU32(revision));
   writeU32(body, codec.HASH_OPERATION, lowU32(revision));
-  const answer = await requestBody(dispatcher, { opcode: HASH, body, partition, link, ...bounds, once: true });
-  const state = answer[codec.HASHED_STATE];
+  const reply = await requestBody(dispatcher, { opcode: HASH, body, partition, link, ...bounds, once: true });
+  const state = reply[codec.HASHED_STATE];
   const { passed, notReached } = codec.HashedState;
   return {
     state: state === passed ? 'passed' : state === notReached ? 'notReached' : 'digest',
-    revision: readBigU64(answer, codec.HASHED_EPOCH),
-    keys: readU32(answer, codec.HASHED_COUNT + 2),
-    digest: hexOf(answer, codec.HASHED_DIGEST),
+    revision: readBigU64(reply, codec.HASHED_EPOCH),
+    keys: readU32(reply, codec.HASHED_COUNT + 2),
+    digest: hexOf(reply, codec.HASHED_DIGEST),
   };
 }

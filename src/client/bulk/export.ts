@@ -11,7 +11,7 @@ import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import { XPRT } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS } from '../../protocol/time-left.ts';
-import { type PageAnswer, Shape } from '../connection/reply-decoders.ts';
+import { type PageReply, Shape } from '../connection/reply-decoders.ts';
 import { allPartitions } from '../connection/router.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
@@ -132,7 +132,7 @@ function requestPage(
   flags: number,
   { pageRows = 0, prefix = '' }: ExportOptions,
   deadlineMs: number,
-): Promise<PageAnswer> {
+): Promise<PageReply> {
   const prefixBytes = bytesOfPrefix(prefix);
   const body = new Uint8Array(codec.EXPORT_PREFIX + prefixBytes.length);
   writeU32(body, 0, NO_LIMIT_MS);

@@ -72,7 +72,7 @@ export class CachedReads {
   begin(operation: Operation, followsWrite = false): boolean {
     const name = cacheKeyOf(operation.key);
     if (name === null) return false;
-    if (!followsWrite && this.#near?.answer(name, operation)) return true;
+    if (!followsWrite && this.#near?.serve(name, operation)) return true;
     const { clock, random } = this.#ports;
     this.#written ??= new Float64Array(WRITE_BUCKETS);
     const keeps = this.#near?.wants(name) === true;

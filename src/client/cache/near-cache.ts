@@ -38,7 +38,7 @@ export class NearCache {
   }
 
   /** Settles a read from the cache and returns true. Returns false if the key is not cached or its copy has expired. */
-  answer(name: string, { key, shape, codec, resolve, reject }: Operation): boolean {
+  serve(name: string, { key, shape, codec, resolve, reject }: Operation): boolean {
     const copy = this.#copies.get(name);
     if (copy === undefined) return false;
     const nowMs = this.#clock.monotonicMs();

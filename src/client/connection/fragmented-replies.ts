@@ -11,13 +11,13 @@ import { XPRT } from '../../protocol/opcode.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { NodeLink } from './node-link.ts';
 
-export interface WholeValue {
+export interface AssembledValue {
   /** The body of the reply that announced the value. */
   readonly head: Uint8Array;
   readonly value: Uint8Array;
 }
 
-interface Partial extends WholeValue {
+interface Partial extends AssembledValue {
   readonly link: NodeLink;
   received: number;
 }
@@ -41,7 +41,7 @@ export class FragmentedReplies {
   }
 
   /** Appends one chunk. Returns the complete value after the last chunk, and null otherwise. */
-  add(link: NodeLink, operation: Operation, frame: FrameDecoder): WholeValue | null {
+  add(link: NodeLink, operation: Operation, frame: FrameDecoder): AssembledValue | null {
     const partial = this.#partial.get(operation);
     if (partial === undefined || partial.link !== link) return null;
     const offset = readU32(frame.buffer, frame.bodyStart);

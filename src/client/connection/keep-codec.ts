@@ -2,7 +2,7 @@
 import { readU16, writeU16 } from '../../base/bytes.ts';
 import { KEEP_COUNT, KEEP_PARTITIONS, KEEP_SESSION } from '../../protocol/client-codec.ts';
 
-export interface Kept {
+export interface KeepReply {
   readonly renewed: ReadonlySet<number>;
   /** The requested partitions that the replying node does not serve. */
   readonly elsewhere: ReadonlySet<number>;
@@ -22,7 +22,7 @@ export function keepBody(session: Uint8Array, partitions: readonly number[]): Ui
  * Decodes a KEPT reply: the list of renewed partitions, followed by an optional list of partitions that the node does
  * not serve.
  */
-export function keptIn(body: Uint8Array): Kept {
+export function decodeKeepReply(body: Uint8Array): KeepReply {
   const [renewed, end] = decodeList(body, 0);
   const [elsewhere] = decodeList(body, end);
   return { renewed, elsewhere };

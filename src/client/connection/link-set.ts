@@ -92,7 +92,7 @@ export class LinkSet {
    * Closes and returns the links that are not in `members` and have no pending requests. Closes nothing while no member
    * is connected.
    */
-  closeFormerMembers(members: readonly NodeLink[]): NodeLink[] {
+  closeRemovedMembers(members: readonly NodeLink[]): NodeLink[] {
     if (this.#links.size <= members.length || !members.some((link) => link.up)) return [];
     // An endpoint passed to `connect` may be the only direct route to a member, so let its first connection attempt
     // finish.

@@ -10,7 +10,7 @@ import { Caller } from '../../protocol/login.ts';
 import { CHAL, PROV } from '../../protocol/opcode.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
 import type { ClientPorts, LinkOptions } from './node-link.ts';
-import { PasswordLogin, type RefusalMemory } from './password-login.ts';
+import { PasswordLogin, type RejectionMemory } from './password-login.ts';
 
 /** The first four bytes of an HTTP response, read as the length of a frame. */
 const HTTP_AS_LENGTH = 0x48545450;
@@ -57,7 +57,7 @@ export interface ConnectionReader {
 export interface ConnectionParts {
   readonly ports: ClientPorts;
   readonly options: LinkOptions;
-  readonly refusals: RefusalMemory;
+  readonly rejections: RejectionMemory;
 }
 
 export class NodeConnection implements ChannelHandler {
@@ -77,11 +77,11 @@ export class NodeConnection implements ChannelHandler {
   #dialling: AbortController | null = null;
 
   constructor(route: Route, parts: ConnectionParts, events: LoginEvents) {
-    const { ports, options, refusals } = parts;
+    const { ports, options, rejections } = parts;
     this.route = route;
     this.#parts = parts;
     this.#events = events;
-    this.#password = options.user ? new PasswordLogin(options.user, ports, refusals) : null;
+    this.#password = options.user ? new PasswordLogin(options.user, ports, rejections) : null;
   }
 
   /** The underlying byte stream. It is available once the transport is connected. */
@@ -182,7 +182,7 @@ export class NodeConnection implements ChannelHandler {
    * @throws KeyvalError if the challenge is invalid or the password was recently rejected.
    */
   #prove(password: PasswordLogin, { buffer, bodyStart, bodyEnd }: FrameDecoder): void {
-    password.answer([(this.#caller as Caller).helloBody, Uint8Array.from(buffer.subarray(bodyStart, bodyEnd))]).then(
+    password.reply([(this.#caller as Caller).helloBody, Uint8Array.from(buffer.subarray(bodyStart, bodyEnd))]).then(
       (proof) => {
         if (proof === null || this.#events === null) return;
         const { frames } = this.queue;

@@ -87,7 +87,7 @@ export class NodeLink implements ConnectionReader {
 
   constructor(endpoint: string, ports: ClientPorts, options: LinkOptions, owner: LinkOwner) {
     this.endpoint = endpoint;
-    this.#parts = { ports, options, refusals: { last: null } };
+    this.#parts = { ports, options, rejections: { last: null } };
     this.#owner = owner;
     this.#retryBackoff = new Backoff(RETRY_BACKOFF, ports.random);
     this.#directBackoff = new Backoff(DIRECT_RETRY_BACKOFF, ports.random);
@@ -424,10 +424,10 @@ export interface LinkOwner {
    * Called when the link has switched to a new connection, with the requests that were pending on the previous one.
    * `linkUp` is called next.
    */
-  linkReplaced(link: NodeLink, unanswered: readonly Operation[]): void;
+  linkReplaced(link: NodeLink, pendingRequests: readonly Operation[]): void;
   linkUp(link: NodeLink, table: RoutingTable): void;
   /** Called when the connection has broken, with the requests that were pending on it. */
-  linkDown(link: NodeLink, unanswered: readonly Operation[], error: KeyvalError): void;
+  linkDown(link: NodeLink, pendingRequests: readonly Operation[], error: KeyvalError): void;
   /** Called when the node could not be reached. The link keeps retrying. */
   linkFailed(link: NodeLink, error: KeyvalError): void;
   /** Called when the login was rejected, with the reason in `error`. */

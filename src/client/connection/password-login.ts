@@ -31,7 +31,7 @@ interface Attempt {
 }
 
 /** Remembers the last time that a node rejected the password. It is shared by all connections to that node. */
-export interface RefusalMemory {
+export interface RejectionMemory {
   last: { readonly salt: string; readonly error: KeyvalError; readonly untilMs: number } | null;
 }
 
@@ -40,14 +40,14 @@ export class PasswordLogin {
   readonly #crypto: Crypto;
   readonly #clock: Clock;
   #attempt: Attempt | null = null;
-  readonly #refusals: RefusalMemory;
+  readonly #rejections: RejectionMemory;
 
   constructor(
     user: UserLogin,
     { crypto, clock }: { readonly crypto: Crypto; readonly clock: Clock },
-    refusals: RefusalMemory,
+    rejections: RejectionMemory,
   ) {
-    this.#refusals = refusals;
+    this.#rejections = rejections;
     this.#user = user;
     this.#crypto = crypto;
     this.#clock = clock;
@@ -59,7 +59,7 @@ export class PasswordLogin {
    * @throws KeyvalError synchronously: KV_UNAUTHORIZED if the node has no users or recently rejected the password, or
    *   KV_BAD_FRAME if the challenge is malformed.
    */
-  answer(transcript: Transcript): Promise<Uint8Array | null> {
+  reply(transcript: Transcript): Promise<Uint8Array | null> {
     const [, challenge] = transcript;
     if (challenge.length === NONCE_BYTES) throw noUsers();
     if (challenge.length !== NONCE_BYTES + SALT_BYTES || this.#attempt !== null) {
@@ -67,8 +67,8 @@ export class PasswordLogin {
     }
     const salt = challenge.slice(NONCE_BYTES);
     const attempt: Attempt = { salt: hexOf(salt), expected: null };
-    const refusal = this.#refusals.last;
-    if (refusal?.salt === attempt.salt && this.#clock.monotonicMs() < refusal.untilMs) throw refusal.error;
+    const rejection = this.#rejections.last;
+    if (rejection?.salt === attempt.salt && this.#clock.monotonicMs() < rejection.untilMs) throw rejection.error;
     this.#attempt = attempt;
     const prove = (): Promise<Uint8Array | null> => this.#prove(attempt, salt, transcript);
     const proof = (stretching.get(this.#user) ?? Promise.resolve()).then(prove, prove);
@@ -100,7 +100,11 @@ export class PasswordLogin {
 
   refused(error: KeyvalError): void {
     if (this.#attempt === null || error.code !== 'KV_UNAUTHORIZED') return;
-    this.#refusals.last = { salt: this.#attempt.salt, error, untilMs: this.#clock.monotonicMs() + REJECTION_CACHE_MS };
+    this.#rejections.last = {
+      salt: this.#attempt.salt,
+      error,
+      untilMs: this.#clock.monotonicMs() + REJECTION_CACHE_MS,
+    };
   }
 
   /** Discards the login attempt when the login has finished or the connection has closed. */

@@ -99,7 +99,7 @@ export class Pending {
  * the node queues it. Streams change their deadlines at any time and replica reads have an additional timeout, so both
  * are always due for a check.
  */
-function dueMsOf({ opcode, asked, sink, source, deadlineMs, queuedUntilMs }: Operation): number {
-  if (opcode === STGE || asked !== null || sink !== null || source !== null) return Number.NEGATIVE_INFINITY;
+function dueMsOf({ opcode, chosenReplica, sink, source, deadlineMs, queuedUntilMs }: Operation): number {
+  if (opcode === STGE || chosenReplica !== null || sink !== null || source !== null) return Number.NEGATIVE_INFINITY;
   return Math.min(deadlineMs, queuedUntilMs);
 }

@@ -10,7 +10,7 @@ import * as op from '../../protocol/opcode.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { Codec } from '../input/codecs.ts';
 import type { Operation } from '../requests/operation.ts';
-import type { WholeValue } from './fragmented-replies.ts';
+import type { AssembledValue } from './fragmented-replies.ts';
 
 /** The result types into which a reply can be decoded. Each request selects one. */
 export const Shape = {
@@ -74,7 +74,7 @@ export function isFragmented(frame: FrameDecoder): boolean {
 }
 
 /** A page of an export: the reply header, and the text, which may have arrived in chunks. */
-export interface PageAnswer {
+export interface PageReply {
   readonly head: Uint8Array;
   readonly text: Uint8Array;
 }
@@ -87,7 +87,7 @@ export function readGot<V>(
   frame: FrameDecoder,
   shape: number,
   decode: Codec<V>,
-): V | Entry<V> | PageAnswer | Content | Uint8Array | null {
+): V | Entry<V> | PageReply | Content | Uint8Array | null {
   const { buffer, bodyStart, bodyEnd } = frame;
   if (shape === Shape.page) {
     const body = buffer.slice(bodyStart, bodyEnd);
@@ -103,11 +103,15 @@ export function readGot<V>(
 }
 
 /** Decodes a value that was reassembled from chunks into the result type that `shape` selects. */
-export function readWhole<V>(whole: WholeValue, shape: number, decode: Codec<V>): V | Entry<V> | PageAnswer | Content {
-  if (shape === Shape.page) return { head: whole.head, text: whole.value };
-  if (shape === Shape.content) return { bytes: whole.value, revision: readBigU64(whole.head, codec.GOT_EPOCH) };
-  const value = decode.decode(whole.value, 0, whole.value.length);
-  return shape === Shape.value ? value : entryOf(whole.head, 0, value);
+export function readAssembled<V>(
+  assembled: AssembledValue,
+  shape: number,
+  decode: Codec<V>,
+): V | Entry<V> | PageReply | Content {
+  if (shape === Shape.page) return { head: assembled.head, text: assembled.value };
+  if (shape === Shape.content) return { bytes: assembled.value, revision: readBigU64(assembled.head, codec.GOT_EPOCH) };
+  const value = decode.decode(assembled.value, 0, assembled.value.length);
+  return shape === Shape.value ? value : entryOf(assembled.head, 0, value);
 }
 
 /**
@@ -252,7 +256,7 @@ export function isReplyTo(operation: Operation, frame: FrameDecoder): boolean {
   const bytes = frame.bodyEnd - frame.bodyStart;
   switch (frame.opcode) {
     case op.GOTK:
-      return operation.opcode === op.GETK && bytes >= codec.GOT_VALUE && isAsFreshAsAsked(operation, frame, bytes);
+      return operation.opcode === op.GETK && bytes >= codec.GOT_VALUE && isAsFreshAsRequested(operation, frame, bytes);
     case op.DONE:
       return operation.row.reply === op.DONE && bytes >= doneBytes(operation, frame);
     case op.COPY:
@@ -274,7 +278,7 @@ export function isReplyTo(operation: Operation, frame: FrameDecoder): boolean {
  * Returns false if a reply is marked as stale although the request was not a `stale` read, or if it lacks the value's
  * age.
  */
-function isAsFreshAsAsked(operation: Operation, frame: FrameDecoder, bytes: number): boolean {
+function isAsFreshAsRequested(operation: Operation, frame: FrameDecoder, bytes: number): boolean {
   const isStale = ((frame.buffer[frame.bodyStart] as number) & codec.GotFlag.stale) !== 0;
   return !isStale || (operation.isStale && bytes >= codec.GOT_STALE_VALUE);
 }

@@ -142,7 +142,7 @@ export class Conversions {
     const { operation, granted } = this.#requests.downgrade(held, mode);
     const lost = (): void => this.#requests.giveUp(operation, held.signal.reason);
     held.signal.addEventListener('abort', lost, { once: true });
-    const answered = granted
+    const replied = granted
       .then(
         () => undefined,
         (error: KeyvalError) => {
@@ -154,21 +154,21 @@ export class Conversions {
     try {
       const timeoutError = (): KeyvalError =>
         ambiguous(operation, 'no reply arrived before the deadline; the client keeps retrying the downgrade');
-      await withTimeout(answered, { timers: this.#timeouts, ms, timeoutError, signal });
+      await withTimeout(replied, { timers: this.#timeouts, ms, timeoutError, signal });
     } catch (error) {
-      if (!operation.done) this.#settleLater(held, answered);
+      if (!operation.done) this.#settleLater(held, replied);
       throw error;
     }
   }
 
   /** Tracks a conversion whose caller has stopped waiting, until the node replies to it. */
-  #settleLater(held: HeldLock, answered: Promise<void>): void {
+  #settleLater(held: HeldLock, replied: Promise<void>): void {
     const settled = (): void => {
       held.unsettled = null;
       held.endConversion = null;
       this.#onSettled(held);
     };
-    held.unsettled = answered.then(settled, settled);
+    held.unsettled = replied.then(settled, settled);
   }
 
   async #upgrade(held: HeldLock, mode: number, settings: WaitSettings): Promise<Content | KeyvalError | null> {

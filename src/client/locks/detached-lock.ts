@@ -10,7 +10,7 @@ import { KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
 import * as layout from '../../protocol/write.ts';
 import { Backoff, delay } from '../../waiting.ts';
-import { keepBody, keptIn } from '../connection/keep-codec.ts';
+import { decodeKeepReply, keepBody } from '../connection/keep-codec.ts';
 import { type Grant, Shape } from '../connection/reply-decoders.ts';
 import { withKeyInMessage } from '../input/key-in-errors.ts';
 import { attachBody } from '../requests/attacher.ts';
@@ -141,13 +141,17 @@ export class DetachedLock {
    * Renews the session and returns whether it still exists, or null if the queried node does not serve the partition.
    */
   async #renewSession(deadlineMs: number): Promise<boolean | null> {
-    const kept = keptIn(await this.#request(op.KEEP, keepBody(this.#session, [this.#partition]), deadlineMs));
-    return kept.elsewhere.size > 0 ? null : kept.renewed.size > 0;
+    const keepReply = decodeKeepReply(
+      await this.#request(op.KEEP, keepBody(this.#session, [this.#partition]), deadlineMs),
+    );
+    return keepReply.elsewhere.size > 0 ? null : keepReply.renewed.size > 0;
   }
 
   async #closeSession(deadlineMs: number): Promise<true | null> {
-    const kept = keptIn(await this.#request(op.CLOS, keepBody(this.#session, [this.#partition]), deadlineMs));
-    return kept.renewed.size > 0 || null;
+    const keepReply = decodeKeepReply(
+      await this.#request(op.CLOS, keepBody(this.#session, [this.#partition]), deadlineMs),
+    );
+    return keepReply.renewed.size > 0 || null;
   }
 
   async #isHeld(grant: DetachedGrant, deadlineMs: number): Promise<boolean> {

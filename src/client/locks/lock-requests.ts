@@ -92,8 +92,8 @@ export class LockRequests {
         const cancelled = this.cancel(operation);
         settings.progress?.onCancel?.(cancelled);
       }
-      const ask = (leftMs: number): void => this.#begin(wanted, this.#nowMs, leftMs, resolve, reject);
-      this.#retryLater(error, untilMs, settings.signal, ask, reject);
+      const retry = (leftMs: number): void => this.#begin(wanted, this.#nowMs, leftMs, resolve, reject);
+      this.#retryLater(error, untilMs, settings.signal, retry, reject);
     };
     const granted = (grant: unknown): void => {
       this.#waiting.delete(operation);
@@ -114,7 +114,7 @@ export class LockRequests {
     error: KeyvalError,
     untilMs: number,
     signal: AbortSignal | undefined,
-    ask: (waitMs: number) => void,
+    retry: (waitMs: number) => void,
     reject: Fail,
   ): void {
     const reason = reasonOf(error);
@@ -132,7 +132,7 @@ export class LockRequests {
     const cancel = afterOrOnAbort(timers, Math.min(pauseMs, leftMs), signal, (isAborted) => {
       this.#delayed.delete(fail);
       if (isAborted) reject(abortedWaitError(signal));
-      else ask(Math.max(0, untilMs - this.#nowMs));
+      else retry(Math.max(0, untilMs - this.#nowMs));
     });
     this.#delayed.add(fail);
   }

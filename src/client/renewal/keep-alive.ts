@@ -15,7 +15,7 @@
 
 import type { TimerHandle } from '../../base/ports.ts';
 import { CLOS, KEEP, PING } from '../../protocol/opcode.ts';
-import type { Kept } from '../connection/keep-codec.ts';
+import type { KeepReply } from '../connection/keep-codec.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -153,13 +153,13 @@ export class KeepAlive {
     const { router, session, ports } = this.#dispatcher;
     this.#urgentTimer?.cancel();
     this.#urgentTimer = null;
-    const unasked = new Map<NodeLink, number[]>();
-    for (const [partition, asked] of this.#urgent) {
+    const unsent = new Map<NodeLink, number[]>();
+    for (const [partition, lastLink] of this.#urgent) {
       const link = router.linkOf(partition);
       if (!session.at(partition).attached) this.#urgent.delete(partition);
-      else if (link?.up && link !== asked) unasked.set(link, [...(unasked.get(link) ?? []), partition]);
+      else if (link?.up && link !== lastLink) unsent.set(link, [...(unsent.get(link) ?? []), partition]);
     }
-    for (const [link, partitions] of unasked) {
+    for (const [link, partitions] of unsent) {
       for (const partition of partitions) this.#urgent.set(partition, link);
       this.#renew(link, partitions);
     }
@@ -172,28 +172,28 @@ export class KeepAlive {
     if (partitions.length === 0 || !link.up) return;
     const { session, ports } = this.#dispatcher;
     const sentAtMs = session.pauses.observe(ports.clock);
-    const asked = partitions.map((partition) => ({
+    const requested = partitions.map((partition) => ({
       partition,
       epoch: session.at(partition).epoch,
       operation: session.at(partition).operation,
     }));
     const request = { opcode: KEEP, link, partitions, timeoutMs: session.leaseMs };
-    sendSessionRequest(this.#dispatcher, request, (kept) => {
+    sendSessionRequest(this.#dispatcher, request, (keepReply) => {
       const nowMs = session.pauses.observe(ports.clock);
-      for (const { partition, epoch, operation } of asked) {
+      for (const { partition, epoch, operation } of requested) {
         const attachment = session.at(partition);
         if (!attachment.is(epoch, operation)) continue;
-        if (kept?.renewed.has(partition) === true) {
+        if (keepReply?.renewed.has(partition) === true) {
           attachment.renewed(sentAtMs + session.leaseMs);
           if (this.#urgent.get(partition) === link) this.#urgent.delete(partition);
           session.confirm(partition, sentAtMs, nowMs);
-        } else if (kept === null || !this.#isLost(partition, link, kept)) this.#markForRetry(partition, link);
+        } else if (keepReply === null || !this.#isLost(partition, link, keepReply)) this.#markForRetry(partition, link);
         else this.#dispatcher.attachmentLost(partition, `the session no longer exists on ${link.endpoint}`);
       }
     });
   }
 
-  #isLost(partition: number, link: NodeLink, { elsewhere }: Kept): boolean {
+  #isLost(partition: number, link: NodeLink, { elsewhere }: KeepReply): boolean {
     return !elsewhere.has(partition) && this.#dispatcher.router.linkOf(partition) === link;
   }
 
@@ -222,8 +222,8 @@ export class KeepAlive {
       if (partitions.length === 0 || !link.up) return Promise.resolve();
       const request = { opcode: CLOS, link, partitions, timeoutMs };
       return new Promise<void>((resolve) =>
-        sendSessionRequest(this.#dispatcher, request, (kept) => {
-          if (kept !== null) left(kept.renewed);
+        sendSessionRequest(this.#dispatcher, request, (keepReply) => {
+          if (keepReply !== null) left(keepReply.renewed);
           resolve();
         }),
       );

@@ -1,5 +1,5 @@
 /** Sends the requests that renew (KEEP) and close (CLOS) a session (L3). */
-import { type Kept, keepBody, keptIn } from '../connection/keep-codec.ts';
+import { decodeKeepReply, type KeepReply, keepBody } from '../connection/keep-codec.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -27,11 +27,11 @@ export interface KeepRequest {
 export function sendSessionRequest(
   dispatcher: Dispatcher,
   { opcode, link, partitions, timeoutMs }: KeepRequest,
-  onReply: (kept: Kept | null) => void,
+  onReply: (keepReply: KeepReply | null) => void,
 ): void {
   const { ports, session } = dispatcher;
   const deadline = ports.clock.monotonicMs() + timeoutMs;
-  const read = (answer: unknown): void => onReply(keptIn(answer as Uint8Array));
+  const read = (reply: unknown): void => onReply(decodeKeepReply(reply as Uint8Array));
   const request = new Operation(opcode, '', null, deadline, read, () => onReply(null));
   request.body = keepBody(session.id, partitions);
   request.link = link;

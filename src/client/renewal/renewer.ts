@@ -4,7 +4,7 @@
  * thread is responsive, it keeps its connections open but sends no renewals.
  */
 import { KEEP } from '../../protocol/opcode.ts';
-import type { Kept } from '../connection/keep-codec.ts';
+import type { KeepReply } from '../connection/keep-codec.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { CHECKS_PER_LEASE, sendSessionRequest } from './keep.ts';
@@ -87,25 +87,25 @@ export class Renewer {
    * because its reply may be lost.
    */
   #isPending(partition: number, link: NodeLink, nowMs: number): boolean {
-    const asked = this.#pending.get(partition);
+    const request = this.#pending.get(partition);
     const { leaseMs } = this.#parts.dispatcher.session;
-    return asked !== undefined && asked.link === link && nowMs - asked.sentAtMs < leaseMs / CHECKS_PER_LEASE;
+    return request !== undefined && request.link === link && nowMs - request.sentAtMs < leaseMs / CHECKS_PER_LEASE;
   }
 
   #renew(partitions: readonly number[], pending: PendingRenewal): void {
     const { link, sentAtMs } = pending;
     const { dispatcher, board } = this.#parts;
     const { leaseMs } = dispatcher.session;
-    const asked = partitions.map((partition) => ({ partition, stamp: board.stamp(partition) }));
+    const requested = partitions.map((partition) => ({ partition, stamp: board.stamp(partition) }));
     for (const partition of partitions) this.#pending.set(partition, pending);
     const timeoutMs = Math.max(leaseMs / 3, SILENCE_MS);
-    sendSessionRequest(dispatcher, { opcode: KEEP, link, partitions, timeoutMs }, (kept) => {
-      for (const { partition, stamp } of asked) {
+    sendSessionRequest(dispatcher, { opcode: KEEP, link, partitions, timeoutMs }, (keepReply) => {
+      for (const { partition, stamp } of requested) {
         if (this.#pending.get(partition) === pending) this.#pending.delete(partition);
-        if (kept?.renewed.has(partition)) board.renew(partition, stamp, sentAtMs + leaseMs);
-        else if (kept !== null && this.#isForgotten(partition, link, kept)) board.forget(partition, stamp);
+        if (keepReply?.renewed.has(partition)) board.renew(partition, stamp, sentAtMs + leaseMs);
+        else if (keepReply !== null && this.#isForgotten(partition, link, keepReply)) board.forget(partition, stamp);
       }
-      if (kept === null && link.up && link.lastReceivedAtMs < sentAtMs) link.reset();
+      if (keepReply === null && link.up && link.lastReceivedAtMs < sentAtMs) link.reset();
     });
   }
 
@@ -113,7 +113,7 @@ export class Renewer {
    * Returns true if an unrenewed partition has lost the session: the replying node serves the partition and is still
    * its primary.
    */
-  #isForgotten(partition: number, link: NodeLink, { elsewhere }: Kept): boolean {
+  #isForgotten(partition: number, link: NodeLink, { elsewhere }: KeepReply): boolean {
     return !elsewhere.has(partition) && this.#parts.dispatcher.router.linkOf(partition) === link;
   }
 

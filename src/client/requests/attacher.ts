@@ -47,8 +47,8 @@ export class Attacher {
     if (attachment.attaching) return null;
     attachment.attaching = true;
     const { leaseMs } = this.#session;
-    const attached = (answer: unknown): void => {
-      const { epoch, operation } = splitRevision(answer as bigint);
+    const attached = (reply: unknown): void => {
+      const { epoch, operation } = splitRevision(reply as bigint);
       if (attachment.isGivenUp(epoch, operation)) return listener.leave(this.#detachRequest(partition, link, ended));
       const nowMs = this.#session.pauses.observe(this.#clock);
       attachment.attachedAt(epoch, operation, request.sentAtMs + leaseMs);

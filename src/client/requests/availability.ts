@@ -9,7 +9,7 @@ import { largestOf, smallestOf } from '../../base/arrays.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { OmitFlag, ReadsFlag } from '../../protocol/client-codec.ts';
 import { GETK, KEEP } from '../../protocol/opcode.ts';
-import { keepBody, keptIn } from '../connection/keep-codec.ts';
+import { decodeKeepReply, keepBody } from '../connection/keep-codec.ts';
 import type { LinkSet } from '../connection/link-set.ts';
 import type { ClientPorts, NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
@@ -172,7 +172,7 @@ export class Availability {
       for (const partition of probes.served) this.#servedAtMs[partition] = link.lastReceivedAtMs;
     };
     const onReply = (body: unknown): void => {
-      const { elsewhere } = keptIn(body as Uint8Array);
+      const { elsewhere } = decodeKeepReply(body as Uint8Array);
       settle((partition) => !elsewhere.has(partition));
     };
     // A node that does not know the cluster's partitions yet rejects the probe.

@@ -107,7 +107,7 @@ export class Deadlines {
         // An earlier timeout in this loop has ended the request.
         if (link.pending.get(operation.messageId) !== operation) continue;
         if (operation.deadlineMs <= now) this.#expireSent(link, operation);
-        else if (operation.asked !== null && operation.sentAtMs + REPLICA_TIMEOUT_MS <= now)
+        else if (operation.chosenReplica !== null && operation.sentAtMs + REPLICA_TIMEOUT_MS <= now)
           this.#retryOnOtherReplica(link, operation);
       }
     }

@@ -324,20 +324,20 @@ export class Dispatcher implements LinkOwner {
     if (this.dialsAll) seed.open();
   }
 
-  linkReplaced(link: NodeLink, unanswered: readonly Operation[]): void {
+  linkReplaced(link: NodeLink, pendingRequests: readonly Operation[]): void {
     this.#fragments.dropLink(link);
     const error = new KeyvalError(
       'KV_UNREACHABLE',
       `${link.endpoint}: the connection was replaced before the reply arrived`,
     );
-    for (const operation of unanswered) {
+    for (const operation of pendingRequests) {
       if (operation.link !== null && !operation.done && survivesNewConnection(operation)) this.#waiting.add(operation);
       else this.#retries.interrupted(operation, error);
     }
   }
 
   #afterSweep(): void {
-    this.#closeFormerMembers();
+    this.#closeRemovedMembers();
     const nowMs = this.ports.clock.monotonicMs();
     const { links } = this.router;
     // A request for a partition without a primary sends nothing, so only a PING can reveal that the connections on
@@ -362,7 +362,7 @@ export class Dispatcher implements LinkOwner {
     this.#rollback.onTable(link, table);
     if (link.clusterId !== '') this.#clusterId = link.clusterId;
     if (this.dialsAll) for (const member of this.router.links) member.open();
-    this.#closeFormerMembers();
+    this.#closeRemovedMembers();
     this.availability.onRoutesChanged(link);
     this.#events.linkChanged(link, 'connected', null);
     this.#waiting.wakeAll();
@@ -391,7 +391,7 @@ export class Dispatcher implements LinkOwner {
     const changed = this.#updateRouter(table, acceptOlder);
     if (changed === null) return;
     if (this.dialsAll) for (const member of this.router.links) member.open();
-    this.#closeFormerMembers();
+    this.#closeRemovedMembers();
     this.availability.onRoutesChanged(null);
     this.#waiting.wakeAll();
     this.#events.primariesFound(changed);
@@ -437,8 +437,8 @@ export class Dispatcher implements LinkOwner {
   }
 
   /** Closes the links to nodes that are no longer members of the cluster. */
-  #closeFormerMembers(): void {
-    for (const link of this.#links.closeFormerMembers(this.router.links)) {
+  #closeRemovedMembers(): void {
+    for (const link of this.#links.closeRemovedMembers(this.router.links)) {
       const error = new KeyvalError('KV_UNREACHABLE', `${link.endpoint} is no longer a member of the cluster`);
       this.linkFailed(link, error);
       this.availability.onRoutesChanged(link);
@@ -446,12 +446,12 @@ export class Dispatcher implements LinkOwner {
     }
   }
 
-  linkDown(link: NodeLink, unanswered: readonly Operation[], error: KeyvalError): void {
+  linkDown(link: NodeLink, pendingRequests: readonly Operation[], error: KeyvalError): void {
     this.#waiting.failureSeen();
     this.#fragments.dropLink(link);
     this.availability.onRoutesChanged(link);
     this.#events.linkChanged(link, 'disconnected', error);
-    for (const operation of unanswered) this.#retries.interrupted(operation, error);
+    for (const operation of pendingRequests) this.#retries.interrupted(operation, error);
     if (!this.#links.anyUp()) this.#links.openGiven();
   }
 

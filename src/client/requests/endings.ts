@@ -82,6 +82,6 @@ export class Endings {
     operation.unlisten = null;
     if (operation.sequence === NO_SEQUENCE || operation.queued) return;
     const attachment = this.#session.at(operation.partition);
-    if (attachment.is(operation.attachEpoch, operation.attachOperation)) attachment.answered(operation.sequence);
+    if (attachment.is(operation.attachEpoch, operation.attachOperation)) attachment.acknowledge(operation.sequence);
   }
 }

@@ -152,7 +152,7 @@ export class Operation {
   /** The node that the request must be sent to, or null to route it to the partition's primary. */
   link: NodeLink | null = null;
   /** For a read that any replica can serve, the node that was tried last. Null for other requests. */
-  asked: NodeLink | null = null;
+  chosenReplica: NodeLink | null = null;
   /** True once a node has redirected the request. A `stale` read then prefers the primary. */
   hasMissedReplica = false;
   /** The cache state of a read that started as a `cached` read. Null for other requests. */

@@ -8,7 +8,7 @@ import * as op from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import * as answers from '../connection/reply-decoders.ts';
+import * as decoders from '../connection/reply-decoders.ts';
 import { isEarlyWrite } from '../connection/reply-decoders.ts';
 import type { Router } from '../connection/router.ts';
 import { type Codec, decodeError } from '../input/codecs.ts';
@@ -53,7 +53,7 @@ export class Replies {
         return this.#onWriteReply(link, operation, frame);
       case op.LKDK:
         this.#cache?.clear(); // Cached values may predate the previous lock holder's writes (P1).
-        return this.#resolve(link, operation, answers.readGrant(frame));
+        return this.#resolve(link, operation, decoders.readGrant(frame));
       case op.COPY:
         return this.#onCopy(link, operation, frame);
       case op.WAIT:
@@ -61,21 +61,21 @@ export class Replies {
       case op.FRAG:
         return this.#onFragment(link, operation, frame);
       case op.FAIL:
-        return this.#onFail(link, operation, decodeFail(answers.bodyOf(frame)));
+        return this.#onFail(link, operation, decodeFail(decoders.bodyOf(frame)));
       case op.MOVD:
         return this.#onMoved(link, operation, frame);
       default:
         if (isEarlyRead(operation)) return this.#onEarly(link, operation);
-        return this.#resolve(link, operation, answers.readOther(frame, operation.shape));
+        return this.#resolve(link, operation, decoders.readOther(frame, operation.shape));
     }
   }
 
   #onReadReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     try {
-      if (operation.shape === answers.Shape.outline) return this.#onOutline(link, operation, frame);
-      if (answers.isFragmented(frame)) return this.#fragments.begin(link, operation, answers.bodyOf(frame));
+      if (operation.shape === decoders.Shape.outline) return this.#onOutline(link, operation, frame);
+      if (decoders.isFragmented(frame)) return this.#fragments.begin(link, operation, decoders.bodyOf(frame));
       if (isEarlyRead(operation)) return this.#onEarly(link, operation);
-      this.#resolveRead(link, operation, answers.readGot(frame, operation.shape, operation.codec ?? this.#decode));
+      this.#resolveRead(link, operation, decoders.readGot(frame, operation.shape, operation.codec ?? this.#decode));
     } catch (error) {
       this.#reject(link, operation, decodeError(error));
     }
@@ -83,8 +83,8 @@ export class Replies {
 
   /** Resolves a read. If a `cached` read was served directly by the primary, its entry reports an age of 0. */
   #resolveRead(link: NodeLink, operation: Operation, result: unknown): void {
-    const isAged = operation.cached !== null && operation.shape === answers.Shape.entry && result !== null;
-    this.#resolve(link, operation, isAged ? { ...(result as answers.Entry<unknown>), staleMs: 0 } : result);
+    const isAged = operation.cached !== null && operation.shape === decoders.Shape.entry && result !== null;
+    this.#resolve(link, operation, isAged ? { ...(result as decoders.Entry<unknown>), staleMs: 0 } : result);
   }
 
   #onCopy(link: NodeLink, operation: Operation, { buffer, bodyStart, bodyEnd }: FrameDecoder): void {
@@ -98,7 +98,7 @@ export class Replies {
       this.#resolve(
         link,
         operation,
-        answers.readCopy(buffer, bodyStart, bodyEnd, shape, operation.codec ?? this.#decode),
+        decoders.readCopy(buffer, bodyStart, bodyEnd, shape, operation.codec ?? this.#decode),
       );
     } catch (error) {
       this.#reject(link, operation, decodeError(error));
@@ -110,18 +110,22 @@ export class Replies {
    * ignored.
    */
   #onOutline(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
-    const outline = answers.readOutline(frame, this.#decode);
+    const outline = decoders.readOutline(frame, this.#decode);
     if (operation.sink !== null && outline?.value === null) operation.sink.begin(link, outline);
     else this.#resolve(link, operation, outline);
   }
 
   #onFragment(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     if (operation.sink?.take(link, frame)) return this.#resolve(link, operation, null);
-    const whole = this.#fragments.add(link, operation, frame);
-    if (whole === null) return;
+    const assembled = this.#fragments.add(link, operation, frame);
+    if (assembled === null) return;
     if (isEarlyRead(operation)) return this.#onEarly(link, operation);
     try {
-      this.#resolveRead(link, operation, answers.readWhole(whole, operation.shape, operation.codec ?? this.#decode));
+      this.#resolveRead(
+        link,
+        operation,
+        decoders.readAssembled(assembled, operation.shape, operation.codec ?? this.#decode),
+      );
     } catch (error) {
       this.#reject(link, operation, decodeError(error));
     }
@@ -135,7 +139,7 @@ export class Replies {
   #onWriteReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     if (isEarlyWrite(operation, frame)) return this.#onEarly(link, operation);
     try {
-      this.#resolve(link, operation, answers.readDone(frame, operation.shape));
+      this.#resolve(link, operation, decoders.readDone(frame, operation.shape));
     } catch (error) {
       this.#reject(link, operation, error as KeyvalError);
     }
@@ -148,16 +152,16 @@ export class Replies {
   #onQueued(operation: Operation): void {
     operation.queued = true;
     operation.deadlineMs = operation.queuedUntilMs;
-    this.#session.at(operation.partition).answered(operation.sequence);
+    this.#session.at(operation.partition).acknowledge(operation.sequence);
     operation.progress?.onQueued?.();
   }
 
   #onMoved(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     link.pending.remove(operation);
-    if (operation.cached !== null && operation.asked === link) return this.#retryOnOtherNode(operation);
+    if (operation.cached !== null && operation.chosenReplica === link) return this.#retryOnOtherNode(operation);
     operation.hasMissedReplica = true;
-    this.#router.moved(operation.partition, link, answers.readMoved(frame));
-    this.#retries.moved(operation, link, answers.movedUnknown(frame));
+    this.#router.moved(operation.partition, link, decoders.readMoved(frame));
+    this.#retries.moved(operation, link, decoders.movedUnknown(frame));
   }
 
   #resolve(link: NodeLink, operation: Operation, result: unknown): void {

@@ -54,14 +54,14 @@ export class RequestEncoder {
   write(
     frames: FrameWriter,
     operation: Operation,
-    lowestUnanswered: number,
+    lowestUnacknowledged: number,
     predecessor: Operation | null,
     payload: Uint8Array | null,
   ): void {
     const { bytes, length } = this.key;
     if (predecessor !== null) operation.flags |= WriteFlag.follows;
     else if (operation.keyUse !== null) operation.flags &= ~WriteFlag.follows;
-    beginWrite(frames, operation, this.#timeLeft(operation), lowestUnanswered, bytes, length);
+    beginWrite(frames, operation, this.#timeLeft(operation), lowestUnacknowledged, bytes, length);
     if (predecessor !== null) setPredecessor(frames.buffer, frames.length - length - WRITE_KEY, predecessor.sequence);
     if (payload !== null) frames.bytes(payload, 0, payload.length);
     if (operation.fence !== null) this.#fence(frames, operation.key, operation.fence);

@@ -131,8 +131,8 @@ export class Sender {
   #holderOrPrimary(operation: Operation, member: number): NodeLink | null {
     const primary = this.#primaryOf(operation);
     const holder = operation.attempts === 0 && member >= 0 ? this.#router.linkAt(member) : null;
-    operation.asked = holder?.up && holder !== primary ? holder : null;
-    return operation.asked ?? primary;
+    operation.chosenReplica = holder?.up && holder !== primary ? holder : null;
+    return operation.chosenReplica ?? primary;
   }
 
   #primaryOf({ partition }: Operation): NodeLink | null {
@@ -145,9 +145,9 @@ export class Sender {
    */
   #anyReplica(operation: Operation): NodeLink | null {
     const primary = this.#primaryOf(operation);
-    const { asked, hasMissedReplica } = operation;
-    if (hasMissedReplica && primary?.up && primary !== asked) return primary;
-    return this.#router.pickConnected(this.#parts.random, asked) ?? primary;
+    const { chosenReplica, hasMissedReplica } = operation;
+    if (hasMissedReplica && primary?.up && primary !== chosenReplica) return primary;
+    return this.#router.pickConnected(this.#parts.random, chosenReplica) ?? primary;
   }
 
   /**
@@ -204,7 +204,7 @@ export class Sender {
 
   #sendGet(operation: Operation, link: NodeLink): void {
     if (operation.isStale) {
-      operation.asked = link;
+      operation.chosenReplica = link;
       operation.sentAtMs = this.#encoder.nowMs;
     }
     if (operation.cached !== null) {
@@ -233,7 +233,7 @@ export class Sender {
     if (operation.opcode === op.CNCL || operation.opcode === op.WANT) {
       // The session's locks and waits ended with its attachment.
       if (!current) return this.#endings.resolve(operation, undefined);
-      return this.#writeFrame(operation, link, attachment.lowestUnanswered, payload);
+      return this.#writeFrame(operation, link, attachment.lowestUnacknowledged, payload);
     }
     if (operation.sequence !== NO_SEQUENCE && !current && !this.#retries.startOver(operation)) return;
     const { leaseMs } = this.#session;
@@ -248,7 +248,7 @@ export class Sender {
       operation.attachOperation = attachment.operation;
     }
     if (operation.isLarge) return this.#sendLarge(operation, link, operation.source ?? (payload as Uint8Array));
-    this.#writeFrame(operation, link, attachment.lowestUnanswered, payload);
+    this.#writeFrame(operation, link, attachment.lowestUnacknowledged, payload);
   }
 
   /**
@@ -300,12 +300,12 @@ export class Sender {
     else attachment.hasHeldWrites = true;
   }
 
-  #writeFrame(operation: Operation, link: NodeLink, lowestUnanswered: number, payload: Uint8Array | null): void {
+  #writeFrame(operation: Operation, link: NodeLink, lowestUnacknowledged: number, payload: Uint8Array | null): void {
     this.#recordAttempt(operation, link);
     this.#session.hasWritten = true;
     if (allowsFastRejection(operation, link)) operation.flags |= WriteFlag.onlyAttempt;
     else operation.flags &= ~WriteFlag.onlyAttempt;
-    this.#encoder.write(link.frames, operation, lowestUnanswered, predecessorOf(operation), payload);
+    this.#encoder.write(link.frames, operation, lowestUnacknowledged, predecessorOf(operation), payload);
   }
 
   /** Uploads a large value in chunks, and then sends a small write request that refers to the upload. */
@@ -339,7 +339,7 @@ export class Sender {
     }
     this.#encoder.key.set(operation.key);
     operation.flags |= WriteFlag.uploaded;
-    this.#writeFrame(operation, link, attachment.lowestUnanswered, reference);
+    this.#writeFrame(operation, link, attachment.lowestUnacknowledged, reference);
     return true;
   }
 

@@ -24,11 +24,11 @@ export class Attachment {
   /** The next sequence number to assign to a write. */
   #next = 1;
   /** The lowest sequence number that has not been acknowledged yet. */
-  lowestUnanswered = 1;
+  lowestUnacknowledged = 1;
   /**
-   * The sequence numbers above `lowestUnanswered` that were acknowledged out of order. Null until the first such reply.
+   * The higher sequence numbers that were acknowledged out of order. Null until the first such reply.
    */
-  #answered: Set<number> | null = null;
+  #acknowledged: Set<number> | null = null;
   /** True if the client has treated this attachment as lost and has not attached again since. */
   #givenUp = false;
   readonly #partition: number;
@@ -62,7 +62,7 @@ export class Attachment {
 
   /** True if the limit of unacknowledged writes is reached, so the node would reject another write. */
   get isFull(): boolean {
-    return ((this.#next - this.lowestUnanswered) | 0) >= UNANSWERED_WRITES_MAX;
+    return ((this.#next - this.lowestUnacknowledged) | 0) >= UNANSWERED_WRITES_MAX;
   }
 
   /**
@@ -95,7 +95,7 @@ export class Attachment {
     const sequence = this.#next;
     this.#next = (this.#next + 1) | 0;
     if (sequence !== NO_SEQUENCE) return sequence;
-    this.answered(NO_SEQUENCE);
+    this.acknowledge(NO_SEQUENCE);
     return this.takeSequence();
   }
 
@@ -103,16 +103,20 @@ export class Attachment {
    * Marks `sequence` as acknowledged because its request was completed, cancelled or added to a lock's wait queue. The
    * node may then discard the stored outcome.
    */
-  answered(sequence: number): void {
-    if (sequence !== this.lowestUnanswered) {
-      if (((sequence - this.lowestUnanswered) | 0) <= 0) return;
-      this.#answered ??= new Set();
-      this.#answered.add(sequence);
+  acknowledge(sequence: number): void {
+    if (sequence !== this.lowestUnacknowledged) {
+      if (((sequence - this.lowestUnacknowledged) | 0) <= 0) return;
+      this.#acknowledged ??= new Set();
+      this.#acknowledged.add(sequence);
       return;
     }
     do {
-      this.lowestUnanswered = (this.lowestUnanswered + 1) | 0;
-    } while (this.#answered !== null && this.#answered.size > 0 && this.#answered.delete(this.lowestUnanswered));
+      this.lowestUnacknowledged = (this.lowestUnacknowledged + 1) | 0;
+    } while (
+      this.#acknowledged !== null &&
+      this.#acknowledged.size > 0 &&
+      this.#acknowledged.delete(this.lowestUnacknowledged)
+    );
     if (this.hasHeldWrites) this.#hasRoom(this.#partition);
   }
 
@@ -128,8 +132,8 @@ export class Attachment {
     this.#board?.begin(this.#partition, leaseUntilMs);
     if (!isNew) return; // The node still has this attachment's state, so the sequence numbers continue.
     this.#next = 1;
-    this.lowestUnanswered = 1;
-    this.#answered = null;
+    this.lowestUnacknowledged = 1;
+    this.#acknowledged = null;
   }
 
   lost(): void {

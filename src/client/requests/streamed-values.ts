@@ -51,7 +51,7 @@ export class StreamedRead<V> implements ValueSink {
       this.#error = error;
       this.#wake?.();
     };
-    const answered = (outline: unknown): void => {
+    const onReply = (outline: unknown): void => {
       if (this.#first === null) resolve(outline as Outline<V> | null);
       else if (this.#received < this.#first.size) failed(replaced());
     };
@@ -59,7 +59,7 @@ export class StreamedRead<V> implements ValueSink {
     this.#resolveOutline = resolve;
     this.#admit = admit;
     this.#dispatcher = dispatcher;
-    this.#operation = new Operation(GETK, key, null, 0, answered, failed);
+    this.#operation = new Operation(GETK, key, null, 0, onReply, failed);
     this.#operation.shape = Shape.outline;
     this.#operation.timeoutMs = timeoutMs;
     this.#operation.sink = this;

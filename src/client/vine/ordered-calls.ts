@@ -19,7 +19,7 @@ interface Call {
   readonly key: string;
   readonly args: VineArguments;
   readonly calledAtMs: number;
-  readonly resolve: (answer: unknown) => void;
+  readonly resolve: (reply: unknown) => void;
   readonly reject: (error: KeyvalError) => void;
   /** True if the call is a write that was sent without a definite outcome, so a node may have applied it. */
   isInDoubt: boolean;
@@ -37,7 +37,7 @@ export class OrderedCalls {
    * When a call last completed. Timeouts run from this time at the earliest, so calls do not time out while the queue
    * is making progress.
    */
-  #answeredAtMs: number = Number.NEGATIVE_INFINITY;
+  #repliedAtMs: number = Number.NEGATIVE_INFINITY;
 
   /** While `isFailingFast` returns true, calls fail instead of waiting up to `timeoutMs` for a node. */
   constructor(choice: NodeChoice, ports: ClientPorts, timeoutMs: number, isFailingFast: () => boolean) {
@@ -93,16 +93,16 @@ export class OrderedCalls {
    */
   async #sendBatch(node: VineNode): Promise<void> {
     const plain: Call[] = [];
-    const answers: Promise<unknown>[] = [];
+    const replies: Promise<unknown>[] = [];
     for (const call of this.#nextBatch()) {
-      const answer = send(node, call);
-      if (call.args.quorum !== undefined) answer.then(call.resolve, (error) => this.#onQuorumError(node, call, error));
+      const reply = send(node, call);
+      if (call.args.quorum !== undefined) reply.then(call.resolve, (error) => this.#onQuorumError(node, call, error));
       else {
         plain.push(call);
-        answers.push(answer);
+        replies.push(reply);
       }
     }
-    for (const [index, result] of (await Promise.allSettled(answers)).entries()) {
+    for (const [index, result] of (await Promise.allSettled(replies)).entries()) {
       const call = plain[index] as Call;
       if (result.status === 'fulfilled') call.resolve(result.value);
       else if (!isNodeLost(result.reason)) fail(call, result.reason);
@@ -111,7 +111,7 @@ export class OrderedCalls {
         this.#queue = [...plain.slice(index), ...this.#queue];
         throw result.reason;
       }
-      this.#answeredAtMs = this.#ports.clock.monotonicMs();
+      this.#repliedAtMs = this.#ports.clock.monotonicMs();
     }
   }
 
@@ -127,7 +127,7 @@ export class OrderedCalls {
 
   /** Returns true if the call should be retried after `error`. Otherwise rejects the call and returns false. */
   #keepOrReject(call: Call, error: KeyvalError): boolean {
-    const waitedMs = this.#ports.clock.monotonicMs() - Math.max(call.calledAtMs, this.#answeredAtMs);
+    const waitedMs = this.#ports.clock.monotonicMs() - Math.max(call.calledAtMs, this.#repliedAtMs);
     if (isNodeLost(error) && waitedMs < this.#timeoutMs && !this.#isFailingFast()) return true;
     fail(call, isNodeLost(error) ? new KeyvalError('KV_UNREACHABLE', error.message) : error);
     return false;

@@ -47,9 +47,9 @@ export function changeWatch(key: string, changed: (change: WireChange) => void):
     last = page;
     changes.forEach(take);
     const unverified = delivered.nextUnverified(hasMore ? 0 : RECHECK_BATCH_SIZE);
-    const answers = await Promise.all(unverified.map((unverifiedKey) => changeSince(node, delivered, unverifiedKey)));
-    answers.forEach(take);
-    const hasProgress = answers.some((change) => change !== undefined);
+    const replies = await Promise.all(unverified.map((unverifiedKey) => changeSince(node, delivered, unverifiedKey)));
+    replies.forEach(take);
+    const hasProgress = replies.some((change) => change !== undefined);
     if (!delivered.isFiltering) previousFeed = '';
     if (previousFeed !== '' && !hasMore && !hasProgress && (await isSynced(node))) {
       if (!(await knowsMember(node, previousFeed))) {

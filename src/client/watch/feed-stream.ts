@@ -154,7 +154,7 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
 
   /** @internal Returns what the start is waiting for. */
   protected reasonForDelay(): KeyvalError {
-    return this.poller?.trouble ?? UNAVAILABLE;
+    return this.poller?.failure ?? UNAVAILABLE;
   }
 
   #secondLoopError(): KeyvalError {
@@ -204,11 +204,11 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
     this.#resume = null;
   }
 
-  /** Waits for a poll to end or a route to change. With `isTroubled`, it also returns at the next tick. */
-  #waitForNews(isTroubled: boolean): Promise<void> | undefined {
-    const { troubled } = this.parts.routes;
-    if (isTroubled) troubled.add(this.#listener);
-    else troubled.delete(this.#listener);
+  /** Waits for a poll to end or a route to change. With `isFailing`, it also returns at the next tick. */
+  #waitForNews(isFailing: boolean): Promise<void> | undefined {
+    const { failing } = this.parts.routes;
+    if (isFailing) failing.add(this.#listener);
+    else failing.delete(this.#listener);
     if (this.#isWoken) return undefined;
     return new Promise((resolve) => {
       this.#resume = resolve;
@@ -277,22 +277,22 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
         const yieldedAtMs = this.nowMs;
         if (received.length > 0) for (const update of this.updatesFor(received)) yield update;
         // No poll is sent while the reader is busy, so that time does not count towards the timeout of the start.
-        if (!this.hasStarted) poller.troubleSinceMs += this.nowMs - yieldedAtMs;
+        if (!this.hasStarted) poller.failingSinceMs += this.nowMs - yieldedAtMs;
         continue;
       }
-      if (endsWhenCurrent && poller.trouble === null && poller.checkUpToDate()) return null;
+      if (endsWhenCurrent && poller.failure === null && poller.checkUpToDate()) return null;
       poller.send();
       const status = this.#newStatus(poller);
       if (status !== null) yield* this.report(status);
-      else await this.#waitForNews(poller.trouble !== null);
+      else await this.#waitForNews(poller.failure !== null);
     }
   }
 
   #newStatus(poller: Poller<V>): 'synced' | 'stale' | null {
-    const { trouble, troubleSinceMs } = poller;
-    if (trouble === null) return this.status !== 'synced' && poller.checkUpToDate() ? 'synced' : null;
-    this.throwIfStartIsLate(trouble, troubleSinceMs);
-    return this.hasStarted && this.status !== 'stale' && this.nowMs - troubleSinceMs >= STALE_MS ? 'stale' : null;
+    const { failure, failingSinceMs } = poller;
+    if (failure === null) return this.status !== 'synced' && poller.checkUpToDate() ? 'synced' : null;
+    this.throwIfStartIsLate(failure, failingSinceMs);
+    return this.hasStarted && this.status !== 'stale' && this.nowMs - failingSinceMs >= STALE_MS ? 'stale' : null;
   }
 
   /** @internal Changes the status, and returns the updates that report it. */

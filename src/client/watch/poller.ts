@@ -69,9 +69,9 @@ export class Poller<V> {
   /** The number of partitions in the cluster when the poller was created. */
   readonly partitions: number;
   /** The reason why a partition was last found to be unavailable, or null if all have been confirmed since. */
-  trouble: KeyvalError | null = null;
-  /** The monotonic time since which `trouble` has been set. */
-  troubleSinceMs = 0;
+  failure: KeyvalError | null = null;
+  /** The monotonic time since which `failure` has been set. */
+  failingSinceMs = 0;
   /** True while the poller only registers its feeds and notes their heads as its positions (C14). */
   isStarting: boolean;
   readonly #parts: PollerParts<V>;
@@ -296,7 +296,7 @@ export class Poller<V> {
       this.#onUnavailable(unavailable, null);
       this.#backOff();
     } else if (isConfirm && !this.#isConfirmed.includes(0)) {
-      this.trouble = null;
+      this.failure = null;
       this.#backoff.reset();
     }
     return events;
@@ -334,8 +334,8 @@ export class Poller<V> {
 
   #onUnavailable(partitions: readonly number[], error: KeyvalError | null): void {
     for (const partition of partitions) this.#isConfirmed[this.#indexOf(partition)] = 0;
-    if (this.trouble === null) this.troubleSinceMs = this.#nowMs;
-    this.trouble = error ?? UNAVAILABLE;
+    if (this.failure === null) this.failingSinceMs = this.#nowMs;
+    this.failure = error ?? UNAVAILABLE;
   }
 
   #backOff(): void {

@@ -23,7 +23,7 @@ export interface Route {
 export interface RouteListener {
   /** Called when the routes may have changed. */
   onRoutesChanged(): void;
-  /** Called periodically while the listener is in `WatchRoutes.troubled`. */
+  /** Called periodically while the listener is in `WatchRoutes.failing`. */
   onTick(): void;
   /** Called twice per second. */
   onKeepAlive(): void;
@@ -33,7 +33,7 @@ export interface RouteListener {
 
 export class WatchRoutes {
   /** The watches that are waiting for a partition to become available. */
-  readonly troubled: Set<RouteListener> = new Set();
+  readonly failing: Set<RouteListener> = new Set();
   readonly #dispatcher: Dispatcher;
   readonly #listeners: Set<RouteListener> = new Set();
   /** The usable link of each partition, from which the routes were computed. */
@@ -64,7 +64,7 @@ export class WatchRoutes {
 
   remove(listener: RouteListener): void {
     this.#listeners.delete(listener);
-    this.troubled.delete(listener);
+    this.failing.delete(listener);
     if (this.#listeners.size > 0) return;
     this.#timer?.cancel();
     this.#timer = null;
@@ -108,7 +108,7 @@ export class WatchRoutes {
     this.#timer = ports.timers.after(CHECK_MS, () => this.#tick());
     for (const link of links) link.watchSilence(ports.clock.monotonicMs());
     this.update();
-    for (const listener of this.troubled) listener.onTick();
+    for (const listener of this.failing) listener.onTick();
     this.#checks += 1;
     if (this.#checks % CHECKS_PER_KEEP_ALIVE === 0) for (const listener of this.#listeners) listener.onKeepAlive();
     const rejection = this.#loginRejection(links);

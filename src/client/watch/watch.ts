@@ -236,7 +236,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   /** @internal */
   protected override reasonForDelay(): KeyvalError {
     const { poller } = this;
-    const error = poller?.trouble ?? this.#pageError ?? (this.#laggedAttempts > 0 ? LAGGING : null);
+    const error = poller?.failure ?? this.#pageError ?? (this.#laggedAttempts > 0 ? LAGGING : null);
     return error ?? (poller?.isStarting === false ? STILL_LISTING : UNAVAILABLE);
   }
 

@@ -14,13 +14,13 @@ test('R22: an attachment has room for as many writes as the node keeps outcomes 
     attachment.takeSequence();
   }
   t.true(attachment.isFull);
-  attachment.answered(2);
+  attachment.acknowledge(2);
   t.true(attachment.isFull, 'the first one is not answered yet');
-  attachment.answered(1);
+  attachment.acknowledge(1);
   t.false(attachment.isFull);
   t.deepEqual(told, [], 'nobody waits');
   attachment.hasHeldWrites = true;
-  attachment.answered(3);
+  attachment.acknowledge(3);
   t.deepEqual(told, [7]);
 });
 

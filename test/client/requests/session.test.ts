@@ -4,7 +4,7 @@ import fc from '../../helpers/fast-check.ts';
 
 /** Takes `count` sequences and says that all of them were answered. */
 function pass(attachment: Attachment, count: number): void {
-  for (let step = 0; step < count; step += 1) attachment.answered(attachment.takeSequence());
+  for (let step = 0; step < count; step += 1) attachment.acknowledge(attachment.takeSequence());
 }
 
 test('R22: sequences count from 1, and the lowest unanswered sequence is the lowest without an answer', (t) => {
@@ -13,25 +13,25 @@ test('R22: sequences count from 1, and the lowest unanswered sequence is the low
     [1, 2, 3].map(() => attachment.takeSequence()),
     [1, 2, 3],
   );
-  t.is(attachment.lowestUnanswered, 1);
-  attachment.answered(2);
-  t.is(attachment.lowestUnanswered, 1);
-  attachment.answered(1);
-  t.is(attachment.lowestUnanswered, 3);
-  attachment.answered(3);
-  t.is(attachment.lowestUnanswered, 4);
+  t.is(attachment.lowestUnacknowledged, 1);
+  attachment.acknowledge(2);
+  t.is(attachment.lowestUnacknowledged, 1);
+  attachment.acknowledge(1);
+  t.is(attachment.lowestUnacknowledged, 3);
+  attachment.acknowledge(3);
+  t.is(attachment.lowestUnacknowledged, 4);
 });
 
 test('R22: an answer that comes twice, or late, moves nothing', (t) => {
   const attachment = new Attachment();
   for (let count = 0; count < 5; count += 1) attachment.takeSequence();
-  attachment.answered(3);
-  attachment.answered(3);
-  attachment.answered(1);
-  attachment.answered(1);
-  t.is(attachment.lowestUnanswered, 2);
-  attachment.answered(2);
-  t.is(attachment.lowestUnanswered, 4);
+  attachment.acknowledge(3);
+  attachment.acknowledge(3);
+  attachment.acknowledge(1);
+  attachment.acknowledge(1);
+  t.is(attachment.lowestUnacknowledged, 2);
+  attachment.acknowledge(2);
+  t.is(attachment.lowestUnacknowledged, 4);
 });
 
 test('R22: the lowest unanswered sequence is always the lowest sequence without an answer, in whatever order answers come', (t) => {
@@ -41,9 +41,9 @@ test('R22: the lowest unanswered sequence is always the lowest sequence without 
     for (let count = 0; count < 40; count += 1) attachment.takeSequence();
     const open = new Set(Array.from({ length: 41 }, (_, index) => index + 1));
     for (const sequence of answers) {
-      attachment.answered(sequence);
+      attachment.acknowledge(sequence);
       open.delete(sequence);
-      t.is(attachment.lowestUnanswered, Math.min(...open));
+      t.is(attachment.lowestUnacknowledged, Math.min(...open));
     }
   });
   fc.assert(run);
@@ -53,14 +53,14 @@ test('an attachment that is new begins with sequence 1, and with nothing answere
   const attachment = new Attachment();
   pass(attachment, 5);
   attachment.takeSequence();
-  attachment.answered(attachment.takeSequence());
+  attachment.acknowledge(attachment.takeSequence());
   attachment.attachedAt(9, 7, 1000);
-  t.is(attachment.lowestUnanswered, 1);
+  t.is(attachment.lowestUnacknowledged, 1);
   t.is(attachment.takeSequence(), 1);
-  attachment.answered(1);
-  t.is(attachment.lowestUnanswered, 2);
+  attachment.acknowledge(1);
+  t.is(attachment.lowestUnacknowledged, 2);
   pass(attachment, 10);
-  t.is(attachment.lowestUnanswered, 12);
+  t.is(attachment.lowestUnacknowledged, 12);
 });
 
 test('an attachment is told by the entry that made it, while it lasts', (t) => {
