@@ -169,6 +169,16 @@ test('H5: the in-sync set is unchanged when a replacement replica fails while it
   t.deepEqual(isr, before.isr);
 });
 
+test('H5: a reassigned replica stays in sync when its successor fails before it has caught up', (t) => {
+  const four = ward(4);
+  const { version, target, isr } = partitionOf(four.clusterMap, 0);
+  const successor = [0, 1, 2, 3].find((slot) => !target.includes(slot)) as number;
+  four.do({ kind: 'retarget', partition: 0, version, target: [...target.slice(0, 2), successor] });
+  t.deepEqual(learnersOf(four.clusterMap, partitionOf(four.clusterMap, 0)), [successor]);
+  four.do(down(successor, four.unixMs));
+  t.deepEqual(partitionOf(four.clusterMap, 0).isr, isr);
+});
+
 test('H6: a partition stays under-replicated if no other member can take the replica', (t) => {
   const three = ward(3);
   three.do(down(2, three.unixMs));
