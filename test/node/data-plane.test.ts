@@ -1,4 +1,4 @@
-/** Partitions over real links in memory: roles by the cluster map, leases, catching up (R12, R19, R21). */
+/** Partitions over in-memory links: roles from the cluster map, read leases, and catch-up (R12, R19, R21). */
 import test from 'ava';
 import { hexOf } from '../../src/base/bytes.ts';
 import { grantorWaitMs } from '../../src/base/clock-drift.ts';
@@ -17,7 +17,7 @@ function sizes(planes: Planes): (number | undefined)[] {
   return planes.nodes.map(({ replica }) => replica?.state.keys.size);
 }
 
-test('a write is committed over the links, and everybody applies it', (t) => {
+test('a write is replicated, and all replicas apply it', (t) => {
   const { planes, session } = cluster();
   session.put('k', 'one');
   planes.settle();
@@ -27,7 +27,7 @@ test('a write is committed over the links, and everybody applies it', (t) => {
   t.regex(session.get('k').join(), /'one'/);
 });
 
-test('R16, R15: with the cluster map the primary is another, the former one follows, and nothing is lost', (t) => {
+test('R16, R15: after a primary change, the previous primary becomes a backup and no write is lost', (t) => {
   const { planes, session } = cluster();
   session.put('k', 'one');
   planes.settle();
@@ -45,20 +45,20 @@ test('R16, R15: with the cluster map the primary is another, the former one foll
   t.deepEqual(sizes(planes), [1, 1, 1]);
 });
 
-test('R12: a new primary waits out the lease that it has granted, unless the former one gives up', (t) => {
+test('R12: a new primary waits for the read lease of the previous one, unless that one releases it', (t) => {
   const { planes } = cluster();
   const change = { primary: 1, epoch: planes.entry.epoch + 1 };
   planes.change(change, [1, 2]);
   t.is(planes.node(1).primary, null);
   t.true(planes.node(1).context.elected.has(PARTITION));
-  // The former one does not know yet, and may answer; when it learns of it, it says that it has stopped.
+  // The previous primary may serve reads until it receives the new map. It then reports that it has stopped.
   t.true(planes.node(0).primary?.lease.holds);
   planes.decide(planes.clusterMap, [0]);
   t.not(planes.node(1).primary, null);
   t.is(planes.node(0).primary, null);
 });
 
-test('R12: who is not heard is waited for as long as its lease may last, and it has ended before', (t) => {
+test('R12: a new primary takes over from an unresponsive one only after its read lease has expired', (t) => {
   const { planes } = cluster();
   planes.node(0).stopped = true;
   planes.change({ primary: 1, epoch: planes.entry.epoch + 1, isr: [1, 2] }, [1, 2]);
@@ -71,7 +71,7 @@ test('R12: who is not heard is waited for as long as its lease may last, and it 
   t.false(planes.node(0).primary?.lease.holds);
 });
 
-test('R12: a primary without the grants of all others in sync answers no lease read', (t) => {
+test('R12: a primary serves no lease read without lease grants from all in-sync backups', (t) => {
   const { planes, session } = cluster();
   t.regex(session.get('k').join(), /GOTK/);
   planes.node(2).stopped = true;
@@ -82,7 +82,7 @@ test('R12: a primary without the grants of all others in sync answers no lease r
   t.regex(session.read().join(), /GOTK nothing/);
 });
 
-test('R12: a grant of one who has applied a later cluster map counts once it is applied here, too', (t) => {
+test('R12: a lease grant from a newer cluster map counts only after the primary has applied that map', (t) => {
   const { planes } = cluster();
   planes.decide(withMember(planes.clusterMap, 2, { zone: 'east' }), [1, 2]);
   planes.beat(6);
@@ -91,7 +91,7 @@ test('R12: a grant of one who has applied a later cluster map counts once it is 
   t.true(planes.node(0).primary?.lease.holds);
 });
 
-test('R18, R19: a member that is cut off is taken out, and comes back when it has caught up', (t) => {
+test('R18, R19: a disconnected member leaves the in-sync set, and returns when it has caught up', (t) => {
   const { planes, session } = cluster();
   planes.cut(2);
   planes.beat(8);
@@ -109,7 +109,7 @@ test('R18, R19: a member that is cut off is taken out, and comes back when it ha
   t.deepEqual(sizes(planes), [1, 1, 1]);
 });
 
-/** Slot 2 has lost everything, and the cluster map knows its new incarnation. */
+/** Returns a cluster in which slot 2 has restarted empty, and the cluster map has its new incarnation. */
 function emptied(keys: number): { planes: Planes; session: TestSession } {
   const { planes, session } = cluster();
   planes.restart(2);
@@ -123,7 +123,7 @@ function emptied(keys: number): { planes: Planes; session: TestSession } {
   return { planes, session };
 }
 
-test('R4, R21: a member that has lost everything gets a snapshot, and what came after it from the log', (t) => {
+test('R4, R21: an empty member receives a snapshot, and later writes from the log', (t) => {
   const { planes, session } = emptied(300);
   planes.link(0, 2);
   planes.link(1, 2);
@@ -139,7 +139,7 @@ test('R4, R21: a member that has lost everything gets a snapshot, and what came 
   t.is(planes.node(0).dataPlane.catchUp.bytes, 0);
 });
 
-test('R21: a snapshot whose sender is lost is given up, and another one is sent', (t) => {
+test('R21: a snapshot transfer is aborted when its link breaks, and restarted after reconnecting', (t) => {
   const { planes } = emptied(300);
   planes.holdsBulk = true;
   planes.link(0, 2);
@@ -155,11 +155,11 @@ test('R21: a snapshot whose sender is lost is given up, and another one is sent'
   t.is(planes.node(2).replica?.state.keys.size, 300);
 });
 
-test('R6, R21: a snapshot that comes after the log has passed it takes back nothing that was acknowledged', (t) => {
+test('R6, R21: a snapshot that is older than the log of the backup undoes no acknowledged write', (t) => {
   const { planes, session } = cluster();
   const follower = planes.primary.primary.followers.find(({ member }) => member === 2);
   if (follower === undefined) return t.fail('nobody follows');
-  // A snapshot is on its way to one that does not need it, as when its log was not known at first.
+  // The primary sends an unnecessary snapshot, as it does when it does not know the backup's log yet.
   planes.holdsBulk = true;
   follower.state = 2;
   planes.beat();
@@ -175,7 +175,7 @@ test('R6, R21: a snapshot that comes after the log has passed it takes back noth
   t.deepEqual(sizes(planes), [5, 5, 5]);
 });
 
-test('R9: a partition that begins anew is empty, and grants no lock for a while', (t) => {
+test('R9: a partition that is reset is empty, and grants no lock until old leases have expired', (t) => {
   const { planes, session } = cluster();
   session.put('k', 'one');
   planes.beat();
@@ -195,7 +195,7 @@ test('R9: a partition that begins anew is empty, and grants no lock for a while'
   t.regex(session.read().join(), /LKDK/);
 });
 
-test('R1: who keeps the partition no longer forgets it', (t) => {
+test('R1: a node drops its replica of a partition that is no longer assigned to it', (t) => {
   const { planes, session } = cluster();
   session.put('k', 'one');
   planes.beat(2);

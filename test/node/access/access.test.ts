@@ -1,4 +1,4 @@
-/** Credentials and guesses, with a clock that the test moves and a cheap hash whose runs are counted. */
+/** Credential checks and limits on failed logins, with a manual clock and a cheap hash whose calls are counted. */
 import test from 'ava';
 import type { KeyvalError } from '../../../src/errors.ts';
 import { Access, type Credentials } from '../../../src/node/access/access.ts';
@@ -32,7 +32,7 @@ class Door {
     });
   }
 
-  /** The user's name, or the code of the refusal. */
+  /** Authenticates, and returns the user's name or the error code. */
   knock(credentials: Credentials, host = 'here'): Promise<string> {
     return this.access.authenticate(credentials, `${host}:1`).then(
       ({ name }) => name,
@@ -41,7 +41,7 @@ class Door {
   }
 }
 
-test('password, certificate and secret let in; nothing else does', async (t) => {
+test('a valid password, certificate or secret authenticates; wrong credentials are rejected', async (t) => {
   const door = new Door();
   t.is(await door.knock(RIGHT), 'anna');
   t.is(await door.knock({ certificateName: 'b' }), 'bert');
@@ -55,7 +55,7 @@ test('password, certificate and secret let in; nothing else does', async (t) => 
     t.is(await door.knock(wrong), 'KV_UNAUTHORIZED');
 });
 
-test('an unknown name costs a hash and has a steady salt, as a known one does', async (t) => {
+test('an unknown user name costs one hash and has a stable salt, like a known one', async (t) => {
   const { access, hashed } = new Door();
   const refusalOf = (name: string): Promise<Error> =>
     t.throwsAsync(access.authenticate({ name, password: 'x' }, 'a:1'));
@@ -66,14 +66,14 @@ test('an unknown name costs a hash and has a steady salt, as a known one does', 
   t.notDeepEqual(access.saltOf('nobody'), new Door('other').access.saltOf('nobody'));
 });
 
-test('a right password is hashed once, however many bring it, and uses up no guesses', async (t) => {
+test('concurrent logins with a correct password hash it once and are not rate-limited', async (t) => {
   const door = new Door();
   const answers = await Promise.all(Array.from({ length: 100 }, () => door.knock(RIGHT)));
   for (let count = 0; count < 100; count += 1) answers.push(await door.knock(RIGHT));
   t.deepEqual([...new Set(answers), ...door.hashed], ['anna', 'right']);
 });
 
-test('guesses at a name or the secret are limited where they come from, and for a while', async (t) => {
+test('wrong passwords or secrets block their source address temporarily, and no other address', async (t) => {
   for (const [wrong, right] of [
     [{ ...RIGHT, password: 'x' }, RIGHT],
     [{ secret: 'x' }, { secret: 'secret' }],
@@ -88,7 +88,7 @@ test('guesses at a name or the secret are limited where they come from, and for 
   }
 });
 
-test('guesses at many names are limited, and spare a user that has come from there', async (t) => {
+test('guessing many user names blocks the address, except for users that logged in from it before', async (t) => {
   const door = new Door();
   await door.knock(RIGHT);
   for (let count = 0; count < GUESSES_PER_SOURCE; count += 1) await door.knock({ name: `n${count}`, password: 'x' });
@@ -96,7 +96,7 @@ test('guesses at many names are limited, and spare a user that has come from the
   t.is(await door.knock(RIGHT), 'anna');
 });
 
-test('passwords that wait are bounded, and sources take turns', async (t) => {
+test('the queue of password checks is bounded, and source addresses are served in turn', async (t) => {
   const [one, many] = [new Door(), new Door()];
   const guesses = Array.from({ length: 100 }, (_, count) => ({ name: `n${count}`, password: 'x' }));
   await Promise.all([...guesses.map((guess) => one.knock(guess)), one.knock(RIGHT, 'elsewhere')]);
@@ -105,7 +105,7 @@ test('passwords that wait are bounded, and sources take turns', async (t) => {
   t.is(many.hashed.length, WAITING_MAX);
 });
 
-test('a user that is removed may nothing, nor comes in by a check that was under way', async (t) => {
+test('a removed user loses all permissions, and its pending login fails', async (t) => {
   const [before, meanwhile] = [new Door(), new Door()];
   const user = await before.access.authenticate(RIGHT, 'a:1');
   const key = Buffer.from('a/1');
@@ -115,7 +115,7 @@ test('a user that is removed may nothing, nor comes in by a check that was under
   t.deepEqual([user.isValid, user.may('read', key), await answer], [false, false, 'KV_UNAUTHORIZED']);
 });
 
-test('a source is a host, or a /64', (t) => {
+test('the source of a login is its IPv4 address or its IPv6 /64 prefix', (t) => {
   const sources = ['10.0.0.1:5', '[::ffff:10.0.0.1]:6', '[2001:db8::1]:5', '2001:db8::7:8:9:a:5'].map(sourceOf);
   t.deepEqual(sources, ['10.0.0.1', '10.0.0.1', '2001:db8:0:0', '2001:db8:0:0']);
 });

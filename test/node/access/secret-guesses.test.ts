@@ -1,4 +1,4 @@
-/** Guesses at the secret over frames, at a node whose clock the test moves. */
+/** Tests the limit on wrong secrets in the binary protocol, on a node with a manual clock. */
 import { createHmac } from 'node:crypto';
 import test from 'ava';
 import { GUESSES_PER_SOURCE, SOURCE_REFILL_MS } from '../../../src/node/access/guesses.ts';
@@ -11,7 +11,7 @@ const SECRET = 'right';
 const guarded = (): ScriptedNode => new ScriptedNode({ secret: Buffer.from(SECRET) });
 const client = (id: number): Buffer => hello({ owner: i64(BigInt(id)) });
 
-/** WLCM, or the code of the refusal. */
+/** Logs in, and returns WLCM or the error code. */
 function logIn(node: ScriptedNode, body: Buffer, secret: string, remoteAddress = 'here:1'): string {
   const connection = node.connect();
   Object.assign(connection.channel, { remoteAddress });
@@ -23,12 +23,12 @@ function logIn(node: ScriptedNode, body: Buffer, secret: string, remoteAddress =
   return opcode === 'FAIL' ? decodeFail(decodeOne(answer).body).code : opcode;
 }
 
-/** The different answers to as many logins as a budget has room for. */
+/** Returns the distinct results of as many logins as one address may fail. */
 function answersTo(one: (index: number) => string): string[] {
   return [...new Set(Array.from({ length: GUESSES_PER_SOURCE }, (_, index) => one(index)))];
 }
 
-test('wrong proofs use up the budget of their address, right ones do not; beyond it none is looked at', (t) => {
+test("only wrong secrets count toward an address's login limit; above it, even correct ones fail", (t) => {
   const node = guarded();
   t.deepEqual(
     answersTo(() => logIn(node, hello(), SECRET)),
@@ -47,7 +47,7 @@ test('wrong proofs use up the budget of their address, right ones do not; beyond
   );
 });
 
-test('a guesser holds up neither the clients at its address that were in before, nor members there', (t) => {
+test('an address that is blocked for wrong secrets still admits known clients and cluster members', (t) => {
   const node = guarded();
   logIn(node, client(-1), SECRET);
   answersTo((id) => logIn(node, client(id), 'guess'));
@@ -58,7 +58,7 @@ test('a guesser holds up neither the clients at its address that were in before,
   t.is(logIn(node, nodeOf(node.node.context.identity.clusterId), SECRET), 'KV_WRONG_CLUSTER', 'told after the proof');
 });
 
-test('a client that repeats an outdated secret is limited, keeps hearing why, and holds up no new one', (t) => {
+test('a client that repeats an old secret keeps getting KV_UNAUTHORIZED and blocks no other client', (t) => {
   const node = guarded();
   for (const _ of [1, 2])
     t.deepEqual(

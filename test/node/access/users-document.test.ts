@@ -1,4 +1,4 @@
-/** Mistakes in a users file are told by their place, and show no value. */
+/** Errors in a users file report their line and column, and never show a value. */
 import test from 'ava';
 import { parseUsers } from '../../../src/node/access/users-document.ts';
 import { refusal } from '../../helpers/refusal.ts';
@@ -16,7 +16,7 @@ for (const [users, expected] of [
   ['{"name":"a","certificate":"c"},{"name":"b","certificate":"c"}', /the same "certificate"/],
   [`{"name":"a","passwordHash":"${HASH}"}`, /must have a "seed"/],
 ] as const) {
-  test(`refused: ${users.slice(0, 40)}`, (t) => {
+  test(`an invalid users file is rejected with line and column: ${users.slice(0, 40)}`, (t) => {
     const text = refusal(() => parseUsers(`{"users":[\n${users}]}`, 'u.json'));
     t.regex(text, /^KV_USAGE: --users: u\.json:\d+:\d+: /);
     t.regex(text, expected);
@@ -24,7 +24,7 @@ for (const [users, expected] of [
   });
 }
 
-test('a file that is cut anywhere is refused', (t) => {
+test('a users file that is truncated at any offset is rejected', (t) => {
   const text = usersText([{ name: 'a', read: [''] }]);
   t.like(parseUsers(text, 'u').users, [{ name: 'a', read: [''] }]);
   for (let end = 0; end < text.length; end += 1)

@@ -1,4 +1,4 @@
-/** What operators are told of the cluster map, and what they may ask of it. */
+/** Operator requests that read or change the cluster map. */
 
 import test from 'ava';
 import { SETTINGS_VERSION } from '../../../src/base/versions.ts';
@@ -50,7 +50,7 @@ function summaryOf(clusterMap: ClusterMap, extras?: Extras): ClusterSummary {
   return ask<StatusAnswer>(clusterMap, { command: 'status' }, extras).cluster as ClusterSummary;
 }
 
-/** Code and message of the refusal. */
+/** Returns the code and message of the error that `act` throws. */
 function refusal(act: () => unknown): string {
   try {
     act();
@@ -60,7 +60,7 @@ function refusal(act: () => unknown): string {
   }
 }
 
-test('status of a cluster that is well', (t) => {
+test('status reports the node, members, partitions and settings of a healthy cluster', (t) => {
   const { node, cluster } = ask<StatusAnswer>(three, { command: 'status' });
   t.like(node, { address: '10.0.0.2:6234', state: 'member', role: 'follower', term: 3, commander: '10.0.0.1:6234' });
   t.like(cluster, {
@@ -76,7 +76,7 @@ test('status of a cluster that is well', (t) => {
   });
 });
 
-test('each partition counts once, for the worst that is amiss with it', (t) => {
+test('status counts each partition once, under its worst condition', (t) => {
   let clusterMap = mapOf({ addresses, partitions: 8 });
   clusterMap = withPartition(clusterMap, 1, { isr: [0, 1] });
   clusterMap = withPartition(clusterMap, 2, { isr: [0], eligible: [1] });
@@ -89,7 +89,7 @@ test('each partition counts once, for the worst that is amiss with it', (t) => {
   t.is(goesOnWithout, 0);
 });
 
-test('a cluster goes on without as many as voters and copies can spare', (t) => {
+test('the reported fault tolerance is limited by both the voters and the replicas', (t) => {
   t.is(summaryOf(withMember(three, 2, { health: 'down' })).goesOnWithout, 0, 'two of three voters are the majority');
   const five = mapOf({ addresses: [...addresses, '10.0.0.4:6234', '10.0.0.5:6234'], replicas: 5, min: 2 });
   t.is(summaryOf(five).goesOnWithout, 1, 'three vote');
@@ -99,7 +99,7 @@ test('a cluster goes on without as many as voters and copies can spare', (t) => 
   t.is(summaryOf(mapOf({ addresses, witnesses: ['10.0.0.3:6234'] })).goesOnWithout, 0, 'min is 2 of two keepers');
 });
 
-test('before the bootstrap there is no cluster, and nothing to ask about it', (t) => {
+test('before bootstrap, status shows no cluster and other requests fail with KV_NO_QUORUM', (t) => {
   const control = { waitsFor: 'promises of 10.0.0.3:6234' };
   const { node, cluster } = ask<StatusAnswer>(null, { command: 'status' }, { control });
   t.is(cluster, null);
@@ -115,7 +115,7 @@ test('before the bootstrap there is no cluster, and nothing to ask about it', (t
     );
 });
 
-test('members: the longest-lived first, with what they keep and what they are to Raft', (t) => {
+test('members are listed oldest first, with their replica counts and Raft roles', (t) => {
   let clusterMap = withMember(three, 0, { joinedAt: 90, zone: 'eu' });
   clusterMap = withPartition(clusterMap, 0, { primary: 1, isr: [1, 2], target: [0, 1, 2] });
   const { members } = ask<MembersAnswer>(
@@ -142,7 +142,7 @@ test('members: the longest-lived first, with what they keep and what they are to
   );
 });
 
-test('partitions: all, those of one node, those that are lost', (t) => {
+test('the partition list can be filtered by node or to lost partitions', (t) => {
   const lost = { sinceMs: 5, keepers: addresses.slice(1), waitMs: 9 };
   let clusterMap = mapOf({ addresses, replicas: 1, min: 1, partitions: 8 });
   clusterMap = withPartition(clusterMap, 3, { primary: NO_MEMBER, isr: [], lost });
@@ -169,7 +169,7 @@ test('partitions: all, those of one node, those that are lost', (t) => {
   );
 });
 
-test('many partitions come in several answers, each exactly once', (t) => {
+test('a long partition list is paged, and each partition appears exactly once', (t) => {
   const partitions = PARTITIONS_PER_REPLY * 4;
   const clusterMap = mapOf({ addresses, partitions });
   const seen: number[] = [];
@@ -186,7 +186,7 @@ test('many partitions come in several answers, each exactly once', (t) => {
   t.deepEqual(ask<PartitionsAnswer>(clusterMap, { command: 'partitions', from: 2 ** 40 }).partitions, []);
 });
 
-test('R17: a hand-over is asked of the node with the slot, and only where it can succeed', (t) => {
+test('R17: a primary transfer is requested only if the target is up and in sync', (t) => {
   const asked: (readonly [number, number])[] = [];
   const requestTransfer = (partition: number, to: number): null => {
     asked.push([partition, to]);
@@ -200,7 +200,11 @@ test('R17: a hand-over is asked of the node with the slot, and only where it can
       { requestTransfer },
     );
   t.deepEqual(to('10.0.0.2:6234'), { partition: 1, from: addresses[0], to: addresses[1] });
-  t.deepEqual(to(), { partition: 1, from: addresses[0], to: addresses[2] }, 'where placement would have it next');
+  t.deepEqual(
+    to(),
+    { partition: 1, from: addresses[0], to: addresses[2] },
+    'the default target is the next replica in the placement',
+  );
   t.deepEqual(to(undefined, withMember(clusterMap, 2, { health: 'down' })), {
     partition: 1,
     from: addresses[0],
@@ -235,10 +239,10 @@ test('R17: a hand-over is asked of the node with the slot, and only where it can
     if (typeof message === 'string') t.is(said, message);
     else t.regex(said, message);
   }
-  t.is(asked.length, 3, 'what cannot succeed is not asked for');
+  t.is(asked.length, 3, 'an impossible transfer is not requested');
 });
 
-test('R9: a cluster is recovered by force only without a commander, by a node that keeps state, and not on trial', (t) => {
+test('R9: forced recovery needs a state directory and no commander; a dry run changes nothing', (t) => {
   let recoveries = 0;
   const recover = (isTrial: boolean): null => {
     if (!isTrial) recoveries += 1;
@@ -273,7 +277,7 @@ function body(document: unknown): Uint8Array {
   return new TextEncoder().encode(typeof document === 'string' ? document : JSON.stringify(document));
 }
 
-test('requests are read as they were written, and unknown members passed over', (t) => {
+test('cluster requests are parsed unchanged, and unknown fields are ignored', (t) => {
   const requests: readonly ClusterRequest[] = [
     { command: 'status' },
     { command: 'members' },
@@ -286,7 +290,7 @@ test('requests are read as they were written, and unknown members passed over', 
   for (const request of requests) t.deepEqual(requestOf(body({ ...request, later: 1 })), request);
 });
 
-test('what is no request is KV_BAD_REQUEST, whatever it is', (t) => {
+test('a malformed cluster request fails with KV_BAD_REQUEST', (t) => {
   const bad = [
     ...['', '{', 'null', '[]', '7', '"status"', '{}', '\u0000'],
     ...[{ command: 'stop' }, { command: null }, { command: 'partitions' }, { command: 'partitions', from: -1 }],
@@ -317,7 +321,7 @@ test('what is no request is KV_BAD_REQUEST, whatever it is', (t) => {
   );
 });
 
-test('settings that are out of range, or too new for a member, are refused and not proposed', (t) => {
+test('settings that are out of range or too new for a member are rejected and not proposed', (t) => {
   const extras = { propose: () => t.fail() };
   for (const change of [{ replicas: 0 }, { replicas: 8 }, { replaceAfterMs: 2 ** 32 }]) {
     t.throws(() => ask(three, { command: 'settings', ...change }, extras), { code: 'KV_USAGE' });
@@ -327,7 +331,7 @@ test('settings that are out of range, or too new for a member, are refused and n
   t.throws(() => ask(older, { command: 'remove', address: '10.0.0.1:6234' }, extras), { code: 'KV_VERSION' });
 });
 
-test('H15: the zone is named without which the voters have no majority', (t) => {
+test('H15: status names a zone whose loss would leave the voters without a majority', (t) => {
   const criticalOf = (zones: string): unknown =>
     summaryOf([...zones].reduce((clusterMap, zone, slot) => withMember(clusterMap, slot, { zone }), three))
       .criticalZones;

@@ -6,7 +6,7 @@ const CURE = /run: keyval cluster settings on-loss=empty$/;
 const NOTICE = 'cluster has no store';
 
 scenario(
-  'no node of a lost cluster is ready, and the command that they name restarts it',
+  'after a full restart without a store, nodes are unready until the suggested command is run',
   { partitions: 4 },
   async (t, c) => {
     t.is(c.logged(NOTICE).length, 3);

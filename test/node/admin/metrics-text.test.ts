@@ -1,4 +1,4 @@
-/** `/metrics` of a real node, and the alert rules, judged by promtool. */
+/** Checks `/metrics` of a real node, and validates it and the alert rules with promtool. */
 import { spawnSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -17,7 +17,7 @@ async function scrape({ address }: RunningNode) {
   return { text, series: Object.fromEntries(lines.map((line) => [line.split(' ')[0], Number(line.split(' ')[1])])) };
 }
 
-test('requests, errors, keys and locks are counted, in series that stay the same', async (t) => {
+test('metrics count requests, errors, keys and locks, and the set of series stays constant', async (t) => {
   const node = await readyNode(t);
   const before = await scrape(node);
   await using kv = await connect(node.address, { timeoutMs: 60_000 });
@@ -78,7 +78,7 @@ test('transactions, watches and ephemeral keys are counted', async (t) => {
   await waiting;
 });
 
-test('the expiry of the certificate is told', async (t) => {
+test('metrics report the expiry time of the TLS certificate', async (t) => {
   using certificates = new Certificates();
   const { series } = await scrape(await readyNode(t, { ...certificates.options, tls: 'allow' }));
   const { validToDate } = new X509Certificate(readFileSync(certificates.options.tlsCert));

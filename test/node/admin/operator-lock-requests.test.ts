@@ -1,4 +1,4 @@
-/** What operators are told of locks, by CLUS, and what a hostile asker gets. */
+/** Operator requests that inspect and break locks (CLUS), including malformed ones. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { type Client, connect, startNode } from '../../../src/index.ts';
@@ -33,7 +33,7 @@ async function ask<T>(request: object): Promise<T> {
 
 const from = { partition: 0, slot: 0 };
 
-test('requests that are none are refused, and nothing breaks', async (t) => {
+test('malformed lock admin requests fail with KV_BAD_REQUEST and leave the connection usable', async (t) => {
   const name = { key: 'k' };
   const bad = [
     { command: 'lock', name, page: null },
@@ -69,7 +69,7 @@ test('requests that are none are refused, and nothing breaks', async (t) => {
   t.is(parseLockRequest({ command: 'locks', from: null, limit: 1 }), null);
 });
 
-test('a place that is out of bounds is the end', async (t) => {
+test('a lock listing with a cursor beyond the last partition returns an empty final page', async (t) => {
   for (const place of [
     { partition: 4, slot: 0 },
     { partition: 2 ** 31 - 1, slot: 0 },
@@ -79,7 +79,7 @@ test('a place that is out of bounds is the end', async (t) => {
   }
 });
 
-test('a place that another epoch gave, or nobody, is refused', async (t) => {
+test('a lock listing with a cursor of an unknown epoch fails with KV_NOT_FOUND', async (t) => {
   for (const place of [
     { partition: 2 ** 31 - 1, slot: 2 ** 31 - 1 },
     { partition: 3, slot: 1 },
@@ -89,7 +89,7 @@ test('a place that another epoch gave, or nobody, is refused', async (t) => {
     t.is((await asked(JSON.stringify({ command: 'locks', from: place, limit: 10 }))).code, 'KV_NOT_FOUND');
 });
 
-test('the longest key, and one that is no text', async (t) => {
+test('locks with a maximum-length key or a binary key can be inspected', async (t) => {
   const long = 'l'.repeat(65_535);
   const bytes = new Uint8Array([0xff, 0, 0xfe]);
   await using one = await kv.lock(long);
@@ -107,7 +107,7 @@ test('the longest key, and one that is no text', async (t) => {
   t.deepEqual(keyNameOf(Buffer.from('\uFEFFk')), { key: '\uFEFFk' });
 });
 
-test('a lock for which many wait tells of a hundred, and how many there are', async (t) => {
+test('inspecting a lock with 1000 waiters returns the first 100 and the total count', async (t) => {
   await using held = await kv.lock('popular');
   const session = new RawSession(raw, PARTITIONS);
   const waiting = 1000;
@@ -131,7 +131,7 @@ test('a lock for which many wait tells of a hundred, and how many there are', as
   );
 });
 
-test('L14: a lock that several write together is as old as the grant of the first of them, who is named first', async (t) => {
+test('L14: a concurrent-write lock is sorted by its oldest grant, whose holder is listed first', async (t) => {
   await using one = await kv.lock('shared: old', { mode: 'concurrent-write' });
   await sleep(20);
   await using _between = await kv.lock('shared: young');
@@ -142,7 +142,7 @@ test('L14: a lock that several write together is as old as the grant of the firs
   t.is(locks[0]?.holders[0]?.token, `${one.token}`);
 });
 
-test.serial('a listing of more than one piece holds all, and the largest come first', async (t) => {
+test.serial('a multi-page lock listing counts every lock and puts locks with waiters first', async (t) => {
   const own = await startNode({ port: 0, logLevel: 'silent', partitions: 2, data: 'none', new: true });
   t.teardown(() => own.close());
   await own.ready();

@@ -1,4 +1,4 @@
-/** `/readyz`: what makes a node unready, and what is no fault of its. */
+/** `/readyz`: which conditions make a node unready, and which do not. */
 import test from 'ava';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { partitionWithoutPrimary, readiness } from '../../../src/node/admin/readiness.ts';
@@ -12,7 +12,7 @@ const founded = mapOf({ addresses: ['10.0.0.1:1', '10.0.0.2:1', '10.0.0.3:1'] })
 /** The member that is primary. */
 const self = founded.partitions[0]?.primary as number;
 
-/** That member, whose primaries all take writes. */
+/** Returns the context of that member. All of its primaries accept writes. */
 function memberOf(clusterMap: ClusterMap, changes: Given = {}): NodeContext {
   const writable = { writable: true } as PartitionPrimary;
   return contextOf({
@@ -30,19 +30,19 @@ test('a member that serves its partitions is ready', (t) => {
   t.is(partitionWithoutPrimary(founded), null);
 });
 
-test('a lost partition makes no node unready: it waits for an operator', (t) => {
+test('a node stays ready while one partition is lost and waits for an operator', (t) => {
   const lost = { sinceMs: 1, keepers: ['10.0.0.1:1'], waitMs: 0 };
   const clusterMap = withPartition(founded, 2, { primary: NO_MEMBER, isr: [], eligible: [], lost });
   t.deepEqual(readiness(memberOf(clusterMap)), []);
   t.regex(String(partitionWithoutPrimary(clusterMap)), /^partition 2 is lost .* on-loss=empty$/);
 });
 
-test('nor does one whose copies are away', (t) => {
+test('a node stays ready while a partition of other nodes has no primary', (t) => {
   const clusterMap = withPartition(founded, 2, { primary: NO_MEMBER, isr: [1, 2], eligible: [] });
   t.deepEqual(readiness(memberOf(clusterMap)), []);
 });
 
-test('what it is to keep and does not hold yet, what it is to serve and does not, nobody who commands: not ready', (t) => {
+test('a node is not ready while a replica lags, a takeover is pending, or no commander is reachable', (t) => {
   const behind = withPartition(founded, 2, { primary: 1, isr: [0, 1] });
   t.regex(readiness(memberOf(behind)).join(), /^1 partition assigned to this node is not in sync yet$/);
   t.regex(

@@ -1,4 +1,6 @@
-/** LOAD as a bare socket sends it: its form, its bounds, its deadline, and its end when a node or a client goes. */
+/**
+ * LOAD requests on a raw socket: format, limits, deadline, and cancellation when the node stops or the client leaves.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { type ParsedRows, parseRows } from '../../../src/bulk/ndjson-rows.ts';
 import { InlineWorkers, type WorkerPool } from '../../../src/bulk/worker-pool.ts';
@@ -29,7 +31,7 @@ async function raw(t: ExecutionContext, address: string): Promise<RawClient> {
   return client;
 }
 
-/** A node whose rows stay under way: a member of the cluster is missing. */
+/** Starts a node whose writes never complete, because the other cluster member is missing. */
 function waitingNode(t: ExecutionContext, port: number): Promise<RunningNode> {
   const [listen, missing] = [`127.0.0.1:${port}`, `127.0.0.2:${port}`] as const;
   return startedNode(t, { peers: [listen, missing], listen, partitions: 4 });
@@ -38,7 +40,7 @@ function waitingNode(t: ExecutionContext, port: number): Promise<RunningNode> {
 const rows = (count: number): string =>
   Array.from({ length: count }, (_, at) => `{"key":"k${at}","value":"v"}`).join('\n');
 
-test('bodies that are no LOAD are refused, and the connection stays', async (t) => {
+test('malformed LOAD requests are rejected, and the connection stays open', async (t) => {
   const node = await readyNode(t);
   const client = await raw(t, node.address);
   const flagged = load('');
@@ -58,7 +60,7 @@ test('bodies that are no LOAD are refused, and the connection stays', async (t) 
 });
 
 for (const workerThreads of [0, 1]) {
-  test(`the deadline: rows not begun by then are told, ${workerThreads} threads`, async (t) => {
+  test(`rows that a load has not started by its deadline are reported as failed (${workerThreads} threads)`, async (t) => {
     const listen = `127.0.0.1:${26_810 + workerThreads}`;
     await startedNode(t, { peers: [listen, '127.0.0.2:26819'], listen, partitions: 4, workerThreads });
     const client = await raw(t, listen);
@@ -72,7 +74,7 @@ for (const workerThreads of [0, 1]) {
   });
 }
 
-test('a connection has four loads under way, its fifth is refused; others have theirs', async (t) => {
+test('a fifth concurrent load on one connection is rejected; other connections are unaffected', async (t) => {
   const node = await waitingNode(t, 26820);
   const [greedy, other] = [await raw(t, node.address), await raw(t, node.address)];
   for (const id of [1, 2, 3, 4, 5]) greedy.send('LOAD', id, load(rows(5), 1000));
@@ -83,7 +85,7 @@ test('a connection has four loads under way, its fifth is refused; others have t
   for (const id of [1, 2, 3, 4]) t.is(loaded(await greedy.reply(id)).failed, 5);
 });
 
-test('a client goes while its load is under way: others load', async (t) => {
+test('a client that disconnects during its loads does not block the loads of other clients', async (t) => {
   const node = await waitingNode(t, 26821);
   const [gone, other] = [await raw(t, node.address), await raw(t, node.address)];
   for (const id of [1, 2, 3, 4]) gone.send('LOAD', id, load(rows(500)));
@@ -93,7 +95,7 @@ test('a client goes while its load is under way: others load', async (t) => {
   t.is(loaded(await other.request('LOAD', 1, load(rows(5), 300))).failed, 5);
 });
 
-test('a node that stops answers its loads', async (t) => {
+test('a stopping node replies to its pending loads', async (t) => {
   const node = await waitingNode(t, 26822);
   const client = await raw(t, node.address);
   client.send('LOAD', 1, load(rows(1000)));
@@ -105,7 +107,7 @@ test('a node that stops answers its loads', async (t) => {
   await client.closed;
 });
 
-test('loads of several connections take turns', async (t) => {
+test('a short load is not delayed behind a long load of another connection', async (t) => {
   const node = await readyNode(t, { partitions: 4, workerThreads: 0 });
   const [first, second] = [await raw(t, node.address), await raw(t, node.address)];
   await first.request('LOAD', 1, load(rows(1)));
@@ -117,14 +119,14 @@ test('loads of several connections take turns', async (t) => {
   t.deepEqual(order, ['short 10', 'long 20000']);
 });
 
-test('what a node has no memory for is refused', async (t) => {
+test('a load that exceeds the memory limit is rejected', async (t) => {
   const node = await readyNode(t, { maxMemoryBytes: 900_000, partitions: 4 });
   const client = await raw(t, node.address);
   const reply = await client.request('LOAD', 1, load(`${' '.repeat(1_000_000)}\n`));
   t.regex(describe(reply), /^FAIL 18 /);
 });
 
-/** Loads under the test's control: its clock, its turns, and rows that end when it says so. */
+/** Runs loads with a manual clock, manual event-loop turns, and row writes that the test completes. */
 class Bench {
   readonly caller: Caller = new Caller();
   readonly requests: BulkRequests;
@@ -184,7 +186,7 @@ class Bench {
     this.requests.closed(this.#connection);
   }
 
-  /** Turns until there is nothing to do but to wait. */
+  /** Runs event-loop turns until no work is scheduled. */
   turns(): void {
     while (this.#turns.length > 0) for (const run of this.#turns.splice(0)) run();
   }
@@ -194,17 +196,17 @@ class Bench {
     this.turns();
   }
 
-  /** The answer, when there is one. */
+  /** Returns the reply, or null if none has been sent. */
   result(): LoadResult | null {
     const [frame] = this.caller.takeFrames();
     return frame === undefined ? null : decodeLoaded(new Uint8Array(frame.body));
   }
 }
 
-/** Promises that are resolved have been heard of. */
+/** Waits until the callbacks of all resolved promises have run. */
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test('a client goes while a thread parses its rows: none of them is written', async (t) => {
+test('no row is written if the client disconnects while a worker thread parses its load', async (t) => {
   const bench = new Bench({ threads: true });
   await bench.load(rows(100));
   bench.gone();
@@ -215,13 +217,13 @@ test('a client goes while a thread parses its rows: none of them is written', as
   t.is(bench.requests.bytes, 0);
 });
 
-/** Text that is parsed in several pieces. */
+/** Input that is long enough to be parsed in several chunks. */
 const longRows: string = Array.from({ length: 90 }, (_, at) => `{"key":"k${at}","value":"${'v'.repeat(1500)}"}`).join(
   '\n',
 );
 
 for (const code of ['KV_DEADLINE', 'KV_STOPPING'] as const) {
-  test(`${code}: no row of a later piece of the text is begun, and each is told`, async (t) => {
+  test(`after ${code}, a load starts no further chunk and reports each remaining row as failed`, async (t) => {
     const bench = new Bench();
     await bench.load(longRows);
     bench.turns();
@@ -240,12 +242,12 @@ for (const code of ['KV_DEADLINE', 'KV_STOPPING'] as const) {
   });
 }
 
-test('a load that waits for the rows of others is told when its time is over', async (t) => {
+test('a load that is queued behind another load fails at its deadline', async (t) => {
   const bench = new Bench();
   await bench.load(rows(100));
   bench.turns();
   await bench.load(rows(3), 1000);
-  bench.nowMs += 874; // an eighth of its time is kept back for the answer
+  bench.nowMs += 874; // An eighth of the timeout is reserved for the reply.
   bench.timers();
   t.is(bench.result(), null);
   bench.nowMs += 1;
@@ -253,7 +255,7 @@ test('a load that waits for the rows of others is told when its time is over', a
   t.like(bench.result(), { rows: 0, failed: 3 });
 });
 
-test('rows under way when the client of the node is closed are told as KV_STOPPING', async (t) => {
+test('rows in flight fail with KV_STOPPING when the node closes its internal client', async (t) => {
   const bench = new Bench();
   await bench.load(rows(1));
   bench.turns();
@@ -262,7 +264,7 @@ test('rows under way when the client of the node is closed are told as KV_STOPPI
   t.is(bench.result()?.failures[0]?.code, 'KV_STOPPING');
 });
 
-test('a node that stops before the client of its loads is there answers them', async (t) => {
+test('a node that stops before its bulk writer has opened fails loads with KV_STOPPING', async (t) => {
   const bench = new Bench({ opens: false });
   await bench.load(rows(1));
   void bench.requests.stop();
@@ -272,7 +274,7 @@ test('a node that stops before the client of its loads is there answers them', a
   t.deepEqual(bench.caller.read(), ['1 FAIL KV_STOPPING']);
 });
 
-test('a node that stops answers loads whose rows never end', async (t) => {
+test('a stopping node fails a load with KV_AMBIGUOUS if its rows never complete', async (t) => {
   const bench = new Bench();
   await bench.load(rows(1));
   bench.turns();

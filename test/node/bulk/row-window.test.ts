@@ -1,4 +1,4 @@
-/** The window of bulk loads: what one round does to it, and where it settles. */
+/** The flow-control window of bulk loads: how one round changes it, and where it converges. */
 import test from 'ava';
 import { nextWindow, RowWindow, TARGET_MS, WINDOW_MAX, WINDOW_MIN } from '../../../src/node/bulk/row-window.ts';
 
@@ -11,12 +11,14 @@ for (const [size, delayMs, next] of [
   [WINDOW_MAX, 0, WINDOW_MAX],
   [WINDOW_MIN, 1e9, WINDOW_MIN],
 ] as const) {
-  test(`a window of ${size} after a delay of ${delayMs} ms: ${next}`, (t) => {
+  test(`a row window of ${size} becomes ${next} after a queueing delay of ${delayMs} ms`, (t) => {
     t.is(nextWindow(size, delayMs), next);
   });
 }
 
-/** Rounds at a server that does `perMs` rows a millisecond, `wayMs` away: what is more than fits waits in line. */
+/**
+ * Returns the final window for a server that writes `perMs` rows per ms, with a latency of `wayMs`. Excess rows queue.
+ */
 function settled(perMs: number, wayMs: number): number {
   const window = new RowWindow();
   window.onRowDone(wayMs, 0); // the first row meets no queue
@@ -26,18 +28,18 @@ function settled(perMs: number, wayMs: number): number {
   return window.size;
 }
 
-test('it settles where rows wait about as long as they may', (t) => {
+test('the row window converges where the queueing delay is near its target', (t) => {
   const size = settled(20, 1);
   const delayMs = size / 20 - 1;
   t.true(delayMs > 0 && delayMs <= TARGET_MS * 1.5, `${size} rows, ${delayMs} ms`);
 });
 
-test('a server that is fast, or far away, gets all there may be', (t) => {
+test('the row window grows to its maximum for a fast or distant server', (t) => {
   t.is(settled(1000, 1), WINDOW_MAX);
   t.is(settled(10, 50), WINDOW_MAX);
 });
 
-test('a server that is slow gets the least', (t) => {
+test('the row window shrinks to its minimum for a slow server', (t) => {
   const size = settled(1, 0.5);
   t.true(size <= WINDOW_MIN + 2, `${size} rows`);
 });

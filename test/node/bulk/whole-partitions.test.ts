@@ -1,4 +1,4 @@
-/** XPRT and HASH at a node whose clock the test moves: what is exported, and how exports end. */
+/** XPRT and HASH on a node with a manual clock: what is exported, and how exports end. */
 import { createHash } from 'node:crypto';
 import test from 'ava';
 import { WireRowReader } from '../../../src/base/wire-rows.ts';
@@ -72,7 +72,7 @@ function subject(memoryBytesMax = 0): { node: ScriptedNode; caller: Caller } {
   return { node, caller: new Caller(node) };
 }
 
-test('pages show the state of the first one, with the time that was left then', (t) => {
+test('all pages of an export show the values and TTLs from the time of its first page', (t) => {
   const { node, caller } = subject();
   caller.put('a', '1', 10_000);
   caller.put('b', '2', 1000);
@@ -110,15 +110,15 @@ test('the first request can select pages of packed rows, which include the revis
   t.true(second.last);
 });
 
-test('a key that is due and whose expiry has not come yet is not exported', (t) => {
+test('an export omits a key that has expired but has not been removed yet', (t) => {
   const { node, caller } = subject();
   caller.put('short', 'x', 20);
   caller.put('long', 'x', 5000);
-  node.advance(30); // less than a heartbeat: nothing has expired it
+  node.advance(30); // This is shorter than a heartbeat, so the key has not been removed.
   t.is(caller.export().text, '{"key":"long","value":"x","ttlMs":4970}\n');
 });
 
-test('an export ends with its connection, when it is closed, and when nobody reads it', (t) => {
+test('an export is released when it is closed, its connection ends, or it is idle too long', (t) => {
   const { node, caller } = subject();
   for (let index = 0; index < 5; index += 1) caller.put(`key-${index}`, 'x');
   const closed = caller.export(0, 1);
@@ -140,7 +140,7 @@ test('an export ends with its connection, when it is closed, and when nobody rea
   t.is(caller.export(idle.snapshot, 1).error, 'KV_NOT_FOUND');
 });
 
-test('an export is kept while its reader says so', (t) => {
+test('keep-alive requests prevent an idle export from expiring', (t) => {
   const { node, caller } = subject();
   for (const key of ['a', 'b', 'c']) caller.put(key, 'x');
   const first = caller.export(0, 1);
@@ -155,7 +155,7 @@ test('an export is kept while its reader says so', (t) => {
   t.is(caller.export(first.snapshot, 0, 3).error, 'KV_BAD_REQUEST');
 });
 
-test('without memory to keep its state an export is given up, and the write goes on', (t) => {
+test('an export is aborted when its snapshot runs out of memory, and writes continue', (t) => {
   const { caller } = subject(2_000_000);
   const value = 'x'.repeat(10_000);
   for (let index = 0; index < 100; index += 1) caller.put(`key-${index}`, value);
@@ -169,7 +169,7 @@ function hash(revision: bigint, timeLeftMs: number = PLENTY_MS): Buffer {
   return Buffer.concat([u32(timeLeftMs), u8(1), u16(0), u64(revision), u16(0)]);
 }
 
-test('a replica answers at the operation named, waits for one to come, and says when it has passed', (t) => {
+test('HASH replies at the requested revision, waits for a future one, and reports a past one', (t) => {
   const { node, caller } = subject();
   caller.put('a', '1');
   const now = Buffer.from((caller.ask('HASH', hash(0n))[0] as DecodedFrame).body);
@@ -194,7 +194,7 @@ test('a replica answers at the operation named, waits for one to come, and says 
   t.is((decodeChunks([other.connection.received()])[0] as DecodedFrame).body[0], 3);
 });
 
-test('bodies without their layout are refused, and the connection stays', (t) => {
+test('malformed XPRT and HASH requests are rejected, and the connection stays open', (t) => {
   const { caller } = subject();
   const refused = (opcode: string, ...parts: Buffer[]): string | null =>
     answerOf(caller.ask(opcode, Buffer.concat(parts))).error;
@@ -213,7 +213,7 @@ test('bodies without their layout are refused, and the connection stays', (t) =>
   t.is(caller.export().error, null);
 });
 
-test('a partition that is not served is neither exported nor compared, and its node says so at once', (t) => {
+test('XPRT and HASH fail immediately with KV_NO_QUORUM while the partition is not served', (t) => {
   const { node, caller } = subject();
   caller.put('a', '1');
   const none = bytes16(Buffer.alloc(0));

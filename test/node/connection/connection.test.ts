@@ -17,7 +17,7 @@ import { decodeChunks } from '../../helpers/decode.ts';
 import { FakeChannel } from '../../helpers/fake-channel.ts';
 import { ManualTurn } from '../../helpers/manual-turn.ts';
 
-/** Writes down what it is told; `onFrame` does more. */
+/** Records the handler calls. A test can add behaviour through `onFrame`. */
 class Recorder implements FrameHandler {
   readonly events: string[] = [];
   onFrame: (connection: Connection) => void = () => undefined;
@@ -72,7 +72,7 @@ test('every frame of a chunk goes to the handler, in order', (t) => {
   t.deepEqual(recorder.events, ['PING 1', 'PING 2', 'PING 3']);
 });
 
-test('a handler that hands the connection to another one is not told of the next frame', (t) => {
+test('after a connection changes its handler, the next frame goes to the new handler', (t) => {
   const { connection, recorder } = bench();
   const next = new Recorder();
   recorder.onFrame = () => {
@@ -82,24 +82,24 @@ test('a handler that hands the connection to another one is not told of the next
   t.deepEqual([recorder.events, next.events], [['PING 1'], ['PING 2']]);
 });
 
-test('before the login frames are short', (t) => {
+test('before login, a frame above the login size limit is rejected', (t) => {
   const { connection, recorder } = bench();
   connection.received(frame('HELO', 0, Buffer.alloc(0), LOGIN_FRAME_LENGTH_MAX + 1));
   t.deepEqual(recorder.events, [`length ${LOGIN_FRAME_LENGTH_MAX + 1}`]);
 });
 
-test('a length that cannot be is answered, then the connection ends', async (t) => {
+test('an invalid frame length gets a reply, and then the connection ends', async (t) => {
   const { connection, channel, manual, recorder } = bench();
   connection.received(Buffer.concat([pings(1), frame('PING', 2, Buffer.alloc(0), 7), pings(3)]));
   t.deepEqual(recorder.events, ['PING 1', 'length 7']);
   t.false(channel.ended);
   manual.end();
   await turnOfLoop();
-  t.is(decodeChunks([channel.sent]).length, 1, 'what the handler said of it was sent');
+  t.is(decodeChunks([channel.sent]).length, 1, 'the reply of the handler was sent');
   t.true(channel.ended);
 });
 
-test('after the end nothing that comes is handled', async (t) => {
+test('frames that arrive after endSoon() are ignored', async (t) => {
   const { connection, channel, recorder } = bench();
   recorder.onFrame = () => connection.endSoon();
   connection.received(pings(1, 2));
@@ -109,7 +109,7 @@ test('after the end nothing that comes is handled', async (t) => {
   t.true(channel.ended);
 });
 
-test('what is queued leaves before the end', async (t) => {
+test('endSoon() sends the queued output before it ends the channel', async (t) => {
   const { connection, channel, manual } = bench();
   channel.holds = true;
   pong(connection, 10);
@@ -123,7 +123,7 @@ test('what is queued leaves before the end', async (t) => {
   t.true(channel.ended);
 });
 
-test('a connection that is destroyed handles nothing more', (t) => {
+test('a destroyed connection handles no further frames', (t) => {
   const { connection, channel, recorder } = bench();
   recorder.onFrame = () => connection.destroy();
   connection.received(pings(1, 2));
@@ -131,7 +131,7 @@ test('a connection that is destroyed handles nothing more', (t) => {
   t.true(channel.destroyed);
 });
 
-test('the handler is told once that the channel is gone', (t) => {
+test('the handler is notified only once that the channel has closed', (t) => {
   const { connection, recorder } = bench();
   connection.ended(new Error('reset'));
   connection.ended(null);
@@ -140,7 +140,7 @@ test('the handler is told once that the channel is gone', (t) => {
   t.true(connection.queue.closed);
 });
 
-test('a connection whose replies pile up is not read until they have left', (t) => {
+test('a connection stops reading while too many of its replies are unsent', (t) => {
   const { connection, channel, manual, recorder } = bench();
   recorder.onFrame = () => pong(connection, QUEUE_PAUSE_BYTES / 4);
   channel.holds = true;
@@ -154,7 +154,7 @@ test('a connection whose replies pile up is not read until they have left', (t) 
   t.false(channel.paused);
 });
 
-test('what came in the same chunk is handled when there is room again', (t) => {
+test('frames that were buffered during a pause are handled when the output drains', (t) => {
   const { connection, channel, manual, recorder } = bench();
   recorder.onFrame = () => pong(connection, QUEUE_PAUSE_BYTES);
   channel.holds = true;
@@ -173,7 +173,7 @@ test('what came in the same chunk is handled when there is room again', (t) => {
   t.false(channel.paused);
 });
 
-test('a channel that takes everything at once, and so never drains, does not leave it paused', (t) => {
+test('a paused connection resumes even if its channel never emits a drain event', (t) => {
   const { connection, channel, manual, recorder } = bench();
   recorder.onFrame = () => pong(connection, QUEUE_PAUSE_BYTES);
   connection.received(pings(1, 2, 3));
@@ -183,7 +183,7 @@ test('a channel that takes everything at once, and so never drains, does not lea
   t.false(channel.paused);
 });
 
-test('it stays paused while too much is left', (t) => {
+test('a connection stays paused until its unsent output falls below the limit', (t) => {
   const { connection, channel, manual, recorder } = bench();
   recorder.onFrame = () => pong(connection, QUEUE_PAUSE_BYTES / 2);
   channel.holds = true;
@@ -201,7 +201,7 @@ test('it stays paused while too much is left', (t) => {
   t.is(recorder.events.length, 4);
 });
 
-test('links between nodes are always read', (t) => {
+test('links between nodes are never paused by unsent output', (t) => {
   const { connection, channel, recorder } = bench();
   connection.peer = 0;
   recorder.onFrame = () => pong(connection, QUEUE_PAUSE_BYTES);
@@ -210,7 +210,7 @@ test('links between nodes are always read', (t) => {
   t.false(channel.paused);
 });
 
-test('who takes nothing for too long is overdue; whatever it takes counts', (t) => {
+test('a client that reads no replies for too long is overdue; each read resets the timer', (t) => {
   const { connection, channel, manual, clock } = bench();
   channel.holds = true;
   for (let times = 0; times < 3; times += 1) {
@@ -228,18 +228,18 @@ test('who takes nothing for too long is overdue; whatever it takes counts', (t) 
   t.is(connection.overdue, 'the client is not reading its replies');
 });
 
-test('something that waits whenever it is looked at, and leaves every time, is no sign of being stuck', (t) => {
+test('a link that has fresh output at every check, and always sends it, is not overdue', (t) => {
   const { connection, manual, clock } = bench();
   connection.peer = 0;
   for (let times = 0; times < 5; times += 1) {
-    pong(connection, 10); // a heartbeat, say
+    pong(connection, 10); // For example, a heartbeat.
     t.is(connection.overdue, null);
     manual.end();
     clock.nowMs += STUCK_MS;
   }
 });
 
-test('with far too much unsent it is overdue at once', (t) => {
+test('a connection is overdue immediately when its unsent output exceeds the hard limit', (t) => {
   const { connection, recorder } = bench();
   connection.peer = 0;
   recorder.onFrame = () => pong(connection, 1024 * 1024);
@@ -248,7 +248,7 @@ test('with far too much unsent it is overdue at once', (t) => {
   t.is(connection.overdue, 'the client is not reading its replies');
 });
 
-test('a frame that was begun must be whole in time; each frame has its own time', (t) => {
+test('a partly received frame must complete within a timeout that starts anew for each frame', (t) => {
   const { connection, clock } = bench();
   connection.decoder.lengthMax = 1000;
   const bytes = Buffer.concat([frame('PING', 1, Buffer.alloc(100)), frame('PING', 2, Buffer.alloc(100))]);
@@ -265,7 +265,7 @@ test('a frame that was begun must be whole in time; each frame has its own time'
   t.is(connection.overdue, null);
 });
 
-test('whoever was sent off must close', async (t) => {
+test('a client that does not close in time after the node has ended the connection is overdue', async (t) => {
   const { connection, clock } = bench();
   connection.endSoon();
   await turnOfLoop();
@@ -275,14 +275,14 @@ test('whoever was sent off must close', async (t) => {
   t.is(connection.overdue, 'the client did not close the connection in time');
 });
 
-/** A share whose turns end when the test says so. */
+/** Returns a FairShare whose turns the test ends manually. */
 function manualShare(): { share: FairShare; endTurn: () => void } {
   const turns: (() => void)[] = [];
   const share = new FairShare((run) => turns.push(run));
   return { share, endTurn: () => turns.shift()?.() };
 }
 
-test('more than one turn may hold of one connection waits, unread, and goes on in later turns in order', (t) => {
+test('frames beyond the budget of one event-loop turn are handled in later turns, in order', (t) => {
   const { share, endTurn } = manualShare();
   const { connection, channel, recorder } = bench(share);
   const count = 3 * TURN_UNITS;
@@ -304,7 +304,7 @@ test('more than one turn may hold of one connection waits, unread, and goes on i
   t.is(share.waiting, 0);
 });
 
-test('what comes although it is not read is kept behind the rest', (t) => {
+test('data that arrives on a paused connection is queued behind its backlog', (t) => {
   const { share, endTurn } = manualShare();
   const { connection, recorder } = bench(share);
   connection.received(pings(...Array.from({ length: TURN_UNITS + 1 }, () => 1)));
@@ -315,7 +315,7 @@ test('what comes although it is not read is kept behind the rest', (t) => {
   t.deepEqual(recorder.events.slice(TURN_UNITS), ['PING 1', 'PING 2', 'PING 3']);
 });
 
-test('somebody who sends little is handled at once while others wait', (t) => {
+test('a connection with few frames is handled immediately while a busy one waits', (t) => {
   const { share } = manualShare();
   const heavy = bench(share);
   heavy.connection.received(pings(...Array.from({ length: 4 * TURN_UNITS }, () => 1)));
@@ -324,10 +324,10 @@ test('somebody who sends little is handled at once while others wait', (t) => {
   t.is(light.recorder.events.length, 3);
   t.false(light.channel.paused);
   light.connection.received(pings(...Array.from({ length: 2 * IMMEDIATE_UNITS }, () => 4)));
-  t.is(light.recorder.events.length, 3 + IMMEDIATE_UNITS, 'and no more than little');
+  t.is(light.recorder.events.length, 3 + IMMEDIATE_UNITS, 'only a small allowance is handled immediately');
 });
 
-test('bytes that come in and go out count as well as frames', (t) => {
+test('reply bytes count toward the budget of a turn, as frames do', (t) => {
   const { share } = manualShare();
   const { connection, recorder } = bench(share);
   recorder.onFrame = () => pong(connection, 256 * (TURN_UNITS / 4));
@@ -335,7 +335,7 @@ test('bytes that come in and go out count as well as frames', (t) => {
   t.is(recorder.events.length, 4);
 });
 
-test('a connection that waits and fills up meanwhile is handled only when it has room', (t) => {
+test('a waiting connection whose output fills up is handled only after the output drains', (t) => {
   const { share, endTurn } = manualShare();
   const { connection, channel, manual, recorder } = bench(share);
   channel.holds = true;
@@ -350,7 +350,7 @@ test('a connection that waits and fills up meanwhile is handled only when it has
   t.false(channel.paused);
 });
 
-test('a connection that closes while it waits is forgotten', (t) => {
+test('a connection that closes while it waits for its turn leaves the queue', (t) => {
   const { share, endTurn } = manualShare();
   const { connection, recorder } = bench(share);
   connection.received(pings(...Array.from({ length: TURN_UNITS + 2 }, () => 1)));
@@ -360,7 +360,7 @@ test('a connection that closes while it waits is forgotten', (t) => {
   t.is(recorder.events.length, TURN_UNITS + 1, 'its end');
 });
 
-test('a channel that delivers what it held as soon as it is read on keeps one place in the rotation', (t) => {
+test('a connection is queued only once, even if its channel delivers data synchronously on resume', (t) => {
   const { share, endTurn } = manualShare();
   const { connection, channel, recorder } = bench(share);
   const held = Array.from({ length: 20 }, () => pings(...Array.from({ length: 2 * TURN_UNITS }, () => 1)));

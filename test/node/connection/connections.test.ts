@@ -19,7 +19,7 @@ interface Bench {
   readonly manual: ManualTurn;
   readonly dropped: string[];
   readonly clock: { nowMs: number };
-  /** Lets a second pass, and looks at all connections. */
+  /** Advances the clock by a second and checks all connections. */
   sweep(): void;
   client(): { connection: Connection; channel: FakeChannel };
 }
@@ -50,14 +50,14 @@ function bench(memory: { readonly bufferBytesMax?: number } = {}): Bench {
   return { connections, manual, dropped, clock, client, sweep };
 }
 
-/** Replies that the other side does not take. */
+/** Queues a reply that the client does not read. */
 function owe(connection: Connection, bytes: number): void {
   connection.frames.begin(PONG, 1);
   connection.frames.bytes(new Uint8Array(bytes), 0, bytes);
   connection.frames.end();
 }
 
-test('one stranger too many pushes out the one that came first; clients stay', (t) => {
+test('above the limit of unauthenticated connections, the oldest is closed and clients are unaffected', (t) => {
   const { connections, client } = bench();
   const known = client();
   const channels = Array.from({ length: UNAUTHENTICATED_MAX + 1 }, () => {
@@ -81,7 +81,7 @@ test('clients are counted until they close', (t) => {
   t.deepEqual([connections.clients, connections.size], [1, 1]);
 });
 
-test('while all together have much unsent, each is read only with little; then again as before', (t) => {
+test('while total unsent output is high, every connection pauses at a lower threshold', (t) => {
   const { client, sweep, manual } = bench();
   const one = client();
   const other = client();
@@ -92,14 +92,14 @@ test('while all together have much unsent, each is read only with little; then a
   t.is(other.connection.pauseBytes, PAUSE_BYTES_CROWDED);
   owe(other.connection, PAUSE_BYTES_CROWDED);
   t.true(other.connection.full);
-  t.is(client().connection.pauseBytes, PAUSE_BYTES_CROWDED, 'who comes later, too');
+  t.is(client().connection.pauseBytes, PAUSE_BYTES_CROWDED, 'a new connection also gets the lower threshold');
   one.channel.handler = one.connection;
   one.channel.drain();
   sweep();
   t.is(other.connection.pauseBytes, QUEUE_PAUSE_BYTES);
 });
 
-test('with far too much unsent, those that have most are dropped', (t) => {
+test('when total unsent output exceeds its limit, the connection with the largest backlog is dropped', (t) => {
   const { client, sweep, dropped } = bench();
   const clients = [0.2, 0.3, 0.2, 0.1, 0.3].map((part) => {
     const made = client();
@@ -127,7 +127,7 @@ test('H9: near the size of the process, unsent replies are limited to their rese
   t.is(small.connection.pauseBytes, PAUSE_BYTES_CROWDED);
 });
 
-test('a listing shows those that hold most memory first, and who they are', (t) => {
+test('the connection list shows role and name, sorted by memory use', (t) => {
   const { connections, client, clock } = bench();
   const small = client();
   const large = client();

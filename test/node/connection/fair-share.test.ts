@@ -8,7 +8,7 @@ import {
   unitsOf,
 } from '../../../src/node/connection/fair-share.ts';
 
-/** Has work for ever, or so many units of it; writes down what it may spend. */
+/** Has a given number of work units, and records each allowance that it receives. */
 class Eater implements Sharer {
   readonly served: number[] = [];
   left: number;
@@ -30,11 +30,11 @@ function bench(): { share: FairShare; turns: (() => void)[]; endTurn: () => void
   return { share, turns, endTurn: () => turns.shift()?.() };
 }
 
-test('a frame is a unit, and so are every 256 bytes', (t) => {
+test('a frame costs one work unit, plus one for every 256 bytes', (t) => {
   t.deepEqual([0, 255, 256, 65_536].map(unitsOf), [1, 1, 2, 257]);
 });
 
-test('nobody waits: the whole turn is there for one', (t) => {
+test('when no connection waits, one connection may use the entire budget of a turn', (t) => {
   const { share, turns } = bench();
   t.is(share.allowance, TURN_UNITS);
   share.charge(10);
@@ -45,14 +45,14 @@ test('nobody waits: the whole turn is there for one', (t) => {
   t.is(turns.length, 1);
 });
 
-test('the end of a turn gives everything back', (t) => {
+test('the budget is restored at the end of each turn', (t) => {
   const { share, endTurn } = bench();
   share.charge(TURN_UNITS);
   endTurn();
   t.is(share.allowance, TURN_UNITS);
 });
 
-test('who waits is served every turn until nothing is left', (t) => {
+test('a waiting connection is served in every turn until its work is done', (t) => {
   const { share, turns, endTurn } = bench();
   const eater = new Eater(2.5 * TURN_UNITS);
   share.wait(eater);
@@ -62,7 +62,7 @@ test('who waits is served every turn until nothing is left', (t) => {
   t.is(turns.length, 0, 'then nothing is scheduled any more');
 });
 
-test('many who wait share a turn', (t) => {
+test('waiting connections split the budget of a turn equally', (t) => {
   const { share, endTurn } = bench();
   const eaters = Array.from({ length: 4 }, () => new Eater(Number.POSITIVE_INFINITY));
   for (const eater of eaters) share.wait(eater);
@@ -73,7 +73,7 @@ test('many who wait share a turn', (t) => {
   );
 });
 
-test('with very many a turn stays bounded, and the rotation reaches everybody', (t) => {
+test('with 3000 waiting connections, a turn stays within its budget and none starves', (t) => {
   const { share, endTurn } = bench();
   const eaters = Array.from({ length: 3000 }, () => new Eater(Number.POSITIVE_INFINITY));
   for (const eater of eaters) share.wait(eater);
@@ -86,7 +86,7 @@ test('with very many a turn stays bounded, and the rotation reaches everybody', 
   t.true(eaters.every((eater) => eater.served.length <= 2));
 });
 
-test('while the node is congested nobody who waits is served, then all go on', (t) => {
+test('waiting connections are throttled while the node is congested, and resume afterwards', (t) => {
   const turns: (() => void)[] = [];
   let congested = false;
   const share = new FairShare(

@@ -1,7 +1,7 @@
 /**
- * A client that claims another's session (L6, R22): attachments are small numbers, and a bit that flips, or a client that
- * mistakes the partition, must not write, lock or release in somebody else's name. Three nodes, so that some requests are handed
- * on.
+ * A client must not write, lock or release in the session of another client (L6, R22). Attachment IDs are small
+ * numbers, so a flipped bit or a wrong partition could name one. The cluster has three nodes, so that some requests are
+ * forwarded.
  */
 import test from 'ava';
 import * as bodies from '../../helpers/bodies.ts';
@@ -22,7 +22,7 @@ test.after.always(async () => {
   await cluster.close();
 });
 
-/** A key of each partition: some are served here, the others by nodes that the requests are handed on to. */
+/** One key for each partition. Requests for some of them are forwarded to other nodes. */
 const keys = Array.from({ length: PARTITIONS }, (_, partition) => {
   for (let number = 0; ; number += 1)
     if (partitionOf(`key ${number}`, PARTITIONS) === partition) return `key ${number}`;
@@ -37,7 +37,7 @@ for (const [who, parts] of [
   ['another client', { owner: OTHER }],
   ['a client that has named no session', {}],
 ] as const) {
-  test.serial(`L6: ${who} does nothing in the name of a session, wherever its partition is served`, async (t) => {
+  test.serial(`L6: ${who} cannot write or lock in a foreign session, on any partition`, async (t) => {
     const thief = await RawClient.login(near, parts);
     for (const key of keys) {
       const session = new RawSession(victim, PARTITIONS);
@@ -63,14 +63,14 @@ for (const [who, parts] of [
       t.is(codeIn(await new RawSession(victim, PARTITIONS).write('LCKK', { key })), 'KV_LOCK_BUSY', 'it is held still');
       const mine = await session.write('PUTK', { key, payload: '1' });
       t.is(mine.opcode, 'DONE');
-      t.is(await stored(key), '1', 'nobody has used its sequence up');
+      t.is(await stored(key), '1', 'the rejected writes did not consume the sequence number');
       t.is((await session.write('ULKK', { key, revision: token })).opcode, 'DONE');
     }
     thief.destroy();
   });
 }
 
-test.serial('L3: a session of another owner is not attached, renewed or ended', async (t) => {
+test.serial('L3: a client cannot attach, renew or close the session of another owner', async (t) => {
   const session = new RawSession(victim, PARTITIONS);
   const [key = ''] = keys;
   await session.attachment(key);
@@ -84,14 +84,17 @@ test.serial('L3: a session of another owner is not attached, renewed or ended', 
   thief.destroy();
 });
 
-test.serial('who has named no owner speaks of that of the first session, over KEEP as over ATCH', async (t) => {
-  const session = new RawSession(victim, PARTITIONS);
-  const [key = ''] = keys;
-  const attachment = await session.attachment(key);
-  const again = await RawClient.login(near);
-  const body = bodies.write({ attachment, key, sequence: 1, payload: '3' });
-  t.is(codeIn(await again.request('PUTK', nextMessageId(), body)), 'KV_NO_SESSION');
-  await again.request('KEEP', nextMessageId(), bodies.keep(session.id, [partitionOf(key, PARTITIONS)]));
-  t.is((await again.request('PUTK', nextMessageId(), body)).opcode, 'DONE');
-  again.destroy();
-});
+test.serial(
+  'a connection that logged in without an owner adopts the owner of the first session it renews',
+  async (t) => {
+    const session = new RawSession(victim, PARTITIONS);
+    const [key = ''] = keys;
+    const attachment = await session.attachment(key);
+    const again = await RawClient.login(near);
+    const body = bodies.write({ attachment, key, sequence: 1, payload: '3' });
+    t.is(codeIn(await again.request('PUTK', nextMessageId(), body)), 'KV_NO_SESSION');
+    await again.request('KEEP', nextMessageId(), bodies.keep(session.id, [partitionOf(key, PARTITIONS)]));
+    t.is((await again.request('PUTK', nextMessageId(), body)).opcode, 'DONE');
+    again.destroy();
+  },
+);

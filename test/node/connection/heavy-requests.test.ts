@@ -1,4 +1,6 @@
-/** Requests that are much work are counted as that, so that many of them on one connection hold up nobody else. */
+/**
+ * Expensive requests are charged by their cost, so that many of them on one connection do not delay other connections.
+ */
 import test from 'ava';
 import { connect } from '../../../src/index.ts';
 import * as codec from '../../../src/protocol/client-codec.ts';
@@ -11,7 +13,7 @@ import { codeIn } from '../../helpers/raw-session.ts';
 
 const MIB = 1024 * 1024;
 
-test('while one connection asks for many digests of a large value, another is answered in between', async (t) => {
+test('a PING is served while another connection requests many digests of a large value', async (t) => {
   const node = await readyNode(t);
   await using client = await connect([node.address], { codec: 'buffer' });
   await client.put('large', Buffer.alloc(16 * MIB, 7));

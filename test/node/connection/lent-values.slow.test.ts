@@ -7,7 +7,7 @@ import { until } from '../../../tools/until.ts';
 import { frame, getk } from '../../helpers/bodies.ts';
 import { readyNode } from '../../helpers/node.ts';
 
-test('replaced values that readers keep are bounded; each counts once, stored ones not at all', (t) => {
+test('replaced values that slow readers retain are limited; shared ones count once, stored ones never', (t) => {
   const time = new ManualTime();
   const lent = new LentValues(time, { bufferBytesMax: 10, budget: null });
   const [old, shared] = [new Uint8Array(8), new Uint8Array(8)];
@@ -26,7 +26,7 @@ test('replaced values that readers keep are bounded; each counts once, stored on
   t.deepEqual([...cut], [0]);
 });
 
-test('a reader that has just begun is not cut off', (t) => {
+test('a reader of a replaced value is disconnected only after a grace period', (t) => {
   const time = new ManualTime();
   let cuts = 0;
   const loan = { value: new Uint8Array(11), isStored: () => false, cutOff: () => cuts++ };
@@ -37,7 +37,7 @@ test('a reader that has just begun is not cut off', (t) => {
   t.is(cuts, 1);
 });
 
-test('of five clients that stand still in a replaced value of 60 MiB each, the first is cut off', async (t) => {
+test('when five clients stall while reading deleted 60 MiB values, the first is disconnected', async (t) => {
   const node = await readyNode(t);
   await using kv = await node.client<Buffer>({ codec: 'buffer', timeoutMs: 60_000 });
   const value = Buffer.alloc(60 * 2 ** 20);

@@ -1,4 +1,4 @@
-/** What sessions may cost a node: how many one connection brings, and the memory of all. */
+/** Limits on sessions: their number per connection, and their total memory. */
 import test from 'ava';
 import { SESSIONS_PER_CONNECTION_MAX } from '../../../src/node/requests/session-requests.ts';
 import { attach, frame, getk, keep } from '../../helpers/bodies.ts';
@@ -6,7 +6,7 @@ import { readyNode } from '../../helpers/node.ts';
 import { RawClient } from '../../helpers/raw-client.ts';
 import { codeIn, nextSession } from '../../helpers/raw-session.ts';
 
-test('one connection brings so many sessions and no more; those it ends make room', async (t) => {
+test('sessions per connection are limited, and closing a session frees its slot', async (t) => {
   const node = await readyNode(t);
   const client = await RawClient.login(node.address);
   const sessions = Array.from({ length: SESSIONS_PER_CONNECTION_MAX }, nextSession);
@@ -26,12 +26,12 @@ test('one connection brings so many sessions and no more; those it ends make roo
   client.destroy();
 });
 
-test('when the memory is used up sessions attach within a tenth of it, so that new clients can delete', async (t) => {
+test('new sessions are rejected with KV_OUT_OF_MEMORY when their reserve is used up; reads continue', async (t) => {
   const node = await readyNode(t, { maxMemoryBytes: 64 * 1024, partitions: 256 });
   const client = await RawClient.login(node.address);
   let attached = 0;
   let refusal = '';
-  // The node measures what it has ten times a second.
+  // The node measures its memory ten times a second.
   for (const until = performance.now() + 10_000; refusal === '' && performance.now() < until; attached += 1) {
     const reply = await client.request('ATCH', attached, attach({ partition: attached % 256, session: nextSession() }));
     if (reply.opcode === 'FAIL') refusal = codeIn(reply);

@@ -9,7 +9,7 @@ function newUploads(limit = 4, reserve: (bytes: number) => boolean = () => true)
   return new Uploads(limit, reserve);
 }
 
-/** Hands over one piece, in the middle of other bytes. */
+/** Passes one chunk to `uploads`, surrounded by unrelated bytes. */
 function piece(uploads: Uploads, number: number, total: number, offset: number, bytes: Uint8Array): boolean {
   const framed = Buffer.concat([Buffer.from('...'), upload(number, total, offset, bytes), Buffer.from('.')]);
   return uploads.receive(framed, 3, framed.length - 1);
@@ -19,7 +19,7 @@ function refuses(t: ExecutionContext, code: KeyvalError['code'], run: () => unkn
   t.is(t.throws<KeyvalError>(run)?.code, code);
 }
 
-test('pieces in order make a value, which is taken once', (t) => {
+test('chunks that arrive in order form a value that can be taken once', (t) => {
   const uploads = newUploads();
   t.false(piece(uploads, 9, 8, 0, Buffer.from('one')));
   t.is(uploads.take(9), null);
@@ -29,7 +29,7 @@ test('pieces in order make a value, which is taken once', (t) => {
   t.is(uploads.take(9), null);
 });
 
-test('what is announced counts, until it is taken or dropped', (t) => {
+test('the announced size of an upload counts as memory until it is taken or dropped', (t) => {
   const uploads = newUploads();
   piece(uploads, 1, 100, 0, Buffer.alloc(10));
   piece(uploads, 2, 50, 0, Buffer.alloc(50));
@@ -45,7 +45,7 @@ test('what is announced counts, until it is taken or dropped', (t) => {
   t.is(uploads.take(1), null);
 });
 
-test('a value that begins again takes the place of its former pieces', (t) => {
+test('restarting an upload discards its previous chunks', (t) => {
   const uploads = newUploads();
   piece(uploads, 1, 100, 0, Buffer.alloc(10));
   t.true(piece(uploads, 1, 3, 0, Buffer.from('new')));
@@ -53,13 +53,13 @@ test('a value that begins again takes the place of its former pieces', (t) => {
   t.is(Buffer.from(uploads.take(1) as Uint8Array).toString(), 'new');
 });
 
-test('an empty value is whole at once', (t) => {
+test('an empty upload is complete immediately', (t) => {
   const uploads = newUploads();
   t.true(piece(uploads, 1, 0, 0, Buffer.alloc(0)));
   t.is(uploads.take(1)?.length, 0);
 });
 
-test('pieces that do not follow each other are refused', (t) => {
+test('upload chunks with a wrong offset, size or number are rejected', (t) => {
   const uploads = newUploads();
   refuses(t, 'KV_BAD_REQUEST', () => piece(uploads, 1, 8, 3, Buffer.from('x')));
   piece(uploads, 1, 8, 0, Buffer.from('one'));
@@ -71,12 +71,12 @@ test('pieces that do not follow each other are refused', (t) => {
   t.true(piece(uploads, 1, 8, 3, Buffer.alloc(5)));
 });
 
-test('a body that is cut is refused', (t) => {
+test('a truncated upload frame is rejected', (t) => {
   const bytes = upload(1, 8, 0, Buffer.alloc(8));
   for (let end = 0; end < 12; end += 1) refuses(t, 'KV_BAD_REQUEST', () => newUploads().receive(bytes, 0, end));
 });
 
-test('a value that is too large is refused before anything is allocated', (t) => {
+test('an upload above the value size limit is rejected before memory is allocated', (t) => {
   const uploads = newUploads(4, () => t.fail() as never);
   for (const total of [VALUE_BYTES_MAX + 1, 2 ** 32 - 1]) {
     refuses(t, 'KV_TOO_LARGE', () => piece(uploads, 1, total, 0, Buffer.alloc(1)));
@@ -84,7 +84,7 @@ test('a value that is too large is refused before anything is allocated', (t) =>
   t.is(uploads.bytes, 0);
 });
 
-test('a value for which there is no room is refused, and asks for all of it', (t) => {
+test('an upload reserves its full size once, and is rejected if memory is short', (t) => {
   const asked: number[] = [];
   const uploads = newUploads(4, (bytes) => {
     asked.push(bytes);
@@ -96,7 +96,7 @@ test('a value for which there is no room is refused, and asks for all of it', (t
   t.deepEqual(asked, [101, 100]);
 });
 
-test('so many values at a time and no more', (t) => {
+test('the number of concurrent uploads is limited', (t) => {
   const uploads = newUploads(2);
   piece(uploads, 1, 8, 0, Buffer.alloc(1));
   piece(uploads, 2, 8, 0, Buffer.alloc(8));
@@ -106,7 +106,7 @@ test('so many values at a time and no more', (t) => {
   t.notThrows(() => piece(uploads, 3, 8, 0, Buffer.alloc(1)));
 });
 
-test('several values come together from any pieces', (t) => {
+test('interleaved uploads are reassembled correctly for any chunk sizes', (t) => {
   const value = fc.uint8Array({ maxLength: 60 });
   const run = fc.property(
     fc.array(value, { minLength: 1, maxLength: 4 }),
@@ -132,7 +132,7 @@ test('several values come together from any pieces', (t) => {
   fc.assert(run);
 });
 
-test('what does not grow is dropped, what grows is kept', (t) => {
+test('a stalled upload is dropped, and one that makes progress is retained', (t) => {
   const uploads = newUploads();
   piece(uploads, 1, 10, 0, Buffer.alloc(3));
   piece(uploads, 2, 10, 0, Buffer.alloc(3));
@@ -145,10 +145,10 @@ test('what does not grow is dropped, what grows is kept', (t) => {
   t.true(piece(uploads, 2, 10, 6, Buffer.alloc(4)), 'the other one goes on');
   uploads.dropIdle(1600, 500);
   uploads.dropIdle(2101, 500);
-  t.is(uploads.take(2), null, 'a whole one that nothing names is dropped, too');
+  t.is(uploads.take(2), null, 'a complete upload that no request uses is also dropped');
 });
 
-test('with the link that brought them goes what is not whole', (t) => {
+test('dropPartial() drops incomplete uploads and retains complete ones', (t) => {
   const uploads = newUploads();
   piece(uploads, 1, 100, 0, Buffer.alloc(10));
   piece(uploads, 2, 5, 0, Buffer.from('whole'));

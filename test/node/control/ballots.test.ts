@@ -1,4 +1,4 @@
-/** Votes that come late, in any order, or never; ballots begun by anybody at any time: one set is decided, or none. */
+/** Votes are delayed, reordered or lost, and any node may start a ballot. At most one bootstrap set may be decided. */
 import test from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
 import { decidedSet, mergeVote, nextBallot, noVote, proposal } from '../../../src/node/control/ballots.ts';
@@ -10,13 +10,13 @@ interface Told {
   readonly vote: Vote;
 }
 
-/** The clusters that somebody has seen decided. */
+/** Returns the IDs of all clusters that any node has seen decided. */
 function decidedBy(seed: number): Set<string> {
   const random = new Prng(seed);
   const quorum = 2 + random.below(3);
   const count = 2 * quorum - 1;
   const own = new Map<number, Vote>(Array.from({ length: count }, (_, place) => [place + 1, noVote]));
-  /** By node: what it has heard of each, which may have changed since. */
+  /** For each node, the last vote that it received from each other node. That vote may be stale. */
   const heard = new Map([...own.keys()].map((nodeId) => [nodeId, new Map<number, Vote>()]));
   const told: Told[] = [];
   const decided = new Set<string>();
@@ -48,7 +48,7 @@ function decidedBy(seed: number): Set<string> {
   return decided;
 }
 
-test('H17: whatever is lost or late, no two sets are decided', (t) => {
+test('H17: at most one bootstrap set is decided when votes are lost or delayed', (t) => {
   let decisions = 0;
   for (let seed = 1; seed <= 3000; seed += 1) {
     const decided = decidedBy(seed);

@@ -1,4 +1,4 @@
-/** `--expect N`: nodes that know only a number found one cluster, whatever fails meanwhile. */
+/** `--expect N`: nodes that know only the cluster size bootstrap exactly one cluster, despite failures. */
 import test from 'ava';
 import { World } from './support/world.ts';
 
@@ -11,7 +11,10 @@ interface Outcome {
   readonly wiped: number;
 }
 
-/** Fewer than twice as many as expected, in two groups that start apart, with crashes, broken links and wiped directories. */
+/**
+ * Starts fewer than 2 × `expect` nodes in two separated groups, and injects crashes, broken links and wiped
+ * directories.
+ */
 function runApart(seed: number): Outcome {
   const world = new World(seed, {
     delayMaxMs: [1, 20, 80][seed % 3] as number,
@@ -63,13 +66,13 @@ function runApart(seed: number): Outcome {
   world.run(4000);
   world.heal();
   for (const address of addresses) if (world.node(address).plane === null) world.node(address).restart();
-  // A cluster that has lost the majority of its founders waits for an operator, as any other.
+  // Like any cluster, one that has lost the majority of its initial members waits for an operator.
   if (2 * wiped >= expect) world.run(20_000);
   else world.until(`seed ${seed}: everybody agrees`, () => world.isSettled && world.up.length === count, 60_000);
   return { clusters, crashes, wiped };
 }
 
-test('H17: two groups that start apart, and lose nodes, never become two clusters', (t) => {
+test('H17: two groups of nodes that start separated and crash never bootstrap two clusters', (t) => {
   let crashes = 0;
   let wiped = 0;
   for (let seed = 1; seed <= 60; seed += 1) {
@@ -91,7 +94,7 @@ function waitsFor(world: World, address: string): string {
   return world.node(address).plane?.status.waitsFor ?? '';
 }
 
-test('fewer than expected found nothing, and say how many are missing', (t) => {
+test('fewer nodes than --expect do not bootstrap, and report how many are missing', (t) => {
   const world = worldOf(3, 2);
   world.run(5000);
   t.deepEqual(world.clusters, []);
@@ -101,7 +104,7 @@ test('fewer than expected found nothing, and say how many are missing', (t) => {
   t.is(world.clusters.length, 1);
 });
 
-test('H17: twice as many as expected refuse, and say what to do', (t) => {
+test('H17: twice as many nodes as --expect do not bootstrap, and report the fix', (t) => {
   const world = worldOf(3, 6);
   world.run(5000);
   t.deepEqual(world.clusters, []);
@@ -114,7 +117,7 @@ test('H17: twice as many as expected refuse, and say what to do', (t) => {
   t.is(world.clusters.length, 1);
 });
 
-test('H17: a founder that is lost half-way blocks nobody', (t) => {
+test('H17: the other nodes bootstrap if one node crashes at any step', (t) => {
   const events = eventsUntilFounded();
   for (let at = 1; at < events; at += 3) {
     const world = worldOf(3, 4);
@@ -137,7 +140,7 @@ function eventsUntilFounded(): number {
   return world.events;
 }
 
-test('other numbers and options are told', (t) => {
+test('nodes with a different --expect or --replicas report the mismatch', (t) => {
   const world = worldOf(2, 1);
   world.add('b:1', { founders: [], expect: 3 });
   world.run(1000);
@@ -150,7 +153,7 @@ test('other numbers and options are told', (t) => {
   );
 });
 
-test('a cluster in sight is joined, however many are expected', (t) => {
+test('nodes with --expect join an existing cluster instead of bootstrapping another', (t) => {
   const world = World.of(['a:1', 'b:1']);
   world.until('there is a cluster', () => world.isSettled);
   for (const address of ['c:1', 'd:1', 'e:1']) world.add(address, { founders: [], expect: 2 });

@@ -1,4 +1,4 @@
-/** Bootstrap, exactly once: whatever dies between any two steps. */
+/** A cluster is bootstrapped exactly once, even if nodes crash between any two steps. */
 import test from 'ava';
 import { FNDA, FNDC, FNDQ } from '../../../src/protocol/opcode.ts';
 import type { SimNode } from './support/sim-node.ts';
@@ -14,13 +14,13 @@ function waitsFor(node: SimNode): string {
   return node.plane?.status.waitsFor ?? '';
 }
 
-test('a cluster of one founds alone, at once', (t) => {
+test('a single node bootstraps a cluster immediately', (t) => {
   const world = World.of(['a:1']);
   settled(world, 1500);
   t.is(world.node('a:1').plane?.clusterMap?.version, 1);
 });
 
-test('founders with one list found one cluster, and all vote', (t) => {
+test('nodes with the same peer list bootstrap one cluster, and all become voters', (t) => {
   const world = World.of(ABC);
   settled(world, 3000);
   t.is(world.clusters.length, 1);
@@ -31,7 +31,7 @@ test('founders with one list found one cluster, and all vote', (t) => {
   );
 });
 
-test('of many founders the first seven vote, a witness in any case', (t) => {
+test('of nine initial members, seven become voters, always including the witness', (t) => {
   const addresses = Array.from({ length: 9 }, (_, place) => `n${place}:1`);
   const world = new World();
   for (const address of addresses) {
@@ -42,7 +42,7 @@ test('of many founders the first seven vote, a witness in any case', (t) => {
   t.deepEqual(world.commander?.plane?.status.learners, ['n6:1', 'n7:1']);
 });
 
-/** Crashes the victims at the `at`th event of a bootstrap; true: the bootstrap was over before. */
+/** Crashes the victims at event number `at` of a bootstrap. Returns the world and all cluster IDs that were seen. */
 function foundWithCrash(
   victims: readonly string[],
   at: number,
@@ -65,7 +65,7 @@ function foundWithCrash(
   return { world, seen };
 }
 
-/** From the first event to the one after which all belong to the cluster. */
+/** Counts the events until all nodes belong to the cluster. */
 function eventsOfBootstrap(): number {
   const world = World.of(ABC, 7);
   world.until('founded', () => ABC.every((address) => world.node(address).clusterId !== ''));
@@ -73,7 +73,7 @@ function eventsOfBootstrap(): number {
 }
 
 for (const victims of [['a:1'], ['b:1'], ABC]) {
-  test(`bootstrap, exactly once: ${victims} may crash at any step`, (t) => {
+  test(`exactly one cluster is bootstrapped when a crash hits ${victims} at any step`, (t) => {
     const events = eventsOfBootstrap();
     t.true(events > 30);
     for (let at = 1; at <= events; at += 1) {
@@ -84,7 +84,7 @@ for (const victims of [['a:1'], ['b:1'], ABC]) {
   });
 }
 
-test('bootstrap, exactly once: nodes without directories may lose their memory at any step', (t) => {
+test('exactly one cluster results when a node without a state directory restarts at any step', (t) => {
   const events = eventsOfBootstrap();
   for (let at = 1; at <= events; at += 2)
     t.is(foundWithCrash(['a:1'], at, true).world.clusters.length, 1, `event ${at}`);
@@ -95,14 +95,14 @@ for (const [name, opcode] of [
   ['FNDA', FNDA],
   ['FNDC', FNDC],
 ] as const) {
-  test(`a lost ${name} is made up for: the link breaks instead of bringing it`, (t) => {
+  test(`bootstrap completes although a broken link loses a ${name} frame`, (t) => {
     const world = World.of(ABC, 3);
     let left = 2;
     for (const node of world.nodes.values()) {
       node.onFrame = (received, from): void => {
         if (received !== opcode || left === 0) return;
         left -= 1;
-        // The frame that is being received is lost, too: the node is not linked any more.
+        // Breaking the link also loses the frame that is being received.
         world.breakLink(world.linkOf(node.address, from));
       };
     }
@@ -112,7 +112,7 @@ for (const [name, opcode] of [
   });
 }
 
-test('different lists found nothing, and say so', (t) => {
+test('nodes with different peer lists do not bootstrap, and log the mismatch', (t) => {
   const world = new World();
   world.add('a:1', { founders: ABC });
   world.add('b:1', { founders: ABC });
@@ -127,7 +127,7 @@ test('different lists found nothing, and say so', (t) => {
   t.is(world.clusters.length, 1);
 });
 
-test('different options found nothing, and say which', (t) => {
+test('nodes with different options do not bootstrap, and name the option', (t) => {
   const world = new World();
   world.add('a:1', { founders: ['a:1', 'b:1'], settings: { partitions: 8 } });
   world.add('b:1', { founders: ['a:1', 'b:1'] });
@@ -137,13 +137,13 @@ test('different options found nothing, and say which', (t) => {
     waitsFor(world.node('a:1')),
     /b:1 \(it was started with different options: --partitions is 8 on the other node but 4 on this node\)/,
   );
-  // The asker has promised its set to itself; nobody has founded it, so it may ask for another one.
+  // The proposer has promised its set only to itself, so it may still propose another one.
   world.node('a:1').restart({ founders: ['a:1', 'b:1'] });
   settled(world);
   t.is(world.node('b:1').plane?.clusterMap?.settings.partitions, 4);
 });
 
-test('a founder that is missing is named', (t) => {
+test('a node that waits to bootstrap names the missing peer', (t) => {
   const world = new World();
   world.add('a:1', { founders: ABC });
   world.add('b:1', { founders: ABC });
@@ -154,13 +154,13 @@ test('a founder that is missing is named', (t) => {
   settled(world);
 });
 
-test('a promise is given once: another asker is refused, and told what to do', (t) => {
+test('a node that promised to bootstrap with one proposer rejects another and reports the fix', (t) => {
   const world = new World();
   world.add('a:1', { founders: ABC });
   world.add('b:1', { founders: ABC });
   world.add('c:1', { founders: ABC });
   const b = world.node('b:1');
-  // b promises; then a is gone before it can found.
+  // b makes its promise, and then a crashes before it can bootstrap.
   b.onFrame = (opcode): void => {
     if (opcode === FNDQ) world.after(20, () => world.node('a:1').crash());
   };
@@ -175,7 +175,7 @@ test('a promise is given once: another asker is refused, and told what to do', (
   t.regex(waitsFor(b), /a:1, with which this node agreed to bootstrap .* move its state directory away/);
 });
 
-test('without a directory a node founds nothing, unless it is told that there was no cluster', (t) => {
+test('a node without a state directory bootstraps only with --new', (t) => {
   const world = new World();
   world.add('a:1', { founders: ['a:1'], isVolatile: true });
   world.run(3000);
@@ -186,7 +186,7 @@ test('without a directory a node founds nothing, unless it is told that there wa
   t.is(world.node('a:1').plane?.clusterMap?.partitions[0]?.locksFromMs, 0);
 });
 
-test('witnesses alone found nothing', (t) => {
+test('a witness alone does not bootstrap a cluster', (t) => {
   const world = new World();
   world.add('a:1', { founders: ['a:1'], role: 'witness' });
   world.run(3000);
@@ -194,7 +194,7 @@ test('witnesses alone found nothing', (t) => {
   t.regex(waitsFor(world.node('a:1')), /without --witness/);
 });
 
-/** a has asked b and c to found with it; b has promised, c has not: it goes its own way. */
+/** a has proposed a bootstrap to b and c. Only b has promised, and c bootstraps a cluster of its own. */
 function withBoundPromise(isWiped: boolean): World {
   const world = World.of(ABC);
   const [a, b, c] = ABC.map((address) => world.node(address)) as [SimNode, SimNode, SimNode];
@@ -213,7 +213,7 @@ function withBoundPromise(isWiped: boolean): World {
   return world;
 }
 
-test('a promise is void once one of its founders belongs to another cluster: all join that', (t) => {
+test('a bootstrap promise is void once one of its nodes is in another cluster, which all then join', (t) => {
   const world = withBoundPromise(false);
   const { clusterId } = world.node('c:1');
   world.until('b has joined', () => world.node('b:1').clusterId !== '');
@@ -222,7 +222,7 @@ test('a promise is void once one of its founders belongs to another cluster: all
   t.deepEqual(world.clusters, [clusterId]);
 });
 
-test('a promise binds as long as its asker may have founded: nothing else is joined before it is heard', (t) => {
+test('a node with a bootstrap promise joins no other cluster until the proposer is reachable again', (t) => {
   const world = withBoundPromise(true);
   const b = world.node('b:1');
   world.run(5000);

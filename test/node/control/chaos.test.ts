@@ -1,8 +1,10 @@
-/** Crashes in the middle of writes, links that break, cuts, options that change between lives: one cluster, one cluster map. */
+/**
+ * Nodes agree on one cluster and one map despite crashes during writes, broken links, partitions and changed options.
+ */
 import test from 'ava';
 import { runChaos } from './support/chaos.ts';
 
-test('founders under random faults never belong to two clusters, and all come to agree', (t) => {
+test('nodes that bootstrap under random faults form one cluster and converge on its map', (t) => {
   let crashes = 0;
   for (let seed = 1; seed <= 16; seed += 1) {
     const { world, clusters, crashes: ofRun } = runChaos(seed);

@@ -1,4 +1,4 @@
-/** The first cluster map: what every founder makes of the set that all have promised. */
+/** The first cluster map, which every initial member derives from the agreed bootstrap set. */
 import test from 'ava';
 import { firstMap } from '../../../src/node/control/cluster-map-machine.ts';
 import type { Founder } from '../../../src/protocol/control-codec.ts';
@@ -9,11 +9,15 @@ function locksFromMs(isNew: boolean, third: Partial<Founder>): number | undefine
   return firstMap({ ...set, settings: { ...set.settings, isNew } }).partitions[0]?.locksFromMs;
 }
 
-test('R9: locks are granted at once where all state directories are empty, or nothing was there before', (t) => {
+test('R9: a new cluster grants locks immediately only with empty state directories or --new', (t) => {
   const afterMaxLease = 61_000;
   t.is(locksFromMs(false, {}), 0);
   t.is(locksFromMs(true, { isVolatile: true }), 0);
-  t.is(locksFromMs(false, { isVolatile: true }), afterMaxLease, 'who keeps nothing cannot tell');
+  t.is(
+    locksFromMs(false, { isVolatile: true }),
+    afterMaxLease,
+    'a node without a state directory cannot rule out earlier locks',
+  );
   t.is(locksFromMs(false, { protocolVersion: 1 }), afterMaxLease, 'a released node makes the same cluster map');
   t.is(locksFromMs(true, { protocolVersion: 1 }), 0);
 });

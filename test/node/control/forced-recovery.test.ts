@@ -1,5 +1,6 @@
 /**
- * Forced recovery of a cluster whose voters are lost for good: when it may be, what it makes, and that the former one never wins.
+ * Forced recovery of a cluster that has lost its voters permanently: when it is allowed, what it produces, and that the
+ * previous cluster never overrides it.
  */
 import test from 'ava';
 import { grantorWaitMs } from '../../../src/base/clock-drift.ts';
@@ -29,7 +30,7 @@ function recover(world: World, node: SimNode): string | null | undefined {
   return node.plane?.recover(() => world.breakLinks(node));
 }
 
-/** The nodes at `lost` are gone, and for long enough. */
+/** Crashes the nodes in `lost`, waits until recovery is allowed, and returns the survivor. */
 function bereft(world: World, lost: readonly string[] = ['a:1', 'b:1'], forMs = ALL_STOPPED_MS + 1000): SimNode {
   for (const address of lost) world.node(address).crash();
   world.run(forMs);
@@ -50,7 +51,7 @@ function touch(node: SimNode): Command {
   return { kind: 'touch', partition: 0, version: mapAt(node).partitions[0]?.version ?? 0 };
 }
 
-test('R9: the last of three becomes the only voter of another history, and leads', (t) => {
+test('R9: forced recovery makes the last of three nodes the only voter, under a new cluster ID', (t) => {
   const world = founded();
   const [former = ''] = world.clusters;
   const node = bereft(world);
@@ -66,7 +67,7 @@ test('R9: the last of three becomes the only voter of another history, and leads
   t.is(warned.length, 2, warned.join('\n'));
 });
 
-test('R9: epochs and tokens grow beyond what the lost ones may have granted, and no lock before theirs are over', (t) => {
+test('R9: forced recovery raises all epochs and delays locks until old leases have expired', (t) => {
   const world = founded();
   const node = bereft(world);
   const before = mapAt(node);
@@ -75,7 +76,7 @@ test('R9: epochs and tokens grow beyond what the lost ones may have granted, and
   world.until('it leads', () => leads(node));
   const [first] = node.clusterMaps.filter(({ settings }) => settings.clusterId !== before.settings.clusterId);
   const up = first?.members.filter((member) => member?.health === 'up').map((member) => member?.address);
-  t.deepEqual(up, [node.address], 'nobody else is counted on, not even for a moment');
+  t.deepEqual(up, [node.address], 'the first recovered map has no other member up');
   for (const [index, partition] of (first as ClusterMap).partitions.entries()) {
     const former = before.partitions[index];
     t.true(partition.epoch > (former?.epoch ?? 0));
@@ -88,7 +89,7 @@ test('R9: epochs and tokens grow beyond what the lost ones may have granted, and
   }
 });
 
-test('R9: it is refused while a commander leads, a member is linked, or a node without one may still be serving', (t) => {
+test('R9: forced recovery is rejected while other members are connected or may still be serving', (t) => {
   const world = founded();
   const node = world.node('c:1');
   t.regex(recover(world, node) ?? '', /^a:1, b:1 are still connected; permanently stop all other members/);
@@ -103,12 +104,12 @@ test('R9: it is refused while a commander leads, a member is linked, or a node w
   t.is(recover(world, node), null);
 });
 
-test('R9: a node without a commander has noticed that before others wait no longer, by whatever clock', (t) => {
+test('R9: a node without a commander stops serving before a forced recovery can start, despite clock drift', (t) => {
   const noticedLateMs = 1000;
   t.true(grantorWaitMs(NO_COMMANDER_MS + noticedLateMs) < ALL_STOPPED_MS);
 });
 
-test('R9: a node that was started anew waits just as long: it does not know who was there before', (t) => {
+test('R9: a restarted node waits the full delay before it allows a forced recovery', (t) => {
   const world = founded();
   for (const address of ABC) world.node(address).crash();
   world.run(600_000);
@@ -122,7 +123,7 @@ test('R9: a node that was started anew waits just as long: it does not know who 
   t.deepEqual(node.plane?.status.voters, ['b:1']);
 });
 
-test('a node without a directory, or without a cluster map, recovers nothing', (t) => {
+test('forced recovery is rejected on a node without a state directory or a cluster map', (t) => {
   const world = new World();
   const volatile = world.add('v:1', { founders: ['v:1'], isVolatile: true, settings: { isNew: true } });
   world.until('it leads', () => leads(volatile));
@@ -132,14 +133,14 @@ test('a node without a directory, or without a cluster map, recovers nothing', (
   t.is(recover(world, empty), 'this node has no cluster map yet');
 });
 
-test('what stands in its log counts, committed or not: a new leader would have kept it, too', (t) => {
+test('forced recovery applies the uncommitted entries in the Raft log of the survivor', (t) => {
   const world = founded();
   const commander = world.commander as SimNode;
   for (const node of world.nodes.values()) {
     if (node !== commander) world.cut(commander.address, node.address);
   }
   commander.plane?.propose(touch(commander));
-  world.run(50); // it stands in its log, and nobody else has it
+  world.run(50); // The entry is now in this node's log only.
   const { commit = 0, lastIndex = 0 } = commander.plane?.status ?? {};
   t.true(lastIndex > commit);
   const before = mapAt(commander).partitions[0]?.version ?? 0;
@@ -151,7 +152,7 @@ test('what stands in its log counts, committed or not: a new leader would have k
   t.true((versions.at(-1) ?? 0) > before + 1, 'the touch and the forced recovery both moved it on');
 });
 
-test('empty nodes join the recovered cluster, and vote', (t) => {
+test('empty nodes join a recovered cluster and become voters', (t) => {
   const world = founded();
   const node = bereft(world);
   recover(world, node);
@@ -172,7 +173,7 @@ test('empty nodes join the recovered cluster, and vote', (t) => {
 });
 
 for (const seed of [1, 2, 3, 4, 5]) {
-  test(`seed ${seed}: the former majority comes back with its directories and does not win`, (t) => {
+  test(`seed ${seed}: the previous majority does not override a recovered cluster when it returns`, (t) => {
     const world = founded(seed);
     const [former = ''] = world.clusters;
     const lost = seed % 2 === 0 ? ['a:1', 'b:1'] : ['b:1', 'c:1'];
@@ -193,7 +194,7 @@ for (const seed of [1, 2, 3, 4, 5]) {
   });
 }
 
-test('a crash on the way leaves one history or the other, whole', (t) => {
+test('a crash during forced recovery leaves either the old or the recovered state intact', (t) => {
   const outcomes = new Set<string>();
   for (let seed = 1; seed <= 24; seed += 1) {
     const world = founded(seed);
@@ -216,7 +217,7 @@ test('a crash on the way leaves one history or the other, whole', (t) => {
   t.deepEqual([...outcomes].sort(), ['former', 'reformed']);
 });
 
-test('the recovered cluster is restarted as what it is, and may be recovered by force again', (t) => {
+test('a recovered node retains its new cluster ID after a restart, and a second recovery must wait', (t) => {
   const world = founded();
   const node = bereft(world);
   recover(world, node);
@@ -226,12 +227,12 @@ test('the recovered cluster is restarted as what it is, and may be recovered by 
   t.is(node.clusterId, first);
   world.until('it leads again', () => leads(node) && node.plane?.status.state === 'member');
   world.run(ALL_STOPPED_MS);
-  // A commander that leads alone needs none of it; the request is refused before it comes here. Once more, all the same:
+  // A real request would be rejected earlier, because this node is the commander. The test calls recover() directly.
   world.run(100);
   t.regex(recover(world, node) ?? '', /try again in 32 s/);
 });
 
-test('ids of forced recoveries: one cluster, another number, another chance', (t) => {
+test('each forced recovery appends a higher counter and a random suffix to the original cluster ID', (t) => {
   let next = 0;
   const random = { u32: () => 0, fill: (target: Uint8Array) => void target.fill(next++) };
   const first = nextClusterId('0e0f', random);
@@ -242,7 +243,7 @@ test('ids of forced recoveries: one cluster, another number, another chance', (t
   t.false(haveSameOrigin('0e0f', '0e10'));
 });
 
-test('the login of a former member says what to do', (t) => {
+test('a member from before a forced recovery is rejected with instructions', (t) => {
   const error = t.throws(() => checkClusters('a:1', '0e0f', '0e0f~1-00000000'), { code: 'KV_WRONG_CLUSTER' });
   t.regex(
     error.message,

@@ -1,4 +1,4 @@
-/** At the leader: who is taken in, and what is only the echo of a former incarnation. */
+/** The leader admits joining nodes, and ignores delayed requests from their previous incarnations. */
 import test from 'ava';
 import { bootstrapMap } from '../../../src/cluster/bootstrap-map.ts';
 import type { Command } from '../../../src/cluster/commands.ts';
@@ -48,7 +48,7 @@ const clusterMap = bootstrapMap({
   members: founders,
 });
 
-test('a new incarnation is proposed, and again when that may be lost', (t) => {
+test('the join of a restarted node is proposed once, and again after a second', (t) => {
   const { requests, proposed, passMs } = setUp();
   const incarnation = peer(2, { incarnation: 'ab'.repeat(8) });
   requests.onRequest(incarnation, clusterMap);
@@ -59,14 +59,14 @@ test('a new incarnation is proposed, and again when that may be lost', (t) => {
   t.is(proposed.length, 2);
 });
 
-test('who is named already is not proposed', (t) => {
+test('a join request from a current member is not proposed', (t) => {
   const { requests, proposed } = setUp();
   requests.onRequest(peer(2), clusterMap);
   t.deepEqual(proposed, []);
   t.true(requests.wantsVote(2));
 });
 
-test('R3: a late word of a former incarnation does not bring it back', (t) => {
+test('R3: a delayed join request from before a restart is ignored', (t) => {
   const { requests, proposed, passMs } = setUp();
   const incarnation = peer(2, { incarnation: 'ab'.repeat(8) });
   requests.onRequest(incarnation, clusterMap);
@@ -81,7 +81,7 @@ test('R3: a late word of a former incarnation does not bring it back', (t) => {
   t.is(proposed.length, 2);
 });
 
-test('R3: only the incarnation that is linked is believed', (t) => {
+test('R3: a join request is accepted only from the incarnation that is currently connected', (t) => {
   const { requests, proposed, peers } = setUp();
   peers.add('n2:1', { nodeId: 2, clusterId: '', incarnation: new Uint8Array(8).fill(0xcd), protocolVersion: 1 });
   requests.onRequest(peer(2, { incarnation: 'ab'.repeat(8) }), clusterMap);
@@ -90,7 +90,7 @@ test('R3: only the incarnation that is linked is believed', (t) => {
   t.is(proposed.length, 1);
 });
 
-test('what the cluster map would refuse costs no entry of the log, and is told once', (t) => {
+test('a join that the cluster map would reject is not proposed, and is logged once', (t) => {
   const { requests, proposed, lines } = setUp();
   const other = peer(9, { address: 'n2:1' });
   requests.onRequest(other, clusterMap);
@@ -99,7 +99,7 @@ test('what the cluster map would refuse costs no entry of the log, and is told o
   t.deepEqual(lines, ['join put off']);
 });
 
-test('a wish for a vote is forgotten unless it is repeated', (t) => {
+test('a request to become a voter expires unless it is repeated', (t) => {
   const { requests, passMs } = setUp();
   requests.onRequest(peer(2), clusterMap);
   passMs(10_001);

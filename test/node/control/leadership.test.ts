@@ -1,4 +1,4 @@
-/** Who leads: how soon after the former one, on purpose, and what people are told of it. */
+/** Raft leadership: failover time, deliberate transfer, and logging. */
 import test from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
 import type { SimNode } from './support/sim-node.ts';
@@ -19,7 +19,7 @@ function commanderOf(world: World): SimNode {
   return commander;
 }
 
-test('a new leader stands within 600 to 750 ms after the death of the former one', (t) => {
+test('a new leader is elected 500 to 750 ms after the previous one crashes', (t) => {
   const random = new Prng(1);
   for (let seed = 1; seed <= 12; seed += 1) {
     const world = founded(seed);
@@ -34,7 +34,7 @@ test('a new leader stands within 600 to 750 ms after the death of the former one
   }
 });
 
-test('the longest-lived member leads next, not one that has just come back', (t) => {
+test('the member with the longest uptime becomes the next leader', (t) => {
   const world = founded(2);
   const [second, third] = ABC.map((address) => world.node(address)).filter((node) => node !== world.commander);
   second?.restart();
@@ -45,7 +45,7 @@ test('the longest-lived member leads next, not one that has just come back', (t)
   t.is(world.commander, third as SimNode);
 });
 
-test('a member that the cluster map has as down is not waited for', (t) => {
+test('a member that is marked as down does not delay the election', (t) => {
   const world = founded(3, ['a:1', 'b:1', 'c:1', 'd:1', 'e:1']);
   const leader = commanderOf(world);
   const next = [...world.nodes.values()].find((node) => node !== leader) as SimNode;
@@ -60,7 +60,7 @@ test('a member that the cluster map has as down is not waited for', (t) => {
   t.true(world.nowMs - diedMs <= 750, `${world.nowMs - diedMs} ms`);
 });
 
-test('leadership is handed over on purpose, without a pause', (t) => {
+test('a deliberate leadership transfer needs no election timeout', (t) => {
   const world = founded(4);
   const former = commanderOf(world);
   former.plane?.transferLeadership();
@@ -75,7 +75,7 @@ test('leadership is handed over on purpose, without a pause', (t) => {
   );
 });
 
-test('R9: when a commander was heard last is known, also after it is gone', (t) => {
+test('R9: a node remembers when it last had contact with a commander', (t) => {
   const world = founded(5);
   const node = [...world.nodes.values()].find((one) => one !== world.commander) as SimNode;
   t.true(world.nowMs - (node.plane?.commanderHeardMs ?? 0) < 200);
@@ -87,7 +87,7 @@ test('R9: when a commander was heard last is known, also after it is gone', (t) 
   t.true(heardMs <= diedMs + 10 && heardMs > diedMs - 200, `${heardMs} ${diedMs}`);
 });
 
-test('a leader that hears no majority stops being the commander', (t) => {
+test('a leader that loses contact with the majority steps down', (t) => {
   const world = founded(6);
   const leader = commanderOf(world);
   for (const address of ABC) if (address !== leader.address) world.cut(leader.address, address);
@@ -97,7 +97,7 @@ test('a leader that hears no majority stops being the commander', (t) => {
   t.true(leader.lines.some((line) => /warn leadership lost .*no contact with a majority of the voters/.test(line)));
 });
 
-test('every change of leadership is told with its cause and the time without a leader', (t) => {
+test('a leader change is logged with its cause and the time without a leader', (t) => {
   const world = founded(7);
   const former = commanderOf(world).address;
   commanderOf(world).crash();
@@ -108,7 +108,7 @@ test('every change of leadership is told with its cause and the time without a l
   t.is(commanderOf(world).plane?.status.leaderChanges, 2);
 });
 
-test('that there is no commander is told again and again', (t) => {
+test('a node without a commander logs a warning periodically', (t) => {
   const world = founded(8);
   const node = [...world.nodes.values()].find((one) => one !== world.commander) as SimNode;
   for (const other of world.up) if (other !== node) other.crash();

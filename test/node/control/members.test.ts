@@ -1,4 +1,4 @@
-/** Members of a cluster: restarts, joins, directories that fit or do not, the log brought to everybody. */
+/** Cluster members: restarts, joins, invalid state directories, and replication of the Raft log. */
 
 import test from 'ava';
 import type { Command } from '../../../src/cluster/commands.ts';
@@ -40,7 +40,7 @@ function namedIn(world: World, node: SimNode): boolean {
   return members.some((member) => member?.incarnation === node.incarnation);
 }
 
-test('R3: a restart is a new incarnation, known to all before the node counts as a member', (t) => {
+test('R3: a restarted node retains its ID and rejoins under a new incarnation', (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   const former = node.incarnation;
@@ -54,7 +54,7 @@ test('R3: a restart is a new incarnation, known to all before the node counts as
   t.is(world.clusters.length, 1);
 });
 
-test('the whole cluster restarts and goes on with its cluster map', (t) => {
+test('the cluster map survives a restart of all nodes', (t) => {
   const world = founded();
   const [cluster] = world.clusters;
   const version = commanderOf(world).plane?.clusterMap?.version ?? 0;
@@ -65,7 +65,7 @@ test('the whole cluster restarts and goes on with its cluster map', (t) => {
   t.true((commanderOf(world).plane?.clusterMap?.version ?? 0) > version);
 });
 
-test('a member that was alone for the last changes gets them when it is back', (t) => {
+test('a member that was down receives the missed map changes when it returns', (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   node.crash();
@@ -78,7 +78,7 @@ test('a member that was alone for the last changes gets them when it is back', (
   t.is(textOf(node.plane?.clusterMap ?? null), textOf(commanderOf(world).plane?.clusterMap ?? null));
 });
 
-test('the cluster map is told once after the start, then each change once, in order', (t) => {
+test('the host receives each version of the cluster map once, in order', (t) => {
   const world = founded();
   const node = commanderOf(world);
   node.plane?.propose(touch(node));
@@ -102,7 +102,7 @@ test('a proposal of any member reaches the leader', (t) => {
   t.pass();
 });
 
-test('a proposal without a leader is lost, not kept', (t) => {
+test('a proposal that is made while there is no leader is dropped', (t) => {
   const world = founded();
   const [one, other] = others(world) as [SimNode, SimNode];
   commanderOf(world).crash();
@@ -123,7 +123,7 @@ test('a proposal without a leader is lost, not kept', (t) => {
   t.false(one.plane?.clusterMap?.members.some((member) => member?.id === 77));
 });
 
-test('a new node joins: into the cluster map, then into the log', (t) => {
+test('a new node joins a three-node cluster as a Raft learner', (t) => {
   const world = founded();
   const node = world.add('d:1', { founders: [...ABC, 'd:1'] });
   settled(world);
@@ -132,7 +132,7 @@ test('a new node joins: into the cluster map, then into the log', (t) => {
   t.deepEqual(node.plane?.status.voters, ABC);
 });
 
-test('who joins a single node does not vote before there is a third', (t) => {
+test('the second node of a cluster becomes a voter only when a third one joins', (t) => {
   const world = founded(['a:1']);
   world.add('b:1', { founders: ['a:1', 'b:1'] });
   settled(world);
@@ -144,7 +144,7 @@ test('who joins a single node does not vote before there is a third', (t) => {
   t.deepEqual(commanderOf(world).plane?.status.learners, []);
 });
 
-test('a node asks through any member: it need not know the leader', (t) => {
+test('a node that cannot reach the leader sends its join request through another member', (t) => {
   const world = founded();
   const leader = commanderOf(world).address;
   const node = world.add('d:1', { founders: [...ABC, 'd:1'] });
@@ -156,10 +156,10 @@ test('a node asks through any member: it need not know the leader', (t) => {
   t.is(world.clusters.length, 1);
 });
 
-test('asking binds nobody: a directory names a cluster only once that has taken the node in', (t) => {
+test('a joining node stores the cluster ID only after it has been admitted', (t) => {
   const world = founded();
   for (const node of others(world)) node.crash();
-  // Nobody can decide anything.
+  // The cluster now has no quorum.
   const node = world.add('d:1', { founders: [...ABC, 'd:1'] });
   world.run(3000);
   t.is(node.clusterId, '');
@@ -168,7 +168,7 @@ test('asking binds nobody: a directory names a cluster only once that has taken 
   t.is(node.clusterId, '');
 });
 
-test('a wiped directory is another node: it takes the place of the one at its address', (t) => {
+test('a node with a wiped directory gets a new ID and replaces the member at its address', (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   const { nodeId } = node.facts;
@@ -185,7 +185,7 @@ test('a wiped directory is another node: it takes the place of the one at its ad
   t.deepEqual([...(commanderOf(world).plane?.status.voters ?? [])].sort(), ABC);
 });
 
-test('nodes without directories may restart one after another for ever', (t) => {
+test('a cluster of nodes without state directories survives repeated rolling restarts', (t) => {
   const world = new World(5);
   for (const address of ABC) world.add(address, { founders: ABC, isVolatile: true, settings: { isNew: true } });
   settled(world);
@@ -193,14 +193,14 @@ test('nodes without directories may restart one after another for ever', (t) => 
   for (const address of [...ABC, ...ABC]) {
     world.node(address).restart();
     settled(world);
-    // Before that the former incarnation of it has the vote, and is missing for good.
+    // Until then, the vote belongs to the previous incarnation, which will never return.
     const votes = (node: SimNode): boolean => [...(node.plane?.status.voters ?? [])].sort().join() === ABC.join();
     world.until('it votes in place of its former incarnation', () => world.up.every(votes));
   }
   t.deepEqual(world.clusters, [cluster]);
 });
 
-test('a directory of another cluster is refused', (t) => {
+test('a node rejects the state directory of another cluster', (t) => {
   const world = founded(['a:1']);
   const node = world.node('a:1');
   t.throws(() => node.restart({ settings: { clusterName: 'other' } }), {
@@ -209,7 +209,7 @@ test('a directory of another cluster is refused', (t) => {
   });
 });
 
-test('a damaged directory is refused', (t) => {
+test('a node rejects a state directory with a wrong checksum', (t) => {
   const world = founded(['a:1']);
   const node = world.node('a:1');
   node.crash();
@@ -218,7 +218,7 @@ test('a damaged directory is refused', (t) => {
   t.throws(() => node.start(), { message: /identity is damaged at offset 0: its checksum is wrong/ });
 });
 
-test('a disk that fails ends the node: it answers nobody any more', (t) => {
+test('a disk write error stops the node with KV_STATE, and another node becomes leader', (t) => {
   const world = founded();
   const node = commanderOf(world);
   node.disk.failNext = new Error('no space left');
@@ -232,7 +232,7 @@ test('a disk that fails ends the node: it answers nobody any more', (t) => {
   world.until('another leads', () => world.commander !== null && world.commander !== node, 2000);
 });
 
-test('a copied directory is noticed: two nodes under one id never both go on', (t) => {
+test('a node that starts on a copy of the directory of a running node stops with KV_STATE', (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   node.crash();
@@ -248,7 +248,7 @@ test('a copied directory is noticed: two nodes under one id never both go on', (
   t.is(node.failure, null);
 });
 
-test('members of two clusters that meet leave each other alone, and say so', (t) => {
+test('members of two different clusters ignore each other and log an error', (t) => {
   const world = new World();
   world.add('a:1', { founders: ['a:1'] });
   world.cuts.add('a:1 b:1');
@@ -263,7 +263,7 @@ test('members of two clusters that meet leave each other alone, and say so', (t)
   }
 });
 
-test('snapshot: a member that missed more than the log keeps gets the cluster map as a whole', (t) => {
+test('a member that is behind the compacted log receives the cluster map as a snapshot', (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   node.crash();
@@ -296,7 +296,7 @@ function drop(world: World, { address, incarnation }: SimNode): void {
   world.run(3000);
 }
 
-test('H12: a node that was removed while it was down is refused and told the way back, which works', (t) => {
+test('H12: a node that was removed while down is rejected, and rejoins with an empty directory', (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   node.crash();
@@ -311,7 +311,7 @@ test('H12: a node that was removed while it was down is refused and told the way
   t.true(namedIn(world, node));
 });
 
-test('H12: a node that was removed while it was cut off is told, and keeps getting the cluster map', (t) => {
+test('H12: a node that was removed while disconnected is notified and still receives the cluster map', (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   for (const address of ABC) if (address !== node.address) world.cut(address, node.address);
@@ -326,7 +326,7 @@ test('H12: a node that was removed while it was cut off is told, and keeps getti
   t.regex(node.plane?.obstacleToRecovery() ?? '', /has removed this node/);
 });
 
-test('a command that no member could read does not get into the log', (t) => {
+test('a proposal with an out-of-range value crashes no member', (t) => {
   const world = founded();
   commanderOf(world).plane?.propose({
     kind: 'settings',

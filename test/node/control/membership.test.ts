@@ -1,4 +1,4 @@
-/** Who gets the log and who votes: one change at a time. */
+/** Chooses the Raft voters and learners, one change at a time. */
 
 import test from 'ava';
 import { NEVER_ABSENT } from '../../../src/cluster/absence.ts';
@@ -9,16 +9,16 @@ import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 interface Case {
   readonly voters: readonly number[];
   readonly learners?: readonly number[];
-  /** Ids in the cluster map; negative: down; from 100 on: witnesses. */
+  /** The member IDs in the cluster map. A negative ID is down, and IDs from 100 are witnesses. */
   readonly clusterMap: readonly number[];
   readonly askingForVotes?: readonly number[];
   readonly silent?: readonly number[];
-  /** Down for so long that others may vote in their place; and so long that nobody waits for them. */
+  /** Members in `away` have been down long enough to lose their vote. Members in `lost` are not expected back. */
   readonly away?: readonly number[];
   readonly lost?: readonly number[];
   /** Removed by an operator. */
   readonly leaving?: readonly number[];
-  /** A letter for each slot. */
+  /** The zone of each slot, as one letter. */
   readonly zones?: string;
 }
 
@@ -71,23 +71,23 @@ function changeOf(given: Case): string {
   return change === null ? 'none' : `${change.kind} ${change.id}`;
 }
 
-test('who is in the cluster map and not in the configuration learns', (t) => {
+test('a member that is missing from the Raft configuration is added as a learner', (t) => {
   t.is(changeOf({ voters: [1, 2, 3], clusterMap: [1, 2, 3, 4] }), 'add-learner 4');
   t.is(changeOf({ voters: [1, 2, 3], learners: [4], clusterMap: [1, 2, 3, 4] }), 'none');
 });
 
-test('who is gone from the cluster map is taken out: learners first, the leader last', (t) => {
+test('departed members are removed from Raft: learners first, the leader last', (t) => {
   t.is(changeOf({ voters: [1, 2, 3], learners: [4], clusterMap: [1, 2] }), 'remove 4');
   t.is(changeOf({ voters: [1, 2, 3], clusterMap: [2] }), 'remove 2'.replace('2', '3'));
   t.is(changeOf({ voters: [1, 2], clusterMap: [2] }), 'remove 1');
 });
 
-test('a voter is not taken out where those who remain could not commit', (t) => {
+test('a voter is not removed if the remaining voters could not commit', (t) => {
   t.is(changeOf({ voters: [1, 2, 3], clusterMap: [1, 2], silent: [2] }), 'none');
   t.is(changeOf({ voters: [1, 2, 3], clusterMap: [1, 2], silent: [3] }), 'remove 3');
 });
 
-test('learners that want it vote, as long as their number is odd', (t) => {
+test('learners are promoted only if an odd number of voters can be reached', (t) => {
   t.is(changeOf({ voters: [1], learners: [2], clusterMap: [1, 2], askingForVotes: [2] }), 'none');
   t.is(changeOf({ voters: [1], learners: [2, 3], clusterMap: [1, 2, 3], askingForVotes: [2, 3] }), 'add-voter 2');
   t.is(changeOf({ voters: [1, 2], learners: [3], clusterMap: [1, 2, 3], askingForVotes: [3] }), 'add-voter 3');
@@ -98,12 +98,12 @@ test('learners that want it vote, as long as their number is odd', (t) => {
   t.is(changeOf({ voters: [1, 2, 3], ...five, clusterMap: [1, 2, 3, 4, -5] }), 'none');
 });
 
-test('a learner that is down, or silent, gets no vote', (t) => {
+test('a learner that is down or unresponsive is not promoted', (t) => {
   t.is(changeOf({ voters: [1, 2], learners: [3], clusterMap: [1, 2, -3], askingForVotes: [3] }), 'none');
   t.is(changeOf({ voters: [1, 2], learners: [3], clusterMap: [1, 2, 3], askingForVotes: [3], silent: [3] }), 'none');
 });
 
-test('a witness votes in any case', (t) => {
+test('a witness is promoted even to an even number of voters, but not beyond seven', (t) => {
   t.is(
     changeOf({ voters: [1, 2, 3], learners: [100], clusterMap: [1, 2, 3, 100], askingForVotes: [100] }),
     'add-voter 100',
@@ -112,7 +112,7 @@ test('a witness votes in any case', (t) => {
   t.is(changeOf({ voters: seven, learners: [100], clusterMap: [...seven, 100], askingForVotes: [100] }), 'none');
 });
 
-test('H14: an absent voter gives way to one that can vote in its place: first it goes, then the other comes', (t) => {
+test('H14: a long-absent voter is demoted first, and then a learner is promoted in its place', (t) => {
   const five = { voters: [1, 2, 3], clusterMap: [1, 2, -3, 4], silent: [3], learners: [4], askingForVotes: [4] };
   t.is(changeOf(five), 'none');
   t.is(changeOf({ ...five, away: [3] }), 'remove 3');
@@ -121,26 +121,26 @@ test('H14: an absent voter gives way to one that can vote in its place: first it
   t.is(changeOf({ ...without, learners: [3, 4], away: [3] }), 'add-voter 4');
 });
 
-test('H10: a voter that is removed gives way as soon as another can vote in its place', (t) => {
+test('H10: a leaving voter is removed as soon as a learner can replace it', (t) => {
   const four = { voters: [1, 2, 3], clusterMap: [1, 2, 3, 4], learners: [4], leaving: [3] };
   t.is(changeOf(four), 'none');
   t.is(changeOf({ ...four, askingForVotes: [4] }), 'remove 3');
   t.is(changeOf({ ...four, leaving: [1], askingForVotes: [4] }), 'none', 'the leader hands over first');
 });
 
-test('H14: without a successor it goes when it is lost, and only if three voters are left over', (t) => {
+test('H14: a lost voter without a replacement is removed only if three voters remain', (t) => {
   const five = { voters: [1, 2, 3, 4, 5], clusterMap: [1, 2, 3, -4, 5], silent: [4] };
   t.is(changeOf({ ...five, away: [4] }), 'none');
   t.is(changeOf({ ...five, lost: [4] }), 'remove 4');
   t.is(changeOf({ voters: [1, 2, 3], clusterMap: [1, 2, -3], silent: [3], lost: [3] }), 'none');
 });
 
-test('H14: nobody goes where those who remain are not heard by more than half', (t) => {
+test('H14: no voter is removed unless a majority of the remaining voters is reachable', (t) => {
   const three = { voters: [1, 2, 3], clusterMap: [1, -2, -3, 4], silent: [2, 3], learners: [4], askingForVotes: [4] };
   t.is(changeOf({ ...three, lost: [2, 3] }), 'none');
 });
 
-/** The zones of the voters when nothing changes any more; the first `count` members vote at first. */
+/** Returns the zones of the voters after all changes. Initially, the first `count` members vote. */
 function votingZones(zones: string, count: number, silent: readonly number[] = []): string {
   const all = [...zones].map((_, slot) => slot + 1);
   let voters = all.slice(0, count);
@@ -159,7 +159,7 @@ function votingZones(zones: string, count: number, silent: readonly number[] = [
   return 'no end';
 }
 
-test('H15: votes come to lie in as many zones as there are, and of three none has a majority', (t) => {
+test('H15: voters are spread over all zones, so that none of three zones has a majority', (t) => {
   t.is(votingZones('aabc', 3), 'abc');
   t.is(votingZones('aaabc', 3), 'abc');
   t.is(votingZones('aaabc', 5), 'abc');

@@ -1,4 +1,4 @@
-/** What a bootstrap promise binds to, step by step: the other side is played by the test. */
+/** The obligations of a bootstrap promise, step by step. The test plays the other nodes. */
 import test from 'ava';
 import { peer, ScriptedPlane, setOf } from './support/scripted-plane.ts';
 
@@ -7,7 +7,7 @@ const C = peer(3);
 const LIST = ['n1:1', 'n2:1', 'n3:1'];
 const [X, Y, Z] = ['1'.repeat(16), '2'.repeat(16), '3'.repeat(16)] as [string, string, string];
 
-/** n2, which n1 is to ask. */
+/** Returns n2, which will receive the proposal of n1. */
 function asked(): ScriptedPlane {
   const plane = new ScriptedPlane('n2:1', LIST);
   plane.link(A);
@@ -15,7 +15,7 @@ function asked(): ScriptedPlane {
   return plane;
 }
 
-/** n1, which asks n2 and n3; n2 and n3 have told how they were started. */
+/** Returns the proposer n1, after n2 and n3 have reported their options to it. */
 function asker(): ScriptedPlane {
   const plane = new ScriptedPlane('n1:1', LIST);
   for (const one of [peer(2), C]) {
@@ -25,7 +25,7 @@ function asker(): ScriptedPlane {
   return plane;
 }
 
-test('a promise is kept before it is told', (t) => {
+test('a bootstrap promise is written to disk before it is sent', (t) => {
   const plane = asked();
   plane.disk.onWrite = (): void => undefined;
   plane.ask('n1:1', setOf([A, plane.self, C], X));
@@ -34,7 +34,7 @@ test('a promise is kept before it is told', (t) => {
   t.deepEqual(plane.answers('n1:1'), ['promised']);
 });
 
-test('the same asker may ask for another set, and never goes back', (t) => {
+test('a node accepts a newer bootstrap proposal from the same proposer, but no older one', (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, plane.self, C], X, 1));
   plane.ask('n1:1', setOf([A, plane.self, C], Y, 2));
@@ -49,7 +49,7 @@ test('the same asker may ask for another set, and never goes back', (t) => {
   t.regex(equal ?? '', /^it has accepted a different proposal/);
 });
 
-test('what was promised is promised again, also in another incarnation', (t) => {
+test('a restarted node repeats its promise for the same bootstrap proposal', (t) => {
   const plane = asked();
   const set = setOf([A, plane.self, C], X);
   plane.ask('n1:1', set);
@@ -60,7 +60,7 @@ test('what was promised is promised again, also in another incarnation', (t) => 
   t.deepEqual(next.answers('n1:1'), ['promised']);
 });
 
-test('an asker whose directory was wiped may have founded before: its next incarnation is refused', (t) => {
+test('a new proposal is rejected if the proposer has wiped its directory since the promise', (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, plane.self, C], X));
   plane.answers('n1:1');
@@ -70,7 +70,7 @@ test('an asker whose directory was wiped may have founded before: its next incar
   t.regex(plane.answers('n1:1')[0] ?? '', /^it has accepted a different proposal/);
 });
 
-test('an asker without a directory has forgotten its set with its incarnation: the next one may ask', (t) => {
+test('a proposer without a state directory may make a new proposal after a restart', (t) => {
   const plane = asked();
   const volatile = { ...A, isVolatile: true };
   plane.ask('n1:1', setOf([volatile, plane.self, C], X));
@@ -81,26 +81,26 @@ test('an asker without a directory has forgotten its set with its incarnation: t
   t.deepEqual(plane.answers('n1:1'), ['promised']);
 });
 
-test('nobody but the one whose address sorts first may ask', (t) => {
+test('only the node with the lowest address may propose a bootstrap', (t) => {
   const plane = asked();
   plane.ask('n3:1', setOf([A, plane.self, C], X));
   t.deepEqual(plane.answers('n3:1'), ['the bootstrap must be proposed by n1:1, not by n3:1']);
 });
 
-test('a set that names another node at the own address is refused', (t) => {
+test('a proposal that has a wrong node ID for the recipient is rejected', (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, peer(8, { address: 'n2:1' }), C], X));
   t.deepEqual(plane.answers('n1:1'), ['its node ID has changed since the proposal was made']);
 });
 
-test('nothing is promised while a member of a cluster is linked', (t) => {
+test('a node makes no bootstrap promise while it is connected to a member of a cluster', (t) => {
   const plane = asked();
   plane.announce('n3:1', Y);
   plane.ask('n1:1', setOf([A, plane.self, C], X));
   t.deepEqual(plane.answers('n1:1'), [`n3:1 already belongs to cluster ${Y}`]);
 });
 
-test('a promise alone founds nothing; that somebody belongs to its cluster does', (t) => {
+test('a node that has promised joins the cluster only when another node announces it', (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, plane.self, C], X));
   plane.run(3000);
@@ -113,7 +113,7 @@ test('a promise alone founds nothing; that somebody belongs to its cluster does'
   );
 });
 
-test('who is bound by a promise is taken in by no other cluster', (t) => {
+test('a node that has promised does not join a different cluster', (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, plane.self, C], X));
   const stranger = peer(9);
@@ -124,10 +124,10 @@ test('who is bound by a promise is taken in by no other cluster', (t) => {
   t.is(plane.plane.clusterId, '');
 });
 
-test('an answer about a former set is no promise of the present one', (t) => {
+test('a reply to an earlier bootstrap proposal does not count for the current one', (t) => {
   const plane = asker();
   const [former] = plane.asked('n2:1');
-  // n3 becomes another node, so another set is made; while that is being written n2 answers about the former one.
+  // n3 is replaced, so n1 makes a new proposal. While n1 writes it to disk, n2 replies to the previous one.
   plane.disk.onWrite = (): void => undefined;
   const next = peer(9, { address: 'n3:1' });
   plane.link(next);
@@ -145,7 +145,7 @@ test('an answer about a former set is no promise of the present one', (t) => {
   t.is(plane.plane.clusterId, set?.clusterId ?? 'none');
 });
 
-test('an asker that starts again goes on with the set it has promised to itself', (t) => {
+test('a restarted proposer repeats its stored proposal', (t) => {
   const plane = asker();
   const [former] = plane.asked('n2:1');
   const next = new ScriptedPlane('n1:1', LIST, plane.disk);
@@ -156,7 +156,7 @@ test('an asker that starts again goes on with the set it has promised to itself'
   t.deepEqual(next.asked('n2:1'), [former]);
 });
 
-test('L2: it founds in the second after the one in which it asked: of two bootstraps no epoch is the same', (t) => {
+test('L2: the proposer bootstraps only in the next second, so two bootstraps never share an epoch', (t) => {
   const plane = asker();
   const [set] = plane.asked('n2:1');
   for (const address of ['n2:1', 'n3:1']) plane.answer(address, set?.clusterId ?? '');
@@ -166,7 +166,7 @@ test('L2: it founds in the second after the one in which it asked: of two bootst
   t.is(plane.plane.clusterId, set?.clusterId ?? 'none');
 });
 
-test('who belongs to a cluster says so on every new link', (t) => {
+test('a member announces its cluster first on every new link', (t) => {
   const plane = asker();
   const [set] = plane.asked('n2:1');
   for (const address of ['n2:1', 'n3:1']) plane.answer(address, set?.clusterId ?? '');
@@ -182,7 +182,7 @@ test('who belongs to a cluster says so on every new link', (t) => {
   );
 });
 
-test('frames that are cut short are told from frames that come too early', (t) => {
+test('truncated control frames are rejected, and premature ones do not throw', (t) => {
   const plane = asked();
   for (const opcode of [0x464e4451, 0x464e4441, 0x464e4443, 0x4a4f494e, 0x52415050]) {
     t.false(plane.plane.frame('n1:1', opcode, new Uint8Array(3), 0, 3));

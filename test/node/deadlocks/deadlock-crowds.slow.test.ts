@@ -61,7 +61,7 @@ for (const [shape, waits] of [
   ['chain', 20_000],
 ] as const) {
   scenario(
-    `${waits} waits (${shape}): deadlocks next to them and through them end within two periods`,
+    `deadlocks are resolved within two periods among ${waits} other waits (${shape})`,
     SETUP,
     async (t, cluster) => {
       const crowd = await crowdIn(cluster, shape, waits);
@@ -112,7 +112,7 @@ for (const [role, seatOf] of [
   );
 }
 
-scenario('a cycle that is broken while the pages are read ends no wait', SETUP, async (t, cluster) => {
+scenario('a cycle that dissolves before its confirmation aborts no wait', SETUP, async (t, cluster) => {
   const crowd = await crowdIn(cluster, 'chain', 10_000);
   const client = clientOf(cluster, 'bridge');
   const { rounds } = deadlocksOf(commanderOf(cluster));
@@ -156,7 +156,7 @@ scenario(
   },
 );
 
-scenario('a verdict counts although the analysis took several periods', SETUP, async (t, cluster) => {
+scenario('a deadlock is resolved even if its analysis takes several periods', SETUP, async (t, cluster) => {
   const crowd = await crowdIn(cluster, 'chain', 4000);
   const primary = primaryOfCrowd(cluster);
   const commander = commanderOf(cluster);

@@ -1,4 +1,4 @@
-// L10: two rounds, the second begun after the first has ended; what one of them has not seen is no deadlock.
+// L10: a cycle is a deadlock only if two consecutive rounds both report it.
 import test from 'ava';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import type { Deadlock } from '../../../src/lock/deadlock.ts';
@@ -90,7 +90,7 @@ class Scene implements Inquiry {
     return this;
   }
 
-  /** The answer of the member in slot 1 to the last round. */
+  /** Delivers the reply of slot 1 to the last round. */
   answer(...locks: ReportedLock[]): void {
     this.rounds.onPage(1, this.asked.at(-1) as number, pageOf(locks));
   }
@@ -105,7 +105,7 @@ class Scene implements Inquiry {
 const mine = held(1, 1, 2, 900);
 const theirs = held(2, 2, 1, 600);
 
-test('a circle counts when a second round reports it, too; whoever reported the youngest wait is told', (t) => {
+test('a cycle that a second round confirms is sent to the node that reported its youngest wait', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.start(theirs).answer(theirs);
@@ -118,7 +118,7 @@ test('a circle counts when a second round reports it, too; whoever reported the 
   t.deepEqual([scene.rounds.found, scene.rounds.dropped], [1, 0]);
 });
 
-test('a wait that has ended by the second round', (t) => {
+test('a cycle is dropped if one of its waits has ended by the second round', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.start(theirs).answer(theirs);
@@ -127,7 +127,7 @@ test('a wait that has ended by the second round', (t) => {
   t.is(scene.rounds.dropped, 1);
 });
 
-test('a lock that is held under another token by the second round', (t) => {
+test('a cycle is dropped if one of its locks has a new token by the second round', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.start(theirs);
@@ -137,7 +137,7 @@ test('a lock that is held under another token by the second round', (t) => {
   t.deepEqual(scene.condemned, []);
 });
 
-test('nothing to find: one round a period', (t) => {
+test('without waits, deadlock detection runs one round per period', (t) => {
   const scene = new Scene();
   for (let ticks = 0; ticks < 21; ticks += 1) {
     scene.after(100);
@@ -184,7 +184,7 @@ test('every incomplete search is counted, and a lasting gap is logged once', (t)
   t.deepEqual(scene.logged, ['deadlock detection is incomplete unavailable', 'deadlock detection is complete again']);
 });
 
-test('a cluster of one finds its own in one tick', (t) => {
+test('a single-node cluster detects a local deadlock within one tick', (t) => {
   const scene = new Scene();
   scene.members = [];
   scene.own = [mine, theirs];

@@ -1,4 +1,4 @@
-// L10: what a primary reports of the waits for its locks, and when it does.
+// L10: which lock waits a primary reports for deadlock detection, and when.
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { LockMode } from '../../../src/base/lock-mode.ts';
@@ -17,7 +17,7 @@ import type { PartitionPrimary } from '../../../src/node/partition/partition-pri
 
 const { exclusive, protectedRead, null: nullMode } = LockMode;
 
-/** A partition with three sessions, one flow each as the tests say. */
+/** A partition with three sessions. Each request names its flow. */
 class Scene {
   readonly locks: LockTable = new LockTable(new Arena());
   /** How often an attachment was looked up. Each lookup returns a new object, as in a node. */
@@ -34,7 +34,7 @@ class Scene {
     name: `client ${slot}`,
   }));
 
-  /** Gives the request. `tag`: the flow's number × 2, + 1 if it holds something. */
+  /** Requests a lock and returns the request. `tag` is the flow number × 2, plus 1 if the flow holds a lock. */
   ask(key: string, session: number, tag: number, mode: number = exclusive): number {
     const { locks } = this;
     this.#operation += 1;
@@ -89,7 +89,7 @@ function waiting(): Scene {
   return scene.after(500);
 }
 
-test('a wait of a flow that holds another lock, with who stands in its way', (t) => {
+test('a waiter that holds another lock is reported together with the holder that blocks it', (t) => {
   t.deepEqual(waiting().report(), [
     {
       partition: 3,
@@ -112,7 +112,7 @@ test('a wait of a flow that holds another lock, with who stands in its way', (t)
   ]);
 });
 
-test('nothing is reported by whoever may not be the only primary, or does not serve', (t) => {
+test('a primary reports no waits without its read lease or while it is not serving', (t) => {
   const scene = waiting();
   scene.leased = false;
   t.deepEqual(scene.report(), []);
@@ -121,7 +121,7 @@ test('nothing is reported by whoever may not be the only primary, or does not se
   t.deepEqual(scene.report(), []);
 });
 
-test('nothing of waits that are young, of flows that hold nothing, and of nobody knows whom', (t) => {
+test('recent waits, waiters that hold no lock, and waiters without a flow ID are not reported', (t) => {
   t.deepEqual(waiting().report(501), []);
   for (const tag of [0, 4]) {
     const scene = new Scene();
@@ -131,7 +131,7 @@ test('nothing of waits that are young, of flows that hold nothing, and of nobody
   }
 });
 
-test('holders without a flow, or in a mode that nobody minds, are left out', (t) => {
+test('holders without a flow ID or in null mode are not reported', (t) => {
   const scene = new Scene();
   scene.ask('k', 0, 0, protectedRead);
   scene.ask('k', 0, 2, nullMode);
@@ -146,7 +146,7 @@ test('holders without a flow, or in a mode that nobody minds, are left out', (t)
   );
 });
 
-test('of those that do not count one in each mode stands before one that does, and none behind', (t) => {
+test('irrelevant waiters ahead of a reported one are merged by mode, and those after it are omitted', (t) => {
   const scene = new Scene();
   scene.ask('k', 0, 2);
   for (const mode of [exclusive, protectedRead, exclusive]) scene.ask('k', 2, 6, mode);
@@ -165,7 +165,7 @@ test('of those that do not count one in each mode stands before one that does, a
   );
 });
 
-test('conversions come first, and count although their flow held nothing else; from the null mode they stand in line', (t) => {
+test('conversions are reported first, except those from null mode, which queue like new requests', (t) => {
   const scene = new Scene();
   const nothing = scene.ask('k', 0, 2, nullMode);
   const reader = scene.ask('k', 1, 4, protectedRead);
@@ -186,7 +186,7 @@ test('conversions come first, and count although their flow held nothing else; f
   );
 });
 
-test('a key is shown as text, cut', (t) => {
+test('a reported key is converted to printable text and truncated', (t) => {
   const scene = new Scene();
   for (const key of ['\xff\n', 'x'.repeat(300)]) {
     scene.ask(key, 0, 2);

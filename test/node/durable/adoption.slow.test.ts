@@ -72,7 +72,7 @@ for (const nodes of [1, 3]) {
     ['no', FLOOR_MS],
   ] as const) {
     for (const hasRosters of [true, false]) {
-      const title = `${nodes} initial members with ${copies} copies wait for the files of added ones`;
+      const title = `adoption by ${nodes} nodes with ${copies} copies waits for the files of later members`;
       scenario(
         `S29: ${title}${hasRosters ? '' : ', without rosters'}`,
         { ...SETUP, nodes, replicas: nodes },

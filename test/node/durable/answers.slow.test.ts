@@ -1,4 +1,4 @@
-// What an answer promises with --store-mode through.
+// What a reply guarantees with --store-mode through.
 import type { Client } from '../../../src/client/client.ts';
 import { LOCAL_THROUGH, SHARED_BEHIND, SHARED_THROUGH, scenario, THROUGH } from '../support/stored-cluster.ts';
 
@@ -19,7 +19,7 @@ const SHOWING: Readonly<Record<string, (client: Client) => Promise<unknown>>> = 
 };
 
 scenario(
-  'S11: no answer shows what is not stored; other keys and locks do not wait',
+  'S11: no reply shows an unstored write; requests for other keys and locks do not wait',
   { stores: THROUGH },
   async (t, c) => {
     const { client } = c;
@@ -50,7 +50,7 @@ scenario(
   },
 );
 
-scenario('S11: a backup shows no more than is stored', { stores: THROUGH }, async (t, c) => {
+scenario('S11: a stale read on a backup waits until the write is stored', { stores: THROUGH }, async (t, c) => {
   const reader = c.sim.addClient();
   c.sim.network.cut(reader.process.host, c.primary.host);
   t.is(await reader.client.get('a', { reads: 'stale' }), null);
@@ -62,7 +62,7 @@ scenario('S11: a backup shows no more than is stored', { stores: THROUGH }, asyn
   t.is(await read, '1');
 });
 
-scenario('S11: a retry waits as its first attempt did, and counts once', { stores: THROUGH }, async (t, c) => {
+scenario('S11: a retried write also waits for the store, and is applied once', { stores: THROUGH }, async (t, c) => {
   const { client, process } = c.sim.addClient();
   const mend = c.suffer('stalled');
   const counted = client.incr('n');
@@ -74,17 +74,21 @@ scenario('S11: a retry waits as its first attempt did, and counts once', { store
   t.is(Number(await counted), 1);
 });
 
-scenario('S11: a write that waits when its primary dies is answered by the next', { stores: THROUGH }, async (t, c) => {
-  c.suffer('stalled', [c.primary]);
-  const counted = c.client.incr('n');
-  t.true(await c.waits(counted));
-  c.kill([c.primary]);
-  t.is(Number(await counted), 1);
-  t.deepEqual(c.storedKeys(), ['n']);
-});
+scenario(
+  'S11: a write that waits for the store when its primary dies is acknowledged by the next one',
+  { stores: THROUGH },
+  async (t, c) => {
+    c.suffer('stalled', [c.primary]);
+    const counted = c.client.incr('n');
+    t.true(await c.waits(counted));
+    c.kill([c.primary]);
+    t.is(Number(await counted), 1);
+    t.deepEqual(c.storedKeys(), ['n']);
+  },
+);
 
 scenario(
-  'S12: a full disk leaves the durable set before a write is answered, and comes back with it',
+  'S12: a member with a full disk leaves the durable set before a write is acknowledged, and returns',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [full] = c.backups;
@@ -98,7 +102,7 @@ scenario(
 );
 
 scenario(
-  'S12: a member does not enter the durable set while it lacks an answered write',
+  'S12: a member does not enter the durable set while it lacks an acknowledged write',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [full] = c.backups;
@@ -112,7 +116,7 @@ scenario(
 );
 
 scenario(
-  'S12: with fewer than min files writes are refused, and stored keys are read',
+  'S12: with fewer than min working store files, writes are rejected and stored keys are readable',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     await c.client.put('old', '1');
@@ -130,7 +134,7 @@ scenario(
 
 for (const trouble of ['down', 'stalled'] as const) {
   scenario(
-    `S12: a primary for which the database is ${trouble} hands over`,
+    `S12: a primary whose database connection is ${trouble} hands over to another node`,
     { stores: [SHARED_BEHIND, SHARED_THROUGH] },
     async (t, c) => {
       const former = c.primary;

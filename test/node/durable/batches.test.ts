@@ -1,4 +1,4 @@
-/** Which batches a node gives its store for one write. */
+/** The batches that a node passes to its store for one write. */
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import type { Batch, Store } from '../../../src/durable/store-port.ts';
 import type { Node } from '../../../src/node/node.ts';

@@ -42,37 +42,45 @@ function positions(c: StoredCluster): number[] {
   return Array.from({ length: PARTITIONS }, (_, id) => c.primary.store.database.copyOf(id).mark?.position ?? 0);
 }
 
-scenario('S4: each partition is compared once after an outage, though the notes overflow', SETUP, async (t, c) => {
-  await fill(c, MEMORY_BYTES / 8);
-  const before = c.counters.happened.copiesCompared;
-  const end = await outageUnderLoad(c);
-  await c.until(() => c.counters.happened.copiesCompared >= before + PARTITIONS / 2);
-  await c.sleep(25_000);
-  t.true(c.counters.happened.copiesCompared <= before + PARTITIONS);
-  t.is(c.facts().failure, null);
-  await end();
-  await c.stored();
-  t.true(c.counters.happened.copiesCompared <= before + PARTITIONS);
-});
-
-scenario('S4: no partition starves on a node that has no memory to spare for notes', SETUP, async (t, c) => {
-  await fill(c, MEMORY_BYTES / 4);
-  const { memory } = (c.primary.node as NonNullable<typeof c.primary.node>).context;
-  const hasMemory = memory.hasMemory.bind(memory);
-  // Single writes still fit, so the load goes on.
-  memory.hasMemory = (bytes): boolean => bytes < MEMORY_BYTES / 32 && hasMemory(bytes);
-  const end = await outageUnderLoad(c);
-  for (let round = 0; round < 2; round += 1) {
-    const before = positions(c);
-    await c.until(() => positions(c).every((position, id) => position > (before[id] as number)));
-  }
-  await end();
-  await c.stored();
-  t.is(c.facts().lagMs, 0);
-});
+scenario(
+  'S4: each partition is compared once after a store outage, although change tracking overflows',
+  SETUP,
+  async (t, c) => {
+    await fill(c, MEMORY_BYTES / 8);
+    const before = c.counters.happened.copiesCompared;
+    const end = await outageUnderLoad(c);
+    await c.until(() => c.counters.happened.copiesCompared >= before + PARTITIONS / 2);
+    await c.sleep(25_000);
+    t.true(c.counters.happened.copiesCompared <= before + PARTITIONS);
+    t.is(c.facts().failure, null);
+    await end();
+    await c.stored();
+    t.true(c.counters.happened.copiesCompared <= before + PARTITIONS);
+  },
+);
 
 scenario(
-  'S4: a partition is stored although its keys change faster than a full node can set them aside',
+  'S4: every partition is stored even if the node has no spare memory for change tracking',
+  SETUP,
+  async (t, c) => {
+    await fill(c, MEMORY_BYTES / 4);
+    const { memory } = (c.primary.node as NonNullable<typeof c.primary.node>).context;
+    const hasMemory = memory.hasMemory.bind(memory);
+    // Single writes still fit, so the load goes on.
+    memory.hasMemory = (bytes): boolean => bytes < MEMORY_BYTES / 32 && hasMemory(bytes);
+    const end = await outageUnderLoad(c);
+    for (let round = 0; round < 2; round += 1) {
+      const before = positions(c);
+      await c.until(() => positions(c).every((position, id) => position > (before[id] as number)));
+    }
+    await end();
+    await c.stored();
+    t.is(c.facts().lagMs, 0);
+  },
+);
+
+scenario(
+  'S4: a partition is stored even if its keys are overwritten constantly on a full node',
   { store: LOCAL_BEHIND, nodes: 1, memoryBytesMax: MEMORY_BYTES },
   async (t, c) => {
     const count = 440;

@@ -1,9 +1,9 @@
-// Which store a cluster has, and how that changes.
+// Enabling, changing and disabling the store of a cluster.
 import { LOCAL_BEHIND, LOCAL_THROUGH, SHARED_THROUGH, scenario, THROUGH } from '../support/stored-cluster.ts';
 
 for (const store of [LOCAL_BEHIND, SHARED_THROUGH]) {
   scenario(
-    `S25: a rolling restart takes a ${store.kind} store into use with its last node`,
+    `S25: a rolling restart enables a ${store.kind} store when its last node has restarted`,
     { partitions: 2 },
     async (t, c) => {
       await c.client.put('a', '1');
@@ -20,7 +20,7 @@ for (const store of [LOCAL_BEHIND, SHARED_THROUGH]) {
 }
 
 scenario(
-  'S25: one rolling restart upgrades the oldest version and brings a store',
+  'S25: one rolling restart both upgrades from the oldest version and enables a store',
   { isUpgraded: true },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -31,7 +31,7 @@ scenario(
   },
 );
 
-scenario('S25: a single node that had no store starts with one', { nodes: 1 }, async (t, c) => {
+scenario('S25: a single node without a store can restart with one', { nodes: 1 }, async (t, c) => {
   await c.roll(LOCAL_THROUGH);
   await c.client.put('a', '1');
   await c.killAndStart();
@@ -39,7 +39,7 @@ scenario('S25: a single node that had no store starts with one', { nodes: 1 }, a
 });
 
 scenario(
-  'S25: mode and kind change by rolling restarts, and a former store brings nothing back',
+  'S25: rolling restarts change the store mode and kind, and an old store revives no deleted key',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -57,7 +57,7 @@ scenario(
   },
 );
 
-scenario('S25: the mode changes over a stop of all', { store: LOCAL_BEHIND }, async (t, c) => {
+scenario('S25: the store mode can be changed during a full shutdown', { store: LOCAL_BEHIND }, async (t, c) => {
   await c.client.put('a', '1');
   await c.stop();
   for (const { store } of c.seats) store.choice = LOCAL_THROUGH;
@@ -66,18 +66,22 @@ scenario('S25: the mode changes over a stop of all', { store: LOCAL_BEHIND }, as
   t.is(c.facts().mode, 'through');
 });
 
-scenario('S25: one node without --store says so, and the others store', { stores: THROUGH }, async (t, c) => {
-  const [other] = c.backups;
-  await c.roll(null, [c.primary]);
-  t.regex(String((await c.untilLogged('store is not in use')).why), /this node has no --store/);
-  await c.sleep(40_000);
-  await c.client.put('a', '1');
-  t.deepEqual(c.storedKeys(other), ['a']);
-});
+scenario(
+  'S25: a node without --store logs that, and the other nodes continue to store',
+  { stores: THROUGH },
+  async (t, c) => {
+    const [other] = c.backups;
+    await c.roll(null, [c.primary]);
+    t.regex(String((await c.untilLogged('store is not in use')).why), /this node has no --store/);
+    await c.sleep(40_000);
+    await c.client.put('a', '1');
+    t.deepEqual(c.storedKeys(other), ['a']);
+  },
+);
 
 for (const nodes of [1, 3]) {
   scenario(
-    `S25: ${nodes} of ${nodes} nodes that start without --store do not begin empty`,
+    `S25: a ${nodes}-node cluster that restarts without its --store rejects reads instead of starting empty`,
     { store: LOCAL_THROUGH, nodes },
     async (t, c) => {
       await c.client.put('a', '1');
@@ -94,7 +98,7 @@ for (const nodes of [1, 3]) {
 }
 
 scenario(
-  'S25: a node stops at a store with another number of partitions',
+  'S25: a node exits if its store has a different number of partitions',
   { store: SHARED_THROUGH, nodes: 1 },
   async (t, c) => {
     const other = c.another({ partitions: 2 });
@@ -110,7 +114,7 @@ scenario(
 );
 
 scenario(
-  'S14, S25: a partition that only the former store has does not begin empty',
+  'S14, S25: a partition that exists only in the previous store does not start empty',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');

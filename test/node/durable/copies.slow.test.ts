@@ -1,4 +1,4 @@
-// How copies are brought forward. Each batch of each test is compared with its replica's state (tools/simulate/store/copy-watch.ts).
+// How stored copies are updated. tools/simulate/store/copy-watch.ts compares every batch with the state of its replica.
 import {
   BEHIND,
   EVERY_STORE,
@@ -12,7 +12,7 @@ import {
 const PAGE = 'x'.repeat(60_000);
 
 scenario(
-  'S1: a batch of many pages is one state, though its keys change while it is read',
+  'S1: a multi-page batch stores one consistent state although its keys change meanwhile',
   { stores: BEHIND },
   async (t, c) => {
     const keys = Array.from({ length: 12 }, (_, index) => `k${index}`);
@@ -32,7 +32,7 @@ scenario(
 );
 
 scenario(
-  'S2: every replica writes its own file, and only the primary a shared store',
+  'S2: every replica writes its own file, but only the primary writes a shared store',
   { stores: BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -44,7 +44,7 @@ scenario(
   },
 );
 
-scenario('S3: writes, deletions and times to live reach a copy as a difference', { stores: BEHIND }, async (t, c) => {
+scenario('S3: writes, deletions and TTL changes are stored incrementally', { stores: BEHIND }, async (t, c) => {
   for (const key of ['deleted', 'expired', 'again', 'limited']) await c.client.put(key, '1');
   await c.stored();
   const { copiesCompared } = c.counters.happened;
@@ -58,20 +58,24 @@ scenario('S3: writes, deletions and times to live reach a copy as a difference',
   t.is(c.counters.happened.copiesCompared, copiesCompared);
 });
 
-scenario('S3: a file that slept through a deletion loses the key', { store: LOCAL_THROUGH }, async (t, c) => {
-  const [sleeper] = c.backups;
-  await c.client.put('gone', '1');
-  c.kill([sleeper]);
-  await c.client.delete('gone');
-  await c.client.put('new', '1');
-  await c.sleep(10_000);
-  await c.start();
-  await c.stored();
-  t.deepEqual(c.storedKeys(sleeper), ['new']);
-});
+scenario(
+  'S3: a key that was deleted while a node was down is removed from its file after the restart',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const [sleeper] = c.backups;
+    await c.client.put('gone', '1');
+    c.kill([sleeper]);
+    await c.client.delete('gone');
+    await c.client.put('new', '1');
+    await c.sleep(10_000);
+    await c.start();
+    await c.stored();
+    t.deepEqual(c.storedKeys(sleeper), ['new']);
+  },
+);
 
 scenario(
-  'S4: a store that is gone for long costs bounded memory and no write',
+  'S4: a long store outage uses bounded memory and loses no write',
   { stores: BEHIND, nodes: 1, memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     await c.client.put('old', '1');
@@ -93,7 +97,7 @@ scenario(
 );
 
 scenario(
-  'S5: a new primary stores what the dead one had not, as a difference',
+  'S5: a new primary incrementally stores the writes that the crashed one had not stored',
   { store: SHARED_BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -110,7 +114,7 @@ scenario(
 );
 
 scenario(
-  'S10: a change is stored within a second, at backups later, and many make one batch',
+  'S10: the primary stores writes in one batch within a second, and backups store them later',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const { batches } = c.facts();
@@ -161,21 +165,17 @@ for (const nodes of [1, 3]) {
   );
 }
 
-scenario(
-  'S10: nodes that stop together wait for a store that is away for a while',
-  { stores: BEHIND },
-  async (t, c) => {
-    const mend = c.suffer('down');
-    await c.client.put('a', '1');
-    await c.sleep(1000);
-    await Promise.all([c.stop(), c.sleep(12_000).then(mend)]);
-    await c.start();
-    t.is(await c.client.get('a'), '1');
-  },
-);
+scenario('S10: a full shutdown waits for a store that is temporarily down', { stores: BEHIND }, async (t, c) => {
+  const mend = c.suffer('down');
+  await c.client.put('a', '1');
+  await c.sleep(1000);
+  await Promise.all([c.stop(), c.sleep(12_000).then(mend)]);
+  await c.start();
+  t.is(await c.client.get('a'), '1');
+});
 
 scenario(
-  'S10: nodes that stop one soon after the other store what was handed over',
+  'S10: a staggered shutdown stores the writes of partitions that were handed over',
   { store: SHARED_BEHIND },
   async (t, c) => {
     for (const apartMs of [0, 1, 3, 10, 100, 1000, 1100]) {
@@ -190,15 +190,19 @@ scenario(
   },
 );
 
-scenario('S10: a node stops though its store stays away, and says so', { stores: BEHIND, nodes: 1 }, async (t, c) => {
-  c.suffer('down');
-  await c.client.put('a', '1');
-  await c.stop();
-  t.like(c.logged('stopped before everything was stored'), [{ partitions: 1 }]);
-});
+scenario(
+  'S10: a node stops even if its store stays down, and logs the unstored partitions',
+  { stores: BEHIND, nodes: 1 },
+  async (t, c) => {
+    c.suffer('down');
+    await c.client.put('a', '1');
+    await c.stop();
+    t.like(c.logged('stopped before everything was stored'), [{ partitions: 1 }]);
+  },
+);
 
 scenario(
-  'S19: a copy that has moved is dropped, but not before the floor has reached it',
+  'S19: the stored copy of a moved replica is deleted only after a safety delay',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     await c.sleep(FLOOR_MS);
@@ -214,7 +218,7 @@ scenario(
 );
 
 scenario(
-  'S20: the lag is 0 at rest, and is told when it grows, each minute, and when it ends',
+  'S20: store lag is 0 when idle, and is logged when it starts, every minute, and when it ends',
   { stores: BEHIND, nodes: 1 },
   async (t, c) => {
     const mend = c.suffer('full');

@@ -1,8 +1,8 @@
-// Copies and files that cannot be believed, and clusters that have lost their majority.
+// Damaged copies and files, and clusters that have lost their majority.
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { LOCAL_THROUGH, SHARED_THROUGH, type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
 
-scenario('S24: a copy with a flipped byte is passed over, and written anew', { store: LOCAL_THROUGH }, async (t, c) => {
+scenario('S24: a stored copy with a flipped byte is skipped and rewritten', { store: LOCAL_THROUGH }, async (t, c) => {
   await c.client.put('a', '1');
   c.primary.store.local.flip('a');
   for (let round = 0; round < 2; round += 1) {
@@ -14,7 +14,7 @@ scenario('S24: a copy with a flipped byte is passed over, and written anew', { s
 });
 
 scenario(
-  'S24: the sound rows of the only copy are loaded with --accept-loss',
+  'S24: --accept-loss loads the intact rows of the only copy when it is damaged',
   { stores: THROUGH, replicas: 1 },
   async (t, c) => {
     for (const key of ['flipped', 'sound']) await c.client.put(key, '1');
@@ -31,7 +31,7 @@ scenario(
 );
 
 scenario(
-  'S3: a new primary that once found the copy damaged does not set it back',
+  'S3: a new primary that once found the stored copy damaged does not roll it back',
   { store: SHARED_THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -43,7 +43,7 @@ scenario(
     await c.client.admin().loadFromStore({ acceptsLoss: true });
     await c.served();
     await c.stored();
-    // The next primary has not heard that the write is committed, and is slow to commit its barrier.
+    // The next primary does not know that the write is committed, and is slow to commit its barrier.
     const [one, other] = c.backups;
     await c.client.put('b', '1');
     c.kill([c.primary]);
@@ -62,7 +62,7 @@ scenario('S24: a damaged file is replaced from memory', { store: LOCAL_THROUGH, 
 });
 
 scenario(
-  'S24: a damaged file stays while a partition waits for it',
+  'S24: a damaged file is not replaced while a partition still waits to load from it',
   { store: LOCAL_THROUGH, nodes: 1 },
   async (t, c) => {
     const seat = c.primary;
@@ -81,7 +81,7 @@ scenario(
   },
 );
 
-/** The others lose their state directories, and come back as new members. */
+/** Wipes the state directories of the other nodes, forces a recovery, and starts them as new members. */
 async function recoverFrom(c: StoredCluster, survivor: Seat): Promise<void> {
   const lost = c.seats.filter((seat) => seat !== survivor);
   c.kill(lost);
@@ -92,7 +92,7 @@ async function recoverFrom(c: StoredCluster, survivor: Seat): Promise<void> {
 }
 
 scenario(
-  'S9: a cluster that is recovered by force loads its store and goes on with it',
+  'S9: after a forced recovery, the cluster loads its store and continues to write to it',
   { stores: THROUGH },
   async (t, c) => {
     const [survivor] = c.backups;

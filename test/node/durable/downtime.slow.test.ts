@@ -180,7 +180,7 @@ scenario(
 );
 
 scenario(
-  'S18: the mark of an idle partition follows the clock while it has TTLs',
+  'S18: an idle partition with TTLs periodically updates its timestamp in the store',
   { ...ONE_NODE, stores: BEHIND },
   async (t, c) => {
     const { store, machine } = c.primary;
@@ -198,7 +198,7 @@ scenario(
 );
 
 scenario(
-  'S18: a wall clock that was set while the node ran is not taken for downtime',
+  'S18: a wall clock change while the node runs is not counted as downtime',
   { ...ONE_NODE, store: LOCAL_BEHIND },
   async (t, c) => {
     const excessMs = await putLongKey(c);

@@ -1,11 +1,11 @@
-/** A world under random faults, by seed; then healed, until everybody agrees. */
+/** Runs a world under seeded random faults, and then heals it until all nodes agree. */
 import { World } from './world.ts';
 
 const ADDRESSES = ['a:1', 'b:1', 'c:1', 'd:1', 'e:1'];
 
 export interface Outcome {
   readonly world: World;
-  /** All clusters that anybody ever belonged to. */
+  /** Every cluster that any node has belonged to. */
   readonly clusters: ReadonlySet<string>;
   readonly crashes: number;
 }
@@ -33,7 +33,7 @@ export function runChaos(seed: number): Outcome {
       crashes += 1;
       const isAll = random.below(6) === 0;
       const victims = isAll ? [...world.nodes.values()] : [node];
-      // Between two incarnations somebody may have changed an option, everywhere alike or not yet.
+      // An operator may change an option during a restart, on some or all nodes.
       const settings = random.below(3) === 0 ? { min: 1 + random.below(2) } : {};
       for (const victim of victims) victim.crash();
       for (const victim of victims) {

@@ -1,4 +1,4 @@
-/** One control plane alone, whose peers are played by the test: what it sends is recorded, time and disk are moved by hand. */
+/** A single control plane whose peers the test plays. Its frames are recorded, and its clock and disk are manual. */
 
 import { ByteWriter } from '../../../../src/base/byte-writer.ts';
 import { Prng } from '../../../../src/base/prng.ts';
@@ -43,7 +43,7 @@ const settings = {
   onLoss: 'stop',
 } as const;
 
-/** A bootstrap set as `founders[0]` asks for it. */
+/** Returns a bootstrap set as `founders[0]` would propose it. */
 export function setOf(founders: readonly codec.Founder[], clusterId: string, attempt = 1): codec.BootstrapSet {
   const sorted = [...founders].sort((one, other) => (one.address < other.address ? -1 : 1));
   return {
@@ -114,7 +114,7 @@ export class ScriptedPlane {
     return true;
   }
 
-  /** This node as a founder. */
+  /** Describes this node as an initial member. */
   get self(): codec.Founder {
     return this.plane.self;
   }
@@ -131,7 +131,7 @@ export class ScriptedPlane {
     this.#nowMs = untilMs;
   }
 
-  /** Opcodes sent to it since the last call. */
+  /** Returns the frames that were sent to `to` since the last call. */
   take(to: string): Sent[] {
     const taken = this.sent.filter((sent) => sent.to === to);
     for (const sent of taken) this.sent.splice(this.sent.indexOf(sent), 1);
@@ -176,7 +176,7 @@ export class ScriptedPlane {
     this.receive(from.address, codec.raftOpcodes.get(message.type) ?? 0, encodeRaftMessage, message);
   }
 
-  /** The answers to FNDQ sent since the last call: `promised`, or why not. */
+  /** Returns the replies to FNDQ since the last call: `promised`, or the reason for the rejection. */
   answers(to: string): string[] {
     return this.take(to).flatMap(({ opcode, body }) => {
       const answer = opcode === 'FNDA' ? codec.decodeBootstrapAnswer(body, 0, body.length) : null;
@@ -184,7 +184,7 @@ export class ScriptedPlane {
     });
   }
 
-  /** The sets it asked for since the last call. */
+  /** Returns the bootstrap sets that this node has proposed since the last call. */
   asked(to: string): codec.BootstrapSet[] {
     const bodies = this.take(to).filter(({ opcode }) => opcode === 'FNDQ');
     return bodies.map(({ body }) => codec.decodeBootstrapSet(body) as codec.BootstrapSet);

@@ -1,4 +1,4 @@
-/** One node of the world: its control plane, its disk, its lives. */
+/** A simulated node with a control plane and a disk. It can crash and restart. */
 
 import { hexOf } from '../../../../src/base/bytes.ts';
 import { Prng } from '../../../../src/base/prng.ts';
@@ -24,11 +24,11 @@ export class SimNode {
   failure: KeyvalError | null = null;
   /** Cluster maps as they came in this incarnation. */
   clusterMaps: ClusterMap[] = [];
-  /** `level event {fields}` of all lives. */
+  /** The log lines of all incarnations, as `level event {fields}`. */
   readonly lines: string[] = [];
   /** Called once for each frame received, with its opcode. */
   onFrame: ((opcode: number, from: string) => void) | null = null;
-  /** By address, the incarnation there. */
+  /** Maps the address of each linked peer to its incarnation. */
   readonly #linked = new Map<string, string>();
   readonly #random: Prng;
   #incarnation = new Uint8Array(8);
@@ -87,7 +87,7 @@ export class SimNode {
     this.#command(this.incarnations);
   }
 
-  /** What the commander does about members that it does not hear: they are down, and up again. */
+  /** Acts as the commander's failure detector: marks unlinked members as down, and linked ones as up. */
   #command(incarnation: number): void {
     if (this.incarnations !== incarnation || this.plane === null) return;
     this.world.after(300, () => this.#command(incarnation));
@@ -168,7 +168,7 @@ export class SimNode {
     };
   }
 
-  /** kill -9, or the power is gone. */
+  /** Simulates kill -9 or a power failure. */
   crash(): void {
     if (this.plane === null) return;
     void this.plane.stop();
@@ -187,7 +187,7 @@ export class SimNode {
     this.start();
   }
 
-  /** Another directory, an empty one. */
+  /** Crashes the node and replaces its state directory with an empty one. */
   wipe(): void {
     this.crash();
     this.disk = new SimDisk(this.disk.path);

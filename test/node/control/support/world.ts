@@ -1,6 +1,6 @@
 /**
- * A few control planes in one process, decided by a seed: virtual time, links that bring frames in order or break with
- * all that is on them, disks that crash as disks do. What everybody has seen of the cluster map is compared as it happens.
+ * A deterministic simulation of several control planes. Time is virtual, links deliver frames in order or lose all
+ * frames in flight, and disks can crash. Every cluster map that a node sees is compared with those of the other nodes.
  */
 import { BinaryHeap } from '../../../../src/base/binary-heap.ts';
 import { Prng } from '../../../../src/base/prng.ts';
@@ -18,16 +18,16 @@ export interface NodeOptions {
 }
 
 export interface WorldOptions {
-  /** Longest way of a frame. */
+  /** The maximum network delay of a frame. */
   readonly delayMaxMs?: number;
-  /** Longest write. */
+  /** The maximum duration of a disk write. */
   readonly diskMaxMs?: number;
 }
 
 interface Link {
   readonly one: SimNode;
   readonly other: SimNode;
-  /** Counts the times it came up; frames of former times are lost. */
+  /** Counts the connections of this link. Frames of earlier connections are lost. */
   incarnation: number;
   isUp: boolean;
   isComing: boolean;
@@ -43,14 +43,14 @@ export class World {
   readonly nodes: Map<string, SimNode> = new Map();
   /** Called before each event. */
   beforeEvent: (() => void) | null = null;
-  /** Both are up, and yet no packet gets through. */
+  /** The pairs of nodes between which the network is cut. */
   readonly cuts: Set<string> = new Set();
   readonly options: Required<WorldOptions>;
   readonly #links = new Map<string, Link>();
   readonly #heap = new BinaryHeap();
   readonly #actions = new Map<number, () => void>();
   #next = 0;
-  /** `cluster:version` → the cluster map, as the first one has it. */
+  /** Maps `cluster:version` to the cluster map of the first node that saw that version. */
   readonly #clusterMaps = new Map<string, string>();
 
   constructor(seed = 1, options: WorldOptions = {}) {
@@ -64,7 +64,7 @@ export class World {
 
   // ── nodes ──
 
-  /** Nodes that know each other by the same list. */
+  /** Creates a world whose nodes all have the same peer list. */
   static of(addresses: readonly string[], seed = 1, options: WorldOptions = {}): World {
     const world = new World(seed, options);
     for (const address of addresses) world.add(address, { founders: addresses });
@@ -93,7 +93,7 @@ export class World {
     return this.up.find((node) => node.plane?.isCommander) ?? null;
   }
 
-  /** Clusters that anybody belongs to, by node. */
+  /** The distinct clusters that the nodes belong to. */
   get clusters(): string[] {
     return [...new Set([...this.nodes.values()].map((node) => node.clusterId).filter((id) => id !== ''))];
   }
@@ -111,7 +111,7 @@ export class World {
     return link;
   }
 
-  /** Dials wherever two are up and no link is. */
+  /** Connects `node` to every running node that it has no link to. */
   dial(node: SimNode): void {
     for (const link of this.#links.values()) if (link.one === node || link.other === node) this.#dial(link);
   }
@@ -126,11 +126,11 @@ export class World {
     this.after(1 + this.random.below(5), () => {
       if (link.incarnation !== incarnation) return;
       if (one.plane === null || other.plane === null) return this.breakLink(link);
-      // The login has told this; until both know of the link it may have changed.
+      // The login carries this information, which may be stale by the time both nodes see the link.
       const facts = [one.facts, other.facts] as const;
       link.isUp = true;
       link.isComing = false;
-      // Frames come behind the login: one side may be done with it before the other.
+      // One side may finish the login before the other. Frames arrive only after the login.
       const onesMs = this.nowMs + this.random.below(4);
       const othersMs = this.nowMs + this.random.below(4);
       link.arrivesMs.set(other, onesMs).set(one, othersMs);
@@ -149,7 +149,7 @@ export class World {
     this.after(20 + this.random.below(50), () => this.#dial(link));
   }
 
-  /** Breaks everything of a node that has died. */
+  /** Breaks all links of a node. */
   breakLinks(node: SimNode): void {
     for (const link of this.#links.values()) if (link.one === node || link.other === node) this.breakLink(link);
   }
@@ -191,7 +191,7 @@ export class World {
     this.#actions.delete(event);
   }
 
-  /** Lets time pass, until `isDone`. */
+  /** Advances the time by `forMs`, or until `isDone` returns true. */
   run(forMs: number, isDone: () => boolean = () => false): boolean {
     const untilMs = this.nowMs + forMs;
     while (this.#heap.peekDeadline() <= untilMs) {
@@ -209,13 +209,13 @@ export class World {
     return isDone();
   }
 
-  /** Waits for it, or says who is where. */
+  /** Runs until `isDone` returns true. On timeout, throws an error with the status of every node. */
   until(what: string, isDone: () => boolean, forMs = 20_000): void {
     if (isDone() || this.run(forMs, isDone)) return;
     throw new Error(`not within ${forMs} ms: ${what}\n${[...this.nodes.values()].map((node) => node.text).join('\n')}`);
   }
 
-  /** Everybody who is up belongs to one cluster, is named by the cluster map, and has the same cluster map. */
+  /** Whether there is a commander, and all running nodes are members and have the same cluster map. */
   get isSettled(): boolean {
     const { up } = this;
     const clusterMaps = new Set(up.map((node) => textOf(node.plane?.clusterMap ?? null)));
@@ -224,7 +224,7 @@ export class World {
     );
   }
 
-  // ── what must hold ──
+  // ── invariants ──
 
   sawMap(node: SimNode, clusterMap: ClusterMap): void {
     const key = `${clusterMap.settings.clusterId}:${clusterMap.version}`;
