@@ -1,4 +1,4 @@
-/** Base64 as Node.js writes it, and read strictly. */
+/** Tests that the base64 encoder matches Node.js and that the decoder is strict. */
 import test from 'ava';
 import { base64Bytes, base64Length, readBase64, writeBase64 } from '../../src/bulk/base64.ts';
 import fc from '../helpers/fast-check.ts';
@@ -9,11 +9,11 @@ function decode(text: string): Uint8Array | null {
   if (bytes < 0) return null;
   const target = new Uint8Array(bytes + 2).fill(0xee);
   if (!readBase64(source, 2, source.length - 2, target, 1)) return null;
-  if (target[0] !== 0xee || target[bytes + 1] !== 0xee) throw new Error('wrote beyond its place');
+  if (target[0] !== 0xee || target[bytes + 1] !== 0xee) throw new Error('the decoder wrote outside the target range');
   return target.slice(1, bytes + 1);
 }
 
-test('any bytes, there and back', (t) => {
+test('base64 encoding matches Buffer, and decoding returns the original bytes', (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       const target = new Uint8Array(base64Length(bytes.length));
@@ -40,12 +40,12 @@ for (const text of [
   'AAAA\n',
   'é===',
 ]) {
-  test(`not base64: ${JSON.stringify(text)}`, (t) => {
+  test(`the decoder rejects invalid base64: ${JSON.stringify(text)}`, (t) => {
     t.is(decode(text), null);
   });
 }
 
-test('a text that is read is the one that would be written', (t) => {
+test('the decoder accepts a string only if it is the canonical base64 encoding of its bytes', (t) => {
   const characters = fc.constantFrom(...'ABCDwxyz0189+/=-\n ');
   fc.assert(
     fc.property(fc.string({ unit: characters, maxLength: 12 }), (text) => {

@@ -1,4 +1,4 @@
-/** A byte order mark begins a text, and means nothing anywhere else in it. */
+/** Tests that a byte order mark is special only at the start of the input. */
 import test from 'ava';
 import { parseRows } from '../../src/bulk/ndjson-rows.ts';
 
@@ -9,13 +9,13 @@ for (const line of [
   '{"\ufeffkey":"k","value":""}',
   '{"key":"k",\ufeff"value":""}',
 ]) {
-  test(`refused: ${JSON.stringify(line)}`, (t) => {
+  test(`parseRows rejects a byte order mark outside a string value: ${JSON.stringify(line)}`, (t) => {
     const { count, failed } = parseRows(text(line));
     t.deepEqual([count, failed], [0, 1]);
   });
 }
 
-test('at the start it is passed over, in a text it stays', (t) => {
+test('parseRows skips a leading byte order mark and preserves one inside a key', (t) => {
   const { rows, count } = parseRows(text('\ufeff{"key":"\ufeffk","value":""}'));
   t.is(count, 1);
   t.true(Buffer.from(rows).includes('\ufeffk'));

@@ -1,4 +1,4 @@
-/** NDJSON to rows and back: any bytes, lines that are wrong, and lines as others write them. */
+/** Tests the conversion between NDJSON and binary rows, including invalid and unusual lines. */
 
 import test from 'ava';
 import { hashSlot } from '../../src/base/hash-slot.ts';
@@ -16,7 +16,7 @@ interface Row {
   readonly line: number;
 }
 
-/** Keys and values as hexadecimal text. */
+/** Decodes packed rows, with keys and values as hex strings. */
 function rowsOf(packed: Uint8Array): Row[] {
   const found: Row[] = [];
   const row = new WireRowReader(packed);
@@ -32,7 +32,7 @@ function parse(text: string | Uint8Array): ReturnType<typeof parseRows> {
   return parseRows(typeof text === 'string' ? utf8.encode(text) : text);
 }
 
-/** Text, bytes that are no text, and bytes near the edges of characters. */
+/** Generates text, arbitrary bytes, and mixes of special characters and partial UTF-8. */
 const content = fc.oneof(
   fc.string({ unit: 'binary', maxLength: 20 }).map((text) => utf8.encode(text)),
   fc.uint8Array({ maxLength: 30 }),
@@ -42,7 +42,7 @@ const content = fc.oneof(
 );
 const ttl = fc.oneof(fc.constant(0), fc.integer({ min: 1, max: 2 ** 47 - 1 }));
 
-test('rows to text and back, whatever bytes they have', (t) => {
+test('rows with arbitrary bytes survive a round trip through NDJSON', (t) => {
   const rows = fc.array(fc.record({ key: content.filter((key) => key.length > 0), value: content, ttlMs: ttl }));
   fc.assert(
     fc.property(rows, (all) => {
@@ -75,7 +75,7 @@ test('rows to text and back, whatever bytes they have', (t) => {
   );
 });
 
-test('what JSON.stringify writes is read as JSON.parse reads it', (t) => {
+test('parseRows accepts JSON with Unicode escapes, extra white space and any field order', (t) => {
   const spaces = fc.constantFrom('', ' ', '\t ');
   fc.assert(
     fc.property(
@@ -83,7 +83,7 @@ test('what JSON.stringify writes is read as JSON.parse reads it', (t) => {
       fc.string({ unit: 'grapheme' }),
       spaces,
       (key, value, space) => {
-        // Every character as an escape, and every one as it is.
+        // The key has every character escaped, and the value is left to JSON.stringify.
         const escaped = [...Array(key.length).keys()].map(
           (at) => `\\u${key.charCodeAt(at).toString(16).padStart(4, '0')}`,
         );
@@ -96,7 +96,7 @@ test('what JSON.stringify writes is read as JSON.parse reads it', (t) => {
   );
 });
 
-test('empty lines, \\r\\n, a byte order mark and a missing last newline', (t) => {
+test('parseRows accepts empty lines, CRLF, a byte order mark and a missing final newline', (t) => {
   const parsed = parse('\ufeff{"key":"a","value":"1"}\r\n\r\n  \n{"key":"b","value":"2","ttlMs":1e3}');
   t.is(parsed.failed, 0);
   t.deepEqual(rowsOf(parsed.rows), [
@@ -148,8 +148,8 @@ const wrong: readonly (readonly [line: string | Uint8Array, code: string, text: 
 ];
 
 for (const [line, code, text] of wrong) {
-  const shown = typeof line === 'string' ? line.slice(0, 60) : 'bytes that are no UTF-8';
-  test(`wrong, and the others go on: ${shown}`, (t) => {
+  const shown = typeof line === 'string' ? line.slice(0, 60) : 'invalid UTF-8';
+  test(`parseRows reports an invalid line and parses the other lines: ${shown}`, (t) => {
     const bytes = typeof line === 'string' ? utf8.encode(line) : line;
     const good = utf8.encode('{"key":"a","value":"1"}');
     const { rows, errors, failed } = parseRows(Uint8Array.from([...good, 10, ...bytes, 10, ...good]));
@@ -163,7 +163,7 @@ for (const [line, code, text] of wrong) {
   });
 }
 
-test('text near JSON is taken as JSON.parse takes it, and nothing else is', (t) => {
+test('parseRows agrees with JSON.parse on whether a randomly mutated line is valid', (t) => {
   const near = fc.string({ unit: fc.constantFrom(...'{}":,\\u0041 key6v'), maxLength: 30 });
   const base = '{"key":"k","value":"v","ttlMs":5}';
   fc.assert(
@@ -177,7 +177,10 @@ test('text near JSON is taken as JSON.parse takes it, and nothing else is', (t) 
   );
 });
 
-/** By the cluster map: what a row is, as JSON.parse sees it. Names given twice are not seen by it. */
+/**
+ * Reference implementation: returns whether a line is a valid row. It looks for duplicate field
+ * names itself, because JSON.parse accepts them.
+ */
 function isRow(line: string): boolean {
   try {
     const { key, value, ttlMs, ...others } = JSON.parse(line);
@@ -189,7 +192,7 @@ function isRow(line: string): boolean {
   }
 }
 
-test('the first errors are told, all are counted', (t) => {
+test('parseRows counts all invalid lines but reports details only up to the limit', (t) => {
   const { errors, failed } = parseRows(utf8.encode('x\n'.repeat(1000)), 5, 3);
   t.is(failed, 1000);
   t.deepEqual(
@@ -198,7 +201,7 @@ test('the first errors are told, all are counted', (t) => {
   );
 });
 
-test('a text of several megabytes', (t) => {
+test('a value of several megabytes survives a round trip through NDJSON', (t) => {
   const value = 'é'.repeat(3_000_000);
   const { rows, failed } = parse(`${JSON.stringify({ key: 'large', value })}\n{"key":"next","value":""}`);
   t.is(failed, 0);

@@ -1,4 +1,7 @@
-/** `keyval completion`: bash runs its script; those of the other shells hold every command and option. */
+/**
+ * Tests `keyval completion`. The bash script is executed; the scripts for the other shells are
+ * checked for syntax and completeness.
+ */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -17,7 +20,7 @@ import { needs } from '../helpers/needs.ts';
 
 const run = promisify(execFile);
 
-/** Beside the real ones, a command that has all that a command can have. */
+/** A synthetic command that uses every kind of operand and option. */
 const everything: Command = {
   name: 'everything',
   operands: ['KEY', 'FILE', 'FORM'],
@@ -34,7 +37,10 @@ const everything: Command = {
 const commands = await loadCommands();
 const script = scriptFor('bash', [...commands, everything]);
 
-/** What bash offers for the words, the last of which is being written; with files `notes.txt` and `node.json` around. */
+/**
+ * Returns the completions that bash offers for the last word of each case, in a folder that
+ * contains `notes.txt` and `node.json`.
+ */
 async function offered(cases: readonly (readonly string[])[]): Promise<string[][]> {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
   try {
@@ -45,7 +51,8 @@ async function offered(cases: readonly (readonly string[])[]): Promise<string[][
       const complete = `_${name.replaceAll('-', '_')}_complete`;
       return `COMP_WORDS=(${list}); COMP_CWORD=${words.length}; ${complete}; echo "\${COMPREPLY[*]}"`;
     });
-    // Started by a daemon, bash takes a pipe for a remote shell and would read the files of the user.
+    // When a daemon starts bash with a pipe, bash assumes a remote shell and reads the user's rc
+    // files.
     const args = ['--norc', '--noprofile', '-uc', ['. ./.script', ...asked].join('\n')];
     const { stdout, stderr } = await run('bash', args, { cwd: folder });
     if (stderr !== '') throw new Error(stderr);
@@ -103,14 +110,14 @@ const bashCases: readonly (readonly [string, readonly string[]])[] = [
   ['keyval-node ', []],
 ];
 
-needs('bash')('bash offers what can stand there', async (t) => {
+needs('bash')('bash completes commands, options, option values and file names by position', async (t) => {
   const found = await offered(bashCases.map(([line]) => line.split(' ')));
   for (const [index, [line, expected]] of bashCases.entries()) {
     t.deepEqual(found[index]?.sort(), [...expected].sort(), line);
   }
 });
 
-needs('bash')('bash: behind -- of lock stand commands', async (t) => {
+needs('bash')('bash completes executable names after `keyval lock KEY --`', async (t) => {
   const [found = []] = await offered([['keyval', 'lock', 'k', '--', 'ech']]);
   t.true(found.includes('echo'));
 });
@@ -121,14 +128,14 @@ for (const [shell, check] of [
   ['fish', ['--no-execute']],
 ] as const) {
   const all = scriptFor(shell, [...commands, everything]);
-  test(`${shell}: every command and every option is in the script`, (t) => {
+  test(`the ${shell} completion script contains every command and option`, (t) => {
     for (const name of names) t.regex(all, new RegExp(`\\b${name}\\b`), name);
     const options = [...commands, everything].flatMap((command) => Object.keys(command.options));
     for (const name of [...options, ...Object.keys(sharedOptions), ...Object.keys(nodeCommandOptions)])
       t.regex(all, new RegExp(`${shell === 'fish' ? '-l ' : '--'}${name}\\b`), name);
   });
 
-  needs(shell)(`${shell} takes the script`, async (t) => {
+  needs(shell)(`the completion script passes the syntax check of ${shell}`, async (t) => {
     const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
     t.teardown(() => rmSync(folder, { recursive: true }));
     writeFileSync(join(folder, 'script'), all);
@@ -137,22 +144,24 @@ for (const [shell, check] of [
   });
 }
 
-/** The texts within single quotes end where they should: an even number of quotes on each line, escapes left out. */
+/**
+ * Single quotes are balanced if each line has an even number of them, not counting escaped ones.
+ */
 for (const [shell, escapes] of [
   ['zsh', /'\\''/g],
   ['fish', /\\./g],
 ] as const) {
-  test(`${shell}: quotes of descriptions are closed`, (t) => {
+  test(`the ${shell} completion script has balanced quotes on every line`, (t) => {
     for (const line of scriptFor(shell, [...commands, everything]).split('\n'))
       t.is((line.replaceAll(escapes, '').match(/'/g) ?? []).length % 2, 0, line);
   });
 }
 
-test('zsh: what means something to _arguments is escaped', (t) => {
+test('the zsh completion script escapes characters that are special to _arguments', (t) => {
   t.true(scriptFor('zsh', [everything]).includes("'everything:it'\\''s \\[all\\]\\: \\\\ and $more'"));
 });
 
-test('a shell that it does not know', async (t) => {
+test('completion rejects an unknown shell with KV_USAGE', async (t) => {
   for (const [shell, message] of [
     ['bsh', "SHELL must be one of bash, zsh, fish, got 'bsh'; did you mean bash?"],
     ['powershell', "SHELL must be one of bash, zsh, fish, got 'powershell'"],

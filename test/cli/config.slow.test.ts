@@ -1,4 +1,4 @@
-/** Configuration at the command lines themselves: what the processes print, and how `keyval` is configured. */
+/** Tests the configuration flags of both programs, and how `keyval` merges its configuration. */
 import { dirname } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { nodeCommandLine } from '../../src/cli/node/node-command-line.ts';
@@ -14,35 +14,38 @@ function node(t: ExecutionContext, args: readonly string[], env: Environment = {
   return startKeyvalNode(t, args, { env }).ended;
 }
 
-test.serial('--check-config: one line and 0, or every mistake on a line of its own and 2', async (t) => {
-  const good = configFile(t, { cluster: 'blue', 'secret-file': 'secret', port: 0 }, { secret: 'swordfish' });
-  const bad = configFile(t, { cluster: 'b l', 'secret-file': 'secret' });
-  const [right, wrong] = await Promise.all([
-    node(t, ['--check-config'], { KEYVAL_CONFIG: good, KEYVAL_PORT: 'tcp://10.0.0.1:6234' }),
-    node(t, ['--check-config', '--config', bad, '--port', 'x'], { KEYVAL_REPLICAS: '9' }),
-  ]);
-  t.deepEqual(right, {
-    code: 0,
-    signal: null,
-    stdout: `the configuration is valid: cluster blue, one node, this node listens on 127.0.0.1:0, secret from ${good.replace('node.json', 'secret')}\n`,
-    stderr: '',
-  });
-  t.deepEqual([wrong.code, wrong.stdout], [2, '']);
-  t.deepEqual(
-    wrong.stderr
-      .trimEnd()
-      .split('\n')
-      .map((line) => line.replaceAll(bad, 'FILE').replaceAll(dirname(bad), 'FOLDER').slice(0, 60)),
-    [
-      'keyval-node: KV_USAGE: --port must be an integer from 0 to 65535, got',
-      'keyval-node: KV_USAGE: KEYVAL_REPLICAS must be an integer from 1 to 7',
-      'keyval-node: KV_USAGE: FILE:1:12: cluster must be 1 to 64 letters, digits',
-      'keyval-node: KV_USAGE: FILE: secret-file: FOLDER/secret does not exist',
-    ].map((line) => line.slice(0, 60)),
-  );
-});
+test.serial(
+  '--check-config exits with 0 for a valid configuration, or lists every error and exits with 2',
+  async (t) => {
+    const good = configFile(t, { cluster: 'blue', 'secret-file': 'secret', port: 0 }, { secret: 'swordfish' });
+    const bad = configFile(t, { cluster: 'b l', 'secret-file': 'secret' });
+    const [right, wrong] = await Promise.all([
+      node(t, ['--check-config'], { KEYVAL_CONFIG: good, KEYVAL_PORT: 'tcp://10.0.0.1:6234' }),
+      node(t, ['--check-config', '--config', bad, '--port', 'x'], { KEYVAL_REPLICAS: '9' }),
+    ]);
+    t.deepEqual(right, {
+      code: 0,
+      signal: null,
+      stdout: `the configuration is valid: cluster blue, one node, this node listens on 127.0.0.1:0, secret from ${good.replace('node.json', 'secret')}\n`,
+      stderr: '',
+    });
+    t.deepEqual([wrong.code, wrong.stdout], [2, '']);
+    t.deepEqual(
+      wrong.stderr
+        .trimEnd()
+        .split('\n')
+        .map((line) => line.replaceAll(bad, 'FILE').replaceAll(dirname(bad), 'FOLDER').slice(0, 60)),
+      [
+        'keyval-node: KV_USAGE: --port must be an integer from 0 to 65535, got',
+        'keyval-node: KV_USAGE: KEYVAL_REPLICAS must be an integer from 1 to 7',
+        'keyval-node: KV_USAGE: FILE:1:12: cluster must be 1 to 64 letters, digits',
+        'keyval-node: KV_USAGE: FILE: secret-file: FOLDER/secret does not exist',
+      ].map((line) => line.slice(0, 60)),
+    );
+  },
+);
 
-test.serial('--print-config is JSON, --config-schema the schema of its file', async (t) => {
+test.serial('--print-config prints JSON whose properties match those of --config-schema', async (t) => {
   const [printed, schema] = await Promise.all([
     node(t, ['--print-config', '--peers', '127.0.0.1'], { KEYVAL_REPLICAS: '1' }),
     node(t, ['--config-schema']),
@@ -54,12 +57,12 @@ test.serial('--print-config is JSON, --config-schema the schema of its file', as
   t.deepEqual(Object.keys(properties).sort(), ['$schema', ...Object.keys(document)].sort());
 });
 
-test.serial('a node that is configured by a file alone', async (t) => {
+test.serial('a node starts with options from a configuration file only', async (t) => {
   const started = startKeyvalNode(t, ['--config', configFile(t, { port: 0, cluster: 'blue', partitions: 4 })]);
   t.like(await started.logged('started'), { cluster: 'blue', partitions: 4 });
 });
 
-test('a node that is told several wrong things names one, and how to see the others', async (t) => {
+test('a node with several invalid options reports the first and suggests --check-config', async (t) => {
   const config = configFile(t, { port: -1, replicas: 9, partitions: 3 });
   await t.throwsAsync(nodeCommandLine(['--config', config], {}), {
     instanceOf: KeyvalError,
@@ -101,7 +104,7 @@ test.serial('keyval --print-config needs no command', async (t) => {
   });
 });
 
-test('keyval: command line over environment over file', async (t) => {
+test('keyval prefers flags to environment variables, and those to the configuration file', async (t) => {
   const config = configFile(t, {
     endpoints: ['a', 'b'],
     cluster: 'file',
@@ -117,12 +120,12 @@ test('keyval: command line over environment over file', async (t) => {
   t.is(values.durationMs('timeout'), 2000);
   t.is(formatOf(values), 'json');
   t.true(values.isGiven('endpoints'));
-  t.false(values.isGiven('output'), 'so that get --raw can do without it');
+  t.false(values.isGiven('output'), 'a format from the file must not conflict with get --raw');
   const alone = await clientConfiguration({ _: [], config }, {});
   t.deepEqual(alone.values.list('endpoints'), ['a', 'b']);
 });
 
-test('keyval: a secret in a URL reaches the client whole, and is not printed', async (t) => {
+test('keyval passes a secret in a URL to the client unchanged and never prints it', async (t) => {
   const url = 'keyval://:sword,fish@a,b:1';
   const config = configFile(t, { endpoints: [url] });
   for (const [raw, environment] of [
@@ -139,10 +142,10 @@ test('keyval: a secret in a URL reaches the client whole, and is not printed', a
   t.notRegex((await t.throwsAsync(wrong, { code: 'KV_USAGE' }))?.message ?? '', /sword|fish/);
 });
 
-test('keyval: its own variable for the file, and every mistake in one line', async (t) => {
+test('keyval reads KEYVAL_CLIENT_CONFIG, not KEYVAL_CONFIG, and reports all errors in the file', async (t) => {
   const nodes = configFile(t, { peers: ['a'], replicas: 1 });
   const { values } = await clientConfiguration({ _: [] }, { KEYVAL_CONFIG: nodes });
-  t.is(values.text('cluster'), undefined, 'the file of the nodes is not its own');
+  t.is(values.text('cluster'), undefined, 'the client ignores the configuration file of the nodes');
   const wrong = configFile(t, { endpoint: 'a', timeout: 0, output: 'xml' });
   const message = [
     `${wrong}:1:13: unknown option "endpoint"; did you mean "endpoints"?`,

@@ -1,4 +1,7 @@
-/** No command prints the control characters or direction marks in users' text, and none alters the bytes of an argument. */
+/**
+ * Tests that no command prints control characters or direction marks from user input, and that none
+ * alters the bytes of an argument.
+ */
 import { execFile } from 'node:child_process';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -27,7 +30,7 @@ function bash(script: string, env: Readonly<Record<string, string>>, cwd: string
   });
 }
 
-test.serial('every command escapes hostile text', async (t) => {
+test.serial('every command escapes control characters in keys, names and paths that it prints', async (t) => {
   const { address } = await readyNode(t);
   const file = (suffix: string): string => join(folder, `${HOSTILE}${suffix}`);
   const folder = folderFor(t);
@@ -97,7 +100,7 @@ test.serial('every command escapes hostile text', async (t) => {
   await waiting;
 });
 
-test.serial('machine formats keep the text', async (t) => {
+test.serial('piped get, export and JSON output preserve control characters in keys and values', async (t) => {
   const { address } = await readyNode(t);
   await keyval(t, address, ['put', HOSTILE, HOSTILE]);
   const output = async (...args: string[]): Promise<string> => (await keyval(t, address, args)).stdout;
@@ -109,7 +112,7 @@ test.serial('machine formats keep the text', async (t) => {
   }
 });
 
-test.serial('keyval-node escapes its errors and its log', async (t) => {
+test.serial('keyval-node escapes control characters in its errors and its log', async (t) => {
   const users = join(folderFor(t), HOSTILE);
   const { stderr } = await startKeyvalNode(t, ['--config', users]).ended;
   t.regex(stderr, /evil/);
@@ -133,32 +136,35 @@ needs('linux', 'script').serial('on a terminal, values are escaped unless --raw 
   t.is(await onTerminal('del k --print'), 'a\nb\\x1b\\u202e\n');
 });
 
-needs('linux').serial('keys and values use invalid UTF-8 as given, and other arguments reject it', async (t) => {
-  const { address } = await readyNode(t);
-  const folder = folderFor(t);
-  const run = (script: string): Promise<string> => bash(script, { KEYVAL_ENDPOINTS: address }, folder);
-  await run(
-    String.raw`for byte in $'\xfc' $'\xf6' $'\xef\xbf\xbd'; do keyval put --timeout 30s "m$byte" "é$byte"; done`,
-  );
-  await using kv = await connect(address, { codec: 'buffer' });
-  for (const bytes of ['fc', 'f6', 'efbfbd'])
-    t.deepEqual(await kv.get(Buffer.from(`6d${bytes}`, 'hex')), Buffer.from(`c3a9${bytes}`, 'hex'));
-  for (const [script, expected] of [
-    [String.raw`keyval export $'\xe9'`, String.raw`FILE is not valid UTF-8: '\xe9'`],
-    [String.raw`keyval scan --prefix=$'\xe9'`, '--prefix is not valid UTF-8'],
-    [String.raw`keyval lock $'\xe9' -- touch ran`, 'KEY is not valid UTF-8'],
-    [String.raw`keyval lock job -- touch $'\xe9'`, 'an argument of COMMAND is not valid UTF-8'],
-    [String.raw`KEYVAL_PASSWORD=$'\xe9' keyval ping --user anna`, 'KEYVAL_PASSWORD is not valid UTF-8'],
-    [String.raw`keyval_node --check-config --data $'\xe9'`, '--data is not valid UTF-8'],
-    [String.raw`KEYVAL_DATA=$'\xe9' keyval_node --check-config`, 'KEYVAL_DATA is not valid UTF-8'],
-  ] as const) {
-    const output = await run(`${script}; echo "exit $?"`);
-    t.true(output.includes(`KV_USAGE: ${expected}`) && output.endsWith('exit 2\n'), output);
-  }
-  t.deepEqual(readdirSync(folder), []);
-});
+needs('linux').serial(
+  'invalid UTF-8 is stored unchanged in keys and values, and rejected in other arguments',
+  async (t) => {
+    const { address } = await readyNode(t);
+    const folder = folderFor(t);
+    const run = (script: string): Promise<string> => bash(script, { KEYVAL_ENDPOINTS: address }, folder);
+    await run(
+      String.raw`for byte in $'\xfc' $'\xf6' $'\xef\xbf\xbd'; do keyval put --timeout 30s "m$byte" "é$byte"; done`,
+    );
+    await using kv = await connect(address, { codec: 'buffer' });
+    for (const bytes of ['fc', 'f6', 'efbfbd'])
+      t.deepEqual(await kv.get(Buffer.from(`6d${bytes}`, 'hex')), Buffer.from(`c3a9${bytes}`, 'hex'));
+    for (const [script, expected] of [
+      [String.raw`keyval export $'\xe9'`, String.raw`FILE is not valid UTF-8: '\xe9'`],
+      [String.raw`keyval scan --prefix=$'\xe9'`, '--prefix is not valid UTF-8'],
+      [String.raw`keyval lock $'\xe9' -- touch ran`, 'KEY is not valid UTF-8'],
+      [String.raw`keyval lock job -- touch $'\xe9'`, 'an argument of COMMAND is not valid UTF-8'],
+      [String.raw`KEYVAL_PASSWORD=$'\xe9' keyval ping --user anna`, 'KEYVAL_PASSWORD is not valid UTF-8'],
+      [String.raw`keyval_node --check-config --data $'\xe9'`, '--data is not valid UTF-8'],
+      [String.raw`KEYVAL_DATA=$'\xe9' keyval_node --check-config`, 'KEYVAL_DATA is not valid UTF-8'],
+    ] as const) {
+      const output = await run(`${script}; echo "exit $?"`);
+      t.true(output.includes(`KV_USAGE: ${expected}`) && output.endsWith('exit 2\n'), output);
+    }
+    t.deepEqual(readdirSync(folder), []);
+  },
+);
 
-test('only the files that escape their output write to the standard streams', (t) => {
+test('only the CLI modules that escape their output write to stdout or stderr', (t) => {
   const writes = /process\.std(out|err)(\.write\(|\)? ?[,;)])|console\.\w+\(/;
   const files = readdirSync(SOURCE, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.ts'));
   const writers = files.filter((name) => writes.test(readFileSync(join(SOURCE, name), 'utf8')));

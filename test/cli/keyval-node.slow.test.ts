@@ -1,4 +1,4 @@
-/** `keyval-node`: its options, its start log, and what it says when it cannot start. */
+/** Tests the options of `keyval-node`, its startup log, and its startup errors. */
 import test, { type ExecutionContext } from 'ava';
 import { WEAK_SECRET } from '../../src/base/weak-secret.ts';
 import { nodeCommandLine } from '../../src/cli/node/node-command-line.ts';
@@ -11,7 +11,7 @@ function run(t: ExecutionContext, ...args: string[]): Promise<Ended> {
   return startKeyvalNode(t, args).ended;
 }
 
-test.serial('--version is the bare version, --help has examples', async (t) => {
+test.serial('keyval-node --version prints only the version, and --help lists options and examples', async (t) => {
   const [bare, help] = await Promise.all([run(t, '--version'), run(t, '--help')]);
   t.deepEqual([bare.code, bare.stdout, bare.stderr], [0, `${version}\n`, '']);
   t.deepEqual([help.code, help.stderr], [0, '']);
@@ -61,19 +61,22 @@ const mistakes: readonly (readonly [readonly string[], RegExp])[] = [
   [['--max-memory', '1M'], /^--max-memory must be at least 16M, or 0 for no limit, got 1048576$/],
   [['--max-connections', '0'], /^--max-connections must be an integer from 1/],
   [['--cluster', 'a b'], /^--cluster must be 1 to 64 letters/],
-  [['--log-level', 'loud'], /^--log-level must be one of silent, fatal, error, warn, info, debug, got 'loud'$/],
+  [
+    ['keyval-node prints nothing with --log-level silent', 'loud'],
+    /^--log-level must be one of silent, fatal, error, warn, info, debug, got 'loud'$/,
+  ],
   [['--secret-file', '/does/not/exist'], /^--secret-file: \/does\/not\/exist does not exist/],
   [['--peers'], /^--peers needs a value$/],
   [['127.0.0.1'], /^unexpected argument '127\.0\.0\.1'; see keyval-node --help$/],
 ];
 for (const [args, message] of mistakes) {
-  test(`${args.join(' ')}: ${message.source}`, async (t) => {
+  test(`keyval-node rejects ${args.join(' ')} with: ${message.source}`, async (t) => {
     const starting = nodeCommandLine(args).then((options) => startNode(options as NodeOptions));
     await t.throwsAsync(starting, { instanceOf: KeyvalError, code: 'KV_USAGE', message });
   });
 }
 
-test.serial('a mistake is one line, with exit code 2, and the launcher is told', async (t) => {
+test.serial('a usage error prints one line, exits with 2 and notifies the parent process over IPC', async (t) => {
   const node = startKeyvalNode(t, ['--repliacs', '3'], { ipc: true });
   const { code, stdout, stderr } = await node.ended;
   const message = 'unknown option --repliacs; did you mean --replicas?';
@@ -81,7 +84,7 @@ test.serial('a mistake is one line, with exit code 2, and the launcher is told',
   t.deepEqual(node.messages, [{ type: 'failed', code: 'KV_USAGE', message }]);
 });
 
-test.serial('alone: a cluster of one, with the log of its start', async (t) => {
+test.serial('keyval-node without --peers starts a single-node cluster and logs its startup', async (t) => {
   const node = startKeyvalNode(t, ['--port', '0', '--cluster', 'blue', '--partitions', '16', '--max-memory', '64M']);
   const started = await node.logged('started');
   t.like(started, { level: 'info', version, cluster: 'blue', partitions: 16, members: [started.address] });
@@ -93,7 +96,7 @@ test.serial('alone: a cluster of one, with the log of its start', async (t) => {
   t.like(JSON.parse(stdout).memory, { maxBytes: 64 * 1024 * 1024 });
 });
 
-test.serial('more memory than the machine has is allowed, with a warning', async (t) => {
+test.serial('a --max-memory above the memory of the machine is accepted with a warning', async (t) => {
   const node = startKeyvalNode(t, ['--port', '0', '--max-memory', '4000000G']);
   await node.logged('serving');
   const warnings = node.log.filter(({ level }) => level === 'warn');
@@ -101,7 +104,7 @@ test.serial('more memory than the machine has is allowed, with a warning', async
   t.regex(`${warnings[0]?.msg}`, /^--max-memory is more than this machine has/);
 });
 
-test.serial('with peers: it says whom it waits for, and serves when they are there', async (t) => {
+test.serial('keyval-node with --peers logs the peers that it waits for, and serves once they connect', async (t) => {
   const [own, other] = ['127.0.0.1:21101', '127.0.0.2:21101'];
   const secret = ['--secret-file', secretFile(t, 'swordfish')];
   const shared = ['--peers', `${own},${other}`, '--partitions', '16', ...secret, ...fleeting];
@@ -116,12 +119,12 @@ test.serial('with peers: it says whom it waits for, and serves when they are the
   t.deepEqual((await node.logged('started')).members, [own, other]);
 });
 
-test.serial('beyond this machine it insists on a secret, or warns', async (t) => {
+test.serial('keyval-node logs a warning when it listens on a non-loopback address with --insecure', async (t) => {
   const node = startKeyvalNode(t, ['--listen', '0.0.0.0:21102', '--insecure', ...fleeting]);
   t.is((await node.logged('insecure: every host that reaches this address reads and writes every key')).level, 'warn');
 });
 
-test.serial('it warns of a secret that is easily guessed, and serves', async (t) => {
+test.serial('keyval-node warns about a weak secret but still starts', async (t) => {
   const [weak, good] = ['swordfish', 'Hs7xQ2mVb9LpRt4kWc8y'].map((secret) =>
     startKeyvalNode(t, ['--port', '0', '--secret-file', secretFile(t, secret)]),
   ) as [Run, Run];
@@ -130,17 +133,22 @@ test.serial('it warns of a secret that is easily guessed, and serves', async (t)
   t.false(good.log.some(({ msg }) => msg === WEAK_SECRET));
 });
 
-test.serial('--log-level', async (t) => {
-  const node = startKeyvalNode(t, ['--port', '0', '--log-level', 'silent'], { ipc: true });
+test.serial('keyval-node prints nothing with --log-level silent', async (t) => {
+  const node = startKeyvalNode(t, ['--port', '0', 'keyval-node prints nothing with --log-level silent', 'silent'], {
+    ipc: true,
+  });
   await node.until(() => node.messages[0]);
   t.is(node.stdout, '');
 });
 
-test.serial('an address in use: one line, 1, and the launcher is told', async (t) => {
-  const { address } = await startedNode(t);
-  const second = startKeyvalNode(t, ['--listen', address], { ipc: true });
-  const { code, stdout, stderr } = await second.ended;
-  const message = `${address} is in use by another process; stop it or choose another --port`;
-  t.deepEqual([code, stdout, stderr], [1, '', `keyval-node: KV_ADDRESS_IN_USE: ${message}\n`]);
-  t.deepEqual(second.messages, [{ type: 'failed', code: 'KV_ADDRESS_IN_USE', message }]);
-});
+test.serial(
+  'if its address is in use, keyval-node prints one line, exits with 1 and notifies its parent',
+  async (t) => {
+    const { address } = await startedNode(t);
+    const second = startKeyvalNode(t, ['--listen', address], { ipc: true });
+    const { code, stdout, stderr } = await second.ended;
+    const message = `${address} is in use by another process; stop it or choose another --port`;
+    t.deepEqual([code, stdout, stderr], [1, '', `keyval-node: KV_ADDRESS_IN_USE: ${message}\n`]);
+    t.deepEqual(second.messages, [{ type: 'failed', code: 'KV_ADDRESS_IN_USE', message }]);
+  },
+);

@@ -1,4 +1,4 @@
-/** `keyval` as a whole: its words, how it finds the cluster, and what it says when it cannot. */
+/** Tests the help, argument parsing and connection errors that all `keyval` commands share. */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -11,7 +11,7 @@ import { readyNode, startedNode } from '../helpers/node.ts';
 import { type Ended, keyval } from '../helpers/processes.ts';
 import { secretFile } from '../helpers/secret-file.ts';
 
-/** Where nobody listens. */
+/** An address on which no process listens. */
 const nowhere = '127.0.0.1:21001';
 
 const bin = fileURLToPath(new URL('../../src/cli/bin/keyval.js', import.meta.url));
@@ -20,29 +20,32 @@ function run(t: ExecutionContext, ...args: string[]): Promise<Ended> {
   return keyval(t, nowhere, args);
 }
 
-test.serial('--version is the bare version', async (t) => {
+test.serial('keyval --version prints only the version', async (t) => {
   const { code, stdout, stderr } = await run(t, '--version');
   t.deepEqual([code, stdout, stderr], [0, `${version}\n`, '']);
 });
 
-test.serial('--help lists commands, exit codes, the environment; of a command, its options and examples', async (t) => {
-  const [all, put] = await Promise.all([run(t, '--help'), run(t, 'put', '--help')]);
-  t.deepEqual([all.code, all.stderr, put.code], [0, '', 0]);
-  for (const name of ['get', 'put', 'del', 'cas', 'incr', 'scan', 'lock', 'status', 'ping']) {
-    t.regex(all.stdout, new RegExp(`^ *${name} `, 'm'));
-  }
-  t.regex(
-    all.stdout,
-    /Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict, 5 no quorum, 6 lock busy or lost, 70 a bug\./,
-  );
-  t.regex(all.stdout, /KEYVAL_ENDPOINTS, KEYVAL_CLUSTER, KEYVAL_SECRET_FILE/);
-  t.regex(all.stdout, /Nodes hold keys in memory, and persist them if started with --store\./);
-  t.regex(put.stdout, /^Usage: keyval put \[options\] KEY VALUE\n/);
-  t.regex(put.stdout, /--if-absent/);
-  t.regex(put.stdout, /keyval put greeting hello/);
-});
+test.serial(
+  '--help lists commands, exit codes and variables, and COMMAND --help its options and examples',
+  async (t) => {
+    const [all, put] = await Promise.all([run(t, '--help'), run(t, 'put', '--help')]);
+    t.deepEqual([all.code, all.stderr, put.code], [0, '', 0]);
+    for (const name of ['get', 'put', 'del', 'cas', 'incr', 'scan', 'lock', 'status', 'ping']) {
+      t.regex(all.stdout, new RegExp(`^ *${name} `, 'm'));
+    }
+    t.regex(
+      all.stdout,
+      /Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict, 5 no quorum, 6 lock busy or lost, 70 a bug\./,
+    );
+    t.regex(all.stdout, /KEYVAL_ENDPOINTS, KEYVAL_CLUSTER, KEYVAL_SECRET_FILE/);
+    t.regex(all.stdout, /Nodes hold keys in memory, and persist them if started with --store\./);
+    t.regex(put.stdout, /^Usage: keyval put \[options\] KEY VALUE\n/);
+    t.regex(put.stdout, /--if-absent/);
+    t.regex(put.stdout, /keyval put greeting hello/);
+  },
+);
 
-test.serial('help COMMAND is COMMAND --help, and help alone --help', async (t) => {
+test.serial('`keyval help [COMMAND]` prints the same as `keyval [COMMAND] --help`', async (t) => {
   const [all, asked, put, asOption] = await Promise.all([
     run(t, '--help'),
     run(t, 'help'),
@@ -54,21 +57,24 @@ test.serial('help COMMAND is COMMAND --help, and help alone --help', async (t) =
   t.notDeepEqual(all.stdout, asOption.stdout);
 });
 
-/** What a person reads: `script` runs a command on a terminal of its own. */
+/** Runs keyval in an 80-column pseudo-terminal with `script`, and returns its output. */
 async function onTerminal(address: string, ...args: string[]): Promise<string> {
   const line = ['stty cols 80;', process.execPath, bin, '--endpoints', address, ...args].join(' ');
   const { stdout } = await promisify(execFile)('script', ['-qec', line, '/dev/null']);
   return stdout.replaceAll('\r\n', '\n');
 }
 
-needs('linux', 'script').serial('on a terminal put says that it is done, and tables fit it', async (t) => {
-  const node = await readyNode(t);
-  t.regex(await onTerminal(node.address, 'put', 'k', 'v'), /^OK, revision \d+\n$/);
-  const status = await onTerminal(node.address, 'status');
-  t.notRegex(status, /.{81}/);
-  t.regex(status, /CONNECTIONS.*VERSION/s);
-  t.is(await onTerminal(node.address, 'ttl', 'k'), 'never expires\n');
-});
+needs('linux', 'script').serial(
+  'on a terminal, put and ttl print readable messages and status fits the width',
+  async (t) => {
+    const node = await readyNode(t);
+    t.regex(await onTerminal(node.address, 'put', 'k', 'v'), /^OK, revision \d+\n$/);
+    const status = await onTerminal(node.address, 'status');
+    t.notRegex(status, /.{81}/);
+    t.regex(status, /CONNECTIONS.*VERSION/s);
+    t.is(await onTerminal(node.address, 'ttl', 'k'), 'never expires\n');
+  },
+);
 
 const names = commandNames.join(', ');
 
@@ -103,24 +109,24 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   ],
 ];
 for (const [args, message] of mistakes) {
-  test(`${args.join(' ')}: ${message}`, async (t) => {
+  test(`keyval rejects [${args.join(' ')}] with: ${message}`, async (t) => {
     await t.throwsAsync(program(args), { instanceOf: KeyvalError, code: 'KV_USAGE', message });
   });
 }
 
-test.serial('a mistake is one line, with exit code 2', async (t) => {
+test.serial('a usage error prints one line and exits with 2', async (t) => {
   const { code, stdout, stderr } = await run(t, 'get', 'k', '--timeuot', '5');
   t.deepEqual([code, stdout, stderr], [2, '', 'keyval: KV_USAGE: unknown option --timeuot; did you mean --timeout?\n']);
 });
 
-test.serial('no node there: its address, and the command that starts one', async (t) => {
+test.serial('if no node is reachable, the error names the address and suggests starting keyval-node', async (t) => {
   const { code, stdout, stderr } = await run(t, 'get', 'k', '--timeout', '100');
   t.deepEqual([code, stdout], [1, '']);
   const port = process.env.TEST_TRANSPORT === 'relay' ? '\\d+' : '21001';
   t.regex(stderr, new RegExp(`^keyval: KV_UNREACHABLE: .*127\\.0\\.0\\.1:${port}.*keyval-node.*\n$`));
 });
 
-test.serial('one of several endpoints is enough; the option beats the environment', async (t) => {
+test.serial('one reachable endpoint is enough, and --endpoints overrides KEYVAL_ENDPOINTS', async (t) => {
   const node = await readyNode(t);
   const client = await node.client();
   await client.put('k', 'v');
@@ -133,7 +139,7 @@ test.serial('one of several endpoints is enough; the option beats the environmen
   for (const end of [several, option, empty]) t.deepEqual([end.code, end.stdout, end.stderr], [0, 'v\n', '']);
 });
 
-test.serial('the wrong cluster, a missing and a wrong secret are told apart', async (t) => {
+test.serial('a wrong cluster name, a wrong secret and a missing secret file have different error codes', async (t) => {
   const node = await startedNode(t, { cluster: 'blue', secret: 'swordfish' });
   await node.ready();
   const right = secretFile(t, 'swordfish\n');
@@ -162,7 +168,7 @@ test.serial('the wrong cluster, a missing and a wrong secret are told apart', as
   for (const { stderr } of ends) t.notRegex(stderr, /\n\s+at /, 'no stack');
 });
 
-test.serial('too few nodes: 5', async (t) => {
+test.serial('put exits with 5 if the cluster has no quorum', async (t) => {
   const [listen, missing] = ['127.0.0.1:21002', '127.0.0.2:21002'];
   await startedNode(t, { peers: [listen, missing], listen, partitions: 1 });
   const { code, stderr } = await keyval(t, listen, ['put', 'k', 'v', '--timeout', '3s']);

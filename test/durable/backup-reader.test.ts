@@ -1,4 +1,4 @@
-/** Backup files: what is written is read again, and nothing else passes for a backup. */
+/** Tests that backup files round-trip, and that the reader rejects damaged and foreign files. */
 import { readFileSync } from 'node:fs';
 import { crc32, gzipSync } from 'node:zlib';
 import test from 'ava';
@@ -10,12 +10,12 @@ const golden = readFileSync(new URL('golden/format-1.kvb', import.meta.url));
 const inGolden = [saved(3, [row('seat', 'ada', 60_000), row(Uint8Array.of(0xff, 0), '')]), saved(0, [])];
 const code = 'KV_STORE';
 
-test('format 1 is read and written byte for byte', async (t) => {
+test('the reader and writer match the golden file of backup format 1 byte for byte', async (t) => {
   t.deepEqual(await partitionsIn(golden), inGolden);
   t.deepEqual(fileOf(inGolden), golden);
 });
 
-test('any rows come back, however the stream is cut into pieces', async (t) => {
+test('arbitrary rows round-trip through a backup, whatever the chunk size of the stream', async (t) => {
   const u32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });
   const anyRow = fc.record(
     {
@@ -39,7 +39,7 @@ test('any rows come back, however the stream is cut into pieces', async (t) => {
   await fc.assert(property, { seed: 26 });
 });
 
-test('values that end around the end of a block, and the largest, come back with the longest key', async (t) => {
+test('the longest key round-trips with values at block boundaries and with the largest value', async (t) => {
   const room = 256 * 1024 - 20 - KEY_BYTES_MAX;
   for (const length of [room - 1, room, room + 1, room + 2 ** 21, room + 2 ** 21 + 1, VALUE_BYTES_MAX]) {
     const rows = [row('a', '1'), row('k'.repeat(KEY_BYTES_MAX), Buffer.alloc(length, 'seven b')), row('z', '2')];
@@ -49,7 +49,7 @@ test('values that end around the end of a block, and the largest, come back with
   }
 });
 
-test('S26: a file that is cut or changed at any byte, or goes on, is refused', async (t) => {
+test('S26: the reader rejects a backup that is truncated, has a flipped bit or has trailing data', async (t) => {
   for (let at = 1; at < golden.length; at += 1) {
     await t.throwsAsync(partitionsIn(golden.subarray(0, at)), { code, message: /is truncated after/ });
     await t.throwsAsync(partitionsIn(golden.map((byte, place) => (place === at ? byte ^ (1 << (at % 8)) : byte))), {
@@ -62,7 +62,7 @@ test('S26: a file that is cut or changed at any byte, or goes on, is refused', a
   });
 });
 
-test('S26: blocks that do not fit together are refused though their checksums are right', async (t) => {
+test('S26: the reader rejects inconsistent blocks even if their checksums are valid', async (t) => {
   const cases: [block: number, at: number, byte: number, message: RegExp][] = [
     [1, 5, 0, /invalid file header/],
     [2, 6, 4, /partition 4 is out of range for 4/],
@@ -88,7 +88,7 @@ test('S26: blocks that do not fit together are refused though their checksums ar
   }
 });
 
-test('other files are told for what they are', async (t) => {
+test('the reader identifies empty, NDJSON, gzip, SQLite and newer-format files in its error', async (t) => {
   const cases: [string | Uint8Array, RegExp][] = [
     ['', /is empty/],
     ['KVBACKUP\0\x02', /has format 2, .* upgrade keyval/],

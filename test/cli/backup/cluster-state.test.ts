@@ -1,10 +1,10 @@
-/** Whether the keys of a cluster have lasted since a backup or a restore began. */
+/** Tests the detection of data loss in a cluster during a backup or restore. */
 import test from 'ava';
 import { type ClusterState, clusterStateOf, DataLossWatch } from '../../../src/cli/backup/cluster-state.ts';
 import type { BytesClient } from '../../../src/cli/shared/connection.ts';
 import { startNode } from '../../../src/index.ts';
 
-test('S26: one holder of each partition must have lived through the work', async (t) => {
+test('S26: the data loss check passes only if one replica of each partition was not restarted', async (t) => {
   const node = await startNode({ port: 0, logLevel: 'silent', partitions: 2 });
   t.teardown(() => node.close());
   await node.ready();

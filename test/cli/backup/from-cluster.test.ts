@@ -1,4 +1,4 @@
-/** A partition that is cut off halfway leaves no trace in a backup. */
+/** Tests that a partition whose read fails halfway leaves no partial data in a backup. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -24,7 +24,7 @@ async function writeWithFailover(output: Output): Promise<void> {
   await output.complete();
 }
 
-test('S26: only whole partitions get into a file', async (t) => {
+test('S26: a backup file omits the rows of a partition read that was rolled back', async (t) => {
   const path = join(folderFor(t), 'all.kvb');
   await using output = await BackupFile.open(path, false);
   await writeWithFailover(output);
@@ -32,7 +32,7 @@ test('S26: only whole partitions get into a file', async (t) => {
   t.like((await partitionsIn(readFileSync(path)))[1], { partition: 1, epoch: 2, operation: 3 });
 });
 
-test('S26: only whole partitions get into a pipe; one too large to hold back cannot be begun again', async (t) => {
+test('S26: a piped backup can roll back a partition unless it was too large to buffer', async (t) => {
   const written: Uint8Array[] = [];
   const output = new StreamOutput(async (bytes) => void written.push(bytes));
   await writeWithFailover(output);

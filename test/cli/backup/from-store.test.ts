@@ -1,4 +1,6 @@
-/** A backup of a store: which rows it takes, and what it says of copies that are missing or damaged. */
+/**
+ * Tests which rows a backup reads from a store, and how it reports missing or damaged partitions.
+ */
 import test from 'ava';
 import { backUpStore, type ReadableStore } from '../../../src/cli/backup/from-store.ts';
 import { Interruption } from '../../../src/cli/bulk/interruption.ts';
@@ -17,7 +19,7 @@ const mark = {
   refused: 0,
 };
 
-/** Its copies have moved on since it was opened; that of partition 1 is damaged. */
+/** A store that has advanced since it was opened. Its partition 1 is damaged. */
 const store: ReadableStore = {
   cluster: 'c',
   partitions: 4,
@@ -53,7 +55,7 @@ async function backUp(from: ReadableStore, skipsDamaged: boolean, notes: string[
   return partitionsIn(Buffer.concat(written));
 }
 
-test('S26: a damaged or empty store gives no backup', async (t) => {
+test('S26: backing up a damaged or empty store fails with KV_STORE', async (t) => {
   await t.throwsAsync(backUp(store, false), { code: 'KV_STORE', message: /partition 1 .* checksum; --skip-damaged/ });
   await t.throwsAsync(backUp({ ...store, copies: [] }, true), { code: 'KV_STORE', message: /nothing to back up/ });
 });
@@ -69,7 +71,7 @@ test('S34: a store without its journal fails with the procedure to follow, even 
     await t.throwsAsync(backUp(truncated, skipsDamaged), { code: 'KV_STORE', message });
 });
 
-test('S26: sound copies are taken as of their marks, and what is missing is told', async (t) => {
+test('S26: --skip-damaged backs up the unexpired keys of intact partitions and reports the rest', async (t) => {
   const notes: string[] = [];
   t.deepEqual(await backUp(store, true, notes), [saved(0, [row('a:lasting', 'v'), row('a:living', 'v', 500)])]);
   t.regex(notes.join('\n'), /^partition 1 .* skipping it\nthe store holds only 1 of 4 partitions/);

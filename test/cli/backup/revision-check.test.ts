@@ -1,20 +1,20 @@
-/** Which clusters a backup may be restored into. */
+/** Tests which clusters a backup may be restored into without lowering revisions. */
 import test from 'ava';
 import { lowerRevisionsOf } from '../../../src/cli/backup/revision-guard.ts';
 
-/** Of partition 1 of 2, saved in epoch 5. */
+/** Checks a backup of partition 1 of 2, saved in epoch 5, against the given cluster. */
 function check(id: string, epochs: number[]): string | null {
   const partitions = epochs.map((epoch, partition) => ({ partition, epoch }));
   return lowerRevisionsOf({ id, partitions }, { cluster: 'own', partitions: 2 }, { partition: 1, epoch: 5 });
 }
 
-test('S26: only the cluster of the backup may still be in its epoch', (t) => {
+test('S26: a restore accepts an epoch equal to that of the backup only in the original cluster', (t) => {
   t.is(check('own', [1, 5]), null);
   t.is(check('own', [9, 4]), 'partition 1 is in epoch 4, but the backup has epoch 5');
   t.is(check('other', [9, 5]), 'partition 1 is in epoch 5, but the backup has epoch 5');
 });
 
-test('S26: every partition that gets keys counts, and no other', (t) => {
+test('S26: a restore checks the epochs of exactly the partitions that will receive keys', (t) => {
   t.is(check('other', [1, 1, 6, 6]), null);
   t.regex(String(check('other', [9, 9, 6, 5])), /partition 3 is in epoch 5/);
   t.regex(String(check('other', [5])), /partition 0 /);

@@ -1,4 +1,4 @@
-/** When a restore has the cluster raise its epochs, and what it does if the cluster cannot. */
+/** Tests when a restore raises the epochs of the cluster, and what it does if it cannot. */
 import test from 'ava';
 import type { ClusterState } from '../../../src/cli/backup/cluster-state.ts';
 import { RevisionGuard } from '../../../src/cli/backup/revision-guard.ts';
@@ -43,13 +43,13 @@ test("S26: epochs are raised for another cluster's backup, and again only for a 
   t.deepEqual(requests, [7, CLOCK + 1]);
 });
 
-test("S26: the cluster's own backup raises epochs only if they have gone back", async (t) => {
+test("S26: restoring a cluster's own backup raises epochs only if they are below the backup's", async (t) => {
   const { restore, requests } = guarded();
   for (const epoch of [50, 51]) await restore('own', epoch);
   t.deepEqual(requests, [51]);
 });
 
-test('S26: an older cluster is only checked', async (t) => {
+test('S26: a restore into a version 4 cluster checks the epochs but does not raise them', async (t) => {
   const { restore, requests, notes } = guarded({ clusterVersion: 4 });
   await restore('other', 49);
   await t.throwsAsync(restore('other', 50), { code: 'KV_STORE', message: /epoch 50.*requires cluster version 5/ });

@@ -1,4 +1,4 @@
-/** Chunks that are stored in part: what is sent again, for how long, and what is told of wrong lines. */
+/** Tests how the loader retries partly stored chunks and how it reports invalid lines. */
 import test from 'ava';
 import { parseRows } from '../../../src/bulk/ndjson-rows.ts';
 import { ChunkLoader } from '../../../src/cli/bulk/chunk-loader.ts';
@@ -16,7 +16,7 @@ function chunkOf(lines: readonly string[]): LineChunk {
 const row = (at: number): string => `{"key":"k${at}","value":"v"}`;
 const rowsOf = (count: number): string[] => Array.from({ length: count }, (_, at) => row(at));
 
-/** A cluster that refuses rows as it is told to. */
+/** A fake cluster that rejects the rows that a callback selects. */
 class Cluster {
   readonly stored: Set<string> = new Set();
   loads = 0;
@@ -52,7 +52,7 @@ class Cluster {
   }
 }
 
-test('part of a chunk that never passes: it is given up, after few attempts', async (t) => {
+test('the loader gives up after a bounded number of retries if some rows are always rejected', async (t) => {
   const cluster = new Cluster((key) => (key % 2 === 1 ? 'KV_OUT_OF_MEMORY' : null));
   const error = await t.throwsAsync(cluster.loader(200).load(chunkOf(rowsOf(300))), { code: 'KV_OUT_OF_MEMORY' });
   t.regex(error?.message ?? '', /refused; gave up after [\d.]+ s without progress \(--retry-for\)/);
@@ -60,14 +60,14 @@ test('part of a chunk that never passes: it is given up, after few attempts', as
   t.true(cluster.loads < 30, `${cluster.loads}`);
 });
 
-test('what passes is stored, however many rows failed first', async (t) => {
+test('the loader retries temporarily rejected rows until all are stored', async (t) => {
   const cluster = new Cluster((key, load) => (key < 250 && load < 6 ? 'KV_OVERLOADED' : null));
   const outcome = await cluster.loader(60_000).load(chunkOf(rowsOf(300)));
   t.deepEqual(outcome, { rows: 300, failures: [] });
   t.is(cluster.stored.size, 300);
 });
 
-test('wrong lines are told by their number in the file, in order, however many there are', async (t) => {
+test('the loader reports all invalid lines in order, with their line numbers in the file', async (t) => {
   const lines = rowsOf(500);
   for (let at = 0; at < 500; at += 2) lines[at] = 'wrong';
   const cluster = new Cluster((key) => (key === 499 ? 'KV_BAD_KEY' : null));
@@ -82,13 +82,13 @@ test('wrong lines are told by their number in the file, in order, however many t
   t.is(failures.at(-1)?.code, 'KV_BAD_KEY');
 });
 
-test('an answer that does not tell all its failures is not taken for success', async (t) => {
+test('the loader fails with KV_INTERNAL if a reply counts a failure but does not list it', async (t) => {
   const silent = { load: () => Promise.resolve({ rows: 0, failed: 1, failures: [] }), put: () => Promise.reject() };
   const loader = new ChunkLoader(silent, { timeoutMs: 1, retryForMs: 0, signal: new AbortController().signal });
   await t.throwsAsync(loader.load(chunkOf(rowsOf(1))), { code: 'KV_INTERNAL' });
 });
 
-test('a node that was restarted alone ends it at once', async (t) => {
+test('the loader fails without retrying if a row is rejected with KV_RESTARTED', async (t) => {
   const restarted = new Cluster((key) => (key === 3 ? 'KV_RESTARTED' : null));
   await t.throwsAsync(restarted.loader(60_000).load(chunkOf(rowsOf(5))), { code: 'KV_RESTARTED', message: 'refused' });
   t.is(restarted.loads, 1);
@@ -101,7 +101,7 @@ test('a node that was restarted alone ends it at once', async (t) => {
   await t.throwsAsync(loader.load(chunkOf(rowsOf(1))), { code: 'KV_RESTARTED', message: /stop all nodes/ });
 });
 
-test('requests get no more time than is left, and many lines are not tried one portion after the other', async (t) => {
+test('the loader shortens timeouts and sends at most 3 requests when --retry-for is running out', async (t) => {
   const times: number[] = [];
   const away = {
     load: (text: string | Uint8Array, options?: { readonly timeoutMs?: number }): Promise<LoadResult> => {

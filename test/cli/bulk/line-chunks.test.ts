@@ -16,7 +16,7 @@ async function collect(chunks: AsyncIterable<LineChunk>): Promise<LineChunk[]> {
   return all;
 }
 
-test('however the bytes come, the chunks are the lines, numbered', async (t) => {
+test('lineChunks yields complete, numbered lines wherever the input stream is split', async (t) => {
   const line = fc.oneof(
     { weight: 10, arbitrary: fc.string({ maxLength: 20 }) },
     { weight: 1, arbitrary: fc.constantFrom('x'.repeat(200_000), 'y'.repeat(1_100_000)) },

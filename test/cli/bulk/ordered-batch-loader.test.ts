@@ -1,4 +1,7 @@
-/** With `--concurrency 1`, the last line for a key wins, both in batches and when the cluster rejects them. */
+/**
+ * Tests that with `--concurrency 1` the last line for a key wins, both in batches and when the
+ * cluster rejects them.
+ */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -22,7 +25,7 @@ function load(client: BytesClient, lines: readonly string[]): Promise<ChunkOutco
   return loader.load({ text, firstLine: 11, lines: lines.length, end: text.length, long: false });
 }
 
-test('the last line wins within a batch, across batches and after a large value', async (t) => {
+test('the last line for a key wins within a batch, across batches and after a large value', async (t) => {
   await using client = await connect((await readyNode(t, { partitions: 1 })).address, { codec: 'buffer' });
   const before = await client.put('marker', Buffer.alloc(0));
   const lines = Array.from({ length: 600 }, (_, at) => row(`k${at % 3}`, `${at}`));

@@ -1,4 +1,4 @@
-/** `--concurrency 1`: of the lines of a key the last one wins, whatever takes long or is tried again. */
+/** Tests that with `--concurrency 1` the last line for a key wins despite delays and retries. */
 
 import test from 'ava';
 import type { LineChunk } from '../../../src/cli/bulk/line-chunks.ts';
@@ -13,7 +13,7 @@ function chunkOf(lines: readonly string[]): LineChunk {
 
 const row = (key: string, value: string): string => JSON.stringify({ key, value });
 
-/** Stores what it gets, or refuses it, some turns later. */
+/** A fake client that stores or rejects each value after a number of microtasks. */
 class Store {
   /** A client without a routing table cannot send batches. */
   readonly partitions = 0;
@@ -50,7 +50,7 @@ class Store {
   }
 }
 
-test('a row that takes long, or is tried again, is not overtaken; other keys go on', async (t) => {
+test('a slow or retried write delays later writes of the same key, but not of other keys', async (t) => {
   const store = new Store((value, attempt) => {
     if (value === 'again' && attempt < 3) return { turns: 1, code: 'KV_OVERLOADED' };
     return { turns: value === 'long' ? 5000 : 40 };
@@ -64,7 +64,7 @@ test('a row that takes long, or is tried again, is not overtaken; other keys go 
   t.true(store.underWayMax > 10 && store.underWayMax <= 128);
 });
 
-test('wrong lines are told in order; what is wrong with the cluster ends it', async (t) => {
+test('the ordered loader reports invalid lines in order, and aborts on a cluster error', async (t) => {
   const store = new Store((value) => (value === 'bad' ? { turns: 1, code: 'KV_TOO_LARGE' } : { turns: 1 }));
   const { rows, failures } = await store
     .loader()

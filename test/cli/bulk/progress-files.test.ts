@@ -1,4 +1,4 @@
-/** The notes beside exports and imports: what may be gone on with, and what is refused. */
+/** Tests the progress files of exports and imports, which decide whether a run can be resumed. */
 import { appendFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -15,7 +15,7 @@ const anew = { resume: false };
 const quiet = (): void => undefined;
 const resume = { resume: true };
 
-test('an export goes on behind the partitions that are whole, and removes its note at the end', async (t) => {
+test('a resumed export continues after the last complete partition and removes its progress file', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   const first = await ExportTarget.open(file, fresh, anew);
   await first.append(Buffer.from('one\n'));
@@ -36,7 +36,7 @@ test('an export goes on behind the partitions that are whole, and removes its no
   t.false(existsSync(`${file}.progress`));
 });
 
-test('an export refuses what it would destroy', async (t) => {
+test('an export does not overwrite an existing file or a partial export without --force', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   writeFileSync(file, 'precious\n');
   await t.throwsAsync(ExportTarget.open(file, fresh, anew), {
@@ -61,7 +61,7 @@ test('an export refuses what it would destroy', async (t) => {
   t.false(existsSync(`${file}.partial`));
 });
 
-test('an export goes on only with what it has written', async (t) => {
+test('resuming an export fails if the target exists, or the partial or progress file is damaged', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   const target = await ExportTarget.open(file, fresh, anew);
   await target.append(Buffer.from('one\n'));
@@ -86,7 +86,7 @@ const otherLives: readonly (readonly [ClusterIdentity, RegExp])[] = [
   [{ ...life, nodes: { '10.0.0.1:1': 'a1' } }, /interrupted run used other nodes/],
 ];
 
-test('nothing is gone on with in another life of the cluster, or in another cluster', async (t) => {
+test('an export or import cannot be resumed after a node restart or against another cluster', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   await (await ExportTarget.open(file, fresh, anew)).close(false);
   writeFileSync(file, 'one\n');
@@ -107,12 +107,12 @@ test('nothing is gone on with in another life of the cluster, or in another clus
     );
   }
   t.deepEqual(adopted, []);
-  // A node that cannot be reached now is looked at when it comes.
+  // A node that is unreachable now is checked when it reconnects.
   resumed.begin(clusterOf({ ...life, nodes: { '127.0.0.2:1': 'b1' } }));
   t.deepEqual(adopted, [life]);
 });
 
-test('an import goes on only with the same file', async (t) => {
+test('an import can be resumed only if the input file is unchanged', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   writeFileSync(file, 'one\ntwo\n');
   const facts = (await fileInfo(file)) as FileInfo;
@@ -140,10 +140,10 @@ test('an import goes on only with the same file', async (t) => {
   t.false(existsSync(`${file}.import-progress`));
 });
 
-test('an import whose note cannot be written says so once, and goes on', async (t) => {
+test('an import that cannot write its progress file warns once and continues', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   writeFileSync(file, 'one\ntwo\n');
-  mkdirSync(importProgressPathOf(file)); // in the way, also of a user who may write everywhere
+  mkdirSync(importProgressPathOf(file)); // A directory blocks the write, even for root.
   const told: string[] = [];
   const facts = (await fileInfo(file)) as FileInfo;
   const notes = await ImportProgressFile.open(file, facts, false, (message) => told.push(message));

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { Progress, progressText, summaryText } from '../../../src/cli/bulk/progress.ts';
 
-test('the line', (t) => {
+test('the progress line shows the percentage, rows, rate, failures and remaining time', (t) => {
   const counters = { rows: 150_000, failed: 2, done: 5_000_000, total: 10_000_000, unit: 'bytes' as const };
   t.is(
     progressText('import', counters, 1234.4, 61_000),
@@ -25,7 +25,7 @@ test('the progress line and the summary use the singular for one row', (t) => {
   t.is(summaryText(1001, 1000), '1,001 rows in 1.0 s (1,001 rows/s)');
 });
 
-test('on a terminal notes stand above the line; elsewhere there is none', (t) => {
+test('the progress line is shown only on a terminal, and is erased before a message is printed', (t) => {
   const counters = { rows: 0, failed: 0, done: 0, total: 0, unit: 'bytes' as const };
   for (const isTTY of [true, false]) {
     const written: string[] = [];

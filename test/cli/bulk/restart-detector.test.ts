@@ -1,4 +1,4 @@
-/** A long command and nodes that are restarted under it: it ends, whenever that is noticed. */
+/** Tests that a long-running command fails if nodes are restarted while it runs. */
 import { EventEmitter } from 'node:events';
 import test from 'ava';
 import { Interruption } from '../../../src/cli/bulk/interruption.ts';
@@ -6,7 +6,7 @@ import { RestartDetector } from '../../../src/cli/bulk/restart-detector.ts';
 import type { ClusterStatus } from '../../../src/client/admin/cluster-status.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 
-/** Two nodes, as a client sees them. */
+/** A fake client for a cluster of two nodes. */
 class Cluster extends EventEmitter {
   readonly incarnations: Map<string, string> = new Map([
     ['a:1', 'a1'],
@@ -14,7 +14,7 @@ class Cluster extends EventEmitter {
   ]);
   obstacle: string | null = null;
   readonly away: Set<string> = new Set();
-  /** What happens when a node is asked for the last time. */
+  /** Runs when the detector pings a node in its final check. */
   pinged: () => void = () => undefined;
 
   status(): Promise<ClusterStatus> {
@@ -43,13 +43,13 @@ const WHY = 'while it ran';
 const lifeOf = (cluster: Cluster): Promise<RestartDetector> =>
   RestartDetector.of(cluster as unknown as Parameters<typeof RestartDetector.of>[0], 1000);
 
-test('a restart interrupts the work, and is told with what the nodes say', async (t) => {
+test('a node restart aborts the command with KV_RESTARTED and the reason that the nodes report', async (t) => {
   const cluster = new Cluster();
   const life = await lifeOf(cluster);
   t.deepEqual(life.identity, { cluster: 'keyval', nodes: { 'a:1': 'a1', 'b:1': 'b1' } });
   const interruption = new Interruption();
   const work = async (): Promise<boolean> => {
-    cluster.emit('status', { endpoint: 'b:1', state: 'connected' }); // the same life again
+    cluster.emit('status', { endpoint: 'b:1', state: 'connected' }); // This is a reconnect, not a restart.
     t.false(interruption.signal.aborted);
     cluster.obstacle = 'partition 1: KV_RESTARTED: stop all nodes';
     cluster.restart('b:1');
@@ -62,7 +62,7 @@ test('a restart interrupts the work, and is told with what the nodes say', async
   t.is(cluster.listenerCount('status'), 0);
 });
 
-test('a restart after the last answer, and one of a node that came later, are noticed', async (t) => {
+test('a restart is detected during the final check, and for a node that was initially unreachable', async (t) => {
   const late = new Cluster();
   const life = await lifeOf(late);
   late.pinged = () => late.incarnations.set('a:1', 'a2');
@@ -81,7 +81,7 @@ test('a restart after the last answer, and one of a node that came later, are no
   await t.throwsAsync(resumed.during(work, new Interruption(), WHY, 0), { message: /^b:1 was restarted/ });
 });
 
-test('a node that is away at the end: nobody can say, unless it does not matter', async (t) => {
+test('a node that is unreachable at the end fails the command, unless the final check is off', async (t) => {
   const cluster = new Cluster();
   cluster.away.add('b:1');
   const life = await lifeOf(cluster);
@@ -95,7 +95,7 @@ test('a node that is away at the end: nobody can say, unless it does not matter'
   await t.throwsAsync(life.during(failed, new Interruption(), WHY, 0), { code: 'KV_NO_QUORUM' });
 });
 
-test('fewer failed nodes than the minimum number of copies do not end the work', async (t) => {
+test('the command continues while fewer nodes have failed than the minimum replica count', async (t) => {
   const run = async (fail: (cluster: Cluster) => void): Promise<boolean> => {
     const cluster = new Cluster();
     cluster.min = 2;

@@ -1,4 +1,4 @@
-/** Files of rows as people save them, however their bytes come. */
+/** Tests that RowLines reads rows in many encodings and layouts, wherever the stream is split. */
 
 import test from 'ava';
 import { WireRowReader } from '../../../src/base/wire-rows.ts';
@@ -14,7 +14,7 @@ const object = ([key, value]: Pair): unknown => ({ key, value });
 const lines = (rows: readonly Pair[], end: string): string =>
   rows.map((row) => JSON.stringify(object(row)) + end).join('');
 
-/** One content, written in many ways. */
+/** Functions that write the same rows in different encodings and layouts. */
 const forms: Readonly<Record<string, (rows: readonly Pair[]) => Buffer>> = {
   clean: (rows) => Buffer.from(lines(rows, '\n')),
   mark: (rows) => Buffer.from(`\ufeff${lines(rows, '\r\n')}`),
@@ -65,7 +65,7 @@ const somePairs = fc.array(fc.tuple(fc.string({ minLength: 1, maxLength: 5 }), s
 const someCuts = fc.array(fc.nat(), { maxLength: 6 });
 
 for (const [name, write] of Object.entries(forms)) {
-  test(`${name}: the same rows`, async (t) => {
+  test(`RowLines yields the original rows from a file in this form: ${name}`, async (t) => {
     const property = fc.asyncProperty(somePairs, someCuts, async (rows, cuts) => {
       const text = await joined(new RowLines().of(each(cut(write(rows), cuts))));
       t.deepEqual(pairsIn(text), rows);
@@ -73,7 +73,7 @@ for (const [name, write] of Object.entries(forms)) {
     await fc.assert(property, { numRuns: 150, seed: 5 });
   });
 
-  test(`${name}: gone on with from any line`, async (t) => {
+  test(`RowLines can resume at any line of a file in this form: ${name}`, async (t) => {
     const rows = Array.from({ length: 9 }, (_, at): Pair => [`key ${at}`, `漢字 ${at}`]);
     const bytes = write(rows);
     const whole = await joined(new RowLines().of(each([bytes])));
@@ -85,7 +85,7 @@ for (const [name, write] of Object.entries(forms)) {
   });
 }
 
-test('a long beginning that tells nothing holds up nobody', async (t) => {
+test('RowLines passes on 3 MB of leading white space or garbage without hanging', async (t) => {
   const row = '{"key":"a","value":"b"}';
   for (const start of [' ', '\n', 'x', '{ ', '{\n', '\r'].map((unit) => unit.padEnd(3_000_000, unit.at(-1)))) {
     const pieces = cut(
@@ -96,7 +96,7 @@ test('a long beginning that tells nothing holds up nobody', async (t) => {
   }
 });
 
-test('what is wrong is told of its own row', async (t) => {
+test('a parse error is reported with the number of the line or array element that caused it', async (t) => {
   const told = async (text: string): Promise<readonly unknown[]> => {
     const rows = new RowLines();
     const { errors, count } = parseRows(await joined(rows.of(each([Buffer.from(text)]))));

@@ -1,4 +1,4 @@
-/** What `keyval cluster …` shows and does, against nodes that have nothing but a cluster map. */
+/** Tests `keyval cluster …` against fake nodes that only serve a cluster map. */
 
 import test, { type ExecutionContext } from 'ava';
 import { membersText } from '../../../src/cli/cluster/members.ts';
@@ -22,7 +22,7 @@ function hosts(port: number): [string, string, string] {
   return [`127.0.0.1:${port}`, `127.0.0.2:${port}`, `127.0.0.3:${port}`];
 }
 
-/** Nodes that share a cluster map. */
+/** Starts fake nodes that share a cluster map. */
 function nodes(t: ExecutionContext, addresses: readonly string[], clusterMap: ClusterMap | null): Promise<MapNode[]> {
   return Promise.all(addresses.map((address) => MapNode.on(t, address, clusterMap)));
 }
@@ -33,37 +33,40 @@ async function adminOf(t: ExecutionContext, addresses: readonly string[], timeou
   return client.admin();
 }
 
-/** The nodes' cluster maps follow what is handed over. */
+/** Records a primary transfer in the cluster map of every node. */
 function handsOver(all: readonly MapNode[], partition: number, to: number): null {
   for (const node of all) node.clusterMap = withPartition(node.clusterMap as ClusterMap, partition, { primary: to });
   return null;
 }
 
-test.serial('as processes: status, what is amiss with it, and a transfer', async (t) => {
-  const addresses = hosts(21_900);
-  const [first, second, third] = addresses;
-  let clusterMap = mapOf({ addresses, partitions: 8 });
-  for (let at = 0; at < 8; at += 1) clusterMap = withPartition(clusterMap, at, { primary: 0, isr: [0, 1, 2] });
-  const all = await nodes(t, addresses, withPartition(clusterMap, 5, { isr: [0] }));
-  (all[0] as MapNode).handOver = (partition, to): string | null =>
-    partition === 6 ? 'another is under way' : handsOver(all, partition, to);
-  const endpoints = addresses.join();
-  const status = await keyval(t, endpoints, ['cluster', 'status', '--output', 'json']);
-  t.deepEqual([status.code, status.stderr], [5, '']);
-  const shown = JSON.parse(status.stdout);
-  t.like(shown, { commander: first, cluster: { canLose: 0, goesOnWithout: 0, partitions: { ok: 7, belowMin: 1 } } });
-  const seen = shown.nodes.map(({ endpoint }: { endpoint: string }) => endpoint);
-  t.deepEqual(seen.sort(), [...addresses]);
-  const transfer = await keyval(t, endpoints, ['cluster', 'transfer', '--all-from', first]);
-  t.deepEqual([transfer.code, transfer.stderr], [5, '']);
-  t.deepEqual(transfer.stdout.trimEnd().split('\n'), [
-    `moved 6 partitions: 4 to ${second}, 2 to ${third}`,
-    'partition 5: no other in-sync replica is up',
-    'partition 6: partition 6 cannot be handed over now: another is under way',
-  ]);
-});
+test.serial(
+  'cluster status and cluster transfer exit with 5 and report the partitions that have problems',
+  async (t) => {
+    const addresses = hosts(21_900);
+    const [first, second, third] = addresses;
+    let clusterMap = mapOf({ addresses, partitions: 8 });
+    for (let at = 0; at < 8; at += 1) clusterMap = withPartition(clusterMap, at, { primary: 0, isr: [0, 1, 2] });
+    const all = await nodes(t, addresses, withPartition(clusterMap, 5, { isr: [0] }));
+    (all[0] as MapNode).handOver = (partition, to): string | null =>
+      partition === 6 ? 'another is under way' : handsOver(all, partition, to);
+    const endpoints = addresses.join();
+    const status = await keyval(t, endpoints, ['cluster', 'status', '--output', 'json']);
+    t.deepEqual([status.code, status.stderr], [5, '']);
+    const shown = JSON.parse(status.stdout);
+    t.like(shown, { commander: first, cluster: { canLose: 0, goesOnWithout: 0, partitions: { ok: 7, belowMin: 1 } } });
+    const seen = shown.nodes.map(({ endpoint }: { endpoint: string }) => endpoint);
+    t.deepEqual(seen.sort(), [...addresses]);
+    const transfer = await keyval(t, endpoints, ['cluster', 'transfer', '--all-from', first]);
+    t.deepEqual([transfer.code, transfer.stderr], [5, '']);
+    t.deepEqual(transfer.stdout.trimEnd().split('\n'), [
+      `moved 6 partitions: 4 to ${second}, 2 to ${third}`,
+      'partition 5: no other in-sync replica is up',
+      'partition 6: partition 6 cannot be handed over now: another is under way',
+    ]);
+  },
+);
 
-test('status without a commander says what to do, and promises nothing', async (t) => {
+test('cluster status without a commander suggests a recovery and omits the fault tolerance', async (t) => {
   const addresses = hosts(21_911);
   await nodes(t, addresses, mapOf({ addresses }));
   const views = await (await adminOf(t, addresses)).views();
@@ -75,7 +78,7 @@ test('status without a commander says what to do, and promises nothing', async (
   t.notRegex(text, /can lose/);
 });
 
-test('status of a cluster that is well: one page', async (t) => {
+test('cluster status of a healthy cluster prints a summary and one row per node', async (t) => {
   const addresses = hosts(21_901);
   await nodes(t, addresses, mapOf({ addresses }));
   const admin = await adminOf(t, addresses);
@@ -97,7 +100,7 @@ test('status of a cluster that is well: one page', async (t) => {
   t.is(rest, undefined);
 });
 
-test('status: what is amiss is counted and named; the node that knows of a commander is believed', async (t) => {
+test('cluster status lists down nodes and degraded partitions, and any commander that a node knows', async (t) => {
   const addresses = hosts(21_902);
   let clusterMap = withMember(mapOf({ addresses }), 2, { health: 'down' });
   clusterMap = withPartition(clusterMap, 0, { primary: NO_MEMBER });
@@ -114,7 +117,7 @@ test('status: what is amiss is counted and named; the node that knows of a comma
   t.regex(text, /\n127\.0\.0\.1:21902 is member: it waits for its copies\n/);
 });
 
-test('status before the bootstrap: what it waits for', async (t) => {
+test('cluster status before the bootstrap shows what the node is waiting for', async (t) => {
   const [address] = hosts(21_903);
   const [node] = (await nodes(t, [address], null)) as [MapNode];
   node.control = { waitsFor: 'promises of 127.0.0.2:21903' };
@@ -122,7 +125,7 @@ test('status before the bootstrap: what it waits for', async (t) => {
   t.regex(text, /^no cluster yet: 127\.0\.0\.1:21903 is founding, waits for promises of 127\.0\.0\.2:21903\n/);
 });
 
-test('members and partitions are tables', async (t) => {
+test('cluster members and cluster partitions print tables, and partitions can be filtered', async (t) => {
   const addresses = hosts(21_904);
   const lost = { sinceMs: 1_700_000_001_000, keepers: addresses.slice(1), waitMs: 0 };
   const witnesses = addresses.slice(2);
@@ -149,7 +152,7 @@ test('members and partitions are tables', async (t) => {
   });
 });
 
-test('transfer of one partition: its primary is asked, and the cluster map waited for', async (t) => {
+test('a partition transfer is sent to the primary and waits for the cluster map to change', async (t) => {
   const addresses = hosts(21_905);
   const [, second, third] = addresses;
   const clusterMap = withPartition(mapOf({ addresses }), 2, { primary: 1, isr: [0, 1, 2] });
@@ -164,7 +167,7 @@ test('transfer of one partition: its primary is asked, and the cluster map waite
   );
 });
 
-test('a transfer that is not over in time is said so; one that cannot begin is an error', async (t) => {
+test('a transfer that times out is reported, and one that cannot start throws KV_NO_QUORUM', async (t) => {
   const addresses = hosts(21_906);
   const [first, second] = addresses;
   const clusterMap = withPartition(mapOf({ addresses }), 0, { primary: 0, isr: [0, 1, 2], target: [0, 1, 2] });
@@ -183,7 +186,7 @@ test('a transfer that is not over in time is said so; one that cannot begin is a
   t.is(handOversText([]), 'nothing to move: the node is not the primary of any partition');
 });
 
-test('forced recovery: the node with the longest log, on trial first', async (t) => {
+test('forced recovery picks the node with the longest log, and a dry run changes nothing', async (t) => {
   const addresses = hosts(21_907);
   const clusterMap = mapOf({ addresses });
   const all = (await nodes(t, addresses, clusterMap)) as [MapNode, MapNode, MapNode];
@@ -204,7 +207,7 @@ test('forced recovery: the node with the longest log, on trial first', async (t)
   const admin = await adminOf(t, addresses);
   const chosen = longestLog(await admin.views());
   t.is(chosen, second.address);
-  /** The others were stopped, and started again with empty directories. */
+  /** Simulates that the other nodes were restarted with empty data directories. */
   const alone = (node: MapNode): void => {
     for (const one of all) one.clusterMap = one === node ? clusterMap : null;
   };
@@ -231,7 +234,7 @@ test('forced recovery: the node with the longest log, on trial first', async (t)
   t.throws(() => longestLog([]), { message: /^no reachable node has cluster state on disk/ });
 });
 
-test('settings: shown, changed in whatever case they are typed, and what a lower min takes away is said', async (t) => {
+test('cluster settings shows and changes settings case-insensitively, and warns about a lower min', async (t) => {
   const addresses = hosts(21_913);
   const clusterMap = mapOf({ addresses, min: 0 });
   await nodes(t, addresses.slice(0, 1), clusterMap);
@@ -265,7 +268,7 @@ test('settings: shown, changed in whatever case they are typed, and what a lower
   });
 });
 
-test('status during an upgrade: who is older', async (t) => {
+test('cluster status during an upgrade names the node that still runs the old protocol version', async (t) => {
   const addresses = hosts(21_916);
   const clusterMap = mapOf({ addresses });
   const all = await nodes(t, addresses, { ...clusterMap, settings: { ...clusterMap.settings, clusterVersion: 1 } });
@@ -309,7 +312,7 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   [['transfer', 'one'], "PARTITION must be a partition number from `keyval cluster partitions`, got 'one'"],
 ];
 for (const [args, message] of mistakes) {
-  test(`a mistake asks no node: cluster ${args.join(' ')}`, async (t) => {
+  test(`invalid arguments fail with KV_USAGE before connecting: cluster ${args.join(' ')}`, async (t) => {
     const started = program(['cluster', ...args, '--endpoints', '127.0.0.1:21949']);
     await t.throwsAsync(started, { instanceOf: KeyvalError, code: 'KV_USAGE', message });
   });
@@ -323,7 +326,7 @@ const facts = {
   ...{ partitions: { total: 4, primary: 4, backup: 0, serving: 4 }, obstacle: null, peers: [] },
 };
 
-test.serial('keyval status: the commander, and how many nodes can be lost', async (t) => {
+test.serial('keyval status shows the commander and how many node failures the cluster tolerates', async (t) => {
   const [address] = hosts(21_908);
   const [node] = (await nodes(t, [address], mapOf({ addresses: [address] }))) as [MapNode];
   node.facts = facts;
@@ -338,7 +341,7 @@ test.serial('keyval status: the commander, and how many nodes can be lost', asyn
   await t.throwsAsync((await adminOf(t, [address])).members(), { code: 'KV_UNKNOWN_OPCODE' });
 });
 
-test('remove and replace: the cluster takes note, the command waits until the node is off its map', async (t) => {
+test('cluster remove and replace mark a member for draining, and --keep cancels the removal', async (t) => {
   const addresses = [1, 2, 3, 4].map((host) => `127.0.0.${host}:21951`);
   const [first = '', second = '', third = '', fourth = ''] = addresses;
   const node = await MapNode.on(t, first, mapOf({ addresses }));

@@ -3,7 +3,7 @@ import test from 'ava';
 import { readyNode, startedNode } from '../../helpers/node.ts';
 import { keyval } from '../../helpers/processes.ts';
 
-test('status --hot shows a key that is lent, and get --reads cached its age', async (t) => {
+test('status --hot lists a key that a client caches, and get --reads cached shows its staleness', async (t) => {
   const node = await readyNode(t, { hotCopyMs: 60_000 });
   const run = async (...args: string[]): Promise<string> =>
     (await keyval(t, node.address, [...args, '--timeout', '30s'])).stdout;
@@ -19,7 +19,7 @@ test('status --hot shows a key that is lent, and get --reads cached its age', as
   });
 });
 
-test('--hot-reads and --hot-copy have bounds', async (t) => {
+test('a node rejects out-of-range values of --hot-reads and --hot-copy', async (t) => {
   for (const options of [{ hotReads: -1 }, { hotReads: 0.5 }, { hotCopyMs: 49 }, { hotCopyMs: 60_001 }])
     await t.throwsAsync(startedNode(t, options), { code: 'KV_USAGE', message: /^--hot-/ });
 });

@@ -1,4 +1,4 @@
-/** Operators and a real cluster: what it says of itself, and a primary that moves while a client writes. */
+/** Tests the admin commands against real nodes, including a primary transfer under writes. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { keyval } from '../../helpers/processes.ts';
 
-test('a cluster of one', async (t) => {
+test('a single-node cluster reports no fault tolerance, and rejects transfer and recover', async (t) => {
   const { address } = await readyNode(t, { partitions: 4 });
   await using client = await connect(address, { timeoutMs: 30_000 });
   const text = statusText(await client.admin().views());
@@ -22,7 +22,7 @@ test('a cluster of one', async (t) => {
   await t.throwsAsync(client.admin().recover(address, true), { code: 'KV_USAGE' });
 });
 
-test('R17: a primary moves, and no write fails', async (t) => {
+test('R17: no write fails while a primary is transferred to another node', async (t) => {
   const cluster = await LocalCluster.on(21_910, { partitions: 4 });
   t.teardown(() => cluster.close());
   await using client = await connect(cluster.addresses, { timeoutMs: 30_000 });

@@ -15,32 +15,32 @@ function clusterOf(names: string, targets: readonly string[], replicaBytes: numb
 
 const FOUR_NODES = ['abc', 'abd', 'acd', 'bcd'];
 
-test('removing one of four nodes at 90 % fills each of the other three', (t) => {
+test('removing one of four nodes at 90 % memory predicts a shortage on the other three', (t) => {
   t.deepEqual(
     shortagesAfterRemoval(clusterOf('abcd', FOUR_NODES, 300), 'd'),
     [...'abc'].map((address) => ({ address, neededBytes: 1200, maxBytes: 1000, isLasting: true })),
   );
 });
 
-test('a removal is not reported if the replicas fit, or if no node receives any', (t) => {
+test('a removal predicts no memory shortage if the replicas fit, or if no node receives any', (t) => {
   t.deepEqual(shortagesAfterRemoval(clusterOf('abcd', FOUR_NODES, 240), 'd'), []);
   t.deepEqual(shortagesAfterRemoval(clusterOf('abc', ['abc'], 1000), 'c'), []);
 });
 
-test('a named successor receives all replicas, so only its memory matters', (t) => {
+test('when a node is replaced, only the memory limit of its successor is checked', (t) => {
   const facts = clusterOf('abcde', FOUR_NODES, 300);
   t.deepEqual(shortagesAfterRemoval(facts, 'd', 'e'), []);
   const memory = new Map([...facts.memory, ['e', { usedBytes: 0, maxBytes: 800 }]]);
   t.like(shortagesAfterRemoval({ ...facts, memory }, 'd', 'e'), [{ address: 'e', neededBytes: 900, isLasting: true }]);
 });
 
-test('a shortage is not lasting if rebalancing or eviction resolves it', (t) => {
+test('a memory shortage counts as temporary if rebalancing or eviction resolves it', (t) => {
   const groups = shortagesAfterRemoval(clusterOf('abcdef', ['abc', 'def'], 600), 'f');
   t.like(groups, [{ address: 'a', neededBytes: 1200, isLasting: false }]);
   t.like(shortagesAfterRemoval(clusterOf('abcd', FOUR_NODES, 300, 'lru'), 'd'), [{ isLasting: false }]);
 });
 
-test('replicas of a lost node that already wait for memory count towards their new node', (t) => {
+test('pending replicas of a lost node count towards the memory that their new node needs', (t) => {
   const facts = clusterOf('abcd', ['abc', 'ab', 'ac', 'bc'], 300);
   const partitions = facts.partitions.map(({ inSync }) => ({ inSync, target: [...'abc'] }));
   t.like(shortagesAfterRemoval({ ...facts, partitions }, 'd'), [{ neededBytes: 1200, isLasting: true }]);

@@ -1,4 +1,4 @@
-/** Which primaries go where, before anything is asked of a node. */
+/** Tests how planTransfers chooses new primaries, without contacting a node. */
 import test from 'ava';
 import { planTransfers } from '../../../src/cli/cluster/transfer.ts';
 import type { MemberFacts, PartitionFacts } from '../../../src/protocol/cluster-facts.ts';
@@ -14,7 +14,7 @@ function partition(index: number, primary: string | null, inSync: readonly strin
   return { ...rest, partition: index, primary, inSync };
 }
 
-test('each goes to the member in sync with the fewest primaries, counting those on their way', (t) => {
+test('each partition goes to the in-sync member with the fewest primaries, counting planned moves', (t) => {
   const members = [member('a', 4), member('b', 1), member('c', 0)];
   const partitions = [0, 1, 2, 3].map((index) => partition(index, 'a', ['a', 'b', 'c']));
   const { moves, stuck } = planTransfers(members, [...partitions, partition(4, 'b', ['b', 'c'])], 'a');
@@ -25,7 +25,7 @@ test('each goes to the member in sync with the fewest primaries, counting those 
   t.deepEqual(stuck, []);
 });
 
-test('whoever is down, leaving or not in sync takes nothing; what nobody can take stays', (t) => {
+test('a partition is reported as stuck if its other replicas are down, leaving or out of sync', (t) => {
   const members = [member('a', 3), member('b', 0, 'down'), member('c', 9), member('d', 0, 'leaving')];
   const partitions = [
     partition(0, 'a', ['a', 'b', 'd']),
@@ -41,7 +41,7 @@ test('whoever is down, leaving or not in sync takes nothing; what nobody can tak
   ]);
 });
 
-test('with a node named, only there', (t) => {
+test('with --to, partitions move only to that node, and only if it is an in-sync replica', (t) => {
   const members = [member('a', 2), member('b', 0), member('c', 0)];
   const partitions = [partition(0, 'a', ['a', 'b', 'c']), partition(1, 'a', ['a', 'b'])];
   const { moves, stuck } = planTransfers(members, partitions, 'a', 'c');
@@ -49,7 +49,7 @@ test('with a node named, only there', (t) => {
   t.deepEqual(stuck, [{ partition: 1, reason: 'c is down or is not an in-sync replica' }]);
 });
 
-test('addresses that are no members, and a move to where it is, are mistakes', (t) => {
+test('planTransfers rejects unknown addresses and a target that equals the source', (t) => {
   const members = [member('a', 1), member('b', 0)];
   t.throws(() => planTransfers(members, [], 'x'), {
     message: 'x is not a member of the cluster; the members are a, b',
@@ -60,7 +60,7 @@ test('addresses that are no members, and a move to where it is, are mistakes', (
   t.throws(() => planTransfers(members, [], 'a', 'a'), { message: '--to is the same node as --all-from' });
 });
 
-test('every partition of the node is moved or stuck, once, and those who take them end up even', (t) => {
+test('each partition of the source node is either moved to an in-sync replica or reported as stuck', (t) => {
   const addresses = ['a', 'b', 'c', 'd'];
   const cases = fc.array(fc.subarray(addresses, { minLength: 1 }), { maxLength: 40 });
   fc.assert(

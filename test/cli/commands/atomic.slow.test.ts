@@ -1,4 +1,4 @@
-/** `keyval atomic`. */
+/** Tests `keyval atomic`. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -7,25 +7,28 @@ import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { keyval } from '../../helpers/processes.ts';
 
-test.serial('operations come from a file, standard input or an option, and a conflict names its index', async (t) => {
-  const { address } = await readyNode(t);
-  await using kv = await connect(address, { timeoutMs: 60_000 });
-  const file = join(folderFor(t), 'order.json');
-  const text = '[\r\n{"incr":"{a}n","by":2},\r\n{"check":"{a}é","exists":false},{"put":"{a}é","value":"x\\ty"}]\r\n';
-  writeFileSync(file, text, 'utf16le');
-  const { stdout } = await keyval(t, address, ['atomic', file]);
-  const revision = `${(await kv.getEntry('{a}é'))?.revision}`;
-  t.is(stdout, `revision\t${revision}\nsum\t2\n`);
+test.serial(
+  'atomic reads operations from a file, stdin or an option, and reports the index of a conflict',
+  async (t) => {
+    const { address } = await readyNode(t);
+    await using kv = await connect(address, { timeoutMs: 60_000 });
+    const file = join(folderFor(t), 'order.json');
+    const text = '[\r\n{"incr":"{a}n","by":2},\r\n{"check":"{a}é","exists":false},{"put":"{a}é","value":"x\\ty"}]\r\n';
+    writeFileSync(file, text, 'utf16le');
+    const { stdout } = await keyval(t, address, ['atomic', file]);
+    const revision = `${(await kv.getEntry('{a}é'))?.revision}`;
+    t.is(stdout, `revision\t${revision}\nsum\t2\n`);
 
-  const conflict = await keyval(t, address, ['atomic', '--output', 'json'], { input: `\ufeff${text}` });
-  t.deepEqual([conflict.code, JSON.parse(conflict.stdout)], [4, { ok: false, index: 1, revision }]);
-  t.regex(conflict.stderr, /^keyval: KV_CONFLICT: operation 1: /);
+    const conflict = await keyval(t, address, ['atomic', '--output', 'json'], { input: `\ufeff${text}` });
+    t.deepEqual([conflict.code, JSON.parse(conflict.stdout)], [4, { ok: false, index: 1, revision }]);
+    t.regex(conflict.stderr, /^keyval: KV_CONFLICT: operation 1: /);
 
-  const gets = ['atomic', '--operations', '[{"get":"{a}é"},{"get":"{a}?"},{"get":"{a}n"}]'];
-  t.regex((await keyval(t, address, gets)).stdout, /\nvalue\t\{a\}é\tx\\ty\nmissing\t\{a\}\?\nvalue\t\{a\}n\t2\n$/);
-  const json = await keyval(t, address, [...gets, '--output', 'ndjson']);
-  t.like(JSON.parse(json.stdout), { ok: true, sum: null, values: ['x\ty', null, '2'] });
-});
+    const gets = ['atomic', '--operations', '[{"get":"{a}é"},{"get":"{a}?"},{"get":"{a}n"}]'];
+    t.regex((await keyval(t, address, gets)).stdout, /\nvalue\t\{a\}é\tx\\ty\nmissing\t\{a\}\?\nvalue\t\{a\}n\t2\n$/);
+    const json = await keyval(t, address, [...gets, '--output', 'ndjson']);
+    t.like(JSON.parse(json.stdout), { ok: true, sum: null, values: ['x\ty', null, '2'] });
+  },
+);
 
 test.serial('a fenced transaction commits only while the lock is held', async (t) => {
   const { address } = await readyNode(t);

@@ -1,4 +1,4 @@
-/** `keyval backup`, as a process with real nodes, and the way back. */
+/** Tests `keyval backup` as a process against real nodes, and restores the result. */
 
 import { lstatSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -30,7 +30,7 @@ async function fill(endpoints: string): Promise<void> {
   await Promise.all(keys.map((key) => client.put(key, Buffer.from(key))));
 }
 
-/** A backup to `all.kvb` that has begun to write, and is stopped until SIGCONT. */
+/** Starts a backup to `all.kvb`, and suspends it with SIGSTOP once it has written data. */
 async function stoppedBackup(t: ExecutionContext, endpoints: string, folder: string): Promise<Run> {
   const run = startKeyval(t, endpoints, ['backup', '--force', '--rate', '300', join(folder, 'all.kvb')]);
   const isBegun = (name: string): boolean => name.endsWith('.partial') && statSync(join(folder, name)).size > 10;
@@ -39,7 +39,7 @@ async function stoppedBackup(t: ExecutionContext, endpoints: string, folder: str
   return run;
 }
 
-test.serial('all kinds of keys come back, in another number of partitions, and again', async (t) => {
+test.serial('a backup with binary, large and expiring keys restores into a different partition count', async (t) => {
   const [from, to] = [await nodeFor(t), await nodeFor(t, { partitions: 16 })];
   await using source = await clientOf(from.address);
   await using target = await clientOf(to.address);
@@ -51,7 +51,7 @@ test.serial('all kinds of keys come back, in another number of partitions, and a
   t.regex((await keyval(t, from.address, ['backup', file])).stdout, /^backed up 1,002 keys from 4 partitions/);
   t.is(statSync(file).mode & 0o777, 0o600);
   t.regex((await keyval(t, from.address, ['backup', file])).stderr, /KV_USAGE: .* already exists; use --force/);
-  // Both clusters may have been founded in the same second.
+  // Both clusters may have been bootstrapped in the same second.
   t.like(await keyval(t, to.address, ['restore', '--accept-lower-revisions', file]), { code: 0, stderr: '' });
   t.deepEqual(await target.getMany(keys), await source.getMany(keys));
   t.is((await target.digest('large'))?.sha256, (await source.digest('large'))?.sha256);
@@ -62,7 +62,7 @@ test.serial('all kinds of keys come back, in another number of partitions, and a
   t.regex((await keyval(t, from.address, ['restore', file])).stdout, /^restored 1 key in .*, 1,001 already present\n/);
 });
 
-test.serial('a prefix goes to standard output; a reader that goes is a failure', async (t) => {
+test.serial('backup --prefix writes matching keys to stdout, and exits with 1 if the pipe is closed', async (t) => {
   const { address } = await nodeFor(t);
   await fill(address);
   const run = startKeyval(t, address, ['backup', '--prefix', 'key-99', '-']);
@@ -73,11 +73,11 @@ test.serial('a prefix goes to standard output; a reader that goes is a failure',
   t.is((await gone.ended).code, 1);
 });
 
-test.serial('S26: a backup goes on through writes and a primary that hangs', async (t) => {
+test.serial('S26: a backup completes despite concurrent writes and a frozen primary', async (t) => {
   const cluster = await servingCluster(t, PORT, { args: ['--partitions', '4'] });
   const [endpoints, folder] = [cluster.endpoints.join(), folderFor(t)];
   await fill(endpoints);
-  // The first node is also the one that a client asks first about the cluster.
+  // The first node is also the one that a client queries first for the cluster map.
   await keyval(t, endpoints, ['cluster', 'transfer', '3', '--to', `${cluster.endpoints[0]}`]);
   const run = await stoppedBackup(t, endpoints, folder);
   void cluster.node(0).signal('SIGSTOP');
@@ -87,7 +87,7 @@ test.serial('S26: a backup goes on through writes and a primary that hangs', asy
   t.deepEqual((await keysIn(readFileSync(join(folder, 'all.kvb')))).sort(), keys);
 });
 
-test.serial('S26: interrupted, or with the cluster emptied halfway, it leaves the former file alone', async (t) => {
+test.serial('S26: a backup that is interrupted or detects data loss leaves the previous file unchanged', async (t) => {
   const [node, folder] = [await nodeFor(t, { port: PORT }), folderFor(t)];
   await fill(node.address);
   writeFileSync(join(folder, 'all.kvb'), 'former');
@@ -104,7 +104,7 @@ test.serial('S26: interrupted, or with the cluster emptied halfway, it leaves th
   t.is(readFileSync(join(folder, 'all.kvb'), 'utf8'), 'former');
 });
 
-test.serial('a store is read while its node runs, and without it', async (t) => {
+test.serial('backup --store reads a SQLite store whether its node is running or stopped', async (t) => {
   const folder = folderFor(t);
   const [store, file] = [`sqlite:${join(folder, 'keys.db')}`, join(folder, 'all.kvb')];
   const node = await nodeFor(t, { port: PORT, data: join(folder, 'state'), store, storeMode: 'through' });
@@ -147,7 +147,7 @@ test.serial('S26: a backup of a stopped store does not rewind TTLs, however long
     await client.put('session', Buffer.from('1'), { ttlMs: 36_000_000 });
   }
   await node.close();
-  // The marks now look as if they had been written three hours ago.
+  // The watermarks now look as if they had been written three hours ago.
   const database = new DatabaseSync(path);
   database.exec('UPDATE keyval_partitions SET unix_ms = unix_ms - 3 * 3600000');
   database.close();

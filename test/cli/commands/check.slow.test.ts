@@ -1,4 +1,4 @@
-/** `keyval check` and `keyval digest`, as processes against three nodes. */
+/** Tests `keyval check` and `keyval digest` as processes against three nodes. */
 import { createHash } from 'node:crypto';
 import test, { type ExecutionContext } from 'ava';
 import { checkText } from '../../../src/cli/commands/check.ts';
@@ -25,7 +25,7 @@ function run(t: ExecutionContext, args: readonly string[]): Promise<Ended> {
   return keyval(t, cluster.addresses.join(','), args);
 }
 
-test.serial('replicas that are the same', async (t) => {
+test.serial('check exits with 0 when all replicas are identical', async (t) => {
   const { code, stdout, stderr } = await run(t, ['check']);
   t.is(stderr, '');
   t.is(stdout, '8 partitions: 8 identical on 3 replicas with 100 keys, 0 differ, 0 could not be compared\n');
@@ -35,7 +35,7 @@ test.serial('replicas that are the same', async (t) => {
   t.is(document.partitions[3].replicas.length, 3);
 });
 
-test.serial('the digest of a value', async (t) => {
+test.serial('digest prints the SHA-256 of a value, and exits with 3 for a missing key', async (t) => {
   const value = Buffer.alloc(300_000, 'x');
   await client.put('film', value);
   const sha256 = createHash('sha256').update(value).digest('hex');
@@ -48,8 +48,8 @@ test.serial('the digest of a value', async (t) => {
   t.like(await run(t, ['digest', 'nobody']), { code: 3, stdout: '' });
 });
 
-test.serial('a replica that differs is found', async (t) => {
-  // Each of the three replicas, all in this process, applies the put; the last one gets it wrong.
+test.serial('check detects a replica that differs and exits with 1', async (t) => {
+  // All three replicas apply the put in this process. The patch corrupts the third one.
   const { put } = KeyTable.prototype;
   let applied = 0;
   KeyTable.prototype.put = function (...[key, start, end, value, from, to, ...rest]: Parameters<typeof put>): number {
@@ -69,10 +69,10 @@ test.serial('a replica that differs is found', async (t) => {
   t.is(stdout.split('\n').filter((line) => /^\d+ +differs +127\.0\.0\.\d:26860/.test(line)).length, 3);
 });
 
-test.serial('a node that is down leaves partitions that cannot be compared', async (t) => {
+test.serial('check reports partitions as not compared when a node is down', async (t) => {
   await (cluster.nodes[2] as RunningNode).close();
   const { code, stdout } = await run(t, ['check']);
-  t.true(code === 1 || code === 5, 'the one that differs is found or not: it may be that node that has it wrong');
+  t.true(code === 1 || code === 5, 'the code is 1 or 5, because the corrupt replica may be on the stopped node');
   t.regex(
     stdout,
     /^8 partitions: 0 identical on their replicas with 0 keys, [01] differ, [78] could not be compared\n/,
@@ -80,7 +80,7 @@ test.serial('a node that is down leaves partitions that cannot be compared', asy
   t.regex(stdout, /^[78] partitions +\d +127\.0\.0\.3:26860: KV_/m);
 });
 
-test('what could not be compared is told by reason, not by partition', (t) => {
+test('check groups the partitions that it could not compare by reason', (t) => {
   const text = (partition: number, reason: string): Parameters<typeof checkText>[0][number] => ({
     partition,
     verdict: 'unknown',

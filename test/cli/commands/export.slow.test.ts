@@ -1,4 +1,4 @@
-/** `keyval export`, as a process: what it writes, what it does not write over, how an interrupted one goes on. */
+/** Tests the output of `keyval export`, its overwrite protection, and `--resume`. */
 import { execFile } from 'node:child_process';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -40,7 +40,7 @@ function sortedLines(text: string): string[] {
   return text.split('\n').slice(0, -1).sort();
 }
 
-test.serial('to standard output and to a file it is the same', async (t) => {
+test.serial('export writes the same rows to stdout and to a file', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   const { stdout, stderr, code } = await run(t, []);
   t.is(code, 0);
@@ -54,7 +54,7 @@ test.serial('to standard output and to a file it is the same', async (t) => {
   t.false(existsSync(`${file}.progress`));
 });
 
-test.serial('a reader that goes leaves an export that is not complete', async (t) => {
+test.serial('export exits with 1 and reports its progress if stdout is closed early', async (t) => {
   const gone = startKeyval(t, node.address, ['export']);
   gone.child.stdout?.destroy();
   const { code, stderr } = await gone.ended;
@@ -62,7 +62,7 @@ test.serial('a reader that goes leaves an export that is not complete', async (t
   t.regex(stderr, /^keyval: standard output was closed; \d+ of 16 partitions were written\n$/);
 });
 
-test.serial('a prefix, and a file that is there already', async (t) => {
+test.serial('export --prefix writes only matching keys, and an existing file requires --force', async (t) => {
   const file = join(folderFor(t), 'some.ndjson');
   t.is((await run(t, ['--prefix', 'key-29', file])).code, 0);
   t.is(sortedLines(readFileSync(file, 'utf8')).length, 108);
@@ -71,7 +71,7 @@ test.serial('a prefix, and a file that is there already', async (t) => {
   t.regex(refused.stderr, /already exists; use --force to overwrite it/);
 });
 
-test.serial('killed in the middle, it goes on behind what is whole', async (t) => {
+test.serial('a killed export resumes without lost, duplicate or partial rows', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   const first = startKeyval(t, node.address, ['export', '--rate', '2000', file]);
   await noteWhere<{ partitions: number }>(`${file}.progress`, ({ partitions }) => partitions >= 3);
@@ -89,7 +89,7 @@ test.serial('killed in the middle, it goes on behind what is whole', async (t) =
   t.false(existsSync(`${file}.progress`));
 });
 
-test.serial('Ctrl-C says how to go on', async (t) => {
+test.serial('an export interrupted by Ctrl-C saves its progress and prints the command to resume it', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   const first = startKeyval(t, node.address, ['export', '--rate', '1000', file]);
   await noteWhere<{ partitions: number }>(`${file}.progress`, ({ partitions }) => partitions >= 2);
@@ -103,7 +103,7 @@ test.serial('Ctrl-C says how to go on', async (t) => {
   t.false(existsSync(file));
 });
 
-test.serial('what was exported can be imported', async (t) => {
+test.serial('importing an export recreates the same keys and values', async (t) => {
   const folder = folderFor(t);
   const [before, after] = [join(folder, 'before.ndjson'), join(folder, 'after.ndjson')];
   await run(t, [before]);

@@ -1,4 +1,4 @@
-/** `keyval import` as a user over TLS, while a node stops. Port 26795. */
+/** Tests `keyval import` as a restricted user over TLS while a node stops. Uses port 26795. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';

@@ -1,4 +1,4 @@
-/** `keyval import` as a process, with formats other than NDJSON. */
+/** Tests `keyval import` as a process, with formats other than NDJSON. */
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -29,7 +29,7 @@ async function storedAt(key: string | Uint8Array): Promise<string | undefined> {
   return value === null ? undefined : Buffer.from(value).toString('latin1');
 }
 
-test.serial('a Consul export is decoded, and what was left out is reported', async (t) => {
+test.serial('import decodes a Consul export and reports the entries that it skipped', async (t) => {
   const input = '[{"key":"shop/","flags":0,"value":""},\n{"key":"shop/pool","flags":0,"value":"MjU="}]';
   const { code, stdout, stderr } = await run(t, ['-', '--output', 'json'], { input });
   t.regex(stderr, /^keyval: detected a Consul export .* with 1 key\nkeyval: left out: folders.*\(line 1\)\n$/);
@@ -41,7 +41,7 @@ test.serial('a Consul export is decoded, and what was left out is reported', asy
 // The test fetches an http: URL.
 const inPlainText = process.env.TEST_TRANSPORT === 'tls' ? test.serial.skip : test.serial;
 
-inPlainText('what scan and HTTP list is imported with its bytes and TTLs', async (t) => {
+inPlainText('import accepts the output of scan and of the HTTP API, preserving bytes and TTLs', async (t) => {
   const binaryKey = Buffer.from('own/\xff', 'latin1');
   await client.put(binaryKey, Buffer.of(0x80, 0), { ttlMs: 3_600_000 });
   await client.put('own/text', Buffer.from('MjU='));
@@ -60,7 +60,7 @@ inPlainText('what scan and HTTP list is imported with its bytes and TTLs', async
 const csv = (name: string, count: number): string =>
   `key,value,n\n${Array.from({ length: count }, (_, index) => `${name}${index},${index},\n`).join('')}`;
 
-test.serial('an error in the last row stores nothing, from a file or a pipe', async (t) => {
+test.serial('a CSV import with an error in the last row stores nothing, from a file or a pipe', async (t) => {
   const input = `${csv('never', 20_000)}last,1,5,\n`;
   const file = join(folderFor(t), 'rows.csv');
   writeFileSync(file, input);
@@ -88,7 +88,7 @@ test.serial('an interrupted CSV import is resumed, but only with the same option
   t.deepEqual([await storedAt('r0'), await storedAt('r999'), await storedAt('r5999')], [undefined, '999', '5999']);
 });
 
-test.serial('a foreign row in NDJSON is reported with a hint', async (t) => {
+test.serial('a Consul-style row in NDJSON input is reported with a hint to use --format consul', async (t) => {
   const input = '{"key":"a","value":"1"}\n{"key":"b","flags":0,"value":"MjU="}\n';
   const { code, stderr } = await run(t, ['--dry-run', '-'], { input });
   t.regex(stderr, /^line 2: KV_BAD_REQUEST: there is no member 'flags'.*\nkeyval: .* --format consul/);

@@ -1,4 +1,4 @@
-/** `keyval import`, as a process: what is stored, what is told of wrong lines, how an interrupted one goes on. */
+/** Tests what `keyval import` stores, how it reports invalid lines, and `--resume`. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -32,7 +32,7 @@ function rows(name: string, count: number): string {
   return Array.from({ length: count }, (_, index) => `{"key":"${name}-${index}","value":"${index}"}\n`).join('');
 }
 
-test.serial('rows of a file are stored: text, base64, times to live', async (t) => {
+test.serial('import stores the text values, base64 values and TTLs of an NDJSON file', async (t) => {
   const file = join(folderFor(t), 'rows.ndjson');
   const value64 = Buffer.alloc(1_200_000, 0xfe).toString('base64');
   writeFileSync(
@@ -51,14 +51,14 @@ test.serial('rows of a file are stored: text, base64, times to live', async (t) 
   t.false(existsSync(`${file}.import-progress`));
 });
 
-test.serial('standard input, and the result as a document', async (t) => {
+test.serial('import reads stdin and prints its result as JSON with --output json', async (t) => {
   const { code, stdout } = await run(t, ['-', '--output', 'json'], { input: rows('piped', 3000) });
   t.like(JSON.parse(stdout), { rows: 3000, failed: 0, complete: true });
   t.is(code, 0);
   t.is(await storedAt('piped-2999'), '2999');
 });
 
-test.serial('wrong lines are told by their number, and the others are stored', async (t) => {
+test.serial('import reports invalid lines by number and stores the valid ones', async (t) => {
   const lines = rows('good', 2000).split('\n');
   lines[16] = '{"key":"","value":"x"}';
   lines[1500] = 'no json';
@@ -75,7 +75,7 @@ test.serial('wrong lines are told by their number, and the others are stored', a
   t.is(await storedAt('good-1999'), '1999');
 });
 
-test.serial('too many wrong lines end it; --dry-run stores nothing', async (t) => {
+test.serial('import aborts after --max-errors invalid lines, and --dry-run stores nothing', async (t) => {
   const input = `${'wrong\n'.repeat(500)}${rows('dry', 10)}`;
   const stopped = await run(t, ['--max-errors', '150', '-'], { input });
   t.is(stopped.code, 1);
@@ -89,27 +89,24 @@ test.serial('too many wrong lines end it; --dry-run stores nothing', async (t) =
   t.is(await storedAt('never-1'), null);
 });
 
-test.serial(
-  'an array, in UTF-16, from a file and from a pipe; its wrong rows and its missing end are told',
-  async (t) => {
-    const file = join(folderFor(t), 'rows.json');
-    const array = (name: string): string => `\ufeff[\r\n${rows(name, 3000).trim().replaceAll('\n', ',\r\n')}\r\n]\r\n`;
-    writeFileSync(file, Buffer.from(array('wide'), 'utf16le'));
-    const saved = await run(t, [file]);
-    t.is(saved.stderr, '');
-    t.regex(saved.stdout, /^imported 3,000 rows .* 0 failed\n$/);
-    t.is(await storedAt('wide-2999'), '2999');
-    const cut = array('cut').replace('"2"', '[2]').trimEnd().slice(0, -1);
-    const { code, stderr, stdout } = await run(t, ['-'], { input: cut });
-    t.is(code, 1);
-    t.regex(stdout, /^imported 2,999 rows .* 2 failed\n$/);
-    t.regex(
-      stderr,
-      /^row 3: KV_BAD_REQUEST: 'value' must be a string, a number or a boolean\nrow 3001: .* the array has no closing ]/,
-    );
-    t.is(await storedAt('cut-2999'), '2999');
-  },
-);
+test.serial('import reads a JSON array in UTF-16, and reports invalid elements and a missing bracket', async (t) => {
+  const file = join(folderFor(t), 'rows.json');
+  const array = (name: string): string => `\ufeff[\r\n${rows(name, 3000).trim().replaceAll('\n', ',\r\n')}\r\n]\r\n`;
+  writeFileSync(file, Buffer.from(array('wide'), 'utf16le'));
+  const saved = await run(t, [file]);
+  t.is(saved.stderr, '');
+  t.regex(saved.stdout, /^imported 3,000 rows .* 0 failed\n$/);
+  t.is(await storedAt('wide-2999'), '2999');
+  const cut = array('cut').replace('"2"', '[2]').trimEnd().slice(0, -1);
+  const { code, stderr, stdout } = await run(t, ['-'], { input: cut });
+  t.is(code, 1);
+  t.regex(stdout, /^imported 2,999 rows .* 2 failed\n$/);
+  t.regex(
+    stderr,
+    /^row 3: KV_BAD_REQUEST: 'value' must be a string, a number or a boolean\nrow 3001: .* the array has no closing ]/,
+  );
+  t.is(await storedAt('cut-2999'), '2999');
+});
 
 interface Note {
   readonly lines: number;
@@ -119,7 +116,7 @@ for (const [form, write] of [
   ['lines', (text: string) => text],
   ['an array in UTF-16', (text: string) => Buffer.from(`[${text.trim().replaceAll('\n', ',\n')}]`, 'utf16le')],
 ] as const)
-  test.serial(`killed in the middle, it goes on where it was: ${form}`, async (t) => {
+  test.serial(`a killed import resumes from its saved position: ${form}`, async (t) => {
     const file = join(folderFor(t), 'rows.ndjson');
     await client.delete('killed-0');
     writeFileSync(file, write(rows('killed', 6000)));
@@ -128,7 +125,7 @@ for (const [form, write] of [
     first.child.kill('SIGKILL');
     await first.ended;
     t.true(note.lines < 6000);
-    // What is stored is not stored again: a key deleted meanwhile stays away.
+    // The resumed import skips stored rows, so a key that is deleted now stays deleted.
     await client.delete('killed-0');
     const { code, stdout } = await run(t, ['--resume', file, '--output', 'json']);
     t.is(code, 0);
@@ -138,7 +135,7 @@ for (const [form, write] of [
     t.false(existsSync(`${file}.import-progress`));
   });
 
-test.serial('a restart of the cluster meanwhile is told, and nothing is gone on with after it', async (t) => {
+test.serial('a cluster restart aborts an import with KV_RESTARTED, and --resume is then rejected', async (t) => {
   const options = { listen: '127.0.0.1:26851', logLevel: 'silent', partitions: 4 } as const;
   const first = await startNode(options);
   await first.ready();
@@ -163,7 +160,7 @@ test.serial('a restart of the cluster meanwhile is told, and nothing is gone on 
   );
 });
 
-test.serial('with --concurrency 1 the last line of a key wins', async (t) => {
+test.serial('with import --concurrency 1, the last line for a key wins', async (t) => {
   const input = Array.from({ length: 10 }, (_, at) => [
     JSON.stringify({ key: `twice-${at}`, value: 'L'.repeat(100_000) }),
     JSON.stringify({ key: `twice-${at}`, value: 'last' }),
@@ -172,7 +169,7 @@ test.serial('with --concurrency 1 the last line of a key wins', async (t) => {
   for (let at = 0; at < 10; at += 1) t.is(await storedAt(`twice-${at}`), 'last');
 });
 
-test.serial('Ctrl-C keeps the progress and says how to go on', async (t) => {
+test.serial('an import interrupted by Ctrl-C exits with 130 and prints the command to resume it', async (t) => {
   const file = join(folderFor(t), 'rows.ndjson');
   writeFileSync(file, rows('interrupted', 6000));
   const first = startKeyval(t, node.address, ['import', '--rate', '2000', file]);
@@ -190,7 +187,7 @@ interface WholeNote extends Note {
   readonly failed: number;
 }
 
-test.serial('given up for wrong lines, it goes on behind the last one told, and tells the others', async (t) => {
+test.serial('an import aborted by --max-errors resumes after the last reported line', async (t) => {
   const file = join(folderFor(t), 'rows.ndjson');
   const lines = rows('resumed', 400).trimEnd().split('\n');
   for (let at = 0; at < 400; at += 10) lines[at] = `wrong ${at}`;
@@ -212,7 +209,7 @@ test.serial('given up for wrong lines, it goes on behind the last one told, and 
   t.false(existsSync(`${file}.import-progress`));
 });
 
-test.serial('the exit code says what was stored, whether or not somebody reads', async (t) => {
+test.serial('import stores its rows and exits with the right code when stdout and stderr are closed', async (t) => {
   const gone = startKeyval(t, node.address, ['import', '-'], { input: `wrong\n${rows('unread', 10)}` });
   gone.child.stdout?.destroy();
   gone.child.stderr?.destroy();
@@ -220,10 +217,10 @@ test.serial('the exit code says what was stored, whether or not somebody reads',
   t.is(await storedAt('unread-9'), '9');
 });
 
-test.serial('a note that cannot be written is told before anything is stored, and everything is', async (t) => {
+test.serial('import warns if it cannot write its progress file, and still stores all rows', async (t) => {
   const file = join(folderFor(t), 'rows.ndjson');
   writeFileSync(file, rows('unnoted', 10));
-  mkdirSync(`${file}.import-progress`); // in the way, also of a user who may write everywhere
+  mkdirSync(`${file}.import-progress`); // A directory blocks the write, even for root.
   const { code, stdout, stderr } = await run(t, [file]);
   t.regex(
     stderr,
@@ -233,6 +230,6 @@ test.serial('a note that cannot be written is told before anything is stored, an
   t.is(code, 0);
 });
 
-test.serial('what cannot be read is a usage error', async (t) => {
+test.serial('import --resume from stdin is a usage error', async (t) => {
   t.regex((await run(t, ['--resume', '-'])).stderr, /^keyval: KV_USAGE: --resume needs a regular file/);
 });

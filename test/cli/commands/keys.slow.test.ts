@@ -1,4 +1,4 @@
-/** `keyval get`, `put`, `del`, `cas`, `incr` against a node: what they print and how they end. */
+/** Tests the output and exit codes of `keyval get`, `put`, `del`, `cas` and `incr`. */
 import test, { type ExecutionContext } from 'ava';
 import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
 import { type Ended, keyval, type RunOptions, startKeyval } from '../../helpers/processes.ts';
@@ -24,7 +24,7 @@ function run(t: ExecutionContext, args: readonly string[], options?: RunOptions)
   return keyval(t, node.address, args, options);
 }
 
-/** Revision of a key, as text. */
+/** Returns the revision of a key as a string. */
 async function revisionOf(key: string): Promise<string> {
   return `${(await client.getEntry(key))?.revision}`;
 }
@@ -37,14 +37,14 @@ function failure(code: number, stderr: string, stdout = ''): Ended {
   return { code, signal: null, stdout, stderr: `keyval: ${stderr}\n` };
 }
 
-test.serial('put prints the revision, get the value', async (t) => {
+test.serial('put prints the new revision, and get prints the value', async (t) => {
   const stored = await run(t, ['put', 'greeting', 'grüße']);
   t.deepEqual(stored, ok(`${await revisionOf('greeting')}\n`));
   t.deepEqual(await run(t, ['get', 'greeting']), ok('grüße\n'));
   t.deepEqual(await run(t, ['get', 'greeting', '--raw']), ok('grüße'));
 });
 
-test.serial('documents: revisions are text, one line or many', async (t) => {
+test.serial('--output ndjson prints one line and --output json several, with the revision as a string', async (t) => {
   const { stdout } = await run(t, ['put', 'a', '1', '--output', 'ndjson', '--ttl', '1h']);
   const revision = await revisionOf('a');
   t.is(stdout, `{"key":"a","revision":"${revision}"}\n`);
@@ -55,7 +55,7 @@ test.serial('documents: revisions are text, one line or many', async (t) => {
   t.is(got.stdout.split('\n').length, 7);
 });
 
-test.serial('get --reads says how fresh the value must be; a stale one comes with its age', async (t) => {
+test.serial('get --reads selects the consistency level, and a stale read reports staleMs', async (t) => {
   await run(t, ['put', 'fresh', '1']);
   for (const reads of ['strict', 'lease', 'stale'])
     t.deepEqual(await run(t, ['get', 'fresh', '--reads', reads]), ok('1\n'), reads);
@@ -70,7 +70,7 @@ test.serial('get --reads says how fresh the value must be; a stale one comes wit
   );
 });
 
-test.serial('L9: writes under a fence: 6 when the lock is not held under that token', async (t) => {
+test.serial('L9: a write with --fence exits with 6 unless the lock is held with that token', async (t) => {
   const lock = await client.lock('{job}');
   const held = ['--fence', `${lock.token}`, '--lock-key', '{job}'];
   const former = ['--fence', `${lock.token - 1n}`, '--lock-key', '{job}'];
@@ -92,7 +92,7 @@ test.serial('L9: writes under a fence: 6 when the lock is not held under that to
   t.regex((await run(t, ['put', 'k', '1', '--fence', 'old'])).stderr, /KV_USAGE: --fence/);
 });
 
-test.serial('standard input is stored byte for byte', async (t) => {
+test.serial('put stores binary data from stdin byte for byte', async (t) => {
   const value = Buffer.from([0xff, 0, 0x0a, 0x0d, 0x80]);
   t.is((await run(t, ['put', 'binary', '-'], { input: value })).code, 0);
   t.deepEqual(await client.get('binary'), value);
@@ -103,7 +103,7 @@ test.serial('standard input is stored byte for byte', async (t) => {
   t.like(JSON.parse(document.stdout), { key: 'binary', valueBase64: value.toString('base64') });
 });
 
-test.serial('values that look like something else are taken as they are', async (t) => {
+test.serial('put stores values that look like options or numbers unchanged', async (t) => {
   for (const value of ['-5', '--help', '', '007', '1e3', '0x10']) {
     t.is((await run(t, ['put', 'odd', '--', value])).code, 0);
     t.is(`${await client.get('odd')}`, value);
@@ -112,7 +112,7 @@ test.serial('values that look like something else are taken as they are', async 
   t.is(`${await client.get('odd')}`, '007');
 });
 
-test.serial('a key that is no text is given in base64', async (t) => {
+test.serial('get --base64-key reads a key that is not valid UTF-8', async (t) => {
   const key = new Uint8Array([0xff, 1]);
   await client.put(key, Buffer.from('found'));
   t.deepEqual(await run(t, ['get', '/wE=', '--base64-key']), ok('found\n'));
@@ -123,12 +123,12 @@ test.serial('a key that is no text is given in base64', async (t) => {
   );
 });
 
-test.serial('absent: 3', async (t) => {
+test.serial('get and del exit with 3 for a missing key', async (t) => {
   t.deepEqual(await run(t, ['get', 'nothing']), failure(3, "KV_NOT_FOUND: key not found: 'nothing'"));
   t.deepEqual(await run(t, ['del', 'nothing']), failure(3, "KV_NOT_FOUND: key not found: 'nothing'"));
 });
 
-test.serial('get of several keys prints all that are there, in their order; 3 when some are not', async (t) => {
+test.serial('get with several keys prints the values in order, and exits with 3 if some are missing', async (t) => {
   await Promise.all([client.put('m1', Buffer.from('one')), client.put('m3', Buffer.from('three'))]);
   t.deepEqual(await run(t, ['get', 'm3', 'm1']), ok('three\none\n'));
   const some = await run(t, ['get', 'm1', 'm2', 'm3', 'm4', '--output', 'ndjson']);
@@ -143,7 +143,7 @@ test.serial('get of several keys prints all that are there, in their order; 3 wh
   t.is((await run(t, ['get'])).code, 2);
 });
 
-test.serial('del --print: the value that a key had', async (t) => {
+test.serial('del --print prints the value of the deleted key', async (t) => {
   await client.put('code', Buffer.from('1234'));
   t.deepEqual(await run(t, ['del', 'code', '--print']), ok('1234\n'));
   t.deepEqual(await run(t, ['del', 'code', '--print']), failure(3, "KV_NOT_FOUND: key not found: 'code'"));
@@ -153,7 +153,7 @@ test.serial('del --print: the value that a key had', async (t) => {
   t.is((await run(t, ['del', 'code', '--print', '--if-revision', '1'])).code, 2);
 });
 
-test.serial('expire gives a key another time to live', async (t) => {
+test.serial('expire sets or removes the TTL of a key', async (t) => {
   await client.put('live', Buffer.from('x'));
   const revision = await revisionOf('live');
   t.deepEqual(await run(t, ['expire', 'live', '10m']), ok('expires in 10m\n'));
@@ -168,21 +168,21 @@ test.serial('expire gives a key another time to live', async (t) => {
   for (const ttl of ['0', 'soon', '-1']) t.is((await run(t, ['expire', 'live', '--', ttl])).code, 2, ttl);
 });
 
-test.serial('incr --ttl counts for a while', async (t) => {
+test.serial('incr --ttl sets the TTL only when it creates the key', async (t) => {
   t.deepEqual(await run(t, ['incr', 'calls', '--ttl', '1m']), ok('1\n'));
   t.deepEqual(await run(t, ['incr', 'calls', '--ttl', '1h']), ok('2\n'));
   const ttlMs = (await client.getEntry('calls'))?.ttlMs ?? 0;
   t.true(ttlMs > 0 && ttlMs <= 60_000);
 });
 
-test.serial('del deletes, under a condition too', async (t) => {
+test.serial('del --if-revision deletes a key only if the revision matches', async (t) => {
   await client.put('del', Buffer.from('x'));
   t.is((await run(t, ['del', 'del', '--if-revision', '1'])).code, 4);
   t.deepEqual(await run(t, ['del', 'del', '--if-revision', await revisionOf('del')]), ok('deleted\n'));
   t.is(await client.get('del'), null);
 });
 
-test.serial('put under conditions: 4 when they do not hold', async (t) => {
+test.serial('put with --if-absent or --if-revision exits with 4 if the condition does not hold', async (t) => {
   t.is((await run(t, ['put', 'once', '1', '--if-absent'])).code, 0);
   const revision = await revisionOf('once');
   const refused = failure(4, `KV_CONFLICT: the condition does not hold: the key has revision ${revision} (key 'once')`);
@@ -192,7 +192,7 @@ test.serial('put under conditions: 4 when they do not hold', async (t) => {
   t.is(`${await client.get('once')}`, '2');
 });
 
-test.serial('cas: 0 is absent; a refusal tells the revision', async (t) => {
+test.serial('cas with revision 0 creates a key, and a conflict reports the current revision', async (t) => {
   const created = await run(t, ['cas', 'counter', '0', '1']);
   const revision = await revisionOf('counter');
   t.deepEqual(created, ok(`${revision}\n`));
@@ -205,7 +205,7 @@ test.serial('cas: 0 is absent; a refusal tells the revision', async (t) => {
   t.is((await run(t, ['cas', 'counter', 'x', '2'])).code, 2);
 });
 
-test.serial('incr adds, and refuses what is no integer with 4', async (t) => {
+test.serial('incr adds to a counter, and exits with 4 if the value is not an integer', async (t) => {
   t.deepEqual(await run(t, ['incr', 'visits']), ok('1\n'));
   t.deepEqual(await run(t, ['incr', 'visits', '--by', '-3']), ok('-2\n'));
   t.deepEqual(
@@ -218,7 +218,7 @@ test.serial('incr adds, and refuses what is no integer with 4', async (t) => {
   t.regex(refused.stderr, /^keyval: KV_NOT_INTEGER: .*\n$/);
 });
 
-test.serial('bad keys: 2', async (t) => {
+test.serial('get and put exit with 2 for a key that is empty or too long', async (t) => {
   const text = 'KV_BAD_KEY: the key is';
   t.deepEqual(await run(t, ['get', '']), failure(2, `${text} empty; a key must have 1 to 65,535 bytes`));
   t.deepEqual(
@@ -228,7 +228,7 @@ test.serial('bad keys: 2', async (t) => {
   t.is((await run(t, ['put', 'k'.repeat(65_535), 'v'])).code, 0);
 });
 
-test.serial('a value too large: 2, without reading to its end', async (t) => {
+test.serial('put exits with 2 if stdin exceeds the value size limit', async (t) => {
   const input = Buffer.alloc(64 * 1024 * 1024 + 1);
   t.deepEqual(
     await run(t, ['put', 'large', '-'], { input }),

@@ -1,4 +1,4 @@
-/** `keyval locate` and the key counts of `keyval status`, as processes. */
+/** Tests `keyval locate` and the key counts of `keyval status`, as processes. */
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -74,7 +74,7 @@ test.serial('a restricted user can locate any key over TLS, but deleteMany delet
 // The raw client speaks only plain text.
 const inPlainText = process.env.TEST_TRANSPORT === 'tls' ? test.serial.skip : test.serial;
 
-inPlainText('a caller that has not proven the secret does not learn the commander', async (t) => {
+inPlainText('a node does not reveal the address of the commander to an unauthenticated client', async (t) => {
   const { address } = await readyNode(t, { secret: SECRET });
   const raw = await RawClient.connect(address);
   t.teardown(() => raw.destroy());

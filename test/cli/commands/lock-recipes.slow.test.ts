@@ -1,4 +1,4 @@
-/** `keyval lock --limit` and `--once-per`. */
+/** Tests `keyval lock --limit` and `--once-per`. */
 import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../../src/index.ts';
 import { FileNode } from '../../helpers/node.ts';
@@ -24,7 +24,7 @@ function firstLine(job: Run): Promise<string> {
   return job.until(() => /^(.*)\n/.exec(job.stdout)?.[1]);
 }
 
-test.serial('--limit: a job gets a free slot, is listed, and is ended when its permit is lost', async (t) => {
+test.serial('lock --limit gives a job a free semaphore slot, and stops the job if its permit is lost', async (t) => {
   const { address } = await server.node();
   await using kv = await connect(address, { timeoutMs: 60_000 });
   await using _first = await kv.semaphore('gpu', 2).acquire();
@@ -42,7 +42,7 @@ test.serial('--limit: a job gets a free slot, is listed, and is ended when its p
   t.like(await waiting.ended, { code: 0, stdout: '1\n' });
 });
 
-test.serial('--once-per: only a run that succeeds uses up the period, also for kv.oncePer', async (t) => {
+test.serial('lock --once-per skips a job only after a successful run in the same period', async (t) => {
   t.deepEqual(await run(t, ['report', ...ONCE], 'exit 3'), [3, '', '']);
   const stopped = await start(t, ['report', ...ONCE], `trap 'exit 0' TERM; echo started; ${FOREVER}`);
   await firstLine(stopped);
@@ -57,7 +57,7 @@ test.serial('--once-per: only a run that succeeds uses up the period, also for k
   t.false(await kv.oncePer('report', { periodMs: PERIOD_MS }, () => t.fail()));
 });
 
-test.serial('--once-per: a run that waited for a successful one is skipped', async (t) => {
+test.serial('lock --once-per skips a job that was queued behind a successful run', async (t) => {
   await using kv = await connect((await server.node()).address, { timeoutMs: 60_000 });
   let waiting: Promise<unknown[]> = Promise.resolve([]);
   await kv.oncePer('shared', { periodMs: PERIOD_MS }, async () => {
@@ -68,7 +68,7 @@ test.serial('--once-per: a run that waited for a successful one is skipped', asy
   t.deepEqual((await kv.admin().lock('shared')).losses, []);
 });
 
-test.serial('invalid values and combinations are rejected', async (t) => {
+test.serial('lock rejects invalid values and combinations of --limit and --once-per', async (t) => {
   const cases = [
     [['a', '--limit', '0'], /--limit must be an integer from 1 to 1024/],
     [['a', '--limit', '2', '--mode', 'read'], /--limit cannot be combined with --mode/],

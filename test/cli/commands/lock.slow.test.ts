@@ -1,4 +1,4 @@
-/** `keyval lock`: whose exit code is returned, who gets which signal, and that nothing runs on without the lock. */
+/** Tests the exit codes and signal handling of `keyval lock`, and that no job outlives its lock. */
 import { execFile } from 'node:child_process';
 import { constants } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -17,7 +17,7 @@ let client: Client;
 test.before(async () => {
   node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
-  client = await connect([node.address], { timeoutMs: 30_000 }); // many processes start beside it
+  client = await connect([node.address], { timeoutMs: 30_000 }); // Many processes compete for the CPU.
 });
 
 test.after.always(async () => {
@@ -25,7 +25,7 @@ test.after.always(async () => {
   await node.close();
 });
 
-/** `args`: KEY and options; `script` is run by the shell. */
+/** Runs a shell script under `keyval lock`. `args` holds the key and the options. */
 function start(t: ExecutionContext, args: readonly string[], script: string, endpoint: string = node.address): Run {
   return startKeyval(t, endpoint, ['lock', ...args, '--', 'sh', '-c', script]);
 }
@@ -34,15 +34,18 @@ function run(t: ExecutionContext, args: readonly string[]): Promise<Ended> {
   return keyval(t, node.address, ['lock', ...args]);
 }
 
-/** Shell commands that do not end by themselves; without a child in front, of whose end by a signal the shell would tell. */
+/**
+ * A script that runs until it is signalled. `sleep` runs in the background, because the shell
+ * prints a message when a signal kills a foreground child.
+ */
 const forever = 'sleep 60 & wait';
 
-/** Resolves when so many wait for locks. */
+/** Resolves when the node has `count` lock waiters. */
 async function untilWaiting(count: number): Promise<void> {
   while (node.status().waiters !== count) await client.ping();
 }
 
-test.serial('the command gets token and key; the lock is free afterwards', async (t) => {
+test.serial('lock passes the fencing token and key to the command, and releases the lock afterwards', async (t) => {
   const first = await start(t, ['token'], 'echo "$KEYVAL_FENCE $KEYVAL_LOCK_KEY"').ended;
   t.is(first.stderr, '');
   t.is(first.code, 0);
@@ -52,7 +55,7 @@ test.serial('the command gets token and key; the lock is free afterwards', async
   t.true(next.token > BigInt(token));
 });
 
-test.serial('its exit code is returned, 128 + n when a signal ended it, and the lock is free', async (t) => {
+test.serial('lock exits with the code of the command, or 128 + n after signal n, and releases the lock', async (t) => {
   const ends = ['exit 7', 'kill -9 $$', 'kill -TERM $$'].map((script) => start(t, [script], script).ended);
   const codes = (await Promise.all(ends)).map(({ code, stderr }) => [code, stderr]);
   t.deepEqual(codes, [
@@ -64,20 +67,23 @@ test.serial('its exit code is returned, 128 + n when a signal ended it, and the 
   t.true(freed.held);
 });
 
-test.serial('--at-least: a short command keeps the lock for so long, and a signal ends that', async (t) => {
-  const first = start(t, ['cron', '--at-least', '5m'], 'echo done; exit 3');
-  await first.until(() => first.stdout.includes('done') || undefined);
-  const second = await keyval(t, node.address, ['lock', 'cron', '--wait', '0', '--', 'echo', 'ran twice']);
-  t.deepEqual([second.code, second.stdout], [6, '']);
-  first.child.kill('SIGTERM');
-  t.is((await first.ended).code, 3, 'the exit code of the command');
-  await using freed = await client.lock('cron', { waitMs: 0 });
-  t.true(freed.held);
-  await freed.release();
-  t.is((await start(t, ['cron', '--at-least', '10ms'], 'exit 4').ended).code, 4);
-});
+test.serial(
+  'lock --at-least holds the lock after a short command ends, until the time is up or a signal',
+  async (t) => {
+    const first = start(t, ['cron', '--at-least', '5m'], 'echo done; exit 3');
+    await first.until(() => first.stdout.includes('done') || undefined);
+    const second = await keyval(t, node.address, ['lock', 'cron', '--wait', '0', '--', 'echo', 'ran twice']);
+    t.deepEqual([second.code, second.stdout], [6, '']);
+    first.child.kill('SIGTERM');
+    t.is((await first.ended).code, 3, 'the exit code of the command');
+    await using freed = await client.lock('cron', { waitMs: 0 });
+    t.true(freed.held);
+    await freed.release();
+    t.is((await start(t, ['cron', '--at-least', '10ms'], 'exit 4').ended).code, 4);
+  },
+);
 
-test.serial('what cannot be run: 127 and 126, and the lock is free', async (t) => {
+test.serial('lock exits with 127 for a missing command and 126 for one that is not executable', async (t) => {
   const [missing, folder, file] = await Promise.all([
     run(t, ['run', '--', 'no-such-command']),
     run(t, ['run-2', '--', '/']),
@@ -93,7 +99,7 @@ test.serial('what cannot be run: 127 and 126, and the lock is free', async (t) =
   t.true(freed.held);
 });
 
-test.serial('nothing to run, a bad option: 2', async (t) => {
+test.serial('lock exits with 2 for a missing command argument or an invalid option', async (t) => {
   const cases = [
     ['k'],
     ['k', '--'],
@@ -109,7 +115,7 @@ test.serial('nothing to run, a bad option: 2', async (t) => {
   t.regex((await run(t, ['k', 'true'])).stderr, /unexpected argument 'true'; usage: keyval lock KEY -- COMMAND…/);
 });
 
-test.serial('busy: 6, or --conflict-exit-code; the command does not run', async (t) => {
+test.serial('a busy lock exits with 6 or --conflict-exit-code without running the command', async (t) => {
   await using _held = await client.lock('busy');
   const [now, later] = await Promise.all([
     start(t, ['busy', '--wait', '0'], 'echo ran').ended,
@@ -119,50 +125,44 @@ test.serial('busy: 6, or --conflict-exit-code; the command does not run', async 
   for (const { stderr } of [now, later]) t.regex(stderr, /^keyval: KV_LOCK_BUSY: .*\n$/);
 });
 
-test.serial(
-  'no node answers, another cluster, mistakes: the exit codes of every command, not that of a conflict',
-  async (t) => {
-    const nowhere = '127.0.0.1:21411';
-    const args = ['lock', 'k', '--conflict-exit-code', '17', '--timeout', '100ms'];
-    const ends = await Promise.all([
-      keyval(t, nowhere, [...args, '--', 'echo', 'ran']),
-      keyval(t, node.address, ['lock', 'k', '--cluster', 'other', '--', 'echo', 'ran']),
-      keyval(t, node.address, ['lock', '', '--', 'echo', 'ran']),
-    ]);
-    t.deepEqual(
-      ends.map(({ code, stdout, stderr }) => [code, stdout, /^keyval: (KV_\w+): .*\n$/.exec(stderr)?.[1]]),
-      [
-        [1, '', 'KV_UNREACHABLE'],
-        [1, '', 'KV_WRONG_CLUSTER'],
-        [2, '', 'KV_BAD_KEY'],
-      ],
-    );
-  },
-);
+test.serial('lock does not use --conflict-exit-code for connection, cluster name or usage errors', async (t) => {
+  const nowhere = '127.0.0.1:21411';
+  const args = ['lock', 'k', '--conflict-exit-code', '17', '--timeout', '100ms'];
+  const ends = await Promise.all([
+    keyval(t, nowhere, [...args, '--', 'echo', 'ran']),
+    keyval(t, node.address, ['lock', 'k', '--cluster', 'other', '--', 'echo', 'ran']),
+    keyval(t, node.address, ['lock', '', '--', 'echo', 'ran']),
+  ]);
+  t.deepEqual(
+    ends.map(({ code, stdout, stderr }) => [code, stdout, /^keyval: (KV_\w+): .*\n$/.exec(stderr)?.[1]]),
+    [
+      [1, '', 'KV_UNREACHABLE'],
+      [1, '', 'KV_WRONG_CLUSTER'],
+      [2, '', 'KV_BAD_KEY'],
+    ],
+  );
+});
 
-test.serial('too few replicas to grant the lock: 5', async (t) => {
+test.serial('lock exits with 5 if the cluster has no quorum', async (t) => {
   const [listen, missing] = ['127.0.0.1:21412', '127.0.0.2:21412'];
   await startedNode(t, { peers: [listen, missing], listen, partitions: 1 });
   const { code, stderr } = await keyval(t, listen, ['lock', 'k', '--timeout', '3s', '--wait', '0', '--', 'true']);
   t.is(code, 5, stderr);
 });
 
-test.serial(
-  '--help says what stopping keyval means, when --conflict-exit-code counts, and how long --wait lasts',
-  async (t) => {
-    const { stdout } = await keyval(t, node.address, ['lock', '--help']);
-    const said = stdout.replaceAll(/\s+/g, ' ');
-    t.regex(said, /cannot end the job while keyval is stopped .* overlap with the next holder.* KEYVAL_FENCE/);
-    t.regex(
-      said,
-      /--conflict-exit-code if the lock was not acquired within --wait or was lost\. Other failures exit with 1 .*, 2 .* or 5/,
-    );
-    t.regex(said, /--wait maximum time to wait for the lock: .* is limited separately by --timeout/);
-    t.regex(said, /--lease .*: 100ms to 60s .*--delay .*: up to 1h/);
-  },
-);
+test.serial('lock --help explains suspension, --conflict-exit-code and the time limits', async (t) => {
+  const { stdout } = await keyval(t, node.address, ['lock', '--help']);
+  const said = stdout.replaceAll(/\s+/g, ' ');
+  t.regex(said, /cannot end the job while keyval is stopped .* overlap with the next holder.* KEYVAL_FENCE/);
+  t.regex(
+    said,
+    /--conflict-exit-code if the lock was not acquired within --wait or was lost\. Other failures exit with 1 .*, 2 .* or 5/,
+  );
+  t.regex(said, /--wait maximum time to wait for the lock: .* is limited separately by --timeout/);
+  t.regex(said, /--lease .*: 100ms to 60s .*--delay .*: up to 1h/);
+});
 
-test.serial('a signal ends the wait with 128 + n, and leaves nothing behind', async (t) => {
+test.serial('SIGTERM while waiting for a lock exits with 143 and removes the waiter', async (t) => {
   const held = await client.lock('awaited');
   const waiting = start(t, ['awaited'], 'echo ran');
   await untilWaiting(1);
@@ -176,7 +176,7 @@ test.serial('a signal ends the wait with 128 + n, and leaves nothing behind', as
 });
 
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGWINCH'] as const) {
-  test(`passes ${signal} on, and the command decides`, async (t) => {
+  test(`lock forwards ${signal} to the command and returns its exit code`, async (t) => {
     const job = start(
       t,
       [signal],
@@ -189,14 +189,14 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGU
   });
 }
 
-test.serial('a signal that the command does not catch ends it with its children, and the lock is free', async (t) => {
+test.serial('an uncaught signal terminates the command and its children, and the lock is released', async (t) => {
   const jobs = (['SIGUSR1', 'SIGUSR2'] as const).map((signal) => {
     const job = start(t, [`uncaught ${signal}`], `echo ready; ${forever}`);
     return { signal, job };
   });
   await Promise.all(jobs.map(({ job }) => job.printed(/ready/)));
   for (const { signal, job } of jobs) job.child.kill(signal);
-  // A run has ended when nobody holds its standard output any more: no child is left.
+  // `ended` resolves only when every process has closed stdout, so no child is left.
   const ends = await Promise.all(jobs.map(({ job }) => job.ended));
   t.deepEqual(
     ends.map(({ code, stderr }) => [code, stderr]),
@@ -209,7 +209,7 @@ test.serial('a signal that the command does not catch ends it with its children,
   t.true(freed.held);
 });
 
-test.serial('SIGUSR2 ends the wait, SIGWINCH does not', async (t) => {
+test.serial('SIGUSR2 cancels the wait for a lock, but SIGWINCH does not', async (t) => {
   const held = await client.lock('awaited still');
   const waiting = start(t, ['awaited still'], 'echo ran');
   await untilWaiting(1);
@@ -222,39 +222,36 @@ test.serial('SIGUSR2 ends the wait, SIGWINCH does not', async (t) => {
   await held.release();
 });
 
-test.serial('--help says which signals are passed on', async (t) => {
+test.serial('lock --help lists the signals that are forwarded', async (t) => {
   const { code, stdout } = await keyval(t, node.address, ['lock', '--help']);
   t.is(code, 0);
   const said = stdout.replaceAll(/\s+/g, ' ');
   t.true(said.includes('SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2 and SIGWINCH are forwarded'), said);
 });
 
-test.serial(
-  'the lock is lost: the command and its children are ended, also when they will not hear SIGTERM',
-  async (t) => {
-    const { run: victim, address } = await servingNode(t);
-    const stubborn = `trap '' TERM; echo ready; sleep 60 & while :; do sleep 60; done`;
-    const gentle = `trap 'echo told; exit 0' TERM; echo ready; ${forever}`;
-    const jobs = [
-      start(t, ['stubborn', '--lease', '300'], stubborn, address),
-      start(t, ['gentle', '--lease', '300', '--conflict-exit-code', '99'], gentle, address),
-    ];
-    await Promise.all(jobs.map((job) => job.printed(/ready/)));
-    victim.child.kill('SIGKILL');
-    // A run has ended when nobody holds its standard output any more: no child is left.
-    const ends = await Promise.all(jobs.map((job) => job.ended));
-    t.deepEqual(
-      ends.map(({ code }) => code),
-      [6, 99],
-    );
-    t.regex(ends[1]?.stdout ?? '', /told/);
-    for (const { stderr } of ends) t.regex(stderr, /^keyval: KV_LOCK_LOST: the lock on '\w+' is lost: .*\n$/);
-  },
-);
+test.serial('losing the lock terminates the command and its children, even if they ignore SIGTERM', async (t) => {
+  const { run: victim, address } = await servingNode(t);
+  const stubborn = `trap '' TERM; echo ready; sleep 60 & while :; do sleep 60; done`;
+  const gentle = `trap 'echo told; exit 0' TERM; echo ready; ${forever}`;
+  const jobs = [
+    start(t, ['stubborn', '--lease', '300'], stubborn, address),
+    start(t, ['gentle', '--lease', '300', '--conflict-exit-code', '99'], gentle, address),
+  ];
+  await Promise.all(jobs.map((job) => job.printed(/ready/)));
+  victim.child.kill('SIGKILL');
+  // `ended` resolves only when every process has closed stdout, so no child is left.
+  const ends = await Promise.all(jobs.map((job) => job.ended));
+  t.deepEqual(
+    ends.map(({ code }) => code),
+    [6, 99],
+  );
+  t.regex(ends[1]?.stdout ?? '', /told/);
+  for (const { stderr } of ends) t.regex(stderr, /^keyval: KV_LOCK_LOST: the lock on '\w+' is lost: .*\n$/);
+});
 
 /**
- * A program that starts no others: a shell that is stopped while it starts one waits for that to have begun, and counts as
- * busy, not as stopped.
+ * A program without child processes. A shell that is suspended while it forks waits for the child
+ * to start, so `ps` would not report it as stopped.
  */
 const ticking = `exec '${process.execPath}' -e '
   process.on("SIGTERM", () => process.exit(43));
@@ -266,7 +263,7 @@ function ticks({ stdout }: Run): number {
   return stdout.split('tick').length - 1;
 }
 
-/** Resolves when the command is stopped. */
+/** Resolves when both the command and keyval are suspended. */
 async function untilStopped(job: Run): Promise<void> {
   const [, pid = ''] = await job.printed(/pid (\d+)\n/);
   for (const stopped of [pid, `${job.child.pid}`])
@@ -274,7 +271,7 @@ async function untilStopped(job: Run): Promise<void> {
 }
 
 needs('ps').serial(
-  'Ctrl-Z stops the command as well: it does not go on without the lock, which passes on meanwhile',
+  'Ctrl-Z suspends the command too, and it is terminated on resume if the lease has expired',
   async (t) => {
     const job = start(t, ['suspended', '--lease', '2s'], ticking);
     await job.printed(/tick/);
@@ -286,12 +283,12 @@ needs('ps').serial(
     const { code, stderr } = await job.ended;
     t.is(code, 6);
     t.regex(stderr, /^keyval: KV_LOCK_LOST: .*\n$/);
-    t.true(ticks(job) <= stopped + 1, 'it ends when it goes on');
+    t.true(ticks(job) <= stopped + 1, 'the command is terminated as soon as it resumes');
     t.true(next.held);
   },
 );
 
-needs('ps').serial('Ctrl-Z within the lease: the command goes on where it was', async (t) => {
+needs('ps').serial('a command suspended by Ctrl-Z continues if it is resumed before the lease expires', async (t) => {
   const job = start(t, ['suspended for a moment', '--lease', '60s'], ticking);
   await job.printed(/tick/);
   job.child.kill('SIGTSTP');
@@ -304,7 +301,7 @@ needs('ps').serial('Ctrl-Z within the lease: the command goes on where it was', 
   t.deepEqual([code, stderr], [43, '']);
 });
 
-test.serial('the node is gone when the command ends before the lease: its exit code counts', async (t) => {
+test.serial('lock returns the exit code of the command if the node dies but the lease is still valid', async (t) => {
   const { run: victim, address } = await servingNode(t);
   const job = start(t, ['k', '--lease', '60s'], `trap "exit 5" HUP; echo ready; ${forever}`, address);
   await job.printed(/ready/);

@@ -1,4 +1,4 @@
-/** `keyval locks`, seen from outside: what operators see of locks that other processes hold, and how they take one away. */
+/** Tests how `keyval locks` lists and breaks the locks that other processes hold. */
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect, type RunningNode, startNode } from '../../../src/index.ts';
 import { type Ended, fleeting, keyval, type Run, servingNode, startKeyval } from '../../helpers/processes.ts';
@@ -7,7 +7,7 @@ let node: RunningNode;
 let client: Client;
 
 test.before(async () => {
-  // Circles are looked at here, and not resolved.
+  // Deadlock resolution is off, so that the tests can inspect cycles.
   node = await startNode({ port: 0, logLevel: 'silent', data: 'none', new: true, deadlockPeriodMs: 0 });
   await node.ready();
   client = await connect([node.address], { name: 'tester:1' });
@@ -26,7 +26,7 @@ async function document<T>(t: ExecutionContext, ...args: readonly string[]): Pro
   return JSON.parse((await locks(t, ...args, '--output', 'json')).stdout) as T;
 }
 
-/** A command under a lock that prints `held` and goes on until it is ended. */
+/** Starts a command under a lock. The command prints `held` and runs until it is signalled. */
 async function holding(t: ExecutionContext, key: string, ...args: readonly string[]): Promise<Run> {
   const script = 'echo held; sleep 60 & wait';
   const run = startKeyval(t, node.address, ['lock', key, ...args, '--', 'sh', '-c', script]);
@@ -38,7 +38,7 @@ async function untilWaiting(key: string, count = 1): Promise<void> {
   while ((await client.admin().lock(key)).lock?.waiterCount !== count);
 }
 
-test.serial('ls and show: who holds, in which mode, with what label, who waits', async (t) => {
+test.serial('locks ls and locks show print the holder, mode, label and waiters of a lock', async (t) => {
   const run = await holding(t, 'seen', '--mode', 'read', '--label', 'the report', '--delay', '2s');
   const waiting = client.lock('seen', { label: 'impatient' });
   await untilWaiting('seen');
@@ -65,15 +65,15 @@ test.serial('ls and show: who holds, in which mode, with what label, who waits',
   await (await waiting).release();
 });
 
-test.serial('the label is the name of the command, unless another is given', async (t) => {
+test.serial('the label of a lock defaults to the name of the command', async (t) => {
   const run = await holding(t, 'labelled');
   t.is((await client.admin().lock('labelled')).lock?.holders[0]?.label, 'sh');
   run.child.kill('SIGTERM');
   await run.ended;
-  t.deepEqual((await client.admin().lock('labelled')).losses, [], 'the end of the command is no loss');
+  t.deepEqual((await client.admin().lock('labelled')).losses, [], 'a normal release is not recorded as a loss');
 });
 
-test.serial('nobody holds it, nothing is known: 3', async (t) => {
+test.serial('locks show, why and break exit with 3 for a key that was never locked', async (t) => {
   const [shown, why, broken] = await Promise.all([
     locks(t, 'show', 'nobody'),
     locks(t, 'why', 'nobody'),
@@ -85,7 +85,7 @@ test.serial('nobody holds it, nothing is known: 3', async (t) => {
   t.is(broken.stderr, "keyval: KV_NOT_FOUND: the lock on 'nobody' is not held\n");
 });
 
-test.serial('mistyped: 2', async (t) => {
+test.serial('locks exits with 2 for an invalid action, option or key', async (t) => {
   const cases: readonly [readonly string[], RegExp][] = [
     [['sho', 'k'], /unknown action 'sho'; did you mean show\?/],
     [['show'], /missing KEY; usage: keyval locks show KEY/],
@@ -106,48 +106,42 @@ test.serial('mistyped: 2', async (t) => {
   }
 });
 
-test.serial(
-  'break: without --yes nothing is done; with it the command of the holder is ended within a second',
-  async (t) => {
-    const run = await holding(t, 'hung', '--conflict-exit-code', '41');
-    const next = client.lock('hung');
-    await untilWaiting('hung');
-    const trial = await locks(t, 'break', 'hung');
-    t.is(trial.code, 0);
-    t.regex(trial.stdout, /Nothing was changed\. To break the lock, add --yes\.\n$/);
-    t.is((await client.admin().lock('hung')).lock?.waiterCount, 1);
-    const wrong = await locks(t, 'break', 'hung', '--token', '7', '--yes');
-    t.deepEqual([wrong.code, wrong.stderr], [6, 'keyval: KV_NOT_HELD: the lock is not held with token 7\n']);
+test.serial('locks break is a dry run without --yes, and with it terminates the command of the holder', async (t) => {
+  const run = await holding(t, 'hung', '--conflict-exit-code', '41');
+  const next = client.lock('hung');
+  await untilWaiting('hung');
+  const trial = await locks(t, 'break', 'hung');
+  t.is(trial.code, 0);
+  t.regex(trial.stdout, /Nothing was changed\. To break the lock, add --yes\.\n$/);
+  t.is((await client.admin().lock('hung')).lock?.waiterCount, 1);
+  const wrong = await locks(t, 'break', 'hung', '--token', '7', '--yes');
+  t.deepEqual([wrong.code, wrong.stderr], [6, 'keyval: KV_NOT_HELD: the lock is not held with token 7\n']);
 
-    const broken = locks(t, 'break', 'hung', '--yes');
-    const taken = await next;
-    const brokenAt = performance.now();
-    const { code, stderr } = await run.ended;
-    t.true(performance.now() - brokenAt < 1500, 'a second, and what it takes to notice');
-    t.is(code, 41);
-    t.regex(stderr, /KV_LOCK_LOST: the lock on 'hung' is lost: an operator broke it/);
-    const { code: done, stdout } = await broken;
-    t.is(done, 0);
-    t.regex(
-      stdout,
-      new RegExp(
-        `lost it .*: broken by \\S+:\\d+\\n.*\\nHeld now by tester:1 \\(exclusive, token ${taken.token}\\)\\.\n$`,
-      ),
-    );
+  const broken = locks(t, 'break', 'hung', '--yes');
+  const taken = await next;
+  const brokenAt = performance.now();
+  const { code, stderr } = await run.ended;
+  t.true(performance.now() - brokenAt < 1500, 'the command ends within a second plus a margin');
+  t.is(code, 41);
+  t.regex(stderr, /KV_LOCK_LOST: the lock on 'hung' is lost: an operator broke it/);
+  const { code: done, stdout } = await broken;
+  t.is(done, 0);
+  t.regex(
+    stdout,
+    new RegExp(
+      `lost it .*: broken by \\S+:\\d+\\n.*\\nHeld now by tester:1 \\(exclusive, token ${taken.token}\\)\\.\n$`,
+    ),
+  );
 
-    const why = await locks(t, 'why', 'hung');
-    t.is(why.code, 0);
-    t.regex(
-      why.stdout,
-      /^\d+\w* ago, \S+Z: \S+:\d+ lost it \(exclusive, token \d+, sh, held \d+\w*\): broken by \S+\n/,
-    );
-    const { losses } = await document<{ losses: Record<string, unknown>[] }>(t, 'why', 'hung');
-    t.like(losses[0], { cause: 'broken', mode: 'exclusive', label: 'sh' });
-    await taken.release();
-  },
-);
+  const why = await locks(t, 'why', 'hung');
+  t.is(why.code, 0);
+  t.regex(why.stdout, /^\d+\w* ago, \S+Z: \S+:\d+ lost it \(exclusive, token \d+, sh, held \d+\w*\): broken by \S+\n/);
+  const { losses } = await document<{ losses: Record<string, unknown>[] }>(t, 'why', 'hung');
+  t.like(losses[0], { cause: 'broken', mode: 'exclusive', label: 'sh' });
+  await taken.release();
+});
 
-test.serial('ls: a long key is shortened in the table, and whole in documents', async (t) => {
+test.serial('locks ls truncates a long key in the table but not in JSON output', async (t) => {
   const key = `long-${'x'.repeat(800)}`;
   await using _held = await client.lock(key);
   const { stdout } = await locks(t, 'ls', '--prefix', 'long-');
@@ -156,7 +150,7 @@ test.serial('ls: a long key is shortened in the table, and whole in documents', 
   t.is(found[0]?.key, key);
 });
 
-test.serial('ls: keys that are no text, or hold control characters, are handed on in base64', async (t) => {
+test.serial('locks ls prints binary keys as base64 in NDJSON, and locks show accepts them', async (t) => {
   const keys = [Buffer.from('odd\0b'), Buffer.from([...Buffer.from('odd'), 0xff, 0x41])];
   await using _text = await client.lock(keys[0] as Buffer);
   await using _bytes = await client.lock(keys[1] as Buffer);
@@ -170,7 +164,7 @@ test.serial('ls: keys that are no text, or hold control characters, are handed o
   }
 });
 
-test.serial('graph: a circle, as text, as a document and for Graphviz', async (t) => {
+test.serial('locks graph prints a deadlock cycle as text, JSON and Graphviz DOT', async (t) => {
   const stop = new AbortController();
   const flow = (first: string, second: string): Promise<unknown> =>
     client.flow(() =>
@@ -199,30 +193,27 @@ test.serial('graph: a circle, as text, as a document and for Graphviz', async (t
   await Promise.all(flows);
 });
 
-test.serial(
-  'a bad mode, label, lease or delay of keyval lock: 2, and the option as it was typed with its limits',
-  async (t) => {
-    const time = 'ms (such as 250ms, 1.5s, 10m or 1h),';
-    const cases: readonly (readonly [option: string, value: string, message: string])[] = [
-      ['--mode', 'shared', '--mode must be one of exclusive, '],
-      ['--label', 'x'.repeat(300), '--label must be at most 255 bytes long, got 300\n'],
-      ['--lease', '99', `--lease must be a duration from 100 to 60000 ${time} got '99'\n`],
-      ['--lease', '0', `--lease must be a duration from 100 to 60000 ${time} got '0'\n`],
-      ['--lease', '61s', `--lease must be a duration from 100 to 60000 ${time} got '61s'\n`],
-      ['--delay', '3600001', `--delay must be a duration from 0 to 3600000 ${time} got '3600001'\n`],
-      ['--delay', '2h', `--delay must be a duration from 0 to 3600000 ${time} got '2h'\n`],
-    ];
-    for (const [option, value, message] of cases) {
-      const { code, stderr } = await keyval(t, node.address, ['lock', 'k', option, value, '--', 'true']);
-      t.is(code, 2);
-      t.true(stderr.startsWith(`keyval: KV_USAGE: ${message}`), stderr);
-    }
-    const most = ['--lease', '60s', '--delay', '1h', '--label', 'x'.repeat(255)];
-    t.is((await keyval(t, node.address, ['lock', 'limits', ...most, '--', 'true'])).code, 0);
-  },
-);
+test.serial('lock exits with 2 and states the limits for an invalid --mode, --label, --lease or --delay', async (t) => {
+  const time = 'ms (such as 250ms, 1.5s, 10m or 1h),';
+  const cases: readonly (readonly [option: string, value: string, message: string])[] = [
+    ['--mode', 'shared', '--mode must be one of exclusive, '],
+    ['--label', 'x'.repeat(300), '--label must be at most 255 bytes long, got 300\n'],
+    ['--lease', '99', `--lease must be a duration from 100 to 60000 ${time} got '99'\n`],
+    ['--lease', '0', `--lease must be a duration from 100 to 60000 ${time} got '0'\n`],
+    ['--lease', '61s', `--lease must be a duration from 100 to 60000 ${time} got '61s'\n`],
+    ['--delay', '3600001', `--delay must be a duration from 0 to 3600000 ${time} got '3600001'\n`],
+    ['--delay', '2h', `--delay must be a duration from 0 to 3600000 ${time} got '2h'\n`],
+  ];
+  for (const [option, value, message] of cases) {
+    const { code, stderr } = await keyval(t, node.address, ['lock', 'k', option, value, '--', 'true']);
+    t.is(code, 2);
+    t.true(stderr.startsWith(`keyval: KV_USAGE: ${message}`), stderr);
+  }
+  const most = ['--lease', '60s', '--delay', '1h', '--label', 'x'.repeat(255)];
+  t.is((await keyval(t, node.address, ['lock', 'limits', ...most, '--', 'true'])).code, 0);
+});
 
-test.serial('a break is a line in the log of the node', async (t) => {
+test.serial('the node logs a warning when an operator breaks a lock', async (t) => {
   const { run, address } = await servingNode(t, fleeting);
   await using holder = await connect([address], { name: 'holder:7' });
   await using operator = await connect([address], { name: 'operator:8' });

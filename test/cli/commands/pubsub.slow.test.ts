@@ -1,4 +1,4 @@
-/** `keyval publish` and `keyval subscribe` as processes. */
+/** Tests `keyval publish` and `keyval subscribe` as processes. */
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -32,7 +32,7 @@ test.serial('subscribe prints what publish sends, resumes from a cursor and ends
   t.is((await keyval(t, address, ['publish', 'news/b', 'v', '--fence', '1'])).code, 6);
 });
 
-test.serial('a prefix that looks like a pattern gets a note, and subscribe rejects a second prefix', async (t) => {
+test.serial('a --prefix that contains * prints a warning, and subscribe rejects a second --prefix', async (t) => {
   const { address } = await readyNode(t);
   const stderr = 'keyval: --prefix is not a pattern, so its * matches only a literal *\n';
   for (const command of [['scan'], ['range'], ['watch', '--once']])

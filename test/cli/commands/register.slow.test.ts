@@ -1,4 +1,4 @@
-/** `keyval register`, and how the other commands treat its ephemeral keys. */
+/** Tests `keyval register`, and how the other commands treat its ephemeral keys. */
 import { join } from 'node:path';
 import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
@@ -10,7 +10,7 @@ function noted(run: Run, text: string): Promise<boolean> {
   return run.until(() => run.stderr.includes(text) || undefined);
 }
 
-test.serial('the key is restored after a loss, and deleted before the command exits', async (t) => {
+test.serial('register recreates its key after losing the lock on it, and deletes it before exiting', async (t) => {
   const { address } = await readyNode(t);
   await using kv = await connect(address, { timeoutMs: 60_000 });
   const run = startKeyval(t, address, ['register', 'svc', 'one', '--lease', '60s']);
@@ -33,7 +33,7 @@ test.serial('the key is restored after a loss, and deleted before the command ex
   t.is((await keyval(t, address, ['register', 'svc', 'two'])).code, 4);
 });
 
-test.serial('an ephemeral key fails only its own line of an import, and its own key of a deletion', async (t) => {
+test.serial('import and del fail for an ephemeral key but still process the other keys', async (t) => {
   const { address } = await readyNode(t);
   await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 60_000 });
   await Promise.all(['{p}0', '{p}37', 'large'].map((key) => kv.register(key, 'live')));

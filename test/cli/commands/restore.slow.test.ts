@@ -1,4 +1,4 @@
-/** `keyval restore`, as a process: what it refuses, and what it leaves alone. */
+/** Tests which backups `keyval restore` rejects and which keys it leaves unchanged. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -27,7 +27,7 @@ function restore(t: ExecutionContext, file: Uint8Array, ...args: string[]): Prom
   return keyval(t, node.address, ['restore', ...args, path]);
 }
 
-test.serial('S26: only absent keys are written, and those that differ are named', async (t) => {
+test.serial('S26: restore writes only missing keys and lists existing keys whose values differ', async (t) => {
   const revision = await client.put('a:same', 'old');
   await client.put('a:changed\n', 'new');
   const rows = ['a:same', 'a:changed\n', 'a:absent', 'b'].map((key) => row(key, 'old'));
@@ -42,7 +42,7 @@ test.serial('S26: only absent keys are written, and those that differ are named'
   t.like(await client.getEntry('a:same'), { revision });
 });
 
-test.serial('S26: nothing of a cut file is written; of a pipe what came before', async (t) => {
+test.serial('S26: restore writes nothing from a truncated file, but retains the rows read from a pipe', async (t) => {
   const input = fileOf([saved(0, [row('cut', 'v')])]).subarray(0, -1);
   t.regex((await restore(t, input)).stderr, /^keyval: KV_STORE: \S+ is truncated/);
   t.is(await client.get('cut'), null);
@@ -52,7 +52,7 @@ test.serial('S26: nothing of a cut file is written; of a pipe what came before',
   t.is(await client.get('cut'), 'v');
 });
 
-test.serial('S26: a file and a pipe raise the revisions above those of the backup', async (t) => {
+test.serial('S26: a restore from a file or a pipe raises revisions above those of the backup', async (t) => {
   const epochOf = async (key: string): Promise<number> => Number(((await client.getEntry(key))?.revision ?? 0n) >> 32n);
   const epoch = Math.floor(Date.now() / 1000) + 3600;
   t.is((await restore(t, fileOf([saved(0, [row('raised', 'v')]), saved(1, [], epoch)]))).code, 0);
@@ -70,7 +70,7 @@ test.serial('S26: a backup with an absurd epoch is rejected before anything is w
   t.deepEqual(await client.getMany(['early', 'x/early']), [null, 'v']);
 });
 
-test.serial('a key that is too long under the prefix is found before anything is written', async (t) => {
+test.serial('restore writes nothing if the --under prefix would make a key too long', async (t) => {
   const file = fileOf([saved(0, [row('short', '')]), saved(1, [row('k'.repeat(65_535), '')])]);
   t.regex((await restore(t, file, '--under', 'x')).stderr, /KV_BAD_KEY: .* 65536 bytes/);
   t.is(await client.get('xshort'), null);
@@ -90,7 +90,7 @@ async function hoursLeft(under: string): Promise<(number | null)[]> {
   return entries.map((entry) => entry && Math.round((entry.ttlMs ?? 0) / HOUR_MS));
 }
 
-test.serial('S26: the age of a backup counts against its TTLs, and expired keys are counted', async (t) => {
+test.serial('S26: restore subtracts the age of the backup from TTLs and skips expired keys', async (t) => {
   const file = agedBackup(3 * HOUR_MS);
   t.regex((await restore(t, file, '--dry-run')).stdout, /; 1 of them expired since\n$/);
   const { code, stdout, stderr } = await restore(t, file, '--under', 'aged/', '--output', 'json');
@@ -99,15 +99,18 @@ test.serial('S26: the age of a backup counts against its TTLs, and expired keys 
   t.deepEqual(await hoursLeft('aged/'), [0, null, 7]);
 });
 
-test.serial('S26: --keep-expired, and a backup of an older program, resume the TTLs', async (t) => {
-  const { stdout } = await restore(t, agedBackup(3 * HOUR_MS), '--under', 'kept/', '--keep-expired');
-  t.regex(stdout, /^restored 3 keys in .*, 1 kept despite having expired\n$/);
-  t.deepEqual(await hoursLeft('kept/'), [0, 1, 10]);
-  await restore(t, agedBackup(3 * HOUR_MS, false), '--under', 'old/');
-  t.deepEqual(await hoursLeft('old/'), [0, 1, 10]);
-});
+test.serial(
+  'S26: restore leaves TTLs unchanged with --keep-expired or for a backup from an older version',
+  async (t) => {
+    const { stdout } = await restore(t, agedBackup(3 * HOUR_MS), '--under', 'kept/', '--keep-expired');
+    t.regex(stdout, /^restored 3 keys in .*, 1 kept despite having expired\n$/);
+    t.deepEqual(await hoursLeft('kept/'), [0, 1, 10]);
+    await restore(t, agedBackup(3 * HOUR_MS, false), '--under', 'old/');
+    t.deepEqual(await hoursLeft('old/'), [0, 1, 10]);
+  },
+);
 
-test.serial('S26: a clock that is behind the backup is rejected, and one that is far ahead is reported', async (t) => {
+test.serial('S26: restore fails if the clock is earlier than the backup, and warns if it is far ahead', async (t) => {
   const input = agedBackup(-HOUR_MS);
   const advice = /KV_USAGE: the backup was made at .*Correct the clock, or use --keep-expired/;
   t.regex((await restore(t, input, '--under', 'clock/')).stderr, advice);

@@ -1,4 +1,4 @@
-/** `keyval scan` and `keyval range`: formats, limits, and a reader that has seen enough. */
+/** Tests the output formats and limits of `keyval scan` and `keyval range`. */
 import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
@@ -30,7 +30,7 @@ function lines(text: string): string[] {
   return text.split('\n').slice(0, -1);
 }
 
-test.serial('a line a key; what is no text is escaped', async (t) => {
+test.serial('scan prints one line per key and escapes control characters and binary data', async (t) => {
   const { stdout, stderr, code } = await run(t, ['--prefix', 'a-']);
   t.deepEqual(lines(stdout).sort(), ['a-1\tone\\ttwo\\n', 'a-2\t\\xff']);
   t.is(stderr, '');
@@ -38,7 +38,7 @@ test.serial('a line a key; what is no text is escaped', async (t) => {
   t.deepEqual(lines((await run(t, ['--prefix', 'a-', '--keys-only'])).stdout).sort(), ['a-1', 'a-2']);
 });
 
-test.serial('json is one array, ndjson one document a line', async (t) => {
+test.serial('scan prints one array with --output json, and one object per line with --output ndjson', async (t) => {
   const { stdout } = await run(t, ['--prefix', 'b', '--output', 'json']);
   const [entry, ...rest] = JSON.parse(stdout);
   t.deepEqual(rest, []);
@@ -60,7 +60,7 @@ test.serial('range lists the keys between two bounds in order', async (t) => {
   t.is(invalid.code, 2);
 });
 
-test.serial('--limit ends early, over pages too', async (t) => {
+test.serial('scan --limit stops after that many keys, even across pages', async (t) => {
   t.is(lines((await run(t, ['--prefix', 'many-', '--limit', '1001'])).stdout).length, 1001);
   t.is(JSON.parse((await run(t, ['--limit', '1', '--output', 'json'])).stdout).length, 1);
   t.regex(
@@ -69,7 +69,7 @@ test.serial('--limit ends early, over pages too', async (t) => {
   );
 });
 
-test.serial('a reader that goes away ends it quietly', async (t) => {
+test.serial('scan exits quietly with 0 when its stdout is closed', async (t) => {
   const scan = startKeyval(t, node.address, ['scan']);
   await once(scan.child.stdout as NodeJS.ReadableStream, 'data');
   scan.child.stdout?.destroy();

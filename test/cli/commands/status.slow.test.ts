@@ -1,4 +1,4 @@
-/** `keyval status` and `ping`: a whole cluster, and one of which a node is missing. */
+/** Tests `keyval status` and `keyval ping` with a healthy cluster and with a missing node. */
 import test from 'ava';
 import { connect } from '../../../src/index.ts';
 import { readyNode, startedNode } from '../../helpers/node.ts';
@@ -10,7 +10,7 @@ const missing = '127.0.0.2:21300';
 /** Joins the lines that the command has wrapped. */
 const unwrapped = (text: string): string => text.replaceAll('\n  ', ' ');
 
-test('the status of a healthy node has all columns in lines of 100 characters, and exits with 0', async (t) => {
+test('status of a healthy node fits all columns into 100 characters and exits with 0', async (t) => {
   const node = await readyNode(t, { maxMemoryBytes: 100 * 1024 * 1024 });
   const { code, stdout, stderr } = await keyval(t, node.address, ['status']);
   t.is(stderr, '');
@@ -24,7 +24,7 @@ test('the status of a healthy node has all columns in lines of 100 characters, a
   t.regex(stdout, /\nNo durable store is configured \(--store\), so stopping all nodes loses the keys\.\n$/);
 });
 
-test.serial('a full node is named with its rejections, and the exit code is 5', async (t) => {
+test.serial('status reports a node that is out of memory with its rejected requests, and exits with 5', async (t) => {
   const node = await readyNode(t, { maxMemoryBytes: 2 * 1024 * 1024, partitions: 1 });
   await using kv = await connect(node.address, { timeoutMs: 60_000 });
   const fill = async (): Promise<never> => {
@@ -42,7 +42,7 @@ test.serial('a full node is named with its rejections, and the exit code is 5', 
   t.regex(cluster.stdout, /rejects some writes: partition 0: this node has reached --max-memory/);
 });
 
-test('what the worker threads have done: a line a node', async (t) => {
+test('status prints the worker thread statistics of each node', async (t) => {
   const node = await readyNode(t, { workerThreads: 2 });
   const none = await readyNode(t, { workerThreads: 0 });
   const client = await node.client({ timeoutMs: 60_000 });
@@ -60,7 +60,7 @@ test('what the worker threads have done: a line a node', async (t) => {
   t.regex(without.stdout, new RegExp(`\n${none.address}: no worker threads; 0 bulk tasks on the main thread\n`));
 });
 
-test('status as documents', async (t) => {
+test('status supports --output json and --output ndjson', async (t) => {
   const node = await readyNode(t);
   const [json, ndjson] = await Promise.all([
     keyval(t, node.address, ['status', '--output', 'json']),
@@ -72,7 +72,7 @@ test('status as documents', async (t) => {
   t.like(JSON.parse(ndjson.stdout), { endpoint: node.address, state: 'up' });
 });
 
-test('a node is missing: it is shown with its error, and what it keeps from working; 5', async (t) => {
+test('status shows a missing node as down, explains why writes are rejected, and exits with 5', async (t) => {
   await startedNode(t, { peers: [present, missing], listen: present, partitions: 16 });
   const ask = (...args: string[]): Promise<Ended> => keyval(t, present, [...args, '--timeout', '5s']);
   const [table, json, ping] = await Promise.all([
@@ -104,7 +104,7 @@ test('a node is missing: it is shown with its error, and what it keeps from work
   );
 });
 
-test('ping: a line a node', async (t) => {
+test('ping prints the latency of each node and its commander', async (t) => {
   const node = await readyNode(t);
   const { code, stdout } = await keyval(t, node.address, ['ping']);
   t.is(code, 0);

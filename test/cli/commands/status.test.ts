@@ -1,4 +1,4 @@
-/** The layout of `keyval status` for long addresses and narrow terminals. */
+/** Tests the layout of `keyval status` for long addresses and narrow terminals. */
 import test from 'ava';
 import { statusText } from '../../../src/cli/commands/status.ts';
 import type { NodeStatus } from '../../../src/client/admin/cluster-status.ts';

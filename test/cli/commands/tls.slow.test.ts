@@ -1,4 +1,4 @@
-/** `keyval tls`, and the command lines with what it makes. */
+/** Tests `keyval tls`, and both programs with the certificates that it creates. */
 import { X509Certificate } from 'node:crypto';
 import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -19,7 +19,7 @@ function run(action: string, folder: string, options: object): Promise<number> {
   return tls.run({ operands: [action, folder], command: [], values: new Values({ _: [], ...options }) });
 }
 
-test('init and issue make what a node and a client need', async (t) => {
+test('tls init and tls issue create certificates that let a client connect to a node', async (t) => {
   const folder = join(emptyFolder(t), 'certs');
   const file = (name: string): string => join(folder, name);
   const fine = { code: 0, stderr: '' };
@@ -42,7 +42,7 @@ test('init and issue make what a node and a client need', async (t) => {
   t.regex((await nodeConfiguration(raw, {}, { tryAddress: false })).problems.join(), /is not the key of/);
 });
 
-test('a renewal keeps the permissions of the key, and tells of dropped hosts and of an authority that ends sooner', async (t) => {
+test("a certificate renewal preserves the key's file mode, and warns of dropped hosts and CA expiry", async (t) => {
   const folder = emptyFolder(t);
   const key = join(folder, 'node-a.key');
   const make = (action: string, ...args: string[]) => keyval(t, '', ['tls', action, folder, '--nodes', 'a', ...args]);
@@ -64,7 +64,7 @@ test('a renewal without --also covers the same hosts as before', async (t) => {
   t.is(hosts(), before);
 });
 
-test('mistakes are named, and leave no file', async (t) => {
+test('tls rejects invalid arguments with KV_USAGE and creates no files', async (t) => {
   const folder = emptyFolder(t);
   const mistakes = [
     ['make', { nodes: 'a' }, /unknown action/],

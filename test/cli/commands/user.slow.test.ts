@@ -1,4 +1,4 @@
-/** `keyval user`, and `keyval` as a user. */
+/** Tests `keyval user`, and logging in with the users that it creates. */
 import { chmodSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -8,7 +8,7 @@ import { type Ended, keyval } from '../../helpers/processes.ts';
 import { secretFile } from '../../helpers/secret-file.ts';
 import { usersText } from '../../helpers/users.ts';
 
-test.serial('add, passwd, rm and ls make a file that a node lets its users in by', async (t) => {
+test.serial('user add, passwd, rm and ls maintain a users file that a node authenticates against', async (t) => {
   const users = join(folderFor(t), 'users.json');
   const user = (line: string, input = '', file = users): Promise<Ended> =>
     keyval(t, '', ['user', ...line.split(' '), '--users', file], { input });
@@ -35,7 +35,7 @@ test.serial('add, passwd, rm and ls make a file that a node lets its users in by
   t.deepEqual([stdout.includes(address), stdout.includes('swordfish')], [true, false]);
 });
 
-test.serial('a mistake changes nothing, and shows no password', async (t) => {
+test.serial('a failed user command leaves the file unchanged and does not print the password', async (t) => {
   const folder = folderFor(t);
   const users = join(folder, 'users.json');
   const text = usersText([{ name: 'anna' }]);
@@ -75,7 +75,7 @@ test('a user that is given a certificate and a password file gets both', async (
   t.regex(passwordHash, /^scrypt:/);
 });
 
-test.serial('a change never makes the file larger than a node can read', async (t) => {
+test.serial('user add fails if the users file would become larger than a node can read', async (t) => {
   const users = join(folderFor(t), 'users.json');
   const add = (name: string): Promise<Ended> =>
     keyval(t, '', ['user', 'add', name, '--certificate', name, '--read', 'a/', '--users', users]);

@@ -1,4 +1,7 @@
-/** The valibot schema and the JSON Schema of a file, both from the table of options, allow the same. */
+/**
+ * Tests that the valibot schema and the JSON Schema, both derived from the option table, accept the
+ * same values.
+ */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import * as v from 'valibot';
@@ -28,7 +31,7 @@ function typesOf(value: unknown): readonly string[] {
   return [typeof value];
 }
 
-/** Draft 2020-12, the part of it that is used. */
+/** Validates a value against the subset of JSON Schema draft 2020-12 that keyval uses. */
 function allows(schema: Schema, value: unknown): boolean {
   const { type, minimum = -Infinity, maximum = Infinity, pattern = '', minLength = 0, items } = schema;
   if (type !== undefined && !typesOf(value).some((one) => [type].flat().includes(one))) return false;
@@ -38,7 +41,7 @@ function allows(schema: Schema, value: unknown): boolean {
   return !Array.isArray(value) || items === undefined || value.every((entry) => allows(items, entry));
 }
 
-/** Values of every kind, at the edges of what the options allow. */
+/** Values of every type, at the boundaries of what the options allow. */
 const values: readonly unknown[] = [
   ...[null, true, false, {}, [], [[]], ['a'], ['a', 'b:1'], ['a', 1], [''], [null]],
   ...[-1, 0, 1, 1.5, 2, 3, 7, 8, 64, 65, 256, 16_384, 16_385, 32_768, 65_535, 65_536, 1_000_000, 1_000_001],
@@ -47,7 +50,10 @@ const values: readonly unknown[] = [
   ...['1', '4G', '4g', '512K', '1.5M', '1T', '4X', '-1', '10ms', '1.5s', '1h', '1d'],
 ];
 
-/** The form of an address is for the program to check. */
+/**
+ * Invalid addresses that only the program rejects, because JSON Schema does not check address
+ * syntax.
+ */
 const noAddresses: readonly unknown[] = ['1', '-1', 'a,b'];
 const ofAddresses: readonly string[] = ['peers', 'join', 'dns-servers', 'listen', 'advertise'];
 
@@ -58,7 +64,7 @@ for (const [program, options] of [
   const properties = jsonSchemaOf(program, options).properties as Readonly<Record<string, Schema>>;
   for (const option of options) {
     const schema = properties[option.name] as Schema;
-    test(`${program} ${option.name}: the two schemas allow the same`, (t) => {
+    test(`${program} ${option.name}: the valibot schema and the JSON Schema accept the same values`, (t) => {
       t.deepEqual(
         Object.keys(schema).filter((keyword) => !keywords.includes(keyword)),
         [],
@@ -68,19 +74,19 @@ for (const [program, options] of [
         const { success } = v.safeParse(fileSchema(options), { [option.name]: value });
         t.is(allows(schema, value), success, JSON.stringify(value));
       }
-      t.true(allows(schema, option.defaultValue), 'its own default');
+      t.true(allows(schema, option.defaultValue), 'the schema accepts the default value');
       t.is(schema.default, option.defaultValue);
     });
   }
 
-  test(`${program}: the members are those of the table and the notes`, (t) => {
+  test(`the JSON Schema of ${program} allows only its options, $schema and $from`, (t) => {
     const { additionalProperties } = jsonSchemaOf(program, options);
     t.false(additionalProperties);
     t.deepEqual(Object.keys(properties), ['$schema', '$from', ...options.map(({ name }) => name)]);
   });
 }
 
-test("the manual's table of options is that of the code", (t) => {
+test('the option table in the manual matches the options in the code', (t) => {
   const page = readFileSync(new URL('../../../docs/reference/configuration.md', import.meta.url), 'utf8');
   const table = /<!-- options: begin.*?-->(.*?)<!-- options: end -->/s.exec(page)?.[1] ?? '';
   const rows = table.split('\n').filter((line) => line.startsWith('| `'));

@@ -1,4 +1,7 @@
-/** Every input format yields the right rows however the file was saved, or an error that names the line and the cause. */
+/**
+ * Tests that every input format yields the right rows in any encoding, or an error that names the
+ * line and the cause.
+ */
 import { parseEnv } from 'node:util';
 import test from 'ava';
 import fc from '../../helpers/fast-check.ts';
@@ -143,7 +146,7 @@ const accepted: readonly Accepted[] = [
 ];
 
 for (const [name, input, rows, report, options] of accepted) {
-  test(`accepted: ${name}`, async (t) => {
+  test(`import reads the expected rows from: ${name}`, async (t) => {
     const result = await read(input, options);
     t.deepEqual(result.rows, rows);
     t.regex(result.report.join('\n'), report);
@@ -230,12 +233,12 @@ const rejected: readonly (readonly [input: string | Buffer, message: RegExp, opt
 ];
 
 for (const [index, [input, message, options]] of rejected.entries()) {
-  test(`rejected ${index}: ${message.source}`, async (t) => {
+  test(`import rejects invalid input ${index} with: ${message.source}`, async (t) => {
     await t.throwsAsync(read(input, options), { code: 'KV_BAD_REQUEST', message });
   });
 }
 
-test('any value survives quoted CSV', async (t) => {
+test('any value survives a round trip through a quoted CSV field', async (t) => {
   const unit = fc.constantFrom('"', ',', ';', '\t', '\r', '\n', ' ', 'é', '=', '{', '[', '\\', 'key');
   const values = fc.array(fc.string({ unit }), { maxLength: 5 });
   const property = fc.asyncProperty(values, fc.constantFrom(',', ';', '\t'), async (list, separator) => {

@@ -1,4 +1,7 @@
-/** NDJSON streams through with its errors per line; converted input has a size limit and can be read from an offset. */
+/**
+ * Tests that NDJSON is streamed with errors per line, and that converted formats have a size limit
+ * and can be read from an offset.
+ */
 import test from 'ava';
 import { CONVERTED_BYTES_MAX, ImportSource } from '../../../src/cli/import/source.ts';
 import { read, readText, sourceOf } from './support.ts';
@@ -19,7 +22,7 @@ const ndjsonInputs: readonly (readonly [input: string, rows: number, invalidLine
 ];
 
 for (const [input, rows, invalidLines] of ndjsonInputs) {
-  test(`NDJSON keeps its errors per line: ${JSON.stringify(input)}`, async (t) => {
+  test(`input is detected as NDJSON, with errors reported per line: ${JSON.stringify(input)}`, async (t) => {
     for (const options of [{}, { chunkBytes: 1 }]) {
       const result = await read(input, options);
       t.deepEqual([result.format, result.rows.length, result.invalidLines], ['ndjson', rows, invalidLines]);
@@ -45,7 +48,7 @@ test('the first NDJSON row is returned before the pipe delivers more', async (t)
   t.is(Buffer.from(first.value).toString(), `${ROW}\n`);
 });
 
-test('a member after a long first value still identifies the format', async (t) => {
+test('format detection sees a JSON field that follows a very long first value', async (t) => {
   const value = 'x'.repeat(600_000);
   const result = await read(JSON.stringify({ key: 'a', value, revision: '1' }), { chunkBytes: 4096 });
   t.like(result, { format: 'listing', rows: [['a', value]] });

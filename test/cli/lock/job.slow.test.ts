@@ -1,4 +1,7 @@
-/** What the job of `keyval lock` inherits, which signals it receives, and how long the lock covers it. */
+/**
+ * Tests what the job of `keyval lock` inherits, which signals it receives, and how long the lock
+ * covers it.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -39,7 +42,7 @@ async function bash(t: ExecutionContext, script: string, files = {}, inTerminal 
 const linux = needs('linux', 'bash').serial;
 const terminal = needs('linux', 'bash', 'script').serial;
 
-linux('a real-time signal gives 128 + n, also when it is sent to the whole job', async (t) => {
+linux('lock exits with 128 + n if real-time signal n kills the command or its process group', async (t) => {
   const script = `
     ${LOCK} k -- bash -c 'kill -37 $$; sleep 60'; echo $?
     ${LOCK} k -- bash -c 'kill -64 0; sleep 60'; echo $?`;
@@ -96,12 +99,12 @@ terminal('the command can use the terminal when its standard input is a pipe', a
   t.is(await bash(t, `echo data | ${LOCK} k -- sh -c 'cat >/dev/tty' >/dev/null`, {}, true), 'data\n');
 });
 
-linux('SIGHUP stays ignored under nohup, and only there', async (t) => {
+linux('the command ignores SIGHUP only if keyval runs under nohup', async (t) => {
   const command = `${LOCK} k -- sh -c 'kill -HUP $$; echo alive' </dev/null`;
   t.is(await bash(t, `nohup ${command}; echo $?; ${command}; echo $?`), 'alive\n0\n129\n');
 });
 
-linux('the environment arrives unchanged, including unusual names and invalid UTF-8', async (t) => {
+linux('the command inherits the environment, including unusual names and invalid UTF-8', async (t) => {
   const script = String.raw`
     greet() { echo hello; }; export -f greet; ln -s /usr/bin/env ./a=b
     run() { env IFS=: OPTIND=7 app.mode='%s \n é' LATIN=$'caf\xe9\n' $'N\xe4ME=1' "$@"; }

@@ -1,4 +1,4 @@
-/** How `keyval lock` handles sequences of SIGTSTP and SIGCONT. */
+/** Tests how `keyval lock` handles sequences of SIGTSTP and SIGCONT. */
 import test from 'ava';
 import { Catcher } from '../../../src/cli/lock/signals.ts';
 

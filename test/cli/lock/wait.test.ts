@@ -23,7 +23,7 @@ test('a cluster that is unavailable at the first attempt is reported', async (t)
   await t.throwsAsync(waitAcrossOutages(failing('KV_NO_QUORUM'), FOREVER, signal), { code: 'KV_NO_QUORUM' });
 });
 
-test('an error that no outage explains ends the wait', async (t) => {
+test('an error that is not caused by an outage ends the wait for a lock', async (t) => {
   for (const code of ['KV_FORBIDDEN', 'KV_LOCK_BUSY', 'KV_LOCK_LOST', 'KV_ABORTED'] as const)
     await t.throwsAsync(waitAcrossOutages(failing('KV_LOCK_BUSY', code), FOREVER, signal), { code });
 });

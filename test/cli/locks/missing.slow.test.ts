@@ -1,4 +1,4 @@
-/** `keyval locks` while a node does not answer: said on standard error, whatever the form of the output. */
+/** Tests that `keyval locks` reports an unreachable node on stderr in every output format. */
 import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../../src/index.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
@@ -14,13 +14,16 @@ const FORMS = [
   ['graph', '--output', 'ndjson'],
 ] as const;
 
-/** On a crowded machine a partition may be without a primary for a moment: then the list is not complete, and is had again. */
+/**
+ * Runs `keyval locks`, and retries if the list is incomplete. On a busy machine, a partition may
+ * briefly have no primary.
+ */
 async function listed(t: ExecutionContext, addresses: readonly string[], form: readonly string[]): Promise<Ended> {
   const ended = await keyval(t, addresses.join(','), ['locks', ...form]);
   return ended.stderr.includes('had no reachable primary') ? listed(t, addresses, form) : ended;
 }
 
-test('one of three nodes is down: exit code 1, the reason on standard error, and whether locks are missing', async (t) => {
+test('with a node down, locks exits with 1 and reports on stderr whether the list is complete', async (t) => {
   const cluster = await LocalCluster.on(PORT, { partitions: 4 });
   t.teardown(() => cluster.close());
   await using client = await connect(cluster.addresses.slice(0, 2), { timeoutMs: 30_000 });

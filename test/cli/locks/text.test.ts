@@ -1,4 +1,4 @@
-/** How `keyval locks` writes what nodes tell: whatever clients call themselves and their locks. */
+/** Tests how `keyval locks` formats replies, including unusual client names and keys. */
 import test from 'ava';
 import { brokenText } from '../../../src/cli/locks/break.ts';
 import { lsText, truncationNotes } from '../../../src/cli/locks/ls.ts';
@@ -61,11 +61,11 @@ const loss: PastLoss = {
 
 const state: LockState = { key: 'job', partition: 4, lock, losses: [loss], lossesKnownMs: 3_600_000 };
 
-test('times: milliseconds below a second', (t) => {
+test('timeText uses milliseconds below one second, and seconds and minutes above', (t) => {
   t.deepEqual([0, 999, 1000, 65_000].map(timeText), ['0ms', '999ms', '1s', '1m 5s']);
 });
 
-test('ls: a row for each holder, in columns', (t) => {
+test('locks ls prints one aligned row per holder', (t) => {
   t.is(
     lsText([lock]),
     [
@@ -77,7 +77,7 @@ test('ls: a row for each holder, in columns', (t) => {
   t.regex(lsText([shared]), /\njob +- +and 7 more /);
 });
 
-test('ls: what is not shown, and why', (t) => {
+test('locks ls explains why a list is truncated or incomplete', (t) => {
   const nothing = { locks: [], matching: 0, truncated: false, silentPartitions: 0, errors: [] };
   t.is(lsText([]), 'no lock is held');
   t.deepEqual([...truncationNotes(nothing), ...missingLines(nothing)], []);
@@ -100,13 +100,13 @@ test('ls: what is not shown, and why', (t) => {
   );
 });
 
-test('a lock whose holder is lost', (t) => {
+test('locks ls shows when the lock of a lost holder becomes free', (t) => {
   const lost: LockHolder = { ...holder, session: '', name: '', leaseMs: null, leaseLeftMs: null, abandonedForMs: 4200 };
   const text = lsText([{ ...lock, holders: [lost] }]);
   t.regex(text, /\(nobody\) .* lost; free in 4s /);
 });
 
-test('names and keys that would move the cursor, or be longer than is shown', (t) => {
+test('locks ls escapes control characters and marks truncated keys', (t) => {
   const evil = {
     ...lock,
     key: 'a\u001b[2J',
@@ -124,7 +124,7 @@ test('names and keys that would move the cursor, or be longer than is shown', (t
   );
 });
 
-test('show: holders, waiters in order, losses', (t) => {
+test('locks show prints the holders, the queued waiters and past losses', (t) => {
   const text = showText(state, NOW);
   t.regex(
     text,
@@ -137,7 +137,7 @@ test('show: holders, waiters in order, losses', (t) => {
   t.regex(showText({ ...state, lock: { ...lock, waiterCount: 10_000 } }, NOW), /\nand 9999 more \(10000 in total\)/);
 });
 
-test('why: a sentence for each cause', (t) => {
+test('locks why describes each cause of a lost lock', (t) => {
   const of = (rest: Partial<PastLoss>): string => lossText({ ...loss, ...rest }, NOW).replace(/^.*?Z: /, '');
   const who = 'host:14 lost it (exclusive, token 76, backup, held 4s)';
   t.is(of({}), `${who}: its session lease expired`);
@@ -153,12 +153,12 @@ test('why: a sentence for each cause', (t) => {
   t.is(of({ cause: 'something new' as PastLoss['cause'] }), `${who}: something new`);
 });
 
-test('why: nothing is known, and since when', (t) => {
+test('locks why without recorded losses states how far back the history goes', (t) => {
   const text = whyText({ ...state, losses: [] }, NOW);
   t.is(text, 'no loss is recorded for job; the loss history of partition 4 covers the last 1h 0m');
 });
 
-test('break: what was done, and who has it now', (t) => {
+test('locks break prints the previous holder and the current holder', (t) => {
   const broken = { ...loss, cause: 'broken' as const, by: 'ops:1', lostMs: 0 };
   const [first, warning, next] = brokenText({ key: 'job', broken: [broken], lock }, 'job', NOW).split('\n');
   t.regex(first ?? '', /host:14 lost it .*: broken by ops:1$/);
@@ -170,7 +170,7 @@ test('break: what was done, and who has it now', (t) => {
   );
 });
 
-test('documents: 64-bit numbers are text, keys that are no text are base64', (t) => {
+test('JSON output encodes 64-bit tokens as strings and binary keys as base64', (t) => {
   t.like(JSON.parse(JSON.stringify(lockDocument(lock))), {
     key: 'job',
     holders: [{ token: '77' }],

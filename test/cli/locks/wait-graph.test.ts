@@ -1,4 +1,4 @@
-/** The wait-for graph: who stands in whose way, and circles. */
+/** Tests the edges of the wait-for graph and the detection of cycles in it. */
 import test from 'ava';
 import { dotText, graphText, incompleteLines } from '../../../src/cli/locks/graph.ts';
 import { keyText } from '../../../src/cli/locks/text.ts';
@@ -52,7 +52,7 @@ function cycles(locks: readonly LockInfo[]): string[] {
 
 const [a, b, c, d]: Who[] = [{ name: 'a' }, { name: 'b' }, { name: 'c' }, { name: 'd' }] as [Who, Who, Who, Who];
 
-test('who waits, waits for those whose mode does not go with it, and for who stands ahead', (t) => {
+test('a waiter has edges to holders with incompatible modes and to the waiter ahead of it', (t) => {
   const readers = [holds({ name: 'a', mode: 'protected-read' }), holds({ name: 'b', mode: 'null' })];
   t.deepEqual(edges([lock('k', readers, [waits(c as Who), waits({ name: 'd', mode: 'protected-read' })])]), [
     'c k a protected-read',
@@ -61,14 +61,14 @@ test('who waits, waits for those whose mode does not go with it, and for who sta
   t.is(graphText(waitGraph([])), 'no client is waiting for a lock');
 });
 
-test('a conversion waits for the other holders, not for itself', (t) => {
+test('a lock mode conversion waits for the other holders, not for itself', (t) => {
   const readers = [holds({ name: 'a', mode: 'protected-read' }, 5n), holds({ name: 'b', mode: 'protected-read' }, 6n)];
   const converting = [waits(a as Who, 5n), waits(b as Who, 6n)];
   t.deepEqual(edges([lock('k', readers, converting)]), ['a k b protected-read', 'b k a protected-read']);
   t.deepEqual(cycles([lock('k', readers, converting)]), ['a b']);
 });
 
-test('a conversion of a place in line waits in line', (t) => {
+test('a conversion from null mode also waits for the waiters queued ahead of it', (t) => {
   const holders = [holds({ name: 'a' }, 5n), holds({ name: 'b', mode: 'null' }, 6n)];
   t.deepEqual(edges([lock('k', holders, [waits(c as Who), waits(b as Who, 6n)])]), [
     'c k a exclusive',
@@ -77,7 +77,7 @@ test('a conversion of a place in line waits in line', (t) => {
   ]);
 });
 
-test('a circle over two locks is found; who only waits for it is not part of it', (t) => {
+test('a cycle over two locks is found, and excludes a client that merely waits behind it', (t) => {
   const locks = [
     lock('x', [holds(a as Who)], [waits(b as Who), waits(c as Who)]),
     lock('y', [holds(b as Who)], [waits(a as Who)]),
@@ -92,7 +92,7 @@ test('a circle over two locks is found; who only waits for it is not part of it'
   t.regex(text, /\n\ncycle 1: b flow 1 → x → a flow 1 → y → b flow 1$/);
 });
 
-test('two circles are two; a lock that two flows of one session hold and want is no circle', (t) => {
+test('separate cycles are listed separately, and two flows of one session form no cycle', (t) => {
   const two = [
     lock('1', [holds(a as Who)], [waits(b as Who)]),
     lock('2', [holds(b as Who)], [waits(a as Who)]),
@@ -105,7 +105,7 @@ test('two circles are two; a lock that two flows of one session hold and want is
   t.deepEqual(cycles([lock('k', [holds(a as Who)], [waits(a as Who)])]), ['a'], 'a flow that waits for itself');
 });
 
-test('without flows a circle is one perhaps', (t) => {
+test('a cycle between sessions that use no flows is marked as unconfirmed', (t) => {
   const [e, f] = [
     { name: 'e', flow: 0 },
     { name: 'f', flow: 0 },
@@ -116,12 +116,12 @@ test('without flows a circle is one perhaps', (t) => {
   t.regex(graphText(graph), /cycle 1: f → x → e → y → f \(unconfirmed: /);
 });
 
-test('a lock-delay holds nobody responsible', (t) => {
+test('a waiter that is blocked by a lock-delay is shown as waiting for (lock-delay)', (t) => {
   const gone = { ...holds(a as Who), session: '', name: '', abandonedForMs: 5000 };
   t.regex(graphText(waitGraph([lock('k', [gone], [waits(b as Who)])])), /\nb flow 1 +\(lock-delay\) +k /);
 });
 
-test('for Graphviz: names in quotes, circles in red', (t) => {
+test('Graphviz output escapes names and draws cycles in red', (t) => {
   const evil = { name: 'a"\\\n' };
   const dot = dotText(
     waitGraph([lock('x', [holds(evil)], [waits(b as Who)]), lock('y', [holds(b as Who)], [waits(evil)])]),
@@ -132,7 +132,7 @@ test('for Graphviz: names in quotes, circles in red', (t) => {
   t.true(dot.includes('[label="a\\"\\\\\\\\\\\\n flow 1", color=red];'), dot);
 });
 
-test('many who wait for one are no matter', (t) => {
+test('5,000 waiters on one lock give a linear number of edges, and cycles are still found', (t) => {
   const crowd = Array.from({ length: 5000 }, (_, at) => waits({ name: `w${at}` }));
   const graph = waitGraph([lock('k', [holds(a as Who)], crowd)]);
   t.is(graph.waits.length, 9999);
@@ -173,12 +173,12 @@ test('a cycle of flows is preferred to one through a session without flows', (t)
   t.deepEqual(cycles(locks), ['b a']);
 });
 
-test('a cycle with a grant that is younger than the read is not certain', (t) => {
+test('a cycle is unconfirmed if one of its locks was granted while the graph was being read', (t) => {
   const graph = waitGraph([lock('k', [holds(a as Who)], [waits(a as Who)])], 50);
   t.regex(graphText(graph), /cycle 1: .* \(unconfirmed: these locks changed recently/);
 });
 
-test('a lock that was read only in part is reported in every form', (t) => {
+test('a lock with a truncated waiter list marks the graph as incomplete in every output format', (t) => {
   const locks = [{ ...lock('k', [holds(a as Who)], [waits(b as Who)]), waiterCount: 200 }];
   const found = { locks, matching: 1, truncated: true, silentPartitions: 0, errors: [] };
   t.regex(incompleteLines(found).join(), /^the graph is incomplete .* of 1 lock /);

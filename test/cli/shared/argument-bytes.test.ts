@@ -1,4 +1,4 @@
-/** Arguments and variables that Node.js has decoded with U+FFFD. */
+/** Tests the recovery of arguments and variables that Node.js has decoded with U+FFFD. */
 import test from 'ava';
 import { exactArguments } from '../../../src/cli/shared/argument-bytes.ts';
 import { decodeLosslessly, encodeLosslessly } from '../../../src/cli/shared/raw-bytes.ts';
@@ -7,12 +7,12 @@ import { refusal } from '../../helpers/refusal.ts';
 const latin1 = (...texts: string[]): Buffer[] => texts.map((text) => Buffer.from(text, 'latin1'));
 const GENUINE = '\xef\xbf\xbd';
 
-test('any bytes survive decoding and encoding', (t) => {
+test('arbitrary bytes survive decodeLosslessly followed by encodeLosslessly', (t) => {
   for (const bytes of latin1('', 'a', '\xc3\xa9', '\xc3\xa9\xff', '\xed\xb3\xbc', '\xef\xbb\xbfa', '\0\x80', GENUINE))
     t.deepEqual(encodeLosslessly(decodeLosslessly(bytes)), bytes);
 });
 
-test('invalid bytes are restored, and a genuine U+FFFD remains', (t) => {
+test('exactArguments restores invalid UTF-8 bytes and preserves a genuine U+FFFD', (t) => {
   const read = (): Buffer[] => latin1('node', '--no-warnings', 'keyval.js', 'm\xfc', '', GENUINE);
   t.deepEqual(exactArguments(['m\ufffd', '', '\ufffd'], {}, read), ['m\udcfc', '', '\ufffd']);
 });

@@ -1,4 +1,4 @@
-/** How bytes are shown: on one line, and in documents. */
+/** Tests how bytes are printed in text output and in JSON. */
 import test from 'ava';
 import { bytesField, documentText, oneLine } from '../../../src/cli/shared/output.ts';
 
@@ -12,18 +12,18 @@ for (const [shown, from] of [
   ['\\x1b[31m\\x00', Buffer.from('\x1b[31m\0')],
   ['a\\xff\\x00\\\\', bytes(0x61, 0xff, 0, 0x5c)],
 ] as const) {
-  test(`one line: ${shown}`, (t) => {
+  test(`oneLine prints bytes on one line with escapes: ${shown}`, (t) => {
     t.is(oneLine(from), shown);
   });
 }
 
-test('text is text in documents, other bytes are base64 under a name that says so', (t) => {
+test('bytesField emits UTF-8 as a string, and other bytes as base64 in a *Base64 field', (t) => {
   t.deepEqual(bytesField('value', Buffer.from('grüße')), { value: 'grüße' });
   t.deepEqual(bytesField('value', bytes()), { value: '' });
   t.deepEqual(bytesField('value', bytes(0xff, 0)), { valueBase64: '/wA=' });
 });
 
-test('json is a document for people too, ndjson one line', (t) => {
+test('documentText indents json and writes ndjson on one line', (t) => {
   t.is(documentText('json', { a: 1 }), '{\n  "a": 1\n}');
   t.is(documentText('ndjson', { a: 1 }), '{"a":1}');
 });

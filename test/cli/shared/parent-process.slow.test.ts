@@ -1,4 +1,4 @@
-/** What ends a node, or a command, with whoever started it, and what does not: npm, shells, hang-ups. */
+/** Tests when a node exits together with its parent process: under npm, shells and SIGHUP. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,11 +14,11 @@ const node = `"${process.execPath}" "${entry}" --port 0 --data none`;
 
 type Line = Readonly<Record<string, unknown>>;
 
-/** A process, and the log of the node somewhere below it. */
+/** A child process, and the log of the node that it starts directly or indirectly. */
 class Started {
   readonly child: ChildProcess;
   readonly #lines: AsyncIterator<string>;
-  /** Of the node. */
+  /** The process ID of the node. */
   pid = 0;
 
   constructor(
@@ -42,7 +42,7 @@ class Started {
     }
   }
 
-  /** The next line of that event; null when all who could write one have ended. */
+  /** Returns the next log line with that event, or null once all writers have exited. */
   async logged(event: string): Promise<Line | null> {
     for (;;) {
       const { value, done } = await this.#lines.next();
@@ -55,7 +55,7 @@ class Started {
   }
 }
 
-/** `npm run it`, with that script. */
+/** Runs the script through `npm run`. */
 function npmRun(t: ExecutionContext, script: string): Started {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-npm-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
@@ -64,7 +64,7 @@ function npmRun(t: ExecutionContext, script: string): Started {
 }
 
 for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
-  test.serial(`${signal} for npm: the node that it has started stops as after SIGTERM`, async (t) => {
+  test.serial(`a node started by npm shuts down gracefully when npm receives ${signal}`, async (t) => {
     const npm = npmRun(t, `true && ${node}`);
     await npm.logged('serving');
     npm.child.kill(signal);
@@ -74,22 +74,22 @@ for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
   });
 }
 
-test.serial('a node that a script of npm has left in the background lives on', async (t) => {
+test.serial('a node that an npm script starts in the background keeps running after npm exits', async (t) => {
   const npm = npmRun(t, `${node} 2>&1 & read -r line </dev/null; sleep 1`);
   const ended = once(npm.child, 'exit');
   await npm.logged('serving');
   await ended;
   process.kill(npm.pid, 'SIGINT');
-  t.is((await npm.logged('stopping'))?.reason, 'SIGINT', 'and nothing else has stopped it before');
+  t.is((await npm.logged('stopping'))?.reason, 'SIGINT', 'the node did not stop earlier');
 });
 
-test.serial('npm was ended before its node had begun: the node ends, too', async (t) => {
+test.serial('a node exits without serving if npm exited before the node started', async (t) => {
   const env = { npm_config_user_agent: 'npm/11', npm_lifecycle_script: "'keyval-node'" };
   const started = new Started(t, ['sh', '-c', `(exec sh -c 'sleep 1; exec "$@"' sh ${node}) & exit`], env);
   t.is(await started.logged('serving'), null);
 });
 
-test.serial('a hang-up stops a node like SIGTERM', async (t) => {
+test.serial('SIGHUP shuts a node down gracefully', async (t) => {
   const started = new Started(t, ['sh', '-c', `exec ${node}`]);
   await started.logged('serving');
   started.child.kill('SIGHUP');
@@ -98,9 +98,9 @@ test.serial('a hang-up stops a node like SIGTERM', async (t) => {
 
 for (const [how, command] of [
   ['under nohup', ['bash', '-c', `nohup ${node}; exit`]],
-  ['in a script that ignores hang-ups', ['sh', '-c', `trap '' HUP; ${node}; exit`]],
+  ['in a script that ignores SIGHUP', ['sh', '-c', `trap '' HUP; ${node}; exit`]],
 ] as const) {
-  test.serial(`${how} it does not`, async (t) => {
+  test.serial(`SIGHUP does not stop a node that runs ${how}`, async (t) => {
     const started = new Started(t, command);
     await started.logged('serving');
     process.kill(started.pid, 'SIGHUP');

@@ -1,4 +1,4 @@
-/** Columns and numbers for people. */
+/** Tests the formatting of tables, sizes and durations. */
 import test from 'ava';
 import {
   bytesText,
@@ -10,7 +10,7 @@ import {
   wrapLines,
 } from '../../../src/cli/shared/table.ts';
 
-test('columns are as wide as their widest cell, the last one is not filled up', (t) => {
+test('table pads each column except the last to its widest cell', (t) => {
   t.is(
     table([
       ['NODE', 'KEYS', 'STATE'],
@@ -21,7 +21,7 @@ test('columns are as wide as their widest cell, the last one is not filled up', 
   t.is(table([]), '');
 });
 
-test('on a narrow terminal columns go, one after the other, and are named', (t) => {
+test('fittedTable drops columns until the table fits the terminal, and lists the dropped ones', (t) => {
   const rows = [
     ['NODE', 'KEYS', 'AGE', 'STATE'],
     ['127.0.0.1:6234', '7', '14s', 'up'],
@@ -69,7 +69,7 @@ for (const [bytes, text] of [
   [2 ** 30 * 1.5, '1.5 GiB'],
   [2 ** 52, '4096.0 TiB'],
 ] as const) {
-  test(`${bytes} bytes are ${text}`, (t) => {
+  test(`bytesText formats ${bytes} bytes as ${text}`, (t) => {
     t.is(bytesText(bytes), text);
   });
 }
@@ -82,7 +82,7 @@ for (const [ms, text] of [
   [3_600_000, '1h 0m'],
   [90_061_000, '1d 1h'],
 ] as const) {
-  test(`${ms} ms are ${text}`, (t) => {
+  test(`durationText formats ${ms} ms as ${text}`, (t) => {
     t.is(durationText(ms), text);
   });
 }

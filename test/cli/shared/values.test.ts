@@ -1,4 +1,7 @@
-/** Values of options: what is taken, and that a mistake names the option and what it takes. */
+/**
+ * Tests which option values are accepted, and that an error names the option and the expected
+ * value.
+ */
 import test from 'ava';
 import { revisionOf, Values } from '../../../src/cli/shared/values.ts';
 import { KeyvalError } from '../../../src/index.ts';
@@ -11,7 +14,7 @@ const readers = {
   duration: (text: string) => given(text).durationMs('x'),
   'duration or 0': (text: string) => given(text).durationMs('x', 0),
   size: (text: string) => given(text).byteSize('x'),
-  whole: (text: string) => given(text).integerInRange('x', 1, 255),
+  range: (text: string) => given(text).integerInRange('x', 1, 255),
   integer: (text: string) => given(text).integer('x'),
   revision: (text: string) => given(text).revision('x'),
   choice: (text: string) => given(text).oneOf('x', ['table', 'json']),
@@ -30,7 +33,7 @@ const taken: readonly (readonly [keyof typeof readers, string, number | bigint |
   ['size', '1.5G', 1_610_612_736],
   ['size', '4m', 4_194_304],
   ['size', '0', 0],
-  ['whole', '255', 255],
+  ['range', '255', 255],
   ['integer', '-3', -3n],
   ['integer', '+3', 3n],
   ['integer', '9223372036854775807', 9_223_372_036_854_775_807n],
@@ -38,7 +41,7 @@ const taken: readonly (readonly [keyof typeof readers, string, number | bigint |
   ['choice', 'json', 'json'],
 ];
 for (const [reader, text, value] of taken) {
-  test(`${reader} ${text}`, (t) => {
+  test(`the ${reader} option parser accepts '${text}'`, (t) => {
     t.is(readers[reader](text), value);
   });
 }
@@ -55,10 +58,10 @@ const refused: readonly (readonly [keyof typeof readers, string])[] = [
   ['size', '1T'],
   ['size', '-1'],
   ['size', 'K'],
-  ['whole', '0'],
-  ['whole', '256'],
-  ['whole', '1.5'],
-  ['whole', ''],
+  ['range', '0'],
+  ['range', '256'],
+  ['range', '1.5'],
+  ['range', ''],
   ['integer', '1.5'],
   ['integer', 'one'],
   ['revision', '-1'],
@@ -68,14 +71,14 @@ const refused: readonly (readonly [keyof typeof readers, string])[] = [
   ['choice', ''],
 ];
 for (const [reader, text] of refused) {
-  test(`${reader} refuses '${text}'`, (t) => {
+  test(`the ${reader} option parser rejects '${text}'`, (t) => {
     const error = t.throws(() => readers[reader](text), { instanceOf: KeyvalError, code: 'KV_USAGE' });
     t.true(error.message.startsWith('--x must be'), error.message);
     t.true(error.message.endsWith(`got '${text}'`), error.message);
   });
 }
 
-test('what was not given is undefined', (t) => {
+test('an option that was not given is undefined, or false for a flag', (t) => {
   const values = new Values({ _: [] });
   t.is(values.text('x'), undefined);
   t.is(values.durationMs('x'), undefined);
@@ -83,13 +86,13 @@ test('what was not given is undefined', (t) => {
   t.false(values.flag('x'));
 });
 
-test('given twice: the last one counts, lists are joined', (t) => {
+test('a repeated option uses its last value, and a repeated list option is concatenated', (t) => {
   t.is(given(['1', '2']).integerInRange('x'), 2);
   t.deepEqual(given(['a,b', 'c']).list('x'), ['a', 'b', 'c']);
   t.deepEqual(given('a,b').list('x'), ['a', 'b']);
 });
 
-test('an operand that should be a revision is named', (t) => {
+test('revisionOf parses a revision and names the operand in its error', (t) => {
   t.is(revisionOf('REVISION', '0'), 0n);
   t.throws(() => revisionOf('REVISION', 'x'), { code: 'KV_USAGE', message: /^REVISION must be a revision/ });
 });

@@ -16,7 +16,7 @@ test('without the shells on the PATH, ava passes, the skips are listed, and CI f
   });
   const text = describeSkips(findSkips(stdout));
   t.regex(text, /^6 tests were skipped/);
-  t.true(text.includes('  Missing zsh:\n    zsh takes the script\n'));
+  t.true(text.includes('  Missing zsh:\n    the completion script passes the syntax check of zsh\n'));
   t.true(text.endsWith('sudo apt-get install --no-install-recommends bash fish zsh'));
   t.is(tallyTests(stdout, 0).failed, 6);
 });
