@@ -92,29 +92,37 @@ scenario('H6: a full cluster that was given a fourth node heals when it loses on
   await expectKeys(t, c, keys);
 });
 
-scenario('H6: a backup that is fuller than its primary gets its share back', { ...FULL, nodes: 5 }, async (t, c) => {
-  const keys = await fill(c);
-  await c.roll(null);
-  await expectKeys(t, c, keys);
-});
+scenario(
+  'H6: a full five-node cluster with uneven memory use survives a rolling restart',
+  { ...FULL, nodes: 5 },
+  async (t, c) => {
+    const keys = await fill(c);
+    await c.roll(null);
+    await expectKeys(t, c, keys);
+  },
+);
 
-scenario('H6: a snapshot is loaded beside the stale state of a full node', { ...FULL, partitions: 2 }, async (t, c) => {
-  const keys = await fill(c, 0.97);
-  const [stale] = c.backups;
-  const heal = c.cutOff(stale);
-  await c.sleep(40_000);
-  for (let key = 0; key < 10; key += 1) await c.client.delete(`key ${key}`);
-  // The primary drops the log for a follower that has been away for long.
-  await c.until(() =>
-    c.seats.every(({ node }) => node?.context.primaries.every((one) => !one?.log.usedBytes) || node === stale.node),
-  );
-  const { catchUp } = nodeOf(stale).dataPlane;
-  const { installed } = catchUp;
-  heal();
-  await c.until(() => c.map.partitions.every(({ isr }) => isr.length === 3));
-  t.is(catchUp.installed, installed + 2);
-  await expectKeys(t, c, keys - 10);
-});
+scenario(
+  'H6: a full node installs a snapshot although it still holds its outdated replica',
+  { ...FULL, partitions: 2 },
+  async (t, c) => {
+    const keys = await fill(c, 0.97);
+    const [stale] = c.backups;
+    const heal = c.cutOff(stale);
+    await c.sleep(40_000);
+    for (let key = 0; key < 10; key += 1) await c.client.delete(`key ${key}`);
+    // The primary drops the log for a follower that has been away for long.
+    await c.until(() =>
+      c.seats.every(({ node }) => node?.context.primaries.every((one) => !one?.log.usedBytes) || node === stale.node),
+    );
+    const { catchUp } = nodeOf(stale).dataPlane;
+    const { installed } = catchUp;
+    heal();
+    await c.until(() => c.map.partitions.every(({ isr }) => isr.length === 3));
+    t.is(catchUp.installed, installed + 2);
+    await expectKeys(t, c, keys - 10);
+  },
+);
 
 scenario(
   'H6: nodes that cannot take over all partitions report it, retry rarely and go on accepting writes',
@@ -201,17 +209,21 @@ scenario('status, log and metrics warn before the limit and report rejected writ
   t.is(c.logged('memory is no longer nearly full').length, 3);
 });
 
-scenario('a node that an older primary does not fill says what to do', { ...FULL, isUpgraded: true }, async (t, c) => {
-  await fill(c, 0.92);
-  const [upgraded] = c.backups;
-  // The simulator runs the current code at an older protocol version, so the older sender's refusal is imitated.
-  const senders = c.seats.filter((seat) => seat !== upgraded).map((seat) => nodeOf(seat).dataPlane.catchUp);
-  for (const sender of senders) sender.tick = (): void => undefined;
-  await c.stop([upgraded]);
-  c.boot([upgraded]);
-  t.regex(`${(await c.untilLogged('a primary of an older release sends no copy')).message}`, /90 %.*delete keys/);
-  t.regex(nodeOf(upgraded).obstacles().join(), /runs an older release/);
-  for (const sender of senders) Reflect.deleteProperty(sender, 'tick');
-  await c.served();
-  t.deepEqual(nodeOf(upgraded).obstacles(), []);
-});
+scenario(
+  'a node that gets no snapshot from a primary of an older release logs the fix',
+  { ...FULL, isUpgraded: true },
+  async (t, c) => {
+    await fill(c, 0.92);
+    const [upgraded] = c.backups;
+    // The simulator runs the current code at an older protocol version, so the older sender's refusal is imitated.
+    const senders = c.seats.filter((seat) => seat !== upgraded).map((seat) => nodeOf(seat).dataPlane.catchUp);
+    for (const sender of senders) sender.tick = (): void => undefined;
+    await c.stop([upgraded]);
+    c.boot([upgraded]);
+    t.regex(`${(await c.untilLogged('a primary of an older release sends no copy')).message}`, /90 %.*delete keys/);
+    t.regex(nodeOf(upgraded).obstacles().join(), /runs an older release/);
+    for (const sender of senders) Reflect.deleteProperty(sender, 'tick');
+    await c.served();
+    t.deepEqual(nodeOf(upgraded).obstacles(), []);
+  },
+);

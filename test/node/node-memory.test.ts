@@ -1,15 +1,15 @@
-/** What a node has in memory, and how often it looks. */
+/** How a node accounts for its memory, and how often it measures it. */
 import test from 'ava';
 import { Arena } from '../../src/base/arena.ts';
 import { KeyTable } from '../../src/keyspace/key-table.ts';
 import { NodeMemory } from '../../src/node/node-memory.ts';
 
-/** In how many of so many ticks it is measured. */
+/** Returns in how many of `ticks` ticks a measurement is due. */
 function measured(memory: NodeMemory, ticks: number): number {
   return Array.from({ length: ticks }, () => memory.isDue()).filter((isDue) => isDue).length;
 }
 
-test('every tick at first, then every fourth, and every one again near the limit', (t) => {
+test('memory is measured on every tick at startup and near the limit, otherwise on every fourth', (t) => {
   const memory = new NodeMemory(new Arena(), 1000);
   t.is(measured(memory, 50), 50);
   t.is(measured(memory, 40), 10);

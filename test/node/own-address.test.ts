@@ -1,4 +1,4 @@
-/** Where a node listens, and what it calls itself, when it only looks for others. */
+/** The listen address and the advertised address that a node derives from its options. */
 import test from 'ava';
 import { type JoinSource, parseJoinSource } from '../../src/base/join-source.ts';
 import { type PlaceOptions, resolveAddresses } from '../../src/node/own-address.ts';
@@ -12,24 +12,24 @@ function place(options: Partial<PlaceOptions>, machine: readonly string[], join 
   return `${listen.host} ${listen.port} as ${address}`;
 }
 
-test('the only address that others can reach', (t) => {
+test('a node advertises the only routable address of its machine', (t) => {
   t.is(place({}, CONTAINER), '172.18.0.5 6234 as 172.18.0.5:6234');
   t.is(place({}, [...LOCAL, 'fd00::5', 'fe80::1']), 'fd00::5 6234 as [fd00::5]:6234');
   t.is(place({ listen: '0.0.0.0:7000' }, CONTAINER), '0.0.0.0 7000 as 172.18.0.5:7000');
 });
 
-test('who looks on this machine alone stays there', (t) => {
+test('a node that joins or listens on loopback advertises a loopback address', (t) => {
   t.is(place({}, CONTAINER, '127.0.0.2'), '127.0.0.1 6234 as 127.0.0.1:6234');
   t.is(place({ listen: '127.0.0.3' }, CONTAINER), '127.0.0.3 6234 as 127.0.0.3:6234');
 });
 
-test('under a name, or behind another machine, it listens on all addresses', (t) => {
+test('a node listens on all addresses if it advertises a host name, or else on the advertised IP', (t) => {
   t.is(place({ advertise: 'kv-1.example' }, [...LOCAL, '10.0.0.1']), ':: 6234 as kv-1.example:6234');
   t.is(place({ advertise: 'kv-1.example:7000' }, ['127.0.0.1', '10.0.0.1']), '0.0.0.0 7000 as kv-1.example:7000');
   t.is(place({ advertise: '10.0.0.1' }, ['127.0.0.1', '10.0.0.1', '10.0.0.2']), '10.0.0.1 6234 as 10.0.0.1:6234');
 });
 
-test('of several addresses somebody has to choose', (t) => {
+test('a node with several routable addresses, or none, fails with an explanation', (t) => {
   t.throws(() => place({}, [...LOCAL, '10.0.0.1', '172.17.0.1']), {
     message:
       "this machine has several addresses, 10.0.0.1 and 172.17.0.1; specify this node's address, for example: --advertise 10.0.0.1",

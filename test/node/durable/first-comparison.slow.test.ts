@@ -19,17 +19,21 @@ scenario('S12: a restarted node is ready only when its file is up to date', { st
   await t.notThrowsAsync(c.client.put('next', '1', { timeoutMs: 3000 }));
 });
 
-scenario('S12: a restarted node whose file fails is ready all the same', { store: LOCAL_THROUGH }, async (t, c) => {
-  const [seat] = c.backups;
-  await c.stop([seat]);
-  await c.client.put('missed', '1');
-  c.suffer('full', [seat]);
-  await c.start([seat]);
-  t.is(c.facts(seat).failure, 'the disk is full');
-});
+scenario(
+  'S12: a restarted node becomes ready even if its store file cannot be written',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const [seat] = c.backups;
+    await c.stop([seat]);
+    await c.client.put('missed', '1');
+    c.suffer('full', [seat]);
+    await c.start([seat]);
+    t.is(c.facts(seat).failure, 'the disk is full');
+  },
+);
 
 scenario(
-  'S5: a rolling restart under lock traffic compares no shared copy',
+  'S5: a rolling restart under lock traffic causes no full comparison with the shared store',
   { store: SHARED_THROUGH, partitions: 4 },
   async (t, c) => {
     const { client } = c;

@@ -1,4 +1,4 @@
-// Partitions that no memory has any more come back from the store.
+// Partitions whose in-memory replicas are all lost are loaded from the store.
 import type { Watermark } from '../../../src/durable/store-port.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
@@ -29,7 +29,7 @@ const SHAPES: Readonly<Record<string, Setup>> = {
 
 for (const [shape, setup] of Object.entries(SHAPES)) {
   scenario(
-    `S14: keys outlive the kill of all, with ${shape}`,
+    `S14: keys survive when all nodes are killed (${shape})`,
     { ...setup, stores: EVERY_STORE, partitions: 2 },
     async (t, c) => {
       const revision = await c.client.put('a', '1');
@@ -47,7 +47,7 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
 }
 
 scenario(
-  'S14: a silent holder is waited for, then the partition is loaded without it',
+  'S14: loading waits for a missing node for a limited time, then continues without it',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -61,18 +61,22 @@ scenario(
   },
 );
 
-scenario('S14: with on-loss=stop nothing is loaded before cluster load', { store: SHARED_THROUGH }, async (t, c) => {
-  await c.client.put('a', '1');
-  await c.client.admin().changeSettings({ onLoss: 'stop' });
-  c.kill();
-  c.boot();
-  t.regex(String((await c.untilLogged('partitions are not loaded')).why), /on-loss is stop/);
-  await c.client.admin().loadFromStore();
-  t.is(await c.client.get('a', { timeoutMs: 60_000 }), '1');
-});
+scenario(
+  'S14: with on-loss=stop, nothing is loaded until an operator runs keyval cluster load',
+  { store: SHARED_THROUGH },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    await c.client.admin().changeSettings({ onLoss: 'stop' });
+    c.kill();
+    c.boot();
+    t.regex(String((await c.untilLogged('partitions are not loaded')).why), /on-loss is stop/);
+    await c.client.admin().loadFromStore();
+    t.is(await c.client.get('a', { timeoutMs: 60_000 }), '1');
+  },
+);
 
 scenario(
-  'S14: a store out of reach is waited for, also by stale reads',
+  'S14: reads, including stale reads, wait until an unreachable store has been loaded',
   { stores: THROUGH, nodes: 1 },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -88,21 +92,25 @@ scenario(
   },
 );
 
-scenario('S14: an emptied store does not pass for an empty partition', { stores: THROUGH, nodes: 1 }, async (t, c) => {
-  await c.client.put('a', '1');
-  c.kill();
-  for (const { store } of c.seats) store.database.wipe();
-  c.boot();
-  t.regex(String((await c.untilLogged('partitions are not loaded')).why), /no member has a copy/);
-  await c.client.admin().loadFromStore({ acceptsLoss: true });
-  t.deepEqual(await c.content(), {});
-  await c.client.put('b', '1');
-  await c.killAndStart();
-  t.deepEqual(await c.content(), { b: '1' });
-});
+scenario(
+  'S14: a wiped store is not loaded as an empty partition without --accept-loss',
+  { stores: THROUGH, nodes: 1 },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    c.kill();
+    for (const { store } of c.seats) store.database.wipe();
+    c.boot();
+    t.regex(String((await c.untilLogged('partitions are not loaded')).why), /no member has a copy/);
+    await c.client.admin().loadFromStore({ acceptsLoss: true });
+    t.deepEqual(await c.content(), {});
+    await c.client.put('b', '1');
+    await c.killAndStart();
+    t.deepEqual(await c.content(), { b: '1' });
+  },
+);
 
 scenario(
-  'S15: the highest mark is waited for and wins, and no other copy adds to it',
+  'S15: loading waits for the newest stored copy and merges no older copy into it',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await c.client.put('deleted', '1');
@@ -120,7 +128,7 @@ scenario(
 );
 
 scenario(
-  'S16: a copy below the floor is loaded only with --accept-loss',
+  'S16: a copy that is older than the last recorded store position needs --accept-loss',
   { stores: BEHIND, nodes: 1 },
   async (t, c) => {
     await c.client.put('a', 'yesterday');
@@ -141,7 +149,7 @@ scenario(
 );
 
 scenario(
-  'S16: a copy that no member of the durable set vouches for is not loaded',
+  'S16: a copy is not loaded while all members of the durable set lack their store',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [late, other] = c.backups;
@@ -160,29 +168,33 @@ scenario(
   },
 );
 
-scenario('S16: a copy that has lost its journal confirms no other copy', { store: LOCAL_THROUGH }, async (t, c) => {
-  const [late, truncated] = c.backups;
-  await c.client.put('a', '1');
-  await c.stored();
-  const older = truncated.store.local.copyOf(0);
-  const mendLate = c.suffer('full', [late]);
-  await c.client.put('a', '2');
-  const mend = c.suffer('down', [c.primary]);
-  c.kill();
-  truncated.store.local.copies.set(0, { ...older, isTruncated: true });
-  truncated.store.local.wasHarmed = true;
-  mendLate();
-  c.boot();
-  t.regex(
-    String((await c.untilLogged('partitions are not loaded')).why),
-    /none of the members .* is available with its copy/,
-  );
-  mend();
-  t.is(await c.client.get('a'), '2');
-});
+scenario(
+  'S16: a copy that has lost its journal cannot confirm that another copy is current',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const [late, truncated] = c.backups;
+    await c.client.put('a', '1');
+    await c.stored();
+    const older = truncated.store.local.copyOf(0);
+    const mendLate = c.suffer('full', [late]);
+    await c.client.put('a', '2');
+    const mend = c.suffer('down', [c.primary]);
+    c.kill();
+    truncated.store.local.copies.set(0, { ...older, isTruncated: true });
+    truncated.store.local.wasHarmed = true;
+    mendLate();
+    c.boot();
+    t.regex(
+      String((await c.untilLogged('partitions are not loaded')).why),
+      /none of the members .* is available with its copy/,
+    );
+    mend();
+    t.is(await c.client.get('a'), '2');
+  },
+);
 
 scenario(
-  'S17: locks are not loaded, wait for former holders, and get greater tokens',
+  'S17: after a load, old locks are gone, new ones wait for old leases, and tokens increase',
   { stores: BEHIND },
   async (t, c) => {
     const { token } = await c.client.lock('a');
@@ -196,7 +208,7 @@ scenario(
   },
 );
 
-scenario('S17: a full disk is loaded from', { stores: BEHIND, nodes: 1 }, async (t, c) => {
+scenario('S17: a store on a full disk can still be loaded', { stores: BEHIND, nodes: 1 }, async (t, c) => {
   await c.client.put('a', '1');
   await c.stored();
   c.suffer('full');
@@ -205,7 +217,7 @@ scenario('S17: a full disk is loaded from', { stores: BEHIND, nodes: 1 }, async 
 });
 
 scenario(
-  'S17, S19: a copy that was passed over never wins later, and its newer rows are rescued',
+  'S17, S19: a copy that a load skipped is never loaded later, and its newer rows are set aside',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const late = c.primary;
@@ -229,7 +241,7 @@ scenario(
 );
 
 scenario(
-  'S21: the log says how much a load lacks, and until when it is complete',
+  'S21: a load logs how many writes it lost and up to what time it is complete',
   { stores: BEHIND, nodes: 1 },
   async (t, c) => {
     await c.client.put('kept', '1');
@@ -248,13 +260,13 @@ scenario(
 );
 
 scenario(
-  'S21: a backup that takes an entry late does not call its copy complete until then',
+  'S21: a backup that receives entries late does not overstate how recent its copy is',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const late = c.backups.find(({ node }) => !node?.context.control.isCommander) as Seat;
     await c.client.put('a', '1');
     await c.sleep(300);
-    // Entries are seconds on their way from now on.
+    // From now on, entries take seconds to reach the backup.
     c.sim.network.link(c.primary.host, late.host).slowness = 10_000;
     const answeredAtMs = new Map<number, number>();
     for (let index = 0; index < 40; index += 1) {
@@ -268,7 +280,7 @@ scenario(
 );
 
 scenario(
-  'S21: writes are told as lost also where the disk has been full since the load before',
+  'S21: a load reports lost writes even if the disk has been full since the previous load',
   { store: LOCAL_BEHIND, nodes: 1 },
   async (t, c) => {
     for (let index = 0; index < 10; index += 1) await c.client.incr('kept');
@@ -286,15 +298,19 @@ scenario(
   },
 );
 
-scenario('S17: a node that restarts long after a load grants locks at once', { store: LOCAL_BEHIND }, async (t, c) => {
-  await c.client.put('a', '1');
-  await c.stored();
-  await c.killAndStart();
-  await c.sleep(20_000);
-  const { primary } = c;
-  await c.stop([primary]);
-  await c.start();
-  await c.until(() => c.primary === primary);
-  await c.client.put('a', '2');
-  t.false(await c.waits(c.client.lock('a')));
-});
+scenario(
+  'S17: a node that restarts long after a load grants locks immediately',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    await c.stored();
+    await c.killAndStart();
+    await c.sleep(20_000);
+    const { primary } = c;
+    await c.stop([primary]);
+    await c.start();
+    await c.until(() => c.primary === primary);
+    await c.client.put('a', '2');
+    t.false(await c.waits(c.client.lock('a')));
+  },
+);

@@ -28,7 +28,7 @@ scenario('a candidate takes over from a leader during a store outage', { stores:
 });
 
 scenario(
-  'service discovery and messages work beside changes that are not stored',
+  'service discovery and pub/sub work during a store outage while other keys have unstored changes',
   { stores: THROUGH },
   async (t, c) => {
     const { client } = c;

@@ -15,7 +15,7 @@ async function changeDuringOutage(c: StoredCluster, key: string): Promise<() => 
 }
 
 scenario(
-  'S11: unchanged keys are read and locked after so many expiries that the notes overflow, and after a failover',
+  'S11: in an outage, unchanged keys stay readable and lockable after mass expiry and a failover',
   { stores: THROUGH, memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     const { client } = c;

@@ -35,18 +35,22 @@ scenario(
   },
 );
 
-scenario('S6: with through, nothing is loaded without a claim', { store: SHARED_THROUGH, nodes: 1 }, async (t, c) => {
-  await fill(c);
-  c.kill();
-  const mend = c.suffer('read-only');
-  c.boot();
-  await c.sleep(40_000);
-  t.deepEqual(c.logged('partitions loaded from the store'), []);
-  t.deepEqual(c.logged('store works again'), []);
-  mend();
-  await c.served();
-  t.deepEqual(await c.content(), KEYS);
-});
+scenario(
+  'S6: in write-through mode, a read-only store is not loaded until it is writable again',
+  { store: SHARED_THROUGH, nodes: 1 },
+  async (t, c) => {
+    await fill(c);
+    c.kill();
+    const mend = c.suffer('read-only');
+    c.boot();
+    await c.sleep(40_000);
+    t.deepEqual(c.logged('partitions loaded from the store'), []);
+    t.deepEqual(c.logged('store works again'), []);
+    mend();
+    await c.served();
+    t.deepEqual(await c.content(), KEYS);
+  },
+);
 
 scenario(
   'S20: a store that comes back read-only is not logged as working, not even by a backup',
@@ -74,7 +78,7 @@ function twinOf(c: StoredCluster): [twin: StoredCluster, mend: () => void] {
 }
 
 scenario(
-  'S9: a copy of a cluster loads nothing from a standby while the original serves',
+  'S9: a cloned cluster loads nothing from a read-only store while the original is running',
   { store: SHARED_BEHIND, nodes: 1 },
   async (t, c) => {
     await fill(c);
@@ -86,7 +90,7 @@ scenario(
 );
 
 scenario(
-  'S9: a copy of a cluster that loaded a read-only store does not take it from the original later',
+  'S9: a cloned cluster that loaded a read-only store never takes it over from the original',
   { store: SHARED_BEHIND, nodes: 1 },
   async (t, c) => {
     await c.client.put('a', '1');

@@ -64,7 +64,7 @@ scenario(
 );
 
 scenario(
-  'S32: a rescue file outlives a crash that comes before the store has its rows',
+  'S32: a rescue file survives a crash that happens before its rows are stored',
   { stores: BEHIND },
   async (t, c) => {
     await stopDuringOutage(c);
@@ -209,7 +209,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   );
 
   scenario(
-    `S32: a rescue file that is ${what} is passed over for an intact one`,
+    `S32: a rescue file that is ${what} is skipped in favour of an intact one`,
     { store: SHARED_BEHIND },
     async (t, c) => {
       await stopDuringOutage(c);
@@ -263,7 +263,7 @@ scenario(
 );
 
 scenario(
-  'S32: an operator is asked to act if the copy under a rescue file is damaged',
+  'S32: an operator must act if the stored copy that a rescue file builds on is damaged',
   { store: SHARED_BEHIND },
   async (t, c) => {
     await c.client.put('b', 'stored');

@@ -43,19 +43,23 @@ function edit({ store: { database } }: Seat, key: string, fields: Partial<SimRow
   database.copies.set(0, { ...copy, rows: new Map(copy.rows).set(key, { ...row, checksum: checksumOf(row) }) });
 }
 
-scenario('S36: equal copies are neither transferred nor compared', { stores: LOCAL, partitions: 2 }, async (t, c) => {
-  await fill(c);
-  await c.stop();
-  const reads = c.seats.map(({ store }) => store.reads);
-  const { sent, compared } = await workOf(c, () => c.start());
-  t.true(sent < 1000, `${sent} bytes`);
-  t.is(compared, 0);
-  t.deepEqual(
-    c.seats.map(({ store }) => store.reads - (reads.shift() as number)),
-    [2, 2, 2],
-  );
-  t.is(Object.keys(await c.content()).length, KEYS);
-});
+scenario(
+  'S36: after a restart, identical stored copies are neither transferred nor compared',
+  { stores: LOCAL, partitions: 2 },
+  async (t, c) => {
+    await fill(c);
+    await c.stop();
+    const reads = c.seats.map(({ store }) => store.reads);
+    const { sent, compared } = await workOf(c, () => c.start());
+    t.true(sent < 1000, `${sent} bytes`);
+    t.is(compared, 0);
+    t.deepEqual(
+      c.seats.map(({ store }) => store.reads - (reads.shift() as number)),
+      [2, 2, 2],
+    );
+    t.is(Object.keys(await c.content()).length, KEYS);
+  },
+);
 
 scenario(
   'S36: after all nodes are killed, older copies get only what differs',
@@ -78,7 +82,7 @@ scenario(
 );
 
 scenario(
-  'S36: a primary does not rely on the digest of its load after a change',
+  'S36: a write after a load reaches a restarted backup although their loaded copies were equal',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);
@@ -108,65 +112,81 @@ scenario('S36: a node that restarts alone gets only what it missed', { stores: L
   await lock.release();
 });
 
-scenario('S36: changes that follow the snapshot are stored with it', { store: LOCAL_BEHIND }, async (t, c) => {
-  await fill(c);
-  const [seat] = c.backups;
-  await c.stop([seat]);
-  await change(c);
-  const heal = c.suffer('full', [seat]);
-  const { compared } = await workOf(c, async () => {
-    await c.start([seat]);
-    await c.client.delete('new');
-    await c.client.put('k2', 'back');
-    await c.client.put('k1', 'changed again');
-    await c.client.put('k4', 'changed');
-    await c.sleep(500);
+scenario(
+  'S36: writes during the catch-up of a restarted backup cause no full comparison of its store',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await fill(c);
+    const [seat] = c.backups;
+    await c.stop([seat]);
+    await change(c);
+    const heal = c.suffer('full', [seat]);
+    const { compared } = await workOf(c, async () => {
+      await c.start([seat]);
+      await c.client.delete('new');
+      await c.client.put('k2', 'back');
+      await c.client.put('k1', 'changed again');
+      await c.client.put('k4', 'changed');
+      await c.sleep(500);
+      heal();
+    });
+    t.is(compared, 0);
+  },
+);
+
+scenario(
+  'S36: a stored copy with a current watermark but different rows is corrected',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await fill(c);
+    const [first, second] = c.backups;
+    await c.stop([first, second]);
+    c.kill();
+    edit(first, 'k1', { bytes: new TextEncoder().encode(`k1${'w'.repeat(VALUE_BYTES)}`) });
+    edit(second, 'k2', { deadlineMs: 2 ** 45 });
+    const { compared } = await workOf(c, () => c.start());
+    t.is(compared, 0);
+    t.is(await c.client.get('k1'), 'v'.repeat(VALUE_BYTES));
+  },
+);
+
+scenario(
+  'S24, S35: a restarted node with a damaged copy receives a full snapshot and repairs the copy',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await fill(c);
+    const [seat] = c.backups;
+    await c.stop([seat]);
+    const row = seat.store.database.copyOf(0).rows.get('k1');
+    seat.store.database.flip('k1');
+    const { sent, compared } = await workOf(c, () => c.start([seat]));
+    t.true(sent > ALL_BYTES);
+    t.is(compared, 1);
+    t.deepEqual(seat.store.database.copyOf(0).rows.get('k1')?.bytes, row?.bytes);
+  },
+);
+
+scenario(
+  'S19, S36: a node whose copy is newer than the loaded one sets its extra rows aside',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await fill(c);
+    const { primary, backups } = c;
+    const heal = c.suffer('down', backups);
+    await c.client.put('newer', '1');
+    await c.until(() => c.storedKeys(primary).includes('newer'));
+    c.kill();
     heal();
-  });
-  t.is(compared, 0);
-});
-
-scenario('S36: a copy with the same watermark but other rows is corrected', { store: LOCAL_BEHIND }, async (t, c) => {
-  await fill(c);
-  const [first, second] = c.backups;
-  await c.stop([first, second]);
-  c.kill();
-  edit(first, 'k1', { bytes: new TextEncoder().encode(`k1${'w'.repeat(VALUE_BYTES)}`) });
-  edit(second, 'k2', { deadlineMs: 2 ** 45 });
-  const { compared } = await workOf(c, () => c.start());
-  t.is(compared, 0);
-  t.is(await c.client.get('k1'), 'v'.repeat(VALUE_BYTES));
-});
-
-scenario('S24, S35: a damaged copy is no base, and is repaired', { store: LOCAL_BEHIND }, async (t, c) => {
-  await fill(c);
-  const [seat] = c.backups;
-  await c.stop([seat]);
-  const row = seat.store.database.copyOf(0).rows.get('k1');
-  seat.store.database.flip('k1');
-  const { sent, compared } = await workOf(c, () => c.start([seat]));
-  t.true(sent > ALL_BYTES);
-  t.is(compared, 1);
-  t.deepEqual(seat.store.database.copyOf(0).rows.get('k1')?.bytes, row?.bytes);
-});
-
-scenario('S19, S36: rows of a base that are newer than the load are rescued', { store: LOCAL_BEHIND }, async (t, c) => {
-  await fill(c);
-  const { primary, backups } = c;
-  const heal = c.suffer('down', backups);
-  await c.client.put('newer', '1');
-  await c.until(() => c.storedKeys(primary).includes('newer'));
-  c.kill();
-  heal();
-  const healPrimary = c.suffer('stalled', [primary]);
-  c.boot();
-  await c.untilLogged('partitions loaded from the store');
-  await c.stop([primary]);
-  healPrimary();
-  const { sent } = await workOf(c, () => c.start());
-  t.true(sent < ALL_BYTES / 4, `${sent} bytes`);
-  t.deepEqual(primary.store.database.rescued, ['newer']);
-});
+    const healPrimary = c.suffer('stalled', [primary]);
+    c.boot();
+    await c.untilLogged('partitions loaded from the store');
+    await c.stop([primary]);
+    healPrimary();
+    const { sent } = await workOf(c, () => c.start());
+    t.true(sent < ALL_BYTES / 4, `${sent} bytes`);
+    t.deepEqual(primary.store.database.rescued, ['newer']);
+  },
+);
 
 scenario('S36: a snapshot does not wait for a store that hangs', { store: LOCAL_BEHIND }, async (t, c) => {
   await fill(c);
@@ -199,31 +219,39 @@ scenario(
   },
 );
 
-scenario('S35: a corrupt key count allocates nothing', { store: LOCAL_BEHIND }, async (t, c) => {
-  await fill(c);
-  const [seat] = c.backups;
-  await c.stop([seat]);
-  const copy = seat.store.database.copyOf(0);
-  seat.store.database.copies.set(0, { ...copy, mark: { ...(copy.mark as Watermark), keys: 2 ** 40 } });
-  await c.start([seat]);
-  t.is(seat.node?.context.replicas[0]?.state.keys.size, KEYS);
-});
-
-scenario('S35: copies that nothing claims are freed', { store: LOCAL_BEHIND, nodes: 1 }, async (t, c) => {
-  await fill(c);
-  await c.client.admin().changeSettings({ onLoss: 'stop' });
-  c.kill();
-  c.boot();
-  const usedBytes = (): number => c.seats[0]?.node?.context.arena.usedBytes ?? 0;
-  await c.until(() => usedBytes() > ALL_BYTES);
-  await c.until(() => usedBytes() < VALUE_BYTES);
-  await c.client.admin().loadFromStore();
-  await c.served();
-  t.is(Object.keys(await c.content()).length, KEYS);
-});
+scenario(
+  'S35: a node starts normally although its store records a huge, corrupt key count',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await fill(c);
+    const [seat] = c.backups;
+    await c.stop([seat]);
+    const copy = seat.store.database.copyOf(0);
+    seat.store.database.copies.set(0, { ...copy, mark: { ...(copy.mark as Watermark), keys: 2 ** 40 } });
+    await c.start([seat]);
+    t.is(seat.node?.context.replicas[0]?.state.keys.size, KEYS);
+  },
+);
 
 scenario(
-  'the status and the log show the progress of reading',
+  'S35: preloaded copies that stay unused are freed from memory',
+  { store: LOCAL_BEHIND, nodes: 1 },
+  async (t, c) => {
+    await fill(c);
+    await c.client.admin().changeSettings({ onLoss: 'stop' });
+    c.kill();
+    c.boot();
+    const usedBytes = (): number => c.seats[0]?.node?.context.arena.usedBytes ?? 0;
+    await c.until(() => usedBytes() > ALL_BYTES);
+    await c.until(() => usedBytes() < VALUE_BYTES);
+    await c.client.admin().loadFromStore();
+    await c.served();
+    t.is(Object.keys(await c.content()).length, KEYS);
+  },
+);
+
+scenario(
+  'status and log report the progress of reading the store',
   { store: LOCAL_BEHIND, partitions: 4 },
   async (t, c) => {
     await fill(c);

@@ -44,13 +44,17 @@ scenario(
   },
 );
 
-scenario('S27: a standby member does not count for min or healing', { store: LOCAL_BEHIND }, async (t, c) => {
-  const seat = await join(c, SHARED_BEHIND);
-  c.kill([c.backups[0]]);
-  await c.sleep(100_000);
-  t.deepEqual(memberOf(c, seat), { role: 'standby', assigned: 0 });
-  t.truthy(await c.client.put('a', '1'));
-});
+scenario(
+  'S27: a standby member gets no replicas, even when another node fails',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    const seat = await join(c, SHARED_BEHIND);
+    c.kill([c.backups[0]]);
+    await c.sleep(100_000);
+    t.deepEqual(memberOf(c, seat), { role: 'standby', assigned: 0 });
+    t.truthy(await c.client.put('a', '1'));
+  },
+);
 
 for (const choice of [null, SHARED_BEHIND]) {
   scenario(
@@ -134,7 +138,7 @@ for (const [asked, expected] of [
   ['stop', 'stop'],
   ['empty', 'auto'],
 ] as const) {
-  scenario(`S25: on-loss=${asked} is ${expected} after a store is added`, {}, async (t, c) => {
+  scenario(`S25: on-loss=${asked} becomes ${expected} when a store is added`, {}, async (t, c) => {
     c.primary.node?.propose({ kind: 'settings', min: null, onLoss: asked, primaries: null });
     await c.until(() => c.map.settings.onLoss === asked);
     await c.roll(LOCAL_BEHIND);

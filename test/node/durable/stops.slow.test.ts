@@ -45,7 +45,7 @@ async function restart(c: StoredCluster): Promise<Record<string, unknown>[]> {
 
 for (const isOutage of [false, true]) {
   scenario(
-    `S30: stops under load lose nothing at any gap, with a store that is ${isOutage ? 'down' : 'healthy'}`,
+    `S30: a staggered shutdown under load loses no write while the store is ${isOutage ? 'down' : 'healthy'}`,
     { stores: isOutage ? BEHIND : EVERY_STORE, partitions: 4 },
     async (t, c) => {
       for (const [round, gapMs] of [0, 1, 30, 400, 1500].entries()) {
@@ -78,7 +78,7 @@ scenario(
 );
 
 scenario(
-  'S31: the last follower saves a write whose commit point it has not received',
+  'S31: the last running backup saves a write that it does not know to be committed',
   { stores: BEHIND },
   async (t, c) => {
     const [survivor, other] = c.backups;
@@ -118,7 +118,7 @@ scenario(
   },
 );
 
-scenario('S30: keys that keep expiring do not hold up a stop', { stores: BEHIND }, async (t, c) => {
+scenario('S30: keys that expire continuously do not delay a shutdown', { stores: BEHIND }, async (t, c) => {
   await Promise.all(
     Array.from({ length: 1000 }, (_, index) => c.client.put(`k${index}`, '1', { ttlMs: 100 + 10 * index })),
   );
@@ -165,7 +165,7 @@ scenario('S33: after a crash in behind mode the loss is unknown, not 0', { store
 });
 
 scenario(
-  'S33: the record of a node that stopped before the others proves nothing',
+  'S33: the loss is reported as unknown if one node stopped cleanly before the others crashed',
   { stores: BEHIND },
   async (t, c) => {
     await c.stop([c.backups[0]]);

@@ -1,25 +1,29 @@
-// One writer for each copy: among primaries, over failures, and among clusters.
+// Each stored copy has one writer, across primaries, failures and clusters.
 import { SHARED_BEHIND, SHARED_THROUGH, scenario, THROUGH } from '../support/stored-cluster.ts';
 
-scenario('S6: the late batch of a deposed primary changes nothing', { store: SHARED_BEHIND }, async (t, c) => {
-  const former = c.primary;
-  const mend = c.suffer('stalled', [former]);
-  await c.client.put('deleted', '1');
-  await c.sleep(600);
-  c.cutOff(former);
-  await c.until(() => c.primary !== former);
-  await c.client.delete('deleted');
-  await c.client.put('new', '1');
-  await c.sleep(1000);
-  mend();
-  await c.sleep(3000);
-  t.deepEqual(c.storedKeys(), ['new']);
-  t.is(c.sim.database.copyOf(0).writerEpoch, c.map.partitions[0]?.epoch as number);
-});
+scenario(
+  'S6: a delayed batch from a deposed primary does not change the store',
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    const former = c.primary;
+    const mend = c.suffer('stalled', [former]);
+    await c.client.put('deleted', '1');
+    await c.sleep(600);
+    c.cutOff(former);
+    await c.until(() => c.primary !== former);
+    await c.client.delete('deleted');
+    await c.client.put('new', '1');
+    await c.sleep(1000);
+    mend();
+    await c.sleep(3000);
+    t.deepEqual(c.storedKeys(), ['new']);
+    t.is(c.sim.database.copyOf(0).writerEpoch, c.map.partitions[0]?.epoch as number);
+  },
+);
 
 for (const trouble of ['unanswered', 'cut'] as const) {
   scenario(
-    `S7: a commit that is ${trouble} is looked up, and counts once`,
+    `S7: a store commit with an unknown outcome (${trouble}) is checked and applied once`,
     { stores: THROUGH, nodes: 1 },
     async (t, c) => {
       const { copiesCompared } = c.counters.happened;
@@ -38,7 +42,7 @@ for (const trouble of ['unanswered', 'cut'] as const) {
 }
 
 scenario(
-  'S8: a database that is restored under an idle cluster is noticed and written anew',
+  'S8: an idle cluster detects that its database was restored, and rewrites it',
   { store: SHARED_THROUGH },
   async (t, c) => {
     await c.client.put('old', '1');
@@ -53,18 +57,22 @@ scenario(
   },
 );
 
-scenario('S9: a second cluster stops at the store of the first', { store: SHARED_THROUGH, nodes: 1 }, async (t, c) => {
-  await c.client.put('a', '1');
-  const second = c.another();
-  second.boot();
-  await c.until(() => second.seats[0]?.node === null);
-  t.true(c.sim.world.trace.lines.some((line) => line.includes(`belongs to cluster ${c.map.settings.clusterId}`)));
-  await c.client.put('b', '1');
-  t.deepEqual(c.storedKeys(), ['a', 'b']);
-});
+scenario(
+  'S9: a node exits if its store belongs to another cluster',
+  { store: SHARED_THROUGH, nodes: 1 },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    const second = c.another();
+    second.boot();
+    await c.until(() => second.seats[0]?.node === null);
+    t.true(c.sim.world.trace.lines.some((line) => line.includes(`belongs to cluster ${c.map.settings.clusterId}`)));
+    await c.client.put('b', '1');
+    t.deepEqual(c.storedKeys(), ['a', 'b']);
+  },
+);
 
 scenario(
-  'S9, S17: a new cluster adopts a store, with greater revisions though its clocks are behind',
+  'S9, S17: revisions increase after a new cluster adopts a store, even if its clocks are behind',
   { stores: THROUGH, partitions: 2 },
   async (t, c) => {
     const revision = await c.client.put('a', '1');
@@ -83,7 +91,7 @@ scenario(
 );
 
 scenario(
-  'S9: a copy of a cluster loads nothing while the original serves',
+  'S9: a cloned cluster loads nothing while the original is running',
   { store: SHARED_THROUGH, nodes: 1 },
   async (t, c) => {
     const twin = c.another();
@@ -99,7 +107,7 @@ scenario(
 );
 
 scenario(
-  'S13: a refused row holds up no other, is named, and is tried again when it changes',
+  'S13: a row that the store rejects is reported, blocks no other row, and is retried on change',
   { store: SHARED_THROUGH },
   async (t, c) => {
     await c.client.put('bad', 'former');
@@ -119,14 +127,18 @@ scenario(
   },
 );
 
-scenario('S13: a refused row is tried again after an hour', { store: SHARED_BEHIND, nodes: 1 }, async (t, c) => {
-  c.sim.database.refuses = () => true;
-  await c.client.put('bad', '1');
-  await c.untilLogged('store refuses a row');
-  c.sim.database.refuses = () => false;
-  c.primary.process?.pause();
-  await c.sleep(4_000_000);
-  c.primary.process?.resume();
-  await c.sleep(5000);
-  t.deepEqual(c.storedKeys(), ['bad']);
-});
+scenario(
+  'S13: a row that the store rejects is retried after an hour',
+  { store: SHARED_BEHIND, nodes: 1 },
+  async (t, c) => {
+    c.sim.database.refuses = () => true;
+    await c.client.put('bad', '1');
+    await c.untilLogged('store refuses a row');
+    c.sim.database.refuses = () => false;
+    c.primary.process?.pause();
+    await c.sleep(4_000_000);
+    c.primary.process?.resume();
+    await c.sleep(5000);
+    t.deepEqual(c.storedKeys(), ['bad']);
+  },
+);

@@ -1,4 +1,4 @@
-/** What the commander makes of a dead member when it did not run for a moment itself. */
+/** How the commander treats a dead member after the commander itself was paused. */
 import test from 'ava';
 import { SILENT_MS } from '../../../src/cluster/failure-detector.ts';
 import type { Uploads } from '../../../src/node/connection/uploads.ts';
@@ -10,7 +10,7 @@ import { contextOf } from '../support/context.ts';
 
 const addresses = ['10.0.0.1:1', '10.0.0.2:1', '10.0.0.3:1'];
 
-test('a dead member is not up again because the commander stood still', (t) => {
+test('a pause of the commander does not cause a dead member to be marked as up', (t) => {
   const clusterMap = mapOf({ addresses });
   const peers = addresses.map((name, slot) => {
     const peer = new Peer(slot, name, { host: name, port: 1 }, null as unknown as Uploads);
@@ -42,12 +42,12 @@ test('a dead member is not up again because the commander stood still', (t) => {
   context.clusterMap = withMember(clusterMap, 2, { health: 'down' });
   dead.resetHeartbeatTimeout(SILENT_MS + 300);
   tick(SILENT_MS + 300);
-  t.deepEqual(proposed, [], 'it has said nothing');
+  t.deepEqual(proposed, [], 'the member has sent nothing');
   dead.stalledUntilMs = SILENT_MS + 350;
   tick(SILENT_MS + 320);
-  t.deepEqual(proposed, [], 'a stall was told late');
+  t.deepEqual(proposed, [], 'a stall that is reported late is no sign of life');
 
   dead.heardAtMs = SILENT_MS + 400;
   tick(SILENT_MS + 400);
-  t.deepEqual(proposed, ['up 2'], 'now it has');
+  t.deepEqual(proposed, ['up 2'], 'the member has sent a heartbeat');
 });

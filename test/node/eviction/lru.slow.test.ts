@@ -27,7 +27,7 @@ async function putKeys(kv: Client, prefix: string, count: number, valueBytes = 1
   return keys;
 }
 
-scenario('every kind of request keeps its key in use', LRU, async (t, c) => {
+scenario('every kind of request counts as a use that protects its key from LRU eviction', LRU, async (t, c) => {
   const kv = c.client;
   const near = c.sim.addClient({ nearCache: { keys: 10 } }).client;
   const uses: Record<string, (key: string) => Promise<unknown>> = {
@@ -55,7 +55,7 @@ scenario('every kind of request keeps its key in use', LRU, async (t, c) => {
   t.regex(metricsText(nodeOf(c.primary)), /^keyval_lru_idle_seconds (0\.|[1-9])/m);
 });
 
-scenario('scans and the listings of watches keep no key in use, whatever its size', LRU, async (t, c) => {
+scenario('scans and watch listings do not protect keys from LRU eviction', LRU, async (t, c) => {
   const kv = c.client;
   await kv.put('listed/small', 'x', SHORT);
   await kv.put('listed/large', 'x'.repeat(70_000), SHORT);
@@ -68,7 +68,7 @@ scenario('scans and the listings of watches keep no key in use, whatever its siz
 });
 
 scenario(
-  'stale reads on a backup keep a key in use without a report for each read',
+  'stale reads on a backup protect a key from eviction, with few reports to the primary',
   { ...LRU, partitions: 1 },
   async (t, c) => {
     const [key = ''] = await putKeys(c.client, 'hot/', 1);
@@ -89,7 +89,7 @@ scenario(
 );
 
 scenario(
-  'a backup that is short of memory spares a partition that is only read',
+  'a backup that is short of memory causes no eviction of keys that are read on the primary',
   { ...LRU, prepare: withoutLimits },
   async (t, c) => {
     const small = c.seats.find((seat) => nodeOf(seat).context.primaries.every((one) => one === null)) as Seat;

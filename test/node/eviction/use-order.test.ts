@@ -42,7 +42,7 @@ class Table {
   }
 }
 
-test('the victims are the evictable keys by last use, after any changes before and during the build', (t) => {
+test('LRU victims are ordered by last use, whatever changes before and during the index build', (t) => {
   const change = fc.record({
     name: fc.constantFrom(...'abcdefghijkl', 'a/.keep', 'vine/elections/a'),
     action: fc.constantFrom('put', 'put', 'putWithoutTtl', 'read', 'touch', 'persist', 'remove', 'build'),
@@ -120,7 +120,7 @@ test('a backup treats the keys that look older than the oldest key of its primar
   t.is(order.reportedIdleMs, 2500);
 });
 
-test('the order needs no memory for keys without a TTL, and less than 14 bytes for each key with one', (t) => {
+test('the LRU index needs no memory for keys without a TTL, and under 14 bytes per key with one', (t) => {
   const table = new Table();
   const order = table.track();
   for (let index = 0; index < 5000; index += 1) table.put(`${index}`, 0);
@@ -139,18 +139,18 @@ function sharesOf(bytes: number, ...sources: [idleMs: number, count: number, key
   return [...planLruEviction(all, bytes).shares];
 }
 
-test('partitions with equally old keys give up the same fraction, and one with only recent keys gives up nothing', (t) => {
+test('LRU eviction is split by size among equally idle partitions, and spares recently used ones', (t) => {
   t.deepEqual(sharesOf(4000, [950, 400, 100], [1000, 240, 100], [500, 9000, 100]), [
     [1, 1500],
     [0, 2500],
   ]);
 });
 
-test('a demand that is smaller than one value goes only to the oldest partition', (t) => {
+test('an eviction of less than one value goes only to the partition with the oldest key', (t) => {
   t.deepEqual(sharesOf(100, [990, 2, 1e6], [1000, 2, 1e6], [980, 2, 1e6]), [[1, 100]]);
 });
 
-test('a round requests a bounded number of keys, and nothing without partitions', (t) => {
+test('one eviction round takes a bounded number of keys, and none if there are no partitions', (t) => {
   t.deepEqual(sharesOf(2 ** 40, [1000, 2 ** 24, 100]), [[0, 2048 * 100]]);
   t.deepEqual(sharesOf(100), []);
 });

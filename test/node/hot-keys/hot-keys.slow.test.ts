@@ -1,4 +1,4 @@
-// Copies on nodes, in a simulated cluster.
+// Cached copies of hot keys on other nodes (holders), in a simulated cluster.
 import type { Client } from '../../../src/client/client.ts';
 import { User } from '../../../src/node/access/user.ts';
 import { metricsText } from '../../../src/node/admin/metrics-text.ts';
@@ -8,10 +8,10 @@ import { holdersIn, hotKeysAt, nearClient, readFor, readsAt } from '../support/r
 import { type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const HOT = { hot: { hotReads: 40 } };
-/** Holders are no replicas, so that writes go on without them. */
+/** The holders are not replicas, so writes continue without them. */
 const APART = { ...HOT, replicas: 1 };
 
-/** A client that has just been told that two more nodes hold 'a'. */
+/** Returns a client that has just learned that two more nodes cache 'a'. */
 async function spread(c: StoredCluster): Promise<Client> {
   await c.client.put('a', 'old');
   await readFor(c, c.sim.addClient({ reads: 'cached' }).client, 3500);
@@ -32,7 +32,7 @@ function deafen(c: StoredCluster): Seat {
 }
 
 scenario(
-  'P5: holders double each second, share the reads, and give the key back',
+  'P5: the nodes that cache a hot key double each second, share its reads, and drop it when idle',
   { ...HOT, nodes: 6 },
   async (t, c) => {
     const { client } = c.sim.addClient({ reads: 'cached' });
@@ -52,28 +52,32 @@ scenario(
   },
 );
 
-scenario('P4: a key that is read less than --hot-reads stays at its primary', {}, async (t, c) => {
+scenario('P4: a key with fewer reads than --hot-reads is not copied to other nodes', {}, async (t, c) => {
   await spread(c);
   t.is(holdersIn(c).length, 0);
   t.deepEqual(hotKeysAt(c.primary).mostRead, []);
 });
 
-scenario('P1, P2: a holder that hears nothing holds up no write, and its copy ends', APART, async (t, c) => {
-  const client = await spread(c);
-  const holder = deafen(c);
-  t.false(await c.waits(c.client.put('a', 'new')));
-  await c.sleep(100);
-  const entries = await Promise.all(Array.from({ length: 30 }, () => client.getEntry('a')));
-  const old = entries.filter((entry) => entry?.value === 'old');
-  t.true(old.length > 0 && old.every((entry) => (entry?.staleMs as number) >= 100));
-  t.deepEqual([await valuesOf(client, 'lease'), await valuesOf(client, 'strict')], [['new'], ['new']]);
-  await c.sleep(780);
-  const before = readsAt([holder]);
-  t.deepEqual(await valuesOf(client), ['new']);
-  t.true(readsAt([holder]) > before);
-});
+scenario(
+  'P1, P2: a disconnected node that caches a hot key blocks no write, and its copy expires',
+  APART,
+  async (t, c) => {
+    const client = await spread(c);
+    const holder = deafen(c);
+    t.false(await c.waits(c.client.put('a', 'new')));
+    await c.sleep(100);
+    const entries = await Promise.all(Array.from({ length: 30 }, () => client.getEntry('a')));
+    const old = entries.filter((entry) => entry?.value === 'old');
+    t.true(old.length > 0 && old.every((entry) => (entry?.staleMs as number) >= 100));
+    t.deepEqual([await valuesOf(client, 'lease'), await valuesOf(client, 'strict')], [['new'], ['new']]);
+    await c.sleep(780);
+    const before = readsAt([holder]);
+    t.deepEqual(await valuesOf(client), ['new']);
+    t.true(readsAt([holder]) > before);
+  },
+);
 
-scenario('P2: the wall clock ends a copy, too', APART, async (t, c) => {
+scenario('P2: a cached copy also expires when the wall clock jumps ahead', APART, async (t, c) => {
   const client = await spread(c);
   deafen(c).machine.jump(5000);
   await c.client.put('a', 'new');
@@ -81,14 +85,14 @@ scenario('P2: the wall clock ends a copy, too', APART, async (t, c) => {
   t.deepEqual(await valuesOf(client), ['new']);
 });
 
-scenario('P1: a client takes no copy that lacks its own write', APART, async (t, c) => {
+scenario('P1: a client rejects a cached copy that is older than its own write', APART, async (t, c) => {
   const client = await spread(c);
   deafen(c);
   await client.delete('a');
   for (let round = 0; round < 3; round += 1) t.deepEqual(await valuesOf(client), [null]);
 });
 
-scenario('P1: the holder of a lock takes no copy from before its grant', APART, async (t, c) => {
+scenario('P1: a lock holder rejects a cached copy from before its grant', APART, async (t, c) => {
   const client = await spread(c);
   deafen(c);
   await c.client.put('a', 'new');
@@ -96,14 +100,14 @@ scenario('P1: the holder of a lock takes no copy from before its grant', APART, 
   for (let round = 0; round < 3; round += 1) t.deepEqual(await valuesOf(client), ['new']);
 });
 
-scenario('P5: a frozen holder is asked once', APART, async (t, c) => {
+scenario('P5: a client stops sending reads to a caching node that is frozen', APART, async (t, c) => {
   const client = await spread(c);
   deafen(c).process?.pause();
   t.false(await c.waits(valuesOf(client)));
   t.deepEqual(await Promise.race([valuesOf(client), c.sleep(50)]), ['old']);
 });
 
-scenario('P3: after a failover holders borrow from the new primary', HOT, async (t, c) => {
+scenario('P3: after a failover, caching nodes get their copies from the new primary', HOT, async (t, c) => {
   const client = await spread(c);
   c.kill([c.primary]);
   await c.client.put('a', 'new');
@@ -115,24 +119,32 @@ scenario('P3: after a failover holders borrow from the new primary', HOT, async 
   t.is(hotKeysAt(c.primary).borrower.bytes, 0);
 });
 
-scenario('P6: a node that is short of memory takes no copy', { ...APART, memoryBytesMax: 2 ** 24 }, async (t, c) => {
-  const [short, other] = c.seats.filter((seat) => seat !== c.primary) as [Seat, Seat];
-  const { arena, memory } = (short.node as Node).context;
-  memory.measure([], 0.95 * 2 ** 24 + arena.usedBytes);
-  memory.isDue = (): boolean => false;
-  t.deepEqual(await valuesOf(await spread(c)), ['old']);
-  t.is(hotKeysAt(short).bytes, 0);
-  t.true(hotKeysAt(other).bytes > 0);
-});
-
-scenario('with --hot-copy 0 nothing is lent', { hot: { hotReads: 40, hotCopyMs: 0 } }, async (t, c) => {
-  await spread(c);
-  await nearClient(c);
-  t.deepEqual(hotKeysAt(c.primary).lender.lent, { node: 0, client: 0 });
-});
+scenario(
+  'P6: a node that is short of memory caches no hot key',
+  { ...APART, memoryBytesMax: 2 ** 24 },
+  async (t, c) => {
+    const [short, other] = c.seats.filter((seat) => seat !== c.primary) as [Seat, Seat];
+    const { arena, memory } = (short.node as Node).context;
+    memory.measure([], 0.95 * 2 ** 24 + arena.usedBytes);
+    memory.isDue = (): boolean => false;
+    t.deepEqual(await valuesOf(await spread(c)), ['old']);
+    t.is(hotKeysAt(short).bytes, 0);
+    t.true(hotKeysAt(other).bytes > 0);
+  },
+);
 
 scenario(
-  'older nodes are offered nothing, and answer cached reads as any',
+  'with --hot-copy 0, neither nodes nor clients receive cached copies',
+  { hot: { hotReads: 40, hotCopyMs: 0 } },
+  async (t, c) => {
+    await spread(c);
+    await nearClient(c);
+    t.deepEqual(hotKeysAt(c.primary).lender.lent, { node: 0, client: 0 });
+  },
+);
+
+scenario(
+  'older nodes get no hot-key copies, and serve cached reads as ordinary reads',
   { ...HOT, isUpgraded: true },
   async (t, c) => {
     await c.client.put('a', 'old');
@@ -146,12 +158,16 @@ scenario(
   },
 );
 
-scenario('status shows a key to those who may read it, on one line; metrics only count it', HOT, async (t, c) => {
-  await readFor(c, c.client, 2500, 'pay/\u001b[2J\n');
-  const node = c.primary.node as Node;
-  const told = (prefix: string): unknown => JSON.parse(node.status(new User('anna', { read: [prefix] }))).hot;
-  t.like(told('pay/'), [{ key: 'pay/\ufffd[2J\ufffd', role: 'primary', nodes: 0 }]);
-  t.is(told('shop/'), undefined);
-  t.regex(metricsText(node), /^keyval_hot_keys 1$/m);
-  t.notRegex(metricsText(node), /pay\//);
-});
+scenario(
+  'status shows a hot key, sanitized, only to users that may read it; metrics only count it',
+  HOT,
+  async (t, c) => {
+    await readFor(c, c.client, 2500, 'pay/\u001b[2J\n');
+    const node = c.primary.node as Node;
+    const told = (prefix: string): unknown => JSON.parse(node.status(new User('anna', { read: [prefix] }))).hot;
+    t.like(told('pay/'), [{ key: 'pay/\ufffd[2J\ufffd', role: 'primary', nodes: 0 }]);
+    t.is(told('shop/'), undefined);
+    t.regex(metricsText(node), /^keyval_hot_keys 1$/m);
+    t.notRegex(metricsText(node), /pay\//);
+  },
+);

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { ReadCounts } from '../../../src/node/hot-keys/read-counts.ts';
 
-test('P4: a popular key is found among many others, in whatever rhythm it is read, and only in its second', (t) => {
+test('P4: a hot key is detected among many others at any sampling phase, and counts reset each period', (t) => {
   for (const phase of [0, 5, 15]) {
     const counts = new ReadCounts(1000, phase);
     for (let read = 0; read < 128_000; read += 1) {

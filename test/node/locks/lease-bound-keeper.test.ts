@@ -99,7 +99,7 @@ test('a lock is admitted once its lease is in the cluster map', (t) => {
   t.deepEqual(decodeMap(encodeMap(scene.map))?.leases, scene.map.leases);
 });
 
-test('a lower bound applies from its proposal on, and a delayed copy of that proposal has no effect', (t) => {
+test('a lower lease bound applies once it is proposed, and a delayed duplicate has no effect', (t) => {
   const { scene, session } = withBound(10_000);
   scene.idle();
   const lowering = scene.proposed.splice(0);
@@ -110,7 +110,7 @@ test('a lower bound applies from its proposal on, and a delayed copy of that pro
   t.is(scene.boundMs, 10_000);
 });
 
-test('a previous primary cannot lower the bound', (t) => {
+test('a previous primary cannot lower the lease bound', (t) => {
   const { scene } = withBound(10_000);
   scene.idle();
   t.not(scene.proposed.length, 0);
@@ -119,7 +119,7 @@ test('a previous primary cannot lower the bound', (t) => {
   t.is(scene.boundMs, 10_000);
 });
 
-test('a lock request that is not committed yet keeps the bound up', (t) => {
+test('an uncommitted lock request prevents the lease bound from being lowered', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsLock(session));
   session.lock('job', 0);
@@ -127,7 +127,7 @@ test('a lock request that is not committed yet keeps the bound up', (t) => {
   t.deepEqual(scene.proposed, []);
 });
 
-test('a session cannot extend its lease beyond the bound', (t) => {
+test('a session can extend its lease only after the higher lease bound is committed', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsAttach(session.id, 10_000));
   t.false(scene.admitsAttach(session.id, 30_000));
@@ -136,7 +136,7 @@ test('a session cannot extend its lease beyond the bound', (t) => {
   t.is(scene.boundMs, 30_000);
 });
 
-test('a longer lease in an attach entry that is not applied yet counts', (t) => {
+test('a longer lease in an unapplied attach entry delays locks until the bound covers it', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsAttach(new Uint8Array(16).fill(1), 30_000));
   t.false(scene.admitsLock(session));

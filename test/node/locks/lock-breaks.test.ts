@@ -1,4 +1,4 @@
-/** L14: locks that an operator breaks, and why locks were lost, at every replica. */
+/** L14: locks that an operator breaks, and the record of lost locks on every replica. */
 
 import test, { type ExecutionContext } from 'ava';
 import { ByteWriter } from '../../../src/base/byte-writer.ts';
@@ -13,7 +13,7 @@ import { sessions, TestSession } from '../support/session.ts';
 
 const JOB = Buffer.from('job');
 
-/** Takes the lock; gives the token as epoch.operation. */
+/** Acquires the lock, and returns its token as `epoch.operation`. */
 function take(world: PartitionWorld, session: TestSession, key = 'job', options = {}): string {
   const atOnce = session.lock(key, 60_000, options);
   world.settle();
@@ -21,7 +21,7 @@ function take(world: PartitionWorld, session: TestSession, key = 'job', options 
   return token;
 }
 
-/** Breaks what is held under the tokens; gives what is told of it, later. */
+/** Breaks the grants with these tokens. Returns an array that later receives the result. */
 function broken(world: PartitionWorld, tokens: readonly string[], key = 'job'): (Loss[] | null)[] {
   const told: (Loss[] | null)[] = [];
   const named = new Set(tokens.map((token) => `${revisionOf(token)}`));
@@ -43,7 +43,7 @@ function isSameEverywhere(t: ExecutionContext, world: PartitionWorld): void {
   for (const other of others) t.deepEqual(other, first);
 }
 
-test('a broken lock passes on once every replica knows; the holder releases in vain', (t) => {
+test('a broken lock goes to the next waiter after commit, and the old holder gets KV_NOT_HELD', (t) => {
   const world = new PartitionWorld({ backups: 2 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   const token = take(world, anna);
@@ -63,7 +63,7 @@ test('a broken lock passes on once every replica knows; the holder releases in v
   t.deepEqual(causes(world, 2), [`${LossCause.broken} job host:${anna.hex} ops:1`]);
 });
 
-test('only what is held under the token; nobody under it: nothing is done', (t) => {
+test('a break removes only the grant with the given token, and nothing for an unknown token', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   const read = { payload: lockPayload(3, 0, 0, 'reads') };
@@ -83,7 +83,7 @@ test('only what is held under the token; nobody under it: nothing is done', (t) 
   t.is(locks.grantedAfter(held), -1);
 });
 
-test('a lock that is being converted is broken as a whole', (t) => {
+test('breaking a lock also cancels its pending conversion', (t) => {
   const world = new PartitionWorld();
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   const read = { payload: lockPayload(3, 0, 0, '') };
@@ -98,7 +98,7 @@ test('a lock that is being converted is broken as a whole', (t) => {
   t.is(locks.requests.attachment(locks.firstGranted(locks.find(JOB, 0, 3))), 1);
 });
 
-/** Anna reads under a token and converts to exclusive under another; Bert waits. Nothing is committed from the conversion on. */
+/** Anna holds a read lock and converts it to exclusive, while Bert waits. The conversion is not committed yet. */
 function converting(): { world: PartitionWorld; anna: TestSession; bert: TestSession; token: string } {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
@@ -111,12 +111,12 @@ function converting(): { world: PartitionWorld; anna: TestSession; bert: TestSes
 
 const EXCLUSIVE_OF_FIRST = Buffer.from([5, 0, 0, 0, 1]);
 
-/** Of those that one break took away: token, mode, label. */
+/** Returns the token, mode and label of each grant that each break removed. */
 function shown(told: readonly (readonly Loss[] | null)[]): unknown {
   return told.map((losses) => losses?.map(({ operation, mode, label }) => [`9.${operation}`, mode, label]));
 }
 
-test('a conversion that is granted before the break is applied saves nobody; it is told under the token that was named', (t) => {
+test('a break still applies if a conversion changes the token first, and reports the requested token', (t) => {
   const { world, anna, bert, token } = converting();
   const told = broken(world, [token]);
   world.settle();
@@ -136,7 +136,7 @@ test('a conversion that is granted before the break is applied saves nobody; it 
   isSameEverywhere(t, world);
 });
 
-test('the token from before a conversion is as good as the one that it brought', (t) => {
+test('a converted lock can be broken with its token from before the conversion', (t) => {
   const { world, bert, token } = converting();
   world.settle();
   bert.read();
@@ -147,7 +147,7 @@ test('the token from before a conversion is as good as the one that it brought',
   isSameEverywhere(t, world);
 });
 
-test('a conversion that is undone before the break is applied saves nobody', (t) => {
+test('a break still applies if the conversion of the lock is cancelled first', (t) => {
   for (const named of ['before', 'after']) {
     const { world, anna, bert, token } = converting();
     world.settle();
@@ -163,7 +163,7 @@ test('a conversion that is undone before the break is applied saves nobody', (t)
   }
 });
 
-test('nor does one downward after it', (t) => {
+test('a break still applies if the lock is converted to a weaker mode first', (t) => {
   for (const named of ['before', 'after']) {
     const { world, anna, bert, token } = converting();
     world.settle();
@@ -179,7 +179,7 @@ test('nor does one downward after it', (t) => {
   }
 });
 
-test('L14: a break is found again under the token that it named, also when that was the oldest of three', (t) => {
+test('L14: a break is recorded under the requested token, even after two conversions', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a') as [TestSession];
   const token = take(world, anna, 'job', { payload: lockPayload(1, 0, 0, '') });
@@ -193,11 +193,11 @@ test('L14: a break is found again under the token that it named, also when that 
   t.is(new Set([token, second, third]).size, 3);
   t.deepEqual(shown(told), [[[token, 3, '']]]);
   for (const { state } of world.replicas)
-    t.deepEqual(shown([state.losses.of(JOB)]), [[[token, 3, '']]], 'where a request that is sent again looks');
+    t.deepEqual(shown([state.losses.of(JOB)]), [[[token, 3, '']]], 'a retried break finds this record');
   t.is(world.primary.state.locks.size, 0);
 });
 
-test('what is let go of before the break is applied, and taken again, is not hit', (t) => {
+test('a break does not affect a lock that was released and acquired again before it is applied', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a') as [TestSession];
   const token = take(world, anna);
@@ -209,7 +209,7 @@ test('what is let go of before the break is applied, and taken again, is not hit
   t.is(world.primary.state.locks.size, 1);
 });
 
-test('a lock-delay is ended', (t) => {
+test('breaking a lock ends its lock-delay', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a', 'b') as [TestSession];
   const token = take(world, anna, 'job', { payload: lockPayload(5, 0, 600_000, '') });
@@ -228,7 +228,7 @@ test('a lock-delay is ended', (t) => {
   t.is([...world.primary.state.losses.from(0)][0]?.delayMs, 600_000);
 });
 
-test('closed, given back, expired: each by its cause; a release is no loss', (t) => {
+test('a lost lock is recorded as closed, given back or expired; a release is not recorded', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert, carl, dora] = sessions(world, 'a', 'b', 'c', 'd') as [
     TestSession,
@@ -253,7 +253,7 @@ test('closed, given back, expired: each by its cause; a release is no loss', (t)
   ]);
 });
 
-test('another primary knows what was lost; whoever asked for a break is told that it is not certain', (t) => {
+test('lost-lock records survive a failover, and a pending break reports an unknown outcome', (t) => {
   const world = new PartitionWorld({ backups: 2 });
   const [anna] = sessions(world, 'a') as [TestSession];
   const token = take(world, anna);
@@ -268,7 +268,7 @@ test('another primary knows what was lost; whoever asked for a break is told tha
   t.deepEqual(causes(world, 1), [`${LossCause.broken} job host:${anna.hex} ops:1`]);
 });
 
-test('losses go along in a snapshot', (t) => {
+test('lost-lock records survive a snapshot round trip', (t) => {
   const world = new PartitionWorld();
   for (let round = 0; round < 70; round += 1) {
     const session = new TestSession(world, String.fromCharCode(200 + round));
@@ -293,7 +293,7 @@ test('losses go along in a snapshot', (t) => {
   t.is(copy.sinceMs, losses.sinceMs);
 });
 
-test('losses in a snapshot that cannot be are refused', (t) => {
+test('malformed lost-lock records in a snapshot are rejected', (t) => {
   const head = (added: number): Uint8Array => {
     const writer = new ByteWriter();
     writer.u48(added);
@@ -311,7 +311,7 @@ test('losses in a snapshot that cannot be are refused', (t) => {
   }
 });
 
-test('entries with and without the lowest unanswered sequence have their layout', (t) => {
+test('a cancel entry is valid at its lengths with and without the lowest unanswered sequence', (t) => {
   const cancel = (length: number): boolean => {
     const bytes = new Uint8Array(length + 100);
     bytes[0] = 10;

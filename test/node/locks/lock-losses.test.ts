@@ -1,11 +1,11 @@
-/** L14: what the log of a node says of locks that were lost. */
+/** L14: what a node logs about lost locks. */
 import test from 'ava';
 import { LockLosses } from '../../../src/node/locks/lock-losses.ts';
 import { contextOf } from '../support/context.ts';
 import { PartitionWorld } from '../support/partition.ts';
 import { sessions, type TestSession } from '../support/session.ts';
 
-test('a session that runs out is told with its locks; one that leaves, or holds none, is not', (t) => {
+test('only an expired session that held locks is reported as having lost locks', (t) => {
   const world = new PartitionWorld();
   const [anna, bert] = sessions(world, 'a', 'b', 'c') as [TestSession, TestSession];
   anna.lock('one', 0);
@@ -17,7 +17,7 @@ test('a session that runs out is told with its locks; one that leaves, or holds 
   t.deepEqual(world.losses, [`7 host:${anna.hex} 2 one`]);
 });
 
-test('one line a turn, with a few of them by name', (t) => {
+test('the lost locks of one event-loop turn are logged in one line that names the first few', (t) => {
   const lines: unknown[] = [];
   const losses = new LockLosses(contextOf({ log: { write: (...line) => void lines.push(line) } }));
   losses.endOfTurn();

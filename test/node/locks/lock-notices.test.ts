@@ -1,4 +1,4 @@
-/** L7: WANT and WNTD: who hears that somebody waits for what it holds, and how often. */
+/** L7: WANT and WNTD: which holders are notified that another client waits for their lock, and how often. */
 import test from 'ava';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { Connection } from '../../../src/node/connection/connection.ts';
@@ -12,7 +12,7 @@ import { type GrantName, sessions, type TestSession } from '../support/session.t
 
 const { protectedRead, protectedWrite, exclusive, concurrentRead } = LockMode;
 
-/** Of the first two who take the lock `l`, each with its first request. */
+/** The grants of the first two sessions that acquire the lock `l`, each with its first request. */
 const FIRST = { token: '9.5', sequence: 1 };
 const SECOND = { token: '9.6', sequence: 1 };
 
@@ -21,7 +21,7 @@ function three(): [TestSession, TestSession, TestSession, PartitionWorld] {
   return [...(sessions(world, 'a', 'b', 'c') as [TestSession, TestSession, TestSession]), world];
 }
 
-/** A connection of a client, which finds primaries itself. */
+/** Returns a client connection. By default, the client routes its requests to primaries itself. */
 function listening(routes = true): Connection {
   const nobody = { frame: () => undefined, badLength: () => undefined, closed: () => undefined };
   const connection = new Connection(0, new FakeChannel(), new ManualTurn().turn, nobody, () => 0);
@@ -29,7 +29,7 @@ function listening(routes = true): Connection {
   return connection;
 }
 
-/** A session says that it wants to hear over `listener` who waits for what it was granted. */
+/** Subscribes `listener` to notices about clients that wait for the given grant. */
 function want<L extends Connection | Caller = Connection>(
   world: PartitionWorld,
   { attachment, hex }: TestSession,
@@ -43,7 +43,7 @@ function want<L extends Connection | Caller = Connection>(
   return listener;
 }
 
-/** What came since the last look: replies by opcode, WNTD as token, sequence (unless it is 1) and mode. */
+/** Returns the frames since the last call: replies as their opcode, and WNTD as token, sequence (unless 1) and mode. */
 function heard({ frames }: Connection | Caller): string[] {
   const bytes = frames.buffer.slice(0, frames.length);
   frames.length = 0;
@@ -57,7 +57,7 @@ function heard({ frames }: Connection | Caller): string[] {
   });
 }
 
-test('a holder hears in which modes it is waited for, of each once', (t) => {
+test('a holder is notified once for each mode in which other clients wait', (t) => {
   const [anna, bert, carl, world] = three();
   anna.share('l', protectedRead, 0);
   const listener = want(world, anna, FIRST);
@@ -70,7 +70,7 @@ test('a holder hears in which modes it is waited for, of each once', (t) => {
   t.deepEqual(heard(listener), [`9.5 in ${exclusive}`]);
 });
 
-test('a holder in whose way nobody stands hears nothing', (t) => {
+test('a holder that blocks no waiter is not notified', (t) => {
   const [anna, bert, carl, world] = three();
   anna.share('l', protectedRead, 0);
   bert.share('l', concurrentRead, 0);
@@ -79,12 +79,12 @@ test('a holder in whose way nobody stands hears nothing', (t) => {
   heard(other);
   carl.share('l', protectedWrite, 1000);
   t.deepEqual(heard(reader), [`9.5 in ${protectedWrite}`]);
-  t.deepEqual(heard(other), [], 'it goes with whoever waits');
+  t.deepEqual(heard(other), [], 'its mode is compatible with the waiter');
   t.deepEqual(carl.share('l', protectedWrite, 0), ['3 FAIL KV_LOCK_BUSY']);
-  t.deepEqual(heard(reader), [], 'who does not wait is not told of');
+  t.deepEqual(heard(reader), [], 'a request that does not wait causes no notice');
 });
 
-test('who begins to listen while somebody waits hears of it at once, of conversions, too', (t) => {
+test('a holder that subscribes is notified immediately of existing waiters and conversions', (t) => {
   const [anna, bert, carl, world] = three();
   anna.share('l', protectedRead, 0);
   bert.share('l', protectedRead, 0);
@@ -93,7 +93,7 @@ test('who begins to listen while somebody waits hears of it at once, of conversi
   t.deepEqual(heard(want(world, anna, FIRST)), ['DONE', `9.5 in ${protectedWrite}`, `9.5 in ${exclusive}`]);
 });
 
-test('a conversion that waits is told to the other holders, not to who converts', (t) => {
+test('a waiting conversion notifies the other holders, but not the converting one', (t) => {
   const [anna, bert, , world] = three();
   anna.share('l', protectedRead, 0);
   bert.share('l', protectedRead, 0);
@@ -105,7 +105,7 @@ test('a conversion that waits is told to the other holders, not to who converts'
   t.deepEqual(heard(own), []);
 });
 
-test('when nobody has waited for a while the next one is told again', (t) => {
+test('a holder is notified again when a new waiter arrives after the queue was empty', (t) => {
   const [anna, bert, carl, world] = three();
   anna.lock('l', 0);
   const listener = want(world, anna, FIRST);
@@ -117,7 +117,7 @@ test('when nobody has waited for a while the next one is told again', (t) => {
   t.deepEqual(heard(listener), [`9.5 in ${exclusive}`]);
 });
 
-test('only the holder is told, under its token, over a connection that is there', (t) => {
+test('only the holder can subscribe to waiter notices, which go to its latest open connection', (t) => {
   const [anna, bert, carl, world] = three();
   anna.lock('l', 0);
   t.deepEqual(heard(want(world, bert, FIRST)), ['FAIL']);
@@ -134,7 +134,7 @@ test('only the holder is told, under its token, over a connection that is there'
   t.deepEqual(heard(present), []);
 });
 
-test('whoever holds the lock next is told nothing that it did not ask for', (t) => {
+test('a subscription to waiter notices ends when the lock is released', (t) => {
   const [anna, bert, carl, world] = three();
   anna.lock('l', 0);
   const listener = want(world, anna, FIRST);
@@ -145,7 +145,7 @@ test('whoever holds the lock next is told nothing that it did not ask for', (t) 
   t.deepEqual(heard(listener), []);
 });
 
-test('a peer that hands requests on, and whoever does not find primaries itself, is answered and told nothing', (t) => {
+test('a forwarded or non-routing subscription is acknowledged but receives no waiter notices', (t) => {
   const [anna, bert, , world] = three();
   anna.lock('l', 0);
   const own = want(world, anna, FIRST);
@@ -157,7 +157,7 @@ test('a peer that hands requests on, and whoever does not find primaries itself,
   t.deepEqual(heard(own), [`9.5 in ${exclusive}`], 'they have not taken its place');
 });
 
-test('L12: a listener is notified once of many waiters, without a walk over them to be charged for', (t) => {
+test('L12: subscribing to a lock with 4096 waiters sends one notice and costs no work units', (t) => {
   const [anna, bert, , world] = three();
   anna.lock('l', 0);
   for (let wait = 0; wait < 4096; wait += 1) bert.lock('l', 1000);
@@ -166,7 +166,7 @@ test('L12: a listener is notified once of many waiters, without a walk over them
   t.is(listener.units, 0);
 });
 
-test('L12: one of many locks, or waits, is found without a search: so a node that hands requests on need not know what one costs', (t) => {
+test('L12: cancelling, retrying and subscribing cost no work units among thousands of lock requests', (t) => {
   const [anna, bert, , world] = three();
   const { locks } = world.primary.state;
   anna.lock('l', 0);
@@ -181,7 +181,7 @@ test('L12: one of many locks, or waits, is found without a search: so a node tha
   t.deepEqual([locks.size, locks.waiting], [2, 4095]);
 });
 
-test('a connection is kept no longer than it is open, and the lock is held', (t) => {
+test('a subscribed connection is forgotten when it closes or the lock is released', (t) => {
   for (const isClosed of [true, false]) {
     const [anna, bert, carl, world] = three();
     anna.lock('l', 0);
@@ -195,7 +195,7 @@ test('a connection is kept no longer than it is open, and the lock is held', (t)
     if (!isClosed) anna.unlock('l', FIRST.token);
     world.pass(1);
     looks = 0;
-    bert.lock('l', 1000); // if the lock is free, as the same request
+    bert.lock('l', 1000); // If the lock is free, this reuses the slot of the released request.
     carl.lock('l', 1000);
     t.is(looks, 0, 'nobody knows of it any more');
   }

@@ -1,4 +1,4 @@
-/** LOST: who is told that its lock was broken, and over which connection. */
+/** LOST: which holders are notified that their lock was broken, and on which connection. */
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect, type RunningNode } from '../../../src/index.ts';
 import { keep } from '../../helpers/bodies.ts';
@@ -17,7 +17,7 @@ interface Holding {
   readonly token: bigint;
 }
 
-/** Somebody holds the lock `job`. */
+/** Starts a node on which a raw client holds the lock `job`. */
 async function holding(t: ExecutionContext, flags: number): Promise<Holding> {
   const node = await readyNode(t, { partitions: PARTITIONS });
   const operator = await connect([node.address]);
@@ -35,7 +35,7 @@ function renew(client: RawClient, { id }: RawSession): Promise<RawFrame> {
   return client.request('KEEP', nextMessageId(), keep(id, [partitionOf('job', PARTITIONS)]));
 }
 
-/** All that comes until the node has answered a PING, by opcode. */
+/** Returns the LOST frames that arrive before the reply to a PING. */
 async function unasked(client: RawClient): Promise<RawFrame[]> {
   const id = nextMessageId();
   client.send('PING', id);
@@ -54,13 +54,13 @@ function isLost(t: ExecutionContext, frames: readonly RawFrame[], token: bigint)
   t.is(body[10], 1);
 }
 
-test('the holder is told over its connection', async (t) => {
+test('the holder of a broken lock receives LOST on its connection', async (t) => {
   const { operator, holder, token } = await holding(t, ROUTES);
   await operator.admin().breakLock('job');
   isLost(t, await unasked(holder), token);
 });
 
-test('whoever does not find primaries itself is not told', async (t) => {
+test('a client that does not route to primaries itself receives no LOST frame', async (t) => {
   const { operator, holder, session } = await holding(t, 0);
   await operator.admin().breakLock('job');
   t.deepEqual(await unasked(holder), []);
@@ -68,7 +68,7 @@ test('whoever does not find primaries itself is not told', async (t) => {
   t.deepEqual(await unasked(holder), []);
 });
 
-test('told again over the connection that comes after one that broke, and not with every renewal', async (t) => {
+test('a holder that reconnects after its lock was broken receives LOST once', async (t) => {
   const { node, operator, holder, session, token } = await holding(t, ROUTES);
   const { lock } = await operator.admin().lock('job');
   t.regex(lock?.holders[0]?.from ?? '', /^127\.0\.0\.1:/);

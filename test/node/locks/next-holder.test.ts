@@ -1,11 +1,11 @@
-/** L5: how a lock that others wait for passes on: what it costs the cluster, and when the next holder hears of it. */
+/** L5: what it costs to pass a lock to a waiter, and when that waiter is notified. */
 
 import test from 'ava';
 import { WriteKind } from '../../../src/protocol/operations.ts';
 import { Planes } from '../support/planes.ts';
 import { sessions, type TestSession } from '../support/session.ts';
 
-test('one entry releases a lock and grants it, and the next holder hears once all copies have that entry', (t) => {
+test('one log entry releases and regrants a lock, and the waiter is notified when it commits', (t) => {
   const planes = new Planes(3, 2);
   const [anna, bert] = sessions(planes, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);

@@ -181,7 +181,7 @@ scenario('the warning about different limits repeats once a minute, and ends whe
 
 for (const version of [VERSION_5, VERSION_6]) {
   for (const mixesLimits of [false, true]) {
-    test(`cluster version ${version} decides whether limits may differ (flag in the request: ${mixesLimits})`, (t) => {
+    test(`permit limits may differ only from cluster version 6 (version ${version}, request flag: ${mixesLimits})`, (t) => {
       const own = { ...defaultSettings.own, protocolVersion: version };
       const node = new ScriptedNode({ partitions: 1, own });
       const connection = node.connect();

@@ -74,7 +74,7 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
   });
 
   for (const end of ['kill', 'stop'] as const) {
-    scenario(`L15: a lock that is held at a ${end} is outlasted, with ${shape}`, setup, async (t, c) => {
+    scenario(`L15: new locks wait for a lease that was held at a ${end}, with ${shape}`, setup, async (t, c) => {
       const held = await otherClient(c).lock('job', { leaseMs: 10_000, renew: false });
       await c[end]();
       await c.start();
@@ -113,34 +113,46 @@ scenario(
   },
 );
 
-scenario('L15: a lock-delay counts, up to the longest lease', { ...STORED, nodes: 1 }, async (t, c) => {
-  await c.client.lock('job', { leaseMs: 1000, delayMs: 20_000, renew: false });
-  await c.sleep(3000); // The holder has lost the lock, and only the delay remains.
-  await c.stop();
-  await c.start();
-  t.true(isWaitFor(await waitSeconds(c), 20_000));
-  await c.client.lock('job', { delayMs: 3_600_000 });
-  t.is(boundMs(c), MAX_LEASE_MS);
-});
+scenario(
+  'L15: the wait after a restart covers a lock-delay, up to the maximum lease',
+  { ...STORED, nodes: 1 },
+  async (t, c) => {
+    await c.client.lock('job', { leaseMs: 1000, delayMs: 20_000, renew: false });
+    await c.sleep(3000); // The holder has lost the lock, and only the delay remains.
+    await c.stop();
+    await c.start();
+    t.true(isWaitFor(await waitSeconds(c), 20_000));
+    await c.client.lock('job', { delayMs: 3_600_000 });
+    t.is(boundMs(c), MAX_LEASE_MS);
+  },
+);
 
-scenario('L15: the bound falls to the leases that are still in use', { ...STORED, nodes: 1 }, async (t, c) => {
-  await c.client.lock('short', { leaseMs: 5000 });
-  const long = await c.client.lock('long', { leaseMs: 40_000 });
-  await c.sleep(2.5 * LOWER_AFTER_MS);
-  t.is(boundMs(c), 40_000);
-  await long.release();
-  await c.sleep(1.5 * LOWER_AFTER_MS);
-  t.is(boundMs(c), 5000);
-});
+scenario(
+  'L15: the lease bound falls to the longest lease that is still in use',
+  { ...STORED, nodes: 1 },
+  async (t, c) => {
+    await c.client.lock('short', { leaseMs: 5000 });
+    const long = await c.client.lock('long', { leaseMs: 40_000 });
+    await c.sleep(2.5 * LOWER_AFTER_MS);
+    t.is(boundMs(c), 40_000);
+    await long.release();
+    await c.sleep(1.5 * LOWER_AFTER_MS);
+    t.is(boundMs(c), 5000);
+  },
+);
 
-scenario('L15: a waiting request counts, because a release can grant it', { ...STORED, nodes: 1 }, async (t, c) => {
-  await c.client.lock('job', { leaseMs: 5000 });
-  void otherClient(c)
-    .lock('job', { leaseMs: 40_000 })
-    .catch(() => undefined);
-  await c.sleep(2.5 * LOWER_AFTER_MS);
-  t.is(boundMs(c), 40_000);
-});
+scenario(
+  'L15: the lease bound covers waiting requests, because a release can grant them',
+  { ...STORED, nodes: 1 },
+  async (t, c) => {
+    await c.client.lock('job', { leaseMs: 5000 });
+    void otherClient(c)
+      .lock('job', { leaseMs: 40_000 })
+      .catch(() => undefined);
+    await c.sleep(2.5 * LOWER_AFTER_MS);
+    t.is(boundMs(c), 40_000);
+  },
+);
 
 scenario(
   'L15: only the first lock with a lease changes the cluster map',
@@ -153,7 +165,7 @@ scenario(
   },
 );
 
-scenario('L15: no lock is granted before its bound is committed', IN_MEMORY, async (t, c) => {
+scenario('L15: no lock is granted before its lease bound is committed', IN_MEMORY, async (t, c) => {
   await c.client.put('a', '1');
   const ends = c.seats.map(({ disk }) => disk.slowDown(200));
   await c.client.lock('job');
@@ -161,12 +173,16 @@ scenario('L15: no lock is granted before its bound is committed', IN_MEMORY, asy
   for (const end of ends) end();
 });
 
-scenario('L15: the bound is raised during a store outage', { ...STORED, store: LOCAL_THROUGH }, async (t, c) => {
-  c.suffer('down');
-  t.is(await waitSeconds(c), 0);
-});
+scenario(
+  'L15: the lease bound can be raised during a store outage',
+  { ...STORED, store: LOCAL_THROUGH },
+  async (t, c) => {
+    c.suffer('down');
+    t.is(await waitSeconds(c), 0);
+  },
+);
 
-scenario('L15: a second restart during the wait does not end it', { ...STORED, nodes: 1 }, async (t, c) => {
+scenario('L15: a second restart does not end the wait for old leases', { ...STORED, nodes: 1 }, async (t, c) => {
   await otherClient(c).lock('job', { leaseMs: 30_000 });
   await c.killAndStart();
   await c.stop();

@@ -34,22 +34,22 @@ function waitMs(world: PartitionWorld, { agoMs, isLoaded = false, isReplayed = t
   return Math.max(0, waits.locksFromMs(world.primary, entry) - world.nowMs);
 }
 
-test('a replayed empty start causes no wait if it is long past', (t) => {
+test('a replayed empty start from long ago does not delay locks', (t) => {
   t.is(waitMs(new PartitionWorld(), { agoMs: 3_600_000 }), 0);
 });
 
-test('a wall clock that is ahead does not shorten the wait', (t) => {
+test('a wall clock that is ahead does not shorten the wait for old leases', (t) => {
   t.is(waitMs(new PartitionWorld(), { agoMs: 200_000 }), grantorWaitMs(MAX_LEASE_MS));
   t.is(waitMs(new PartitionWorld(), { agoMs: 3_600_000, isReplayed: false }), grantorWaitMs(MAX_LEASE_MS));
 });
 
-test('the log time since a load counts towards the wait', (t) => {
+test('the log time since a load counts toward the wait for old leases', (t) => {
   const world = new PartitionWorld();
   world.pass(30_000);
   t.is(waitMs(world, { agoMs: 30_000, isLoaded: true }), grantorWaitMs(MAX_LEASE_MS) - 30_000);
 });
 
-test('a held lock shows that the wait has ended', (t) => {
+test('a new primary does not wait for old leases if a lock has already been granted', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.attach();

@@ -29,7 +29,7 @@ async function queue(c: StoredCluster, ...modes: ('read' | 'exclusive')[]): Prom
   return { order: Promise.all(waiters).then(() => order) };
 }
 
-scenario('every one of 70 sessions that hold the lock is notified', {}, async (t, c) => {
+scenario('a steal notifies all 70 sessions that hold the lock', {}, async (t, c) => {
   const readers = await Promise.all(Array.from({ length: 70 }, () => newClient(c).lock('k', { mode: 'read' })));
   const causes: string[] = [];
   for (const reader of readers) reader.on('lost', ({ cause }) => causes.push(cause));
@@ -51,7 +51,7 @@ scenario('the waiters keep their order and are not granted before the thief rele
   t.deepEqual(await order, [0, 1, 2, 3]);
 });
 
-scenario('a pending conversion fails, and a holder in the null mode remains', {}, async (t, c) => {
+scenario('a steal fails a pending conversion, and leaves a null-mode holder in place', {}, async (t, c) => {
   const [reader, converter, placeholder] = [
     await newClient(c).lock('k', { mode: 'read' }),
     await newClient(c).lock('k', { mode: 'read' }),

@@ -1,4 +1,4 @@
-/** What a node asks of another one that logs in, by the version that the other speaks. */
+/** What a node requires of a peer that logs in, depending on the protocol version of the peer. */
 import { createHmac } from 'node:crypto';
 import test from 'ava';
 import { frame, hello, peerHello, text8 } from '../../helpers/bodies.ts';
@@ -11,11 +11,13 @@ const OTHER = '127.0.0.2:6234';
 
 interface Said {
   readonly challenge: DecodedFrame;
-  /** Behind the proof. */
+  /** The reply to the proof. */
   readonly answer: string;
 }
 
-/** `named`: the node that the caller means; '': it says nothing of that. `members`: who is to found the cluster. */
+/**
+ * Logs in as a peer. `named` is the address that the peer dialled, or '' to omit it. `members` are the initial members.
+ */
 function login(version: number, named: string, members: readonly string[]): Said {
   const connection = new ScriptedNode({ secret: Buffer.from(SECRET), members }).connect();
   const peer = peerHello({ address: OTHER, members, partitions: 4 });
@@ -30,14 +32,14 @@ function login(version: number, named: string, members: readonly string[]): Said
   return { challenge, answer: `${answer?.opcode} ${text}` };
 }
 
-test('one that speaks version 2 has to name this node', (t) => {
+test('a peer with protocol version 2 must include the dialled address in its login proof', (t) => {
   const { challenge, answer } = login(2, ADDRESS, [ADDRESS, OTHER]);
   t.deepEqual([...challenge.body.subarray(16)], [0, 2], 'who does not know the secret is told nothing more');
   t.regex(answer, /^WLCM/);
   t.regex(login(2, '', [ADDRESS, OTHER]).answer, /^FAIL the secret is wrong/);
 });
 
-test('one that means another node is told so', (t) => {
+test('a peer that dialled an address which the node does not advertise is rejected with the fix', (t) => {
   const { answer } = login(2, '10.0.0.3:6234', [ADDRESS, OTHER]);
   t.regex(
     answer,
@@ -45,7 +47,7 @@ test('one that means another node is told so', (t) => {
   );
 });
 
-test('one of version 1 comes in without, until every member speaks version 2', (t) => {
+test('a version 1 peer logs in without an address, but only until the cluster requires a newer version', (t) => {
   const { challenge, answer } = login(1, '', [ADDRESS, OTHER]);
   t.is(challenge.body.length, 16);
   t.regex(answer, /^WLCM/);

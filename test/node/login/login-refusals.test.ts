@@ -1,4 +1,4 @@
-/** What the log says of refused logins, and how long a login may take; on a clock that the test moves. */
+/** Logging of rejected logins, and the login timeout, with a manual clock. */
 
 import { createHmac } from 'node:crypto';
 import test from 'ava';
@@ -9,12 +9,12 @@ import { frame, hello, type PeerParts, peerHello } from '../../helpers/bodies.ts
 import { decodeOne } from '../../helpers/decode.ts';
 import { type LogLine, ScriptedNode } from '../../helpers/scripted-node.ts';
 
-/** What it has logged since it serves. */
+/** Returns the log lines about rejected logins. */
 function refusals({ logged }: ScriptedNode): LogLine[] {
   return logged.filter(({ event }) => event === 'login refused');
 }
 
-test('a refused login is logged with its cause', (t) => {
+test('a rejected login is logged with its cause', (t) => {
   const scripted = new ScriptedNode();
   scripted.connect().send(frame('HELO', 0, hello({ cluster: 'another' })));
   t.like(refusals(scripted), [
@@ -29,7 +29,7 @@ test('garbage instead of a login is logged', (t) => {
   t.like(refusals(scripted), [{ event: 'login refused', fields: { code: 'KV_BAD_FRAME' } }]);
 });
 
-test('who tries the same again and again is logged once', (t) => {
+test('repeated login rejections with the same cause are logged once', (t) => {
   const scripted = new ScriptedNode();
   for (let times = 0; times < 50; times += 1) scripted.connect().send(frame('HELO', 0, hello({ cluster: 'another' })));
   t.is(refusals(scripted).length, 1);
@@ -37,7 +37,7 @@ test('who tries the same again and again is logged once', (t) => {
   t.is(refusals(scripted).length, 2, 'another cause');
 });
 
-test('strangers do not fill the log, whatever they say: the rest is counted', (t) => {
+test('log lines about rejected logins are rate-limited, and the rest are counted', (t) => {
   const scripted = new ScriptedNode();
   for (let one = 0; one < 500; one += 1) {
     scripted.connect().send(frame('HELO', 0, hello({ cluster: `c${one}` })));
@@ -56,7 +56,7 @@ test('strangers do not fill the log, whatever they say: the rest is counted', (t
   t.is(refusals(scripted).length, LINES_MAX + 1);
 });
 
-test('strangers cannot hide who has proven the secret and is refused', (t) => {
+test('a rejected client with the right secret is logged even when the log rate limit is reached', (t) => {
   const secret = Buffer.from('secret');
   const scripted = new ScriptedNode({ secret });
   for (let one = 0; one < 2 * LINES_MAX; one += 1) scripted.connect().send(frame(`A${100 + one}`, 0));
@@ -67,7 +67,7 @@ test('strangers cannot hide who has proven the secret and is refused', (t) => {
   t.like(refusals(scripted).at(-1), { fields: { code: 'KV_WRONG_CLUSTER' } });
 });
 
-test('strangers that are refused and do not close are dropped without a word', (t) => {
+test('rejected clients that do not close their connection are dropped without a log line', (t) => {
   const scripted = new ScriptedNode();
   const connections = Array.from({ length: 30 }, () => scripted.connect());
   for (const connection of connections) connection.send(frame('NONE', 0));
@@ -79,7 +79,7 @@ test('strangers that are refused and do not close are dropped without a word', (
   );
 });
 
-test('a login that is not done in time is refused and closed', async (t) => {
+test('a login that does not complete in time is rejected and its connection closed', async (t) => {
   const scripted = new ScriptedNode({ secret: Buffer.from('secret') });
   const connections = [scripted.connect(), scripted.connect(), scripted.connect()] as const;
   connections[1].send(frame('HELO', 0, hello()).subarray(0, 10));
@@ -98,7 +98,7 @@ test('a login that is not done in time is refused and closed', async (t) => {
   t.like(refusals(scripted), [{ event: 'login refused', fields: { code: 'KV_DEADLINE' } }]);
 });
 
-test('a login that is done in time lasts', (t) => {
+test('the login timeout does not close a connection that has logged in', (t) => {
   const scripted = new ScriptedNode();
   const connection = scripted.connect();
   connection.send(frame('HELO', 0, hello()));
@@ -107,7 +107,7 @@ test('a login that is done in time lasts', (t) => {
   t.is(decodeOne(connection.send(frame('PING', 1))).opcode, 'PONG');
 });
 
-test('a node that is stopping lets nobody in', async (t) => {
+test('a stopping node rejects logins', async (t) => {
   const scripted = new ScriptedNode();
   void scripted.node.stop(1000);
   await new Promise((resolve) => setImmediate(resolve));
@@ -119,7 +119,7 @@ test('a node that is stopping lets nobody in', async (t) => {
 const ADDRESS = '127.0.0.1:6234';
 const OTHER = '127.0.0.2:6234';
 
-/** What a node that waits for its other founder answers to a peer. */
+/** Returns the reply to a peer's login. By default, the node still waits for its other initial member. */
 function answerTo(peer: PeerParts, members: readonly string[] = [ADDRESS, OTHER]): string {
   const scripted = new ScriptedNode({ members });
   const said = decodeOne(scripted.connect().send(frame('HELO', 0, hello({ role: 1, peer: peerHello(peer) }))));
@@ -128,26 +128,26 @@ function answerTo(peer: PeerParts, members: readonly string[] = [ADDRESS, OTHER]
     : said.opcode;
 }
 
-test('before there is a cluster, a node that was started with others is refused and told the difference', (t) => {
+test('before bootstrap, a peer with a different --peers list is rejected with the difference', (t) => {
   const peer = { partitions: 4, address: OTHER, members: [OTHER, '10.0.0.9:6234'] };
   t.regex(answerTo(peer), /^KV_CONFIG_MISMATCH .*--peers of 127\.0\.0\.2:6234 also lists 10\.0\.0\.9:6234/);
   t.regex(answerTo(peer), /--peers of 127\.0\.0\.1:6234 also lists 127\.0\.0\.1:6234/);
 });
 
-test('a node that differs in more than that is told all of it', (t) => {
+test('the rejection of a peer lists every option that differs', (t) => {
   const said = answerTo({ address: OTHER, members: [ADDRESS, OTHER], partitions: 16, replicas: 2 });
   t.regex(said, /^KV_CONFIG_MISMATCH/);
   t.regex(said, /--partitions is 16 on 127\.0\.0\.2:\d+ and 4 on 127\.0\.0\.1:/);
   t.regex(said, /--replicas is 2 on 127\.0\.0\.2:\d+ and 3 on 127\.0\.0\.1:/);
 });
 
-test('a node that says that it is this one is refused, in a cluster or before', (t) => {
+test('a peer that advertises the address of this node is rejected, before and after bootstrap', (t) => {
   const peer = { address: ADDRESS, members: [ADDRESS] };
   t.regex(answerTo(peer), /^KV_CONFIG_MISMATCH both nodes advertise the address 127\.0\.0\.1:6234/);
   t.regex(answerTo(peer, [ADDRESS]), /^KV_CONFIG_MISMATCH both nodes advertise the address/);
 });
 
-test('two clusters never become one', (t) => {
+test('a peer with a different cluster ID is rejected with KV_WRONG_CLUSTER', (t) => {
   const peer = { address: OTHER, members: [OTHER], clusterId: 'feedfeedfeedfeed' };
   t.regex(answerTo(peer, [ADDRESS]), /^KV_WRONG_CLUSTER .*feedfeedfeedfeed/);
 });

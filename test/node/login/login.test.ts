@@ -1,4 +1,4 @@
-/** Who is let in, over real sockets. */
+/** Which logins a node accepts, over real sockets. */
 
 import { createHmac } from 'node:crypto';
 import test from 'ava';
@@ -22,7 +22,7 @@ test.after.always(async () => {
   await Promise.all([open.close(), secured.close()]);
 });
 
-/** What a node says to a first frame; the connection is closed afterwards. */
+/** Sends HELO, waits until the node closes the connection, and returns its reply. */
 async function refusal(address: string, body: Uint8Array): Promise<RawFrame> {
   const client = await RawClient.connect(address);
   client.send('HELO', 0, body);
@@ -41,17 +41,17 @@ async function connectError(address: string, options: ConnectOptions): Promise<K
   throw new Error('it was let in');
 }
 
-test('another cluster: KV_WRONG_CLUSTER, and both names', async (t) => {
+test('a login with a wrong cluster name fails with KV_WRONG_CLUSTER and shows both names', async (t) => {
   const said = await refusal(open.address, hello({ cluster: 'another' }));
   t.is(codeIn(said), 'KV_WRONG_CLUSTER');
   t.regex(describe(said), /'keyval'.*'another'/);
 });
 
-test('the library says so too', async (t) => {
+test('connect() with a wrong cluster name fails with KV_WRONG_CLUSTER', async (t) => {
   t.is((await connectError(open.address, { cluster: 'another' })).code, 'KV_WRONG_CLUSTER');
 });
 
-test('versions that do not meet: KV_VERSION, and both ranges', async (t) => {
+test('a login without a common protocol version fails with KV_VERSION and shows both ranges', async (t) => {
   const said = await refusal(open.address, hello({ versionOldest: PROTOCOL_VERSION + 1, version: 99 }));
   t.is(codeIn(said), 'KV_VERSION');
   t.regex(
@@ -61,7 +61,7 @@ test('versions that do not meet: KV_VERSION, and both ranges', async (t) => {
   t.is(codeIn(await refusal(open.address, hello({ versionOldest: 0, version: 0 }))), 'KV_VERSION');
 });
 
-test('a newer caller that still understands this version is let in with it', async (t) => {
+test('a newer client that also supports the protocol version of the node is accepted with it', async (t) => {
   const client = await RawClient.connect(open.address);
   client.send('HELO', 0, Buffer.concat([hello({ version: 7 }), Buffer.from('what version 7 appends')]));
   const welcome = await client.next();
@@ -70,7 +70,7 @@ test('a newer caller that still understands this version is let in with it', asy
   client.destroy();
 });
 
-test('where a secret is set a stranger learns nothing of node and cluster, whatever it says first', async (t) => {
+test('a node with a secret reveals no cluster name, address or version to an unauthenticated client', async (t) => {
   const peer = peerHello({ address: '10.0.0.9:6234', members: ['10.0.0.9:6234'] });
   const said = await Promise.all([
     refusal(secured.address, hello({ versionOldest: PROTOCOL_VERSION + 1, version: 99 })),
@@ -95,13 +95,13 @@ test('where a secret is set a stranger learns nothing of node and cluster, whate
   for (const one of said) t.notRegex(describe(one), /vault|127\.0\.0\.1|this node supports \d/);
 });
 
-test('who has proven the secret is told what the cluster is called', async (t) => {
+test('a client with the right secret and a wrong cluster name learns the right name', async (t) => {
   const error = await connectError(secured.address, { cluster: 'vaults', secret: SECRET });
   t.is(error.code, 'KV_WRONG_CLUSTER');
   t.regex(error.message, /'vault'.*'vaults'.*--cluster/);
 });
 
-test('the right secret proves both sides', async (t) => {
+test('client and node both prove the shared secret during login', async (t) => {
   const client = await RawClient.connect(secured.address);
   const own = hello({ cluster: 'vault' });
   client.send('HELO', 0, own);
@@ -122,7 +122,7 @@ for (const [title, proof] of [
   ['an empty proof', Buffer.alloc(0)],
   ['a proof that is too long', Buffer.alloc(100)],
 ] as const) {
-  test(`${title}: KV_UNAUTHORIZED, closed`, async (t) => {
+  test(`a login with ${title} fails with KV_UNAUTHORIZED and is closed`, async (t) => {
     const client = await RawClient.connect(secured.address);
     client.send('HELO', 0, hello({ cluster: 'vault' }));
     t.is((await client.next()).opcode, 'CHAL');
@@ -132,7 +132,7 @@ for (const [title, proof] of [
   });
 }
 
-test('who goes on without a proof is closed', async (t) => {
+test('a client that ignores the login challenge is disconnected', async (t) => {
   for (const [opcode, body] of [
     ['PING', Buffer.alloc(0)],
     ['HELO', hello({ cluster: 'vault' })],
@@ -145,25 +145,25 @@ test('who goes on without a proof is closed', async (t) => {
   }
 });
 
-test('a missing or a wrong secret in the library: KV_UNAUTHORIZED', async (t) => {
+test('connect() with a missing or wrong secret fails with KV_UNAUTHORIZED', async (t) => {
   const missing = await connectError(secured.address, { cluster: 'vault' });
   t.is(missing.code, 'KV_UNAUTHORIZED');
   t.regex(missing.message, /--secret-file/);
   t.is((await connectError(secured.address, { cluster: 'vault', secret: 'wrong' })).code, 'KV_UNAUTHORIZED');
 });
 
-test('a node without a secret is refused by a client that has one', async (t) => {
+test('a client with a secret rejects a node that has none', async (t) => {
   t.is((await connectError(open.address, { secret: SECRET })).code, 'KV_UNAUTHORIZED');
 });
 
-test('with the secret the library is let in', async (t) => {
+test('connect() with the right secret succeeds', async (t) => {
   const client = await connect(`keyval://${secured.address}`, { cluster: 'vault', secret: SECRET });
   await client.put('key', 'value');
   t.is(await client.get('key'), 'value');
   await client.close();
 });
 
-test('a node must prove itself before it is compared', async (t) => {
+test('a peer must prove the secret before its options are compared', async (t) => {
   const peer = peerHello({ address: '10.0.0.9:6234', members: ['10.0.0.9:6234'] });
   const client = await RawClient.connect(secured.address);
   client.send('HELO', 0, hello({ cluster: 'vault', role: 1, peer }));
@@ -173,7 +173,7 @@ test('a node must prove itself before it is compared', async (t) => {
   await client.closed;
 });
 
-test('who does not log in is closed after a while, whether it says nothing or half of it', async (t) => {
+test('connections with a missing or partial login are closed after a timeout', async (t) => {
   const silent = await RawClient.connect(open.address);
   const slow = await RawClient.connect(open.address);
   slow.sendBytes(frame('HELO', 0, hello()).subarray(0, 20));
@@ -183,7 +183,7 @@ test('who does not log in is closed after a while, whether it says nothing or ha
   t.pass();
 });
 
-test('one connection too many is refused with KV_OVERLOADED, and there is room again when one has gone', async (t) => {
+test('a client above --max-connections gets KV_OVERLOADED until another one disconnects', async (t) => {
   const small = await startNode({ port: 0, logLevel: 'silent', maxConnections: 2 });
   const clients: RawClient[] = [];
   let refused: RawFrame | null = null;
@@ -203,7 +203,7 @@ test('one connection too many is refused with KV_OVERLOADED, and there is room a
   await small.close();
 });
 
-test('a client that holds a lock has two connections and counts once; the next client is refused', async (t) => {
+test('the two connections of a lock holder count as one client toward --max-connections', async (t) => {
   const small = await startNode({ port: 0, logLevel: 'silent', maxConnections: 1 });
   await small.ready();
   const client = await connect(`keyval://${small.address}`);
@@ -218,7 +218,7 @@ test('a client that holds a lock has two connections and counts once; the next c
   await small.close();
 });
 
-/** The node hears a moment later that a connection has gone: `other` keeps it busy until then. */
+/** Retries a login until the node has noticed a closed connection. PINGs on `other` serve as the delay. */
 async function untilLetIn(address: string, other: RawClient): Promise<void> {
   for (let opcode = '', round = 1; opcode !== 'WLCM'; round += 1) {
     for (let id = 1; id <= round; id += 1) await other.request('PING', id);

@@ -1,4 +1,4 @@
-// L12: how many waits for locks there may be in a partition, of one session and of all.
+// L12: the limits on lock waiters in a partition, for one session and in total.
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { LockMode } from '../../../src/base/lock-mode.ts';
@@ -8,7 +8,7 @@ import { hasTooManyWaits, WAITS_MAX, WAITS_PER_SESSION_MAX } from '../../../src/
 const KEY = Buffer.from('hot');
 const HOLDER = 0;
 
-/** A lock that is held; `wait` puts a session in line. */
+/** Returns a held lock, and a function that queues a request of a session. */
 function heldLock(): { locks: LockTable; wait: (session: number) => void } {
   const locks = new LockTable(new Arena());
   let operation = 0;
@@ -21,7 +21,7 @@ function heldLock(): { locks: LockTable; wait: (session: number) => void } {
   return { locks, wait };
 }
 
-test('L12: the waits of one session are bounded; another session may wait', (t) => {
+test('L12: lock waits are limited per session, without affecting other sessions', (t) => {
   const { locks, wait } = heldLock();
   for (let waits = 0; waits < WAITS_PER_SESSION_MAX; waits += 1) {
     if (hasTooManyWaits(locks, 1)) t.fail(`after ${waits} waits`);
@@ -38,7 +38,7 @@ test('L12: the waits of all sessions together are bounded', (t) => {
     if (hasTooManyWaits(locks, sessions + 1)) t.fail(`after ${waits} waits`);
     wait(1 + (waits % sessions));
   }
-  t.true(hasTooManyWaits(locks, sessions + 1), 'who does not wait yet');
+  t.true(hasTooManyWaits(locks, sessions + 1), 'a session without waits is also rejected');
   locks.cancel(locks.firstWait(1), 1, WAITS_MAX + 2, 0);
   t.false(hasTooManyWaits(locks, sessions + 1));
 });

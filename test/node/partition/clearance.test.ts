@@ -2,7 +2,7 @@ import test from 'ava';
 import { CLEARED_PER_TURN, Clearance, type Clearing } from '../../../src/node/partition/clearance.ts';
 import { contextOf } from '../support/context.ts';
 
-/** Has so many entries to append, of which so many may be under way. */
+/** A fake partition that has `left` cleanup entries to append. */
 class Partition implements Clearing {
   clearing = false;
   readonly cleared: number[] = [];
@@ -27,7 +27,7 @@ function bench(): { clearance: Clearance; turns: (() => void)[]; endTurn: () => 
   return { clearance, turns, endTurn: () => turns.shift()?.() };
 }
 
-test('what one partition has to clear away takes as many turns as it needs', (t) => {
+test('a large cleanup of one partition is spread over several event-loop turns', (t) => {
   const { clearance, turns, endTurn } = bench();
   const partition = new Partition(2.5 * CLEARED_PER_TURN);
   clearance.wait(partition);
@@ -38,7 +38,7 @@ test('what one partition has to clear away takes as many turns as it needs', (t)
   t.is(turns.length, 0, 'then nothing is scheduled any more');
 });
 
-test('many partitions share a turn, and all get on', (t) => {
+test('partitions share the cleanup budget of each turn in rotation', (t) => {
   const { clearance, turns, endTurn } = bench();
   const partitions = Array.from({ length: 100 }, () => new Partition(1000));
   for (const partition of partitions) clearance.wait(partition);

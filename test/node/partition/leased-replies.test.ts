@@ -1,4 +1,4 @@
-/** R12: answers under a lease leave only if it still holds when everything of the turn has been read. */
+/** R12: a reply to a lease read is sent only if the lease still holds at the end of the event-loop turn. */
 import test from 'ava';
 import type { NodeContext } from '../../../src/node/context.ts';
 import { EpochLease } from '../../../src/node/partition/epoch-lease.ts';
@@ -7,7 +7,7 @@ import { Caller } from '../support/caller.ts';
 import { contextOf } from '../support/context.ts';
 
 class World {
-  /** As of the start of the turn, and what a clock read now says. */
+  /** `context.nowMs` is the time at the start of the turn, and `clockMs` is the current time. */
   readonly context: NodeContext = contextOf({
     nowMs: 100,
     log: { write: (_level: string, event: string): void => void this.logged.push(event) },
@@ -24,7 +24,7 @@ class World {
     this.lease.setGrantors([1]);
   }
 
-  /** What the node does where its clocks have jumped. */
+  /** Simulates a clock jump, after which the node voids its pending replies. */
   jumped = false;
 
   checkClocks(): void {
@@ -33,7 +33,7 @@ class World {
   }
 }
 
-test('R12: an answer leaves when the lease still holds at the end of its turn', (t) => {
+test('R12: a read reply is sent if the lease still holds at the end of the turn', (t) => {
   const world = new World();
   const caller = new Caller();
   t.true(world.answers.may(world.lease, caller));
@@ -43,7 +43,7 @@ test('R12: an answer leaves when the lease still holds at the end of its turn', 
   t.false(caller.leased);
 });
 
-test('R12: a process that slept in the middle of a turn answers nobody it had read something for', (t) => {
+test('R12: if the lease expires during a turn, connections with pending read replies are closed', (t) => {
   const world = new World();
   const asked = new Caller();
   const other = new Caller();
@@ -58,7 +58,7 @@ test('R12: a process that slept in the middle of a turn answers nobody it had re
   t.is(world.logged.length, 1, 'the next turn is another');
 });
 
-test('R12: the shortest of the leases of a turn counts', (t) => {
+test('R12: the shortest lease that a turn used decides whether its replies are sent', (t) => {
   const world = new World();
   const longer = new EpochLease(contextOf({ members: { leaseUntilMs: () => 2000 } }));
   longer.setGrantors([1]);
@@ -70,7 +70,7 @@ test('R12: the shortest of the leases of a turn counts', (t) => {
   t.true(caller.closed);
 });
 
-test('R12: a clock that jumps within a turn takes its answers along, and those of no other turn', (t) => {
+test('R12: a clock jump discards the read replies of the current turn only', (t) => {
   const world = new World();
   const asked = new Caller();
   t.true(world.answers.may(world.lease, asked));
@@ -85,7 +85,7 @@ test('R12: a clock that jumps within a turn takes its answers along, and those o
   t.false(next.closed);
 });
 
-test('R12: with little of the lease left the clock is read for the answer, and the turn takes nothing back', (t) => {
+test('R12: near the end of a lease, each read checks the clock and its reply is final', (t) => {
   const world = new World();
   world.context.nowMs = 500;
   world.clockMs = 590;
@@ -97,7 +97,7 @@ test('R12: with little of the lease left the clock is read for the answer, and t
   t.false(caller.closed);
 });
 
-test('R12: without a lease at the start of the turn nothing is answered', (t) => {
+test('R12: no read is served if the lease has expired at the start of the turn', (t) => {
   const world = new World();
   world.untilMs = 100;
   t.false(world.answers.may(world.lease, new Caller()));

@@ -67,7 +67,7 @@ for (const [when, waitMs] of [
   ['after', 11_000],
 ] as const) {
   scenario(
-    `R23, S18: a load ignores the clock of a previous primary, ${when} the new one has raised the floor`,
+    `R23, S18: a load ignores the fast clock of a previous primary, ${when} the next store checkpoint`,
     { ...EXACT_CLOCKS, store: SHARED_BEHIND },
     async (t, c) => {
       await c.client.admin().changeSettings({ ttlDowntime: 'pause' });

@@ -1,4 +1,4 @@
-/** Requests that wait for their partition, which comes to serve when the test says so. */
+/** Requests that are parked until their partition is served. */
 import test from 'ava';
 import { NO_OWNER } from '../../../src/node/connection/connection.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
@@ -12,7 +12,7 @@ import { contextOf } from '../support/context.ts';
 /** A node that is about to be primary of partition 0. */
 class ElectedNode {
   readonly context: NodeContext = contextOf({ primaries: [null], elected: new Set([0]) });
-  /** Whose sessions each request that was handled again spoke of. */
+  /** The message ID and the session owner of each resumed request. */
   readonly handled: string[] = [];
   readonly parked = new ParkedRequests(this.context, (to, _, messageId) => {
     this.handled.push(`${messageId} of ${to.owner}`);
@@ -24,7 +24,7 @@ class ElectedNode {
   }
 }
 
-test('L6: what was handed on and set aside is done in the name of its own sender, whoever has spoken on that link since', (t) => {
+test('L6: a parked forwarded request resumes under its own session owner, not the latest on the link', (t) => {
   const node = new ElectedNode();
   const link = new Caller();
   for (const [messageId, owner] of [
@@ -35,7 +35,7 @@ test('L6: what was handed on and set aside is done in the name of its own sender
     link.owner = owner;
     node.park(link, messageId, messageId === 2 ? ULKK : LCKK);
   }
-  link.owner = 'cc'; // of a request that has not come yet: a chunk of the link ends behind its OWNR
+  link.owner = 'cc'; // The owner of the next request, whose OWNR frame has already arrived.
   node.parked.retry();
   t.deepEqual(node.handled, []);
   node.context.elected.clear();

@@ -1,4 +1,4 @@
-/** A partition at one of its backups: records of APND frames in, acknowledgements and applied state out. */
+/** A backup of a partition: it receives APND records, acknowledges them, and applies them. */
 
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
@@ -23,7 +23,7 @@ interface RecordParts {
   readonly body?: Uint8Array;
 }
 
-/** A record as it stands behind its length, with something around it. */
+/** Encodes a record with its length prefix and two trailing bytes. */
 function record(parts: RecordParts): Buffer {
   const { epoch = 5, configuration = epoch, operation, commit = 0, kind, body = Buffer.alloc(0) } = parts;
   const numbers = [u16(7), u32(configuration), u32(epoch), u32(operation), u32(commit)];
@@ -50,7 +50,7 @@ function put(operation: number, key: string, commit = 0): RecordParts {
 
 const NOW_MS = 400;
 
-/** Takes the records, one after the other. */
+/** Passes the records to the backup in order. */
 function take(partition: PartitionBackup, records: readonly RecordParts[]): boolean[] {
   return records.map((parts) => {
     const bytes = record(parts);
@@ -58,7 +58,7 @@ function take(partition: PartitionBackup, records: readonly RecordParts[]): bool
   });
 }
 
-/** Whether a record may be taken at all, with what has been uploaded. */
+/** Returns whether the backup can accept the record, given these uploads. */
 function canTake(
   partition: PartitionBackup,
   parts: RecordParts,
@@ -67,7 +67,7 @@ function canTake(
   return partition.canTake(record(parts), 0, uploads);
 }
 
-/** It follows member 0 in epoch 5, if no other is named. */
+/** Returns a backup that follows member 0, by default in epoch 5. */
 function newBackup(replica: PartitionReplica = newKept(), epoch = 5): PartitionBackup {
   return new PartitionBackup(replica, epoch, 0);
 }
@@ -76,7 +76,7 @@ function newKept(): PartitionReplica {
   return new PartitionReplica(7, (takeUpload) => new PartitionState(new Arena(), takeUpload));
 }
 
-test('an entry calls for an acknowledgement, a commit point does not', (t) => {
+test('a backup acknowledges log entries, but not commit-only records', (t) => {
   const partition = newBackup();
   t.false(partition.heard);
   t.deepEqual(take(partition, [barrier(), attached]), [true, true]);
@@ -86,7 +86,7 @@ test('an entry calls for an acknowledgement, a commit point does not', (t) => {
   t.deepEqual(partition.replica.core.last, { epoch: 5, operation: 2 });
 });
 
-test('R16: what is committed is applied, and nothing else', (t) => {
+test('R16: a backup applies only committed entries', (t) => {
   const partition = newBackup();
   const { replica } = partition;
   take(partition, [barrier(), attached, put(3, 'a'), put(4, 'b')]);
@@ -98,7 +98,7 @@ test('R16: what is committed is applied, and nothing else', (t) => {
   t.deepEqual([replica.applied, replica.log.first, replica.log.next], [4, 4, 5]);
 });
 
-test('R6: after a gap the acknowledgement says where to go on', (t) => {
+test('R6: after a gap in the log, a backup reports where the primary must resume', (t) => {
   const partition = newBackup();
   take(partition, [barrier(), attached, put(4, 'b')]);
   t.is(partition.ackStatus, AckStatus.mismatch);
@@ -107,13 +107,13 @@ test('R6: after a gap the acknowledgement says where to go on', (t) => {
   t.is(partition.ackStatus, AckStatus.held);
 });
 
-test('R2: whoever begins to follow promises the epoch', (t) => {
+test('R2: a backup promises the epoch that it follows, and cannot follow an older one', (t) => {
   const { replica } = newBackup(newKept(), 9);
   t.is(replica.core.promised, 9);
   t.throws(() => newBackup(replica, 8), { name: 'AssertionError', message: /R2/ });
 });
 
-test('R15: it tells its new primary where its log ends', (t) => {
+test('R15: a backup reports the end of its log to a new primary', (t) => {
   const partition = newBackup();
   take(partition, [barrier(), attached, put(3, 'a')]);
   const next = newBackup(partition.replica, 8);
@@ -123,7 +123,7 @@ test('R15: it tells its new primary where its log ends', (t) => {
   t.deepEqual([next.heard, next.announcedAtMs], [false, 700]);
 });
 
-test('R16: a log outlives the change of roles, and only what differs is cut off', (t) => {
+test('R16: under a new primary, a backup truncates only the entries that diverge', (t) => {
   const partition = newBackup();
   take(partition, [barrier(), attached, put(3, 'a', 2), put(4, 'b')]);
   const next = newBackup(partition.replica, 8);
@@ -134,7 +134,7 @@ test('R16: a log outlives the change of roles, and only what differs is cut off'
   t.is(next.replica.log.next, 4);
 });
 
-test('R15: a record that would cut off what is committed is not to be taken', (t) => {
+test('R15: a backup rejects a record that would truncate committed entries', (t) => {
   const partition = newBackup();
   take(partition, [barrier(), attached, put(3, 'a', 2)]);
   t.false(canTake(partition, barrier(6, 5, 1)));
@@ -142,7 +142,7 @@ test('R15: a record that would cut off what is committed is not to be taken', (t
   t.true(canTake(partition, put(4, 'b')));
 });
 
-test('R23: it knows when the last entry came', (t) => {
+test('R23: a backup records the log time and the arrival time of its last entry', (t) => {
   const { replica } = newBackup();
   take(newBackup(replica), [barrier()]);
   t.deepEqual([replica.core.lastTimeMs, replica.core.lastTakenAtMs], [1000, NOW_MS]);
@@ -161,7 +161,7 @@ function uploaded(number: number): Uploads {
   return uploads;
 }
 
-test('a value in pieces is taken over when an entry names it, and stored when the entry is applied', (t) => {
+test('a backup claims an uploaded value when its entry arrives, and stores it on commit', (t) => {
   const partition = newBackup();
   const { replica } = partition;
   take(partition, [barrier(), attached]);
@@ -176,7 +176,7 @@ test('a value in pieces is taken over when an entry names it, and stored when th
   t.is(replica.namedBytes, 0);
 });
 
-test('an entry that names a value which is not there is not to be taken, unless it lacks something before', (t) => {
+test('a backup rejects an entry whose uploaded value is missing, unless it is a duplicate or follows a gap', (t) => {
   const partition = newBackup();
   take(partition, [barrier(), attached]);
   t.false(canTake(partition, uploadedPut(3, 6)));
@@ -187,7 +187,7 @@ test('an entry that names a value which is not there is not to be taken, unless 
   t.true(canTake(partition, entry));
 });
 
-test('R15: a value is taken over by an entry that cuts off what follows another epoch, too', (t) => {
+test('R15: an entry that truncates a divergent log also claims its uploaded value', (t) => {
   const partition = newBackup();
   const { replica } = partition;
   take(partition, [barrier(), attached, barrier(6, 5, 2)]);
@@ -198,7 +198,7 @@ test('R15: a value is taken over by an entry that cuts off what follows another 
   t.is(replica.state.keys.size, 1);
 });
 
-test('R15: a value that only a cut off entry named is let go', (t) => {
+test('R15: truncating an entry frees its uploaded value', (t) => {
   const partition = newBackup();
   const { replica } = partition;
   take(partition, [barrier(), attached]);

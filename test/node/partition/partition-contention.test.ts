@@ -1,11 +1,11 @@
-// L5, L12: what a hand-over costs, with few and with very many who wait.
+// L5, L12: the cost of passing a lock on, with few and with very many waiters.
 import test from 'ava';
 import { PartitionWorld } from '../support/partition.ts';
 import { sessions, type TestSession } from '../support/session.ts';
 
 const HAND_OVERS = 50;
 
-/** Frames that all connections get, and entries of the log, for so many hand-overs. */
+/** Counts the frames and log entries that HAND_OVERS lock hand-overs cause. */
 function costWith(waiters: number): { frames: number; entries: number } {
   const world = new PartitionWorld({ backups: 2 });
   const all = sessions(world, ...'abcdefghij');
@@ -38,7 +38,7 @@ function asked(world: PartitionWorld, session: TestSession, key: string): string
   return session.read();
 }
 
-test('L12: a hand-over is one entry and two frames, with 64 waiters as with 10,000', (t) => {
+test('L12: passing a lock on costs one log entry and two frames, with 64 or 10,000 waiters', (t) => {
   const expected = { frames: HAND_OVERS * 2, entries: HAND_OVERS };
   t.deepEqual(costWith(64), expected, '64');
   t.deepEqual(costWith(10_000), expected, '10,000');

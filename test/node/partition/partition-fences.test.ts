@@ -1,4 +1,4 @@
-/** L9: a partition takes a write under a fence only while that lock is held by exactly that token. */
+/** L9: a partition accepts a fenced write only while the lock is held with exactly that token. */
 import test from 'ava';
 import * as bodies from '../../helpers/bodies.ts';
 import { revisionOf } from '../support/caller.ts';
@@ -26,7 +26,7 @@ function under(token: string, lockKey = '', payload: Uint8Array = Buffer.alloc(0
   return { flags: flags | bodies.FENCED, payload: Buffer.concat([payload, fence]) };
 }
 
-test('L9: put, delete and incr count under the token of the lock, and under no other', (t) => {
+test('L9: fenced put, delete and incr succeed only with the current token of the lock', (t) => {
   const { anna, bert } = held();
   t.deepEqual(anna.put('k', '', under('9.4', 'l', Buffer.from('mine'))), ['3 DONE applied 9.5']);
   t.deepEqual(anna.get('k'), ["4 GOTK 'mine' 9.5"]);
@@ -37,16 +37,16 @@ test('L9: put, delete and incr count under the token of the lock, and under no o
   t.regex(anna.incr('n', 1n, under('9.4', 'l', bodies.i64(5n))).join(), /^9 DONE applied 9\.\d+/);
   t.deepEqual(anna.del('k', under('9.3', 'l')), ['10 FAIL KV_FENCED']);
   t.deepEqual(anna.get('k'), ["11 GOTK 'mine' 9.5"], 'what was refused changed nothing');
-  t.regex(bert.del('k', under('9.4', 'l')).join(), /DONE applied/, 'whoever shows the token of the holder');
+  t.regex(bert.del('k', under('9.4', 'l')).join(), /DONE applied/, 'any session may use the token of the holder');
 });
 
-test('L9: without a lock key it is the lock of the key that is written', (t) => {
+test('L9: a fence without a lock key refers to the lock on the written key', (t) => {
   const { anna } = held();
   t.deepEqual(anna.put('l', '', under('9.4', '', Buffer.from('v'))), ['3 DONE applied 9.5']);
   t.deepEqual(anna.put('k', '', under('9.4', '', Buffer.from('v'))), ['4 FAIL KV_FENCED']);
 });
 
-test('L9: with the release, and with the next grant, the former token counts no more', (t) => {
+test('L9: a fencing token is rejected after its lock is released', (t) => {
   const { anna, bert } = held();
   t.deepEqual(bert.lock('l', 1000), ['2 WAIT']);
   anna.unlock('l', '9.4');
@@ -58,7 +58,7 @@ test('L9: with the release, and with the next grant, the former token counts no 
   t.deepEqual(bert.get('k'), ["6 GOTK 'in time' 9.8"]);
 });
 
-test('L9: it is decided where the write takes effect, behind all that came before', (t) => {
+test('L9: a fence is checked when the write is applied, after all earlier entries', (t) => {
   const { world, anna } = held(1);
   t.deepEqual(anna.unlock('l', '9.4'), []);
   t.deepEqual(anna.put('k', '', under('9.4', 'l', Buffer.from('too late'))), []);
@@ -67,14 +67,14 @@ test('L9: it is decided where the write takes effect, behind all that came befor
   t.is(world.backups[0]?.replica.state.keys.size, 0, 'on every replica alike');
 });
 
-test('L9, R22: a refusal is remembered: sent again, it is refused again', (t) => {
+test('L9, R22: the retry of a fenced-off write is rejected again', (t) => {
   const { anna } = held();
   const late = { ...under('9.3', 'l', Buffer.from('v')), sequence: 3, lowestUnanswered: 3 };
   t.deepEqual(anna.put('k', '', late), ['3 FAIL KV_FENCED']);
   t.deepEqual(anna.put('k', '', late), ['4 FAIL KV_FENCED']);
 });
 
-test('L9: a condition counts as well, the fence first', (t) => {
+test('L9: a fenced conditional write checks the fence first, then the condition', (t) => {
   const { anna } = held();
   const conditional = (token: string, revision: string): string[] =>
     anna.put('k', '', { ...under(token, 'l', Buffer.from('v'), bodies.IF_REVISION), revision });

@@ -17,14 +17,14 @@ interface Three {
   readonly carl: TestSession;
 }
 
-/** Nobody has asked for anything yet; the next operation is 5. */
+/** Returns three sessions without requests. The next operation is 5. */
 function three(): Three {
   const world = new PartitionWorld();
   const [anna, bert, carl] = sessions(world, 'a', 'b', 'c') as [TestSession, TestSession, TestSession];
   return { world, anna, bert, carl };
 }
 
-/** Anna and Bert read the lock `l`, under 9.5 and 9.6. */
+/** Anna and Bert hold read locks on `l`, with the tokens 9.5 and 9.6. */
 function readers(): Three {
   const all = three();
   all.anna.share('l', protectedRead, 0);
@@ -32,7 +32,7 @@ function readers(): Three {
   return all;
 }
 
-/** Of a lock: token and mode of each who holds it. */
+/** Returns the token and mode of each holder of a lock. */
 function holders({ primary }: PartitionWorld, key = 'l'): string[] {
   const { locks } = primary.state;
   const { requests } = locks;
@@ -48,7 +48,7 @@ const SECOND = { token: '9.6', sequence: 1 };
 
 // ---- modes
 
-test('L7: readers share a lock, each under a token of its own; a writer waits for both', (t) => {
+test('L7: readers share a lock with separate tokens, and a writer waits for all of them', (t) => {
   const { anna, bert, carl } = three();
   t.deepEqual(anna.share('l', protectedRead, 0), ['2 LKDK 9.5']);
   t.deepEqual(bert.share('l', protectedRead, 0), ['2 LKDK 9.6']);
@@ -60,7 +60,7 @@ test('L7: readers share a lock, each under a token of its own; a writer waits fo
   t.deepEqual(carl.read(), ['3 LKDK 9.9']);
 });
 
-test('L7: readers who waited are granted in one step, under one token', (t) => {
+test('L7: queued readers are granted together, with the same token', (t) => {
   const { anna, bert, carl } = three();
   anna.lock('l', 0);
   bert.share('l', protectedRead, 1000);
@@ -69,7 +69,7 @@ test('L7: readers who waited are granted in one step, under one token', (t) => {
   t.deepEqual([bert.read(), carl.read()], [['2 LKDK 9.8'], ['2 LKDK 9.8']]);
 });
 
-test('L5: a reader does not pass a writer that waits', (t) => {
+test('L5: a reader does not overtake a queued writer', (t) => {
   const { anna, bert, carl } = three();
   anna.share('l', protectedRead, 0);
   bert.lock('l', 1000);
@@ -77,7 +77,7 @@ test('L5: a reader does not pass a writer that waits', (t) => {
   t.deepEqual(carl.share('l', NULL, 0), ['3 LKDK 9.7']);
 });
 
-test('L5: a writer whose time is up lets in the readers behind it', (t) => {
+test('L5: when a queued writer times out, the readers behind it are granted', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', protectedRead, 0);
   bert.lock('l', 100);
@@ -86,14 +86,14 @@ test('L5: a writer whose time is up lets in the readers behind it', (t) => {
   t.deepEqual([bert.read(), carl.read()], [['2 FAIL KV_LOCK_BUSY'], ['2 LKDK 9.8']]);
 });
 
-test('L6: of two grants under one token a release ends the one that it names', (t) => {
+test('L6: a release must specify which of two grants with the same token it ends', (t) => {
   const { world, anna, bert } = three();
   bert.lock('l', 0);
   anna.share('l', protectedRead, 1000);
   anna.share('l', protectedRead, 1000);
   bert.unlock('l', '9.5');
   t.deepEqual(anna.read(), ['2 LKDK 9.8', '3 LKDK 9.8']);
-  t.deepEqual(anna.unlock('l', '9.8'), ['4 FAIL KV_NOT_HELD'], 'which one?');
+  t.deepEqual(anna.unlock('l', '9.8'), ['4 FAIL KV_NOT_HELD'], 'the token alone is ambiguous');
   t.deepEqual(anna.unlockGrant('l', { token: '9.8', sequence: 2 }), ['5 DONE applied 9.10']);
   t.deepEqual(anna.unlockGrant('l', { token: '9.8', sequence: 2 }), ['6 FAIL KV_NOT_HELD']);
   t.is(world.primary.state.locks.size, 1);
@@ -104,7 +104,7 @@ test('L6: of two grants under one token a release ends the one that it names', (
 
 // ---- conversions
 
-test('L7: a conversion upward waits for the other reader, then has a token of its own', (t) => {
+test('L7: an upgrade to exclusive waits for the other reader, and gets a new token', (t) => {
   const { anna, bert } = readers();
   t.deepEqual(anna.convert('l', FIRST, exclusive, 1000), ['3 WAIT']);
   t.deepEqual(bert.unlockGrant('l', SECOND), ['3 DONE applied 9.8']);
@@ -113,7 +113,7 @@ test('L7: a conversion upward waits for the other reader, then has a token of it
   t.deepEqual(anna.unlock('l', '9.8'), ['5 DONE applied 9.10']);
 });
 
-test('L7: downward is answered with the token that it has, and lets others in', (t) => {
+test('L7: a downgrade retains its token and grants compatible waiters', (t) => {
   const { anna, bert } = three();
   anna.lock('l', 0);
   bert.share('l', protectedRead, 1000);
@@ -122,7 +122,7 @@ test('L7: downward is answered with the token that it has, and lets others in', 
   t.deepEqual(anna.unlockGrant('l', FIRST), ['4 DONE applied 9.8']);
 });
 
-test('L7, L10: of two readers that both want to write the second is told so', (t) => {
+test('L7, L10: when two readers both upgrade, the second gets KV_DEADLOCK', (t) => {
   const { anna, bert } = readers();
   t.deepEqual(anna.convert('l', FIRST, exclusive, 1000), ['3 WAIT']);
   t.deepEqual(bert.convert('l', SECOND, exclusive, 1000), ['3 FAIL KV_DEADLOCK']);
@@ -131,7 +131,7 @@ test('L7, L10: of two readers that both want to write the second is told so', (t
   t.deepEqual(anna.read(), ['3 LKDK 9.9']);
 });
 
-test('L7: only who holds a lock converts it, and one conversion at a time', (t) => {
+test('L7: only the holder can convert a lock, one conversion at a time', (t) => {
   const { anna, bert, carl } = readers();
   t.deepEqual(carl.convert('l', FIRST, exclusive, 0), ['2 FAIL KV_NOT_HELD']);
   t.deepEqual(anna.convert('l', SECOND, exclusive, 0), ['3 FAIL KV_NOT_HELD']);
@@ -144,7 +144,7 @@ test('L7: only who holds a lock converts it, and one conversion at a time', (t) 
   t.regex(anna.read().join(), /^7 LKDK/);
 });
 
-test('L5, L7: a conversion whose time is up leaves the lock as it was', (t) => {
+test('L5, L7: a conversion that times out leaves the lock unchanged', (t) => {
   const { world, anna, bert } = readers();
   anna.convert('l', FIRST, exclusive, 100);
   world.pass(100);
@@ -155,7 +155,7 @@ test('L5, L7: a conversion whose time is up leaves the lock as it was', (t) => {
   t.deepEqual(anna.unlockGrant('l', FIRST), ['4 DONE applied 9.10']);
 });
 
-test('R22, L7: a conversion that is sent again while it waits joins the wait', (t) => {
+test('R22, L7: the retry of a waiting conversion joins the existing wait', (t) => {
   const { world, anna, bert } = readers();
   anna.convert('l', FIRST, exclusive, 1000);
   anna.reconnect();
@@ -165,7 +165,7 @@ test('R22, L7: a conversion that is sent again while it waits joins the wait', (
   t.deepEqual(anna.read(), ['4 LKDK 9.8']);
 });
 
-test('R22, L7: a conversion that is sent again has the same answer, and no second effect', (t) => {
+test('R22, L7: the retry of a granted conversion gets the same reply and has no second effect', (t) => {
   const { world, anna, bert } = readers();
   bert.unlockGrant('l', SECOND);
   t.deepEqual(anna.convert('l', FIRST, protectedWrite, 0), ['3 LKDK 9.8']);
@@ -178,7 +178,7 @@ test('R22, L7: a conversion that is sent again has the same answer, and no secon
   t.deepEqual(bert.lock('l', 0), ['4 LKDK 9.10'], 'null keeps nobody out');
 });
 
-test('R22, L7: a conversion that waits goes on waiting at the next primary', (t) => {
+test('R22, L7: a waiting conversion survives a failover', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.share('l', protectedRead, 0);
@@ -197,7 +197,7 @@ test('R22, L7: a conversion that waits goes on waiting at the next primary', (t)
   t.deepEqual(describeReplica(world.backups[0]?.replica.state ?? t.fail()), describeReplica(world.primary.state));
 });
 
-test('L5, L7: CNCL ends the wait for a conversion; the lock is held as before', (t) => {
+test('L5, L7: cancelling a waiting conversion leaves the lock held in its previous mode', (t) => {
   const { anna, bert, carl } = readers();
   anna.convert('l', FIRST, exclusive, 1000);
   carl.share('l', protectedRead, 1000);
@@ -207,7 +207,7 @@ test('L5, L7: CNCL ends the wait for a conversion; the lock is held as before', 
   t.deepEqual(anna.unlockGrant('l', FIRST), ['5 DONE applied 9.11']);
 });
 
-test('L5, L7: CNCL of a conversion that was granted brings back mode and token of before', (t) => {
+test('L5, L7: cancelling a granted conversion restores the previous mode and token', (t) => {
   const { world, anna, bert, carl } = readers();
   anna.convert('l', FIRST, exclusive, 1000);
   carl.share('l', protectedRead, 1000);
@@ -220,13 +220,13 @@ test('L5, L7: CNCL of a conversion that was granted brings back mode and token o
   t.deepEqual(
     anna.convert('l', FIRST, exclusive, 1000, { sequence: 2 }),
     ['6 FAIL KV_LOCK_BUSY'],
-    'nor does it come late',
+    'a late retry is not granted',
   );
   t.deepEqual(anna.unlock('l', '9.9'), ['7 FAIL KV_NOT_HELD']);
   t.deepEqual(anna.unlockGrant('l', FIRST), ['8 DONE applied 9.13']);
 });
 
-test('L5, L7: a conversion that was given up before it came has no effect', (t) => {
+test('L5, L7: a conversion that arrives after its cancellation has no effect', (t) => {
   const { anna, bert } = three();
   anna.share('l', protectedRead, 0);
   anna.cancel('l', 2);
@@ -234,7 +234,7 @@ test('L5, L7: a conversion that was given up before it came has no effect', (t) 
   t.deepEqual(bert.share('l', protectedRead, 0), ['2 LKDK 9.7']);
 });
 
-test('L5, L7: CNCL of a conversion that has been converted downward since changes nothing, however often it comes', (t) => {
+test('L5, L7: cancelling an upgrade has no effect after a later downgrade', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', protectedRead, 0);
   anna.convert('l', FIRST, exclusive, 0);
@@ -250,7 +250,7 @@ test('L5, L7: CNCL of a conversion that has been converted downward since change
   t.regex(anna.unlockGrant('l', granted).join(), /^7 DONE applied/);
 });
 
-test('L5, L7: CNCL of a conversion from null while the next one waits leaves the others in line', (t) => {
+test('L5, L7: cancelling a conversion from null mode while the next one waits preserves other waiters', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', NULL, 0);
   t.deepEqual(anna.convert('l', FIRST, protectedRead, 0), ['3 LKDK 9.6']);
@@ -267,7 +267,7 @@ test('L5, L7: CNCL of a conversion from null while the next one waits leaves the
   t.is(holders(world).length, 1);
 });
 
-test('L7: sideways is refused, and changes nothing', (t) => {
+test('L7: a direct conversion between concurrent-write and protected-read is rejected', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', concurrentWrite, 0);
   bert.share('m', protectedRead, 0);
@@ -278,11 +278,11 @@ test('L7: sideways is refused, and changes nothing', (t) => {
   t.deepEqual([holders(world), holders(world, 'm')], [['9.5 in 2'], ['9.6 in 3']]);
   t.is(world.primary.state.locks.waiting, 0);
   t.deepEqual(bert.share('l', concurrentWrite, 0), ['5 LKDK 9.11']);
-  t.deepEqual(anna.convert('l', FIRST, concurrentRead, 0), ['5 LKDK 9.5'], 'that is the way');
+  t.deepEqual(anna.convert('l', FIRST, concurrentRead, 0), ['5 LKDK 9.5'], 'a conversion to a weaker mode works');
   t.deepEqual(anna.convert('m', FIRST, protectedRead, 0), ['6 FAIL KV_NOT_HELD']);
 });
 
-test('L5, L7: a conversion from null waits in line, and goes on waiting there at the next primary', (t) => {
+test('L5, L7: a conversion from null mode queues like a new request, also across a failover', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert, carl] = sessions(world, 'a', 'b', 'c') as [TestSession, TestSession, TestSession];
   const all = [anna, bert, carl];
@@ -309,7 +309,7 @@ test('L5, L7: a conversion from null waits in line, and goes on waiting there at
   t.deepEqual(describeReplica(world.backups[0]?.replica.state ?? t.fail()), describeReplica(world.primary.state));
 });
 
-test('L5, L7: a conversion from null whose time is up leaves the line', (t) => {
+test('L5, L7: a conversion from null mode leaves the queue when it times out', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', protectedRead, 0);
   bert.share('l', NULL, 0);
@@ -320,7 +320,7 @@ test('L5, L7: a conversion from null whose time is up leaves the line', (t) => {
   t.deepEqual(holders(world), ['9.5 in 3', '9.6 in 0', '9.9 in 3']);
 });
 
-test('L12: a conversion is not refused for want of memory, nor before locks are given out', (t) => {
+test('L12: conversions work when memory is full and while new locks are delayed after a restart', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', protectedRead, 0);
   bert.share('l', protectedRead, 0);
@@ -334,7 +334,7 @@ test('L12: a conversion is not refused for want of memory, nor before locks are 
   t.deepEqual(anna.convert('l', FIRST, exclusive, 1000), ['3 WAIT']);
 });
 
-test('L12: a conversion is not refused for too many waits', (t) => {
+test('L12: a conversion works when the session has reached its limit of waits', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', protectedRead, 0);
   bert.lock('m', 0);
@@ -348,7 +348,7 @@ test('L12: a conversion is not refused for too many waits', (t) => {
   t.regex(anna.convert('l', FIRST, exclusive, 0).join(), /LKDK/);
 });
 
-test('L9: a write counts under the token of the conversion, not of a reader that it was before', (t) => {
+test('L9: after an upgrade, a fenced write needs the new token, not the read token', (t) => {
   const { anna, bert } = readers();
   bert.unlockGrant('l', SECOND);
   anna.convert('l', FIRST, exclusive, 0);
@@ -358,7 +358,7 @@ test('L9: a write counts under the token of the conversion, not of a reader that
   t.deepEqual(under('9.5'), ['5 FAIL KV_FENCED']);
 });
 
-test('L9: a write under way counts under the token before the conversion, too, if that mode wrote', (t) => {
+test('L9: the token from before an upgrade stays valid if its mode allowed writes, until a downgrade', (t) => {
   const { anna } = three();
   anna.share('l', concurrentWrite, 0);
   anna.convert('l', FIRST, exclusive, 0);
@@ -371,7 +371,7 @@ test('L9: a write under way counts under the token before the conversion, too, i
   t.regex(under('9.6'), /KV_FENCED/);
 });
 
-test('L8, L9: who only reads stores nothing with the release, and holds the lock on', (t) => {
+test('L8, L9: a release with a value fails in a read-only mode, and the lock stays held', (t) => {
   for (const mode of Object.values(LockMode)) {
     const { world, anna } = three();
     anna.share('l', mode, 0);
@@ -388,7 +388,7 @@ test('L8, L9: who only reads stores nothing with the release, and holds the lock
 
 // ---- the end of a session, and lock-delay
 
-test('L5: the end of a session lets in conversions and waiters in their order', (t) => {
+test('L5: when a session ends, conversions and waiters are granted in order', (t) => {
   const { world, anna, bert, carl } = readers();
   anna.convert('l', FIRST, exclusive, 1000);
   carl.share('l', protectedRead, 1000);
@@ -401,7 +401,7 @@ test('L5: the end of a session lets in conversions and waiters in their order', 
   t.deepEqual(carl.read(), ['2 LKDK 9.11']);
 });
 
-test('L5: of a session that has ended each wait is told so, that of a conversion, too', (t) => {
+test('L5: when a session ends, its waits and conversions fail with KV_NO_SESSION', (t) => {
   const { world, anna, bert, carl } = readers();
   carl.share('l', NULL, 0);
   anna.convert('l', FIRST, exclusive, 1000);
@@ -417,7 +417,7 @@ test('L5: of a session that has ended each wait is told so, that of a conversion
   t.deepEqual(bert.convert('l', SECOND, exclusive, 0), ['3 LKDK 9.13']);
 });
 
-/** Anna's lease runs out; the others are renewed. Gives the time that has passed. */
+/** Lets Anna's lease expire while the others renew theirs. Returns the elapsed time. */
 function lose({ world, anna }: Pick<Three, 'world' | 'anna'>, ...others: TestSession[]): number {
   let passedMs = 0;
   while (world.primary.state.attachments.ofSession(anna.hex) !== undefined) {
@@ -429,7 +429,7 @@ function lose({ world, anna }: Pick<Three, 'world' | 'anna'>, ...others: TestSes
   return passedMs;
 }
 
-test('L13: a lock that is lost stays locked for its delay, then whoever waits has it', (t) => {
+test('L13: an expired lock stays locked for its lock-delay, then goes to the next waiter', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.lock('l', 60_000);
@@ -443,7 +443,7 @@ test('L13: a lock that is lost stays locked for its delay, then whoever waits ha
   t.is(world.primary.state.locks.requests.abandonedCount, 0);
 });
 
-test('L13: a delay ends on time, also when a wait for another lock ends in the same tick', (t) => {
+test('L13: a lock-delay ends on time even if another wait times out in the same tick', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.share('m', exclusive, 0);
@@ -455,7 +455,7 @@ test('L13: a delay ends on time, also when a wait for another lock ends in the s
   t.regex(bert.read().join(), /LKDK/);
 });
 
-test('L9, L13: nobody writes under the token of a lock that is lost', (t) => {
+test('L9, L13: the token of an expired lock is fenced off during its lock-delay', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   const fenced = { flags: FENCED, payload: fence(revisionOf('9.5')) };
@@ -464,7 +464,7 @@ test('L9, L13: nobody writes under the token of a lock that is lost', (t) => {
   t.regex(bert.put('l', '', fenced).join(), /KV_FENCED/);
 });
 
-test('L13: who leaves leaves nothing locked', (t) => {
+test('L13: closing a session releases its locks without a lock-delay', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.lock('l', 1000);
@@ -472,7 +472,7 @@ test('L13: who leaves leaves nothing locked', (t) => {
   t.deepEqual(bert.read(), ['2 LKDK 9.7']);
 });
 
-test('L13: a lock that its client gives back after a loss stays locked for its delay', (t) => {
+test('L13: a lock that its client gives up as lost stays locked for its lock-delay', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.lock('l', 60_000);
@@ -485,7 +485,7 @@ test('L13: a lock that its client gives back after a loss stays locked for its d
   t.regex(bert.read().join(), /^2 LKDK/);
 });
 
-test('L7, L13: what is given back while it is being converted lets in who goes with what stays of it', (t) => {
+test('L7, L13: giving up a read lock during its upgrade grants the queued readers', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', protectedRead, 0, { lock: { delayMs: 700 } });
   bert.share('l', protectedRead, 0);
@@ -496,14 +496,14 @@ test('L7, L13: what is given back while it is being converted lets in who goes w
   t.is(holders(world).length, 3);
 });
 
-test('L13: a lock that is let go of has no delay', (t) => {
+test('L13: a normal release starts no lock-delay', (t) => {
   const { anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   anna.unlock('l', '9.5');
   t.deepEqual(bert.lock('l', 0), ['2 LKDK 9.7']);
 });
 
-test('L13: the delay goes on where it was at the next primary', (t) => {
+test('L13: a lock-delay continues with its remaining time after a failover', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.share('l', exclusive, 0, { lock: { delayMs: 700, label: 'nightly' } });
@@ -528,7 +528,7 @@ test('L13: the delay goes on where it was at the next primary', (t) => {
   t.deepEqual(describeReplica(world.backups[0]?.replica.state ?? t.fail()), describeReplica(world.primary.state));
 });
 
-test('L13: the end of a delay that is appended by two primaries has one effect', (t) => {
+test('L13: a lock-delay that ends during a failover frees the lock once', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
@@ -545,7 +545,7 @@ test('L13: the end of a delay that is appended by two primaries has one effect',
   t.regex(bert.read().join(), /LKDK 12\./);
 });
 
-test('L13: each of several grants under one token stays for its own delay', (t) => {
+test('L13: grants that share a token each have their own lock-delay', (t) => {
   const { world, anna, bert, carl } = three();
   bert.lock('l', 0);
   for (const delayMs of [5000, 700]) anna.share('l', protectedRead, 1000, { lock: { delayMs } });
@@ -568,7 +568,7 @@ test('L13: each of several grants under one token stays for its own delay', (t) 
   t.regex(carl.read().join(), /^2 LKDK/);
 });
 
-test('L13: several that were granted in one step and are due at once end in one step', (t) => {
+test('L13: equal lock-delays of grants that share a token end together', (t) => {
   const { world, anna, bert, carl } = three();
   bert.lock('l', 0);
   for (let count = 0; count < 3; count += 1) anna.share('l', protectedRead, 1000, { lock: { delayMs: 700 } });

@@ -1,4 +1,4 @@
-/** What is answered when, at a primary with backups. */
+/** When a primary with backups replies to a request. */
 import test from 'ava';
 import { codes } from '../../../src/errors.ts';
 import { PENDING_ENTRIES_MAX } from '../../../src/node/partition/admission.ts';
@@ -7,7 +7,7 @@ import { RECORDS_MAX } from '../../../src/replication/outcomes.ts';
 import { PartitionWorld } from '../support/partition.ts';
 import { sessions, TestSession } from '../support/session.ts';
 
-/** A world with two backups and one session that are all there. */
+/** Returns a partition with two in-sync backups, and an attached session. */
 function cluster(): { world: PartitionWorld; session: TestSession } {
   const world = new PartitionWorld({ backups: 2 });
   return { world, session: new TestSession(world) };
@@ -18,7 +18,7 @@ function deliver(world: PartitionWorld, backup: number): void {
   world.acknowledge(backup);
 }
 
-test('R5: a write is answered when every backup has it, and read only then', (t) => {
+test('R5: a write is acknowledged and readable only after every backup has it', (t) => {
   const { world, session } = cluster();
   t.deepEqual(session.put('k', 'one'), []);
   t.deepEqual(session.get('k'), ['3 GOTK nothing']);
@@ -31,7 +31,7 @@ test('R5: a write is answered when every backup has it, and read only then', (t)
   t.deepEqual(session.get('k'), ["6 GOTK 'one' 9.3"]);
 });
 
-test('R6: a backup that has only part of what was sent commits that part', (t) => {
+test('R6: only the entries that all backups have acknowledged are committed', (t) => {
   const { world, session } = cluster();
   for (const value of ['one', 'two', 'three']) session.put('k', value);
   deliver(world, 0);
@@ -41,7 +41,7 @@ test('R6: a backup that has only part of what was sent commits that part', (t) =
   t.deepEqual(session.get('k'), ["5 GOTK 'two' 9.4"]);
 });
 
-test('R11: nothing is served before the epoch has begun on every replica', (t) => {
+test('R11: a new primary serves nothing until its first entry has reached every replica', (t) => {
   const world = new PartitionWorld({ backups: 1, opens: false });
   const session = new TestSession(world);
   t.true(world.primary.starting);
@@ -58,7 +58,7 @@ test('R11: nothing is served before the epoch has begun on every replica', (t) =
   t.deepEqual(session.get('k'), ['7 GOTK nothing']);
 });
 
-test('R7: below min, refuse before appending', (t) => {
+test('R7: with fewer than min replicas in sync, writes are rejected before they are logged', (t) => {
   const { world, session } = cluster();
   session.put('k', 'one');
   world.settle();
@@ -82,7 +82,7 @@ test('R7: below min, refuse before appending', (t) => {
   t.deepEqual(session.get('k'), ["10 GOTK 'one' 9.3"]);
 });
 
-test('R12: below min nothing is read either, however much is leased', (t) => {
+test('R12: with fewer than min replicas in sync, reads are rejected despite a valid lease', (t) => {
   const { world, session } = cluster();
   world.freeze();
   for (const refused of [session.get('k'), session.scan(), session.get('k', ReadsFlag.strict)]) {
@@ -91,7 +91,7 @@ test('R12: below min nothing is read either, however much is leased', (t) => {
   t.deepEqual([world.parked.length, world.confirming.length], [0, 0]);
 });
 
-test('R5, R7: what was appended when the set fell below min commits only when it has grown again', (t) => {
+test('R5, R7: a pending write commits only when min replicas are in sync again', (t) => {
   const { world, session } = cluster();
   session.put('k', 'one');
   world.freeze();
@@ -103,7 +103,7 @@ test('R5, R7: what was appended when the set fell below min commits only when it
   t.deepEqual(session.read(), ['2 DONE applied 9.3']);
 });
 
-test('R7: the reasons of all followers are told', (t) => {
+test('R7: the no-quorum error gives the reason for each missing replica', (t) => {
   const { world } = cluster();
   world.freeze();
   world.obstacles.set(1, 'replica a: the link broke').set(2, 'replica b: not connected yet');
@@ -111,7 +111,7 @@ test('R7: the reasons of all followers are told', (t) => {
   t.is(world.primary.blockingReason(), text);
 });
 
-test('R18: while a member in sync is silent, writes are taken and not answered', (t) => {
+test('R18: while an in-sync backup is unresponsive, writes are accepted but not acknowledged', (t) => {
   const { world, session } = cluster();
   world.silent.add(0);
   t.deepEqual(session.put('k', 'one'), []);
@@ -124,7 +124,7 @@ test('R18: while a member in sync is silent, writes are taken and not answered',
   t.deepEqual(session.read(), ['2 DONE applied 9.3']);
 });
 
-test('R18: once the cluster map has taken a silent member out, its acknowledgement is not waited for', (t) => {
+test('R18: a write commits once the unresponsive backup is removed from the in-sync set', (t) => {
   const { world, session } = cluster();
   world.silent.add(0);
   session.put('k', 'one');
@@ -134,7 +134,7 @@ test('R18: once the cluster map has taken a silent member out, its acknowledgeme
   t.deepEqual(session.read(), ['2 DONE applied 9.3']);
 });
 
-test('R19: who is proposed to join must hold every write, though the cluster map does not name it yet', (t) => {
+test('R19: writes also wait for a backup that is proposed for the in-sync set', (t) => {
   const { world, session } = cluster();
   const candidate = world.follower(0);
   candidate.inSync = false;
@@ -146,7 +146,7 @@ test('R19: who is proposed to join must hold every write, though the cluster map
   t.deepEqual(session.read(), ['2 DONE applied 9.3']);
 });
 
-test('what a follower lacks is kept for it while it is waited for, and no longer', (t) => {
+test('the primary retains log entries for a lagging backup until it gives up on that backup', (t) => {
   const { world, session } = cluster();
   world.silent.add(0);
   world.follower(0).inSync = false;
@@ -160,13 +160,13 @@ test('what a follower lacks is kept for it while it is waited for, and no longer
   t.is(world.primary.log.first, world.primary.log.next);
 });
 
-test('R24: everything that is refused before it is appended is certainly not done', (t) => {
+test('R24: errors that are raised before a write is logged have the outcome not-done', (t) => {
   const refusals = ['KV_NO_QUORUM', 'KV_OUT_OF_MEMORY', 'KV_OVERLOADED', 'KV_NO_SESSION', 'KV_LOCK_BUSY'] as const;
   for (const code of refusals) t.is(codes[code].outcome, 'not-done');
   t.is(codes.KV_AMBIGUOUS.outcome, 'unknown');
 });
 
-test('R24: a refused write has not taken effect when it could be written again', (t) => {
+test('R24: a write that was rejected without quorum is not applied when the quorum returns', (t) => {
   const { world, session } = cluster();
   world.freeze();
   session.put('k', 'one');
@@ -178,7 +178,7 @@ test('R24: a refused write has not taken effect when it could be written again',
   t.is(world.primary.state.locks.size, 0);
 });
 
-test('KV_OUT_OF_MEMORY refuses before appending, while reads, deletes and releases go on', (t) => {
+test('at the memory limit, writes and locks are rejected while reads, deletes and releases continue', (t) => {
   const { world, session } = cluster();
   session.put('k', 'one');
   session.lock('l', 0);
@@ -198,7 +198,7 @@ test('KV_OUT_OF_MEMORY refuses before appending, while reads, deletes and releas
   t.deepEqual(session.read(), ['9 DONE applied 9.5', '10 DONE applied 9.6']);
 });
 
-test('R22: records far ahead of the lowest unanswered sequence count as memory, and what needs more of it than there is is refused', (t) => {
+test('R22: retry records for far-ahead sequence numbers count as memory, and are rejected without it', (t) => {
   const { world, session } = cluster();
   const other = new TestSession(world, 'b');
   const { bytes } = world.primary.state;
@@ -226,11 +226,11 @@ test('R22: records far ahead of the lowest unanswered sequence count as memory, 
   t.regex(
     [...other.read(), ...session.read()].join(),
     /applied.*applied.*applied/,
-    'a few, and those that are there, each has',
+    'nearby sequences and allocated records need no more memory',
   );
 });
 
-test('KV_OVERLOADED: one more than the window of a session, until its lowest unanswered sequence moves', (t) => {
+test('a session with too many unacknowledged requests gets KV_OVERLOADED until it confirms replies', (t) => {
   const { world, session } = cluster();
   for (let count = 0; count < RECORDS_MAX - 1; count += 1) session.put('k', '');
   // Sequences begin at 1, the window of a new attachment at 0.
@@ -243,7 +243,7 @@ test('KV_OVERLOADED: one more than the window of a session, until its lowest una
   t.deepEqual(session.read(), [`${RECORDS_MAX + 2} DONE applied 9.${RECORDS_MAX + 2}`]);
 });
 
-test('KV_OVERLOADED: as many entries uncommitted as a partition may have', (t) => {
+test('writes fail with KV_OVERLOADED while a partition has too many uncommitted entries', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const names = Array.from({ length: PENDING_ENTRIES_MAX / 4000 + 1 }, (_, index) => String.fromCharCode(65 + index));
   const all = sessions(world, ...names);
@@ -260,7 +260,7 @@ test('KV_OVERLOADED: as many entries uncommitted as a partition may have', (t) =
   t.deepEqual(last.put('k', ''), []);
 });
 
-test('KV_OVERLOADED: as many bytes as a backup may lack', (t) => {
+test('writes fail with KV_OVERLOADED while a backup lags by too many bytes', (t) => {
   const { world, session } = cluster();
   const value = 'x'.repeat(64 * 1024);
   let refused = false;
@@ -274,7 +274,7 @@ test('KV_OVERLOADED: as many bytes as a backup may lack', (t) => {
   t.deepEqual(session.put('other', ''), []);
 });
 
-test('a condition is judged after everything that was appended before it', (t) => {
+test('a conditional write is evaluated after all earlier log entries', (t) => {
   const { world, session } = cluster();
   session.put('k', 'one');
   session.cas('k', '9.3', 'two');

@@ -1,4 +1,4 @@
-/** One primary after the other: what a new one takes over, and what is said to those who waited for the former one. */
+/** Failover: what a new primary inherits, and what the pending requests of the previous one receive. */
 import test from 'ava';
 import { ReadsFlag } from '../../../src/protocol/client-codec.ts';
 import { PartitionWorld, UNIX_MS } from '../support/partition.ts';
@@ -11,7 +11,7 @@ function withSession(backups: number): { world: PartitionWorld; session: TestSes
 
 // ---- R16
 
-test('R16: at the end of an epoch pending requests are answered: moved, and the outcome is not known', (t) => {
+test('R16: on failover, pending writes are redirected with an unknown outcome', (t) => {
   const { world, session } = withSession(1);
   session.put('k', 'one');
   session.cancel('l', 9);
@@ -20,7 +20,7 @@ test('R16: at the end of an epoch pending requests are answered: moved, and the 
   t.deepEqual(session.read(), ['2 MOVD to 1 unknown', '3 MOVD to 1 unknown']);
 });
 
-test('R16: so are those who wait for a lock, each once', (t) => {
+test('R16: on failover, each lock waiter is redirected once', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -31,7 +31,7 @@ test('R16: so are those who wait for a lock, each once', (t) => {
   t.deepEqual([anna.read(), bert.read()], [[], ['2 MOVD to 1 unknown']]);
 });
 
-test('R16: whoever asks a primary whose epoch is over is sent on, and certainly nothing was done', (t) => {
+test('R16: a deposed primary redirects new requests without logging them', (t) => {
   const { world, session } = withSession(1);
   const former = world.primary;
   world.elect(1, 12);
@@ -42,7 +42,7 @@ test('R16: whoever asks a primary whose epoch is over is sent on, and certainly 
   t.false(former.starting);
 });
 
-test('R16: what the former primary alone had appended never takes effect', (t) => {
+test('R16: a write that only the previous primary had logged never takes effect', (t) => {
   const { world, session } = withSession(1);
   session.put('k', 'one');
   world.settle();
@@ -60,7 +60,7 @@ test('R16: what the former primary alone had appended never takes effect', (t) =
   );
 });
 
-test('R15: what the new primary holds commits with its barrier, though nobody knew it was committed', (t) => {
+test('R15: a new primary commits the uncommitted entries that it inherited', (t) => {
   const { world, session } = withSession(2);
   session.put('k', 'one');
   world.send(0);
@@ -87,7 +87,7 @@ test('R11: a new primary serves nothing before its barrier is committed', (t) =>
 
 // ---- R22
 
-test('R22: a retry after the change gets the outcome that was recorded', (t) => {
+test('R22: a retry after a failover gets the recorded outcome', (t) => {
   const { world, session } = withSession(1);
   session.incr('n', 5n);
   world.settle();
@@ -98,7 +98,7 @@ test('R22: a retry after the change gets the outcome that was recorded', (t) => 
   t.deepEqual(session.get('n'), ["4 GOTK '5' 9.3"]);
 });
 
-test('R22: what was pending is forgotten by a primary that serves again, and done once by its retry', (t) => {
+test('R22: a write that a failover discarded is applied once when it is retried at the original node', (t) => {
   const { world, session } = withSession(1);
   session.incr('n', 5n);
   world.elect(1, 12);
@@ -111,7 +111,7 @@ test('R22: what was pending is forgotten by a primary that serves again, and don
   t.deepEqual(session.read(), ['3 DONE applied 15.2 = 5']);
 });
 
-test('R22: of an entry that the next epoch commits a retry has no second effect', (t) => {
+test('R22: retrying a write that the new primary has committed has no second effect', (t) => {
   const { world, session } = withSession(1);
   session.incr('n', 5n);
   world.send(0);
@@ -122,7 +122,7 @@ test('R22: of an entry that the next epoch commits a retry has no second effect'
   t.deepEqual(session.get('n'), ["4 GOTK '5' 9.3"]);
 });
 
-test('R22: a session goes on under the next primary, and its lease starts again', (t) => {
+test('R22: a session survives a failover, and its lease restarts', (t) => {
   const { world, session } = withSession(1);
   world.pass(9000);
   world.elect(1, 12);
@@ -133,7 +133,7 @@ test('R22: a session goes on under the next primary, and its lease starts again'
   t.true(world.primary.sessions.renew(session.id));
 });
 
-test('R22: a session whose end was appended and came to nothing is one like any other', (t) => {
+test('R22: a session stays usable if a failover discards its uncommitted close', (t) => {
   const { world, session } = withSession(1);
   t.true(world.primary.sessions.leave(session.id));
   world.elect(1, 12);
@@ -145,7 +145,7 @@ test('R22: a session whose end was appended and came to nothing is one like any 
   t.deepEqual(session.read(), ['2 DONE applied 15.2']);
 });
 
-test('R22: a queued wait is joined under the next primary, which takes over how long it is to be', (t) => {
+test('R22: a lock wait that is retried after a failover times out at the new primary', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -164,7 +164,7 @@ test('R22: a queued wait is joined under the next primary, which takes over how 
   t.deepEqual(bert.read(), ['3 FAIL KV_LOCK_BUSY']);
 });
 
-test('R22: a wait that is joined under the next primary is granted there', (t) => {
+test('R22: a lock wait that is retried after a failover is granted by the new primary', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -179,7 +179,7 @@ test('R22: a wait that is joined under the next primary is granted there', (t) =
   t.deepEqual(bert.read(), ['3 LKDK 12.2']);
 });
 
-test('R22: a wait that nobody joins is granted all the same, and a retry learns of it', (t) => {
+test('R22: a waiter is granted after a failover even before its retry, which returns the grant', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -196,7 +196,7 @@ test('R22: a wait that nobody joins is granted all the same, and a retry learns 
 
 // ---- R23
 
-test('R23: log time goes on from the last entry with monotonic time, whatever the wall clock shows', (t) => {
+test('R23: after a failover, log time continues monotonically and ignores the wall clock', (t) => {
   const { world, session } = withSession(1);
   world.nowMs += 100;
   session.put('k', 'one', { span: 1000 });
@@ -210,7 +210,7 @@ test('R23: log time goes on from the last entry with monotonic time, whatever th
   t.deepEqual(session.get('k'), ["3 GOTK 'one' 9.3 for 700"]);
 });
 
-test('R23: a primary that serves again goes on from its own clock, though it took its entries in from nobody', (t) => {
+test('R23: a re-elected primary continues log time from its own monotonic clock', (t) => {
   const { world, session } = withSession(0);
   world.nowMs += 100;
   session.put('k', 'one', { span: 1000 });
@@ -222,7 +222,7 @@ test('R23: a primary that serves again goes on from its own clock, though it too
   t.deepEqual(session.get('k'), ["3 GOTK 'one' 9.3 for 650"]);
 });
 
-test('R23: a key that came due between two epochs expires in the second', (t) => {
+test('R23: a key whose TTL ends during a failover is expired by the new primary', (t) => {
   const { world, session } = withSession(1);
   session.put('k', 'one', { span: 1000 });
   world.settle();
@@ -238,7 +238,7 @@ test('R23: a key that came due between two epochs expires in the second', (t) =>
 
 // ---- R12, R10
 
-test('R12: a read waits until all who must have granted their lease', (t) => {
+test('R12: a read waits until all required backups have granted the read lease', (t) => {
   const { world, session } = withSession(2);
   world.lease(1, 0);
   world.lease(2, 6000);
@@ -250,7 +250,7 @@ test('R12: a read waits until all who must have granted their lease', (t) => {
   t.deepEqual(session.read(), ['2 GOTK nothing', '3 SCND 7 at 9.2 done:']);
 });
 
-test('R12: a process that has slept past its lease answers nothing from the state', (t) => {
+test('R12: a primary that was paused past its read lease serves no read until it is renewed', (t) => {
   const { world, session } = withSession(1);
   world.lease(1, 6000);
   t.deepEqual(session.get('k'), ['2 GOTK nothing']);
@@ -261,7 +261,7 @@ test('R12: a process that has slept past its lease answers nothing from the stat
   t.deepEqual(session.read(), ['3 GOTK nothing']);
 });
 
-test('R12: a lease that was declared void has to be granted anew', (t) => {
+test('R12: a voided read lease must be granted again before reads resume', (t) => {
   const { world, session } = withSession(1);
   world.lease(1, 6000);
   session.get('k');
@@ -271,7 +271,7 @@ test('R12: a lease that was declared void has to be granted anew', (t) => {
   t.deepEqual(session.get('k'), []);
 });
 
-test('R12: who is to join has to grant its lease before anything is read', (t) => {
+test('R12: a joining backup must grant the read lease before reads resume', (t) => {
   const { world, session } = withSession(1);
   world.lease(1, 6000);
   world.lease(5, 0);
@@ -280,7 +280,7 @@ test('R12: who is to join has to grant its lease before anything is read', (t) =
   t.deepEqual(session.get('k'), []);
 });
 
-test('R10: a strict read is answered once a round has confirmed it, whatever is leased', (t) => {
+test('R10: a strict read waits for a confirmation round, regardless of the read lease', (t) => {
   const { world, session } = withSession(1);
   t.deepEqual(session.get('k', ReadsFlag.strict), []);
   t.is(world.parked.length, 0);
@@ -295,9 +295,9 @@ test('R10: a strict read is answered once a round has confirmed it, whatever is 
   t.is(world.parked.length, 1);
 });
 
-// ---- the rest of what may stand in the way
+// ---- other blocking reasons
 
-test('R9: a node that hears no commander serves nothing, and says why', (t) => {
+test('R9: a primary without a commander rejects requests with that reason', (t) => {
   const { world, session } = withSession(1);
   world.primary.lacksCommander = true;
   t.deepEqual([...session.put('k', 'v'), ...session.get('k')], ['2 FAIL KV_NO_QUORUM', '3 FAIL KV_NO_QUORUM']);
@@ -305,7 +305,7 @@ test('R9: a node that hears no commander serves nothing, and says why', (t) => {
   t.false(world.primary.starting);
 });
 
-test('R9: after a partition began anew no lock is granted for a while, and everything else is done', (t) => {
+test('R9: after a partition is reset, locks are rejected for a while but writes succeed', (t) => {
   const { world, session } = withSession(0);
   world.primary.locksFromMs = world.nowMs + 1000;
   t.deepEqual(session.lock('l', 5000), ['2 FAIL KV_NO_QUORUM']);
@@ -315,7 +315,7 @@ test('R9: after a partition began anew no lock is granted for a while, and every
   t.deepEqual(session.lock('l', 5000), ['4 LKDK 9.4']);
 });
 
-test('R17: while it is handed over writes are refused before anything is appended, and reads go on', (t) => {
+test('R17: during a hand-over, writes are rejected before they are logged, and reads continue', (t) => {
   const { world, session } = withSession(1);
   world.primary.closedFor = 'it is being handed over';
   const { next } = world.primary.log;
@@ -324,7 +324,7 @@ test('R17: while it is handed over writes are refused before anything is appende
   t.true(world.primary.starting);
 });
 
-test('the last operation of an epoch is followed by a new epoch, and nothing is lost', (t) => {
+test('a write that exceeds the operation limit of an epoch succeeds in the next epoch', (t) => {
   const world = new PartitionWorld({ operationsMax: 4 });
   const session = new TestSession(world);
   t.deepEqual(

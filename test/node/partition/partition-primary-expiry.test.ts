@@ -1,10 +1,10 @@
-/** R23: time enters as log data, and a key that is due is gone only once its expiry has committed. */
+/** R23: time is part of the log, and an expired key is gone only when its expiry entry has committed. */
 import test from 'ava';
 import { EXPIRIES_IN_FLIGHT_MAX } from '../../../src/node/partition/key-expiry.ts';
 import { PartitionWorld, UNIX_MS } from '../support/partition.ts';
 import { sessions, TestSession } from '../support/session.ts';
 
-test('R23: a key lives until its time, and a read tells how long', (t) => {
+test('R23: a read reports the remaining TTL, and finds nothing once it has elapsed', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.put('k', 'one', { span: 1000 });
@@ -15,7 +15,7 @@ test('R23: a key lives until its time, and a read tells how long', (t) => {
   t.deepEqual(session.get('k'), ['5 GOTK nothing']);
 });
 
-test('R23: a read that finds a key due waits until its expiry has committed', (t) => {
+test('R23: a read of an expired key waits until the expiry has committed', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 1000 });
@@ -33,7 +33,7 @@ test('R23: a read that finds a key due waits until its expiry has committed', (t
   t.deepEqual(session.read(), ['3 GOTK nothing', '4 GOTK nothing']);
 });
 
-test('R23: one expiry serves all reads that wait for it', (t) => {
+test('R23: concurrent reads of an expired key cause only one expiry entry', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -45,7 +45,7 @@ test('R23: one expiry serves all reads that wait for it', (t) => {
   t.is(world.primary.log.next, next + 1);
 });
 
-test('R23: a scan waits for what is due like a read', (t) => {
+test('R23: a scan waits until the expiries of its expired keys have committed', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('gone', '1', { span: 10 });
@@ -62,7 +62,7 @@ test('R23: a scan waits for what is due like a read', (t) => {
   t.deepEqual(session.read(), ['5 SCND 7 at 9.7 done: kept=…']);
 });
 
-test('R23: below min a key that is due can be neither read nor removed', (t) => {
+test('R23: with fewer than min replicas in sync, an expired key is neither read nor removed', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -75,7 +75,7 @@ test('R23: below min a key that is due can be neither read nor removed', (t) => 
   t.is(world.primary.state.keys.size, 1);
 });
 
-test('R23: a write to a key that is due comes after its expiry', (t) => {
+test('R23: a write to an expired key treats the key as absent', (t) => {
   for (const backups of [0, 1]) {
     const world = new PartitionWorld({ backups });
     const [session] = sessions(world, 'a') as [TestSession];
@@ -94,7 +94,7 @@ test('R23: a write to a key that is due comes after its expiry', (t) => {
   }
 });
 
-test('R23: a condition on the revision of a key that is due does not hold any more', (t) => {
+test('R23: compare-and-set with the revision of an expired key fails', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -102,7 +102,7 @@ test('R23: a condition on the revision of a key that is due does not hold any mo
   t.deepEqual(session.cas('k', '9.3', 'two'), ['3 DONE refused 0.0']);
 });
 
-test('R23: a key that is written again in time stays', (t) => {
+test('R23: a key that is overwritten before it expires survives its old deadline', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -117,7 +117,7 @@ test('R23: a key that is written again in time stays', (t) => {
   t.deepEqual(session.get('k'), ["4 GOTK 'two' 9.4 for 9"]);
 });
 
-test('R23: an expiry on its way does not remove what was written before it', (t) => {
+test('R23: a pending expiry does not remove a value that was written before it in the log', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -129,7 +129,7 @@ test('R23: an expiry on its way does not remove what was written before it', (t)
   t.deepEqual(session.get('k'), ["4 GOTK 'two' 9.4"]);
 });
 
-test('R23: an expiry on its way does not remove a key that was given more time before it', (t) => {
+test('R23: a pending expiry does not remove a key whose TTL was extended before it in the log', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -149,7 +149,7 @@ test('R23: an expiry on its way does not remove a key that was given more time b
   t.is(world.backups[0]?.replica.state.keys.size, 1);
 });
 
-test('R23: a key that is due cannot be given more time', (t) => {
+test('R23: the TTL of an expired key cannot be extended', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -160,7 +160,7 @@ test('R23: a key that is due cannot be given more time', (t) => {
   t.is(session.read().at(-1), '3 DONE applied 0.0');
 });
 
-test('R22: a time to live that is asked for twice begins once', (t) => {
+test('R22: retrying an expire request does not restart the TTL', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.put('k', 'one');
@@ -171,7 +171,7 @@ test('R22: a time to live that is asked for twice begins once', (t) => {
   t.deepEqual(session.get('k'), ["5 GOTK 'one' 9.3 for 40"]);
 });
 
-test('R23: a slot that another key has taken over does not lose it', (t) => {
+test('R23: a pending expiry does not remove another key that reuses the same slot', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -189,7 +189,7 @@ test('R23: a slot that another key has taken over does not lose it', (t) => {
   t.deepEqual(session.get('other'), ['6 GOTK nothing']);
 });
 
-test('R23: many keys that are due at once all go', (t) => {
+test('R23: 500 keys that expire together are removed from primary and backup', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   for (let count = 0; count < 500; count += 1) session.put(`key ${count}`, 'v', { span: 1 + (count % 10) });
@@ -200,7 +200,7 @@ test('R23: many keys that are due at once all go', (t) => {
   t.is(world.backups[0]?.replica.state.keys.size, 0);
 });
 
-test('R23: many expiries are under way at once, and no more than the log bears', (t) => {
+test('R23: the number of expiry entries in flight is bounded', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   for (let count = 0; count < 3000; count += 1) {
@@ -219,7 +219,7 @@ test('R23: many expiries are under way at once, and no more than the log bears',
   t.is(world.primary.log.next - next, 3000, 'one expiry for each');
 });
 
-test('R23: a scan does not wait for keys that fall due after it was asked', (t) => {
+test('R23: a scan does not wait for keys that expire after it has started', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   for (let count = 1; count <= 9; count += 1) session.put(`key ${count}`, '', { span: count });
@@ -236,7 +236,7 @@ test('R23: a scan does not wait for keys that fall due after it was asked', (t) 
   t.regex(page, /done: key 4=… key 5=… key 6=… key 7=… key 8=… key 9=…$/);
 });
 
-test('R23: very many keys that are due at once all go, with no backup to wait for', (t) => {
+test('R23: a primary without backups removes 20,000 keys that expire together', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   for (let count = 0; count < 20_000; count += 1) {
@@ -247,7 +247,7 @@ test('R23: very many keys that are due at once all go, with no backup to wait fo
   t.is(world.primary.state.keys.size, 0);
 });
 
-test('R23: adding to a number leaves its time as it is', (t) => {
+test('R23: incr leaves the TTL of a key unchanged', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.put('n', '1', { span: 100 });
@@ -256,7 +256,7 @@ test('R23: adding to a number leaves its time as it is', (t) => {
   t.deepEqual(session.get('n'), ["4 GOTK '2' 9.4 for 60"]);
 });
 
-test('R23: a put without a time takes the former one away', (t) => {
+test('R23: a put without a TTL removes the previous TTL', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.put('k', 'one', { span: 100 });
@@ -265,13 +265,13 @@ test('R23: a put without a time takes the former one away', (t) => {
   t.deepEqual(session.get('k'), ["4 GOTK 'two' 9.4"]);
 });
 
-test('R23: log time is the wall time of the beginning plus monotonic time since', (t) => {
+test('R23: log time is the initial wall time plus the elapsed monotonic time', (t) => {
   const world = new PartitionWorld();
   world.nowMs += 123.9;
   t.is(world.primary.logTimeMs(), UNIX_MS + 123);
 });
 
-test('R23: log time never goes back, and replicas have it from the log', (t) => {
+test('R23: log time never decreases, and backups derive the same deadlines from the log', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   world.nowMs += 500;

@@ -1,9 +1,9 @@
-/** Keys at a partition's primary without backups: everything is committed and answered at once. */
+/** Key operations on a primary without backups, which commits and replies immediately. */
 import test from 'ava';
 import { PartitionWorld } from '../support/partition.ts';
 import { sessions, TestSession } from '../support/session.ts';
 
-test('a value is put, got, replaced and deleted', (t) => {
+test('a key can be written, read, overwritten and deleted', (t) => {
   const session = new TestSession(new PartitionWorld());
   t.deepEqual(session.get('k'), ['2 GOTK nothing']);
   t.deepEqual(session.put('k', 'one'), ['3 DONE applied 9.3']);
@@ -14,12 +14,12 @@ test('a value is put, got, replaced and deleted', (t) => {
   t.deepEqual(session.get('k'), ['8 GOTK nothing']);
 });
 
-test('deleting what is not there is done, and has no revision', (t) => {
+test('deleting a missing key succeeds with revision 0', (t) => {
   const session = new TestSession(new PartitionWorld());
   t.deepEqual(session.del('k'), ['2 DONE applied 0.0']);
 });
 
-test('any bytes are a key and a value, none and many too', (t) => {
+test('a maximum-length key of NUL bytes can hold an empty value', (t) => {
   const session = new TestSession(new PartitionWorld());
   const key = '\0'.repeat(65_535);
   t.deepEqual(session.put(key, ''), ['2 DONE applied 9.3']);
@@ -27,7 +27,7 @@ test('any bytes are a key and a value, none and many too', (t) => {
   t.deepEqual(session.get('\0'), ['4 GOTK nothing']);
 });
 
-test('a value that does not fit one frame is sent in pieces', (t) => {
+test('a value larger than 64 KiB is sent in chunks', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   const large = new Uint8Array(64 * 1024 + 1);
@@ -40,7 +40,7 @@ test('a value that does not fit one frame is sent in pieces', (t) => {
   t.is(session.get('k')[0]?.length, "5 GOTK '' 9.4".length + 64 * 1024);
 });
 
-test('compare and set: only if the key has the revision', (t) => {
+test('compare-and-set succeeds only if the revision matches', (t) => {
   const session = new TestSession(new PartitionWorld());
   session.put('k', 'one');
   t.deepEqual(session.cas('k', '9.2', 'two'), ['3 DONE refused 9.3']);
@@ -49,14 +49,14 @@ test('compare and set: only if the key has the revision', (t) => {
   t.deepEqual(session.get('k'), ["6 GOTK 'two' 9.4"]);
 });
 
-test('compare and set: only if the key is absent', (t) => {
+test('compare-and-set with revision 0 succeeds only if the key is absent', (t) => {
   const session = new TestSession(new PartitionWorld());
   t.deepEqual(session.cas('k', '9.3', 'one'), ['2 DONE refused 0.0']);
   t.deepEqual(session.cas('k', '0.0', 'one'), ['3 DONE applied 9.3']);
   t.deepEqual(session.cas('k', '0.0', 'two'), ['4 DONE refused 9.3']);
 });
 
-test('delete on a condition', (t) => {
+test('a conditional delete succeeds only if the revision matches', (t) => {
   const session = new TestSession(new PartitionWorld());
   session.put('k', 'one');
   t.deepEqual(session.del('k', { flags: 1, revision: '9.9' }), ['3 DONE refused 9.3']);
@@ -64,7 +64,7 @@ test('delete on a condition', (t) => {
   t.deepEqual(session.del('k', { flags: 1, revision: '9.3' }), ['5 DONE refused 0.0']);
 });
 
-test('R7: what is surely refused while nothing is uncommitted takes no entry', (t) => {
+test('R7: with no uncommitted entries, a failed condition or busy lock adds no log entry', (t) => {
   const world = new PartitionWorld();
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.put('k', 'one');
@@ -77,7 +77,7 @@ test('R7: what is surely refused while nothing is uncommitted takes no entry', (
   t.is(world.primary.log.next, next);
 });
 
-test('increment makes a number, keeps it a number, and refuses what is none', (t) => {
+test('incr creates and updates an integer, and rejects a non-integer value', (t) => {
   const session = new TestSession(new PartitionWorld());
   t.deepEqual(session.incr('n', 5n), ['2 DONE applied 9.3 = 5']);
   t.deepEqual(session.incr('n', -7n), ['3 DONE applied 9.4 = -2']);
@@ -89,7 +89,7 @@ test('increment makes a number, keeps it a number, and refuses what is none', (t
   t.deepEqual(session.get('k'), ["9 GOTK '007' 9.7"]);
 });
 
-test('increment stops at 64 bits', (t) => {
+test('incr rejects a result outside the signed 64-bit range', (t) => {
   const session = new TestSession(new PartitionWorld());
   const max = 2n ** 63n - 1n;
   t.deepEqual(session.incr('n', max), [`2 DONE applied 9.3 = ${max}`]);
@@ -99,7 +99,7 @@ test('increment stops at 64 bits', (t) => {
   t.deepEqual(session.incr('m', -1n), ['6 FAIL KV_NOT_INTEGER']);
 });
 
-test('a reply to who has gone is dropped', (t) => {
+test('a write from a closed connection is applied, and its reply is dropped', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.caller.closed = true;
@@ -109,7 +109,7 @@ test('a reply to who has gone is dropped', (t) => {
   t.deepEqual(session.get('k'), ["4 GOTK 'one' 9.3"]);
 });
 
-test('a page of a scan names partition, commit point and where to go on', (t) => {
+test('a scan page has the partition, the commit point and a cursor for the next page', (t) => {
   const session = new TestSession(new PartitionWorld());
   t.deepEqual(session.scan(), ['2 SCND 7 at 9.2 done:']);
   for (const key of ['ab', 'b', 'ac', 'ad']) session.put(key, key.toUpperCase());
@@ -124,7 +124,7 @@ test('a page of a scan names partition, commit point and where to go on', (t) =>
   t.regex(session.caller.failure, /partition 7 .* scan again/);
 });
 
-test('a value too large for a page is left to a get of its own, and costs the page nothing', (t) => {
+test('a scan page omits a value that is too large, without allocating memory for it', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   world.uploads.set(5, new Uint8Array(8 * 1024 * 1024));

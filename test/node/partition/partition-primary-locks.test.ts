@@ -5,7 +5,7 @@ import { WAIT_FOREVER } from '../../../src/protocol/write.ts';
 import { PartitionWorld } from '../support/partition.ts';
 import { sessions, type TestSession } from '../support/session.ts';
 
-/** Anna holds the lock `l` with token 9.5, Bert and Carl have asked for nothing yet. */
+/** Anna holds the lock `l` with token 9.5. Bert and Carl have made no requests. */
 function three(): { world: PartitionWorld; anna: TestSession; bert: TestSession; carl: TestSession } {
   const world = new PartitionWorld();
   const [anna, bert, carl] = sessions(world, 'a', 'b', 'c') as [TestSession, TestSession, TestSession];
@@ -13,7 +13,7 @@ function three(): { world: PartitionWorld; anna: TestSession; bert: TestSession;
   return { world, anna, bert, carl };
 }
 
-test('L1: LKDK returns when every replica has the lock', (t) => {
+test('L1: a grant is sent only after every replica has the lock', (t) => {
   const world = new PartitionWorld({ backups: 2 });
   const [anna] = sessions(world, 'a') as [TestSession];
   t.deepEqual(anna.lock('l', 0), []);
@@ -25,7 +25,7 @@ test('L1: LKDK returns when every replica has the lock', (t) => {
   t.deepEqual(anna.read(), ['2 LKDK 9.3']);
 });
 
-test('L1: WAIT is said when every replica has the wait', (t) => {
+test('L1: WAIT is sent only after every replica has the queued request', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -35,7 +35,7 @@ test('L1: WAIT is said when every replica has the wait', (t) => {
   t.is(world.backups[0]?.replica.state.locks.waiting, 1);
 });
 
-test('L2: tokens of a key only grow, over releases and over its deletion', (t) => {
+test('L2: fencing tokens of a key increase across releases and deletion of the key', (t) => {
   const { anna, bert } = three();
   anna.unlock('l', '9.5');
   t.deepEqual(bert.lock('l', 0), ['2 LKDK 9.7']);
@@ -44,14 +44,14 @@ test('L2: tokens of a key only grow, over releases and over its deletion', (t) =
   t.deepEqual(anna.lock('l', 0), ['4 LKDK 9.10']);
 });
 
-test('L2: the token of who waited is the revision of the release', (t) => {
+test('L2: the token of a waiter is the revision of the release that granted it', (t) => {
   const { anna, bert } = three();
   t.deepEqual(bert.lock('l', 1000), ['2 WAIT']);
   t.deepEqual(anna.unlock('l', '9.5'), ['3 DONE applied 9.7']);
   t.deepEqual(bert.read(), ['2 LKDK 9.7']);
 });
 
-test('L5: first come, first served, and nobody comes between', (t) => {
+test('L5: waiters are granted in FIFO order, and a new request cannot overtake them', (t) => {
   const { anna, bert, carl } = three();
   carl.lock('l', 1000);
   bert.lock('l', 1000);
@@ -62,7 +62,7 @@ test('L5: first come, first served, and nobody comes between', (t) => {
   t.deepEqual(bert.read(), ['2 LKDK 9.9']);
 });
 
-test('L5: a wait whose time is up ends with KV_LOCK_BUSY, and leaves nothing behind', (t) => {
+test('L5: a wait that times out fails with KV_LOCK_BUSY and leaves the queue', (t) => {
   const { world, anna, bert } = three();
   bert.lock('l', 1000);
   world.pass(999);
@@ -74,7 +74,7 @@ test('L5: a wait whose time is up ends with KV_LOCK_BUSY, and leaves nothing beh
   t.deepEqual(bert.read(), []);
 });
 
-test('L5: waits end in the order of their time, not of their coming', (t) => {
+test('L5: waits time out in deadline order, not arrival order', (t) => {
   const { world, bert, carl } = three();
   bert.lock('l', 500);
   carl.lock('l', 200);
@@ -84,7 +84,7 @@ test('L5: waits end in the order of their time, not of their coming', (t) => {
   t.deepEqual(bert.read(), ['2 FAIL KV_LOCK_BUSY']);
 });
 
-test('L5: the time of a wait that was granted does not end the next one', (t) => {
+test('L5: the timeout of a granted wait does not end a later wait', (t) => {
   const { world, anna, bert, carl } = three();
   bert.lock('l', 100);
   anna.unlock('l', '9.5');
@@ -95,7 +95,7 @@ test('L5: the time of a wait that was granted does not end the next one', (t) =>
   t.deepEqual(carl.read(), ['2 FAIL KV_LOCK_BUSY']);
 });
 
-test('L5: a wait for ever does not end', (t) => {
+test('L5: a wait without a timeout stays queued until it is granted', (t) => {
   const { world, anna, bert } = three();
   bert.lock('l', WAIT_FOREVER);
   for (let hour = 0; hour < 100; hour += 1) {
@@ -108,7 +108,7 @@ test('L5: a wait for ever does not end', (t) => {
   t.regex(bert.read().join(), /^2 LKDK/);
 });
 
-test('L5: the end of a wait comes after a release that was appended before', (t) => {
+test('L5: a waiter is granted if the release was logged before its timeout', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -125,7 +125,7 @@ test('L5: the end of a wait comes after a release that was appended before', (t)
   t.deepEqual(bert.read(), []);
 });
 
-test('L5: while nothing can be written no wait ends, and it ends afterwards', (t) => {
+test('L5: a wait times out only after the partition is writable again', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -142,7 +142,7 @@ test('L5: while nothing can be written no wait ends, and it ends afterwards', (t
   t.deepEqual(bert.read(), ['2 FAIL KV_LOCK_BUSY']);
 });
 
-test('L5: CNCL ends a wait', (t) => {
+test('L5: cancelling a queued lock request removes it from the queue', (t) => {
   const { world, anna, bert, carl } = three();
   bert.lock('l', 1000);
   carl.lock('l', 1000);
@@ -155,7 +155,7 @@ test('L5: CNCL ends a wait', (t) => {
   t.is(world.primary.state.locks.waiting, 0);
 });
 
-test('L5: CNCL after the grant lets go of it, and the next one has it', (t) => {
+test('L5: cancelling a granted lock request releases the lock to the next waiter', (t) => {
   const { anna, bert, carl } = three();
   bert.lock('l', 1000);
   carl.lock('l', 1000);
@@ -165,7 +165,7 @@ test('L5: CNCL after the grant lets go of it, and the next one has it', (t) => {
   t.deepEqual(carl.read(), ['2 LKDK 9.9']);
 });
 
-test('L5: CNCL that comes again, or for what never was, changes nothing', (t) => {
+test('L5: a repeated cancel, or one for an unknown request, changes nothing', (t) => {
   const { world, anna, bert } = three();
   bert.lock('l', 1000);
   bert.cancel('l', 1);
@@ -176,7 +176,7 @@ test('L5: CNCL that comes again, or for what never was, changes nothing', (t) =>
   t.regex(anna.unlock('l', '9.5').join(), /applied/);
 });
 
-test('L5: a request that was given up is not granted when it comes late', (t) => {
+test('L5: a lock request that arrives after its cancellation is not granted', (t) => {
   const { world, anna, bert } = three();
   bert.sequence = 1;
   bert.cancel('l', 1);
@@ -185,7 +185,7 @@ test('L5: a request that was given up is not granted when it comes late', (t) =>
   t.is(world.primary.state.locks.size, 0);
 });
 
-test('L5: CNCL lets go only of what its own request was granted', (t) => {
+test('L5: a cancel does not release a lock that another request acquired', (t) => {
   const { world, anna, bert } = three();
   bert.lock('m', 0);
   bert.cancel('m', 7);
@@ -193,7 +193,7 @@ test('L5: CNCL lets go only of what its own request was granted', (t) => {
   t.is(world.primary.state.locks.size, 2);
 });
 
-test('L6: release needs session and token; anything else is KV_NOT_HELD and changes nothing', (t) => {
+test('L6: a release with a wrong session or token fails with KV_NOT_HELD and changes nothing', (t) => {
   const { world, anna, bert } = three();
   t.deepEqual(bert.unlock('l', '9.5'), ['2 FAIL KV_NOT_HELD']);
   t.deepEqual(anna.unlock('l', '9.4'), ['3 FAIL KV_NOT_HELD']);
@@ -205,14 +205,14 @@ test('L6: release needs session and token; anything else is KV_NOT_HELD and chan
   t.deepEqual(anna.unlock('l', '9.5'), ['7 FAIL KV_NOT_HELD']);
 });
 
-test('L6: who holds a lock can wait for it, and would wait for itself', (t) => {
+test('L6: locks are not reentrant: a second request of the holder queues', (t) => {
   const { anna } = three();
   t.deepEqual(anna.lock('l', 0), ['3 FAIL KV_LOCK_BUSY']);
   t.deepEqual(anna.lock('l', 1000), ['4 WAIT']);
   t.deepEqual(anna.unlock('l', '9.5'), ['5 DONE applied 9.7', '4 LKDK 9.7']);
 });
 
-test('a lock and a value of the same key know nothing of each other', (t) => {
+test('a lock and the value of the same key are independent', (t) => {
   const { world, anna, bert } = three();
   t.deepEqual(bert.put('l', 'free for all'), ['2 DONE applied 9.6']);
   t.deepEqual(bert.del('l'), ['3 DONE applied 9.7']);

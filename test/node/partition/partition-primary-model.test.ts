@@ -1,4 +1,4 @@
-/** The keys of a partition against a map, whatever is asked of it and whenever its backup answers. */
+/** Compares the keys of a partition with a Map, for random commands and replication delays. */
 import test from 'ava';
 import fc from '../../helpers/fast-check.ts';
 import { revisionText } from '../support/caller.ts';
@@ -20,7 +20,7 @@ interface Command {
   readonly by: bigint;
 }
 
-/** What a map would answer; the operation numbers of its revisions count every entry. */
+/** The expected replies. Every log entry advances the operation number of a revision. */
 class Model {
   readonly values: Map<string, Value> = new Map();
 
@@ -47,7 +47,9 @@ class Model {
   }
 }
 
-/** Conditions name what the model holds: everything asked before has its effect before. */
+/**
+ * Runs commands on the partition and the model. Conditions use the model's revisions, because commands apply in order.
+ */
 class Run {
   readonly #world: PartitionWorld;
   readonly #session: TestSession;
@@ -98,7 +100,7 @@ class Run {
     this.#read.push(...this.#session.read());
   }
 
-  /** Replies in the order of their requests, those expected, and what can be read. */
+  /** Returns the actual and expected replies in request order, and the actual and expected values. */
   result(): { read: string[]; expected: string[]; found: string[]; held: string[] } {
     this.settle();
     const byMessage = (one: string, other: string): number => Number.parseInt(one, 10) - Number.parseInt(other, 10);
@@ -121,7 +123,7 @@ const command = fc.record({
 });
 
 for (const backups of [0, 1, 2]) {
-  test(`answers and holds what a map would, with ${backups} backups`, (t) => {
+  test(`replies and values agree with a Map after random commands, with ${backups} backups`, (t) => {
     const property = fc.property(fc.array(command, { maxLength: 40 }), (commands) => {
       const run = new Run(backups);
       for (const each of commands) run.take(each);

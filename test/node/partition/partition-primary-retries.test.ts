@@ -5,7 +5,7 @@ import { UPLOADED } from '../../helpers/bodies.ts';
 import { PartitionWorld } from '../support/partition.ts';
 import { sessions, TestSession } from '../support/session.ts';
 
-test('R22: a retry gets the outcome that was kept', (t) => {
+test('R22: a retry returns the recorded outcome of its first attempt', (t) => {
   const session = new TestSession(new PartitionWorld());
   session.incr('n', 5n);
   t.deepEqual(session.incr('n', 5n, { sequence: 1 }), ['3 DONE applied 9.3 = 5']);
@@ -21,7 +21,7 @@ test('R22: a retry gets the outcome that was kept', (t) => {
   t.deepEqual(session.get('n'), ["13 GOTK '5' 9.3"]);
 });
 
-test('R22: the outcome of a condition is kept when it was judged by an entry', (t) => {
+test('R22: the retry of a failed conditional write returns the original result', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one');
@@ -34,7 +34,7 @@ test('R22: the outcome of a condition is kept when it was judged by an entry', (
   t.deepEqual(session.cas('k', '9.9', 'two', { sequence: 2 }), ['5 DONE refused 9.3']);
 });
 
-test('R22: a retry joins the entry under way, and only the last attempt is answered', (t) => {
+test('R22: a retry joins its uncommitted first attempt, and only the retry gets a reply', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.incr('n', 5n);
@@ -46,7 +46,7 @@ test('R22: a retry joins the entry under way, and only the last attempt is answe
   t.deepEqual(session.get('n'), ["4 GOTK '5' 9.3"]);
 });
 
-test('R22: a retry over another connection is answered there', (t) => {
+test('R22: a retry on a new connection gets its reply on that connection', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.incr('n', 5n);
@@ -80,7 +80,7 @@ test('R22: a delayed attempt on an older connection makes the newer connection r
   t.regex(session.incr('n', 5n, { sequence: 2 }).join(), /DONE applied .* = 5$/);
 });
 
-test('R22: what was answered and forgotten cannot be asked for again', (t) => {
+test('R22: a retry whose outcome has been discarded fails with KV_AMBIGUOUS', (t) => {
   const session = new TestSession(new PartitionWorld());
   session.incr('n');
   session.incr('n', 1n, { lowestUnanswered: 2 });
@@ -88,7 +88,7 @@ test('R22: what was answered and forgotten cannot be asked for again', (t) => {
   t.deepEqual(session.get('n'), ["5 GOTK '2' 9.4"]);
 });
 
-test('R22: so it is when its answer is forgotten while it is on its way', (t) => {
+test('R22: a write whose sequence is discarded while it is in flight fails with KV_AMBIGUOUS', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'v', { sequence: 2, lowestUnanswered: 2 });
@@ -98,7 +98,7 @@ test('R22: so it is when its answer is forgotten while it is on its way', (t) =>
   t.deepEqual(session.get('n'), ['4 GOTK nothing']);
 });
 
-test('R22, L5: a request for a lock that was given up and comes late is not granted, though nobody remembers it', (t) => {
+test('R22, L5: a cancelled lock request that arrives late is rejected after its record is discarded', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.cancel('l', 1);
@@ -109,7 +109,7 @@ test('R22, L5: a request for a lock that was given up and comes late is not gran
   t.is(world.primary.state.locks.size, 0);
 });
 
-test('R22, L5: so it is behind more requests that were refused at once than a session has records', (t) => {
+test('R22, L5: a cancelled lock request stays rejected after a full window of failed tryLock calls', (t) => {
   const world = new PartitionWorld();
   const [holder, session] = [new TestSession(world, 'a'), new TestSession(world, 'b')];
   holder.lock('l', 0);
@@ -120,10 +120,10 @@ test('R22, L5: so it is behind more requests that were refused at once than a se
   t.regex(session.lock('l', 1000, given).join(), /FAIL KV_LOCK_BUSY$/);
   t.is(world.primary.state.locks.size, 0);
   const next = { sequence: given.sequence + 1, lowestUnanswered: given.lowestUnanswered };
-  t.regex(session.lock('l', 1000, next).join(), /LKDK/, 'the next one is');
+  t.regex(session.lock('l', 1000, next).join(), /LKDK/, 'the next request is granted');
 });
 
-test('R22: only an attachment of this partition, present and whole, takes effect', (t) => {
+test('R22: a request with an unknown or closed attachment fails with KV_NO_SESSION', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   const { attachment } = session;
@@ -137,7 +137,7 @@ test('R22: only an attachment of this partition, present and whole, takes effect
   t.deepEqual(session.put('k', 'v'), ['8 FAIL KV_NO_SESSION']);
 });
 
-test('R22: who attaches twice is attached once', (t) => {
+test('R22: attaching a session twice reuses its attachment', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.incr('n');
@@ -146,7 +146,7 @@ test('R22: who attaches twice is attached once', (t) => {
   t.deepEqual(session.incr('n', 1n, { sequence: 1 }), ['4 DONE applied 9.3 = 1']);
 });
 
-test('R22: a new attachment knows nothing of the former one', (t) => {
+test('R22: a session that reattaches after closing has no retry records', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.incr('n');
@@ -155,10 +155,10 @@ test('R22: a new attachment knows nothing of the former one', (t) => {
   t.deepEqual(session.incr('n', 1n, { sequence: 1 }), ['4 DONE applied 9.6 = 2']);
 });
 
-test('R22: sequences go over 2³¹ and round through 0', (t) => {
+test('R22: retries are deduplicated when sequence numbers pass 2³¹ and wrap to 0', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
-  // The mark moves by less than half the circle at a time.
+  // The lowest unanswered sequence advances by less than half of the 32-bit range at a time.
   for (const start of [2 ** 30, 2 ** 31 - 3, 2 ** 31 + 2 ** 30, 2 ** 32 - 3]) {
     for (let step = 0; step < 6; step += 1) {
       const [sequence, lowestUnanswered] = [start + step, start + Math.max(0, step - 1)];
@@ -171,7 +171,7 @@ test('R22: sequences go over 2³¹ and round through 0', (t) => {
   t.regex(session.get('n').join(), /'24'/);
 });
 
-test('R22: a retry of a queued wait joins it', (t) => {
+test('R22: the retry of a queued lock request joins the existing wait', (t) => {
   const [anna, bert] = sessions(new PartitionWorld(), 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
   t.deepEqual(bert.lock('l', 1000), ['2 WAIT']);
@@ -180,7 +180,7 @@ test('R22: a retry of a queued wait joins it', (t) => {
   t.deepEqual(bert.read(), ['3 LKDK 9.6']);
 });
 
-test('R22: a queued wait outlives the lowest unanswered sequence, and so does what it was granted', (t) => {
+test('R22: a queued or granted lock request can be retried after the retry window has passed it', (t) => {
   const [anna, bert] = sessions(new PartitionWorld(), 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
   bert.lock('l', 1000);
@@ -194,7 +194,7 @@ test('R22: a queued wait outlives the lowest unanswered sequence, and so does wh
   t.deepEqual(bert.lock('l', 1000, { sequence: 1 }), ['7 FAIL KV_LOCK_BUSY']);
 });
 
-test('R22: a wait joined over another connection is granted there', (t) => {
+test('R22: a lock wait that is retried on a new connection is granted on that connection', (t) => {
   const [anna, bert] = sessions(new PartitionWorld(), 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
   bert.lock('l', 1000);
@@ -205,7 +205,7 @@ test('R22: a wait joined over another connection is granted there', (t) => {
   t.deepEqual(broken.read(), []);
 });
 
-test('R22: an uploaded value whose write is a retry is not needed', (t) => {
+test('R22: the retry of a large write succeeds without its uploaded value', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   world.uploads.set(5, Buffer.from('uploaded'));
@@ -213,12 +213,12 @@ test('R22: an uploaded value whose write is a retry is not needed', (t) => {
   t.deepEqual(session.putUploaded('k', 6, { sequence: 1 }), ['3 DONE applied 9.3']);
 });
 
-test('a mark that makes no sense harms nobody', (t) => {
+test('an invalid lowest unanswered sequence does not affect other sessions', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   const far = RECORDS_MAX + 904;
   session.put('k', 'one', { sequence: far, lowestUnanswered: far + 1000 });
-  // Marks that jump nearly round the circle, with entries under way.
+  // The lowest unanswered sequence jumps almost around the 32-bit range while entries are in flight.
   for (const lowestUnanswered of [2 ** 31 - 1, 2 ** 32 - 10_000, 0]) session.put('k', 'two', { lowestUnanswered });
   t.notThrows(() => world.settle());
   session.read();
@@ -228,7 +228,7 @@ test('a mark that makes no sense harms nobody', (t) => {
   t.regex(other.read().join(), /^2 DONE applied/);
 });
 
-test('a request that cannot be uploaded and says so harms nobody', (t) => {
+test('an invalid upload flag on a delete or lock request does not crash the primary', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   const uploaded = { flags: UPLOADED, sequence: 5000, lowestUnanswered: 5000 };

@@ -26,7 +26,7 @@ test('L3: a session ends when ttl·(1+ρ)+δ have passed without a renewal, not 
   t.is(attachments.size, 0);
 });
 
-test('L3: a renewal counts from when it was heard', (t) => {
+test('L3: a renewal restarts the session lease from the time it is received', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   world.pass(LEASE_MS);
@@ -38,7 +38,7 @@ test('L3: a renewal counts from when it was heard', (t) => {
   t.false(world.primary.sessions.renew(session.id));
 });
 
-test('L3: a short lease ends in time, whenever the others were looked at', (t) => {
+test('L3: a short session lease expires on time next to a long one', (t) => {
   const world = new PartitionWorld();
   new TestSession(world, 'a');
   world.pass(10);
@@ -50,7 +50,7 @@ test('L3: a short lease ends in time, whenever the others were looked at', (t) =
   );
 });
 
-test('L3: who attaches again counts as renewed', (t) => {
+test('L3: attaching again renews the session', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   world.pass(LEASE_MS);
@@ -59,7 +59,7 @@ test('L3: who attaches again counts as renewed', (t) => {
   t.is(world.primary.state.attachments.size, 1);
 });
 
-test('L3: a session that attaches again before its lease has run out is not ended while that is on its way', (t) => {
+test('L3: a session does not expire while its timely reattach is uncommitted', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.lock('l', 0);
@@ -80,7 +80,7 @@ test('L3: a session that attaches again before its lease has run out is not ende
   t.is(world.primary.state.locks.size, 0);
 });
 
-test('L3: a session that attaches again for longer is attached for longer, never for less', (t) => {
+test('L3: attaching again can lengthen the session lease but never shorten it', (t) => {
   const world = new PartitionWorld();
   for (const leaseMs of [200, LEASE_MS, 300]) new TestSession(world, 'a', leaseMs);
   t.deepEqual(
@@ -93,7 +93,7 @@ test('L3: a session that attaches again for longer is attached for longer, never
   t.is(world.primary.state.attachments.size, 0);
 });
 
-test('L3: expiry is decided when it is appended; from then on nothing is renewed or written', (t) => {
+test('L3: a session cannot renew or write once its expiry is logged, even before the commit', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   world.pass(END_MS + 1);
@@ -107,7 +107,7 @@ test('L3: expiry is decided when it is appended; from then on nothing is renewed
   t.is(world.primary.state.attachments.size, 0);
 });
 
-test('L3: while nothing can be written no session ends, but whoever is silent then is silent', (t) => {
+test('L3: without a quorum no session expires, and unrenewed ones expire when it returns', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   world.freeze();
@@ -125,7 +125,7 @@ test('L3: while nothing can be written no session ends, but whoever is silent th
   );
 });
 
-test('L3, R12: a primary that may not be the only one counts nobody as silent', (t) => {
+test('L3, R12: session time does not advance while the primary lacks its read lease', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   new TestSession(world);
   world.pass(3000);
@@ -141,7 +141,7 @@ test('L3, R12: a primary that may not be the only one counts nobody as silent', 
   t.is(world.primary.state.attachments.size, 0, 'what was counted before counts still');
 });
 
-test('L3: however often its primary loses its lease for a moment, a dead session ends when it has had its time', (t) => {
+test('L3: a dead session still expires when the primary repeatedly loses its read lease', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   new TestSession(world);
   let servedMs = 0;
@@ -157,7 +157,7 @@ test('L3: however often its primary loses its lease for a moment, a dead session
   t.true(servedMs <= END_MS + 2 * 470);
 });
 
-test('L3, R12: a primary whose own lease has run out renews nobody, and says that it does not serve', (t) => {
+test('L3, R12: a primary without its read lease renews no session and reports it is not serving', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   const primaries = Array.from({ length: PARTITION + 1 }, (_, id) => (id === PARTITION ? world.primary : null));
@@ -183,12 +183,12 @@ test('L3, R12: a primary whose own lease has run out renews nobody, and says tha
   t.is(answer(), `KEPT 00000001${id}`);
 });
 
-test('L3: nobody is renewed who is not attached', (t) => {
+test('L3: renewing an unknown session fails', (t) => {
   const world = new PartitionWorld();
   t.false(world.primary.sessions.renew(new Uint8Array(16)));
 });
 
-test('L3: while the node itself stands still nobody is silent', (t) => {
+test('L3: a pause of the node does not expire sessions', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   world.pass(LEASE_MS);
@@ -222,7 +222,7 @@ test('L5: the end of a session passes on its locks and ends its waits', (t) => {
   t.deepEqual([locks.size, locks.waiting], [3, 1]);
 });
 
-test('L5: a session that waits for its own lock does not get it when it ends', (t) => {
+test('L5: a session that ends is not granted its own lock that it was waiting for', (t) => {
   const world = new PartitionWorld();
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -233,7 +233,7 @@ test('L5: a session that waits for its own lock does not get it when it ends', (
   t.deepEqual(bert.read(), ['2 LKDK 9.7']);
 });
 
-test('L5: what a session wrote before its end was appended still counts', (t) => {
+test('L5: a write that was logged before its session ended is applied', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.put('k', 'one');
@@ -245,7 +245,7 @@ test('L5: what a session wrote before its end was appended still counts', (t) =>
   t.is(world.primary.state.locks.size, 0);
 });
 
-test('leaving is said once and heard at once', (t) => {
+test('closing a session is acknowledged immediately and is idempotent', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   t.true(world.primary.sessions.leave(session.id));
@@ -256,7 +256,7 @@ test('leaving is said once and heard at once', (t) => {
   t.true(world.primary.sessions.leave(session.id));
 });
 
-test('R7: below min a session cannot leave', (t) => {
+test('R7: with fewer than min replicas in sync, a session can renew but not close', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   world.freeze();
@@ -264,7 +264,7 @@ test('R7: below min a session cannot leave', (t) => {
   t.true(world.primary.sessions.renew(session.id));
 });
 
-test('who leaves and attaches again before that has committed is attached anew', (t) => {
+test('a session that reattaches while its close is uncommitted can write again', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   world.primary.sessions.leave(session.id);
@@ -273,7 +273,7 @@ test('who leaves and attaches again before that has committed is attached anew',
   t.deepEqual(session.put('k', 'v'), []);
 });
 
-test('a session is shown with its name and lease', (t) => {
+test('an attached session records its client name and lease', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   const [shown] = world.primary.state.attachments;

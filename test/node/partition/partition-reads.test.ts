@@ -1,4 +1,4 @@
-/** Reads without frames, and reads of a length. */
+/** In-process reads, and reads that return only the length of a value. */
 import test from 'ava';
 import { NOT_NOW } from '../../../src/node/partition/partition-reads.ts';
 import { bytes16, PLENTY_MS, u8, u32 } from '../../helpers/bodies.ts';
@@ -11,11 +11,11 @@ const KEY = Buffer.from('key');
 const obstacles: Record<string, (planes: Planes) => unknown> = {
   'R12: the lease has run out': (planes) => Object.assign(planes, { nowMs: planes.nowMs + 60_000 }),
   'R10: reads are strict': (planes) => Object.assign(planes.node(0).context.settings, { reads: 'strict' }),
-  'R23: the key is due': ({ primary }) => primary.state.keys.putLarge(KEY, 0, 3, KEY, 1, 2, primary.logTimeMs()),
+  'R23: the key has expired': ({ primary }) => primary.state.keys.putLarge(KEY, 0, 3, KEY, 1, 2, primary.logTimeMs()),
 };
 
 for (const [name, bringAbout] of Object.entries(obstacles)) {
-  test(`${name}: nothing is read at once`, (t) => {
+  test(`${name}, so the in-process fast path declines the read`, (t) => {
     const planes = new Planes(3, 2);
     const { reads, state } = planes.primary;
     t.is(reads.slotNow(KEY), -1);
@@ -26,7 +26,7 @@ for (const [name, bringAbout] of Object.entries(obstacles)) {
   });
 }
 
-test('GETK leaves out large values, or all, and tells their length', async (t) => {
+test('GETK can omit large values or all values, and returns their length instead', async (t) => {
   const node = await readyNode(t);
   await using client = await node.client();
   const raw = await RawClient.login(node.address);
@@ -39,7 +39,7 @@ test('GETK leaves out large values, or all, and tells their length', async (t) =
   ];
   for (const { size, asked, flags, rest } of cases) {
     const revision = await client.put(KEY, 'v'.repeat(size));
-    // One message id for all: a piece would be taken for the next answer.
+    // All requests use one message ID, so a stray chunk would be mistaken for the next reply.
     const { body } = await raw.request('GETK', 1, Buffer.concat([u32(PLENTY_MS), u8(asked), bytes16(KEY)]));
     t.deepEqual([body[0], body.readBigUInt64BE(1), body.subarray(15)], [flags, revision, rest]);
   }

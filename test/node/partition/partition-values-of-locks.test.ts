@@ -1,4 +1,4 @@
-/** L8: lock and fetch, store and release, at a partition's primary. */
+/** L8: lock-and-fetch and store-and-release on the primary of a partition. */
 import test from 'ava';
 import { FETCH, STORE, UPLOADED, uploadReference } from '../../helpers/bodies.ts';
 import { PartitionWorld } from '../support/partition.ts';
@@ -23,7 +23,7 @@ function storing(value: string): { flags: number; payload: Uint8Array } {
   return { flags: STORE, payload: Buffer.from(value) };
 }
 
-test('L8: with the grant comes what the key holds', (t) => {
+test('L8: a grant includes the value of the key if the request asks for it', (t) => {
   const { anna, bert } = two();
   t.deepEqual(anna.lock('l', 0, fetching), ['2 LKDK 9.4, nothing']);
   anna.put('l', 'value');
@@ -33,7 +33,7 @@ test('L8: with the grant comes what the key holds', (t) => {
   t.deepEqual(bert.lock('l', 0), ['4 LKDK 9.9'], 'only for those who ask for it');
 });
 
-test('L8: a value is stored and the lock released in one step, which is the token of whoever waits', (t) => {
+test('L8: a release stores its value atomically, and the next waiter receives that value', (t) => {
   const { anna, bert } = two();
   anna.lock('l', 0);
   t.deepEqual(bert.lock('l', 1000, fetching), ['2 WAIT']);
@@ -42,7 +42,7 @@ test('L8: a value is stored and the lock released in one step, which is the toke
   t.deepEqual(bert.get('l'), ["3 GOTK 'next' 9.6"]);
 });
 
-test('L8: whoever does not hold the lock stores nothing', (t) => {
+test('L8: a release with a wrong session or token stores no value', (t) => {
   const { anna, bert } = two();
   anna.put('l', 'before');
   anna.lock('l', 0);
@@ -54,14 +54,14 @@ test('L8: whoever does not hold the lock stores nothing', (t) => {
   t.deepEqual(anna.unlock('l', '9.5', storing('twice')), ['8 FAIL KV_NOT_HELD']);
 });
 
-test('L8: the stored value may have a time to live', (t) => {
+test('L8: a value that is stored with a release can have a TTL', (t) => {
   const { anna } = two();
   anna.lock('l', 0);
   anna.unlock('l', '9.4', { ...storing('short'), span: 500 });
   t.regex(anna.get('l').join(), /'short' 9\.5 for 500/);
 });
 
-test('L8: it is stored on every replica, or on none', (t) => {
+test('L8: a release and its value commit together on every replica', (t) => {
   const { world, anna } = two(1);
   anna.lock('l', 0);
   world.settle();
@@ -78,7 +78,7 @@ test('L8: it is stored on every replica, or on none', (t) => {
   }
 });
 
-test('L8, R22: sent again, a grant brings the value of now, and a stored value is not stored twice', (t) => {
+test('L8, R22: a retried grant returns the current value, and a retried release does not store twice', (t) => {
   const { anna, bert } = two();
   anna.lock('l', 0, { ...fetching, sequence: 7, lowestUnanswered: 1 });
   anna.put('l', 'since', { sequence: 8, lowestUnanswered: 1 });
@@ -96,7 +96,7 @@ test('L8, R22: sent again, a grant brings the value of now, and a stored value i
   );
 });
 
-test('L8, L5: a wait that is asked for again wants what it says last', (t) => {
+test('L8, L5: the fetch flag of the latest retry of a lock wait applies', (t) => {
   const { anna, bert } = two();
   anna.lock('l', 0);
   bert.lock('l', 60_000, { sequence: 5, lowestUnanswered: 5 });
@@ -105,7 +105,7 @@ test('L8, L5: a wait that is asked for again wants what it says last', (t) => {
   t.deepEqual(bert.read(), ["3 LKDK 9.6, 'v' 9.6"]);
 });
 
-test('L8: a large value is asked for; one that is stored comes in pieces before', (t) => {
+test('L8: a release can store an uploaded large value, which the next grant omits', (t) => {
   const { world, anna, bert } = two();
   anna.lock('l', 0);
   const large = new Uint8Array(100_000).fill(1);
@@ -118,7 +118,7 @@ test('L8: a large value is asked for; one that is stored comes in pieces before'
   t.deepEqual(bert.lock('l', 0, fetching), ['3 LKDK 9.7, ask for it']);
 });
 
-test('L8, R23: what is due to expire is not brought along', (t) => {
+test('L8, R23: a grant does not include an expired value', (t) => {
   const { world, anna } = two();
   anna.put('l', 'v', { span: 100 });
   world.nowMs += 100;
@@ -126,7 +126,7 @@ test('L8, R23: what is due to expire is not brought along', (t) => {
   t.regex(lines, /LKDK 9\.\d, (nothing|ask for it)/);
 });
 
-test('L8: when one session ends and thousands of locks pass on, values above a bound are to be asked for', (t) => {
+test('L8: when a session end passes many locks on, the grants include only about 1 MiB of values', (t) => {
   const { world, anna, bert } = two();
   const keys = Array.from({ length: 40 }, (_, index) => `l${index}`);
   for (const key of keys) {

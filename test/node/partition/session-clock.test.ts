@@ -4,7 +4,7 @@ import { isLeaseExpired, SessionClock } from '../../../src/node/partition/sessio
 
 const ALWAYS = Number.POSITIVE_INFINITY;
 
-test('L3: a lease has run out when it has for whoever holds it, by any clock, not before', (t) => {
+test('L3: the primary expires a lease only after the margin for clock drift has passed', (t) => {
   for (const leaseMs of [100, 10_000, 60_000]) {
     const endMs = grantorWaitMs(leaseMs);
     const renewedAtMs = 123_456;
@@ -14,7 +14,7 @@ test('L3: a lease has run out when it has for whoever holds it, by any clock, no
   }
 });
 
-test('L3: only the time counts in which sessions could be renewed', (t) => {
+test('L3: the session clock advances only while sessions can be renewed', (t) => {
   const clock = new SessionClock(1000);
   clock.advance(1100, 0, ALWAYS);
   t.is(clock.nowMs, 100);
@@ -28,7 +28,7 @@ test('L3: only the time counts in which sessions could be renewed', (t) => {
   t.is(clock.nowMs, 170);
 });
 
-test('L3: while the node stood still nobody was heard, and nobody silent', (t) => {
+test('L3: a long pause of the node advances the session clock by at most 500 ms', (t) => {
   const clock = new SessionClock(0);
   clock.advance(60_000, 0, ALWAYS);
   t.true(clock.nowMs > 0);

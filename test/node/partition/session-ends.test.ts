@@ -1,4 +1,4 @@
-/** L3: a session with many locks ends a few locks at a time, and to everybody else at once. */
+/** L3: a session with many locks releases them in batches, but other clients see them all as free immediately. */
 import test from 'ava';
 import { CLEARED_PER_TURN } from '../../../src/node/partition/clearance.ts';
 import { SINGLE_ENTRY_LOCKS_MAX } from '../../../src/node/partition/session-ends.ts';
@@ -18,7 +18,7 @@ function holdMany(world: PartitionWorld, session: TestSession, count = MANY): vo
   session.read();
 }
 
-/** Runs `act` and gives the locks that each entry applied meanwhile has let go of. */
+/** Runs `act`, and returns how many locks each applied entry released. */
 function letGo(world: PartitionWorld, act: () => void): number[] {
   const { state } = world.primary;
   const counts: number[] = [];
@@ -33,7 +33,7 @@ function letGo(world: PartitionWorld, act: () => void): number[] {
   return counts;
 }
 
-test('L3: no entry lets go of many locks, whether the session says good-bye or its lease runs out', (t) => {
+test('L3: a closed or expired session with many locks releases them in bounded batches', (t) => {
   for (const isLoss of [false, true]) {
     const world = new PartitionWorld({ backups: 1 });
     const session = new TestSession(world);
@@ -56,7 +56,7 @@ test('L3: no entry lets go of many locks, whether the session says good-bye or i
   }
 });
 
-test('L3: a session with few locks ends in one entry', (t) => {
+test('L3: a session with few locks releases them in one log entry', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   holdMany(world, session, SINGLE_ENTRY_LOCKS_MAX);
@@ -69,7 +69,7 @@ test('L3: a session with few locks ends in one entry', (t) => {
   );
 });
 
-test('L3: whoever asks for a lock of a session that has said good-bye gets it at once', (t) => {
+test('L3: a lock of a closed session is available immediately, before its batch is released', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [session, other] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   holdMany(world, session);
@@ -86,7 +86,7 @@ test('L3: whoever asks for a lock of a session that has said good-bye gets it at
   t.is(world.primary.state.locks.size, 3);
 });
 
-test('L5: who waits for its locks gets them in order, the session itself none', (t) => {
+test('L5: the locks of a closed session go to other waiters in order, never to that session', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [session, first, second] = sessions(world, 'a', 'b', 'c') as [TestSession, TestSession, TestSession];
   holdMany(world, session);
@@ -125,7 +125,7 @@ test('L12: a session that holds many locks and has many waits ends without a pas
   t.true(visits <= 1000, `${visits} visits`);
 });
 
-test('L13: locks with a delay are lost with the session, and stay locked', (t) => {
+test('L13: a lock-delay applies when a session with many locks expires', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   holdMany(world, session, 500);
@@ -137,7 +137,7 @@ test('L13: locks with a delay are lost with the session, and stay locked', (t) =
   t.is(world.primary.state.locks.requests.abandonedCount, 1);
 });
 
-test('R22: a session that attaches again while it ends holds nothing of before', (t) => {
+test('R22: a session that reattaches during its cleanup holds none of its old locks', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   holdMany(world, session);
@@ -151,7 +151,7 @@ test('R22: a session that attaches again while it ends holds nothing of before',
   t.is(world.primary.state.attachments.size, 1);
 });
 
-test('R16: under the next primary the rest goes when the lease has run out there', (t) => {
+test('R16: after a failover, the new primary finishes releasing the locks of an expired session', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   holdMany(world, session);

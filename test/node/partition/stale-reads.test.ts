@@ -1,4 +1,4 @@
-/** R13: what a replica answers to stale reads, how old it says that it is, and for whom a primary vouches. */
+/** R13: the values and ages that replicas report for stale reads, and which backups a primary confirms as current. */
 import test from 'ava';
 import { CLOCK_DRIFT } from '../../../src/base/clock-drift.ts';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
@@ -20,7 +20,7 @@ const ADDRESSES = ['a:1', 'b:1', 'c:1'];
 const founded = mapOf({ addresses: ADDRESSES, partitions: 8 });
 const ISR = [0, 1, 2];
 
-/** Stale reads at one of the three members, 0 is the primary. */
+/** Serves stale reads on one of three members. Member 0 is the primary. */
 class Member {
   readonly context: NodeContext;
   readonly reads: StaleReads;
@@ -58,7 +58,7 @@ class Member {
     return this.context.peers.find((peer) => peer.slot === slot) ?? null;
   }
 
-  /** Value, its time to live and its age, as told; null: it does not answer. */
+  /** Returns the value, TTL and age in the reply, or null if the member does not reply. */
   get(key: string): { value: string | null; ttlMs: number; ageMs: number } | null {
     const body = bodies.getk(key);
     if (!this.reads.get(PARTITION, this.caller, 1, body, 0)) return null;
@@ -71,7 +71,7 @@ class Member {
     return { value, ttlMs: told.readUIntBE(9, 6), ageMs: told.readUInt32BE(15) };
   }
 
-  /** Two heartbeats of the primary, the second echoing what this node said just now. */
+  /** Delivers two heartbeats of the primary. The second echoes this node's latest heartbeat. */
   vouchedFor(): void {
     const version = this.context.clusterMap?.version ?? 0;
     const peer = this.peerOf(0) as Peer;
@@ -81,7 +81,7 @@ class Member {
   }
 }
 
-/** Only one partition is kept. */
+/** Returns an array by partition that has only the partition under test. */
 function sparse<T>(own: T): (T | null)[] {
   return Array.from({ length: 8 }, (_, partition) => (partition === PARTITION ? own : null));
 }
@@ -94,22 +94,22 @@ function worldWith(...pairs: readonly (readonly [key: string, value: string])[])
   return world;
 }
 
-test('R13: the primary answers under its lease with age 0', (t) => {
+test('R13: a primary with a valid lease serves stale reads with age 0', (t) => {
   const member = new Member(worldWith(['k', 'one']), 0);
   t.deepEqual(member.get('k'), { value: 'one', ttlMs: 0, ageMs: 0 });
   t.deepEqual(member.get('none'), { value: null, ttlMs: 0, ageMs: 0 });
 });
 
-test('R13: a primary whose lease has ended says since when', (t) => {
+test('R13: a primary with an expired lease reports the time since the expiry as the age', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 0);
   world.leases.set(1, world.nowMs + 100);
   t.is(member.get('k')?.ageMs, 0);
-  world.sleptMs = 2100; // the clock is read for each answer, so a process that slept knows it
+  world.sleptMs = 2100; // The clock is read for each reply, so a paused process notices the pause.
   t.is(member.get('k')?.ageMs, 2000);
 });
 
-test('R9, R11, R13: an orphan, and a primary whose barrier is not committed, cannot tell', (t) => {
+test('R9, R11, R13: a primary that is starting or has no commander reports an unknown age', (t) => {
   const world = worldWith(['k', 'one']);
   world.primary.lacksCommander = true;
   t.deepEqual(new Member(world, 0).get('k'), { value: 'one', ttlMs: 0, ageMs: AGE_UNKNOWN });
@@ -117,7 +117,7 @@ test('R9, R11, R13: an orphan, and a primary whose barrier is not committed, can
   t.is(new Member(starting, 0).get('k')?.ageMs, AGE_UNKNOWN);
 });
 
-test('R13: a backup answers from what is applied, and does not know its age before the primary has vouched', (t) => {
+test('R13: a backup reports an unknown age for stale reads until its primary confirms it is current', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 1);
   t.deepEqual(member.get('k'), { value: 'one', ttlMs: 0, ageMs: AGE_UNKNOWN });
@@ -127,7 +127,7 @@ test('R13: a backup answers from what is applied, and does not know its age befo
   t.is(member.get('k')?.ageMs, 5000 + HEARTBEAT_MS * (1 + CLOCK_DRIFT), 'silence makes it older');
 });
 
-test('R5, R13: what is not committed is not shown', (t) => {
+test('R5, R13: a stale read never returns an uncommitted write', (t) => {
   const world = worldWith(['k', 'one']);
   world.silent.add(0);
   new TestSession(world, 'b');
