@@ -2,7 +2,6 @@
  * Exports a consistent snapshot of a partition as pages of NDJSON. The last page carries a checksum over all pages, so
  * the client detects missing, corrupted or reordered pages.
  */
-
 import { createHash } from 'node:crypto';
 import { bytesEqual, readBigU64, readU32, writeU16, writeU32 } from '../../base/bytes.ts';
 import { bytes, type Kinds, number, OptionTable } from '../../base/option-table.ts';

@@ -1,5 +1,4 @@
 /** Validates reply frames, and decodes them into the results that client methods return. */
-
 import { readBigU64, readI32, readU16, readU32, readU48 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';

@@ -2,7 +2,6 @@
  * The codecs that convert values to and from bytes (UTF-8 strings, raw buffers and JSON), and the encoding of the
  * values, TTLs and increments in requests.
  */
-
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';

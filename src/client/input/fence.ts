@@ -2,7 +2,6 @@
  * Makes a write conditional on a revision, or with the `fence` option on holding a lock. The partition checks the
  * fencing token when it applies the write, so a previous holder cannot modify data, however long it was paused.
  */
-
 import { highU32, lowU32 } from '../../base/bytes.ts';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';

@@ -1,5 +1,4 @@
 /** Defines and validates the arguments and options of `connect`, and applies their defaults. */
-
 import { DEFAULT_ENDPOINT } from '../../base/address.ts';
 import { isWebSocketEndpoint } from '../../base/endpoint.ts';
 import {

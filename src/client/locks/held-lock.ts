@@ -2,7 +2,6 @@
  * The client's internal state of a granted lock, the collections of such locks in a session, and the report of a loss.
  * A flow that re-enters a lock gets several `Lock` handles that share this state.
  */
-
 import { channel } from 'node:diagnostics_channel';
 import { Bag } from '../../base/bag.ts';
 import { BinaryHeap } from '../../base/binary-heap.ts';

@@ -1,5 +1,4 @@
 /** Validates and encodes the operations of a transaction, and explains why one of them failed. */
-
 import { readBigU64, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import { anything, bigint, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { type Code, KeyvalError, type KeyvalErrorOptions, reasonOf, withReason } from '../../errors.ts';

@@ -1,5 +1,4 @@
 /** Runs `atomic` and `transaction`, and repeats them in turns when a key that they have read changes (C4, C39). */
-
 import { onAbort } from '../../base/abort-listeners.ts';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';

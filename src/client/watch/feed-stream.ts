@@ -1,5 +1,4 @@
 /** The parts that watches and subscriptions share: iteration, closing, polling and reporting an outage (C12, C13). */
-
 import { onAbort } from '../../base/abort-listeners.ts';
 import { type Kinds, number, signal, text } from '../../base/option-table.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
