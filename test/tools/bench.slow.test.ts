@@ -1,4 +1,7 @@
-/** Tiny benches over real processes: they run, check their answers and report. Nothing is said about how fast anything is. */
+/**
+ * Runs very short benchmarks with real processes. The tests check that they run and report, not how
+ * fast anything is.
+ */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,13 +14,13 @@ import { needs } from '../helpers/needs.ts';
 
 const run = promisify(execFile);
 
-/** What a tool says at its end, and meanwhile. */
+/** Runs a tool and returns its output. */
 function tool(file: string, args: string, env = process.env): Promise<{ stdout: string; stderr: string }> {
   const program = fileURLToPath(new URL(`../../tools/${file}`, import.meta.url));
   return run(process.execPath, [program, ...args.split(' ')], { env });
 }
 
-test('bench: keyval and the echo in turn, with profiles', async (t) => {
+test('bench measures keyval and a raw echo server for each case, and writes CPU profiles', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-bench-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const names = ['get-1', 'mix-64', 'lock-one-key-64'];
@@ -41,7 +44,7 @@ test('bench: keyval and the echo in turn, with profiles', async (t) => {
   t.regex(stderr, /node: busy .*\n +\d/);
 });
 
-test('fairness: says how often each loop had the lock, and how long it waited', async (t) => {
+test('the fairness benchmark reports lock acquisitions per loop and wait times', async (t) => {
   const { stdout } = await tool('bench/fairness.ts', '--loops 3 --clients 2 --seconds 0.5 --warm-up 0.1 --port 23120');
   t.regex(
     stdout,
@@ -49,7 +52,7 @@ test('fairness: says how often each loop had the lock, and how long it waited', 
   );
 });
 
-test('fairness: measures every loop even if the run is shorter than one section', async (t) => {
+test('the fairness benchmark measures every loop even if the run is shorter than one lock cycle', async (t) => {
   const { stdout } = await tool('bench/fairness.ts', '--loops 8 --seconds 0.0001 --warm-up 0.0001 --port 23190');
   t.regex(stdout, /\nsections of a loop: [1-9]\d* to /);
   t.notRegex(stdout, /^sections of a loop.*NaN/m);
@@ -71,21 +74,21 @@ test('bench --peers without Redis measures keyval and reports what is missing', 
 });
 
 needs('redis')('bench --peers measures Redis and redlock too', async (t) => {
-  t.timeout(300_000, 'nine servers of Redis and four clients share the processors with other tests');
+  t.timeout(300_000, 'nine Redis servers and four clients share the CPU with other tests');
   const { cells, names } = await benchWithPeers(23_160);
   const locks = ['lock-one-key-64 keyval', 'raw echo', 'redlock', 'redlock, retries after 20 ms'];
   t.deepEqual(names, ['put-64 keyval', 'raw echo', 'Redis', 'Redis, WAIT 1 after SET', ...locks]);
   for (const [, , , perSecond = ''] of cells) t.regex(perSecond, /^[\d,.]*[1-9]/);
 });
 
-test('deadlock-bench: reports how many periods a deadlock lasted', async (t) => {
+test('the deadlock benchmark reports how many detection periods a deadlock lasted', async (t) => {
   const { stdout } = await tool('bench/deadlocks.ts', '--shapes queue --waits 200 --port 23130').catch(
     (failed: { stdout: string }) => failed, // exit code 1 only means that this machine was too slow
   );
   t.regex(stdout, /queue\W+200(?:[ |]+[\d.,]+){5}/);
 });
 
-test('queue-bench: reports a ratio for each operation', async (t) => {
+test('the wait queue benchmark reports a ratio for each operation', async (t) => {
   const { stdout } = await tool('bench/wait-queues.ts', '--waits 100 --port 23180').catch(
     (failed: { stdout: string }) => failed,
   );

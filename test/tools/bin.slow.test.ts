@@ -1,6 +1,7 @@
 /**
- * `npx keyval` never runs a stale build. In checkouts made for the test, with programs that only say where they come
- * from, so that a launcher that prefers the build, or keeps a copy of the source, is found out.
+ * Tests that `npx keyval` never runs a stale build. The tests use temporary checkouts with programs
+ * that only print their origin, which exposes a launcher that prefers the build or caches the
+ * source.
  */
 import { execFile, type SpawnSyncReturns, spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -15,7 +16,9 @@ const commands = ['keyval', 'keyval-node'] as const;
 const { bin, engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 const bins: Record<string, string> = bin;
 
-/** A folder with package.json and the launchers at their places, and the checkout's Node.js where npx looks for it. */
+/**
+ * Creates a folder with package.json, the launchers, and a link to Node.js where npx looks for it.
+ */
 function makeFolder(t: ExecutionContext): string {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
@@ -29,7 +32,7 @@ function makeFolder(t: ExecutionContext): string {
   return folder;
 }
 
-/** A program that prints `name` and its arguments; as .ts only a Node.js that strips types can run it. */
+/** Writes a program that prints `name` and its arguments. The .ts form requires type stripping. */
 function writeProgram(folder: string, path: string, name: string): void {
   const type = path.endsWith('.ts') ? ': string' : '';
   mkdirSync(join(folder, dirname(path)), { recursive: true });
@@ -48,7 +51,7 @@ function runBin(folder: string, command: string, nodeArgs: readonly string[] = [
   return spawnSync(process.execPath, [...nodeArgs, file, 'a', '--b'], { encoding: 'utf8' });
 }
 
-/** Makes Node.js believe that it has another version. */
+/** Returns the Node.js arguments that fake another version. */
 function pretend(version: string): string[] {
   const code = `Object.defineProperty(process, 'versions', { value: { node: '${version}' } });`;
   return ['--import', `data:text/javascript,${encodeURIComponent(code)}`];
@@ -58,7 +61,7 @@ for (const command of commands) {
   const source = `src/cli/${command}.ts`;
   const build = `.dist/cli/${command}.js`;
 
-  test(`${command} in a checkout runs the source as it is now, whatever was built`, (t) => {
+  test(`${command} in a checkout runs the current source, even if a stale build exists`, (t) => {
     const folder = makeFolder(t);
     writeProgram(folder, source, 'source');
     writeProgram(folder, build, 'stale build');
@@ -67,7 +70,7 @@ for (const command of commands) {
     t.is(runBin(folder, command).stdout, 'changed source a --b\n');
   });
 
-  test(`npx ${command} in a checkout does so too`, async (t) => {
+  test(`npx ${command} in a checkout runs the current source, even if a stale build exists`, async (t) => {
     const folder = makeFolder(t);
     writeProgram(folder, source, 'source');
     t.is(await npx(folder, command, 'a', '--', '--b'), 'source a -- --b', 'before any build');
@@ -76,13 +79,13 @@ for (const command of commands) {
     t.is(await npx(folder, command, 'a', '--b'), 'changed source a --b');
   });
 
-  test(`${command} in a package runs the build`, (t) => {
+  test(`${command} in an installed package runs the build`, (t) => {
     const folder = makeFolder(t);
     writeProgram(folder, build, 'build');
     t.is(runBin(folder, command).stdout, 'build a --b\n');
   });
 
-  test(`${command} says when Node.js is too old for a checkout`, (t) => {
+  test(`${command} exits with 1 if Node.js is too old to run from a checkout`, (t) => {
     const folder = makeFolder(t);
     writeProgram(folder, source, 'source');
     const { status, stderr } = runBin(folder, command, pretend('22.20.0'));

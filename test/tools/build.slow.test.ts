@@ -1,4 +1,6 @@
-/** The build: once for each state of the sources, whole or not at all. */
+/**
+ * Tests that the build runs only when the sources have changed, and replaces its output atomically.
+ */
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,7 +10,7 @@ import { buildIfChanged } from '../../tools/build/build.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 
-/** A checkout with the compiler's settings and two sources. */
+/** Creates a checkout with the compiler settings and two source files. */
 function makeCheckout(t: ExecutionContext): string {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
@@ -29,7 +31,7 @@ function read(folder: string, path: string): string {
   return readFileSync(join(folder, '.dist', path), 'utf8');
 }
 
-test('builds what can be loaded without the sources', async (t) => {
+test('the build output can be imported without the sources', async (t) => {
   const folder = makeCheckout(t);
   t.deepEqual(await buildIfChanged(folder), { built: true, exitCode: 0 });
   rmSync(join(folder, 'src'), { recursive: true });
@@ -37,7 +39,7 @@ test('builds what can be loaded without the sources', async (t) => {
   t.regex(read(folder, 'types/index.d.ts'), /declare const one: number;[\s\S]*export \{ one \};/);
 });
 
-test("builds of one process at the same time do not get in each other's way", async (t) => {
+test('concurrent builds in one process all succeed with the correct output', async (t) => {
   const folder = makeCheckout(t);
   for (let round = 0; round < 2; round += 1) {
     write(folder, 'index.ts', `export { one } from './base/one.ts';\nexport const round: number = ${round};\n`);
@@ -48,7 +50,7 @@ test("builds of one process at the same time do not get in each other's way", as
   }
 });
 
-test('builds again only when something has changed', async (t) => {
+test('the build is skipped unless a source file has changed', async (t) => {
   const folder = makeCheckout(t);
   await buildIfChanged(folder);
   t.deepEqual(await buildIfChanged(folder), { built: false, exitCode: 0 });
@@ -57,7 +59,7 @@ test('builds again only when something has changed', async (t) => {
   t.regex(read(folder, 'index.js'), /one = 2/);
 });
 
-test('leaves nothing of a source that is gone', async (t) => {
+test('a rebuild removes the output of a deleted source file', async (t) => {
   const folder = makeCheckout(t);
   write(folder, 'base/worker.ts', 'export const two: number = 2;\n');
   await buildIfChanged(folder);
@@ -67,7 +69,7 @@ test('leaves nothing of a source that is gone', async (t) => {
   t.false(existsSync(join(folder, '.dist', 'base', 'worker.js')));
 });
 
-test('keeps the last good build when the sources have a syntax error', async (t) => {
+test('a build that fails on a syntax error leaves the previous output in place', async (t) => {
   const folder = makeCheckout(t);
   await buildIfChanged(folder);
   write(folder, 'base/one.ts', `export const one: number = ;\n`);

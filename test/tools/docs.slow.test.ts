@@ -1,4 +1,4 @@
-/** `npm run docs`. */
+/** Tests `npm run docs`. */
 import { execFile } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

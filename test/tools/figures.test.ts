@@ -1,8 +1,8 @@
-/** Medians, spreads and tables. */
+/** Tests the statistics and table formatting that the tools share. */
 import test from 'ava';
 import { digits, percentile, spreadOf, spreadText, table } from '../../tools/figures.ts';
 
-test('the median lies between the two in the middle, and nothing has none', (t) => {
+test('spreadOf returns the median, minimum and maximum, and throws for an empty list', (t) => {
   t.deepEqual(spreadOf([3, 1, 2]), { median: 2, min: 1, max: 3 });
   t.deepEqual(spreadOf([4, 1, 10, 2]), { median: 3, min: 1, max: 10 });
   t.throws(() => spreadOf([]), { instanceOf: RangeError });
@@ -12,12 +12,12 @@ test('the median lies between the two in the middle, and nothing has none', (t) 
   );
 });
 
-test('three digits that count', (t) => {
+test('digits() formats numbers with at least three significant digits', (t) => {
   t.deepEqual([0.1234, 4.567, 78.94, 1234.5].map(digits), ['0.123', '4.57', '78.9', '1,235']);
   t.is(spreadText({ median: 1.5, min: 1, max: 20 }), '1.50 (1.00–20.0)');
 });
 
-test('numbers stand to the right, and what is not there leaves a gap', (t) => {
+test('a Markdown table right-aligns numbers and leaves empty cells blank', (t) => {
   t.is(
     table(
       ['what', 'n'],

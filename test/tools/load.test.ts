@@ -35,7 +35,7 @@ test('runLoops rejects when a step fails, and the other loops start no further s
   t.deepEqual(started, [0, 1]);
 });
 
-test('stop waits for the steps in flight, and reports an earlier failure', async (t) => {
+test('stopping startLoops waits for the steps in flight and rethrows an earlier failure', async (t) => {
   let completed = 0;
   const running = startLoops(3, () => nextTurn().then(() => completed++));
   t.deepEqual([await running.stop(), completed], [3, 3]);

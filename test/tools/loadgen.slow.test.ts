@@ -1,4 +1,4 @@
-/** The load generator as a program: what it prints and how it ends. */
+/** Tests the output and exit codes of the load generator as a process. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -27,20 +27,20 @@ function start(args: readonly string[]): { child: ChildProcess; end: Promise<End
   return { child, end: once(child, 'close').then(([code]) => ({ code, stdout, stderr })) };
 }
 
-test('a wrong option ends with 2 and says which', async (t) => {
+test('loadgen exits with 2 and names an invalid option', async (t) => {
   const { code, stdout, stderr } = await start(['--threads', '0']).end;
   t.is(code, 2);
   t.is(stdout, '');
   t.regex(stderr, /^loadgen: KV_USAGE: --threads must be an integer from 1 to 64, got '0'\n$/);
 });
 
-test('no node: KV_UNREACHABLE with the address, and 1', async (t) => {
+test('loadgen exits with 1 and KV_UNREACHABLE if no node is listening', async (t) => {
   const { code, stderr } = await start(['--endpoints', '127.0.0.1:22999']).end;
   t.is(code, 1);
   t.regex(stderr, /^loadgen: KV_UNREACHABLE: .*127\.0\.0\.1:22999/);
 });
 
-test('SIGTERM ends a run with its result', async (t) => {
+test('on SIGTERM, loadgen prints its report and exits with 0', async (t) => {
   const cluster = await LocalCluster.on(22_450);
   t.teardown(() => cluster.close());
   const endpoint = cluster.addresses.join(',');

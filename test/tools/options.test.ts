@@ -1,4 +1,4 @@
-/** How the tools read their command lines. */
+/** Tests the command-line parser that the tools share. */
 import test from 'ava';
 import { KeyvalError } from '../../src/errors.ts';
 import { decimal, flag, integer, integers, oneOf, parseOptions, seed, someOf, text } from '../../tools/options.ts';
@@ -27,7 +27,7 @@ const parse = async (line: string): Promise<unknown> =>
     )
   )?.values;
 
-test('what is not given has its default', async (t) => {
+test('parseOptions returns the default for each omitted option', async (t) => {
   const usual = {
     upTo: 10,
     share: 0.5,
@@ -38,10 +38,10 @@ test('what is not given has its default', async (t) => {
     sizes: [16, 64],
   };
   t.like(await parse(''), { ...usual, noShow: false });
-  t.notDeepEqual(await parse(''), await parse(''), 'seeds are drawn');
+  t.notDeepEqual(await parse(''), await parse(''), 'the default seed is random');
 });
 
-test('what is given is read', async (t) => {
+test('parseOptions parses a value for each type of option', async (t) => {
   const line = '--up-to 7 --share 0.25 --zipf=0 --file a --form json --only prime,odd --sizes 1,2 --seed 3 --no-show';
   const given = { upTo: 7, share: 0.25, zipf: 0, file: 'a', form: 'json', only: ['odd', 'prime'], sizes: [1, 2] };
   t.deepEqual(await parse(line), { ...given, seed: 3, noShow: true });
@@ -58,13 +58,13 @@ for (const [line, message] of [
   ['--upto 3', /^unknown option --upto; did you mean --up-to\?$/],
   ['7', /^unexpected argument '7'; see npm run sums -- --help$/],
 ] as const) {
-  test(`refuses ${line}`, async (t) => {
+  test(`parseOptions rejects ${line}`, async (t) => {
     const error = await t.throwsAsync(parse(line), { instanceOf: KeyvalError, message });
     t.is(error.code, 'KV_USAGE');
   });
 }
 
-test('operands are for tools that take some', async (t) => {
+test('parseOptions returns positional arguments if the tool declares them', async (t) => {
   const parsed = await parseOptions({ ...tool, operands: 'FILE…' }, ['a', '--up-to', '3', 'b']);
   t.deepEqual(parsed?.operands, ['a', 'b']);
 });

@@ -1,4 +1,7 @@
-/** Programs bundled into one file, and run where no package is: client and renewal thread work, and nothing else came along. */
+/**
+ * Tests programs that are bundled into one file and run without the package. The client and its
+ * renewal thread must work, and the server must not be bundled.
+ */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -16,11 +19,11 @@ const run = promisify(execFile);
 const server = new FileNode();
 let files: string[] = [];
 
-test.before('build and list', async () => {
+test.before('build the package and list its files', async () => {
   files = await publishedFiles();
 });
 
-/** Ends when the node has heard of the thread, too. */
+/** This program exits once the node also sees the connection of the renewal thread. */
 const main = `
 async function main() {
   const kv = await connect(process.argv[2], { name: process.argv[3], tls: process.argv[4] && { caFile: process.argv[4] } });
@@ -57,7 +60,7 @@ for (const [title, bundle, format, source] of [
   ['webpack, ES modules', webpack, 'esm', `import { connect } from 'keyval';`],
   ['webpack, CommonJS', webpack, 'cjs', `const { connect } = require('keyval/client');`],
 ] as const) {
-  test.serial(`${title}: one file, without server and packages`, async (t) => {
+  test.serial(`${title}: the client bundles into one working file without the server's dependencies`, async (t) => {
     const app = installed(t, files);
     const entry = join(app, format === 'esm' ? 'program.mjs' : 'program.cjs');
     writeFileSync(entry, source + main);
@@ -86,7 +89,7 @@ for (const [title, bundle, format, source] of [
   ['esbuild', esbuild, 'cjs', `const { Vine } = require('keyval/vine');`],
   ['webpack', webpack, 'esm', `import Vine from 'keyval/vine';`],
 ] as const) {
-  test.serial(`${title}: a vine in one file, without packages`, async (t) => {
+  test.serial(`${title}: keyval/vine bundles into one working file without the server's dependencies`, async (t) => {
     const app = installed(t, files);
     const name = format === 'esm' ? 'program.mjs' : 'program.cjs';
     const program = `const vine = Vine().listen('127.0.0.1').set('k', 'v');

@@ -1,4 +1,7 @@
-/** The published types in the projects that people have: each way to find modules, no @types/node, nothing passed over. */
+/**
+ * Tests the published types under each module resolution, without @types/node and without
+ * skipLibCheck.
+ */
 import { execFile } from 'node:child_process';
 import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,18 +12,18 @@ import { addAdapterLibraries, installed, publishedFiles, root } from '../helpers
 const run = promisify(execFile);
 let files: string[] = [];
 
-test.before('build and list', async () => {
+test.before('build the package and list its files', async () => {
   files = await publishedFiles();
 });
 
-test('they name nothing internal, no rule of the design, and no module of Node.js', (t) => {
+test('the published types mention no internal member, design rule number or node: module', (t) => {
   const types = files.filter((file) => file.startsWith('.dist/types/'));
   t.is(types.filter((file) => !file.includes('/shared')).length, 16);
   const text = types.map((file) => readFileSync(join(root, file), 'utf8')).join('');
   t.deepEqual(text.match(/@internal|^ +protected .*|.*'node:.*|.*\bDispatcher\b.*|.*\b[RLHSPV]\d{1,2}\b.*/gm), null);
 });
 
-test('they name no iterator type that TypeScript 5.2 lacks', (t) => {
+test('the published types use no iterator type that TypeScript 5.2 lacks', (t) => {
   const types = files.filter((file) => file.startsWith('.dist/types/'));
   const text = types.map((file) => readFileSync(join(root, file), 'utf8')).join('');
   t.deepEqual(text.match(/\b(?:(?:Map|Set|Array|String)Iterator|(?:Async)?IteratorObject)</g), null);
@@ -56,7 +59,7 @@ export async function coordination(client: Client<number>): Promise<void> {
   await client.atomic([{ put: 'a', value: 1, delete: 'b' }]);
   // @ts-expect-error: a key or a prefix is required
   client.watch({});
-  // @ts-expect-error: but not both
+  // @ts-expect-error: a key and a prefix cannot be combined
   client.watch({ key: 'a', prefix: 'a' });
   const read: number | null = await client.transaction((tx) => tx.get('a'));
   for await (const update of client.watch({ prefix: 'a' })) {
@@ -117,7 +120,7 @@ export async function program(): Promise<void> {
 }
 `;
 
-/** TypeScript 7 knows node10 no more. */
+/** TypeScript 7 no longer supports node10 resolution. */
 const compilers = { old: '@typescript/typescript6/bin/tsc6', new: 'typescript/bin/tsc' };
 
 for (const [title, compiler, type, options] of [
@@ -126,7 +129,7 @@ for (const [title, compiler, type, options] of [
   ['nodenext, ES modules', 'new', 'module', { module: 'nodenext' }],
   ['bundler, without the DOM', 'new', 'module', { module: 'esnext', moduleResolution: 'bundler', lib: ['es2022'] }],
 ] as const) {
-  test(title, async (t) => {
+  test(`a strict program compiles against the published types (${title})`, async (t) => {
     const app = installed(t, files);
     rmSync(join(app, 'node_modules', '@types'), { recursive: true });
     writeFileSync(join(app, 'package.json'), JSON.stringify({ type }));
@@ -202,9 +205,9 @@ export async function program(kv: Client): Promise<void> {
   const age: number | undefined = (await users.get('1'))?.age;
   // @ts-expect-error: a write takes the schema's input
   await users.put('1', { name: 'Ada', age: 36 });
-  // @ts-expect-error: so does that of a lock
+  // @ts-expect-error: a write through a lock takes the schema's input
   await users.withLock('1', (lock) => lock.put({ name: 'Ada' }));
-  // @ts-expect-error: and that of a transaction
+  // @ts-expect-error: a write in a transaction takes the schema's input
   await kv.transaction((tx) => tx.in(users).put('1', 'Ada'));
   const stated: Namespace<Date> = kv.namespace<Date>('date/', { codec: 'json', schema: z.coerce.date() });
   // @ts-expect-error: the schema has another type

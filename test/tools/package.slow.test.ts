@@ -1,4 +1,4 @@
-/** The package that npm would publish: what is in it, and that it works where nothing else of the checkout is. */
+/** Tests the contents of the npm package, and that it works outside the checkout. */
 import { execFile, execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,11 +11,11 @@ const { bin, exports, version } = JSON.parse(readFileSync(join(root, 'package.js
 const run = promisify(execFile);
 let files: string[] = [];
 
-test.before('build and list', async () => {
+test.before('build the package and list its files', async () => {
   files = await publishedFiles();
 });
 
-test('holds the build, the launchers and the papers, nothing else', (t) => {
+test('the npm package contains only the build, the launchers, the docs and the examples', (t) => {
   const allowed =
     /^(?:\.dist\/.+\.js|\.dist\/types\/[\w-]+\.d\.c?ts|src\/(?:cli\/bin|entry)\/[\w-]+\.js|(?:README|CHANGELOG|CONTRIBUTING|src\/ARCHITECTURE|docs\/.+)\.md|docs\/dashboard\.png|examples\/(?:service\/)?[\w.-]+|LICENSE|package\.json)$/;
   t.deepEqual(
@@ -34,7 +34,7 @@ test('holds the build, the launchers and the papers, nothing else', (t) => {
   }
 });
 
-test('includes the manual and the examples, and every relative link in it resolves', (t) => {
+test('the npm package includes the manual and the examples, and all relative links resolve', (t) => {
   for (const file of [...manualPages(), ...exampleFiles()]) t.true(files.includes(file), file);
   const folder = join(installed(t, files), 'node_modules', 'keyval');
   for (const page of files.filter((file) => file.endsWith('.md'))) t.deepEqual(brokenLinks(folder, page), [], page);
@@ -42,7 +42,9 @@ test('includes the manual and the examples, and every relative link in it resolv
 
 const entries = { keyval: 'index', 'keyval/client': 'client', 'keyval/testing': 'testing/index' };
 
-/** What a program prints that loads each entry with `load`: its names, or why it does not load. */
+/**
+ * Loads each entry point with `load` in a child process, and returns its export names or its error.
+ */
 async function loaded(app: string, type: 'module' | 'commonjs', load: string): Promise<string[]> {
   const program = `async function main() {
     const load = async (entry) => ${load}(entry);
@@ -60,14 +62,14 @@ for (const [title, type, load] of [
   ['import', 'module', 'import'],
   ['require()', 'commonjs', 'require'],
 ] as const) {
-  test(`${title} gives what was built, and all entries share their classes`, async (t) => {
+  test(`${title} returns the exports of the build, and all entry points share their classes`, async (t) => {
     const built = Object.values(entries).map((file) => import(join(root, '.dist', `${file}.js`)));
     const names = (await Promise.all(built)).map((module) => Object.keys(module).join());
     t.deepEqual(await loaded(installed(t, files), type, load), [...names, 'true']);
   });
 }
 
-test('keyval/vine gives one Vine, however it is loaded', async (t) => {
+test('keyval/vine exports the same Vine through import and require()', async (t) => {
   const program = `const whole = require('keyval/vine');
     import('keyval/vine').then(({ default: usual, Vine, KeyvalError }) => console.log(
       new Set([whole, whole.Vine, whole.default, usual, Vine]).size,
@@ -83,7 +85,7 @@ for (const [title, type, load, clientLoad] of [
   ['import', 'module', 'await import', 'require'],
   ['require()', 'commonjs', 'require', 'await import'],
 ] as const) {
-  test(`the adapters work with ${title}, also with a client that was loaded in the other way`, async (t) => {
+  test(`the adapters work when loaded with ${title}, even if the client uses the other module system`, async (t) => {
     const program = `async function main() {
       const require = process.getBuiltinModule('module').createRequire(process.cwd() + '/');
       const node = await (${load}('keyval')).startNode({ port: 0, data: 'none', logLevel: 'silent' });
@@ -153,7 +155,7 @@ test('the commands explain a missing build, as after an installation from git wi
   }
 });
 
-test('has types that a strict program can use', (t) => {
+test('a strict TypeScript program compiles against the installed package', (t) => {
   const app = installed(t, files);
   writeFileSync(
     join(app, 'program.ts'),
@@ -178,7 +180,7 @@ test('has types that a strict program can use', (t) => {
 });
 
 for (const [command, file] of Object.entries<string>(bin)) {
-  test(`brings the command ${command}`, async (t) => {
+  test(`the installed package provides the ${command} command`, async (t) => {
     const path = join(installed(t, files), 'node_modules', 'keyval', file);
     const { stdout } = await run(process.execPath, [path, '--version']);
     t.is(stdout.trim(), version);
@@ -199,7 +201,7 @@ test('an embedded node serves the dashboard without a bundler, and loads its fil
   t.is(stdout, 'false true true\n');
 });
 
-test('a store runs from the build, and PostgreSQL says which package it lacks', async (t) => {
+test('the installed package runs a SQLite store, and a PostgreSQL store reports that pg is missing', async (t) => {
   const program = `import { startNode } from 'keyval';
     const options = { port: 0, data: 'none', logLevel: 'silent', storeMode: 'through' };
     await startNode({ ...options, store: 'postgres:///keys?host=' + process.cwd() })

@@ -6,7 +6,7 @@ import { reservePort } from '../../tools/reserve-port.ts';
 
 const COUNT = 100;
 
-test('ports are free, below the ephemeral range, and distinct within and across processes', async (t) => {
+test('reservePort returns free ports below the ephemeral range that are unique across processes', async (t) => {
   const own = await Promise.all(Array.from({ length: COUNT }, reservePort));
   const program = `
     import { reservePort } from ${JSON.stringify(new URL('../../tools/reserve-port.ts', import.meta.url).href)};

@@ -5,7 +5,7 @@ import { DEFAULT_MIX, replayCommand, runOptions } from '../../tools/simulate/see
 
 const SEEDS = Array.from({ length: 50 }, (_, index) => index + 1);
 
-test('the default mix has combined runs, drills, stores and popular keys', (t) => {
+test('the default seeds include combined runs, drills, stores and hot keys', (t) => {
   const runs = SEEDS.slice(0, 10).map((seed) => runOptions(seed, DEFAULT_MIX));
   const kinds = runs.map(({ ingredients, drill, store, load }) => {
     if (ingredients !== undefined) return 'combined';
@@ -33,7 +33,7 @@ test('the first 50 default seeds plan every fault of combined runs', (t) => {
   );
 });
 
-test('--combine selects ingredients, and rejects unknown ones and drills', (t) => {
+test('--combine selects the features of a run, and rejects unknown names and --drill', (t) => {
   const mix = { ...DEFAULT_MIX, combine: 'memory,stops' };
   t.deepEqual(runOptions(5, mix), { seed: 5, seconds: 60, load: 'all', ingredients: ['memory', 'stops'] });
   t.is(runOptions(5, { ...mix, store: 'none' }).store, null);

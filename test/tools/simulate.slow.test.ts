@@ -18,7 +18,7 @@ function simulate(...args: readonly string[]): Promise<Ended> {
   });
 }
 
-test('seeds are shared among processes, and counted together', async (t) => {
+test('simulate --jobs splits the seeds across processes and sums their counts', async (t) => {
   const { code, output } = await simulate('--seeds', '3', '--seconds', '2', '--jobs', '2', '--once');
   t.is(code, 0);
   t.regex(output, /^3 seeds, /);
@@ -26,14 +26,14 @@ test('seeds are shared among processes, and counted together', async (t) => {
   t.regex(output, /^entries applied +[1-9]/m);
 });
 
-test('a replay tells the trace and the hash', async (t) => {
+test('simulate --replay prints the trace and the hash of a seed', async (t) => {
   const { code, output } = await simulate('--replay', '4', '--seconds', '2', '--only', '0', '--until', '1');
   t.is(code, 0);
   t.regex(output, /seed 4 passes\nhash \d+, \d+ events\n$/);
   t.regex(output, / s {2}c1\/1 /);
 });
 
-test('a wrong option is told', async (t) => {
+test('simulate exits with 2 and names an invalid option', async (t) => {
   const { code, errors } = await simulate('--seeds', '0');
   t.is(code, 2);
   t.regex(errors, /simulate: KV_USAGE: --seeds must be an integer of at least 1, got '0'/);

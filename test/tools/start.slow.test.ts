@@ -1,4 +1,4 @@
-/** `npm start` from outside: what it says, how it ends, and that no node stays behind however it ends. */
+/** Tests the output and exit codes of `npm start`, and that it never leaves a node running. */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -14,16 +14,16 @@ import { areFree, freePortFor } from './start/ports.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 
-/** Two nodes show as much as three and cost less. */
+/** Two nodes are enough for most tests and start faster than three. */
 const nodes = 2;
 
 /** The bound within which the ports must be free again after a kill −9. */
 const freeWithinMs = 2_000;
 
 const data = mkdtempSync(join(tmpdir(), 'keyval-start-'));
-test.after.always('remove what the nodes kept', () => rmSync(data, { recursive: true, maxRetries: 5 }));
+test.after.always('remove the data of the nodes', () => rmSync(data, { recursive: true, maxRetries: 5 }));
 
-/** Is stopped at the end of the test, should it still run. */
+/** Runs `npm start`, and stops it at the end of the test if it is still running. */
 function npmStart(t: ExecutionContext, args: readonly string[]): NpmStart {
   const run = new NpmStart(root, [...args, '--data', data]);
   t.teardown(async () => {
@@ -45,7 +45,7 @@ async function serve(
 }
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-  test.serial(`serves until ${signal}, then ends with 0`, async (t) => {
+  test.serial(`npm start serves until ${signal}, then stops its nodes and exits with 0`, async (t) => {
     const { run, addresses } = await serve(t);
     t.false(await areFree(addresses, 0), 'the nodes listen');
     for (const address of addresses) t.true(run.output.includes(`  ${format(address)}   process `));
@@ -58,7 +58,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   });
 }
 
-test.serial('a key outlives a restart, which says that locks may wait; tokens grow', async (t) => {
+test.serial('restarting npm start preserves keys, warns that locks may wait, and issues higher tokens', async (t) => {
   const port = await freePortFor(nodes);
   const args = ['--nodes', `${nodes}`, '--port', `${port}`];
   const first = npmStart(t, [...args, '--empty', '--max-lease', '2s']);
@@ -79,7 +79,7 @@ test.serial('a key outlives a restart, which says that locks may wait; tokens gr
   t.true((await after.lock('job')).token > token);
 });
 
-test.serial('a second one says that the port is in use, and what would do', async (t) => {
+test.serial('a second npm start on the same port exits with 1 and suggests a free port', async (t) => {
   const { port } = await serve(t);
   const second = npmStart(t, ['--nodes', `${nodes}`, '--port', `${port}`]);
   t.is(await second.exit, 1);
@@ -111,7 +111,7 @@ test.serial('when a node is killed, the others keep serving and the node is rest
   t.true(await areFree(addresses, 0), 'the restarted node is stopped too');
 });
 
-test.serial('the suggested commands work after the first node is killed', async (t) => {
+test.serial('the commands that npm start suggests still work after the first node is killed', async (t) => {
   const { run, addresses } = await serve(t, 3);
   const suggested = run.output.match(/^ {2}(?:export|npx) .*$/gm) ?? [];
   t.is(suggested.length, 4);
@@ -122,19 +122,19 @@ test.serial('the suggested commands work after the first node is killed', async 
   t.regex(stdout, /^hello\n?locked$/m);
 });
 
-test.serial('kill -9 of npm leaves no node behind', async (t) => {
+test.serial('kill -9 of npm leaves no node running', async (t) => {
   const { run, addresses } = await serve(t);
   run.kill('SIGKILL');
   t.true(await areFree(addresses, freeWithinMs));
 });
 
-needs('pgrep').serial('kill -9 of the launcher leaves no node behind', async (t) => {
+needs('pgrep').serial('kill -9 of the launcher leaves no node running', async (t) => {
   const { run, addresses } = await serve(t);
   process.kill(run.launcher, 'SIGKILL');
   t.true(await areFree(addresses, freeWithinMs));
 });
 
-test.serial('a wrong option is named', async (t) => {
+test.serial('npm start exits with 2 and names an invalid option', async (t) => {
   const run = npmStart(t, ['--nodes', 'many']);
   t.is(await run.exit, 2);
   t.regex(run.output, /--nodes must be an integer from 1 to 16, got 'many'/);

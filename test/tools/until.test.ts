@@ -20,7 +20,7 @@ test('poll returns the first accepted result, or the last result when the time i
   );
 });
 
-test('until rejects with the goal, or else with the source of the condition', async (t) => {
+test('on a timeout, until() rejects with the goal or else the source code of the condition', async (t) => {
   await t.notThrowsAsync(until(async () => true, { timeoutMs: 0 }));
   await t.throwsAsync(
     until(() => false, { goal: 'it rains', timeoutMs: 0 }),

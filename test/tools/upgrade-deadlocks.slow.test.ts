@@ -1,4 +1,7 @@
-/** Deadlock detection and `locks graph` where real nodes and clients of the previous release meet the current ones. Ports 23170 to 23171. */
+/**
+ * Tests deadlock detection and `locks graph` with nodes and clients of the previous and the current
+ * release. Uses ports 23170 to 23171.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -44,56 +47,68 @@ for (const [port, versions] of [
   [23_171, [current, older, older]],
 ] as const) {
   const olderCount = versions.filter((version) => version === older).length;
-  test.serial(`${olderCount} of 3 nodes are older: deadlocks of both clients end in every partition`, async (t) => {
-    const folder = mkdtempSync(join(tmpdir(), 'keyval-mixed-'));
-    t.teardown(() => rmSync(folder, { recursive: true }));
-    const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${port}`);
-    const nodes = await Promise.all(
-      versions.map(({ startNode }, at) =>
-        startNode({ listen: peers[at] as string, peers, data: join(folder, `${at}`), new: true, logLevel: 'silent' }),
-      ),
-    );
-    t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
-    await Promise.all(nodes.map((node) => node.ready()));
-    const crowd = await crowdOf(t, older, nodes, 300);
-    for (const [at, version] of [older, current].entries()) {
-      const client = await clientOf(t, version, nodes);
-      const pairs = Array.from({ length: 32 }, (_, pair) =>
-        deadlockPair(client, [crowdKey(`${at} pair ${pair}`), `${at} ${pair}`]),
+  test.serial(
+    `with ${olderCount} of 3 nodes on an old version, deadlocks of old and new clients are resolved`,
+    async (t) => {
+      const folder = mkdtempSync(join(tmpdir(), 'keyval-mixed-'));
+      t.teardown(() => rmSync(folder, { recursive: true }));
+      const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${port}`);
+      const nodes = await Promise.all(
+        versions.map(({ startNode }, at) =>
+          startNode({ listen: peers[at] as string, peers, data: join(folder, `${at}`), new: true, logLevel: 'silent' }),
+        ),
       );
-      for (const errors of await Promise.all(pairs))
-        t.deepEqual(
-          errors.map(({ code }) => code),
-          ['KV_DEADLOCK'],
+      t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
+      await Promise.all(nodes.map((node) => node.ready()));
+      const crowd = await crowdOf(t, older, nodes, 300);
+      for (const [at, version] of [older, current].entries()) {
+        const client = await clientOf(t, version, nodes);
+        const pairs = Array.from({ length: 32 }, (_, pair) =>
+          deadlockPair(client, [crowdKey(`${at} pair ${pair}`), `${at} ${pair}`]),
         );
-    }
-    t.deepEqual(crowd.errors, []);
-  });
+        for (const errors of await Promise.all(pairs))
+          t.deepEqual(
+            errors.map(({ code }) => code),
+            ['KV_DEADLOCK'],
+          );
+      }
+      t.deepEqual(crowd.errors, []);
+    },
+  );
 }
 
 for (const [name, version] of [
   ['an older', older],
   ['a current', current],
 ] as const) {
-  test.serial(`locks graph against ${name} node, with a cycle through the 500th waiter`, async (t) => {
-    const node = await version.startNode({ port: 0, data: 'none', new: true, logLevel: 'silent', deadlockPeriodMs: 0 });
-    t.teardown(() => node.close());
-    await node.ready();
-    const crowd = await crowdOf(t, older, [node], 500);
-    void crowd.blocker.waitFor(crowd.lastKey);
-    while (waitsAt([node]) <= 500) await sleep(10);
-    const { code, stdout, stderr } = await keyval(t, node.address, ['locks', 'graph', '--output', 'json']);
-    const { cycles, truncated } = JSON.parse(stdout);
-    const isCut = version === older;
-    t.deepEqual(
-      [code, cycles.length, truncated, /graph is incomplete/.test(stderr)],
-      isCut ? [1, 0, true, true] : [0, 1, false, false],
-    );
-    const listed = await (await clientOf(t, older, [node])).admin().waitedLocks();
-    t.deepEqual(
-      listed.locks.map(({ waiterCount }) => waiterCount).sort(),
-      [1, 500],
-      'an older client still reads the listing',
-    );
-  });
+  test.serial(
+    `locks graph against ${name} node ${version === older ? 'reports a truncated graph for' : 'finds a cycle through'} 500 waiters`,
+    async (t) => {
+      const node = await version.startNode({
+        port: 0,
+        data: 'none',
+        new: true,
+        logLevel: 'silent',
+        deadlockPeriodMs: 0,
+      });
+      t.teardown(() => node.close());
+      await node.ready();
+      const crowd = await crowdOf(t, older, [node], 500);
+      void crowd.blocker.waitFor(crowd.lastKey);
+      while (waitsAt([node]) <= 500) await sleep(10);
+      const { code, stdout, stderr } = await keyval(t, node.address, ['locks', 'graph', '--output', 'json']);
+      const { cycles, truncated } = JSON.parse(stdout);
+      const isCut = version === older;
+      t.deepEqual(
+        [code, cycles.length, truncated, /graph is incomplete/.test(stderr)],
+        isCut ? [1, 0, true, true] : [0, 1, false, false],
+      );
+      const listed = await (await clientOf(t, older, [node])).admin().waitedLocks();
+      t.deepEqual(
+        listed.locks.map(({ waiterCount }) => waiterCount).sort(),
+        [1, 500],
+        'an older client still reads the listing',
+      );
+    },
+  );
 }

@@ -64,11 +64,13 @@ for (const store of [
   { store: 'sqlite', mode: 'behind' },
   { store: 'postgres', mode: 'through' },
 ] as const) {
-  testWith(store)(`state directories, store (${store.store}, ${store.mode}) and backups open intact`, passes, (place) =>
-    openStores(version, { ...place, store, port: PORT + 10 }),
+  testWith(store)(
+    `state directories, store (${store.store}, ${store.mode}) and backups of protocol version 4 load intact`,
+    passes,
+    (place) => openStores(version, { ...place, store, port: PORT + 10 }),
   );
 }
 
-needs('git-history').serial('clients and nodes of both versions work together', passes, (place) =>
+needs('git-history').serial('clients and nodes of protocol version 4 interoperate with current ones', passes, (place) =>
   runPrograms(version, { ...place, port: PORT + 20, all: false }),
 );

@@ -44,6 +44,8 @@ needs('git-history').serial(
     }),
 );
 
-needs('git-history').serial('state directories, stores and backups open intact', passes, (version, place) =>
-  openStores(version, { ...place, store, port: PORT + 10 }),
+needs('git-history').serial(
+  'state directories, stores and backups of protocol version 5 load intact',
+  passes,
+  (version, place) => openStores(version, { ...place, store, port: PORT + 10 }),
 );

@@ -6,19 +6,22 @@ import { needs } from '../helpers/needs.ts';
 const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000 };
 
 for (const commit of [RELEASED, RELEASED_VERSION_4]) {
-  needs('git-history').serial(`leases are rounded and limited with a node of ${commit}`, async (t) => {
-    await using version = await released(commit);
-    const { startNode } = await library(version);
-    await using node = await startNode({ port: 0, logLevel: 'silent', maxLeaseMs: 9000, new: true });
-    await node.ready();
-    await using tooLong = await connect(node.address, { ...PATIENT, leaseMs: 9001 });
-    await t.throwsAsync(tooLong.put('key', 'value'), { message: /9001 ms .* limit of 9000 ms.*--max-lease/ });
-    await using kv = await connect(node.address, PATIENT);
-    await kv.lock('default');
-    for (let leaseMs = 7001; leaseMs <= 7007; leaseMs += 1) await kv.lock(`${leaseMs}`, { leaseMs });
-    await t.throwsAsync(kv.lock('long', { leaseMs: 9500 }), { message: /9500 ms .* limit of 9000 ms/ });
-    const { locks } = await kv.admin().locks();
-    const leases = Object.fromEntries(locks.map(({ key, holders }) => [key, holders[0]?.leaseMs]));
-    t.like(leases, { default: 9000, 7006: 7006, 7007: 8000 });
-  });
+  needs('git-history').serial(
+    `the client rounds leases and respects --max-lease with a node of release ${commit}`,
+    async (t) => {
+      await using version = await released(commit);
+      const { startNode } = await library(version);
+      await using node = await startNode({ port: 0, logLevel: 'silent', maxLeaseMs: 9000, new: true });
+      await node.ready();
+      await using tooLong = await connect(node.address, { ...PATIENT, leaseMs: 9001 });
+      await t.throwsAsync(tooLong.put('key', 'value'), { message: /9001 ms .* limit of 9000 ms.*--max-lease/ });
+      await using kv = await connect(node.address, PATIENT);
+      await kv.lock('default');
+      for (let leaseMs = 7001; leaseMs <= 7007; leaseMs += 1) await kv.lock(`${leaseMs}`, { leaseMs });
+      await t.throwsAsync(kv.lock('long', { leaseMs: 9500 }), { message: /9500 ms .* limit of 9000 ms/ });
+      const { locks } = await kv.admin().locks();
+      const leases = Object.fromEntries(locks.map(({ key, holders }) => [key, holders[0]?.leaseMs]));
+      t.like(leases, { default: 9000, 7006: 7006, 7007: 8000 });
+    },
+  );
 }

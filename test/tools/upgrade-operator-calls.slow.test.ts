@@ -1,4 +1,7 @@
-/** The commander in WLCM, WebSocket, `locate` and `deleteMany` with the code of both releases. Port 29960. */
+/**
+ * Tests the commander field of WLCM, WebSocket, `locate` and `deleteMany` against two older
+ * releases. Uses port 29960.
+ */
 
 import { join } from 'node:path';
 import { connect, startNode } from '../../src/index.ts';
@@ -15,19 +18,22 @@ const SECRET = 'a6f1c09be27d4c58b3e19d70f4a2c8e5';
 const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000 };
 
 for (const commit of [RELEASED, RELEASED_VERSION_4]) {
-  needs('git-history').serial(`${commit} decodes a WLCM that names the commander`, async (t) => {
-    await using version = await released(commit);
-    const codec: { decodeWelcome: typeof decodeWelcome } = await import(
-      join(version.root, 'src/protocol/hello-codec.ts')
-    );
-    const { address } = await readyNode(t);
-    const raw = await RawClient.connect(address);
-    t.teardown(() => raw.destroy());
-    const { body } = await raw.request('HELO', 0, hello({ version: 5 }));
-    const { commander, maxLeaseMs, ...others } = decodeWelcome(body);
-    t.deepEqual([commander, maxLeaseMs], [address, 60_000]);
-    t.deepEqual(codec.decodeWelcome(body), others);
-  });
+  needs('git-history').serial(
+    `release ${commit} decodes a welcome frame that includes the commander's address`,
+    async (t) => {
+      await using version = await released(commit);
+      const codec: { decodeWelcome: typeof decodeWelcome } = await import(
+        join(version.root, 'src/protocol/hello-codec.ts')
+      );
+      const { address } = await readyNode(t);
+      const raw = await RawClient.connect(address);
+      t.teardown(() => raw.destroy());
+      const { body } = await raw.request('HELO', 0, hello({ version: 5 }));
+      const { commander, maxLeaseMs, ...others } = decodeWelcome(body);
+      t.deepEqual([commander, maxLeaseMs], [address, 60_000]);
+      t.deepEqual(codec.decodeWelcome(body), others);
+    },
+  );
 
   needs('git-history').serial(`a WebSocket client reaches the nodes of ${commit} through a newer node`, async (t) => {
     await using version = await released(commit);
@@ -56,7 +62,7 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
     ['mixed', 2],
   ] as const) {
     needs('git-history').serial(
-      `both clients work with a ${name} cluster of ${commit} that has a secret`,
+      `old and new clients work with a ${name} cluster of ${commit} that requires a secret`,
       async (t) => {
         await using version = await released(commit);
         const old = await library(version);

@@ -1,4 +1,7 @@
-/** What was released keeps working: the short form of `npm run upgrade`. Ports 28900 to 28921. */
+/**
+ * Tests compatibility with the released version, as a short form of `npm run upgrade`. Uses ports
+ * 28900 to 28921.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,11 +16,11 @@ import { needs } from '../helpers/needs.ts';
 const PORT = 28_900;
 let version: ReleasedVersion;
 
-test.before('the released version', async () => {
+test.before('check out the released version', async () => {
   version = await released();
 });
 
-test.after.always('remove it', () => version?.[Symbol.asyncDispose]());
+test.after.always('remove the released version', () => version?.[Symbol.asyncDispose]());
 
 interface Place {
   readonly folder: string;
@@ -35,18 +38,21 @@ const holds = test.macro<[play: (place: Place) => Promise<Check[]>]>(async (t: E
   );
 });
 
-needs('git-history').serial('a cluster is upgraded node by node under load, and one goes back', holds, (place) =>
-  rollingUpgrade(version, {
-    ...place,
-    port: PORT,
-    order: [0, 1, 1, 1, 2],
-    dwellMs: 500,
-    rate: 200,
-    triesTooLate: false,
-    seed: 1,
-  }),
+needs('git-history').serial(
+  'a rolling upgrade succeeds under load, including the rollback of one node',
+  holds,
+  (place) =>
+    rollingUpgrade(version, {
+      ...place,
+      port: PORT,
+      order: [0, 1, 1, 1, 2],
+      dwellMs: 500,
+      rate: 200,
+      triesTooLate: false,
+      seed: 1,
+    }),
 );
-needs('git-history').serial('state directories of the released version open', holds, (place) =>
+needs('git-history').serial('current nodes load the state directories of the released version', holds, (place) =>
   openDirectories(version, {
     ...place,
     port: PORT + 10,
@@ -54,7 +60,7 @@ needs('git-history').serial('state directories of the released version open', ho
   }),
 );
 needs('git-history').serial(
-  'H20: state directories of protocol version 2 open, also beside nodes of that version',
+  'H20: current nodes load state directories of protocol version 2, even in a mixed cluster',
   holds,
   async (place) => {
     await using second = await released(RELEASED_VERSION_2);
@@ -66,12 +72,12 @@ needs('git-history').serial(
   },
 );
 needs('git-history').serial(
-  'programs of the released version run, and clients and nodes of both go together',
+  'programs for the released version still run, and old and new clients and nodes interoperate',
   holds,
   (place) => runPrograms(version, { ...place, port: PORT + 20, all: false }),
 );
 
-needs('git-history')('a commit that is not there is told', async (t) => {
+needs('git-history')('released() rejects a commit that is not in the repository', async (t) => {
   await t.throwsAsync(released('0123456789abcdef'), {
     message: /commit 0123456789abcdef, is not in this repository: fetch/,
   });

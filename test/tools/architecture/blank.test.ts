@@ -1,9 +1,9 @@
-/** Blanking: what is code stays in place, all else becomes spaces. */
+/** Tests that blank() replaces comments and literals with spaces and leaves code in place. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: these strings are source text.
 import test from 'ava';
 import { blank } from '../../../tools/architecture/blank.ts';
 
-/** Source, and what is left of it when the spaces are squeezed. */
+/** Each case has a source text and the expected result with runs of spaces collapsed. */
 const cases: readonly [name: string, source: string, left: string][] = [
   ['line comment', 'a; // Date\nb', 'a; b'],
   ['block comment', 'a /* Date\n * Date */ b', 'a b'],
@@ -21,11 +21,11 @@ const cases: readonly [name: string, source: string, left: string][] = [
 ];
 
 for (const [name, source, left] of cases) {
-  test(name, (t) => {
+  test(`blank() removes only comment and literal text: ${name}`, (t) => {
     const result = blank(source);
     t.is(result.replace(/\s+/g, ' '), left);
-    t.is(result.length, source.length, 'positions stay');
-    t.deepEqual(lineBreaks(result), lineBreaks(source), 'line breaks stay');
+    t.is(result.length, source.length, 'the length is unchanged');
+    t.deepEqual(lineBreaks(result), lineBreaks(source), 'the line breaks are unchanged');
   });
 }
 

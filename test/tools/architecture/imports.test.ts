@@ -1,9 +1,12 @@
-/** Which modules a file names. */
+/** Tests how importsOf finds the modules that a file imports. */
 import test from 'ava';
 import { blank } from '../../../tools/architecture/blank.ts';
 import { importsOf } from '../../../tools/architecture/imports.ts';
 
-/** Source in lock/table.ts, the target found in it, whether it is for types only. */
+/**
+ * Each case has source text in lock/table.ts, the import target, and whether the import is
+ * type-only.
+ */
 const cases: readonly [source: string, target: string, isTypeOnly: boolean][] = [
   [`import { a } from './a.ts';`, 'lock/a.ts', false],
   [`import {\n  a,\n  b as c,\n} from '../base/b.ts';`, 'base/b.ts', false],
@@ -21,7 +24,7 @@ const cases: readonly [source: string, target: string, isTypeOnly: boolean][] = 
 ];
 
 for (const [source, target, isTypeOnly] of cases) {
-  test(`finds ${source}`, (t) => {
+  test(`importsOf finds the import in: ${source}`, (t) => {
     const found = importsOf('lock/table.ts', source, blank(source));
     t.deepEqual(
       found.map((one) => [one.target, one.isTypeOnly]),
@@ -39,12 +42,12 @@ const others = [
 ];
 
 for (const source of others) {
-  test(`finds nothing in ${source}`, (t) => {
+  test(`importsOf finds no import in: ${source}`, (t) => {
     t.deepEqual(importsOf('lock/table.ts', source, blank(source)), []);
   });
 }
 
-test('several in order', (t) => {
+test('importsOf returns several imports in source order', (t) => {
   const source = `import { a } from './a.ts';\nimport './b.ts';\nexport { c } from './c.ts';\n`;
   const targets = importsOf('index.ts', source, blank(source)).map(({ target }) => target);
   t.deepEqual(targets, ['a.ts', 'b.ts', 'c.ts']);

@@ -1,4 +1,4 @@
-/** Every rule can fail: trees with a violation, and what each rule says of them. */
+/** Tests that every architecture rule can fail, using source trees with one violation each. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: these strings are source text.
 import test from 'ava';
 import { rules } from '../../../tools/architecture/check.ts';
@@ -28,17 +28,17 @@ const stubs = [
 ];
 const clean = Object.fromEntries(stubs.map((path) => [path, comment]));
 
-/** What all rules say of the clean tree with these files put into it. */
+/** Returns the violations that all rules find after these files are added to the clean tree. */
 function judge(files: Readonly<Record<string, string>>): string[] {
   const tree = treeOf({ ...clean, ...files });
   return [...rules(['pino']).values()].flatMap((rule) => rule(tree)).map(({ where, what }) => `${where} ${what}`);
 }
 
-test('the clean tree breaks no rule', (t) => {
+test('a valid source tree violates no architecture rule', (t) => {
   t.deepEqual(judge({}), []);
 });
 
-/** A file, one line of it, and a part of what must be said. */
+/** Each case has a file, a line in it, and part of the expected message. */
 const violations: readonly [path: string, line: string, said: string][] = [
   ['base/prng.ts', `import { a } from '../errors.ts';`, 'base/ may not import errors.ts'],
   ['base/prng.ts', `import type { A } from '../keyspace/table.ts';`, 'base/ may not import keyspace/table.ts'],
@@ -118,7 +118,7 @@ const violations: readonly [path: string, line: string, said: string][] = [
 ];
 
 for (const [path, line, said] of violations) {
-  test(`${path}: ${line}`, (t) => {
+  test(`the architecture rules reject this line in ${path}: ${line}`, (t) => {
     const found = judge({ [path]: `${comment}${line}\n` });
     t.true(
       found.some((violation) => violation.startsWith(`src/${path}:`) && violation.includes(said)),
@@ -127,7 +127,7 @@ for (const [path, line, said] of violations) {
   });
 }
 
-/** The other side of the rules: what they must let pass. */
+/** Code that the rules must accept. */
 const granted: readonly [path: string, line: string][] = [
   ['protocol/opcode.ts', "const a = error.message.includes('behind');"],
   ['client/router.ts', "const a = `${error.message}; retry`;\nconst b = typeof error.message === 'string';"],
@@ -146,12 +146,12 @@ const granted: readonly [path: string, line: string][] = [
 ];
 
 for (const [path, line] of granted) {
-  test(`${path} may ${line}`, (t) => {
+  test(`the architecture rules accept this code in ${path}: ${line}`, (t) => {
     t.deepEqual(judge({ [path]: `${comment}${line}\n` }), []);
   });
 }
 
-test("the client's entry point is followed through other files", (t) => {
+test("the check of the client's entry point follows transitive imports", (t) => {
   const found = judge({
     'client/index.ts': `${comment}import { a } from './router.ts';`,
     'client/router.ts': `${comment}import { a } from '../protocol/opcode.ts';`,
@@ -160,7 +160,7 @@ test("the client's entry point is followed through other files", (t) => {
   t.true(found.includes("src/protocol/opcode.ts:2 the client's entry point would load pino"), found.join('\n'));
 });
 
-test('rooms that import each other are found, in files that do not', (t) => {
+test('two folders that import each other are reported, even without a cycle between files', (t) => {
   const rooms = (kind: string): Record<string, string> => ({
     'node/locks/a.ts': `${comment}import { b } from '../partition/b.ts';\n`,
     'node/partition/b.ts': `${comment}export const b = 1;\n`,
@@ -174,7 +174,7 @@ test('rooms that import each other are found, in files that do not', (t) => {
   t.deepEqual(judge(rooms('import type')), []);
 });
 
-test('circles are found, those of types are not meant', (t) => {
+test('an import cycle is reported unless one of its imports is type-only', (t) => {
   const circle = (kind: string): Record<string, string> => ({
     'lock/a.ts': `${comment}${kind} { b } from './b.ts';`,
     'lock/b.ts': `${comment}import { c } from './c.ts';`,
@@ -184,12 +184,12 @@ test('circles are found, those of types are not meant', (t) => {
   t.deepEqual(judge(circle('import type')), []);
 });
 
-test('a file without an opening comment', (t) => {
+test('a source file without a header comment is reported', (t) => {
   t.deepEqual(judge({ 'lock/a.ts': 'const a = 1;' }), ['src/lock/a.ts:1 does not start with a header comment']);
   t.deepEqual(judge({ 'cli/a.ts': '#!/usr/bin/env node\n/** A. */\n' }), []);
 });
 
-test('the top-level directory', (t) => {
+test('unexpected entries in the top-level directory are reported', (t) => {
   const names = ['.git', '.cache', 'node_modules', 'src', 'package.json', 'notes.txt', 'dist'];
   t.deepEqual(
     topLevelRule(names).map(({ where }) => where),

@@ -18,7 +18,7 @@ needs(
   'linux',
   'etcd',
   'redis',
-)('every measurement reports a figure', async (t) => {
+)('the coordination benchmark reports a result for every measurement', async (t) => {
   t.timeout(600_000, 'the benchmark starts eleven clusters');
   const folder = mkdtempSync(join(tmpdir(), 'keyval-coordination-bench-test-'));
   t.teardown(() => rmSync(folder, { recursive: true }));

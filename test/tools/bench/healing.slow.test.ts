@@ -1,4 +1,6 @@
-/** A tiny run on real processes. Nothing is said of times. Port 28830. */
+/**
+ * Runs the healing benchmark briefly on real processes, without asserting timings. Uses port 28830.
+ */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -7,7 +9,7 @@ import test from 'ava';
 const program = fileURLToPath(new URL('../../../tools/bench/healing.ts', import.meta.url));
 const args = '--size 4M --rate 200 --seconds 0.2 --port 28830';
 
-test('a cluster moves to other machines under load: no request fails, nothing is lost', async (t) => {
+test('replacing nodes under load fails no request and loses no data', async (t) => {
   t.timeout(180_000);
   const { stdout } = await promisify(execFile)(process.execPath, [program, ...args.split(' ')]);
   t.regex(stdout, /joined: 5 members.*removed: 3 members/s);

@@ -1,4 +1,4 @@
-/** A tiny micro bench over real processes: its parts run, check their own results and report. Nothing is said of times. */
+/** Runs a very short microbenchmark with real processes, without asserting timings. */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -10,7 +10,7 @@ const program = fileURLToPath(new URL('../../../tools/bench/micro/micro.ts', imp
 const keys = 2000;
 const args = `--only hash-slot,tables,node,redis --sizes ${keys} --seconds 0.001 --rounds 2 --json`;
 
-test('paths over two rounds, the memory of tables and of a whole node, and a note that Redis is missing', async (t) => {
+test('the microbenchmark reports timings and memory use, and notes that Redis is missing', async (t) => {
   const { stdout } = await promisify(execFile)(process.execPath, [program, ...args.split(' ')], {
     env: { ...process.env, PATH: '' },
   });
@@ -33,7 +33,7 @@ test('paths over two rounds, the memory of tables and of a whole node, and a not
   t.true(text.includes('redis-server, through ioredis: redis-server is not installed'));
 });
 
-needs('redis')('the memory of Redis is measured', async (t) => {
+needs('redis')('the microbenchmark measures the memory use of Redis', async (t) => {
   const { stdout } = await promisify(execFile)(process.execPath, [
     program,
     ...`--only redis --sizes ${keys} --json`.split(' '),

@@ -1,24 +1,24 @@
-/** What the bench compares with, what it would notice, and how it tells the figures. */
+/** Tests the baseline of the benchmark, its correctness checks and its report. */
 import test from 'ava';
 import { cases, frameBytes, KeySpace, lockKeys, type Store } from '../../../tools/bench/cases.ts';
 import type { Measurement } from '../../../tools/bench/measure.ts';
 import { toMarkdown } from '../../../tools/bench/report.ts';
 
-test('the echo moves as many bytes as requests and replies together', (t) => {
+test('the echo baseline transfers as many bytes as the real requests and replies', (t) => {
   t.is(frameBytes('get') * 2, 12 + 7 + 16 + (12 + 15 + 64));
   t.is(frameBytes('put') * 2, 12 + 37 + 16 + 64 + (12 + 9));
   t.is(frameBytes('mix') * 2, frameBytes('get') + frameBytes('put'));
   t.is(frameBytes('lock'), Math.round((2 * (12 + 37 + 16) + (12 + 8 + 15) + (12 + 9)) / 4));
 });
 
-test('no two loops lock the same key, unless they are meant to', (t) => {
+test('benchmark loops lock distinct keys, except in the case that shares 16 keys', (t) => {
   const keysOf = (operation: 'lock' | 'lock-16-keys'): string[] =>
     [0, 1, 2].flatMap((loop) => lockKeys(operation, loop));
   t.is(new Set(keysOf('lock')).size, 3 * 64);
   t.is(new Set(keysOf('lock-16-keys')).size, 16);
 });
 
-/** A store that forgets to lock, and may mix up values. */
+/** A store whose locks exclude nothing, and whose values a test can overwrite. */
 function brokenStore(): Store & { readonly values: Map<string, string> } {
   const values = new Map<string, string>();
   return {
@@ -33,7 +33,7 @@ function caseOf(name: string): (typeof cases)[number] {
   return cases.find((one) => one.name === name) as (typeof cases)[number];
 }
 
-test('a value of another key is noticed', async (t) => {
+test('the benchmark fails if a get returns the wrong value', async (t) => {
   const space = new KeySpace(1);
   const store = brokenStore();
   await space.fill(store);
@@ -48,12 +48,12 @@ async function answered(repeated: ReturnType<KeySpace['repeated']>[number] | und
   return () => repeated?.check(answer);
 }
 
-test('two holders of one lock are noticed', async (t) => {
+test('the benchmark fails if two loops hold the same lock', async (t) => {
   const loops = new KeySpace(1).repeated(brokenStore(), caseOf('lock-one-key-64'), true);
   await t.throwsAsync(Promise.all(loops.map((loop) => loop.ask())), { message: /two loops held the lock lock0/ });
 });
 
-test('a contender is compared with keyval turn by turn', (t) => {
+test('the benchmark report computes the ratio to keyval for each pair of runs', (t) => {
   const slice = (perSecond: number, micros: number): Measurement => {
     return {
       perSecond,

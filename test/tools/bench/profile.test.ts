@@ -1,4 +1,4 @@
-/** Self times of CPU profiles. */
+/** Tests the self times that are computed from CPU profiles. */
 import test from 'ava';
 import { type Profile, selfTimes, summaryText } from '../../../tools/bench/profile.ts';
 
@@ -14,7 +14,7 @@ const profile: Profile = {
   timeDeltas: [1000, 300, 100, 500],
 };
 
-test('a sample lasts until the next, and one function is one entry', (t) => {
+test('selfTimes counts each sample until the next one and merges the entries of one function', (t) => {
   t.deepEqual(selfTimes([profile]), [
     { name: '(idle)', micros: 500 },
     { name: 'next src/protocol/frame-decoder.ts:54', micros: 300 },
@@ -22,11 +22,11 @@ test('a sample lasts until the next, and one function is one entry', (t) => {
   ]);
 });
 
-test('several profiles are added up', (t) => {
+test('selfTimes adds up several profiles', (t) => {
   t.is(selfTimes([profile, profile])[0]?.micros, 1000);
 });
 
-test('parts are of the time in which anything ran', (t) => {
+test('the profile summary gives percentages of busy time, excluding idle time', (t) => {
   const lines = summaryText(selfTimes([profile]), 1).split('\n');
   t.deepEqual(lines, ['busy 44.4 % of 1 ms', ' 75.0 %  next src/protocol/frame-decoder.ts:54']);
 });

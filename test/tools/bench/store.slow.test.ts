@@ -23,7 +23,7 @@ needs(
   'linux',
   'redis',
   'etcd',
-)('every measurement reports a ratio', async (t) => {
+)('the store benchmark reports a ratio for every measurement', async (t) => {
   t.timeout(600_000, 'the benchmark starts several dozen servers');
   const stdout = await storeBench(t, `--keys 2000 --rounds 1 --seconds 0.05 --port 23240 --against ${root}`);
   const rows = stdout.split('\n').filter((line) => line.startsWith('| '));
@@ -31,7 +31,7 @@ needs(
   for (const row of rows.slice(2)) t.regex(row, /\| +[\d.,]+ \([\d.,]+–[\d.,]+\) \|$/);
 });
 
-needs('linux')('it says which programs are missing', async (t) => {
+needs('linux')('the store benchmark reports which required programs are missing', async (t) => {
   const stdout = await storeBench(t, '--groups durable,import', { ...process.env, PATH: '' });
   t.regex(stdout, /durable was not measured: redis is not installed \(apt-get install redis-server\), and etcd is not/);
   t.regex(stdout, /import was not measured: it needs another checkout \(--against DIR\)/);

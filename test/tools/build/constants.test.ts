@@ -1,4 +1,6 @@
-/** The rewriting of a chunk's bindings to constants, which must not change what the chunk does. */
+/**
+ * Tests that rewriting the bindings of a bundle chunk to constants does not change its behaviour.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -39,6 +41,6 @@ test('a rewritten chunk declares only constants and has the same behaviour, name
   t.is((await loaded.count().next()).value, 1);
 });
 
-test('rejects a chunk that exports a mutable variable, whose copy would become stale', (t) => {
+test('bindConstants rejects a chunk that exports a mutable variable', (t) => {
   t.throws(() => rewrite('let count = 0;\nexport { count };'), { message: /chunk\.js exports the variable count/ });
 });

@@ -48,13 +48,13 @@ function watchFailures(...updates: WatchUpdate<string>[]): string {
   });
 }
 
-test('a run that has checked nothing fails', (t) => {
+test('the bank audit fails if a run has performed no checks', (t) => {
   const { failures } = new Audit();
   t.is(failures.length, 10);
   for (const failure of failures) t.regex(failure, /^nothing was checked for /);
 });
 
-test('a backup must have the total of every bank and no ephemeral key', (t) => {
+test('the bank audit rejects a backup with a wrong total balance or an ephemeral key', (t) => {
   const check = (keys: Record<string, string>): string => failuresOf((audit) => audit.checkBackup('file', mapOf(keys)));
   const all = balancesOf(BANKS);
   t.is(check({ ...all, [FROM]: '900', [TO]: '1100' }), '');
@@ -78,7 +78,7 @@ test('an acknowledged transfer counts exactly once, and one with an unknown outc
   t.is(check(2, 1), 'counter counts 1 transfers, expected 2 to 2');
 });
 
-test('a watch must deliver every transfer once and complete', (t) => {
+test('the bank audit rejects a watch that repeats, skips or splits a transfer', (t) => {
   const transfer = changes(2, { [FROM]: '900', [TO]: '1100', [COUNTER]: '1' });
   t.is(watchFailures(transfer, changes(3, { [COUNTER]: '2' })), '');
   t.regex(watchFailures(transfer, transfer), /went from revision 2 to 2/);
@@ -93,7 +93,7 @@ test('a watch may skip changes after a reset, but must list all keys again and r
   t.regex(watchFailures({ type: 'reset', reason: 'data-loss', cursor: '' }, ...listing), /reported data loss/);
 });
 
-test('only the resets after the start of a watch are recorded', (t) => {
+test('the bank audit records the resets of a watch, except the initial one', (t) => {
   const audit = new Audit();
   const watch = new WatchAudit(audit, 'watch', prefixOf(0));
   watch.onUpdate({ type: 'reset', reason: 'start', cursor: '' });
@@ -102,7 +102,7 @@ test('only the resets after the start of a watch are recorded', (t) => {
   t.deepEqual(audit.resets, ['watch was reset (lagged)']);
 });
 
-test('a copy has converged only if no key is missing, outdated or left over', (t) => {
+test('findDifference reports a missing, outdated or extra key in a mirrored copy', (t) => {
   const actual = mapOf({ 'a/1': 'new', 'b/1': 'other' });
   t.is(findDifference('a/', mapOf({ 'a/1': 'new' }), actual), null);
   t.is(findDifference('a/', mapOf({}), actual), 'has undefined for a/1, but the cluster has new');

@@ -1,4 +1,4 @@
-/** Reads straight at one node: which answers are from the past. Port 27310. */
+/** Tests the detection of stale reads that are sent directly to one node. Uses port 27310. */
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import test from 'ava';
@@ -9,7 +9,10 @@ import { frame } from '../../helpers/bodies.ts';
 const LISTEN = '127.0.0.1:27310';
 const KEY_AT = 7;
 
-/** A node that answers every read with what `values` holds for the key; without one it refuses. */
+/**
+ * A fake node that replies to a read with the entry of `values`, or with a redirect if there is
+ * none.
+ */
 function answering(values: ReadonlyMap<string, string>): (socket: Socket) => void {
   return (socket) => {
     let rest: Buffer = Buffer.alloc(0);
@@ -34,7 +37,7 @@ function answerTo(key: string, messageId: number, values: ReadonlyMap<string, st
   return frame('GOTK', messageId, body);
 }
 
-test('an answer below what was acknowledged before the read was sent is from the past', async (t) => {
+test('a direct read is stale if it returns less than the last write acknowledged before it', async (t) => {
   const values = new Map([
     ['fresh', '7'],
     ['ahead', '9'],

@@ -1,4 +1,4 @@
-/** Real nodes with real stores, all killed under load. */
+/** Kills all nodes of a real cluster under load, and checks what the store has retained. */
 import test from 'ava';
 import { crashes, faultOf } from '../../../tools/chaos/durability/crashes.ts';
 import { needs } from '../../helpers/needs.ts';
@@ -9,7 +9,7 @@ for (const [store, mode] of [
   ['postgres', 'through'],
 ] as const) {
   (store === 'postgres' ? needs('postgres') : test).serial(
-    `${store}, ${mode}: what was promised is there after all nodes were killed`,
+    `a ${store} store in write-${mode} mode meets its durability guarantee when all nodes are killed`,
     async (t) => {
       t.timeout(240_000);
       const { rounds, faults } = await crashes({ store, mode, keys: 2000, rounds: 1, seconds: 0.8, port: 25_950 });
@@ -19,7 +19,7 @@ for (const [store, mode] of [
   );
 }
 
-test('a lost write and a deleted key that is back are faults, unless they came after the promised moment', (t) => {
+test('a lost put or delete is a violation only if it was acknowledged before the durability cutoff', (t) => {
   const nowMs = Date.now() - 60_000;
   const old = new Map([['k', 'old']]);
   for (const value of ['new', null]) {

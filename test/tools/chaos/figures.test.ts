@@ -1,4 +1,4 @@
-/** The arithmetic behind the report: what was seen, what was lost, which faults come, what counts as a failure. */
+/** Tests the statistics, fault plan and pass criteria of the chaos report. */
 import test from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
 import { evenKeys } from '../../../tools/chaos/even-keys.ts';
@@ -11,7 +11,7 @@ import { partitionOfKey } from '../../../tools/chaos/watch.ts';
 import { percentile, percentilesOf, tableText } from '../../../tools/figures.ts';
 import { dataKey } from '../../../tools/loadgen/operations.ts';
 
-test('percentiles by nearest rank; what never came is the longest', (t) => {
+test('percentiles use the nearest rank and sort Infinity last', (t) => {
   const numbers = Array.from({ length: 100 }, (_, index) => 100 - index);
   t.deepEqual(percentilesOf(numbers), { count: 100, p50: 50, p99: 99, max: 100 });
   t.is(percentile([7], 1), 7);
@@ -20,7 +20,7 @@ test('percentiles by nearest rank; what never came is the longest', (t) => {
   t.true(Number.isNaN(percentile([], 50)));
 });
 
-test('the first success counts only if its request was sent behind the mark', (t) => {
+test('the time to first success counts only requests that were sent after mark()', (t) => {
   const sightings = Sightings.forPartitions(4);
   sightings.succeeded(2, 10, 20);
   sightings.mark(100);
@@ -36,7 +36,7 @@ test('the first success counts only if its request was sent behind the mark', (t
   t.is(sightings.firstSuccessNs(2), null);
 });
 
-test('the longest gap is counted from the mark, and up to now while it lasts', (t) => {
+test('the longest gap between successes is measured from mark() and includes an ongoing gap', (t) => {
   const sightings = Sightings.forPartitions(2);
   sightings.succeeded(1, 0, 10);
   sightings.mark(500);
@@ -50,7 +50,7 @@ test('the longest gap is counted from the mark, and up to now while it lasts', (
   t.deepEqual(sightings.longestGap(1, 2000), { ns: 1050, endNs: 1500 });
 });
 
-test('both sides of the shared memory see the same', (t) => {
+test('two Sightings on the same shared buffer see the same counters', (t) => {
   const main = Sightings.forPartitions(8);
   const thread = new Sightings(main.buffer);
   t.is(thread.partitions, 8);
@@ -61,7 +61,7 @@ test('both sides of the shared memory see the same', (t) => {
   t.deepEqual(main.totals, { succeeded: 1, refused: 2, unknown: 1 });
 });
 
-test('a plan has all faults that were asked for, and the same for the same seed', (t) => {
+test('a fault plan contains the requested faults and is deterministic for a seed', (t) => {
   const counts = { kills: 100, pauses: 30, partitions: 30, nuisances: 2 };
   const plan = planFaults(counts, new Prng(5));
   const number = (pattern: RegExp): number => plan.filter(({ kind }) => pattern.test(kind)).length;
@@ -105,7 +105,7 @@ const good: FaultsReport = {
   complaints: [],
 };
 
-test('faults by kind; failovers with and without the commander, the slowest partition of each kill', (t) => {
+test('the chaos report groups faults by kind, and failovers by whether the commander was killed', (t) => {
   const incidents: Incident[] = [
     { ...incident, kind: 'pause', primaryOf: 0 },
     { ...incident, failoversMs: [500, 700], longestGapMs: 10, unknown: 1 },
@@ -122,12 +122,12 @@ test('faults by kind; failovers with and without the commander, the slowest part
   t.is(row('a primary that is the commander')?.at(-1), 'never');
 });
 
-test('a run passes only if nothing was lost, nothing is wrong and little is unknown', (t) => {
+test('a chaos run fails on lost data, violations, node errors or too many unknown outcomes', (t) => {
   t.deepEqual(faultsOutcome(good).failures, []);
   const failures = (change: Partial<FaultsReport>): number => faultsOutcome({ ...good, ...change }).failures.length;
   t.is(failures({ end: { ...end, unread: 1 } }), 1);
   t.is(failures({ end: { ...end, totals: { succeeded: 940, refused: 9, unknown: 51 } } }), 1);
-  t.is(failures({ planned: 2 }), 0, 'no time was left for one');
+  t.is(failures({ planned: 2 }), 0, 'a planned fault may be skipped for lack of time');
   t.is(failures({ incidents: [] }), 1);
   t.is(failures({ incidents: [{ ...incident, blocker: 'a node is down' }] }), 1);
   t.is(failures({ complaints: ['uncaught'] }), 1);
@@ -135,7 +135,7 @@ test('a run passes only if nothing was lost, nothing is wrong and little is unkn
   t.is(failures({ judgements: [{ history: 'h-1', verdict: 'violation', violations: ['register k: stale'] }] }), 1);
 });
 
-test('every partition has as many keys as the others, or one more', (t) => {
+test('evenKeys spreads keys so that partition counts differ by at most one', (t) => {
   const chosen = evenKeys(1000, 200, 64);
   t.is(new Set(chosen).size, 200);
   t.true(Math.min(...chosen) >= 1000);
@@ -145,7 +145,7 @@ test('every partition has as many keys as the others, or one more', (t) => {
   t.is(evenKeys(0, 5, 64).length, 5);
 });
 
-test('tables are aligned', (t) => {
+test('tableText aligns the columns', (t) => {
   t.is(
     tableText(
       ['name', 'n'],

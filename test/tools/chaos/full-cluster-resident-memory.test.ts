@@ -10,20 +10,20 @@ const MEASURED = [
   284, 296, 283, 283, 283, 283, 296,
 ].map((mib) => mib * MIB);
 
-test('a warm-up that ends in a plateau passes', (t) => {
+test('the resident memory check passes if usage levels off after a warm-up', (t) => {
   t.deepEqual(checkResidentMemory(MEASURED, LIMIT), { earlierBytes: 298 * MIB, lastBytes: 296 * MIB });
 });
 
-test('a leak of a tenth of the written bytes fails', (t) => {
+test('the resident memory check fails if a tenth of the written bytes leaks', (t) => {
   const leaking = MEASURED.map((bytes, round) => bytes + ((round + 1) * LIMIT) / 10);
   t.throws(() => checkResidentMemory(leaking, LIMIT), { message: /grew from 394 MiB to 440 MiB .* at most 431 MiB/ });
 });
 
-test('a plateau above the advised size fails', (t) => {
+test('the resident memory check fails if usage levels off above the recommended size', (t) => {
   const high = MEASURED.map((bytes) => bytes + 60 * MIB);
   t.throws(() => checkResidentMemory(high, LIMIT), { message: /reached 358 MiB, .* advises 304 MiB/ });
 });
 
-test('a run that is too short to show a plateau fails', (t) => {
+test('the resident memory check fails if the run has fewer than 15 rounds', (t) => {
   t.throws(() => checkResidentMemory(MEASURED.slice(0, 14), LIMIT), { message: /at least 15 rounds, got 14/ });
 });

@@ -8,17 +8,23 @@ async function recover(t: ExecutionContext, options: Pick<RecoveryOptions, 'stor
   t.timeout(600_000);
   const steps = await recoverFullCluster({ ...options, maxMemory: 32 * 1024 * 1024, port: 25_320 });
   t.is(steps.length, 7);
-  // Only above 95 % do the steps need the reserve.
+  // The steps use the memory reserve only above 95 % of the limit.
   for (const { name, fullest } of steps.slice(0, -1)) t.true(fullest > 0.95, `${name}: ${fullest}`);
 }
 
-test.serial('a full cluster with SQLite survives restarts and a replacement, and can be backed up', (t) =>
+test.serial('a cluster at its memory limit with SQLite survives restarts, a replacement and a backup', (t) =>
   recover(t, { store: 'sqlite' }),
 );
 
-needs('postgres').serial('a full cluster with PostgreSQL does too', (t) => recover(t, { store: 'postgres' }));
+needs('postgres').serial(
+  'a cluster at its memory limit with PostgreSQL survives restarts, a replacement and a backup',
+  (t) => recover(t, { store: 'postgres' }),
+);
 
-needs('git-history').serial('a store that the previous release filled loads with the same options', async (t) => {
-  await using filledBy = await released(RELEASED_VERSION_4);
-  await recover(t, { store: 'sqlite', filledBy });
-});
+needs('git-history').serial(
+  'a store filled to the memory limit by the previous release loads with the same options',
+  async (t) => {
+    await using filledBy = await released(RELEASED_VERSION_4);
+    await recover(t, { store: 'sqlite', filledBy });
+  },
+);

@@ -1,4 +1,7 @@
-/** Chaos with locks on real processes, small: a node is killed, a holder sleeps beyond its lease. Port 28800. */
+/**
+ * A short run of the locks scenario on real processes: a node is killed, and a holder is paused
+ * beyond its lease. Uses port 28800.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,7 +13,7 @@ import { parseOptions } from '../../../tools/options.ts';
 const COMMAND =
   '--scenario locks --nodes 3 --seconds 6 --kills 1 --pauses 0 --partitions 0 --nuisances 0 --lock-clients 3 --lock-loops 3 --port 28800 --seed 13';
 
-test('locks on real processes: nobody holds one twice, and who wakes late writes nothing', async (t) => {
+test('under faults, no lock is granted twice and the late write of a paused holder is rejected', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-chaos-test-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const { values: options } = (await parseOptions(chaosTool, COMMAND.split(' '))) as { values: ChaosOptions };

@@ -1,4 +1,7 @@
-/** Chaos with locks: what its witnesses catch, how journals become a history, what the figures count. */
+/**
+ * Tests the checks of the locks scenario, the merging of journals into a history, and the
+ * statistics.
+ */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -22,7 +25,9 @@ const GUARD = hotKey('guard', 3);
 const COUNT = hotKey('count', 3);
 const MS = 1e6;
 
-/** A few lives that write journals at times of the test's own, in ms. */
+/**
+ * Simulates client processes that write journals, with a clock in milliseconds that the test sets.
+ */
 class Lives {
   readonly folder: string = mkdtempSync(join(tmpdir(), 'keyval-chaos-locks-'));
   readonly paths: string[] = [];
@@ -49,7 +54,7 @@ class Lives {
   }
 }
 
-/** Granted between two moments, and believed in for `leaseMs` from then. */
+/** Records a lock that is requested at `from`, granted at `to`, and then valid for `leaseMs`. */
 function grant(
   lives: Lives,
   journal: Journal,
@@ -77,7 +82,7 @@ function write(lives: Lives, journal: Journal, who: string, token: string, atMs:
   journal.answered(id, { ok });
 }
 
-test('the history of all lives is judged as one: a lock that two hold is found', (t) => {
+test('the judge finds two simultaneous holders of a lock across the journals of two processes', (t) => {
   const lives = new Lives(t);
   const [one, other] = [lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '7', [0, 10]);
@@ -87,7 +92,7 @@ test('the history of all lives is judged as one: a lock that two hold is found',
   t.is(violations[0]?.rule, 'two-holders');
 });
 
-test('whoever has let go, or whose lease is over, is no second holder', (t) => {
+test('the judge accepts a new grant after a release or after the lease has expired', (t) => {
   const lives = new Lives(t);
   const [one, other] = [lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '7', [0, 10]);
@@ -97,7 +102,7 @@ test('whoever has let go, or whose lease is over, is no second holder', (t) => {
   t.is(judgeHistory(lives.merged()).verdict, 'linearizable');
 });
 
-test('a token that goes back is found', (t) => {
+test('the judge reports a fencing token that decreases', (t) => {
   const lives = new Lives(t);
   const [one, other] = [lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '8', [0, 10], 50);
@@ -105,7 +110,7 @@ test('a token that goes back is found', (t) => {
   t.is(judgeHistory(lives.merged()).violations[0]?.rule, 'token-back');
 });
 
-test('a line that was torn by the kill is left out, all others count', (t) => {
+test('merging journals skips a line that a kill truncated and retains the others', (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   journal.answered(journal.call('p1.1/1', 'acquire', LOCK, { s: 'p1.1/1', ttl: 0 }), { got: true, token: '7' });
@@ -122,7 +127,7 @@ test('a line that was torn by the kill is left out, all others count', (t) => {
   );
 });
 
-test('errors: which are certain, which are doubtful, which are bugs', (t) => {
+test('the journal classifies errors as definite failures, unknown outcomes or bugs', (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   const put = (): number => journal.call('p1.1/1', 'put', COUNT, { v: '1 a' });
@@ -141,7 +146,7 @@ test('errors: which are certain, which are doubtful, which are bugs', (t) => {
   );
 });
 
-test('a write that is let through behind a newer holder is found, though that one has written nothing', (t) => {
+test('a fenced write accepted after a newer grant is reported, even if the new holder never wrote', (t) => {
   const lives = new Lives(t);
   const [one, other] = [lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '7', [0, 10], 50);
@@ -157,7 +162,7 @@ test('a write that is let through behind a newer holder is found, though that on
   t.regex(found[0] ?? '', /p1\.1\/1\/woken's write \d+ under 7 was let through behind 8/);
 });
 
-test('counters hold every acknowledged section, and at most those that nobody knows of besides', (t) => {
+test('a counter must include all acknowledged increments, plus at most those with unknown outcome', (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   for (const _ of [1, 2, 3]) journal.answered(journal.call('p1.1/1', 'put', COUNT, { v: '1 a' }), {});
@@ -170,7 +175,7 @@ test('counters hold every acknowledged section, and at most those that nobody kn
   t.deepEqual([2, 3, 4, 5, null].map(found), [1, 0, 0, 1, 1]);
 });
 
-test('the token at the end is greater than all before', (t) => {
+test('the final fencing token must be greater than all earlier tokens', (t) => {
   const lives = new Lives(t);
   grant(lives, lives.begin(), 'p1.1/1', '7', [0, 10]);
   const grants = grantsIn(lives.operations);
@@ -180,7 +185,7 @@ test('the token at the end is greater than all before', (t) => {
 
 const pause: Harmed = { kind: 'pause', name: 'p1.1', leaseMs: 1000, fromNs: 50 * MS, untilNs: 2550 * MS };
 
-test('figures: waits, expiries, late writes of those that were paused, grants after a kill', (t) => {
+test('lockFigures counts waits, expiries, late writes of paused holders and grants after a kill', (t) => {
   const lives = new Lives(t);
   const [one, two, three] = [lives.begin(), lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '1', [0, 10]);
@@ -190,7 +195,7 @@ test('figures: waits, expiries, late writes of those that were paused, grants af
   grant(lives, three, 'p3.1/1', '4', [1200, 3000]); // p2 is killed
   write(lives, one, `p1.1/1${WOKEN}`, '1', 2551, false);
   letGo(lives, one, 'p1.1/1', '1', 2555, LOST);
-  write(lives, three, `p3.1/1${WOKEN}`, '4', 3100, true); // a slow moment, no pause
+  write(lives, three, `p3.1/1${WOKEN}`, '4', 3100, true); // This write is slow, but p3 was not paused.
   const operations = lives.operations;
   const kill: Harmed = { kind: 'kill', name: 'p2.1', leaseMs: 1500, fromNs: 1500 * MS, untilNs: 1501 * MS };
   const figures = lockFigures({ operations, grants: grantsIn(operations), harmed: [pause, kill], loops: 4 });
@@ -208,7 +213,7 @@ test('figures: waits, expiries, late writes of those that were paused, grants af
   t.is(others.afterWait, 2);
 });
 
-test('the history tells what was done to whom, and the judge passes over it', (t) => {
+test('the history records injected client faults as notes, which the judge ignores', (t) => {
   const lives = new Lives(t);
   grant(lives, lives.begin(), 'p1.1/1', '7', [0, 10]);
   const lines = lives.merged([pause]);
@@ -219,7 +224,7 @@ test('the history tells what was done to whom, and the judge passes over it', (t
   );
 });
 
-test('a run passes only if late writes were refused and every witness agrees', (t) => {
+test('a lock chaos run passes only if late writes were rejected and no check failed', (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   grant(lives, journal, 'p1.1/1', '1', [0, 10]);
@@ -254,7 +259,7 @@ test('a run passes only if late writes were refused and every witness agrees', (
   t.is(witnessed({ notes: [{ t: 'note', what: 'bug', p: 'p1.1/1', ts: 1, code: 'KV_INTERNAL', message: '' }] }), 1);
 });
 
-test('a plan begins with the longest pause of a holder, and is the same for the same seed', (t) => {
+test('a client fault plan starts with a long pause of a holder and is deterministic for a seed', (t) => {
   const plan = planHarms(120, new Prng(3));
   t.is(plan[0]?.kind, 'pause');
   t.true((plan[0]?.leases ?? 0) > 10 && plan[0]?.hitsHolder === true);

@@ -10,7 +10,7 @@ const THREE = 'recipes/{three}';
 
 const at = (ns: number, report: Report, p = 'a'): Line => ({ p, ns, ...report });
 
-/** Process a holds the slots from one time to another. */
+/** Returns the reports that process `a` holds the slots at the given times. */
 function hold(name: string, token: number, slots: number[], ...times: number[]): Line[] {
   const id = times[0] as number;
   return times.map((ns) => at(ns, { t: 'held', name, hold: id, token: `${token}`, slots, ns }));
@@ -52,7 +52,7 @@ function failuresOf(lines: readonly Line[], healedNs = 0): string[] {
   return judgeRecipes({ lines, healedNs, killedNs: new Map([['killed', 105]]), survivors: ['a'] }).failures;
 }
 
-test('a correct history passes, and an empty one fails every check', (t) => {
+test('the recipes judge passes a correct history and fails an empty one', (t) => {
   t.deepEqual(failuresOf(CORRECT), []);
   t.is(failuresOf([]).filter((failure) => failure.startsWith('nothing was checked')).length, 8);
 });
@@ -92,13 +92,13 @@ for (const [fault, [lines, expected]] of Object.entries(FAULTS)) {
   });
 }
 
-test('a participant counts until it is killed, and a reported gap excuses missing messages', (t) => {
+test('the judge counts a barrier participant until it is killed, and accepts a reported message gap', (t) => {
   const barrier = [killedWaiter, ...wait('a', 101, 120, true), ...wait('b', 104, 120, true)];
   const messages = [message('published', 3), at(60, { t: 'gap', reason: 'lagged' }), message('received', 4)];
   t.deepEqual(failuresOf([...CORRECT, ...barrier, ...messages]), []);
 });
 
-test('successes before the last fault are not progress', (t) => {
+test('the judge requires each surviving client to make progress after the last fault', (t) => {
   const failures = failuresOf(CORRECT, 60);
   t.is(failures.length, 8);
   for (const failure of failures) t.regex(failure, /^a has not .* since the last fault$/);

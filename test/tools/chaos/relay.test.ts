@@ -1,4 +1,7 @@
-/** The relay on real sockets: callers from addresses of their own, one node behind it. Ports 27300 to 27309. */
+/**
+ * Tests the fault-injecting relay on real sockets, with one server and clients on separate
+ * addresses. Uses ports 27300 to 27309.
+ */
 import { EventEmitter, once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
@@ -8,7 +11,7 @@ const A = '127.0.0.11';
 const B = '127.0.0.13';
 const NODE = '127.0.0.12';
 
-/** One end of a connection: what came so far, and how it ended. */
+/** One end of a connection, with the data that it has received and how it ended. */
 class End {
   readonly socket: Socket;
   text = '';
@@ -41,7 +44,7 @@ class End {
 
 interface Upload {
   readonly network: RelayNetwork;
-  /** The two ends of a connection from `host` through the relay. */
+  /** Opens a connection from `host` through the relay, and returns both ends. */
   open(host: string): Promise<{ caller: End; node: End }>;
 }
 
@@ -68,7 +71,7 @@ async function upload(t: ExecutionContext, port: number): Promise<Upload> {
   return { network, open };
 }
 
-/** What was sent before on any connection of this process has passed the relay, if it does at all. */
+/** Waits for a round trip, after which the relay has processed all data that was sent earlier. */
 async function roundTrip({ caller, node }: { caller: End; node: End }): Promise<void> {
   for (const [from, to] of [
     [caller, node],
@@ -80,7 +83,7 @@ async function roundTrip({ caller, node }: { caller: End; node: End }): Promise<
   }
 }
 
-test('without faults bytes pass both ways, and so does the end', async (t) => {
+test('without faults, the relay forwards data and the end of the stream in both directions', async (t) => {
   const { network, open } = await upload(t, 27300);
   const { caller, node } = await open(A);
   caller.socket.write('question');
@@ -96,7 +99,7 @@ test('without faults bytes pass both ways, and so does the end', async (t) => {
   while (network.connections > 0) await new Promise((resolve) => setImmediate(resolve));
 });
 
-test('a delay holds up one lane and no other, and keeps the order', async (t) => {
+test('a relay delay affects only one pair of hosts and preserves the byte order', async (t) => {
   const { network, open } = await upload(t, 27301);
   const slow = await open(A);
   const quick = await open(B);
@@ -110,7 +113,7 @@ test('a delay holds up one lane and no other, and keeps the order', async (t) =>
   t.pass();
 });
 
-test('a one-way cut that holds: nothing comes through, the other way all does; later it arrives', async (t) => {
+test('a one-way cut in hold mode buffers that direction and delivers the data after healing', async (t) => {
   const { network, open } = await upload(t, 27302);
   const cut = await open(A);
   const other = await open(B);
@@ -125,7 +128,7 @@ test('a one-way cut that holds: nothing comes through, the other way all does; l
   t.false(cut.caller.closed);
 });
 
-test('a one-way cut that drops: what was sent is gone, and the connection is reset when it opens', async (t) => {
+test('a one-way cut in drop mode discards data and resets the connection after healing', async (t) => {
   const { network, open } = await upload(t, 27303);
   const cut = await open(A);
   const other = await open(B);
@@ -144,7 +147,7 @@ test('a one-way cut that drops: what was sent is gone, and the connection is res
   await roundTrip(await open(A));
 });
 
-test('a lane that dropped nothing keeps its connections', async (t) => {
+test('a cut in drop mode leaves a connection open if no data was dropped', async (t) => {
   const { network, open } = await upload(t, 27304);
   const pair = await open(A);
   network.set(A, NODE, { cut: 'drop' });
@@ -153,7 +156,7 @@ test('a lane that dropped nothing keeps its connections', async (t) => {
   t.is(pair.caller.error, null);
 });
 
-test('a full cut: neither bytes nor the end of a connection are reply until it is over', async (t) => {
+test('a two-way cut holds back both data and a connection reset until it is healed', async (t) => {
   const { network, open } = await upload(t, 27305);
   const cut = await open(A);
   const other = await open(B);
@@ -171,7 +174,7 @@ test('a full cut: neither bytes nor the end of a connection are reply until it i
   t.is(cut.node.error, 'ECONNRESET');
 });
 
-test('new connections do not get through a cut either', async (t) => {
+test('a cut also blocks data on connections that are opened during it', async (t) => {
   const { network, open } = await upload(t, 27306);
   network.set(A, NODE, { cut: 'hold' });
   const { caller, node } = await open(A);
@@ -182,7 +185,7 @@ test('new connections do not get through a cut either', async (t) => {
   await node.received('held');
 });
 
-test('a reset ends the connections between two hosts, and no others', async (t) => {
+test('reset() closes only the connections between the given hosts', async (t) => {
   const { network, open } = await upload(t, 27307);
   const hit = await open(A);
   const spared = await open(B);
@@ -195,7 +198,7 @@ test('a reset ends the connections between two hosts, and no others', async (t) 
   await roundTrip(spared);
 });
 
-test('a clog lets little through at a time', async (t) => {
+test('a bandwidth limit slows down only the affected pair of hosts', async (t) => {
   const { network, open } = await upload(t, 27308);
   const slow = await open(A);
   const quick = await open(B);
@@ -209,7 +212,7 @@ test('a clog lets little through at a time', async (t) => {
   await slow.node.received(`${'x'.repeat(300)}y`);
 });
 
-test('behind a relay, a node that is not there answers with a reset', async (t) => {
+test('the relay resets the connection if its target is not listening', async (t) => {
   const network = await RelayNetwork.start([{ listen: '127.0.1.12:27309', target: `${NODE}:27309` }]);
   t.teardown(() => network.stop());
   const caller = new End(connect({ host: '127.0.1.12', port: 27309, localAddress: A }));

@@ -60,7 +60,7 @@ function problemsOf(observations: Partial<Observations>): string {
   return [...failures.map((text) => `failure: ${text}`), ...delays.map((text) => `delay: ${text}`)].join('\n');
 }
 
-test('the judge passes an uneventful round of each fault', (t) => {
+test('the service judge passes a round without errors for each kind of fault', (t) => {
   t.is(problemsOf({ rounds: FAULTS.map((fault) => round(fault)), exits: [exit(0, 6000)] }), '');
 });
 
@@ -74,13 +74,13 @@ test('a process must exit with 0 within 6 s of SIGTERM', (t) => {
   t.regex(problemsOf({ exits: [exit(0, 60_000, 'SIGKILL')] }), /^failure: a ended with SIGKILL/);
 });
 
-test('a claim after that of a later term, or with the token of another copy, shows two leaders', (t) => {
+test('the judge reports two leaders if a token decreases or two service instances share one', (t) => {
   const overlapping = [claim('a', 1n, 0), claim('b', 2n, 100), claim('a', 1n, 200)];
   t.is(problemsOf({ claims: overlapping }), 'failure: two leaders: a led with token 1 after b with 2');
   t.regex(problemsOf({ claims: [claim('a', 1n, 0), claim('b', 1n, 100)] }), /^failure: two leaders/);
 });
 
-test('successive terms, concurrent responses and separate elections do not show two leaders', (t) => {
+test('the judge does not report two leaders for successive terms, concurrent replies or separate elections', (t) => {
   t.is(problemsOf({ claims: [claim('a', 1n, 0), claim('b', 2n, 100), claim('a', 3n, 200)] }), '');
   t.is(problemsOf({ claims: [claim('b', 2n, 0), claim('a', 1n, 5)] }), '');
   t.is(problemsOf({ claims: [claim('b', 2n, 0, 'other'), claim('a', 1n, 100)] }), '');
@@ -99,7 +99,7 @@ test('a request may fail in a full outage, but not when one node fails or the no
   t.is(problemsOf({ rounds: [round('kill-all', failed)] }), '');
 });
 
-test('from 3 s into a full outage, an independent page must take less than 100 ms longer than usual', (t) => {
+test('after 3 s of a full outage, a page that does not need keyval must slow down by less than 100 ms', (t) => {
   const problemsWith = (late: Visit, fault: Fault = 'kill-all'): string =>
     problemsOf({ rounds: [round(fault, [late])] });
   for (const fault of FAULTS.filter((name) => /-all|black-hole/.test(name))) {
@@ -113,13 +113,13 @@ test('from 3 s into a full outage, an independent page must take less than 100 m
   t.is(problemsWith(visit('/orders', FAULT_MS + 3000, 5000)), '');
 });
 
-test('the outage of a copy starts with its last successful transaction', (t) => {
+test('the outage of a service instance is measured from its last successful transaction', (t) => {
   const served = [probe('transaction', FAULT_MS + 990)];
   t.is(problemsOf({ rounds: [round('stop-all', [visit('/products', FAULT_MS + 3999, 500)], served)] }), '');
   t.regex(problemsOf({ rounds: [round('stop-all', [visit('/products', FAULT_MS + 4000, 500)], served)] }), /^delay/);
 });
 
-test('a page that fails during an outage is excused only while its copy shuts down', (t) => {
+test('a failed page request during an outage is accepted only while its instance shuts down', (t) => {
   const rounds = [round('kill-all', [visit('/', 5000, 5, 'ECONNRESET')])];
   t.is(problemsOf({ rounds, exits: [exit(5001, 5600)] }), '');
   t.regex(problemsOf({ rounds, exits: [exit(4000, 4600)] }), /^failure/);
@@ -127,7 +127,7 @@ test('a page that fails during an outage is excused only while its copy shuts do
 });
 
 for (const feature of FEATURES) {
-  test(`'${feature}' must resume within 5 s, and must not fail again`, (t) => {
+  test(`the judge requires the feature '${feature}' to resume within 5 s and not fail again`, (t) => {
     t.is(problemsOf({ rounds: [resumingAfter('store-outage', feature, 5000)] }), '');
     const late = problemsOf({ rounds: [resumingAfter('store-outage', feature, 5001)] });
     t.regex(late, new RegExp(`^delay: .*'${feature}' of a resumed after 5,001 ms$`));
@@ -136,12 +136,12 @@ for (const feature of FEATURES) {
   });
 }
 
-test('a success from before the cluster served again does not count as resuming', (t) => {
+test('a success before the cluster has recovered does not count as a resumed feature', (t) => {
   const probes = FEATURES.map((feature) => probe(feature, feature === 'cache' ? 0 : SERVES_MS + 1));
   t.regex(problemsOf({ rounds: [{ ...round('kill-all'), probes }] }), /^failure: .*'cache' of a did not resume$/);
 });
 
-test('only the features that need a lock may also wait for old leases', (t) => {
+test('only features that need a lock get extra recovery time for old leases to expire', (t) => {
   const allowed = (fault: Fault, tookMs: number): Feature[] =>
     FEATURES.filter((feature) => problemsOf({ rounds: [resumingAfter(fault, feature, tookMs)] }) === '');
   t.deepEqual(allowed('kill-all', 17_000), ['leader', 'semaphore']);
@@ -154,7 +154,7 @@ async function parse(...args: string[]): Promise<{ values: ChaosOptions; operand
   return (await parseOptions(chaosTool, args)) as { values: ChaosOptions; operands: readonly string[] };
 }
 
-test('the default plan has 30 rounds with every fault and both extremes, and depends only on the seed', async (t) => {
+test('the default plan has 30 rounds, every fault, outages from 1 to 60 s, and is deterministic', async (t) => {
   const { values } = await parse();
   const planOf = (seed: number): Round[] => planRounds(values, new Prng(seed));
   for (let seed = 0; seed < 50; seed += 1) {

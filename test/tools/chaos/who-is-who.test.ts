@@ -1,4 +1,4 @@
-/** When a cluster counts as whole, from what the nodes say. */
+/** Tests when the chaos tool considers a cluster healthy, based on what the nodes report. */
 import test from 'ava';
 import { type ClusterView, KeyvalError } from '../../../src/index.ts';
 import { findBlocker, partitionsOf } from '../../../tools/chaos/who-is-who.ts';
@@ -20,7 +20,7 @@ function view(
   return { endpoint: address, answer } as ClusterView;
 }
 
-test('a cluster is whole when all are there, agree, and hold all they should', (t) => {
+test('a cluster is healthy only if all nodes are up, agree on the commander and are fully replicated', (t) => {
   t.is(findBlocker([view('a'), view('b')], 2), null);
   const silent: ClusterView = { endpoint: 'b', error: new KeyvalError('KV_DEADLINE', 'does not answer') };
   for (const [other, blocker] of [
@@ -36,7 +36,7 @@ test('a cluster is whole when all are there, agree, and hold all they should', (
   t.regex(findBlocker([view('a')], 2) ?? '', /knows of 2 members|1 members are known/);
 });
 
-test('partitions by their primary', (t) => {
+test('partitionsOf returns the partitions whose primary is the given node', (t) => {
   const now = { primaries: ['b', null, 'a', 'b'], commander: 'b', identity: '' };
   t.deepEqual(partitionsOf(now, 'b'), [0, 3]);
   t.deepEqual(partitionsOf(now, 'c'), []);

@@ -1,21 +1,21 @@
-/** Reading the numbers of a test run from its output. */
+/** Tests the parsing of test counts from the output of a CI run. */
 import test from 'ava';
 import { failureReport, tallySmoke, tallyTests } from '../../../tools/ci/tally.ts';
 
 const before =
   '── 3/4: Architecture ──\n\n  ✔ the source was found\n  ─\n\n  11 tests passed\n── 4/4: Tests (ava) ──\n\n';
 
-test('all passed', (t) => {
+test('tallyTests reads the count of a run in which all tests passed', (t) => {
   const output = `${before}  ✔ a\n  ✔ b\n  ─\n\n  2 tests passed\n`;
   t.deepEqual(tallyTests(output, 0), { passed: 2, failed: 0, closing: ['  2 tests passed'] });
 });
 
-test('one passed, some skipped, in colour', (t) => {
+test('tallyTests reads coloured output with skipped tests', (t) => {
   const output = `${before}  ✔ a\n  ─\n\n  \u001B[32m1 test passed\u001B[39m\n  2 tests skipped\n`;
   t.deepEqual(tallyTests(output, 0), { passed: 1, failed: 0, closing: ['  1 test passed', '  2 tests skipped'] });
 });
 
-test('some failed: the passed ones are counted', (t) => {
+test('tallyTests counts passed tests, failed tests and uncaught exceptions in a failed run', (t) => {
   const output = `${before}  ✔ a\n  ✔ b\n  ✘ [fail]: c\n  ─\n\n  c\n\n  1 test failed\n  1 uncaught exception\n`;
   t.deepEqual(tallyTests(output, 1), {
     passed: 2,
@@ -30,7 +30,7 @@ test('the failure report has the titles and details of failed tests, and is empt
   t.deepEqual(failureReport(`${before}  ✔ a\n  ─\n\n  1 test passed\n`), []);
 });
 
-test('an earlier stage failed', (t) => {
+test('tallyTests counts one failure if a stage before the tests failed', (t) => {
   t.deepEqual(tallyTests('── 1/4: Format and lint (biome) ──\n\nFound 3 errors.\n', 1), {
     passed: 0,
     failed: 1,
@@ -38,15 +38,15 @@ test('an earlier stage failed', (t) => {
   });
 });
 
-test('what cannot be read is a failure', (t) => {
+test('unparsable output or a non-zero exit code counts as a failure', (t) => {
   t.is(tallyTests('', 0).failed, 1);
   t.is(tallyTests(`${before}  3 tests were fine\n`, 0).failed, 1);
-  t.is(tallyTests(`${before}  3 tests passed\n`, 1).failed, 1, 'ends with an error nevertheless');
+  t.is(tallyTests(`${before}  3 tests passed\n`, 1).failed, 1, 'the exit code is 1 although all tests passed');
   t.is(tallySmoke('', 0).failed, 1);
   t.is(tallySmoke('  ✔ a\n', 124).failed, 1, 'timed out');
 });
 
-test('smoke checks', (t) => {
+test('tallySmoke counts passed and failed smoke checks', (t) => {
   t.deepEqual(tallySmoke('  ✔ a\n  ✔ b\n', 0), { passed: 2, failed: 0, closing: [] });
   t.deepEqual(tallySmoke('  ✔ a\n  ✘ b: no\n', 1), { passed: 1, failed: 1, closing: [] });
 });

@@ -1,10 +1,10 @@
-/** Where the nodes of `npm start` listen. */
+/** Tests the choice of listen addresses for the nodes of `npm start`. */
 import { createServer } from 'node:net';
 import test from 'ava';
 import { format, nextFreePort, planAddresses, probe } from '../../../tools/cluster/addresses.ts';
 import { freePortFor } from '../start/ports.ts';
 
-test('one address a node, or one port a node', async (t) => {
+test('planAddresses gives each node its own loopback address, or else its own port', async (t) => {
   const port = await freePortFor(3);
   const { addresses, taken } = await planAddresses(3, port);
   const names = addresses.map(format);
@@ -18,7 +18,7 @@ test('one address a node, or one port a node', async (t) => {
   );
 });
 
-test('says which address is taken, and finds another port', async (t) => {
+test('planAddresses reports an address in use, and nextFreePort finds an alternative', async (t) => {
   const port = await freePortFor(2);
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve));

@@ -1,4 +1,4 @@
-/** The launcher of node processes. A fake node misbehaves as each test requires. */
+/** Tests the launcher of node processes with a fake node that misbehaves as each test requires. */
 
 import { existsSync, mkdirSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -39,7 +39,7 @@ test.serial(
   },
 );
 
-test.serial('a restarted node keeps its state directory unless it forgets it, and its log continues', async (t) => {
+test.serial('a restart preserves the state directory unless `forget` is set, and appends to the log', async (t) => {
   const node = (await prepare(t, undefined, { hasState: true, isNew: false })).node(0);
   mkdirSync(node.directory);
   await node.start();
@@ -82,13 +82,16 @@ test.serial('stop kills a node that ignores SIGTERM', async (t) => {
   t.deepEqual(await cluster.node(1).process.ended, { code: null, signal: 'SIGKILL', failure: null });
 });
 
-test.serial('complaints include a bug that an earlier process of a lost node logged', async (t) => {
-  const cluster = await prepare(t);
-  const node = cluster.node(0);
-  await node.start({ args: ['--data', 'KV_INTERNAL'] }); // The fake node logs its options.
-  await node.kill();
-  await node.start();
-  await cluster.lose(node);
-  t.is(cluster.complaints.length, 1);
-  t.regex(cluster.complaints.join(), /^log of 127.*KV_INTERNAL/);
-});
+test.serial(
+  'cluster.complaints includes a KV_INTERNAL that a node logged before it was restarted and lost',
+  async (t) => {
+    const cluster = await prepare(t);
+    const node = cluster.node(0);
+    await node.start({ args: ['--data', 'KV_INTERNAL'] }); // The fake node logs its options.
+    await node.kill();
+    await node.start();
+    await cluster.lose(node);
+    t.is(cluster.complaints.length, 1);
+    t.regex(cluster.complaints.join(), /^log of 127.*KV_INTERNAL/);
+  },
+);

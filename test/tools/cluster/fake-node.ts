@@ -1,6 +1,7 @@
 /**
- * Stands in for `keyval-node` in tests of the launcher: listens where `--listen` says and reports over IPC as a node
- * does. FAKE_NODE=`ADDRESS=BEHAVIOUR` makes one of the nodes misbehave: it `refuses` to start, or is `deaf` to SIGTERM.
+ * A stand-in for `keyval-node` in tests of the launcher. It listens on `--listen` and reports over
+ * IPC as a node does. FAKE_NODE=`ADDRESS=BEHAVIOUR` makes one node misbehave: `refuses` fails at
+ * startup, and `deaf` ignores SIGTERM.
  */
 import { createServer } from 'node:net';
 import { parseArgs } from 'node:util';

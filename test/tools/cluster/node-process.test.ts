@@ -11,7 +11,7 @@ import { startWithExitFirst } from '../../helpers/exit-first.ts';
 
 const entry = fileURLToPath(new URL('./fake-node.ts', import.meta.url));
 
-test.serial('a node reports its startup failure', async (t) => {
+test.serial('NodeProcess reports the startup failure of a node even if the exit event arrives first', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   // The fake node exits before it listens.

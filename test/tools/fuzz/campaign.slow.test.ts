@@ -1,4 +1,4 @@
-/** The fuzzer itself: coverage guides it, findings are made small, what hangs or is thrown late is found. */
+/** Tests the fuzzer: coverage guidance, input minimization and unhandled rejections. */
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import test from 'ava';
@@ -24,7 +24,7 @@ async function fuzzed(target: Target, inputsMax: number): Promise<{ findings: Fi
 
 const INPUTS_MAX = 400_000;
 
-test.serial('a bug behind nested conditions is found by way of coverage, and its input is made small', async (t) => {
+test.serial('coverage guidance finds a bug behind nested conditions, and the input is minimized', async (t) => {
   const { findings, campaign } = await fuzzed(plantedTarget(['test/tools/fuzz/planted.ts']), INPUTS_MAX);
   t.is(findings.length, 1, `${campaign.tried} inputs`);
   const [finding] = findings as [Finding];
@@ -35,13 +35,13 @@ test.serial('a bug behind nested conditions is found by way of coverage, and its
   t.deepEqual([input[0], input[1], input[3]], [0x4b, 0xe9, 0x07]);
 });
 
-test.serial('without coverage the same number of inputs does not find it', async (t) => {
+test.serial('without coverage guidance, the fuzzer misses the bug behind nested conditions', async (t) => {
   const { findings, campaign } = await fuzzed(plantedTarget([]), INPUTS_MAX / 4);
   t.deepEqual(findings, []);
   t.is(campaign.corpus.length, 1);
 });
 
-/** Fails once three inputs of one life have begun with 1: what is found is a row of inputs. */
+/** Returns a target that fails once three inputs since its last reset have started with 1. */
 function countingTarget(): Target {
   let ones = 0;
   return {
@@ -58,7 +58,7 @@ function countingTarget(): Target {
   };
 }
 
-test.serial('a failure that takes several inputs is told with those, and no more', async (t) => {
+test.serial('a failure that needs several inputs is minimized to exactly those inputs', async (t) => {
   const { findings } = await fuzzed({ ...countingTarget(), seeds: [Uint8Array.of(1, 2, 3), Uint8Array.of(2)] }, 10_000);
   t.is(findings.length, 1);
   t.deepEqual(
@@ -67,7 +67,7 @@ test.serial('a failure that takes several inputs is told with those, and no more
   );
 });
 
-test.serial('a rejection that nobody handles is a finding of the input that caused it', async (t) => {
+test.serial('the fuzzer attributes an unhandled rejection to the input that caused it', async (t) => {
   const worker = new Worker(new URL('./escaping.ts', import.meta.url));
   const [culprits] = (await once(worker, 'message')) as [readonly (readonly number[])[]];
   t.deepEqual(culprits, [[0], [9]]);

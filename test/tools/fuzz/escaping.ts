@@ -1,4 +1,7 @@
-/** A thread of its own, for its promises are rejected and nobody handles them: tells the inputs that the runner blames. */
+/**
+ * Causes an unhandled rejection and posts the inputs that the runner blames. It runs in a worker
+ * thread, so that ava does not see the rejection.
+ */
 import { parentPort } from 'node:worker_threads';
 import { catchUnhandledRejections, Runner } from '../../../tools/fuzz/engine/runner.ts';
 import { plantedTarget } from './planted.ts';

@@ -1,4 +1,4 @@
-/** `npm run fuzz`: its threads, and findings as files. */
+/** Tests the worker threads of `npm run fuzz` and its finding files. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ import { type FuzzOptions, runFuzz } from '../../../tools/fuzz/supervisor.ts';
 const folder = mkdtempSync(join(tmpdir(), 'keyval-fuzz-'));
 test.after.always(() => rmSync(folder, { recursive: true }));
 
-test('a finding that was written is read again, and tells how to see it', (t) => {
+test('a fuzzer finding round-trips through a file, and its text has the command to reproduce it', (t) => {
   const inputs = [Uint8Array.of(1, 2), new Uint8Array(0)];
   const finding: Finding = {
     target: 'decoder',
@@ -28,11 +28,11 @@ test('a finding that was written is read again, and tells how to see it', (t) =>
   t.true(findingText(file, finding).includes(`npm run fuzz -- --reproduce ${file}`));
 });
 
-test('what is no finding is refused', (t) => {
+test('readFinding throws for a missing file', (t) => {
   t.throws(() => readFinding(join(folder, 'missing')), { instanceOf: KeyvalError });
 });
 
-test('the watching thread sees the inputs of the present life', (t) => {
+test('the watchdog thread sees the inputs that the worker has run since the last reset', (t) => {
   const worker = new SharedMemory();
   const watcher = new SharedMemory(worker.buffer);
   worker.target(3);
@@ -45,7 +45,7 @@ test('the watching thread sees the inputs of the present life', (t) => {
   t.deepEqual(watcher.inputs(1), [new Uint8Array(0)]);
 });
 
-test('a short run tries inputs and reaches code', async (t) => {
+test('a short fuzzer run covers most of a codec and has no findings', async (t) => {
   const corpus = join(folder, 'corpus');
   const optionsFor = (seconds: number): FuzzOptions => ({
     seconds,
@@ -57,7 +57,7 @@ test('a short run tries inputs and reaches code', async (t) => {
   });
   const silent = { figures: (): void => undefined, finding: (): void => undefined };
   let report = await runFuzz(optionsFor(1), silent);
-  if (report.tried <= 100) report = await runFuzz(optionsFor(20), silent); // the machine is crowded
+  if (report.tried <= 100) report = await runFuzz(optionsFor(20), silent); // The machine is busy.
   t.deepEqual(report.findings, []);
   t.true(report.tried > 100);
   const codec = report.files.find(({ path }) => path === 'src/protocol/hello-codec.ts');

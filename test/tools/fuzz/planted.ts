@@ -1,4 +1,7 @@
-/** A target with a bug behind conditions that chance alone does not pass: each lets one block more be reached. */
+/**
+ * A fuzz target with a bug behind nested conditions that random inputs are unlikely to satisfy.
+ * Each satisfied condition adds coverage.
+ */
 import type { Target } from '../../../tools/fuzz/target.ts';
 
 export class PlantedError extends Error {}

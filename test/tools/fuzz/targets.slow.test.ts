@@ -1,4 +1,4 @@
-/** Every target with its seeds and the committed corpus, and with some mutants that are always the same: nothing is found. */
+/** Runs every fuzz target on its seeds, the committed corpus and a fixed set of mutated inputs. */
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
@@ -29,7 +29,7 @@ function mutants({ name, framesFrom, inputBytesMax, words }: Target, inputs: rea
 }
 
 for (const target of targets(targetNames)) {
-  test.serial(target.name, async (t) => {
+  test.serial(`the fuzz target ${target.name} handles its corpus and mutated inputs without a failure`, async (t) => {
     const inputs = [...target.seeds, ...committed(target.name)];
     for (const some of [inputs, mutants(target, inputs)]) {
       const failure = await new Runner(target).run(some);

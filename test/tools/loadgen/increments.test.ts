@@ -1,8 +1,11 @@
-/** Counters against acknowledged increments. */
+/** Tests the comparison of stored counters with acknowledged increments. */
 import test from 'ava';
 import { COUNTER_COUNT, COUNTERS_PER_WAY, compareCounters, noIncrements } from '../../../tools/loadgen/increments.ts';
 
-/** Counts of two threads: each has acknowledged 5 increments of every counter, the first has 1 of unknown outcome. */
+/**
+ * Returns the counts of two threads. Each has 5 acknowledged increments per counter, and the first
+ * has 1 more with an unknown outcome.
+ */
 function counted() {
   const [first, second] = [noIncrements(), noIncrements()];
   first.acknowledged.fill(5);
@@ -13,19 +16,19 @@ function counted() {
 
 const acknowledged = { underLock: 10 * COUNTERS_PER_WAY, byCas: 10 * COUNTERS_PER_WAY, unknown: COUNTER_COUNT };
 
-test('all there, with or without those of unknown outcome', (t) => {
+test('counters are correct whether or not increments with an unknown outcome were applied', (t) => {
   const values = Array.from({ length: COUNTER_COUNT }, (_, counter) => (counter % 2 === 0 ? 10 : 11));
   t.deepEqual(compareCounters(values, counted()), { ...acknowledged, lost: 0, surplus: 0, unread: 0 });
 });
 
-test('what is lost on one counter is not made up for by another', (t) => {
+test('a surplus on one counter does not cancel out lost increments on another', (t) => {
   const values: number[] = new Array(COUNTER_COUNT).fill(10);
   values[0] = 7;
   values[COUNTER_COUNT - 1] = 14;
   t.deepEqual(compareCounters(values, counted()), { ...acknowledged, lost: 3, surplus: 3, unread: 0 });
 });
 
-test('a counter that cannot be read is said to be', (t) => {
+test('an unreadable counter is reported as unread, not as lost', (t) => {
   const values: (number | null)[] = new Array(COUNTER_COUNT).fill(10);
   values[3] = null;
   t.deepEqual(compareCounters(values, counted()), { ...acknowledged, lost: 0, surplus: 0, unread: 1 });

@@ -1,4 +1,4 @@
-/** What the options of the load generator say beyond numbers and names. */
+/** Tests the parsing and validation of the load generator's options. */
 import test from 'ava';
 import { KeyvalError } from '../../../src/errors.ts';
 import { checkOptions, type LoadOptions, loadTool } from '../../../tools/loadgen/options.ts';
@@ -11,7 +11,7 @@ async function parse(line: string): Promise<LoadOptions> {
   return values;
 }
 
-test('sizes, rates and a run without end', async (t) => {
+test('loadgen accepts byte sizes, fractional rates and --seconds Infinity', async (t) => {
   t.like(await parse('--value-bytes 1M --rate 0.5 --zipf 0.99 --seconds Infinity'), {
     endpoints: '127.0.0.1:6234',
     valueBytes: 1024 * 1024,
@@ -30,7 +30,7 @@ for (const [line, message] of [
   ['--endpoints 1.2.3', /'1.2.3' is not a valid endpoint/],
   ['--history h --value-bytes 8', /--history requires unique values/],
 ] as const) {
-  test(`refuses ${line}`, async (t) => {
+  test(`loadgen rejects ${line}`, async (t) => {
     const error = await t.throwsAsync(parse(line), { instanceOf: KeyvalError, message });
     t.is(error.code, 'KV_USAGE');
   });

@@ -1,10 +1,10 @@
-/** The timetable of a rate, with a clock that the tests move. */
+/** Tests the request schedule of `--rate` with a fake clock. */
 import test from 'ava';
 import { Pacer } from '../../../tools/loadgen/pacer.ts';
 
 const MS = 1_000_000;
 
-/** Timers fire when the clock is moved past them, late by `lateNs`. */
+/** A fake clock whose timers fire when it is advanced past them. */
 class FakeTime {
   nowNs = 0;
   stopped = false;
@@ -20,7 +20,7 @@ class FakeTime {
     });
   }
 
-  /** Moves the clock to `nowNs` in one leap; then fires what is due. */
+  /** Sets the clock to `nowNs` in one step, and then fires the timers that are due. */
   leap(nowNs: number): void {
     this.nowNs = nowNs;
     const due = this.#timers.filter(({ atNs }) => atNs <= nowNs);
@@ -28,13 +28,13 @@ class FakeTime {
     for (const { callback } of due) callback();
   }
 
-  /** Moves it millisecond by millisecond. */
+  /** Advances the clock one millisecond at a time. */
   walk(nowNs: number): void {
     while (this.nowNs < nowNs) this.leap(this.nowNs + MS);
   }
 }
 
-test('who is in time waits for its slot, and counts from there', async (t) => {
+test('an early request waits for its scheduled time, from which its latency is measured', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(0, 10 * MS);
   const turns = [pacer.turn(), pacer.turn(), pacer.turn()];
@@ -49,15 +49,15 @@ test('who is in time waits for its slot, and counts from there', async (t) => {
   t.is(await turns[2], 20 * MS);
 });
 
-test('who is late begins at once, and counts from the slot: waiting counts', async (t) => {
+test('a late request starts immediately, and its latency is measured from its scheduled time', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(0, 10 * MS);
   await pacer.turn();
-  time.leap(1000 * MS); // the answer took a second
+  time.leap(1000 * MS); // The reply took a second.
   t.deepEqual(await Promise.all([pacer.turn(), pacer.turn(), pacer.turn()]), [10 * MS, 20 * MS, 30 * MS]);
 });
 
-test('what a timer is late by does not count; what the thread hung for does', async (t) => {
+test('latency excludes up to 2 ms of timer lateness, but includes a longer stall of the thread', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(10 * MS, 10 * MS);
   const first = pacer.turn();
@@ -68,7 +68,7 @@ test('what a timer is late by does not count; what the thread hung for does', as
   t.is(await second, 22 * MS);
 });
 
-test('many loops wait in the order of their slots', async (t) => {
+test('the pacer wakes concurrent loops in the order of their scheduled times', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(MS, MS);
   const order: number[] = [];
@@ -81,7 +81,7 @@ test('many loops wait in the order of their slots', async (t) => {
   t.deepEqual(order, [0, 1, 2, 3]);
 });
 
-test('a stop wakes who waits for a slot far away', async (t) => {
+test('stopping the pacer wakes loops that are scheduled far in the future', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(3_600_000 * MS, MS);
   const turns = [pacer.turn(), pacer.turn()];

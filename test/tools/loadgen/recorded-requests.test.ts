@@ -1,4 +1,4 @@
-/** The lines of a history, for every way a request can end. */
+/** Tests the history lines that are recorded for every outcome of a request. */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,7 +7,7 @@ import { type Client, type Code, KeyvalError, type Lock } from '../../../src/ind
 import { HistoryWriter } from '../../../tools/loadgen/history-writer.ts';
 import { RecordedRequests } from '../../../tools/loadgen/recorded-requests.ts';
 
-/** A client whose every request ends as the test says. */
+/** Returns a fake client whose requests all return or throw what `ends` does. */
 function clientThat(ends: () => unknown): Client {
   const request = async (): Promise<unknown> => ends();
   return {
@@ -27,7 +27,7 @@ function failsWith(code: Code): () => never {
   };
 }
 
-/** The lines that `act` leaves, without stamps. */
+/** Returns the history lines that `act` records, without timestamps. */
 async function linesOf(ends: () => unknown, act: (requests: RecordedRequests) => Promise<unknown>): Promise<unknown[]> {
   const folder = mkdtempSync(join(tmpdir(), 'loadgen-'));
   const path = join(folder, 'history');
@@ -51,7 +51,10 @@ const entry = { value: '1.2~', revision: 5n, ttlMs: null };
 const acquire = { f: 'acquire', a: { s: '0.1' } };
 const release = { f: 'release', a: { s: '0.1', token: '9' } };
 
-/** What is asked, how it ends, and the two lines that this leaves; `ok` unless they say something else. */
+/**
+ * Each case has a request, its outcome, and the expected call and return lines. The result defaults
+ * to `ok`.
+ */
 const requests: readonly (readonly [
   name: string,
   act: (requests: RecordedRequests) => Promise<unknown>,
@@ -59,31 +62,49 @@ const requests: readonly (readonly [
   call: object,
   ret: object,
 ])[] = [
-  ['get', (all) => all.get('a'), () => entry, { f: 'get', lvl: 'lin', a: {} }, { o: { v: '1.2', ver: '5' } }],
-  ['get of nothing', (all) => all.getEntry('a'), () => null, { f: 'get', lvl: 'lin', a: {} }, { o: { v: null } }],
-  ['put', (all) => all.put('a', '1.3~'), () => 6n, { f: 'put', a: { v: '1.3' } }, { o: { ver: '6' } }],
-  ['delete', (all) => all.delete('a'), () => true, { f: 'del', a: {} }, { o: { found: true } }],
-  ['incr', (all) => all.incr('a'), () => 3n, { f: 'incr', a: {} }, { o: { v: '3' } }],
+  ['a get', (all) => all.get('a'), () => entry, { f: 'get', lvl: 'lin', a: {} }, { o: { v: '1.2', ver: '5' } }],
   [
-    'a refused cas is an answer',
+    'a get of a missing key',
+    (all) => all.getEntry('a'),
+    () => null,
+    { f: 'get', lvl: 'lin', a: {} },
+    { o: { v: null } },
+  ],
+  ['a put', (all) => all.put('a', '1.3~'), () => 6n, { f: 'put', a: { v: '1.3' } }, { o: { ver: '6' } }],
+  ['a delete', (all) => all.delete('a'), () => true, { f: 'del', a: {} }, { o: { found: true } }],
+  ['an incr', (all) => all.incr('a'), () => 3n, { f: 'incr', a: {} }, { o: { v: '3' } }],
+  [
+    'a conflicting cas',
     (all) => all.cas('a', 5n, '1.4~'),
     () => ({ ok: false, revision: 0n }),
     { f: 'cas', a: { ver: '5', to: '1.4' } },
     { o: { ok: false, ver: '0' } },
   ],
-  ['locks belong to the loop', (all) => all.lock('a'), () => lock, acquire, { o: { got: true, token: '9' } }],
-  ['a busy lock is an answer', (all) => all.lock('a'), failsWith('KV_LOCK_BUSY'), acquire, { o: { got: false } }],
-  ['so is a refused trylock', (all) => all.tryLock('a'), () => null, acquire, { o: { got: false } }],
-  ['release', (all) => all.release(lock), () => null, release, { o: { ok: true } }],
-  ['release of a lost lock', (all) => all.release(lostLock), () => null, release, { o: { ok: false } }],
-  // Fail only where the code promises that nothing was done.
-  ['no quorum', (all) => all.incr('a'), failsWith('KV_NO_QUORUM'), { f: 'incr', a: {} }, { r: 'fail', o: {} }],
-  ['ambiguous', (all) => all.incr('a'), failsWith('KV_AMBIGUOUS'), { f: 'incr', a: {} }, { r: 'unknown', o: {} }],
-  ['lock lost', (all) => all.lock('a'), failsWith('KV_LOCK_LOST'), acquire, { r: 'unknown', o: {} }],
+  ['a granted lock', (all) => all.lock('a'), () => lock, acquire, { o: { got: true, token: '9' } }],
+  ['a request for a busy lock', (all) => all.lock('a'), failsWith('KV_LOCK_BUSY'), acquire, { o: { got: false } }],
+  ['an unsuccessful tryLock', (all) => all.tryLock('a'), () => null, acquire, { o: { got: false } }],
+  ['a release', (all) => all.release(lock), () => null, release, { o: { ok: true } }],
+  ['the release of a lost lock', (all) => all.release(lostLock), () => null, release, { o: { ok: false } }],
+  // A request is recorded as `fail` only if its error code guarantees that it had no effect.
+  [
+    'a KV_NO_QUORUM error',
+    (all) => all.incr('a'),
+    failsWith('KV_NO_QUORUM'),
+    { f: 'incr', a: {} },
+    { r: 'fail', o: {} },
+  ],
+  [
+    'a KV_AMBIGUOUS error',
+    (all) => all.incr('a'),
+    failsWith('KV_AMBIGUOUS'),
+    { f: 'incr', a: {} },
+    { r: 'unknown', o: {} },
+  ],
+  ['a KV_LOCK_LOST error', (all) => all.lock('a'), failsWith('KV_LOCK_LOST'), acquire, { r: 'unknown', o: {} }],
 ];
 
 for (const [name, act, ends, call, ret] of requests) {
-  test(name, async (t) => {
+  test(`the history records the call and outcome of ${name}`, async (t) => {
     t.deepEqual(await linesOf(ends, act), [
       { t: 'call', id: 2, p: '0.1', k: 'a', ...call },
       { t: 'ret', id: 2, r: 'ok', ...ret },
@@ -91,7 +112,7 @@ for (const [name, act, ends, call, ret] of requests) {
   });
 }
 
-test('who leaves lets go of everything', async (t) => {
+test('leave() records that the session is closed', async (t) => {
   const lines = await linesOf(
     () => null,
     async (all) => all.leave(),

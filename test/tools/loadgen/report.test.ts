@@ -1,4 +1,4 @@
-/** A report as text. */
+/** Tests the text form of the load generator's report. */
 import test from 'ava';
 import { type Report, reportText } from '../../../tools/loadgen/report.ts';
 
@@ -39,7 +39,7 @@ const quiet: Report = {
   history: null,
 };
 
-test('columns stand below their heads', (t) => {
+test('the loadgen report aligns its columns under the headers', (t) => {
   t.is(
     reportText(quiet),
     `| operation |     count |   ops/s | p50 ms | p99 ms | p99.9 ms | max ms | refused |
@@ -54,7 +54,7 @@ CPU per operation: client 3.14 µs, nodes unknown
   );
 });
 
-test('errors by code, increments and the history', (t) => {
+test('the loadgen report lists errors by code, lost increments and the history file', (t) => {
   const text = reportText({
     ...quiet,
     errors: [{ kind: 'put', code: 'KV_NO_QUORUM', count: 1200, message: 'too few replicas' }],

@@ -1,4 +1,4 @@
-/** Short runs against three nodes in the process of the test. */
+/** Runs the load generator briefly against three nodes in the test process. */
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -49,7 +49,7 @@ function hooks(changes: Partial<RunHooks> = {}): RunHooks {
 
 const everything = 'get=30,put=20,cas=20,delete=5,incr=10,lock=10,trylock=5';
 
-test.serial('a run of everything: counted, verified, with a history that the judge accepts', async (t) => {
+test.serial('a run with all operations loses no increment and records a linearizable history', async (t) => {
   const history = join(folder, 'history');
   const run = options({ threads: 2, ops: 3001, mix: everything, zipf: 0.9, verify: true, history });
   const report = await runLoad(run, hooks());
@@ -70,14 +70,14 @@ test.serial('a run of everything: counted, verified, with a history that the jud
   t.deepEqual(readdirSync(folder), ['history']);
 });
 
-test.serial('without the lock, updates are lost, and --verify says so', async (t) => {
+test.serial('--verify detects lost updates when locking is disabled', async (t) => {
   const run = options({ ops: 4000, loops: 128, mix: 'get=1', verify: true });
   const report = await runLoad(run, hooks({ skipLock: true }));
   t.true((report.increments?.lost ?? 0) > 0);
   t.is(exitCodeOf(report), 1);
 });
 
-test.serial('counters are removed, and the CPU time of nodes is known', async (t) => {
+test.serial('loadgen deletes its counters after a run and reports the CPU time of the nodes', async (t) => {
   const report = await runLoad(options({ ops: 100, verify: true }), hooks());
   t.true((report.cpuMicrosPerOperation.nodes ?? 0) > 0);
   await using client = await connect(cluster.addresses);
@@ -86,13 +86,13 @@ test.serial('counters are removed, and the CPU time of nodes is known', async (t
   }
 });
 
-test.serial('a rate holds operations back until they are due', async (t) => {
+test.serial('--rate delays operations until their scheduled time', async (t) => {
   const report = await runLoad(options({ rate: 1000, ops: 50, threads: 2 }), hooks());
   t.is(report.operations, 50);
   t.true(report.seconds >= 0.048, 'each thread has 25 operations, 2 ms apart');
 });
 
-test.serial('a run without end shows how it goes, and ends when it is told', async (t) => {
+test.serial('an unlimited run shows live progress and stops on the abort signal', async (t) => {
   const stop = new AbortController();
   const shown: string[] = [];
   const write = (text: string): void => {

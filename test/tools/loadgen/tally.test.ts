@@ -1,9 +1,9 @@
-/** Counts of several threads, added. */
+/** Tests how the counts of several threads are merged. */
 import test from 'ava';
 import { KeyvalError } from '../../../src/errors.ts';
 import { Tally } from '../../../tools/loadgen/tally.ts';
 
-test('times, refusals and errors of all threads together', (t) => {
+test('Tally merges the latencies, rejections and errors of several threads', (t) => {
   const [one, other, all] = [new Tally(), new Tally(), new Tally()];
   for (let i = 1; i <= 99; i += 1) one.answered('get', 1000, true);
   other.answered('get', 5_000_000, true);
@@ -28,7 +28,7 @@ test('times, refusals and errors of all threads together', (t) => {
   );
 });
 
-test('a bug is not counted as an error of the cluster', (t) => {
+test('Tally rethrows a TypeError instead of counting it as a cluster error', (t) => {
   const bug = new TypeError('x is not a function');
   t.is(
     t.throws(() => new Tally().failed('get', bug)),

@@ -1,4 +1,4 @@
-/** Zipf's law: how often each rank comes. */
+/** Tests the Zipf distribution of keys. */
 import test from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
 import { pickerOf } from '../../../tools/loadgen/zipf.ts';
@@ -9,7 +9,7 @@ const DRAWS = 100_000;
 const TOLERANCE = 0.0064;
 
 for (const exponent of [0, 0.5, 0.99, 1, 2, 5]) {
-  test(`exponent ${exponent}: rank k comes in proportion to 1 / k^${exponent}`, (t) => {
+  test(`with Zipf exponent ${exponent}, rank k is drawn in proportion to 1 / k^${exponent}`, (t) => {
     const count = 20;
     const picker = pickerOf(count, exponent);
     const random = new Prng(1);
@@ -27,7 +27,7 @@ for (const exponent of [0, 0.5, 0.99, 1, 2, 5]) {
   });
 }
 
-test('every draw is one of the indices', (t) => {
+test('the Zipf picker always returns an integer index within range', (t) => {
   const property = fc.property(
     fc.integer({ min: 1, max: 10_000_000 }),
     fc.double({ min: 0, max: 10, noNaN: true }),

@@ -4,7 +4,7 @@ import { changed, type Mutant, parseMutants, readMutants, unfit } from '../../..
 
 const mutants = readMutants();
 
-test('every mutant still fits the source', (t) => {
+test('every mutant patch still applies to the source', (t) => {
   t.true(mutants.length >= 100);
   t.is(new Set(mutants.map(({ breaks }) => breaks)).size, mutants.length);
   t.deepEqual(unfit(mutants), []);
@@ -21,7 +21,7 @@ src/b.ts
 `;
 const [mutant] = parseMutants(TEXT) as [Mutant];
 
-test('a mutant is read and changes its files, however those are laid out', (t) => {
+test('a mutant patch is parsed and applied regardless of line breaks in the source', (t) => {
   t.like(mutant, { rule: 'R5', breaks: 'something: the second', detector: 'simulate', seedsMax: 60 });
   const texts: Record<string, string> = {
     'src/a.ts': '{\n  const one = two(\n    3,\n    4,\n  );\n  return one;\n}\n',
@@ -31,7 +31,7 @@ test('a mutant is read and changes its files, however those are laid out', (t) =
   t.deepEqual(Object.fromEntries(files), { 'src/a.ts': '{\n  return 2;\n}\n', 'src/b.ts': 'if (x) \n' });
 });
 
-test('a mutant that no longer fits is told', (t) => {
+test('a mutant patch whose file or lines do not match is reported with the reason', (t) => {
   const message = (text: string | null): string | undefined =>
     t.throws(() => changed(mutant, () => text), { code: 'KV_USAGE' })?.message;
   t.is(message(null), "the mutant 'something: the second': src/a.ts does not exist; update the patch");
@@ -44,7 +44,7 @@ test('a mutant that no longer fits is told', (t) => {
   );
 });
 
-test('what is no mutant is told', (t) => {
+test('parseMutants rejects a malformed patch', (t) => {
   for (const text of [
     TEXT.replace('R5: something: the', 'the'),
     TEXT.replace('60', 'many'),

@@ -1,6 +1,6 @@
 /**
- * The life of the Debian package, from `npm run package` to its purge; each test goes on from the one before. It is installed
- * in a sandbox, which needs Debian and root.
+ * Tests the Debian package from `npm run package` to its purge. Each test continues from the
+ * previous one. The package is installed in a sandbox, which needs Debian and root.
  */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -31,14 +31,14 @@ async function build(revision: number): Promise<string> {
   return (await run('npm', ['run', '--silent', 'package', '--', ...args], { cwd: root })).stdout.trim();
 }
 
-/** Whether packages may start and stop services. */
+/** Sets whether packages may start and stop services. */
 function allowServices(isAllowed: boolean): Promise<string> {
   return sh(
     `printf '#!/bin/sh\\nexit ${isAllowed ? 104 : 101}\\n' >/usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d`,
   );
 }
 
-/** A command of the unit, to be run as the unit's user. */
+/** Returns a command line of the systemd unit, wrapped so that it runs as the unit's user. */
 async function commandOfUnit(name: string): Promise<string> {
   const unit = await sh(`cat ${UNIT}`);
   const setting = (key: string): string | undefined => new RegExp(`^${key}=(.*)$`, 'm').exec(unit)?.[1];
@@ -82,22 +82,25 @@ needs('dpkg').serial('the packaged program serves WebSocket and the dashboard, a
   t.regex(copyright, /^preact\n.*Copyright.*^uplot\n.*Copyright/ms);
 });
 
-needs('dpkg', 'lintian').serial('lintian finds no error and no warning', async (t) => {
+needs('dpkg', 'lintian').serial('lintian finds no error and no warning in the Debian package', async (t) => {
   t.timeout(PATIENCE_MS);
   // The packages of these tests are not compressed, to save time.
   const suppressed = '--suppress-tags=uses-no-compression-for-control-tarball,uses-no-compression-for-data-tarball';
   await t.notThrowsAsync(run('lintian', ['--allow-root', suppressed, '--fail-on', 'error,warning', firstPackage]));
 });
 
-needs(...SANDBOX).serial('dpkg installs it: private directories, the service enabled, pg at hand', async (t) => {
-  sandbox = await openSandbox(packages);
-  await allowServices(false);
-  // The machine may have keyval itself, and indexing its manual pages takes long.
-  await sh('rm -f /var/lib/man-db/auto-update; dpkg --purge keyval; dpkg --install /packages/*-1_*.deb');
-  t.is(await sh('stat -c "%U:%G %a" /etc/keyval /var/lib/keyval'), 'root:keyval 750\nkeyval:keyval 700');
-  t.is(await sh('readlink /etc/systemd/system/multi-user.target.wants/keyval.service'), UNIT);
-  t.is(await sh(`cd /usr/lib/keyval; ./node -e "import('pg').then((pg) => console.log(pg.Client.name))"`), 'Client');
-});
+needs(...SANDBOX).serial(
+  'installing the Debian package creates private directories, enables the service and includes pg',
+  async (t) => {
+    sandbox = await openSandbox(packages);
+    await allowServices(false);
+    // The machine may have keyval itself, and indexing its manual pages takes long.
+    await sh('rm -f /var/lib/man-db/auto-update; dpkg --purge keyval; dpkg --install /packages/*-1_*.deb');
+    t.is(await sh('stat -c "%U:%G %a" /etc/keyval /var/lib/keyval'), 'root:keyval 750\nkeyval:keyval 700');
+    t.is(await sh('readlink /etc/systemd/system/multi-user.target.wants/keyval.service'), UNIT);
+    t.is(await sh(`cd /usr/lib/keyval; ./node -e "import('pg').then((pg) => console.log(pg.Client.name))"`), 'Client');
+  },
+);
 
 needs(...SANDBOX, 'systemd-analyze').serial('systemd-analyze accepts the unit and its hardening', async (t) => {
   t.is(await sh(`systemd-analyze verify ${UNIT} 2>&1`), '');
@@ -105,7 +108,7 @@ needs(...SANDBOX, 'systemd-analyze').serial('systemd-analyze accepts the unit an
 });
 
 needs(...SANDBOX).serial(
-  "the unit's commands start a node on loopback, which stores keys and ends with 0",
+  'the commands of the systemd unit start a working node on loopback that exits with 0',
   async (t) => {
     const listening = await sh(`
     KEYVAL_WORKER_THREADS=1 ${await commandOfUnit('ExecStart')} >/tmp/log 2>&1 &
@@ -122,7 +125,7 @@ needs(...SANDBOX).serial(
   },
 );
 
-needs(...SANDBOX).serial('the init script starts one node, however often it is asked to', async (t) => {
+needs(...SANDBOX).serial('starting the init script twice runs only one node', async (t) => {
   const start = '/etc/init.d/keyval start >&2; cat /run/keyval.pid';
   const pid = await sh(start);
   t.is(await sh(start), pid);
@@ -130,38 +133,44 @@ needs(...SANDBOX).serial('the init script starts one node, however often it is a
   t.is(await sh('/etc/init.d/keyval status'), 'keyval is running');
 });
 
-needs(...SANDBOX).serial('an upgrade restarts the node, and keeps the key and the changed configuration', async (t) => {
-  t.timeout(PATIENCE_MS);
-  await build(2);
-  await allowServices(true);
-  const before = await sh('pgrep --uid keyval');
-  await sh(`sed -i 's/{/{ "max-memory": "200M",/' /etc/keyval/node.json; dpkg --install /packages/*-2_*.deb`);
-  t.not(await sh('pgrep --uid keyval'), before);
-  t.is(await sh('keyval get greeting'), 'hello');
-  t.regex(await sh('cat /etc/keyval/node.json'), /200M/);
-});
+needs(...SANDBOX).serial(
+  'a package upgrade restarts the node and preserves its keys and edited configuration',
+  async (t) => {
+    t.timeout(PATIENCE_MS);
+    await build(2);
+    await allowServices(true);
+    const before = await sh('pgrep --uid keyval');
+    await sh(`sed -i 's/{/{ "max-memory": "200M",/' /etc/keyval/node.json; dpkg --install /packages/*-2_*.deb`);
+    t.not(await sh('pgrep --uid keyval'), before);
+    t.is(await sh('keyval get greeting'), 'hello');
+    t.regex(await sh('cat /etc/keyval/node.json'), /200M/);
+  },
+);
 
-needs(...SANDBOX).serial('a start with a wrong option fails and names it', async (t) => {
+needs(...SANDBOX).serial('the init script fails and names the option if the configuration is invalid', async (t) => {
   await t.throwsAsync(sh('KEYVAL_REPLICAS=many /etc/init.d/keyval restart'), { message: /KV_USAGE.*KEYVAL_REPLICAS/ });
   await t.throwsAsync(sh('/etc/init.d/keyval status'), { code: 3 });
 });
 
-needs(...SANDBOX).serial('the start of a founder whose peers are missing returns, and leaves it running', async (t) => {
-  const output = await sh(`
+needs(...SANDBOX).serial(
+  'the init script returns and leaves the node running if its initial peers are missing',
+  async (t) => {
+    const output = await sh(`
     export KEYVAL_PEERS=127.0.0.1,127.0.0.2,127.0.0.3 KEYVAL_LISTEN=127.0.0.2 KEYVAL_READY_SECONDS=2
     KEYVAL_DATA=/tmp/founder KEYVAL_STORE=sqlite:/tmp/founder.sqlite /etc/init.d/keyval start
     /etc/init.d/keyval status`);
-  t.regex(output, /not ready after 2 s.*keyval is running/s);
-});
+    t.regex(output, /not ready after 2 s.*keyval is running/s);
+  },
+);
 
 needs(...SANDBOX).serial(
-  'removal stops the node and keeps keys and configuration; a purge leaves no file',
+  'dpkg --remove stops the node and preserves data and configuration, and --purge deletes them',
   async (t) => {
     await sh('dpkg --remove keyval');
     await t.throwsAsync(sh('pgrep --uid keyval'), { code: 1 });
     await t.notThrowsAsync(sh('ls /etc/keyval/node.json /var/lib/keyval/keys.sqlite; test ! -e /usr/lib/keyval'));
     await sh('dpkg --purge keyval');
-    // An overlay notes a deleted file as a character device.
+    // The overlay file system represents a deleted file as a character device.
     t.is(await sh('find /changes /run -name "*keyval*" ! -type c'), '');
   },
 );

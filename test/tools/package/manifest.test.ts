@@ -14,7 +14,7 @@ test('the version is above that of every release, and the lock file and the manu
     t.deepEqual([...new Set(read(page).match(/keyval-[\d.]+\S*\.tgz/g))], [`keyval-${manifest.version}.tgz`], page);
 });
 
-test('the changelog has a section for each release that the upgrade tests or the format reference know', (t) => {
+test('the changelog has a section for each release in the upgrade tests and the format reference', (t) => {
   const tested = Object.values(versions).filter((value) => typeof value === 'string');
   const table = /^## Releases\n\n(.*?)\n\n/ms.exec(read('docs/reference/formats.md'))?.[1] ?? '';
   const known = new Set<string>([...tested, ...(table.match(/\b[0-9a-f]{7}\b/g) ?? [])]);

@@ -11,11 +11,11 @@ const env = { PATH: '/usr/sbin:/usr/bin:/sbin:/bin', HOME: '/root', LC_ALL: 'C.U
 export interface Sandbox {
   /** Runs a script as root and returns what it prints; rejects if one of its commands fails. */
   sh(script: string): Promise<string>;
-  /** Ends all its processes. */
+  /** Terminates all processes in the sandbox. */
   close(): Promise<void>;
 }
 
-/** Needs root. The directory `packages` is /packages inside. */
+/** Opens a sandbox, which needs root. The directory `packages` is mounted at /packages. */
 export async function openSandbox(packages: string): Promise<Sandbox> {
   const root = mkdtempSync(join(tmpdir(), 'keyval-sandbox-'));
   const namespaces = ['--mount', '--net', '--pid'];

@@ -1,4 +1,4 @@
-/** Which former run `npm start` goes on from. */
+/** Tests which data directory of an earlier run `npm start` reuses. */
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -14,13 +14,13 @@ function checkout(t: ExecutionContext): string {
   return root;
 }
 
-/** Opens and closes again. */
+/** Opens the cluster directory and closes it again. */
 function visit(root: string, options: Partial<StartOptions> = {}): ClusterDirectory | null {
   using directory = ClusterDirectory.open(root, { ...usual, ...options });
   return directory;
 }
 
-test('each port and number of nodes is a cluster of its own, and --empty deletes that one alone', (t) => {
+test('each port and node count has its own data directory, and --empty deletes only that one', (t) => {
   const root = checkout(t);
   const clusters = [{}, { nodes: 5 }, { port: 7000 }];
   const files = clusters.map((options) => join(`${visit(root, options)?.path}`, 'keys'));
@@ -30,7 +30,7 @@ test('each port and number of nodes is a cluster of its own, and --empty deletes
   t.deepEqual(files.map(existsSync), [false, true, true]);
 });
 
-test('a second run on the port is refused and deletes nothing', (t) => {
+test('a second run on the same port cannot open the data directory and deletes nothing', (t) => {
   const root = checkout(t);
   using first = ClusterDirectory.open(root, usual);
   t.is(visit(root, { empty: true }), null);
@@ -49,7 +49,7 @@ test('--max-lease is remembered, and changes only with --empty', (t) => {
   t.is(visit(root, { maxLease: 60, empty: true })?.maxLeaseSeconds, 60);
 });
 
-test('a damaged file, and a --data that is no directory, are named', (t) => {
+test('a damaged max-lease file or a --data that is not a directory fails with KV_USAGE', (t) => {
   const root = checkout(t);
   const file = join(`${visit(root)?.path}`, 'max-lease');
   writeFileSync(file, '');

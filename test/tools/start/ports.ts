@@ -1,9 +1,9 @@
-/** Free ports for tests that start nodes, and waiting until they are free again. */
+/** Finds free ports for tests that start nodes, and waits until they are free again. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Address, planAddresses, probe } from '../../../tools/cluster/addresses.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
 
-/** A port that is free on the loopback addresses of `nodes` nodes. */
+/** Returns a port that is free on the loopback addresses of `nodes` nodes. */
 export async function freePortFor(nodes: number): Promise<number> {
   for (;;) {
     const port = await reservePort();
@@ -11,7 +11,7 @@ export async function freePortFor(nodes: number): Promise<number> {
   }
 }
 
-/** Whether all can be listened on, now or within `withinMs`. */
+/** Returns whether all addresses are free, or become free within `withinMs`. */
 export async function areFree(addresses: readonly Address[], withinMs: number): Promise<boolean> {
   const until = performance.now() + withinMs;
   for (;;) {

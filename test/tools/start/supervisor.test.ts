@@ -62,7 +62,7 @@ test.serial('repeated crashes count as failures, and supervision ends when no no
   await done;
 });
 
-test.serial('a stop cancels a pending restart', async (t) => {
+test.serial('stopping the supervisor cancels a pending restart', async (t) => {
   const { controller, done, first, kill } = await startSupervised(t, 1, 600_000);
   const killed = first().pid;
   await kill('SIGKILL', 1);

@@ -1,35 +1,35 @@
-/** The parts of the micro bench that need no process: keys and values, paths, pauses. */
+/** Tests the parts of the microbenchmark that need no process: keys, code paths and GC pauses. */
 import test from 'ava';
 import { GcWatch } from '../../../../tools/bench/gc-watch.ts';
 import { KEY_BYTES, keysOf, scattered } from '../../../../tools/bench/micro/keyspace.ts';
 import { check, pathGroups, pathsOf } from '../../../../tools/bench/micro/paths.ts';
 
-test('keys are distinct and 16 hexadecimal digits', (t) => {
+test('generated benchmark keys are distinct and consist of 16 hex digits', (t) => {
   const bytes = Buffer.from(keysOf(Uint32Array.from({ length: 20_000 }, (_, i) => i)));
   const keys = Array.from({ length: 20_000 }, (_, i) => bytes.toString('latin1', i * KEY_BYTES, (i + 1) * KEY_BYTES));
   t.is(new Set(keys).size, 20_000);
   t.true(keys.every((key) => /^[0-9a-f]{16}$/.test(key)));
 });
 
-test('scattered numbers stay below their limit and meet most of it', (t) => {
+test('scattered() returns numbers below the limit that cover most of the range', (t) => {
   const numbers = scattered(10_000, 1000);
   t.true(numbers.every((number) => number < 1000));
   t.true(new Set(numbers).size > 990);
 });
 
 for (const group of pathGroups) {
-  test(`${group}: its paths come to the right results, again and again`, (t) => {
+  test(`each benchmarked code path in ${group} passes its own check on repeated runs`, (t) => {
     const paths = pathsOf(group, 100);
     t.true(paths.length >= 2);
     for (const path of paths) for (let call = 0; call < 3; call++) t.notThrows(() => path.run(), path.name);
   });
 }
 
-test('a path that computes something wrong fails', (t) => {
+test('a microbenchmark check throws if the computed result is wrong', (t) => {
   t.throws(() => check(1, 2, 'frames'), { message: 'frames: 1, not 2' });
 });
 
-test('pauses between begin and end', async (t) => {
+test('GcWatch records the garbage collection pauses between begin() and end()', async (t) => {
   const watch = new GcWatch();
   watch.begin();
   // A few megabytes of garbage: the young generation is collected more than once.

@@ -1,10 +1,10 @@
-// The mutants that `npm run mutants -- --only campaign` hunts show that the checks of these runs can fail.
+// The mutants of `npm run mutants -- --only campaign` show that the checks of these runs can fail.
 import test from 'ava';
 import type { Counters } from '../../../../src/testing/world/counters.ts';
 import type { Ingredient } from '../../../../tools/simulate/combined/plan.ts';
 import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 
-/** What must have happened at least once in a run with only this ingredient. */
+/** For each ingredient, returns how often the simulation exercised it. */
 const EVIDENCE: Readonly<Record<Ingredient, (counters: Counters) => number>> = {
   memory: ({ happened }) => happened.fullRejections,
   outages: ({ faults }) => faults.failStore,
@@ -16,7 +16,7 @@ const EVIDENCE: Readonly<Record<Ingredient, (counters: Counters) => number>> = {
 };
 
 for (const ingredient of Object.keys(EVIDENCE) as Ingredient[]) {
-  test.serial(`a run with the ingredient '${ingredient}' exercises it and passes`, async (t) => {
+  test.serial(`a simulation with --combine ${ingredient} exercises that feature and passes`, async (t) => {
     const store = { kind: 'shared', mode: 'behind' } as const;
     const options = { seed: 13, seconds: 25, nodes: 3, store, ingredients: [ingredient] };
     const { breach, counters } = await runSeed(options, false);
@@ -25,7 +25,7 @@ for (const ingredient of Object.keys(EVIDENCE) as Ingredient[]) {
   });
 }
 
-test.serial('a run with several ingredients is deterministic', async (t) => {
+test.serial('a simulation that combines several features is deterministic', async (t) => {
   const ingredients = ['memory', 'outages', 'stops', 'members', 'restores', 'duplicates'] as const;
   const result = await runSeed({ seed: 27, seconds: 15, ingredients }, true);
   t.is(result.breach, null);

@@ -1,8 +1,9 @@
-// Whole seeds with popular keys; the rules one by one are in test/node/hot-keys/ and test/client/cache/.
+// Runs complete simulations with hot keys. The individual rules are tested in test/node/hot-keys/
+// and test/client/cache/.
 import test from 'ava';
 import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 
-test('P1, P2: under faults no cached value is older than it says, and other reads stay linearizable', async (t) => {
+test('P1, P2: under faults, cached reads respect their reported staleness and other reads are linearizable', async (t) => {
   const sources = new Set<string>();
   for (const seed of [1, 2, 3]) {
     const { breach, counters } = await runSeed({ seed, seconds: 15, nodes: 3, load: 'popular' }, seed === 1);

@@ -1,29 +1,32 @@
 import test from 'ava';
 import { runScenario } from '../../../../tools/simulate/scenario/scenario.ts';
 
-test.serial('H10: under faults every founder is removed or lost, and replaced under a new address', async (t) => {
+test.serial('H10: under faults, all initial members can be replaced by nodes with new addresses', async (t) => {
   const { breach, counters } = await runScenario({ seed: 1, drill: 'replace', nodes: 3, seconds: 10 });
   t.is(breach, null);
   t.like(counters.happened, { machinesAdded: 3, joins: 3, clustersReplaced: 1 });
   t.true(counters.faultCount > 0);
 });
 
-test.serial('H15: each of three zones fails, and writes go on', async (t) => {
+test.serial('H15: writes continue while each of three zones fails in turn', async (t) => {
   const { breach, counters } = await runScenario({ seed: 4, drill: 'zones', nodes: 6 });
   t.is(breach, null);
   t.is(counters.happened.zonesFailed, 3);
 });
 
-test.serial('a cluster of mixed versions grows, is upgraded, and heals', async (t) => {
+test.serial('a mixed-version cluster can be expanded and upgraded, and recovers from a lost node', async (t) => {
   const { breach, counters } = await runScenario({ seed: 1, drill: 'upgrade', nodes: 3 });
   t.is(breach, null);
   t.like(counters.happened, { mixedStarts: 3, machinesLost: 1 });
 });
 
-test.serial('H1: a dozen members lose the commander and another, and are whole again by themselves', async (t) => {
-  t.timeout(180_000); // a run is one turn of the event loop, and a long one on a busy machine
-  const { breach, counters, figures } = await runScenario({ seed: 1, drill: 'size', nodes: 12 });
-  t.is(breach, null);
-  t.true(counters.happened.placesHealed > 0);
-  t.regex(figures.join('\n'), /an idle node of 12 gets 1\d\d frames per second/);
-});
+test.serial(
+  'H1: a 12-node cluster re-replicates automatically after losing the commander and another node',
+  async (t) => {
+    t.timeout(180_000); // The run blocks the event loop, for a long time on a busy machine.
+    const { breach, counters, figures } = await runScenario({ seed: 1, drill: 'size', nodes: 12 });
+    t.is(breach, null);
+    t.true(counters.happened.placesHealed > 0);
+    t.regex(figures.join('\n'), /an idle node of 12 gets 1\d\d frames per second/);
+  },
+);

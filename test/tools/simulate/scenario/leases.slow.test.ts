@@ -1,4 +1,7 @@
-/** Leases under the faults that try them: clocks of nodes and clients run up to a twelfth fast or slow in every seed. */
+/**
+ * Tests leases under node and client faults. In every seed, clocks run up to a twelfth fast or
+ * slow.
+ */
 import test from 'ava';
 import type { FaultKind } from '../../../../src/testing/cluster/faults.ts';
 import { runScenario } from '../../../../tools/simulate/scenario/scenario.ts';
@@ -18,10 +21,10 @@ async function breaches({ seeds, seconds, kinds }: Tried): Promise<string[]> {
   return found;
 }
 
-test('L3: what a dead client held is free in time, however nodes stutter', async (t) => {
+test('L3: the locks of a crashed client are freed in time, even if nodes pause repeatedly', async (t) => {
   t.deepEqual(await breaches({ seeds: [7, 12, 21], seconds: 40, kinds: ['stutterNode', 'crashClient'] }), []);
 });
 
-test('L4: nobody is let in while a client that is cut off believes in its lock, by whatever clock', async (t) => {
+test('L4: a lock is not granted again while a disconnected holder still considers its lease valid', async (t) => {
   t.deepEqual(await breaches({ seeds: [17, 18], seconds: 60, kinds: ['cutClient'] }), []);
 });

@@ -5,7 +5,7 @@ import { World } from '../../../../src/testing/world/world.ts';
 import { KeyNames } from '../../../../tools/simulate/scenario/key-names.ts';
 import { Recorder } from '../../../../tools/simulate/scenario/recorder.ts';
 
-test('what was under way when its key was forgotten has an unknown outcome, and nothing of it is told later', (t) => {
+test('after forget(), the recorder omits late replies and new calls for outdated keys', (t) => {
   const names = new KeyNames(1);
   const recorder = new Recorder(new World(1), new Counters(), names);
   const old = names.of('k0');

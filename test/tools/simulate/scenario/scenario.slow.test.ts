@@ -4,7 +4,7 @@ import type { Fault } from '../../../../src/testing/cluster/faults.ts';
 import { plannedFaults, runScenario, runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 import { faultsAsText, faultsOfText, shrink } from '../../../../tools/simulate/scenario/shrink.ts';
 
-test('seeds pass, and are the same when they run again', async (t) => {
+test('simulation seeds pass and give the same result when they are rerun', async (t) => {
   for (const seed of [1, 3]) {
     const { breach, counters } = await runSeed({ seed, seconds: 8 }, true);
     t.is(breach, null);
@@ -13,22 +13,22 @@ test('seeds pass, and are the same when they run again', async (t) => {
   }
 });
 
-test('another seed is another run', async (t) => {
+test('different seeds produce different simulation runs', async (t) => {
   const [first, second] = await Promise.all([2, 6].map((seed) => runScenario({ seed, seconds: 2 })));
   t.not(first?.hash, second?.hash);
 });
 
-test('a cluster that nobody disturbs keeps its links', async (t) => {
+test('a simulated cluster without faults logs no warnings or errors', async (t) => {
   const { breach, trace } = await runScenario({ seed: 8, seconds: 33, faults: [], trace: true });
   t.is(breach, null);
   t.deepEqual(
-    // What the clients do to each other is no trouble of the cluster.
+    // Deadlocks between clients are not a problem of the cluster.
     trace.filter((line) => /warn:|error:/.test(line) && !line.includes('deadlock resolved')),
     [],
   );
 });
 
-test('a replay tells the same', async (t) => {
+test('replaying a seed produces the same trace and histories', async (t) => {
   const options = { seed: 11, seconds: 4, trace: true } as const;
   const first = await runScenario(options);
   const second = await runScenario(options);
@@ -36,7 +36,7 @@ test('a replay tells the same', async (t) => {
   t.deepEqual(second.histories, first.histories);
 });
 
-test('faults fit a command line and come back', (t) => {
+test('a list of faults round-trips through its command-line form', (t) => {
   const planned = plannedFaults({ seed: 5, seconds: 30 });
   const kept = planned.filter((_, index) => index % 2 === 1).map((fault) => ({ ...fault, forMs: fault.forMs + 1 }));
   t.deepEqual(faultsOfText(faultsAsText(kept, planned), planned), kept);
@@ -46,8 +46,8 @@ test('faults fit a command line and come back', (t) => {
   t.regex(error?.message ?? '', /'999' names none/);
 });
 
-test('a failing run shrinks to the faults that it needs', async (t) => {
-  // A majority loses its disks: nobody knows any more what was decided, and nobody may decide again.
+test('shrinking a failing simulation leaves only the faults that cause the failure', async (t) => {
+  // A majority loses its disks, so the Raft log is lost and the cluster cannot make progress.
   const other: Fault = { kind: 'clockJump', atMs: 1500, forMs: 0, target: 0, peer: -1, amount: 50 };
   const wipe = (target: number): Fault => ({ ...other, kind: 'wipeDisk', atMs: 2500, target });
   const crash = (target: number): Fault => ({ ...other, kind: 'crashNode', atMs: 3000, forMs: 200, target, amount: 0 });
@@ -65,7 +65,7 @@ test('a failing run shrinks to the faults that it needs', async (t) => {
   ]);
 });
 
-test('R24: a large put that was refused and is tried again is never staged twice (seed 64)', async (t) => {
+test('R24: a large put that is rejected and retried is never staged twice (seed 64)', async (t) => {
   const { breach } = await runScenario({ seed: 64, seconds: 6, faults: [] });
   t.is(breach, null);
 });

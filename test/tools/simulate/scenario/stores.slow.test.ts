@@ -1,11 +1,11 @@
-// Whole seeds with a store; the rules one by one are in test/node/durable/.
+// Runs complete simulations with a store. The individual rules are tested in test/node/durable/.
 import test from 'ava';
 import { STORE_KINDS, STORE_MODES } from '../../../../src/cluster/map-store.ts';
 import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 
 for (const [seed, store] of STORE_KINDS.flatMap((kind) => STORE_MODES.map((mode) => ({ kind, mode }))).entries()) {
   test.serial(
-    `a seed with a ${store.kind} store, ${store.mode}, is loaded after the kill of all, and runs the same twice`,
+    `a simulated ${store.kind} write-${store.mode} store is reloaded after all nodes crash, deterministically`,
     async (t) => {
       const { breach, counters } = await runSeed({ seed: seed + 1, seconds: 15, nodes: 3, store }, true);
       t.is(breach, null);
