@@ -15,7 +15,7 @@ test('the default seeds include combined runs, drills, stores and hot keys', (t)
   t.deepEqual(runs[0]?.ingredients, ingredients);
 });
 
-test('the first 50 default seeds plan every fault of combined runs', (t) => {
+test('the first 50 default simulation seeds include every kind of combined fault', (t) => {
   const kinds = new Set(SEEDS.flatMap((seed) => plannedFaults(runOptions(seed, DEFAULT_MIX))).map(({ kind }) => kind));
   const wanted = [
     'fillMemory',

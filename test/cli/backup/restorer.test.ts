@@ -48,7 +48,7 @@ test('a restore takes one log entry per batch, and one per value that is too lar
   t.true(large.equals((await client.get('large')) as Uint8Array));
 });
 
-test('S26: existing keys are compared and not overwritten, and the first 100 that differ are named', async (t) => {
+test('S26: a restore never overwrites existing keys, and lists the first 100 whose values differ', async (t) => {
   const client = await clientOf(t, { partitions: 4 });
   await restore(client, [...numbered(300, 'old'), ...numbered(20, 'new', 'same')]);
   const { counts, notes } = await restore(client, [...numbered(400, 'new'), ...numbered(20, 'new', 'same')]);

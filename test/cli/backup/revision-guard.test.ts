@@ -37,7 +37,7 @@ function guarded({ clusterVersion = 5, isForbidden = false, acceptsLowerRevision
   return { restore, requests, notes };
 }
 
-test("S26: epochs are raised for another cluster's backup, and again only for a higher epoch", async (t) => {
+test("S26: restoring another cluster's backup raises epochs once, and again only for a higher epoch", async (t) => {
   const { restore, requests } = guarded();
   for (const epoch of [7, 60, CLOCK, CLOCK + 1]) await restore('other', epoch);
   t.deepEqual(requests, [7, CLOCK + 1]);
@@ -57,7 +57,7 @@ test('S26: a restore into a version 4 cluster checks the epochs but does not rai
   await t.notThrowsAsync(guarded({ clusterVersion: 4, acceptsLowerRevisions: true }).restore('other', 50));
 });
 
-test('S26: a user without the admin right is warned once, and rejected if the revisions are too low', async (t) => {
+test('S26: a restore without the admin right warns once, and fails if revisions would be too low', async (t) => {
   const { restore, notes } = guarded({ isForbidden: true });
   for (const epoch of [48, 49]) await restore('other', epoch);
   t.is(notes.length, 1);

@@ -7,7 +7,7 @@ import fc from '../../helpers/fast-check.ts';
 const chunkOf = (text: string) => ({ text: Buffer.from(text), firstLine: 3, lines: 1, end: 99, long: false });
 const quoted = (text: string): string => Buffer.from(quoteLiteralValues(chunkOf(text)).text).toString();
 
-test('a literal value is put in quotes exactly as it is written', (t) => {
+test('quoteLiteralValues quotes a number or boolean value exactly as it is written', (t) => {
   for (const literal of ['0', '-1.50', '1E+400', '12345678901234567890', 'true', 'false']) {
     const row = (value: string): string => `{"key":"é", "value" : ${value} ,"ttlMs":5}\n{"key":"b","value":${value}}`;
     t.is(quoted(row(literal)), row(`"${literal}"`));
@@ -21,7 +21,7 @@ test('invalid numbers and other types are left for the row parser to reject', (t
   }
 });
 
-test('strings that contain JSON are never changed', (t) => {
+test('quoteLiteralValues does not change string values that contain JSON', (t) => {
   const text = fc.string({ unit: fc.constantFrom('"value":1}', '"', '\\', 'value', ':1,', '{') });
   fc.assert(
     fc.property(text, text, (key, value) => {
@@ -31,7 +31,7 @@ test('strings that contain JSON are never changed', (t) => {
   );
 });
 
-test('a line that the quotes make too long for one request is marked as long, and retains its position', (t) => {
+test('a line is marked as long if the added quotes push it over the request size limit', (t) => {
   const row = '{"key":"a","value":1}'.padEnd(LOAD_BYTES_MAX);
   t.like(quoteLiteralValues(chunkOf(row)), { long: true, firstLine: 3, end: 99 });
 });

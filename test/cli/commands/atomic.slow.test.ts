@@ -41,7 +41,7 @@ test.serial('a fenced transaction commits only while the lock is held', async (t
   t.is(await kv.get('{a}n'), '1');
 });
 
-test.serial('invalid input is rejected before a node is contacted', async (t) => {
+test.serial('atomic rejects invalid input before contacting a node', async (t) => {
   const cases: [string[], string | Buffer, RegExp][] = [
     [['-'], '[{"get":"a"},\n]', /line 2, column 1/],
     [[], Buffer.from([0xff, 0xfe, 0x5b]), /neither UTF-8 nor UTF-16/],

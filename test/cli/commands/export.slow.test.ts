@@ -113,7 +113,7 @@ test.serial('importing an export recreates the same keys and values', async (t) 
   t.deepEqual(sortedLines(readFileSync(after, 'utf8')), sortedLines(readFileSync(before, 'utf8')));
 });
 
-needs('linux', 'script').serial('rows on a terminal are not mixed with the progress line', async (t) => {
+needs('linux', 'script').serial('export does not mix rows with the progress line on a terminal', async (t) => {
   const entry = fileURLToPath(new URL('../../../src/cli/keyval.ts', import.meta.url));
   const line = `'${process.execPath}' '${entry}' export --prefix key-2996 --timeout 30s --endpoints ${node.address}`;
   const { stdout } = await promisify(execFile)('script', ['-qec', line, '/dev/null']);

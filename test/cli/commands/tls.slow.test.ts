@@ -54,7 +54,7 @@ test("a certificate renewal preserves the key's file mode, and warns of dropped 
   t.like(await make('issue'), { code: 0, stderr: '' });
 });
 
-test('a renewal without --also covers the same hosts as before', async (t) => {
+test('a certificate renewal without --also covers the same hosts as before', async (t) => {
   const folder = emptyFolder(t);
   const hosts = (): unknown => new X509Certificate(readFileSync(join(folder, 'node-a.pem'))).subjectAltName;
   await keyval(t, '', ['tls', 'init', folder, '--nodes', 'a', '--also', '*.kv.test,10.0.0.9,[fd00::9]']);

@@ -74,7 +74,7 @@ for (const [kind, size, chunksExpected] of [
   });
 }
 
-test('converted rows can be read from an offset and traced to their line', async (t) => {
+test('rows converted from CSV can be read from an offset and traced to their source line', async (t) => {
   const source = sourceOf(`Title\nkey,value\n${Array.from({ length: 20_000 }, (_, at) => `k${at},${at}\n`).join('')}`);
   const text = await readText(source);
   const offset = text.indexOf('{"key":"k15000"');

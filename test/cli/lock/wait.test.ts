@@ -19,7 +19,7 @@ test('a wait for a busy lock continues across an outage', async (t) => {
   t.is(await waitAcrossOutages(acquire, FOREVER, signal), 'granted');
 });
 
-test('a cluster that is unavailable at the first attempt is reported', async (t) => {
+test('a lock wait fails immediately if the cluster is unavailable at the first attempt', async (t) => {
   await t.throwsAsync(waitAcrossOutages(failing('KV_NO_QUORUM'), FOREVER, signal), { code: 'KV_NO_QUORUM' });
 });
 
@@ -28,7 +28,7 @@ test('an error that is not caused by an outage ends the wait for a lock', async 
     await t.throwsAsync(waitAcrossOutages(failing('KV_LOCK_BUSY', code), FOREVER, signal), { code });
 });
 
-test('an outage that outlasts the time limit is reported', async (t) => {
+test('a lock wait fails if an outage outlasts its time limit', async (t) => {
   const acquire = failing('KV_LOCK_BUSY', ...Array.from({ length: 10 }, (): Code => 'KV_UNREACHABLE'));
   await t.throwsAsync(waitAcrossOutages(acquire, 20, signal), { code: 'KV_UNREACHABLE' });
 });

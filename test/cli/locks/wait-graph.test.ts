@@ -160,7 +160,7 @@ test('many readers and many writers give a linear number of edges, and a cycle t
   t.regex(text, /\ncycle 1: w4999 flow 1 → k → r4999 flow 1 → l → w4999 flow 1$/);
 });
 
-test('a cycle of flows is preferred to one through a session without flows', (t) => {
+test('the wait graph prefers a cycle between flows to one through a session without flows', (t) => {
   const plain = { name: 'plain', flow: 0 };
   const locks = [
     lock('x', [holds(a as Who)], [waits(plain), waits(b as Who)]),
@@ -186,7 +186,7 @@ test('a lock with a truncated waiter list marks the graph as incomplete in every
   t.regex(graphText(waitGraph([]), false), /incomplete/);
 });
 
-test('a request for permits waits for the holders of permits, but forms no cycle with one of them', (t) => {
+test('a semaphore waiter has edges to all permit holders, but one blocked holder is no deadlock', (t) => {
   const mode = 'concurrent-write';
   const holders = ['a', 'b'].map((name) => ({ ...holds({ name, mode }), permits: 1 }));
   const locks = [

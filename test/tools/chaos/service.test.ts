@@ -64,11 +64,11 @@ test('the service judge passes a round without errors for each kind of fault', (
   t.is(problemsOf({ rounds: FAULTS.map((fault) => round(fault)), exits: [exit(0, 6000)] }), '');
 });
 
-test('a process that ends without SIGTERM is a crash, even with exit code 0', (t) => {
+test('the service judge counts an exit without SIGTERM as a crash, even with exit code 0', (t) => {
   t.is(problemsOf({ exits: [exit(null, 5)] }), 'failure: a crashed with 0');
 });
 
-test('a process must exit with 0 within 6 s of SIGTERM', (t) => {
+test('the service judge requires a process to exit with 0 within 6 s of SIGTERM', (t) => {
   t.is(problemsOf({ exits: [exit(0, 6001)] }), 'delay: a ended 6,001 ms after SIGTERM');
   t.regex(problemsOf({ exits: [exit(0, 10, 1)] }), /^failure: a ended with 1 after SIGTERM/);
   t.regex(problemsOf({ exits: [exit(0, 60_000, 'SIGKILL')] }), /^failure: a ended with SIGKILL/);
@@ -86,7 +86,7 @@ test('the judge does not report two leaders for successive terms, concurrent rep
   t.is(problemsOf({ claims: [claim('b', 2n, 0, 'other'), claim('a', 1n, 100)] }), '');
 });
 
-test('a run fails if it has seen no leader, or no request during a failover', (t) => {
+test('a service run fails if it saw no leader, or sent no request during a failover', (t) => {
   t.regex(problemsOf({ claims: [] }), /^failure: no copy ever said/);
   t.regex(problemsOf({ rounds: [{ ...round('kill-node'), visits: [] }] }), /^failure: .* no request was sent$/);
 });

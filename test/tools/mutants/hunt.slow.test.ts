@@ -28,7 +28,7 @@ test('the Raft simulation detects a mutant', async (t) => {
 test('a test file detects a mutant, and the result names the failed test', async (t) => {
   const mutant = { ...find('half of the voters count as a majority'), detector: 'test/raft/quorum.test.ts' };
   const { detectedBy, seeds } = await tryOut(mutant);
-  t.regex(detectedBy ?? '', /majorities/);
+  t.regex(detectedBy ?? '', /^majorityOf returns/);
   t.is(seeds, 0);
 });
 

@@ -10,7 +10,7 @@ function setUp(): { world: World; names: KeyNames; recorder: Recorder } {
   return { world, names, recorder: new Recorder(world, new Counters(), names) };
 }
 
-test('a token that is not above an earlier revision fails the run, even after the partition was lost', async (t) => {
+test('a simulation fails if a token is not above an earlier revision, even after partition loss', async (t) => {
   const { world, names, recorder } = setUp();
   recorder.answered(recorder.call('c1', 'put', names.of('k0'), { v: 'one' }), { ver: '7' });
   names.begin('all');
@@ -19,7 +19,7 @@ test('a token that is not above an earlier revision fails the run, even after th
   t.is(world.breach?.rule, 'revision repeats');
 });
 
-test('concurrent writes may be acknowledged in any order, and reads may return old revisions', async (t) => {
+test('the revision check accepts concurrent writes in any order and reads of old revisions', async (t) => {
   const { world, names, recorder } = setUp();
   const slow = recorder.call('c1', 'put', names.of('k0'), { v: 'one' });
   await world.run(1);
