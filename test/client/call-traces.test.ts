@@ -1,6 +1,4 @@
-/**
- * With `traceCalls` errors name the line of the program that made the call; without it they cannot, and nothing is kept for it.
- */
+/** With `traceCalls`, an error's stack includes the caller. Without it, the client captures no stack. */
 import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../src/client/index.ts';
 import type { Client } from '../../src/client.ts';
@@ -16,7 +14,7 @@ async function client(t: ExecutionContext, traceCalls: boolean): Promise<Client>
   return kv;
 }
 
-/** The functions of this file that stand in the error's stack, the closest one first. */
+/** Returns the functions of this file that appear in the error's stack, innermost first. */
 async function callers(call: () => Promise<unknown>): Promise<string[]> {
   try {
     await call();
@@ -25,7 +23,7 @@ async function callers(call: () => Promise<unknown>): Promise<string[]> {
     const lines = (error.stack ?? '').split('\n').filter((line) => line.includes(here));
     return lines.map((line) => /at (?:async )?(?:\w+\.)?(\w+)/.exec(line)?.[1] ?? '');
   }
-  throw new Error('it was to fail');
+  throw new Error('expected the call to fail');
 }
 
 const calls: Readonly<Record<string, (kv: Client) => Promise<unknown>>> = {
@@ -76,7 +74,7 @@ test('connect', async (t) => {
   t.true((await callers(unreachable)).includes('unreachable'));
 });
 
-test('an error keeps what it says, and whoever else it ends gets one of its own', async (t) => {
+test('a traced error retains its code and fields, and each failed call gets its own error object', async (t) => {
   const kv = await client(t, true);
   await kv.put('a', '1');
   const error = (await t.throwsAsync(kv.put('a', '2', { ifAbsent: true }))) as KeyvalError;
@@ -90,7 +88,7 @@ test('an error keeps what it says, and whoever else it ends gets one of its own'
   t.is(new Set(errors).size, errors.length);
 });
 
-test.serial('without it no stack is taken for a call', async (t) => {
+test.serial('without traceCalls, the client captures no stack trace', async (t) => {
   const kv = await client(t, false);
   const { captureStackTrace } = Error;
   let taken = 0;

@@ -13,7 +13,7 @@ test.before(async () => {
   kv = await file.client();
 });
 
-test('get, put, delete', async (t) => {
+test('get returns what put stored, and null after delete', async (t) => {
   t.is(await kv.get('a'), null);
   const revision = await kv.put('a', 'one');
   t.is(await kv.get('a'), 'one');
@@ -24,7 +24,7 @@ test('get, put, delete', async (t) => {
   t.is(await kv.getEntry('a'), null);
 });
 
-test('any bytes in keys and values, and none in a value', async (t) => {
+test('keys and values can contain any bytes, and values can be empty', async (t) => {
   const raw = await connect(node.address, { codec: 'buffer' });
   t.teardown(() => raw.close());
   for (const key of [Uint8Array.of(0), Uint8Array.of(255, 0, 10, 13), Buffer.alloc(65_535, 7)]) {
@@ -35,7 +35,7 @@ test('any bytes in keys and values, and none in a value', async (t) => {
   }
 });
 
-test('values at every limit of size come back whole', async (t) => {
+test('values at every size boundary are returned intact', async (t) => {
   for (const length of [31, 32, 32_700, 32_768, 65_535, 65_536, 65_537, 131_072, 3_000_000]) {
     const value = 'ä'.repeat(length / 2);
     await kv.put(`size:${length}`, value);
@@ -44,7 +44,7 @@ test('values at every limit of size come back whole', async (t) => {
   }
 });
 
-test('keys and values that cannot be', async (t) => {
+test('invalid keys, values and arguments are rejected with the matching error code', async (t) => {
   const code = async (promise: Promise<unknown>): Promise<string> =>
     ((await t.throwsAsync(promise, { instanceOf: KeyvalError })) as KeyvalError).code;
   t.is(await code(kv.get('')), 'KV_BAD_KEY');
@@ -56,7 +56,7 @@ test('keys and values that cannot be', async (t) => {
   t.is(await code(kv.cas('k', 1 as unknown as bigint, 'v')), 'KV_USAGE');
 });
 
-test('compare and set', async (t) => {
+test('cas writes only if the revision matches, and otherwise returns the current revision', async (t) => {
   const first = await kv.cas('cas', 0n, 'one');
   t.true(first.ok);
   const again = await kv.cas('cas', 0n, 'two');
@@ -65,7 +65,7 @@ test('compare and set', async (t) => {
   t.is(await kv.get('cas'), 'three');
 });
 
-test('conditions on put and delete are errors when they do not hold', async (t) => {
+test('put and delete fail with KV_CONFLICT if their condition is not met', async (t) => {
   const revision = await kv.put('if', 'one', { ifAbsent: true });
   const refusal = (await t.throwsAsync(kv.put('if', 'two', { ifAbsent: true }))) as KeyvalError;
   t.is(refusal.code, 'KV_CONFLICT');
@@ -74,7 +74,7 @@ test('conditions on put and delete are errors when they do not hold', async (t) 
   t.true(await kv.delete('if', { ifRevision: revision }));
 });
 
-test('increments that run at once all count', async (t) => {
+test('incr counts every concurrent call, and rejects non-integers and overflow', async (t) => {
   await Promise.all(Array.from({ length: 500 }, () => kv.incr('count')));
   t.is(await kv.get('count'), '500');
   t.is(await kv.incr('count', -501n), -1n);
@@ -86,7 +86,7 @@ test('increments that run at once all count', async (t) => {
 });
 
 // Serial, because the large requests of the other tests could delay the first three calls beyond the TTL.
-test.serial('R23: a key lives as long as it was told to, and an increment keeps its time', async (t) => {
+test.serial('R23: a key expires after its TTL, and incr preserves the TTL', async (t) => {
   await kv.put('short', '1', { ttlMs: 1500 });
   t.is(await kv.incr('short'), 2n);
   const { ttlMs } = (await kv.getEntry('short')) as { ttlMs: number | null };
@@ -95,7 +95,7 @@ test.serial('R23: a key lives as long as it was told to, and an increment keeps 
   t.is(await kv.incr('short'), 1n);
 });
 
-test('scan finds everything with the prefix once, with and without values, page by page', async (t) => {
+test('a paged scan returns each key with the prefix once, with or without values', async (t) => {
   const keys = Array.from({ length: 300 }, (_, i) => `scan:${i}`);
   await Promise.all(keys.map((key) => kv.put(key, `value of ${key}`)));
   await kv.put('scan:large', 'x'.repeat(200_000));
@@ -110,7 +110,7 @@ test('scan finds everything with the prefix once, with and without values, page 
   for await (const { value } of kv.scan({ prefix: 'scan:', values: false })) t.is(value, null);
 });
 
-test('a batch gives each its own result', async (t) => {
+test('batch returns a separate result for each operation, even if one fails', async (t) => {
   await kv.put('b:word', 'abc');
   const results = await kv.batch([
     { put: 'b:1', value: 'x' },
@@ -125,7 +125,7 @@ test('a batch gives each its own result', async (t) => {
   t.is((results[1] as { error: KeyvalError }).error.code, 'KV_NOT_INTEGER');
 });
 
-test('expire gives a key another time to live, and leaves the rest as it is', async (t) => {
+test('expire changes the TTL of a key but not its value or revision', async (t) => {
   const revision = await kv.put('session', 'data');
   t.true(await kv.expire('session', 60_000));
   const entry = await kv.getEntry('session');
@@ -146,7 +146,7 @@ test('expire gives a key another time to live, and leaves the rest as it is', as
   }
 });
 
-test('incr with ttlMs counts for so long from its first call on', async (t) => {
+test('incr with ttlMs sets the TTL only when it creates the key', async (t) => {
   t.is(await kv.incr('rate', 1, { ttlMs: 60_000 }), 1n);
   t.is(await kv.incr('rate', 1, { ttlMs: 600_000 }), 2n);
   t.true(((await kv.getEntry('rate'))?.ttlMs ?? 0) <= 60_000);
@@ -167,7 +167,7 @@ test('incr with ttlMs counts for so long from its first call on', async (t) => {
   );
 });
 
-test('getMany gives values in the order asked, null for what is absent', async (t) => {
+test('getMany returns values in request order, with null for missing keys', async (t) => {
   await Promise.all([kv.put('m:1', 'one'), kv.put('m:2', 'x'.repeat(200_000)), kv.put('m:3', '')]);
   const found = await kv.getMany(['m:3', 'm:none', 'm:2', 'm:1', 'm:1']);
   t.deepEqual(found, ['', null, 'x'.repeat(200_000), 'one', 'one']);
@@ -177,7 +177,7 @@ test('getMany gives values in the order asked, null for what is absent', async (
   t.deepEqual([many.length, many[1], many[4], many.at(-1)], [10_000, 'one', null, null]);
 });
 
-test('getMany refuses what is no list of keys, and too many', async (t) => {
+test('getMany rejects a non-array, invalid keys and more than 10,000 keys', async (t) => {
   const usage = { instanceOf: KeyvalError, code: 'KV_USAGE' };
   await t.throwsAsync(kv.getMany('m:1' as unknown as string[]), { ...usage, message: /array of keys, got 'm:1'/ });
   await t.throwsAsync(kv.getMany(Array(10_001).fill('k')), { ...usage, message: /at most 10000 keys, got 10001/ });
@@ -186,7 +186,7 @@ test('getMany refuses what is no list of keys, and too many', async (t) => {
   await t.throwsAsync(kv.getMany(['m:1'], { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
 });
 
-test('an AbortSignal: before sending nothing happens, afterwards nobody knows', async (t) => {
+test('an aborted put fails with KV_ABORTED before it is sent and with KV_AMBIGUOUS afterwards', async (t) => {
   await t.throwsAsync(kv.put('abort', 'v', { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
   t.is(await kv.get('abort'), null);
   await kv.put('aborted', '0'); // A write is sent immediately only if the session is attached to its partition.
@@ -196,7 +196,7 @@ test('an AbortSignal: before sending nothing happens, afterwards nobody knows', 
   await t.throwsAsync(put, { code: 'KV_AMBIGUOUS' });
 });
 
-test('JSON values', async (t) => {
+test('the json codec round-trips objects and rejects a stored value that is not JSON', async (t) => {
   const json = await connect<{ a: number[] }>(node.address, { codec: 'json' });
   t.teardown(() => json.close());
   await json.put('json', { a: [1, 2] });
@@ -205,14 +205,14 @@ test('JSON values', async (t) => {
   await t.throwsAsync(json.get('json'), { code: 'KV_USAGE' });
 });
 
-test('a closed client takes nothing; closing twice is fine', async (t) => {
+test('a closed client rejects calls with KV_CLOSED, and close is idempotent', async (t) => {
   const other = await connect(node.address);
   await other.close();
   await other.close();
   await t.throwsAsync(other.get('a'), { code: 'KV_CLOSED' });
 });
 
-test('connecting: nobody there, another cluster, nonsense', async (t) => {
+test('connect fails for an unreachable node, a wrong cluster name and invalid arguments', async (t) => {
   await t.throwsAsync(connect('127.0.0.1:9', { connectTimeoutMs: 100 }), {
     code: 'KV_UNREACHABLE',
     // Under `npm run test:transport -- relay` the client knows only the address of its relay.
@@ -223,7 +223,7 @@ test('connecting: nobody there, another cluster, nonsense', async (t) => {
   await t.throwsAsync(connect(node.address, { codec: 'yaml' as 'json' }), { code: 'KV_USAGE' });
 });
 
-test('status and ping', async (t) => {
+test('status and ping report the running node, and ping rejects an unknown address', async (t) => {
   const { nodes } = await kv.status();
   t.is(nodes.length, 1);
   const [only] = nodes;
@@ -286,7 +286,7 @@ test('deleteMany deletes nothing if its arguments are invalid', async (t) => {
   t.is(await kv.get('dm:stays'), 'v');
 });
 
-test('deleteMany honours a fence', async (t) => {
+test('deleteMany fails with KV_FENCED once the fencing lock is released', async (t) => {
   await Promise.all([kv.put('{dm}.a', '1'), kv.put('{dm}.b', '2')]);
   const lock = await kv.lock('{dm}');
   t.deepEqual(await kv.deleteMany(['{dm}.a'], { fence: lock }), [true]);

@@ -5,7 +5,7 @@ import { readyNode } from '../helpers/node.ts';
 
 const [LONE, OTHER] = ['k\ud800', 'k\ufffd'];
 
-test('every call rejects a key with a lone surrogate, also while the lock of its look-alike is held', async (t) => {
+test('every call rejects a key with a lone surrogate instead of treating it as U+FFFD', async (t) => {
   const { address } = await readyNode(t);
   await using kv = await connect(address);
   await kv.put(OTHER, 'kept');

@@ -168,7 +168,7 @@ scenario(
   },
 );
 
-scenario('a mirror that its signal ends emits stale and close, and warns if the signal timed out', {}, async (t, c) => {
+scenario('an aborted mirror emits stale and close, and warns if its signal timed out', {}, async (t, c) => {
   const events: string[] = [];
   c.client.on('warning', ({ message }) => events.push(/pass timeoutMs/.test(message) ? 'warning' : message));
   for (const reason of [new Error('shutdown'), new DOMException('too late', 'TimeoutError')]) {
@@ -181,7 +181,7 @@ scenario('a mirror that its signal ends emits stale and close, and warns if the 
   t.deepEqual(events, ['stale', 'close', 'stale', 'warning', 'close']);
 });
 
-scenario('registrations wait for their release again once an outage has ended', STORED, async (t, c) => {
+scenario('after an outage, closing a registration again waits until its key is deleted', STORED, async (t, c) => {
   const added = c.sim.addClient();
   const kv = added.client;
   const first = await kv.register('first', '');

@@ -1,4 +1,4 @@
-/** What a client keeps a program alive for: what it is asked to do, locks that are held, listeners; not its connections. */
+/** Pending calls, held locks and listeners keep a process alive. Idle connections do not. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
@@ -9,7 +9,7 @@ import { FileNode } from '../helpers/node.ts';
 const server = new FileNode();
 const client = new URL('../../src/client/index.ts', import.meta.url);
 
-/** A program that never closes its client `kv`. One of its endpoints answers nobody. */
+/** Starts a program that never closes its client `kv`. One of its endpoints is unreachable. */
 async function started(t: ExecutionContext, program: string): Promise<ChildProcess> {
   const { address } = await server.node();
   const code = `import { connect } from '${client}';
@@ -20,7 +20,7 @@ async function started(t: ExecutionContext, program: string): Promise<ChildProce
   return child;
 }
 
-test('it ends when all is done, though the client is open', async (t) => {
+test('a process exits once its calls have completed, even if the client is not closed', async (t) => {
   const child = await started(
     t,
     `const listener = () => {};
@@ -34,7 +34,7 @@ test('it ends when all is done, though the client is open', async (t) => {
   t.is(await (await server.client()).get('not awaited'), 'stored all the same');
 });
 
-test('it stays while it waits for a lock', async (t) => {
+test('a process stays alive while it waits for a lock', async (t) => {
   const other = await server.client();
   const lock = await other.lock('taken');
   const child = await started(
@@ -51,9 +51,9 @@ test('it stays while it waits for a lock', async (t) => {
 
 for (const [title, program] of [
   ['it holds a lock', `await kv.lock('kept');`],
-  ['somebody listens to the status of its connections', `kv.on('status', () => {});`],
+  ['it has a status listener', `kv.on('status', () => {});`],
 ] as const) {
-  test(`it stays while ${title}`, async (t) => {
+  test(`a process stays alive while ${title}`, async (t) => {
     const child = await started(t, `${program} console.log('ready');`);
     await once(child.stdout as NodeJS.ReadableStream, 'data');
     await pause(1500);

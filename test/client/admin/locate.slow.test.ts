@@ -106,7 +106,7 @@ test('check fails for exactly the partitions of a lost node, and passes once it 
   t.is((await settle(verdictsOf(kv)))[0], 'unknown');
 });
 
-test('every node names the current commander at the login', async (t) => {
+test('every node reports the current commander in its login reply', async (t) => {
   const { cluster, kv, settle, pass, seatAt } = await start(t, 3);
   const commander = async (): Promise<string | undefined> =>
     (await settle(kv.admin().members())).members.find(({ isCommander }) => isCommander)?.address;

@@ -6,7 +6,9 @@ function lockOf(key: string, partition: number): LockFacts {
   return { key, partition, keyBytes: key.length, holders: [], holderCount: 1, waiters: [], waiterCount: 0 };
 }
 
-/** `walked`: by partition, how many locks match; of each one lock is listed. */
+/**
+ * Builds one page of a listing. `walked` holds the number of matching locks per partition; one lock of each is listed.
+ */
 function piece(walked: readonly [number, number][], next: LocksAnswer['next'] = null): LocksAnswer {
   const locks = walked.filter(([, matching]) => matching > 0).map(([partition]) => lockOf(`k${partition}`, partition));
   const matching = walked.reduce((sum, [, inIt]) => sum + inIt, 0);
@@ -22,10 +24,10 @@ const partitionsOf = (answers: LocksAnswer[][]): unknown[] => {
   return [locks.map(({ partition }) => partition), matching, partitions];
 };
 
-test('every partition counts once, whoever tells of it', (t) => {
+test('merged lock listings count each partition once, even if two nodes report it', (t) => {
   const half = piece([[2, 10]], { partition: 2, slot: 5, epoch: 1 });
   t.deepEqual(partitionsOf([[piece([[0, 3]])], [piece([[1, 0]]), half, piece([[2, 4]])]]), [[0, 2, 2], 17, 3]);
-  // 0 was handed over from the first node to the second while both were asked.
+  // Partition 0 moved from the first node to the second while both were queried.
   t.deepEqual(
     partitionsOf([
       [piece([[0, 3]])],
@@ -38,11 +40,11 @@ test('every partition counts once, whoever tells of it', (t) => {
     ]),
     [[0, 1], 4, 2],
   );
-  // 1 was handed over before the second node was asked, and after the first.
+  // Partition 1 moved between the two queries, so neither node reports it.
   t.deepEqual(partitionsOf([[piece([[0, 3]])], [piece([[2, 1]])]]), [[0, 2], 4, 2]);
 });
 
-test('of nodes of the first release a partition with locks counts once', (t) => {
+test('merged listings from nodes of the first release count a partition with locks once', (t) => {
   const first = released(
     piece([
       [0, 1],

@@ -26,7 +26,7 @@ const listed: LockFacts = {
   waiterCount: 4,
 };
 
-test('a restarted list replaces the previous pages', async (t) => {
+test('when a node restarts a paged waiter list, the new pages replace the earlier ones', async (t) => {
   const pages: LockPage[] = [
     { entries: waiters('ab'), isFirst: true, next: 'c' },
     { entries: waiters('bd'), isFirst: true, next: 'e' },
@@ -36,7 +36,7 @@ test('a restarted list replaces the previous pages', async (t) => {
   t.deepEqual([lock.waiters, lock.waiterCount, isTruncated(lock)], [waiters('bde'), 3, false]);
 });
 
-test('a lock stays cut if its node has no pages, or if its list keeps restarting', async (t) => {
+test('a waiter list stays truncated if the node does not support paging or keeps restarting the list', async (t) => {
   for (const page of [undefined, { entries: waiters('ab'), isFirst: true, next: 'c' }]) {
     const lock = await fetchFullLists(listed, async () => page);
     t.deepEqual([lock, isTruncated(lock)], [listed, true]);

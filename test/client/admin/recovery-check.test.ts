@@ -1,4 +1,4 @@
-/** R9: a cluster is begun anew by one node only where nobody else of it is there, as far as the operator's client sees, too. */
+/** R9: the operator's client recovers a cluster from one node only if it can reach no other member. */
 import test from 'ava';
 import { findRecoveryBlocker, type SeenNode } from '../../../src/client/admin/cluster-admin.ts';
 import type { KeyvalError } from '../../../src/errors.ts';
@@ -10,7 +10,7 @@ const [A, B, C] = ['a:1', 'b:1', 'c:1'].map((address) => ({ address, clusterId: 
   SeenNode,
 ];
 
-test('whoever answers and is of the cluster stands in the way, and a commander most of all', (t) => {
+test('forced recovery is blocked by any reachable member, and a running commander is reported first', (t) => {
   t.is(findRecoveryBlocker(A, [A]), null);
   t.is(findRecoveryBlocker(A, [B]), 'b:1 is still reachable; permanently stop every other member of the cluster first');
   t.regex(findRecoveryBlocker(A, [A, B, C]) ?? '', /^b:1, c:1 are still reachable; permanently stop/);
@@ -22,21 +22,21 @@ test('whoever answers and is of the cluster stands in the way, and a commander m
   t.regex(
     findRecoveryBlocker(A, [{ ...B, clusterId: '0e0f~1-4f2a90c3' }]) ?? '',
     /^b:1 is still reachable/,
-    'another history of it',
+    'a member with a diverged history of the same cluster',
   );
   t.is(findRecoveryBlocker(A, [{ ...B, clusterId: '' }]), null, 'an empty node');
   t.is(findRecoveryBlocker(A, [{ ...led, clusterId: '0e10' }]), null, 'another cluster');
   t.is(
     findRecoveryBlocker({ ...A, clusterId: '' }, [B]),
     null,
-    'the node itself says that there is nothing to recover',
+    'the node itself reports that it has nothing to recover',
   );
 });
 
-/** Whoever has heard a commander serves for 30 s still. */
+/** A node continues to serve for 30 s after its last contact with a commander. */
 const ALL_STOPPED_MS = 40_000;
 
-/** Three nodes, of which the first is alone from 3 s on; what comes of recovering the cluster with it. */
+/** Leaves the first of three nodes alone after 3 s, and returns the outcome of recovering the cluster from it. */
 async function recovered(kind: 'isolate' | 'crashNode', targets: readonly number[]): Promise<string> {
   let outcome = '';
   const fault = { kind, atMs: 3000, forMs: 100_000, peer: -1, amount: 0 };
@@ -56,10 +56,10 @@ async function recovered(kind: 'isolate' | 'crashNode', targets: readonly number
   return breach === null ? outcome : breach.rule;
 }
 
-test('a node that is cut off from a cluster that goes on does not begin another one', async (t) => {
+test('forced recovery is rejected on an isolated node while the rest of the cluster is running', async (t) => {
   t.regex(await recovered('isolate', [0]), /^KV_NO_QUORUM .*n2:7001, n3:7001 see a commander/);
 });
 
-test('the last one left does', async (t) => {
+test('forced recovery starts on the last surviving node', async (t) => {
   t.is(await recovered('crashNode', [1, 2]), 'begun');
 });

@@ -26,7 +26,7 @@ const page: LocksAnswer = {
   next: null,
 };
 
-test('the listed locks are searched, and those that may match are counted', (t) => {
+test('the client searches an unfiltered lock page itself and counts the locks that it cannot search', (t) => {
   t.deepEqual(searchPage(page, 'report'), {
     ...page,
     locks: locks.slice(0, 2),

@@ -1,4 +1,4 @@
-/** What a program gets wrong is told as such. */
+/** Bulk operations report invalid arguments as usage errors. */
 import test from 'ava';
 import { connect, KeyvalError } from '../../../src/index.ts';
 import { readyNode } from '../../helpers/node.ts';
@@ -6,7 +6,7 @@ import { readyNode } from '../../helpers/node.ts';
 // biome-ignore lint/suspicious/noExplicitAny: programs without types pass anything
 const wrong = (value: unknown): any => value;
 
-test('load takes text or bytes and nothing else', async (t) => {
+test('load rejects input that is neither well-formed text nor bytes', async (t) => {
   const node = await readyNode(t);
   await using kv = await connect([node.address]);
   for (const chunk of [null, undefined, 5, [{ key: 'a', value: 'b' }], { key: 'a' }]) {
@@ -17,7 +17,7 @@ test('load takes text or bytes and nothing else', async (t) => {
   t.deepEqual(await kv.load('{"key":"a","value":"b"}'), { rows: 1, failed: 0, failures: [] });
 });
 
-test('a prefix is text or bytes', async (t) => {
+test('scan and export reject a prefix that is neither well-formed text nor bytes', async (t) => {
   const node = await readyNode(t);
   await using kv = await connect([node.address]);
   for (const walk of [kv.scan({ prefix: wrong(5) }), kv.export({ prefix: wrong(5) })]) {

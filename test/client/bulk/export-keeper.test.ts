@@ -9,7 +9,7 @@ class ManualTimers {
     return { cancel: () => (this.#run = null) };
   }
 
-  /** False: nobody waits. */
+  /** Runs the pending timer. Returns false if there is none. */
   pass(): boolean {
     const run = this.#run;
     this.#run = null;
@@ -18,7 +18,7 @@ class ManualTimers {
   }
 }
 
-test('the node is asked again and again until the next page is wanted', (t) => {
+test('ExportKeeper sends keep-alive requests until it is stopped', (t) => {
   const timers = new ManualTimers();
   let asked = 0;
   const keeper = new ExportKeeper(timers, async () => (asked += 1));
@@ -28,7 +28,7 @@ test('the node is asked again and again until the next page is wanted', (t) => {
   t.is(asked, 2);
 });
 
-test('a reader that never comes back is not waited for without end', (t) => {
+test('ExportKeeper stops after a maximum number of keep-alive requests', (t) => {
   const timers = new ManualTimers();
   let asked = 0;
   new ExportKeeper(timers, async () => (asked += 1));
@@ -36,7 +36,7 @@ test('a reader that never comes back is not waited for without end', (t) => {
   t.is(asked, KEEPS_MAX);
 });
 
-test('an export that is gone is not asked about any more', async (t) => {
+test('ExportKeeper stops when a keep-alive request fails', async (t) => {
   const timers = new ManualTimers();
   new ExportKeeper(timers, () => Promise.reject(new Error('gone')));
   t.true(timers.pass());

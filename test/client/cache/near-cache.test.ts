@@ -1,4 +1,4 @@
-// The near cache before a simulated cluster.
+// Tests the near cache against a simulated cluster.
 import test from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import { clientSettings } from '../../../src/client/input/options.ts';
@@ -6,18 +6,22 @@ import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { hotKeysAt, nearClient, readsAt } from '../../node/support/readers.ts';
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
 
-scenario('P4, P6: the third read brings a copy, and the least recently read one goes', {}, async (t, c) => {
-  const { client } = c.sim.addClient({ nearCache: { keys: 2 } });
-  let sent = '';
-  for (const key of 'aaaa bbbb xyz a cccc a b'.replaceAll(' ', '')) {
-    const before = readsAt(c.seats);
-    await client.get(key);
-    if (readsAt(c.seats) > before) sent += key;
-  }
-  t.is(sent, 'aaabbbxyzcccb');
-});
+scenario(
+  'P4, P6: the near cache stores a key on its third read and evicts the least recently read key',
+  {},
+  async (t, c) => {
+    const { client } = c.sim.addClient({ nearCache: { keys: 2 } });
+    let sent = '';
+    for (const key of 'aaaa bbbb xyz a cccc a b'.replaceAll(' ', '')) {
+      const before = readsAt(c.seats);
+      await client.get(key);
+      if (readsAt(c.seats) > before) sent += key;
+    }
+    t.is(sent, 'aaabbbxyzcccb');
+  },
+);
 
-scenario('P2: new values, times to live and deletions come unasked', {}, async (t, c) => {
+scenario('P2: the primary pushes new values, TTLs and deletions to the near cache', {}, async (t, c) => {
   const { client } = await nearClient(c);
   const after = (write: Promise<unknown>) => write.then(() => c.sleep(20)).then(() => client.getEntry('a'));
   t.like(await after(c.client.put('a', '1')), { value: '1', ttlMs: null });
@@ -32,7 +36,7 @@ for (const [nearCache, limitMs] of [
   [{ maxAgeMs: 60_000 }, 1000],
   [{ maxAgeMs: 200 }, 200],
 ] as const) {
-  scenario(`P1, P2: a client that hears nothing uses its copy for less than ${limitMs} ms`, {}, async (t, c) => {
+  scenario(`P1, P2: a disconnected client serves a cached value for less than ${limitMs} ms`, {}, async (t, c) => {
     await c.client.put('a', 'old');
     const { client, process } = await nearClient(c, ['a'], { nearCache });
     c.sim.network.cut(c.primary.host, process.host);
@@ -49,7 +53,7 @@ for (const [nearCache, limitMs] of [
   });
 }
 
-scenario('P2: a copy ends before its key expires', {}, async (t, c) => {
+scenario('P2: a cached value is not served after the TTL of its key', {}, async (t, c) => {
   await c.client.put('a', 'brief', { ttlMs: 300 });
   const { client, process } = await nearClient(c);
   c.sim.network.cut(c.primary.host, process.host);
@@ -57,7 +61,7 @@ scenario('P2: a copy ends before its key expires', {}, async (t, c) => {
   t.true(await c.waits(client.get('a')));
 });
 
-scenario('P3: a primary that has lost its lease lends nothing', {}, async (t, c) => {
+scenario('P3: a primary that has lost its lease grants no cached copies', {}, async (t, c) => {
   const { client } = await nearClient(c);
   const { lender } = hotKeysAt(c.primary);
   for (const { process } of c.backups) process?.pause();
@@ -66,7 +70,7 @@ scenario('P3: a primary that has lost its lease lends nothing', {}, async (t, c)
   t.is(lender.lent.client, 1);
 });
 
-scenario('P3: a value that outgrows a frame is read from the primary', {}, async (t, c) => {
+scenario('P3: a value larger than one frame is read from the primary instead of the cache', {}, async (t, c) => {
   const { client } = await nearClient(c);
   for (const [bytes, reads] of [
     [65_536, 3],
@@ -80,7 +84,7 @@ scenario('P3: a value that outgrows a frame is read from the primary', {}, async
 });
 
 scenario(
-  'P3, S11: what is not stored is neither lent nor sent',
+  'P3, S11: a write reaches no near cache before the store has persisted it',
   { store: LOCAL_THROUGH, hot: { hotCopyMs: 9000 } },
   async (t, c) => {
     const { client } = await nearClient(c);
@@ -97,7 +101,7 @@ scenario(
   },
 );
 
-scenario('P1: a client reads its own writes of every kind', {}, async (t, c) => {
+scenario('P1: a client with a near cache reads its own writes of every kind', {}, async (t, c) => {
   const key = 'gr\u00fcn';
   const { client } = await nearClient(c, [key]);
   const release = async (value: string, leaseMs: number) => {
@@ -122,7 +126,7 @@ scenario('P1: a client reads its own writes of every kind', {}, async (t, c) => 
   }
 });
 
-scenario('P1: a copy that was asked for before an own write had ended is not kept', {}, async (t, c) => {
+scenario("P1: a value requested before the client's own write completed is not cached", {}, async (t, c) => {
   const { client } = await nearClient(c);
   hotKeysAt(c.primary).lender.newValues.add = (): void => undefined;
   await client.put('a', '1');
@@ -150,22 +154,26 @@ scenario('P1: cached reads under a lock lose no update', {}, async (t, c) => {
   t.is(await c.client.get('a'), '40');
 });
 
-scenario('P1: a copy that was asked for before a grant is not kept', { partitions: 8, replicas: 1 }, async (t, c) => {
-  const { client, process } = await nearClient(c);
-  const lender = c.seats.find((seat) => hotKeysAt(seat).lender.lent.client > 0) as Seat;
-  hotKeysAt(lender).lender.newValues.add = (): void => undefined;
-  await client.put('a', 'old');
-  c.sim.network.cut(lender.host, process.host);
-  const late = client.get('a');
-  await c.sleep(10);
-  await c.client.put('a', 'new');
-  await client.lock('b', { timeoutMs: 100 }); // at another node
-  c.sim.network.heal(lender.host, process.host);
-  t.is(await late, 'old');
-  t.is(await client.get('a'), 'new');
-});
+scenario(
+  'P1: a value requested before a lock was granted is not cached',
+  { partitions: 8, replicas: 1 },
+  async (t, c) => {
+    const { client, process } = await nearClient(c);
+    const lender = c.seats.find((seat) => hotKeysAt(seat).lender.lent.client > 0) as Seat;
+    hotKeysAt(lender).lender.newValues.add = (): void => undefined;
+    await client.put('a', 'old');
+    c.sim.network.cut(lender.host, process.host);
+    const late = client.get('a');
+    await c.sleep(10);
+    await c.client.put('a', 'new');
+    await client.lock('b', { timeoutMs: 100 }); // This lock is on another node.
+    c.sim.network.heal(lender.host, process.host);
+    t.is(await late, 'old');
+    t.is(await client.get('a'), 'new');
+  },
+);
 
-scenario('a value that its caller changes stays as it was in the cache', {}, async (t, c) => {
+scenario('mutating a returned value does not change the cached value', {}, async (t, c) => {
   await c.client.put('a', '[1]');
   for (const codec of ['json', 'buffer'] as const) {
     const client = (await nearClient(c, ['a'], { codec })).client as unknown as Client<number[]>;
@@ -175,7 +183,7 @@ scenario('a value that its caller changes stays as it was in the cache', {}, asy
   t.is(readsAt(c.seats), 6);
 });
 
-scenario('a loop of hits lets timers run', {}, async (t, c) => {
+scenario('a loop of cache hits does not starve timers', {}, async (t, c) => {
   const { client, process } = await nearClient(c);
   let hasRun = false;
   process.timers.after(1, () => {
@@ -185,7 +193,7 @@ scenario('a loop of hits lets timers run', {}, async (t, c) => {
   t.true(hasRun);
 });
 
-scenario('what fails without a copy fails with one', {}, async (t, c) => {
+scenario('a cached get fails with the same errors as an uncached get', {}, async (t, c) => {
   const { client } = await nearClient(c, ['a', '\ufffd'], { codec: 'json' });
   await t.throwsAsync(client.get('a', { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
   for (const key of ['', '\ud800']) await t.throwsAsync(client.get(key), { code: 'KV_BAD_KEY' });
@@ -197,7 +205,7 @@ scenario('what fails without a copy fails with one', {}, async (t, c) => {
   await t.throwsAsync(client.get('\ufffd'), { code: 'KV_CLOSED' });
 });
 
-test('a mistake in nearCache is told', (t) => {
+test('invalid nearCache options are rejected with KV_USAGE', (t) => {
   for (const nearCache of [null, 100, { keys: 0 }, { keys: 1.5 }, { maxAgeMs: Number.NaN }, { maxAge: 5 }])
     t.throws(() => clientSettings('host', { nearCache } as never, ''), { code: 'KV_USAGE', message: /nearCache/ });
 });

@@ -14,7 +14,7 @@ function add(pending: Pending): Operation {
   return operation;
 }
 
-test('message ids count up from 1, and find their request', (t) => {
+test('pending requests get message IDs from 1 upward and can be looked up by ID', (t) => {
   const pending = new Pending();
   const operations = [add(pending), add(pending), add(pending)];
   t.deepEqual(
@@ -25,7 +25,7 @@ test('message ids count up from 1, and find their request', (t) => {
   t.is(pending.size, 3);
 });
 
-test('a reply to nobody finds nobody', (t) => {
+test('looking up an unknown or removed message ID returns null', (t) => {
   const pending = new Pending();
   const operation = add(pending);
   for (const messageId of [0, 2, 257, 2 ** 32 - 1]) t.is(pending.get(messageId), null);
@@ -34,7 +34,7 @@ test('a reply to nobody finds nobody', (t) => {
   t.is(pending.size, 0);
 });
 
-test('removing twice, or what is not there, changes nothing', (t) => {
+test('removing a request twice, or one that was never added, has no effect', (t) => {
   const pending = new Pending();
   const operation = add(pending);
   add(pending);
@@ -44,7 +44,7 @@ test('removing twice, or what is not there, changes nothing', (t) => {
   t.is(pending.size, 1);
 });
 
-test('a late reply to a place that was taken again finds nobody', (t) => {
+test('an old message ID does not match a newer request in the same table slot', (t) => {
   const pending = new Pending();
   const first = add(pending);
   pending.remove(first);
@@ -59,7 +59,7 @@ test('a late reply to a place that was taken again finds nobody', (t) => {
   t.is(pending.get(later.messageId), later);
 });
 
-test('a long wait keeps its id, and others pass over it', (t) => {
+test('a long-pending request retains its message ID, and no later request reuses it', (t) => {
   const pending = new Pending();
   const wait = add(pending);
   const ids = new Set<number>();
@@ -73,7 +73,7 @@ test('a long wait keeps its id, and others pass over it', (t) => {
   t.is(wait.messageId, 1);
 });
 
-test('all of them are taken at once when the connection breaks', (t) => {
+test('drain returns and removes all pending requests', (t) => {
   const pending = new Pending();
   const operations = Array.from({ length: 1000 }, () => add(pending));
   t.deepEqual(new Set(pending.drain()), new Set(operations));
@@ -84,7 +84,7 @@ test('all of them are taken at once when the connection breaks', (t) => {
   t.false(operations.some(({ messageId }) => messageId === next.messageId));
 });
 
-test('finds what a map would', (t) => {
+test('lookups of pending requests agree with a Map after random adds and removes', (t) => {
   const steps = fc.array(fc.record({ adds: fc.nat(200), removes: fc.array(fc.nat(1000), { maxLength: 100 }) }), {
     maxLength: 12,
   });
@@ -111,7 +111,7 @@ test('finds what a map would', (t) => {
   fc.assert(run, { numRuns: 40 });
 });
 
-test('requests are not visited until one of them is due', (t) => {
+test('the deadline check does not iterate over pending requests until one is due', (t) => {
   const pending = new Pending();
   const [parked, short] = [newOperation(), newOperation()];
   let visits = 0;

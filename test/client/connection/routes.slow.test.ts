@@ -58,7 +58,7 @@ function relayTo(kv: Client, { address }: Seat): string | null | undefined {
   return kv.dispatcher.links.find(({ endpoint, up }) => endpoint === address && up)?.relayedBy;
 }
 
-test('a client goes through the node it can reach, and returns to the direct route without losing a write', async (t) => {
+test('a client relays through a reachable node and returns to the direct route without losing a write', async (t) => {
   const { cluster, add, pass, settle, primary, backups } = await start(t);
   const { client: kv, process } = add([backups[0].address]);
   cluster.network.cut(process.host, primary.host);
@@ -124,7 +124,7 @@ for (const fault of ['killed', 'frozen'] as const) {
     for (const earlier of [0, 1, 2]) {
       test(`behind a balancer a lock survives when the ${victim} is ${fault} (rotation ${earlier})`, async (t) => {
         const { cluster, observer, add, pass, settle, primary, backups } = await start(t);
-        // Each earlier connection turns the balancer, so the client's links get other relays.
+        // Each earlier connection advances the balancer's rotation, so the client's links get other relays.
         for (let turn = 0; turn < earlier; turn += 1) await add([BALANCER]).client.close();
         const { client: kv } = add([BALANCER], { directRouting: false });
         const lock = await settle(kv.lock('k'));
@@ -180,7 +180,7 @@ test('a long wait for a lock does not replace the connection', async (t) => {
   t.true((await settle(waiting)).held);
 });
 
-test('writes that keep a slow network silent for seconds still get through', async (t) => {
+test('a large write succeeds on a slow network although no reply arrives for seconds', async (t) => {
   const { cluster, add, settle, primary } = await start(t);
   const { client: kv, process } = add(cluster.addresses, { timeoutMs: 100_000, leaseMs: 60_000 });
   await settle(kv.put('k', ''));
@@ -197,10 +197,10 @@ for (const seed of [2, 4]) {
 }
 
 for (const [seed, what] of [
-  [31, 'the table of a node that is gone'],
+  [31, 'the routing table of a dead node'],
   [47, 'an idle connection that died while a partition had no primary'],
 ] as const) {
-  test(`after disks are restored, a client does not stay with ${what} (seed ${seed})`, async (t) => {
+  test(`after disks are restored, a client stops using ${what} (seed ${seed})`, async (t) => {
     t.is((await runScenario(runOptions(seed, { ...DEFAULT_MIX, routing: 'balancer' }))).breach, null);
   });
 }

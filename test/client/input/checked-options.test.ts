@@ -1,4 +1,4 @@
-// What a program in plain JavaScript gives a client: names and kinds are checked before anything is done.
+// The client checks option names and types from untyped JavaScript before it does anything.
 import test from 'ava';
 import { type Client, connect, KeyvalError, type RunningNode } from '../../../src/index.ts';
 import { FileNode } from '../../helpers/node.ts';
@@ -12,10 +12,10 @@ test.before(async () => {
   kv = await file.client();
 });
 
-// biome-ignore lint/suspicious/noExplicitAny: what the types would not let through
+// biome-ignore lint/suspicious/noExplicitAny: these tests pass arguments that the types forbid
 type Untyped = any;
 
-/** The message of the refusal; what happened instead, otherwise. */
+/** Returns the message of the KV_USAGE error, or else a description of what happened instead. */
 async function refusal(run: () => unknown): Promise<string> {
   try {
     await run();
@@ -30,7 +30,7 @@ async function walk(pages: AsyncIterable<unknown>): Promise<void> {
   for await (const _ of pages) break;
 }
 
-/** Of a call with `{ <slip>: 1 }`: the method as the message names it, and what was meant. */
+/** Each row holds the method name in the message, the call, a misspelled option and the suggested option. */
 const slips: readonly [string, (client: Untyped, options: object) => unknown, string, string][] = [
   ['get', (client, options) => client.get('k', options), 'read', 'reads'],
   ['getEntry', (client, options) => client.getEntry('k', options), 'timeout', 'timeoutMs'],
@@ -63,18 +63,18 @@ const slips: readonly [string, (client: Untyped, options: object) => unknown, st
 ];
 
 for (const [method, call, slip, meant] of slips) {
-  test(`${method}: '${slip}' is refused, and null in place of the options`, async (t) => {
+  test(`${method} rejects the misspelled option '${slip}' and null as options`, async (t) => {
     const message = `${method}: unknown option '${slip}'; did you mean ${meant}?`;
     t.is(await refusal(() => call(kv, { [slip]: 1 })), message);
     t.is(await refusal(() => call(kv, null as never)), `${method}: options must be an object, got null`);
   });
 }
 
-test('undefined counts as absent', async (t) => {
+test('an option set to undefined is treated as absent', async (t) => {
   t.is(await kv.get('absent', { reads: undefined, signal: undefined } as Untyped), null);
 });
 
-test('connect refuses what it does not know', async (t) => {
+test('connect rejects unknown options and arguments of the wrong type', async (t) => {
   const from = connect as Untyped;
   t.is(
     await refusal(() => from(node.address, { leaseMz: 5 })),
@@ -88,7 +88,7 @@ test('connect refuses what it does not know', async (t) => {
   t.is(await refusal(() => from([5])), 'endpoints must be a string, a URL, { host, port } or a list of them, got 5');
 });
 
-test('what the options of a lock may not be', async (t) => {
+test('lock and tryLock reject invalid options without acquiring the lock', async (t) => {
   const client = kv as Untyped;
   for (const [options, fault] of [
     [{ ttlMs: 100 }, /^lock: unknown option 'ttlMs'; valid options: mode, leaseMs, renew, /],
@@ -97,25 +97,25 @@ test('what the options of a lock may not be', async (t) => {
     [{ waitMs: '5' }, /^lock: waitMs must be a number, got '5'$/],
   ] as const)
     t.regex(await refusal(() => client.lock('k', options)), fault);
-  // @ts-expect-error it does not wait
+  // @ts-expect-error tryLock does not wait
   t.regex(await refusal(() => kv.tryLock('k', { waitMs: 5 })), /^tryLock: unknown option 'waitMs'/);
-  t.deepEqual((await kv.admin().lock('k')).lock, null, 'nothing was taken');
+  t.deepEqual((await kv.admin().lock('k')).lock, null, 'no lock was acquired');
 });
 
-test('a lock and a group of locks refuse what they do not know, and are held as before', async (t) => {
+test('methods of a lock or lock group reject invalid options, and the locks stay held', async (t) => {
   await using lock = await kv.lock('{own}');
   await using group = await kv.lock(['{own}a', '{own}b']);
   const one = lock as Untyped;
   for (const [run, fault] of [
     [() => one.release({ vlaue: '5' }), "release: unknown option 'vlaue'; did you mean value?"],
     [() => one.release(null), 'release: options must be an object, got null'],
-    // @ts-expect-error which of them would get the value?
+    // @ts-expect-error a group has no single key that could store the value
     [() => group.release({ value: '5' }), "release of several locks: unknown option 'value'; valid options: confirm"],
     [() => one.convert('read', { wait: 5 }), "convert: unknown option 'wait'; did you mean waitMs?"],
     [() => one.get({ read: 'stale' }), "lock.get: unknown option 'read'; did you mean reads?"],
     [() => one.put('v', { ttl: 5 }), "lock.put: unknown option 'ttl'; did you mean ttlMs?"],
     [
-      // @ts-expect-error the lock guards by itself
+      // @ts-expect-error lock.put is always fenced by its own lock
       () => lock.put('v', { fence: lock }),
       "lock.put: unknown option 'fence'; valid options: timeoutMs, signal, ifRevision, ttlMs, ifAbsent, ephemeral",
     ],
@@ -127,12 +127,12 @@ test('a lock and a group of locks refuse what they do not know, and are held as 
   t.is(await kv.get('{own}'), null);
 });
 
-test('a lock in place of the options guards nothing, and is refused', async (t) => {
+test('put rejects a lock passed in place of the options', async (t) => {
   await using lock = await kv.lock('{place}');
   t.is(await refusal(() => kv.put('{place}', 'v', lock as Untyped)), 'put: options must be an object, got a Lock');
 });
 
-test('each part of a batch is checked', async (t) => {
+test('batch validates each operation separately', async (t) => {
   const parts = [
     { put: 'b', value: 'v', fenc: 5 },
     { put: 'b', value: 'v', ifRevision: 1n },
@@ -162,7 +162,7 @@ test('each part of a batch is checked', async (t) => {
   t.is(await refusal(() => kv.batch({ get: 'b' } as Untyped)), 'batch expects an array of operations, got an object');
 });
 
-test('functions that are missing, or stand in the wrong place', async (t) => {
+test('flow and withLock reject a missing or misplaced callback', async (t) => {
   const client = kv as Untyped;
   t.is(await refusal(() => client.flow()), 'flow requires a function, got undefined');
   const needed = 'withLock requires a function as its last argument';
@@ -175,7 +175,7 @@ test('functions that are missing, or stand in the wrong place', async (t) => {
   t.is(await client.withLock('k', undefined, () => 1), 1);
 });
 
-test('keys, prefixes and tokens of another type', async (t) => {
+test('keys, prefixes and tokens of the wrong type are rejected with KV_USAGE', async (t) => {
   const client = kv as Untyped;
   const admin = kv.admin() as Untyped;
   const noKey = 'key must be a string or a Uint8Array, got 5';
@@ -196,7 +196,7 @@ test('keys, prefixes and tokens of another type', async (t) => {
   t.is(await refusal(() => client.incr('n', { fence: {} })), 'incr requires an integer amount, got an object');
 });
 
-test('a value too large for a page of a scan is read with its options', async (t) => {
+test('scan with options returns a value that is too large for one page', async (t) => {
   await kv.put('large page', 'x'.repeat(300_000));
   const sizes: (number | undefined)[] = [];
   for await (const { value } of kv.scan({ prefix: 'large page', pageSize: 10, values: true, timeoutMs: 5000 }))

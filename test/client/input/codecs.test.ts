@@ -3,7 +3,7 @@ import { bufferCodec, type Codec, jsonCodec, stringCodec, TextReader } from '../
 import fc from '../../helpers/fast-check.ts';
 import { refusal } from '../../helpers/refusal.ts';
 
-/** Encodes, puts the bytes in the middle of others, and decodes. */
+/** Encodes the value, embeds the bytes in a larger buffer, and decodes them. */
 function through<V>(codec: Codec<V>, value: V): V {
   const bytes = codec.encode(value);
   const chunk = new Uint8Array(bytes.length + 10).fill(0x58);
@@ -11,13 +11,13 @@ function through<V>(codec: Codec<V>, value: V): V {
   return codec.decode(chunk, 4, 4 + bytes.length);
 }
 
-test('strings come back as they were', (t) => {
+test('the string codec round-trips any string', (t) => {
   fc.assert(fc.property(fc.string({ unit: 'binary' }), (value) => t.is(through(stringCodec, value), value)));
   t.is(through(stringCodec, ''), '');
   t.is(through(stringCodec, '\0'), '\0');
 });
 
-test('bytes come back as they were, as a Buffer of their own', (t) => {
+test('the buffer codec round-trips any bytes and returns a copy', (t) => {
   fc.assert(
     fc.property(fc.uint8Array(), (value) => t.deepEqual(Buffer.from(through(bufferCodec, value)), Buffer.from(value))),
   );
@@ -28,13 +28,13 @@ test('bytes come back as they were, as a Buffer of their own', (t) => {
   t.is(`${value}`, 'value');
 });
 
-test('JSON values come back as they were', (t) => {
+test('the json codec round-trips any JSON value', (t) => {
   fc.assert(
     fc.property(fc.jsonValue(), (value) => t.deepEqual(through(jsonCodec, value), JSON.parse(JSON.stringify(value)))),
   );
 });
 
-test('a codec refuses what it has no form for, and says what that is', (t) => {
+test('each codec rejects a value of an unsupported type and names the type', (t) => {
   t.is(
     refusal(() => stringCodec.encode(5 as never)),
     "KV_USAGE: value must be a string, got number; use codec 'json' for other types",
@@ -65,7 +65,7 @@ test('a codec refuses what it has no form for, and says what that is', (t) => {
   );
 });
 
-test('half a surrogate pair is refused in a string; JSON writes it as an escape, and it comes back', (t) => {
+test('the string codec rejects a lone surrogate, and the json codec round-trips it', (t) => {
   for (const half of ['\ud83d', 'cut \ud83d', '\udc4d.', '\\\ud83d']) {
     t.is(
       refusal(() => stringCodec.encode(half)),
@@ -79,7 +79,7 @@ test('half a surrogate pair is refused in a string; JSON writes it as an escape,
   }
 });
 
-test('JSON: what cannot be written or read is an error of keyval, with its cause', (t) => {
+test('the json codec reports encoding and decoding failures as KV_USAGE with a cause', (t) => {
   const circle: unknown[] = [];
   circle.push(circle);
   t.is(
@@ -97,7 +97,7 @@ test('JSON: what cannot be written or read is an error of keyval, with its cause
   t.true(t.throws(() => jsonCodec.encode(5n)).cause instanceof TypeError);
 });
 
-test('one reader reads from one chunk after the other', (t) => {
+test('TextReader decodes correctly when its input buffer is replaced or modified', (t) => {
   const reader = new TextReader();
   const one = new Uint8Array(Buffer.from('first chunk'));
   const other = new Uint8Array(Buffer.from('..another chunk')).subarray(2);

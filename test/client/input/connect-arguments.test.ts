@@ -8,7 +8,7 @@ function settingsOf(target: unknown, given: unknown = {}, variable?: string): Cl
   return clientSettings(endpoints, options, 'test');
 }
 
-test('without endpoints, KEYVAL_ENDPOINTS comes before the local node', (t) => {
+test('without explicit endpoints, connect uses KEYVAL_ENDPOINTS and then the local node', (t) => {
   for (const target of [undefined, {}, { timeoutMs: 5 }, { host: undefined, port: undefined }]) {
     t.deepEqual(settingsOf(target, {}, 'a,b:7').endpoints, ['a:6234', 'b:7']);
     t.deepEqual(settingsOf(target, {}, '').endpoints, ['127.0.0.1:6234']);

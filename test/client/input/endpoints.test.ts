@@ -1,4 +1,4 @@
-/** Endpoints as people write them. */
+/** Tests the parsing of endpoints in every accepted notation. */
 import test from 'ava';
 import { type Endpoint, hasTlsScheme, parseEndpoints, splitEndpoints } from '../../../src/client/input/endpoints.ts';
 import { refusal } from '../../helpers/refusal.ts';
@@ -15,13 +15,13 @@ for (const text of [
   'a:7000, A:7000',
   'keyval://a:7000,keyval://a:7000',
 ]) {
-  test(`${JSON.stringify(text)} is one node`, (t) => {
+  test(`${JSON.stringify(text)} parses as a single endpoint`, (t) => {
     t.deepEqual(parseEndpoints(text), { addresses: ['a:7000'], secret: undefined });
     t.deepEqual(addresses([text]), ['a:7000']);
   });
 }
 
-test('several, with ports, IPv6, a list', (t) => {
+test('endpoint lists parse with default ports, explicit ports and IPv6 addresses', (t) => {
   t.deepEqual(addresses('keyval://127.0.0.1'), ['127.0.0.1:6234']);
   t.deepEqual(addresses('keyval://a.example, b:7000,[::1]:7001,[fe80::1]/'), [
     'a.example:6234',
@@ -33,13 +33,13 @@ test('several, with ports, IPv6, a list', (t) => {
   t.deepEqual(addresses('keyval://[fe80::1%25eth0]:1,[fe80::2%eth0]:1'), ['[fe80::1%eth0]:1', '[fe80::2%eth0]:1']);
 });
 
-test('URL objects', (t) => {
+test('URL objects are accepted as endpoints', (t) => {
   t.deepEqual(addresses(new URL('keyval://a:7000/')), ['a:7000']);
   t.deepEqual(addresses([new URL('keyval://[::1]'), 'b']), ['[::1]:6234', 'b:6234']);
   t.is(parseEndpoints(new URL('keyval://:a%40b%3D%2F@a')).secret, 'a@b=/');
 });
 
-test('a secret in the URL, written out or with percent signs', (t) => {
+test('the secret in an endpoint URL is parsed, whether literal or percent-encoded', (t) => {
   for (const [text, secret] of [
     ['keyval://:swordfish@a,b', 'swordfish'],
     ['keyval://:c29y+ZA/==@a,b', 'c29y+ZA/=='],
@@ -54,7 +54,7 @@ test('a secret in the URL, written out or with percent signs', (t) => {
   }
 });
 
-test('a bad one is refused, and the message says which', (t) => {
+test('an invalid endpoint is rejected with a message that quotes it', (t) => {
   t.throws(() => parseEndpoints('https://kv.example.com'), { message: /use ws:\/\/ or wss:/ });
   for (const bad of ['', '127.0.0.256', 'a b', 'a:70000', 'a:0', '[::1', 'ftp://a', 'a:x', '1.2.3', '-a']) {
     t.is(
@@ -77,7 +77,7 @@ test('a bad one is refused, and the message says which', (t) => {
   );
 });
 
-test('no refusal shows the secret', (t) => {
+test('errors for invalid endpoints never reveal the secret', (t) => {
   for (const bad of [
     'keyval://:swordfish@a b',
     'keyval://:swordfish@',
@@ -107,7 +107,7 @@ for (const [text, url] of [
   });
 }
 
-test('the credentials of WebSocket URLs are taken out of the endpoints', (t) => {
+test('credentials are extracted from WebSocket URLs and removed from the addresses', (t) => {
   t.deepEqual(parseEndpoints('wss://a/kv,wss://anna:p,w@%2F@b/kv'), {
     addresses: ['wss://a:443/kv', 'wss://b:443/kv'],
     secret: undefined,

@@ -13,7 +13,7 @@ test.before(async () => {
 
 const oneLine = { breakLength: Number.POSITIVE_INFINITY };
 
-test('a lock shows its key, mode, token, and whether it is held', async (t) => {
+test('inspecting a lock shows its key, mode, token and whether it is held', async (t) => {
   const lock = await kv.lock('shown', { mode: 'read' });
   const text = `Lock { key: 'shown', mode: 'protected-read', token: ${lock.token}n, held: `;
   t.is(inspect(lock, oneLine), `${text}true }`);
@@ -21,7 +21,7 @@ test('a lock shows its key, mode, token, and whether it is held', async (t) => {
   t.is(inspect({ lock }, oneLine), `{ lock: ${text}false } }`);
 });
 
-test('several locks show each of them', async (t) => {
+test('inspecting a lock group shows each of its locks', async (t) => {
   await using group = await kv.lock(['one', 'two']);
   const texts = group.locks.map((lock) => inspect(lock, oneLine));
   t.is(inspect(group, { ...oneLine, compact: 9 }), `LockGroup { held: true, locks: [ ${texts.join(', ')} ] }`);

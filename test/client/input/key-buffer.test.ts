@@ -19,7 +19,7 @@ function codeOf(key: unknown): string | null {
   }
 }
 
-test('a string is UTF-8, bytes are as they are', (t) => {
+test('KeyBuffer encodes a string key as UTF-8 and copies a binary key unchanged', (t) => {
   t.is(bytesOf('key').toString(), 'key');
   t.deepEqual(bytesOf('ключ €😀'), Buffer.from('ключ €😀'));
   t.deepEqual(bytesOf(Uint8Array.of(0, 255, 10)), Buffer.from([0, 255, 10]));
@@ -27,14 +27,14 @@ test('a string is UTF-8, bytes are as they are', (t) => {
   t.deepEqual(bytesOf(Buffer.from('xyz').subarray(1, 2)), Buffer.from('y'));
 });
 
-test('any string and any bytes', (t) => {
+test('KeyBuffer agrees with Buffer.from for random string and binary keys', (t) => {
   const text = fc.string({ unit: 'binary', minLength: 1, maxLength: 100 });
   fc.assert(fc.property(text, (key) => t.deepEqual(bytesOf(key), Buffer.from(key))));
   const bytes = fc.uint8Array({ minLength: 1, maxLength: 100 });
   fc.assert(fc.property(bytes, (key) => t.deepEqual(bytesOf(key), Buffer.from(key))));
 });
 
-test('one buffer serves one key after the other', (t) => {
+test('a reused KeyBuffer contains only the latest key', (t) => {
   const buffer = new KeyBuffer();
   buffer.set('a long key');
   buffer.set('short');
@@ -42,7 +42,7 @@ test('one buffer serves one key after the other', (t) => {
   t.is(Buffer.from(buffer.bytes.subarray(0, buffer.length)).toString(), 'short');
 });
 
-test('a key has 1 to 65,535 bytes: bytes, not letters', (t) => {
+test('a key must have 1 to 65,535 bytes, measured after UTF-8 encoding', (t) => {
   t.is(KEY_BYTES_MAX, 65_535);
   t.is(bytesOf('x'.repeat(65_535)).length, 65_535);
   t.is(bytesOf(new Uint8Array(65_535)).length, 65_535);
@@ -60,7 +60,7 @@ test('a key has 1 to 65,535 bytes: bytes, not letters', (t) => {
   t.is(codeOf('😀'.repeat(20_000)), 'KV_BAD_KEY');
 });
 
-test('what is neither text nor bytes is refused, and the message says what it is', (t) => {
+test('a key that is neither a string nor bytes is rejected, and the error shows it', (t) => {
   for (const key of [7, null, undefined, {}, ['a'], true, 5n, new Uint16Array(3)]) t.is(codeOf(key), 'KV_USAGE');
   t.throws(() => bytesOf(7 as unknown as Key), { message: /got 7/ });
 });

@@ -1,4 +1,4 @@
-// Errors say of which key.
+// Error messages name the affected key.
 import test from 'ava';
 import { formatKey, withKeyInMessage } from '../../../src/client/input/key-in-errors.ts';
 import { type Client, KeyvalError } from '../../../src/index.ts';
@@ -11,7 +11,7 @@ test.before(async () => {
   kv = await file.client();
 });
 
-test('the key is named once, with everything else as it was', (t) => {
+test('withKeyInMessage adds the key to the message once and preserves the other fields', (t) => {
   const cause = new Error('why');
   const error = new KeyvalError('KV_CONFLICT', 'it was changed', { revision: 7n, outcome: 'unknown', cause });
   const named = withKeyInMessage(error, 'job');
@@ -21,7 +21,7 @@ test('the key is named once, with everything else as it was', (t) => {
   t.is(withKeyInMessage(error, ''), error);
 });
 
-test('keys of any kind are named on one short line', (t) => {
+test('formatKey renders text, binary and long keys on one short line', (t) => {
   t.is(formatKey(Buffer.from('größe')), "'größe'");
   t.is(formatKey('a\nb\0'), "'a\\nb\\x00'");
   t.is(formatKey(Uint8Array.of(0xff, 0, 1)), '0xff0001');
@@ -31,7 +31,7 @@ test('keys of any kind are named on one short line', (t) => {
   t.is(formatKey(5 as never), '');
 });
 
-test('what a node refuses names the key, and what to do', async (t) => {
+test('errors for rejected requests name the key and give advice', async (t) => {
   const other = await file.client();
   const lock = await kv.lock('seat 1', { mode: 'read' });
   await t.throwsAsync(other.lock('seat 1', { waitMs: 0 }), { code: 'KV_LOCK_BUSY', message: /locks show.*'seat 1'/ });
@@ -47,7 +47,7 @@ test('what a node refuses names the key, and what to do', async (t) => {
   await lock.release();
 });
 
-test('a key that UTF-8 cannot write is refused', async (t) => {
+test('a key with a lone surrogate is rejected with KV_BAD_KEY', async (t) => {
   await t.throwsAsync(kv.put('half \ud800', 'x'), { code: 'KV_BAD_KEY', message: /surrogate/ });
   await kv.put('whole \u{1F511}', 'x');
   t.is(await kv.get(Buffer.from('whole \u{1F511}')), 'x');

@@ -36,7 +36,7 @@ test('defaults', (t) => {
   });
 });
 
-test('what is given is taken', (t) => {
+test('explicit connect options override the defaults', (t) => {
   const codec = { encode: () => new Uint8Array(0), decode: () => '' };
   const times = { timeoutMs: 1, connectTimeoutMs: 0.5, leaseMs: 100, hangBudgetMs: 170 };
   const given = {
@@ -66,8 +66,8 @@ test('what is given is taken', (t) => {
     user: null,
     secret: new Uint8Array(Buffer.from('ü')),
   });
-  t.is(settings({ leaseMs: 300 }).hangBudgetMs, 150, 'half the lease');
-  t.is(settings({ leaseMs: 100 }).hangBudgetMs, 100, 'or the least');
+  t.is(settings({ leaseMs: 300 }).hangBudgetMs, 150, 'the default is half the lease');
+  t.is(settings({ leaseMs: 100 }).hangBudgetMs, 100, 'the default is at least 100 ms');
   t.is(settings({ hangBudgetMs: Number.POSITIVE_INFINITY }).hangBudgetMs, Number.POSITIVE_INFINITY);
   t.deepEqual(settings({ secret: Uint8Array.of(0, 1) }).secret, Uint8Array.of(0, 1));
   t.is(settings({ codec: 'buffer' }).codec as unknown, bufferCodec);
@@ -79,7 +79,7 @@ test('what is given is taken', (t) => {
   );
 });
 
-test('every refusal names the option and what it may be', (t) => {
+test('an out-of-range connect option is rejected with its name and allowed values', (t) => {
   const range = 'KV_USAGE: leaseMs must be an integer from 100 to 60000, got';
   for (const leaseMs of [99, 100.5, Number.NaN])
     t.is(
@@ -122,7 +122,7 @@ test('every refusal names the option and what it may be', (t) => {
   );
 });
 
-test('values of another kind, which would come to light in a callback of a socket or not at all', (t) => {
+test('a connect option of the wrong type is rejected immediately with the expected type', (t) => {
   for (const [name, value, rule] of [
     ['name', 5, 'a string, got 5'],
     ['cluster', 5, 'a string, got 5'],
@@ -143,7 +143,7 @@ test('values of another kind, which would come to light in a callback of a socke
     );
 });
 
-test('the secret of the URL counts where the options name none', (t) => {
+test('the secret in the URL applies unless the options provide one', (t) => {
   const secretOf = (options: ConnectOptions<string>): string =>
     Buffer.from(clientSettings('keyval://:swordfish@a', options, 'here').secret ?? []).toString();
   t.is(secretOf({}), 'swordfish');
@@ -154,7 +154,7 @@ test('the secret of the URL counts where the options name none', (t) => {
   );
 });
 
-test('no message shows the secret of a URL', (t) => {
+test('errors for invalid options never reveal the secret in a URL', (t) => {
   for (const run of [
     () => settings({ cluster: 5, name: 'keyval://:swordfish@a' }),
     () => clientSettings('a', 'keyval://:swordfish@a' as never, 'here'),

@@ -1,4 +1,4 @@
-/** L14: a client whose lock is broken, and what operators learn and do through `client.admin()`. */
+/** L14: tests how operators inspect and break locks through `client.admin()`, and how the holder reacts. */
 import test, { type ExecutionContext } from 'ava';
 import { codes } from '../../../src/errors.ts';
 import { type Client, connect, KeyvalError, type LockLoss, type NodeOptions } from '../../../src/index.ts';
@@ -24,7 +24,7 @@ async function codeOf(act: () => Promise<unknown>): Promise<string> {
   }
 }
 
-test('who holds a lock, who waits, and what they call it', async (t) => {
+test('the admin API lists the holders and waiters of a lock with their names and labels', async (t) => {
   const { holder, other } = await pair(t);
   await using held = await holder.lock('job', { label: 'nightly', delayMs: 5000 });
   const waiting = other.lock('job', { mode: 'read', label: 'me, too' });
@@ -54,7 +54,7 @@ test('who holds a lock, who waits, and what they call it', async (t) => {
   await (await waiting).release();
 });
 
-test('a broken lock is lost at once, with its cause; the next in line has it; writes under it are refused', async (t) => {
+test('breakLock notifies the holder, fences its writes and grants the lock to the next waiter', async (t) => {
   const { holder, other } = await pair(t);
   const held = await holder.lock('job', { label: 'nightly' });
   const next = other.lock('job');
@@ -74,13 +74,13 @@ test('a broken lock is lost at once, with its cause; the next in line has it; wr
   const taken = await next;
   t.is(lock?.holders[0]?.token, taken.token);
   t.is((await admin.lock('job')).losses[0]?.cause, 'broken');
-  // The same token again: as after an answer that was lost.
+  // The operator repeats the call with the same token, as after a lost reply.
   t.is((await admin.breakLock('job', { token: held.token })).broken.length, 1);
   t.true(taken.held);
   await taken.release();
 });
 
-test('nobody holds it, nobody under that token', async (t) => {
+test('breakLock fails for a free lock and for a token that no client holds', async (t) => {
   const { holder } = await pair(t);
   const admin = holder.admin();
   t.is(await codeOf(() => admin.breakLock('free')), 'KV_NOT_FOUND');
@@ -88,7 +88,7 @@ test('nobody holds it, nobody under that token', async (t) => {
   t.is(await codeOf(() => admin.lock('')), 'KV_BAD_KEY');
 });
 
-test('only one of several holders', async (t) => {
+test('breakLock with a token breaks only that holder of a shared lock', async (t) => {
   const { holder, other } = await pair(t);
   const first = await holder.lock('shared', { mode: 'read' });
   const second = await other.lock('shared', { mode: 'read' });
@@ -100,7 +100,7 @@ test('only one of several holders', async (t) => {
   await first.release();
 });
 
-test('a session closed while it held a lock, and a lease that ran out at the client, are losses', async (t) => {
+test('the admin API reports locks lost through a closed session or a client-side lease expiry', async (t) => {
   const { holder, other } = await pair(t);
   await holder.lock('closed');
   await other.lock('not renewed', { renew: false, leaseMs: 1000 });
@@ -117,16 +117,16 @@ test('a session closed while it held a lock, and a lease that ran out at the cli
 
 const NOT_HELD = 24;
 
-/** Of a client world whose locks lie in partition 0, at A: what it asks there, a WANT that only asks. */
+/** Asserts that the only request to node A is a WANT that queries whether the lock is held, and returns it. */
 function isAsked(t: ExecutionContext, world: ClientWorld, sequence: number): Asked {
   const asked = world.end(A).only();
   t.is(asked.opcode, 'WANT');
-  t.is(asked.body.readUIntBE(21, 6), 1, 'only asked for');
+  t.is(asked.body.readUIntBE(21, 6), 1, 'the request is only a query');
   t.is(asked.body.readInt32BE(asked.body.length - 4), sequence);
   return asked;
 }
 
-test('a LOST makes the client ask for each of its locks there, and lose what is not held any more', async (t) => {
+test('after a LOST notification the client verifies its locks and drops those no longer held', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: 3000 });
   await world.attach(A, 'job');
   const taking = world.client.lock('job');
@@ -142,11 +142,11 @@ test('a LOST makes the client ask for each of its locks there, and lose what is 
   await push(0, 9);
   await world.end(A).say(op.LOST, 0, number(2, 0));
   await world.pass(1);
-  t.deepEqual(world.end(A).asked(), [], 'nothing that is meant for it');
+  t.deepEqual(world.end(A).asked(), [], 'the client ignores irrelevant and malformed notifications');
   await push(0, 1);
   await world.pass(1);
   await world.end(A).done(isAsked(t, world, 2), token);
-  t.true(held.held, 'it was another one');
+  t.true(held.held, 'the notification concerned another lock');
   await push(0, 1);
   await world.pass(1);
   await world.end(A).fail(isAsked(t, world, 2), NOT_HELD);
@@ -154,7 +154,7 @@ test('a LOST makes the client ask for each of its locks there, and lose what is 
   t.false(held.held);
 });
 
-test('a connection that was made anew: what was told over the former one is asked for', async (t) => {
+test('after a reconnect the client verifies its locks and detects one that was broken meanwhile', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: 60_000 });
   await world.attach(A, 'job');
   const taking = world.client.lock('job');
@@ -175,7 +175,7 @@ test('a connection that was made anew: what was told over the former one is aske
   t.is((held.signal.reason as KeyvalError).code, 'KV_LOCK_LOST');
 });
 
-test('taken away in the moment of the grant', async (t) => {
+test('the client detects a broken lock if the notification arrives before the grant', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] });
   await world.attach(A, 'job');
   const taking = world.client.lock('job');
@@ -190,7 +190,7 @@ test('taken away in the moment of the grant', async (t) => {
   t.false(held.held);
 });
 
-test('taken away while a value is stored with its release, which then cannot be done', async (t) => {
+test('the client detects a lock that is broken during a failing release with a value', async (t) => {
   const token = ATTACHMENT + 5n;
   for (const isToldFirst of [true, false]) {
     const world = await ClientWorld.connected({ version: 1, primaries: [0] });
@@ -216,7 +216,7 @@ test('taken away while a value is stored with its release, which then cannot be 
   }
 });
 
-test('taken away while it is being converted', async (t) => {
+test('breaking a lock during a mode conversion fails the conversion and emits lost', async (t) => {
   const { holder, other } = await pair(t);
   const lock = await holder.lock('converted', { mode: 'read' });
   const reader = await other.lock('converted', { mode: 'read' });

@@ -1,4 +1,4 @@
-/** A client that is being closed: what it holds is let go of before others can have it, and nothing is taken any more. */
+/** A closing client gives up its locks before other clients can acquire them, and acquires no new ones. */
 import { getEventListeners } from 'node:events';
 import test from 'ava';
 import type { Lock } from '../../../src/client/locks/lock.ts';
@@ -24,7 +24,7 @@ async function closed(world: ClientWorld, closing: Promise<void>): Promise<void>
   await closing;
 }
 
-test('L4: a lock is held no longer than until the good-bye leaves, however late its answer comes', async (t) => {
+test('L4: a lock stops being held as soon as close is sent, without waiting for the reply', async (t) => {
   const world = await connected();
   const taking = world.client.lock('key');
   await world.rest();
@@ -33,13 +33,13 @@ test('L4: a lock is held no longer than until the good-bye leaves, however late 
   const closing = world.client.close();
   await world.rest();
   t.deepEqual(opcodes(world), ['CLOS']);
-  t.false(lock.held, 'the node has given it to the next in line perhaps');
+  t.false(lock.held, 'the node may already have granted it to the next waiter');
   t.true(lock.signal.aborted);
   t.throws(() => lock.assertHeld(), { code: 'KV_LOCK_LOST', message: /the client was closed/ });
   await closed(world, closing);
 });
 
-test('L3: nobody takes a lock when the good-bye is under way: its session would outlive the client', async (t) => {
+test('L3: close cancels waiting lock requests and rejects new ones with KV_CLOSED', async (t) => {
   const world = await connected();
   const waiting = t.throwsAsync(world.client.lock('key'), { code: 'KV_CLOSED' });
   await world.rest();
@@ -55,7 +55,7 @@ test('L3: nobody takes a lock when the good-bye is under way: its session would 
   await closed(world, closing);
 });
 
-test('L3: what is granted in the moment of the close goes with the session', async (t) => {
+test('L3: a lock granted during close fails with KV_CLOSED and ends with the session', async (t) => {
   const world = await connected();
   const taking = t.throwsAsync(world.client.lock('key'), { code: 'KV_CLOSED' });
   await world.rest();
@@ -68,7 +68,7 @@ test('L3: what is granted in the moment of the close goes with the session', asy
   await closed(world, closing);
 });
 
-test('what a closed client refuses leaves no listener at the signal of its caller', async (t) => {
+test('calls rejected by a closed client leave no listener on their AbortSignal', async (t) => {
   const world = await connected();
   await closed(world, world.client.close());
   const { signal } = new AbortController();

@@ -1,4 +1,4 @@
-/** L7: what a client believes to hold while another mode of its lock is on its way. */
+/** L7: tests which mode a client reports while a conversion of its lock is in flight. */
 import test from 'ava';
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import { codes, type KeyvalError } from '../../../src/errors.ts';
@@ -18,7 +18,7 @@ async function holder(options = {}): Promise<{ world: ClientWorld; lock: Lock }>
   return { world, lock: await taking };
 }
 
-/** What A was asked since the last look, apart from whether what it has granted is held still. */
+/** Returns the only request that node A received since the last call, ignoring WANT queries. */
 function only(world: ClientWorld): Asked {
   const asked = world
     .end(A)
@@ -28,15 +28,15 @@ function only(world: ClientWorld): Asked {
   return asked[0] as Asked;
 }
 
-/** A grants what it was asked for last. */
+/** Makes node A grant the latest request. */
 async function granted(world: ClientWorld, token: bigint, content = NOTHING_THERE): Promise<void> {
   await world.end(A).say(op.LKDK, only(world).messageId, number(8, token), content);
 }
 
-/** In an LKDK: there is a value, to be asked for. */
+/** The LKDK content flag that means that the client must fetch the value separately. */
 const APART = new Uint8Array([8]);
 
-/** Time passes, and A renews the session. */
+/** Advances time while node A renews the session, and returns the other requests. */
 async function pass(world: ClientWorld, ms: number): Promise<Asked[]> {
   const asked: Asked[] = [];
   for (let passed = 0; passed < ms; passed += 100) {
@@ -48,13 +48,13 @@ async function pass(world: ClientWorld, ms: number): Promise<Asked[]> {
   return asked;
 }
 
-/** The client believes that it only reads; A has not answered yet. Gives what A was asked. */
+/** Starts a downgrade that times out without a reply from node A, and returns its request. */
 async function inDoubt(world: ClientWorld, lock: Lock): Promise<Asked> {
   const converting = codeOf(lock.convert('read'));
   await world.rest();
   const asked = only(world);
   await pass(world, TIMEOUT_MS + 100);
-  if ((await converting) !== 'KV_AMBIGUOUS') throw new Error('it is known what became of it');
+  if ((await converting) !== 'KV_AMBIGUOUS') throw new Error('expected the downgrade to fail with KV_AMBIGUOUS');
   return asked;
 }
 
@@ -67,14 +67,14 @@ async function codeOf(converting: Promise<void>): Promise<string> {
   }
 }
 
-/** The client reads, and A knows. */
+/** Returns a client whose downgrade to read mode node A has acknowledged. */
 async function reader(options = {}): Promise<{ world: ClientWorld; lock: Lock }> {
   const { world, lock } = await holder(options);
   await Promise.all([lock.convert('read'), world.rest().then(() => granted(world, TOKEN))]);
   return { world, lock };
 }
 
-/** A asked to be A again, after its connection broke. Gives what it is asked then. */
+/** Breaks and restores the connection to node A, and returns the requests that follow. */
 async function comesBack(world: ClientWorld): Promise<Asked[]> {
   await world.end(A).break();
   await world.pass(2000);
@@ -84,12 +84,12 @@ async function comesBack(world: ClientWorld): Promise<Asked[]> {
   return asked.filter(({ opcode }) => opcode !== 'WANT' && opcode !== 'KEEP');
 }
 
-/** Of a release that names its grant. */
+/** Returns the sequence number of the grant that a release refers to. */
 function releasedGrant({ body }: Asked): number {
   return body.readInt32BE(body.length - 4);
 }
 
-test('downward takes effect when it is asked for: others may come in before the answer is here', async (t) => {
+test('a lock downgrade takes effect on the client immediately, before the node replies', async (t) => {
   const { world, lock } = await holder();
   const converting = lock.convert('read');
   t.is(lock.mode, 'protected-read');
@@ -101,7 +101,7 @@ test('downward takes effect when it is asked for: others may come in before the 
   t.is(lock.token, TOKEN);
 });
 
-test('upward takes effect when it is granted, with its token', async (t) => {
+test('a lock upgrade takes effect, with a new token, only when it is granted', async (t) => {
   const { world, lock } = await holder();
   const down = lock.convert('read');
   await world.rest();
@@ -117,7 +117,7 @@ test('upward takes effect when it is granted, with its token', async (t) => {
   t.is(lock.token, TOKEN + 1n);
 });
 
-test('downward that the node has refused: the lock is held as before', async (t) => {
+test('a lock returns to its previous mode if the node rejects the downgrade', async (t) => {
   const { world, lock } = await holder();
   const converting = t.throwsAsync(lock.convert('read'), { code: 'KV_LOCK_BUSY' });
   await world.rest();
@@ -126,21 +126,21 @@ test('downward that the node has refused: the lock is held as before', async (t)
   t.is(lock.mode, 'exclusive');
 });
 
-test('downward of which nobody knows what became of it is asked until it is answered, and others may be in', async (t) => {
+test('a timed-out downgrade is resent until the node replies, and the weaker mode applies meanwhile', async (t) => {
   const { world, lock } = await holder({ leaseMs: 20_000 });
   const asked = await inDoubt(world, lock);
   t.is(lock.mode, 'protected-read');
   const [again, ...others] = await comesBack(world);
   t.deepEqual(others, []);
   t.is(again?.opcode, 'LCKK');
-  t.is(writeIn(again as Asked).sequence, writeIn(asked).sequence, 'it is the same one');
-  t.is(writeIn(again as Asked).lowestUnanswered, writeIn(asked).sequence, 'whose answer is waited for');
+  t.is(writeIn(again as Asked).sequence, writeIn(asked).sequence, 'the retry has the same sequence number');
+  t.is(writeIn(again as Asked).lowestUnanswered, writeIn(asked).sequence, 'the client still awaits its reply');
   await world.end(A).say(op.LKDK, (again as Asked).messageId, number(8, TOKEN), NOTHING_THERE);
   t.is(lock.mode, 'protected-read');
   t.deepEqual(await comesBack(world), []);
 });
 
-test('downward that was aborted is asked until it is answered, too', async (t) => {
+test('an aborted downgrade still applies and is resent after a reconnect', async (t) => {
   const { world, lock } = await holder({ leaseMs: 20_000 });
   const stop = new AbortController();
   const converting = codeOf(lock.convert('null', { signal: stop.signal }));
@@ -155,14 +155,14 @@ test('downward that was aborted is asked until it is answered, too', async (t) =
   );
 });
 
-test('downward in doubt that the node refuses in the end: it has kept the former mode, and so does the client', async (t) => {
+test('a lock returns to its previous mode if the node later rejects a timed-out downgrade', async (t) => {
   const { world, lock } = await holder();
   await world.end(A).fail(await inDoubt(world, lock), codes.KV_LOCK_BUSY.wire);
   t.is(lock.mode, 'exclusive');
   t.true(lock.held);
 });
 
-test('no other conversion is asked for before the one in doubt is answered', async (t) => {
+test('a new conversion is not sent until the node replies to a timed-out one', async (t) => {
   const { world, lock } = await holder();
   const asked = await inDoubt(world, lock);
   const stop = new AbortController();
@@ -172,10 +172,10 @@ test('no other conversion is asked for before the one in doubt is answered', asy
   const late = codeOf(lock.convert('protected-write'));
   t.deepEqual(await pass(world, TIMEOUT_MS), []);
   t.is(await late, 'KV_DEADLINE');
-  t.is(lock.mode, 'protected-read', 'as it was');
+  t.is(lock.mode, 'protected-read', 'the mode is unchanged');
   const same = codeOf(lock.convert('read'));
   await world.rest();
-  t.deepEqual(await pass(world, 100), [], 'the node has not said that it has that mode');
+  t.deepEqual(await pass(world, 100), [], 'the node has not confirmed this mode yet');
   await world.end(A).say(op.LKDK, asked.messageId, number(8, TOKEN), NOTHING_THERE);
   t.is(await same, 'done');
   const next = codeOf(lock.convert('null'));
@@ -185,19 +185,19 @@ test('no other conversion is asked for before the one in doubt is answered', asy
   t.is(lock.mode, 'null');
 });
 
-test('a lock that is let go of while a conversion waits for the one in doubt', async (t) => {
+test('release is sent immediately and aborts a conversion queued behind a timed-out one', async (t) => {
   const { world, lock } = await holder();
   const asked = await inDoubt(world, lock);
   const waiting = codeOf(lock.convert('protected-write'));
   await lock.release();
   await world.rest();
-  t.is(only(world).opcode, 'ULKK', 'it waits for nothing');
+  t.is(only(world).opcode, 'ULKK', 'the release does not wait');
   await world.end(A).fail(asked, codes.KV_NOT_HELD.wire);
   t.is(await waiting, 'KV_ABORTED');
   t.deepEqual(world.end(A).asked(), []);
 });
 
-test('what is lost is converted no longer', async (t) => {
+test('a downgrade fails with KV_LOCK_LOST and is not resent once the lease expires', async (t) => {
   const { world, lock } = await holder({ leaseMs: 2000 });
   const converting = codeOf(lock.convert('read'));
   await world.pass(2000);
@@ -206,7 +206,7 @@ test('what is lost is converted no longer', async (t) => {
   t.false((await comesBack(world)).some(({ opcode }) => opcode === 'LCKK'));
 });
 
-test('a grant is known by its request; one that the node has converted downward is the same as before', async (t) => {
+test('a release refers to the original grant request after failed and successful downgrades', async (t) => {
   const { world, lock } = await holder();
   const failed = codeOf(lock.convert('read'));
   await world.rest();
@@ -223,10 +223,10 @@ test('a grant is known by its request; one that the node has converted downward 
   await world.rest();
   const released = only(world);
   t.is(released.opcode, 'ULKK');
-  t.is(releasedGrant(released), writeIn(asked).sequence - 2, 'the one before the one that failed');
+  t.is(releasedGrant(released), writeIn(asked).sequence - 2, 'the request before the failed downgrade');
 });
 
-test('upward that is given up ends at once: the lock is held as before, and the node hears of it until it answers', async (t) => {
+test('an aborted upgrade fails immediately, retains the old mode, and is cancelled on the node', async (t) => {
   const { world, lock } = await reader({ leaseMs: 20_000 });
   const stop = new AbortController();
   const converting = codeOf(lock.convert('exclusive', { signal: stop.signal }));
@@ -241,13 +241,13 @@ test('upward that is given up ends at once: the lock is held as before, and the 
   t.deepEqual(others, []);
   t.is(cancel?.opcode, 'CNCL');
   const next = codeOf(lock.convert('protected-write'));
-  t.deepEqual(await pass(world, 500), [], 'under which token is it held?');
+  t.deepEqual(await pass(world, 500), [], 'the next conversion waits until the token is known');
   await world.end(A).done(cancel as Asked, TOKEN);
   const asked = world.end(A).asked();
   t.deepEqual(
     asked.map(({ opcode }) => opcode),
     ['WANT', 'LCKK'],
-    'whether it is held at all is asked, too',
+    'the client also verifies that the lock is still held',
   );
   t.is(asked[1]?.body.readBigUInt64BE(27), TOKEN);
   await world.end(A).say(op.LKDK, (asked[1] as Asked).messageId, number(8, TOKEN + 3n), NOTHING_THERE);
@@ -255,7 +255,7 @@ test('upward that is given up ends at once: the lock is held as before, and the 
   t.deepEqual([lock.mode, lock.token], ['protected-write', TOKEN + 3n]);
 });
 
-test('upward that is not answered in time ends then, whatever the node says to that', async (t) => {
+test('an upgrade that gets no reply fails with KV_AMBIGUOUS, is cancelled and retains the old mode', async (t) => {
   const { world, lock } = await reader();
   const converting = codeOf(lock.convert('exclusive', { waitMs: 0 }));
   await world.rest();
@@ -269,7 +269,7 @@ test('upward that is not answered in time ends then, whatever the node says to t
   t.deepEqual([lock.mode, lock.token, lock.held], ['protected-read', TOKEN, true]);
 });
 
-test('upward whose lease runs out ends then', async (t) => {
+test('a waiting upgrade fails with KV_LOCK_LOST when the lease expires', async (t) => {
   const { world, lock } = await reader({ leaseMs: 2000 });
   const converting = codeOf(lock.convert('exclusive'));
   await world.rest();
@@ -278,7 +278,7 @@ test('upward whose lease runs out ends then', async (t) => {
   t.is(await converting, 'KV_LOCK_LOST');
 });
 
-test('who listens is heard anew when the node has done with what was given up', async (t) => {
+test('a wanted listener is registered again after the node acknowledges a cancelled upgrade', async (t) => {
   const { world, lock } = await reader();
   lock.on('wanted', () => undefined);
   const stop = new AbortController();
@@ -302,7 +302,7 @@ test('who listens is heard anew when the node has done with what was given up', 
   );
 });
 
-test('a value that is stored with the release ends the conversion under way, also when it cannot be stored', async (t) => {
+test('a release with a value aborts a pending upgrade, even if the value cannot be stored', async (t) => {
   const { world, lock } = await holder();
   await Promise.all([lock.convert('protected-write'), world.rest().then(() => granted(world, TOKEN))]);
   const converting = codeOf(lock.convert('exclusive'));
@@ -317,7 +317,7 @@ test('a value that is stored with the release ends the conversion under way, als
   t.deepEqual([lock.mode, lock.held], ['protected-write', true]);
 });
 
-test('one conversion at a time, downward too, and a release waits for none such', async (t) => {
+test('a pending downgrade rejects further conversions but does not delay a release', async (t) => {
   const { world, lock } = await holder();
   const converting = lock.convert('read');
   await world.rest();
@@ -335,7 +335,7 @@ test('one conversion at a time, downward too, and a release waits for none such'
   await again;
 });
 
-test('L6: sideways, what was let go of on the way down is asked for no more on the way up', async (t) => {
+test('L6: a release between the two steps of a conversion prevents the upgrade step', async (t) => {
   const { world, lock } = await reader();
   const converting = codeOf(lock.convert('concurrent-write'));
   await world.rest();
@@ -344,7 +344,7 @@ test('L6: sideways, what was let go of on the way down is asked for no more on t
   await world.rest();
   const release = only(world);
   t.deepEqual([down.opcode, release.opcode], ['LCKK', 'ULKK']);
-  await world.end(A).fail(release, codes.KV_OVERLOADED.wire); // it comes again, and perhaps behind a grant
+  await world.end(A).fail(release, codes.KV_OVERLOADED.wire); // The retry could follow a new grant.
   await world.end(A).say(op.LKDK, down.messageId, number(8, TOKEN), NOTHING_THERE);
   t.is(await converting, 'KV_ABORTED');
   t.deepEqual(
@@ -353,7 +353,7 @@ test('L6: sideways, what was let go of on the way down is asked for no more on t
   );
 });
 
-test('upward whose value cannot be had has taken place all the same', async (t) => {
+test('an upgrade succeeds even if fetching the value is aborted', async (t) => {
   const { world, lock } = await holder();
   await Promise.all([lock.convert('read'), world.rest().then(() => granted(world, TOKEN))]);
   const stop = new AbortController();
@@ -367,7 +367,7 @@ test('upward whose value cannot be had has taken place all the same', async (t) 
   t.is(lock.token, TOKEN + 1n);
 });
 
-test('upward whose lock is gone when its value has been read', async (t) => {
+test('an upgrade fails with KV_ABORTED if the lock is released while its value is fetched', async (t) => {
   const { world, lock } = await holder();
   await Promise.all([lock.convert('read'), world.rest().then(() => granted(world, TOKEN))]);
   const converting = t.throwsAsync(lock.convert('exclusive'), {
@@ -382,7 +382,7 @@ test('upward whose lock is gone when its value has been read', async (t) => {
   await converting;
 });
 
-test('whoever lets go of a lock waits for the end of its conversion for a lease at most; then it is let go of again', async (t) => {
+test('release waits at most one lease for a cancelled upgrade, and is repeated after the cancellation', async (t) => {
   const leaseMs = 2000;
   const { world, lock } = await holder({ leaseMs });
   await Promise.all([lock.convert('read'), world.rest().then(() => granted(world, TOKEN))]);
@@ -397,7 +397,7 @@ test('whoever lets go of a lock waits for the end of its conversion for a lease 
   const [released] = await pass(world, 100);
   await releasing;
   t.is(released?.opcode, 'ULKK');
-  await world.end(A).fail(released as Asked, codes.KV_NOT_HELD.wire); // it has granted the conversion
+  await world.end(A).fail(released as Asked, codes.KV_NOT_HELD.wire); // The node granted the upgrade.
   await world.end(A).done(cancel, TOKEN);
   await converting;
   const again = only(world);

@@ -1,4 +1,4 @@
-/** R9: while no lock is granted at all, `lock` waits as for one that somebody holds, and `tryLock` is told why. */
+/** R9: while a restarted cluster grants no locks, `lock` waits and `tryLock` fails with the reason. */
 
 import test from 'ava';
 import { codes } from '../../../src/errors.ts';
@@ -11,7 +11,7 @@ import { A, type Asked, ATTACHMENT, ClientWorld, NOTHING_THERE, writeIn } from '
 const WHY = /^no lock is granted for another \d+ s .*--new/;
 const STEP_MS = 100;
 
-/** A node that grants locks from `fromMs` on, by the clock of the client. */
+/** A scripted node that grants locks only from `fromMs` on, by the client's clock. */
 class YoungNode {
   readonly world: ClientWorld;
   readonly fromMs: number;
@@ -57,7 +57,7 @@ class YoungNode {
 
 const spanOf = ({ body }: Asked): number => body.readUIntBE(WRITE_SPAN, 6);
 
-test('lock waits until locks are granted, in whatever time it has, and asks but a few times', async (t) => {
+test('lock waits with few retries until a restarted cluster grants locks again', async (t) => {
   const node = await YoungNode.granting(45_300);
   const lock = node.world.client.lock('first', { waitMs: 60_000 });
   const soon = node.world.client.withLock('second', async ({ held }) => held);
@@ -69,11 +69,11 @@ test('lock waits until locks are granted, in whatever time it has, and asks but 
   const [first, ...later] = node.locks.filter((asked) => spanOf(asked) <= 60_000) as [Asked, ...Asked[]];
   t.is(spanOf(first), 60_000);
   const last = later.at(-1) as Asked;
-  t.true(spanOf(last) > 14_000 && spanOf(last) < 15_000, 'what is left of the wait');
-  t.true(writeIn(last).lowestUnanswered > writeIn(first).sequence, 'others need not wait for what was refused');
+  t.true(spanOf(last) > 14_000 && spanOf(last) < 15_000, 'the retry carries the remaining wait time');
+  t.true(writeIn(last).lowestUnanswered > writeIn(first).sequence, 'later writes do not wait for the rejected request');
 });
 
-test('when the wait is over before, and for who does not wait, the error says why', async (t) => {
+test('tryLock and short waits fail with an explanation while a restarted cluster grants no locks', async (t) => {
   const node = await YoungNode.granting(60_000);
   const { client } = node.world;
   const tried = t.throwsAsync(client.tryLock('a'), { code: 'KV_NO_QUORUM', message: WHY });
@@ -88,7 +88,7 @@ test('when the wait is over before, and for who does not wait, the error says wh
   await waited;
 });
 
-test('the wait ends with its signal, and with the client', async (t) => {
+test('an abort or close ends the wait for a restarted cluster to grant locks', async (t) => {
   const node = await YoungNode.granting(60_000);
   const { client } = node.world;
   const stop = new AbortController();

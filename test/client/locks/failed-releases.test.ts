@@ -1,4 +1,4 @@
-/** L6: nobody waits for the answer to a plain release; when it fails, the holder is told, and only then. */
+/** L6: a plain release does not wait for its reply. The holder gets a lost event only if the release fails. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import test, { type ExecutionContext } from 'ava';
 import { LOCK_LOST_CHANNEL, type LockLoss } from '../../../src/client/locks/held-lock.ts';
@@ -29,7 +29,9 @@ class Holder {
     lock.on('lost', (loss) => this.told.push(loss));
   }
 
-  /** Of a lock in partition 0, whose primary is A. Keys tell tests apart on the channel of the process. */
+  /**
+   * Acquires a lock in partition 0 on node A. Each test needs its own key, because the diagnostics channel is global.
+   */
   static async of(t: ExecutionContext, key: string): Promise<Holder> {
     const world = await ClientWorld.connected(table, { leaseMs: LEASE_MS });
     await world.attach(A, key);
@@ -39,7 +41,9 @@ class Holder {
     return new Holder(t, world, await taking);
   }
 
-  /** What A was asked since the last look, apart from renewals, which it answers, and questions about locks. */
+  /**
+   * Returns the requests to node A since the last call, except lock queries and renewals. It acknowledges the renewals.
+   */
   async asked(): Promise<Asked[]> {
     const asked = this.world.end(A).asked();
     for (const one of asked) if (one.opcode === 'KEEP') await this.world.end(A).kept(one, [0], []);
@@ -48,11 +52,12 @@ class Holder {
 
   async only(): Promise<Asked> {
     const asked = await this.asked();
-    if (asked.length !== 1) throw new Error(`${asked.map(({ opcode }) => opcode).join(' ') || 'nothing'} was asked`);
+    if (asked.length !== 1)
+      throw new Error(`expected one request, got ${asked.map(({ opcode }) => opcode).join(' ') || 'nothing'}`);
     return asked[0] as Asked;
   }
 
-  /** Gives what A was asked. */
+  /** Releases the lock and returns the request that node A received. */
   async release(): Promise<Asked> {
     await this.lock.release();
     await this.world.rest();
@@ -63,7 +68,7 @@ class Holder {
     return this.world.end(A).fail(asked, codes[code].wire);
   }
 
-  /** The connection breaks, and A is back. */
+  /** Breaks and restores the connection to node A. */
   async comesBack(): Promise<void> {
     await this.world.end(A).break();
     await this.world.pass(600);
@@ -86,8 +91,8 @@ class Holder {
     );
     t.regex(this.told[0]?.error.message ?? '', text);
     t.deepEqual(this.#published, this.told);
-    t.false(this.lock.signal.aborted, 'its holder has gone on');
-    this.lock.on('lost', (late) => t.deepEqual([late], this.told, 'whoever asks later is told at once'));
+    t.false(this.lock.signal.aborted, 'the signal of a released lock does not abort');
+    this.lock.on('lost', (late) => t.deepEqual([late], this.told, 'a late listener is notified immediately'));
   }
 
   isNotTold(t: ExecutionContext): void {
@@ -96,14 +101,14 @@ class Holder {
   }
 }
 
-test('L6: what is not held any more was taken away', async (t) => {
+test('L6: a release rejected with KV_NOT_HELD emits lost with the cause broken', async (t) => {
   const holder = await Holder.of(t, 'taken');
   await holder.fails(await holder.release(), 'KV_NOT_HELD');
   holder.isTold(t, 'broken', /releasing the lock on 'taken' failed: an operator broke it before the release/);
   t.like(holder.told[0]?.error.cause, { code: 'KV_NOT_HELD' });
 });
 
-test('L6: a release that is confirmed throws, and that is all', async (t) => {
+test('L6: a failed release with confirm throws and emits no lost event', async (t) => {
   const holder = await Holder.of(t, 'confirmed');
   const releasing = t.throwsAsync(holder.lock.release({ confirm: true }), { code: 'KV_NOT_HELD' });
   await holder.world.rest();
@@ -112,7 +117,7 @@ test('L6: a release that is confirmed throws, and that is all', async (t) => {
   holder.isNotTold(t);
 });
 
-test('L6: a release that was sent, and not answered before the session ended', async (t) => {
+test('L6: a release emits lost if the session ends before it is acknowledged', async (t) => {
   const holder = await Holder.of(t, 'unanswered');
   await holder.release();
   await holder.comesBack();
@@ -120,7 +125,7 @@ test('L6: a release that was sent, and not answered before the session ended', a
   holder.isTold(t, 'session', /the session ended before a node acknowledged the release/);
 });
 
-test('L6: a release that could not be sent before the session ended', async (t) => {
+test('L6: a release emits lost if the session ends before it can be sent', async (t) => {
   const holder = await Holder.of(t, 'unsent');
   await holder.world.end(A).break();
   await holder.lock.release();
@@ -135,7 +140,7 @@ test('L6: a release that could not be sent before the session ended', async (t) 
   holder.isTold(t, 'session', /the session ended before a node acknowledged the release/);
 });
 
-test('L6, R22: a release that was executed, and whose answer was lost, is answered under its sequence', async (t) => {
+test('L6, R22: a release whose reply was lost is resent with the same sequence number and succeeds', async (t) => {
   const holder = await Holder.of(t, 'executed');
   const first = writeIn(await holder.release());
   await holder.comesBack();
@@ -146,7 +151,7 @@ test('L6, R22: a release that was executed, and whose answer was lost, is answer
   holder.isNotTold(t);
 });
 
-test('L6: where the node does not know what became of it, it is asked again', async (t) => {
+test('L6: a release with an ambiguous result is retried once before it emits lost', async (t) => {
   const holder = await Holder.of(t, 'in doubt');
   await holder.fails(await holder.release(), 'KV_AMBIGUOUS');
   await holder.world.rest();
@@ -163,13 +168,13 @@ test('L6: where the node does not know what became of it, it is asked again', as
   );
 });
 
-test('L6: a release that its node refuses for good', async (t) => {
+test('L6: a release that fails with a permanent error emits lost', async (t) => {
   const holder = await Holder.of(t, 'refused');
   await holder.fails(await holder.release(), 'KV_INTERNAL');
   holder.isTold(t, 'release', /the node returned an error \(KV_INTERNAL: /);
 });
 
-/** Let go of while it is converted upward, with no answer for a lease. Gives CNCL and the release. */
+/** Releases a lock during an upgrade and lets one lease pass without a reply. Returns the CNCL and the release. */
 async function givenUp(t: ExecutionContext, key: string): Promise<[holder: Holder, cancel: Asked, release: Asked]> {
   const holder = await Holder.of(t, key);
   const { world, lock } = holder;
@@ -193,16 +198,16 @@ async function givenUp(t: ExecutionContext, key: string): Promise<[holder: Holde
   return [holder, cancel, asked[0] as Asked];
 }
 
-test('L6: refused under the old token while a conversion was granted: that is no loss, and it is released again', async (t) => {
+test('L6: a release rejected because an upgrade was granted is repeated and emits no lost event', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'converted');
   await holder.fails(release, 'KV_NOT_HELD');
-  t.deepEqual(await holder.asked(), [], 'it is held as before only when the conversion has been undone');
+  t.deepEqual(await holder.asked(), [], 'the client waits until the upgrade has been undone');
   await holder.world.end(A).done(cancel, TOKEN + 1n);
   await holder.world.end(A).done(await holder.only(), TOKEN + 2n);
   holder.isNotTold(t);
 });
 
-test('L6: released under the old token while a conversion was in doubt: once is enough', async (t) => {
+test('L6: a release that succeeds during an unresolved upgrade is not repeated', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'not converted');
   await holder.world.end(A).done(release, TOKEN + 1n);
   await holder.world.end(A).done(cancel, TOKEN + 2n);
@@ -210,7 +215,7 @@ test('L6: released under the old token while a conversion was in doubt: once is 
   holder.isNotTold(t);
 });
 
-test('L6: in doubt as well, and refused under the old token: it may be held as before when the conversion has been undone', async (t) => {
+test('L6: an ambiguous, then rejected release is repeated after the upgrade is undone, without a lost event', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'converted in doubt');
   await holder.fails(release, 'KV_AMBIGUOUS');
   await holder.world.rest();
@@ -221,7 +226,7 @@ test('L6: in doubt as well, and refused under the old token: it may be held as b
   holder.isNotTold(t);
 });
 
-test('L6: not held when the conversion in doubt has been undone either', async (t) => {
+test('L6: a release emits lost if it is rejected again after the upgrade is undone', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'converted and taken');
   await holder.fails(release, 'KV_NOT_HELD');
   await holder.world.end(A).done(cancel, TOKEN + 1n);
@@ -229,21 +234,21 @@ test('L6: not held when the conversion in doubt has been undone either', async (
   holder.isTold(t, 'broken', /an operator broke it before the release/);
 });
 
-test('L6: the good-bye that a node has heard lets go of what it had not answered', async (t) => {
+test('L6: an unacknowledged release emits no lost event if the node acknowledges close', async (t) => {
   const holder = await Holder.of(t, 'good-bye');
   await holder.release();
   await holder.close(true);
   holder.isNotTold(t);
 });
 
-test('L6: closed with a release that no node has answered, and no good-bye either', async (t) => {
+test('L6: a release emits lost if neither it nor close is acknowledged', async (t) => {
   const holder = await Holder.of(t, 'no good-bye');
   await holder.release();
   await holder.close(false);
   holder.isTold(t, 'closed', /the client was closed before a node acknowledged the release/);
 });
 
-test('L6: what is lost, and given back, is told once', async (t) => {
+test('L6: an expired lock emits lost only once, even if its automatic release fails', async (t) => {
   const holder = await Holder.of(t, 'lost');
   const { world } = holder;
   await world.pass(LEASE_MS + 1);
@@ -259,7 +264,7 @@ test('L6: what is lost, and given back, is told once', async (t) => {
   );
 });
 
-test('L6: of several handles the one that let go of the lock is told', async (t) => {
+test('L6: a failed release of a re-entered lock notifies only the handle that was released last', async (t) => {
   const holder = await Holder.of(t, 'handles');
   const { world } = holder;
   await holder.release().then((asked) => world.end(A).done(asked, TOKEN + 1n));

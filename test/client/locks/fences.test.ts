@@ -14,7 +14,7 @@ test.before(async () => {
 
 const fenced = { instanceOf: KeyvalError, code: 'KV_FENCED' };
 
-test('a lock is a fence: its writes count until somebody else has it', async (t) => {
+test('fenced writes succeed while the lock is held and fail once another client holds it', async (t) => {
   const other = await connect(node.address);
   const former = await kv.lock('{report}');
   const { token } = former;
@@ -30,11 +30,11 @@ test('a lock is a fence: its writes count until somebody else has it', async (t)
   await t.throwsAsync(kv.cas('{report}.head', revision, 'b', { fence: late }), fenced);
   await t.throwsAsync(kv.delete('{report}.rows', { fence: late }), fenced);
   t.is(await kv.get('{report}.rows'), '1');
-  t.true(await kv.delete('{report}.rows', { fence: holder }), 'whoever shows the token of the holder');
+  t.true(await kv.delete('{report}.rows', { fence: holder }), "any client can write with the holder's token");
   await other.close();
 });
 
-test('a lock writes its own key under its token', async (t) => {
+test('a lock reads and writes its own key only while it is held', async (t) => {
   const lock = await kv.lock('own');
   await lock.put('mine', { ttlMs: 60_000 });
   t.is(await lock.get(), 'mine');
@@ -48,7 +48,7 @@ test('a lock writes its own key under its token', async (t) => {
   t.is(await kv.get('own'), null);
 });
 
-test('large values are fenced, too', async (t) => {
+test('a large write with a stale fencing token is rejected', async (t) => {
   const value = 'x'.repeat(300_000);
   const lock = await kv.lock('large');
   await lock.put(value);
@@ -58,7 +58,7 @@ test('large values are fenced, too', async (t) => {
   t.is(await kv.get('large'), value);
 });
 
-test('each part of a batch has a fence of its own', async (t) => {
+test('each operation of a batch is checked against its own fence', async (t) => {
   await using lock = await kv.lock('{b}');
   const stale = { key: '{b}', token: lock.token - 1n };
   const results = await kv.batch([
@@ -75,7 +75,7 @@ test('each part of a batch has a fence of its own', async (t) => {
   t.is(await kv.get('{b}2'), null);
 });
 
-test('a lock in another partition cannot guard: the error says under which name it could', async (t) => {
+test('a fence in another partition is rejected, and the error suggests a key with a matching hash tag', async (t) => {
   await using lock = await kv.lock('orders');
   const error = await t.throwsAsync(kv.put('total', '1', { fence: lock }), { code: 'KV_FENCE_PARTITION' });
   t.is(
@@ -86,7 +86,7 @@ test('a lock in another partition cannot guard: the error says under which name 
   await t.throwsAsync(kv.put(Buffer.from('bytes'), '1', { fence: lock }), { code: 'KV_FENCE_PARTITION' });
 });
 
-test('the suggested key stays in the directory that it shares with the lock', async (t) => {
+test('the key suggested by KV_FENCE_PARTITION retains the path prefix shared with the lock', async (t) => {
   for (const [name, key, suggested] of [
     ['shop/l', 'shop/l/x', 'shop/l/x{shop/l}'],
     ['shop/{gpu}', 'shop/{a}x', 'shop/x{gpu}'],
@@ -100,7 +100,7 @@ test('the suggested key stays in the directory that it shares with the lock', as
   }
 });
 
-test('a fence that cannot be', async (t) => {
+test('an invalid fence option is rejected with an explanation and writes nothing', async (t) => {
   for (const token of [0n, -1n, 2n ** 64n, 7 as unknown as bigint, undefined as unknown as bigint])
     await t.throwsAsync(kv.put('k', 'v', { fence: { key: 'k', token } }), { code: 'KV_USAGE' }, String(token));
   await using group = await kv.lock(['{g}a', '{g}b']);

@@ -1,4 +1,4 @@
-/** Which flow is the owner of a lock where deadlocks are looked for (L10): a false owner would be a circle that is none. */
+/** L10: tests which flow owns a lock for deadlock detection. A wrong owner would cause false deadlock reports. */
 import test from 'ava';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { type FlowClaim, Flows } from '../../../src/client/locks/flows.ts';
@@ -14,7 +14,7 @@ function heldBy(flows: Flows, key: string): HeldLock {
   return new HeldLock({ flows, leaseHolds: () => true }, request, null, 7n, LockMode.exclusive);
 }
 
-/** As `withLock` does. */
+/** Runs the body in a lock context, as `withLock` does. */
 async function section<T>(flows: Flows, body: (turn: FlowClaim) => Promise<T>, ...grants: HeldLock[]): Promise<T> {
   const turn = flows.claim() ?? flows.begin();
   try {
@@ -30,7 +30,7 @@ async function section<T>(flows: Flows, body: (turn: FlowClaim) => Promise<T>, .
 
 const numberOf = (turn: FlowClaim | null): number | undefined => turn?.flow.number;
 
-test('one after the other is one flow, beside each other are several', async (t) => {
+test('sequential and nested lock sections share a flow, and concurrent ones get separate flows', async (t) => {
   const flows = new Flows(random);
   await section(flows, async ({ flow }) => {
     await section(flows, async (second) => t.is(second.flow, flow));
@@ -44,7 +44,7 @@ test('one after the other is one flow, beside each other are several', async (t)
   });
 });
 
-test('what is left behind by a body, or by a flow, belongs to none', async (t) => {
+test('async work that outlives its lock section or flow belongs to no flow', async (t) => {
   const flows = new Flows(random);
   const begin = Promise.withResolvers<void>();
   const later = (): Promise<number | undefined>[] => [begin.promise.then(() => numberOf(flows.claim()))];
@@ -66,9 +66,9 @@ test('what is left behind by a body, or by a flow, belongs to none', async (t) =
   t.deepEqual(await Promise.all(left), [undefined, undefined, undefined, undefined]);
 });
 
-test('a flow says what its body says', async (t) => {
+test('Flows.run passes on the result or rejection of its callback without awaiting a thenable', async (t) => {
   const flows = new Flows(random);
-  const query: object = Object.fromEntries([['then', () => t.fail('nobody has asked for the answer yet')]]);
+  const query: object = Object.fromEntries([['then', () => t.fail('the thenable must not be awaited')]]);
   t.is(
     flows.run(() => query),
     query,
@@ -79,7 +79,7 @@ test('a flow says what its body says', async (t) => {
   );
 });
 
-test('a section that goes on by itself keeps its flow, and whoever goes on around it is another one', async (t) => {
+test('an unawaited lock section retains its flow, and its caller continues in a new flow', async (t) => {
   const flows = new Flows(random);
   const end = Promise.withResolvers<void>();
   await section(flows, async ({ flow }) => {
@@ -94,7 +94,7 @@ test('a section that goes on by itself keeps its flow, and whoever goes on aroun
           }),
         ];
       });
-      t.not(flows.claim()?.flow, flow, 'it would seem to wait for itself');
+      t.not(flows.claim()?.flow, flow, 'the flow would appear to wait for itself');
       return [going];
     });
     t.not(flows.claim()?.flow, flow);
@@ -103,7 +103,7 @@ test('a section that goes on by itself keeps its flow, and whoever goes on aroun
   });
 });
 
-test('who listens to a lock is not called by the body in which the event came about', async (t) => {
+test('lost and abort listeners run outside the async context that triggered them', async (t) => {
   const flows = new Flows(random);
   const [leader, lost] = [heldBy(flows, 'leader'), heldBy(flows, 'lost')];
   const seen: unknown[] = [];

@@ -1,4 +1,4 @@
-// Reentrancy by async context: what one flow may do, and what another may not, against a real node.
+// Tests lock re-entry by async context (flow) against a real node.
 import test from 'ava';
 import { type Client, connect, type RunningNode } from '../../../src/index.ts';
 import { FileNode } from '../../helpers/node.ts';
@@ -14,7 +14,7 @@ test.before(async () => {
   other = await file.client();
 });
 
-test('what withLock calls takes its lock again, and holds it until the last is let go of', async (t) => {
+test('code inside withLock re-enters the lock, which stays held until the last handle is released', async (t) => {
   await kv.withLock('again', async (outer) => {
     await kv.withLock('again', async (inner) => {
       t.is(inner.token, outer.token);
@@ -22,7 +22,7 @@ test('what withLock calls takes its lock again, and holds it until the last is l
     });
     t.true(outer.held);
     const third = await kv.lock(Buffer.from('again'));
-    t.is(third.value, 'from within', 'as it was left; keys are bytes');
+    t.is(third.value, 'from within', 'a binary key re-enters the lock and sees the latest value');
     await outer.release();
     t.false(outer.held);
     t.true(third.held);
@@ -33,10 +33,10 @@ test('what withLock calls takes its lock again, and holds it until the last is l
   t.is(next.value, 'stored');
 });
 
-test('another flow of the same client waits', async (t) => {
+test('another async context of the same client must wait for a held lock', async (t) => {
   await kv.withLock('flows', async () => {
     t.is(await kv.flow(() => kv.tryLock('flows')), null);
-    t.is(await other.tryLock('flows'), null, 'a lock is held by a session');
+    t.is(await other.tryLock('flows'), null, 'another client cannot acquire the lock');
   });
   const order: string[] = [];
   const section = async (name: string): Promise<void> =>
@@ -49,7 +49,7 @@ test('another flow of the same client waits', async (t) => {
   t.deepEqual(order, ['a in', 'a out', 'b in', 'b out', 'c in', 'c out']);
 });
 
-test('branches below one lock never share another one', async (t) => {
+test('concurrent branches inside one withLock exclude each other on a second lock', async (t) => {
   let inside = 0;
   let most = 0;
   const branch = (): Promise<void> =>
@@ -68,19 +68,19 @@ test('branches below one lock never share another one', async (t) => {
   t.is(most, 1);
 });
 
-test('locks taken with lock() are not taken again', async (t) => {
+test('a lock acquired with lock() is not reentrant', async (t) => {
   const first = await kv.lock('plain');
   t.is(await kv.tryLock('plain'), null);
   await kv.flow(async () => {
     t.is(await kv.tryLock('plain'), null);
     await using second = await kv.lock('plain 2');
-    t.is(await kv.tryLock('plain 2'), null, 'who knows what runs beside it');
+    t.is(await kv.tryLock('plain 2'), null, 'concurrent code could be running in this flow');
     t.true(second.held);
   });
   await first.release();
 });
 
-test('a weaker mode is had with the stronger one, a stronger one is a deadlock with itself, and told so', async (t) => {
+test('re-entry in a weaker mode succeeds, and in a stronger mode fails with KV_DEADLOCK', async (t) => {
   await kv.withLock('modes', async (exclusive) => {
     await using read = await kv.lock('modes', { mode: 'read' });
     t.is(read.token, exclusive.token);
@@ -94,7 +94,7 @@ test('a weaker mode is had with the stronger one, a stronger one is a deadlock w
   });
 });
 
-test('a lock with a lease of its own is taken again under the lease it has', async (t) => {
+test('re-entry with a different leaseMs shares the existing lock', async (t) => {
   await kv.withLock('leases', { leaseMs: 3000 }, async (outer) => {
     const inner = await kv.lock('leases');
     t.is(inner.token, outer.token);
@@ -107,7 +107,7 @@ test('a lock with a lease of its own is taken again under the lease it has', asy
   t.truthy(await other.tryLock('leases'));
 });
 
-test('L4: what is not renewed is not taken again by who counts on its renewal, and the error names the option', async (t) => {
+test('L4: a lock held with renew: false cannot be re-entered with renewal, and the error names the option', async (t) => {
   await kv.withLock('not renewed', { renew: false }, async (outer) => {
     for (const options of [{}, { renew: true }, { waitMs: 0, fetch: false }])
       await t.throwsAsync(
@@ -123,26 +123,26 @@ test('L4: what is not renewed is not taken again by who counts on its renewal, a
     t.true(outer.held);
   });
   await using renewed = await kv.lock('not renewed');
-  t.true(renewed.held, 'what was refused has left nothing');
+  t.true(renewed.held, 'the rejected calls left no lock behind');
   await kv.withLock('renewed', async (outer) => {
     await kv.withLock('renewed', { renew: false }, ({ token }) =>
-      t.is(token, outer.token, 'it has more than it asks for'),
+      t.is(token, outer.token, 'a renewed lock can be re-entered with renew: false'),
     );
   });
 });
 
-test('several locks at once are taken again one by one', async (t) => {
+test('the locks of a group can be re-entered individually', async (t) => {
   await kv.withLock(['{both}1', '{both}2'], async ({ locks }) => {
     await kv.withLock('{both}2', async ({ token }) => t.is(token, locks[1]?.token as bigint));
     await kv.withLock(['{both}2', '{both}3'], async (group) =>
       t.is(group.locks[0]?.token as bigint, locks[1]?.token as bigint),
     );
   });
-  await kv.get('{both}1'); // behind the releases
+  await kv.get('{both}1'); // This read completes after the releases.
   t.truthy(await other.tryLock(['{both}1', '{both}2', '{both}3']));
 });
 
-test('work that a body leaves behind asks for the lock like anybody else once the body has ended', async (t) => {
+test('async work that outlives a withLock callback must queue for the lock', async (t) => {
   const begin = Promise.withResolvers<void>();
   const order: string[] = [];
   const section = (name: string): Promise<void> =>
@@ -157,23 +157,23 @@ test('work that a body leaves behind asks for the lock like anybody else once th
   await using between = await other.lock('left');
   begin.resolve();
   await kv.get('left');
-  t.deepEqual(order, [], 'the lock is held by somebody else');
+  t.deepEqual(order, [], 'another client holds the lock');
   await between.release();
   await Promise.all(left);
   t.deepEqual(order, ['a in', 'a out', 'b in', 'b out', 'c in', 'c out']);
 });
 
-test('what a body between has left behind is not let in by those around it', async (t) => {
+test('async work that outlives an inner withLock cannot re-enter the outer lock', async (t) => {
   const begin = Promise.withResolvers<void>();
   await kv.withLock('around', async () => {
     const [first] = await kv.withLock('between', async () => [begin.promise.then(() => kv.tryLock('around'))]);
     begin.resolve();
     t.is(await first, null);
-    t.truthy(await kv.tryLock('around'), 'the body around goes on');
+    t.truthy(await kv.tryLock('around'), 'the outer callback can still re-enter');
   });
 });
 
-test('a section that began before the body returned keeps the lock until it has ended', async (t) => {
+test('an unawaited nested withLock holds the lock until it finishes', async (t) => {
   const end = Promise.withResolvers<void>();
   const ask = Promise.withResolvers<void>();
   let isInside = false;
@@ -183,7 +183,7 @@ test('a section that began before the body returned keeps the lock until it has 
       await end.promise;
       t.true(lock.held);
       t.is(lock.token, outer.token);
-      await kv.withLock('kept', async ({ token }) => t.is(token, lock.token, 'it runs under the lock itself'));
+      await kv.withLock('kept', async ({ token }) => t.is(token, lock.token, 'the nested callback can re-enter'));
       isInside = false;
     });
     await kv.get('kept');
@@ -193,13 +193,13 @@ test('a section that began before the body returned keeps the lock until it has 
   t.is(await other.tryLock('kept'), null);
   t.is(await kv.tryLock('kept'), null);
   ask.resolve();
-  t.is(await late, null, 'the body has ended: it lets nobody in to those who are still under its lock');
+  t.is(await late, null, 'work started by the finished callback cannot re-enter');
   const next = other.withLock('kept', async () => t.false(isInside));
   end.resolve();
   await Promise.all([left, next]);
 });
 
-test('nothing comes in through a body that has let go of its lock', async (t) => {
+test('a withLock callback cannot re-enter after it has released its own handle', async (t) => {
   await kv.withLock('let go', async (outer) => {
     await using inner = await kv.lock('let go');
     await outer.release();
@@ -208,7 +208,7 @@ test('nothing comes in through a body that has let go of its lock', async (t) =>
   });
 });
 
-test('when the lock is lost, every handle hears of it', async (t) => {
+test('a lost lock emits lost on every unreleased handle', async (t) => {
   const holder = await connect(node.address);
   const losses: string[] = [];
   const lost = holder.withLock('lost in a flow', async (first) => {
@@ -222,5 +222,5 @@ test('when the lock is lost, every handle hears of it', async (t) => {
     t.false(first.held);
   });
   await t.throwsAsync(lost, { code: 'KV_LOCK_LOST' });
-  t.deepEqual(losses, ['first closed', 'second closed'], 'not the one that was let go of');
+  t.deepEqual(losses, ['first closed', 'second closed'], 'the released handle gets no event');
 });

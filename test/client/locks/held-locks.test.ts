@@ -1,4 +1,4 @@
-/** The locks of a session by partition, and what most of them never need. */
+/** Tests the index of a session's locks by partition, and their lazily created signals. */
 import test from 'ava';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { Flows } from '../../../src/client/locks/flows.ts';
@@ -16,7 +16,7 @@ function heldIn(partition: number): HeldLock {
   return new HeldLock(owner, request, null, 7n, LockMode.exclusive);
 }
 
-test('by partition, and all', (t) => {
+test('HeldLocks lists locks by partition and in total after adds and deletes', (t) => {
   const held = new HeldLocks();
   const [a, b, c] = [heldIn(3), heldIn(3), heldIn(200)];
   for (const one of [a, b, c]) held.add(one);
@@ -29,7 +29,7 @@ test('by partition, and all', (t) => {
   t.deepEqual(new Set(held.all()), new Set([a, b]));
 });
 
-test('L4: a signal that is asked for after the loss has aborted, with its cause', (t) => {
+test('L4: the signal of a lost lock is aborted with the loss error, even if first accessed afterwards', (t) => {
   const lost = heldIn(1);
   lost.lose('lease', 'it ran out');
   t.true(lost.signal.aborted);
@@ -42,7 +42,7 @@ test('L4: a signal that is asked for after the loss has aborted, with its cause'
   t.is(before.signal, signal);
 });
 
-test('L6: a release that failed aborts nothing', (t) => {
+test('L6: a failed release does not abort the signal of the lock', (t) => {
   const released = heldIn(1);
   released.state = 'released';
   released.reportFailedRelease('release', 'it was refused', { code: 'KV_OVERLOADED' } as never);

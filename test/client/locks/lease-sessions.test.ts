@@ -37,14 +37,18 @@ async function useExactSessions(client: Client): Promise<void> {
 }
 
 scenario(
-  'locks with many leases, taken in sequence, use few sessions and return them',
+  'sequential locks with many different leases use few sessions, which close when idle',
   withLimit(60_000),
   async (t, c) => {
     const client = newClient(c);
     await client.put('key', 'value');
     for (let index = 0; index < 300; index += 1)
       await client.withLock('job', { leaseMs: 3000 + index }, () => undefined);
-    t.deepEqual([connections(c), sessions(c)], [8, 8], 'the main session, six exact ones and one step');
+    t.deepEqual(
+      [connections(c), sessions(c)],
+      [8, 8],
+      'the main session, six with exact leases and one with a rounded lease',
+    );
     await c.sleep(IDLE_MS);
     t.deepEqual([connections(c), sessions(c)], [1, 1]);
     await client.lock('job', { leaseMs: 3299 });
@@ -52,22 +56,26 @@ scenario(
   },
 );
 
-scenario('locks held together get at least their lease and less than twice that', withLimit(60_000), async (t, c) => {
-  const client = newClient(c);
-  const requested = Array.from({ length: 130 }, (_, index) => Math.round(100 * 600 ** (((index * 37) % 130) / 129)));
-  const locks = await Promise.all(requested.map((leaseMs) => client.lock(`${leaseMs}`, { leaseMs })));
-  t.true(connections(c) <= 1 + SESSIONS_MAX && sessions(c) <= 1 + SESSIONS_MAX);
-  await c.sleep(IDLE_MS);
-  t.true(locks.every(({ held }) => held));
-  const applied = await leases(client);
-  for (const leaseMs of requested) {
-    const appliedMs = applied.get(`${leaseMs}`) as number;
-    t.true(appliedMs >= leaseMs && appliedMs < 2 * leaseMs, `${leaseMs} ms became ${appliedMs} ms`);
-  }
-  await Promise.all(locks.map((lock) => lock.release()));
-  await c.sleep(IDLE_MS);
-  t.is(connections(c), 1);
-});
+scenario(
+  'many concurrent leases are rounded up to less than twice the requested length',
+  withLimit(60_000),
+  async (t, c) => {
+    const client = newClient(c);
+    const requested = Array.from({ length: 130 }, (_, index) => Math.round(100 * 600 ** (((index * 37) % 130) / 129)));
+    const locks = await Promise.all(requested.map((leaseMs) => client.lock(`${leaseMs}`, { leaseMs })));
+    t.true(connections(c) <= 1 + SESSIONS_MAX && sessions(c) <= 1 + SESSIONS_MAX);
+    await c.sleep(IDLE_MS);
+    t.true(locks.every(({ held }) => held));
+    const applied = await leases(client);
+    for (const leaseMs of requested) {
+      const appliedMs = applied.get(`${leaseMs}`) as number;
+      t.true(appliedMs >= leaseMs && appliedMs < 2 * leaseMs, `${leaseMs} ms became ${appliedMs} ms`);
+    }
+    await Promise.all(locks.map((lock) => lock.release()));
+    await c.sleep(IDLE_MS);
+    t.is(connections(c), 1);
+  },
+);
 
 scenario(
   'without renewal, a lock in a shared session ends after the requested lease',
@@ -87,16 +95,20 @@ scenario(
   },
 );
 
-scenario('a session stays open while it waits, also across a failover', withLimit(60_000, 3), async (t, c) => {
-  const client = newClient(c);
-  const blocker = await newClient(c).lock('job');
-  const waiting = client.lock('job', { leaseMs: 7000 });
-  await c.sleep(IDLE_MS);
-  c.kill([c.primary]);
-  await c.sleep(IDLE_MS);
-  await blocker.release();
-  t.true((await waiting).held);
-});
+scenario(
+  'a session with a waiting lock request is not closed as idle, even across a failover',
+  withLimit(60_000, 3),
+  async (t, c) => {
+    const client = newClient(c);
+    const blocker = await newClient(c).lock('job');
+    const waiting = client.lock('job', { leaseMs: 7000 });
+    await c.sleep(IDLE_MS);
+    c.kill([c.primary]);
+    await c.sleep(IDLE_MS);
+    await blocker.release();
+    t.true((await waiting).held);
+  },
+);
 
 scenario('closing an idle session does not cut a lock-delay short', withLimit(60_000), async (t, c) => {
   await newClient(c).lock('job', { leaseMs: 1000, renew: false, delayMs: 40_000 });
@@ -113,7 +125,7 @@ scenario("the default lease adapts to the cluster's limit", withLimit(1000), asy
   t.is((await leases(client)).get('job'), 1000);
   c.sim.network.cut(process.host, c.primary.host);
   await c.sleep(grantorWaitMs(1000));
-  t.false(lock.held, 'the client counts the shorter lease');
+  t.false(lock.held, 'the client applies the shorter lease');
 });
 
 scenario("a lease above the cluster's limit fails the first call", withLimit(5000), async (t, c) => {

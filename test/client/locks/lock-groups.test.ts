@@ -1,4 +1,4 @@
-// L11: several locks at once, against a real node.
+// L11: tests lock groups, which acquire several locks in one call, against a real node.
 import { getEventListeners } from 'node:events';
 import test from 'ava';
 import { hashSlot } from '../../../src/base/hash-slot.ts';
@@ -26,7 +26,7 @@ test.before(async () => {
 
 test.after.always(() => node.close());
 
-test('L11: all are held, come in the order they were asked for, and are released together', async (t) => {
+test('L11: a lock group holds all its keys, lists them in request order and releases them together', async (t) => {
   const [one, two] = [await client(t), await client(t)];
   const keys = ['c1', 'a1', 'b1', 'd1'];
   const group = await one.lock(keys);
@@ -41,19 +41,19 @@ test('L11: all are held, come in the order they were asked for, and are released
   for (const key of keys) t.true((await two.tryLock(key))?.held);
 });
 
-test('L11: they are taken by partition, then by key, whatever the order of the list', async (t) => {
+test('L11: a lock group acquires its keys in partition order, regardless of the order given', async (t) => {
   const [one, two] = [await client(t), await client(t)];
   const keys = Array.from({ length: 12 }, (_, index) => `order-${index}`);
   const sorted = [...keys].sort((a, b) => partitionOf(a, PARTITIONS) - partitionOf(b, PARTITIONS));
   const [first, ...rest] = sorted as [string, ...string[]];
   const held = await two.lock(first);
   const group = one.lock([...keys].reverse());
-  for (const key of rest.slice(-3)) await (await two.lock(key)).release({ confirm: true }); // not taken before the first
+  for (const key of rest.slice(-3)) await (await two.lock(key)).release({ confirm: true }); // The group still waits for the first key.
   await held.release();
   t.true((await group).held);
 });
 
-test('L11: two that want the same in another order never wait for each other', async (t) => {
+test('L11: groups that list the same keys in opposite orders do not deadlock', async (t) => {
   const clients = [await client(t), await client(t)];
   const lists = [
     ['x2', 'y2', 'z2'],
@@ -76,7 +76,7 @@ test('L11: two that want the same in another order never wait for each other', a
   t.is(sections, 100);
 });
 
-test('L11: one that cannot be had leaves none behind', async (t) => {
+test('L11: a group that cannot acquire one key releases the others', async (t) => {
   const [one, two] = [await client(t), await client(t)];
   const keys = ['p3', 'q3', 'r3'];
   for (const blocked of keys) {
@@ -93,7 +93,7 @@ test('L11: one that cannot be had leaves none behind', async (t) => {
   }
 });
 
-test('L11: the wait is for all of them together: what the first has used up the next has not', async (t) => {
+test('L11: a group that exceeds waitMs on its second key fails and releases the first', async (t) => {
   const [one, two] = [await client(t), await client(t)];
   const keys = ['s4', 't4', 'u4'].sort((a, b) => slotOf(a) - slotOf(b)) as [string, string, string];
   const [first, second] = [await two.lock(keys[0]), await two.lock(keys[1])];
@@ -101,10 +101,10 @@ test('L11: the wait is for all of them together: what the first has used up the 
   setTimeout(() => void first.release(), 300);
   await t.throwsAsync(wait, { code: 'KV_LOCK_BUSY' });
   t.true(second.held);
-  t.true((await two.lock(keys[0])).held, 'given back');
+  t.true((await two.lock(keys[0])).held, 'the group released the first key');
 });
 
-test('L11: nothing is left at a lock that is held for long by the groups that it was in', async (t) => {
+test('L11: finished groups leave no abort listeners on a lock that they re-entered', async (t) => {
   const kv = await client(t);
   await kv.withLock('long', async ({ signal }) => {
     await kv.withLock(['long', 'short'], () => undefined);
@@ -113,27 +113,27 @@ test('L11: nothing is left at a lock that is held for long by the groups that it
   });
 });
 
-test('L11: lists that cannot be', async (t) => {
+test('L11: an empty key list, duplicate keys and invalid keys are rejected', async (t) => {
   const kv = await client(t);
   for (const keys of [[], ['a5', 'b5', 'a5'], ['a5', Buffer.from('a5')]])
     await t.throwsAsync(kv.lock(keys), { code: 'KV_USAGE' });
   await t.throwsAsync(kv.lock(['a5', '']), { code: 'KV_BAD_KEY' });
-  t.true((await kv.tryLock('a5'))?.held, 'nothing was taken');
+  t.true((await kv.tryLock('a5'))?.held, 'no lock was acquired');
 });
 
-test('L11: bytes are keys as well', async (t) => {
+test('L11: a lock group accepts binary keys', async (t) => {
   const kv = await client(t);
   const group = await kv.lock([Buffer.from('text6'), 'text7']);
   t.is(await kv.tryLock('text6'), null);
   await group.release();
 });
 
-test('L11: re-entry and the checks of a group do not visit its other locks', async (t) => {
+test('L11: re-entering one lock of a group or checking the group does not iterate over its locks', async (t) => {
   const kv = await client(t);
   const keys = Array.from({ length: 200 }, (_, index) => `seat${index}`);
   await kv.withLock(keys, async (group) => {
     const [first, second, ...others] = group.locks;
-    await kv.withLock('seat0', () => undefined); // builds the index
+    await kv.withLock('seat0', () => undefined); // This call builds the index.
     let visits = 0;
     for (const lock of others) {
       for (const name of ['held', 'signal', 'grantOf', 'assertHeld']) {
@@ -150,6 +150,8 @@ test('L11: re-entry and the checks of a group do not visit its other locks', asy
     await others.at(-1)?.release();
     t.deepEqual([group.held, first?.held], [false, true]);
     t.throws(() => group.assertHeld(), { code: 'KV_NOT_HELD' });
-    await kv.withLock('seat199', ({ token }) => t.true(token > (others.at(-1)?.token as bigint), 'it is taken again'));
+    await kv.withLock('seat199', ({ token }) =>
+      t.true(token > (others.at(-1)?.token as bigint), 'the released lock is acquired with a new token'),
+    );
   });
 });

@@ -1,4 +1,4 @@
-// L3: locks with a lease of their own, and without renewal. The clock stands still until it is moved.
+// L3: tests locks with their own lease and locks without renewal. Scripted clients use a manual clock.
 
 import test from 'ava';
 import { connect, startNode } from '../../../src/index.ts';
@@ -35,7 +35,7 @@ test('L3: locks with the same lease share a session, which ends with the client'
   t.is(next.value, 'guarded');
 });
 
-test('without renewal a lock ends with its lease, unless it is extended', async (t) => {
+test('a lock with renew: false expires after its lease unless it is extended', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: LEASE_MS });
   const node = world.end(A);
   await world.attach(A, 'k');
@@ -53,7 +53,7 @@ test('without renewal a lock ends with its lease, unless it is extended', async 
     await renew();
     lock.extend();
   }
-  t.true(lock.held, 'longer than its lease');
+  t.true(lock.held, 'the extended lock outlives its original lease');
   t.throws(() => lock.extend(0), { code: 'KV_USAGE' });
   t.throws(() => lock.extend(60_001), { code: 'KV_USAGE' });
   lock.extend(LEASE_MS / 2 + 100);
@@ -65,11 +65,11 @@ test('without renewal a lock ends with its lease, unless it is extended', async 
   t.throws(() => lock.extend(), { code: 'KV_LOCK_LOST' });
   t.true(
     node.asked().some(({ opcode }) => opcode === 'ULKK'),
-    'it is given back',
+    'the client releases the expired lock',
   );
 });
 
-test('without renewal a lock lasts for its lease from its grant on, however long it was waited for', async (t) => {
+test('the lease of a lock with renew: false starts at the grant, not at the request', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: LEASE_MS });
   const node = world.end(A);
   await world.attach(A, 'k');
@@ -102,7 +102,7 @@ test('L18: many leases use a bounded number of connections, in the renewal threa
   };
   const leases = Array.from({ length: 50 }, (_, index) => 20_000 + index);
   await Promise.all(leases.map((leaseMs) => client.lock(`{lease}${leaseMs}`, { leaseMs })));
-  t.is(await count('sessions'), 7, 'six exact leases and one step');
+  t.is(await count('sessions'), 7, 'six exact leases and one rounded lease');
   await until(async () => (await count('connections')) >= 15);
   t.is(await count('connections'), 15, "two for each session, and the client's own");
   const ask = httpOf(node.address);

@@ -1,4 +1,4 @@
-/** L4, L14: a lock that is lost says why, to its holder and on a channel. */
+/** L4, L14: a lost lock reports the cause to its holder and on a diagnostics channel. */
 
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import test, { type ExecutionContext } from 'ava';
@@ -16,9 +16,9 @@ const NO_SESSION = 25;
 interface Holder {
   readonly world: ClientWorld;
   readonly lock: Lock;
-  /** What the holder was told. */
+  /** The losses reported to the holder. */
   readonly told: LockLoss[];
-  /** What came on the channel. */
+  /** The losses published on the diagnostics channel. */
   readonly published: LockLoss[];
 }
 
@@ -51,23 +51,23 @@ function isTold(t: ExecutionContext, { lock, told, published }: Holder, cause: s
   t.regex(error.message, text);
   t.is(lock.signal.reason, error);
   t.deepEqual(published, told);
-  lock.on('lost', (late) => t.is(late, loss, 'whoever asks later is told at once'));
+  lock.on('lost', (late) => t.is(late, loss, 'a late listener is notified immediately'));
 }
 
-test('lease: no renewal was acknowledged in time', async (t) => {
+test("a lock is lost with the cause 'lease' if no renewal is acknowledged in time", async (t) => {
   const held = await holder(t, 'lease');
   await held.world.pass(LEASE_MS + 1);
   isTold(t, held, 'lease', /the lease expired without a renewal/);
 });
 
-test('session: the node has ended it', async (t) => {
+test("a lock is lost with the cause 'session' if the node ends the session", async (t) => {
   const held = await holder(t, 'session');
   await held.world.pass(LEASE_MS / 3);
   await held.world.end(A).kept(held.world.end(A).only(), [], []);
   isTold(t, held, 'session', /the session no longer exists on/);
 });
 
-test('closed: the client was closed', async (t) => {
+test("a lock is lost with the cause 'closed' if the client is closed", async (t) => {
   const held = await holder(t, 'closed');
   const closing = held.world.client.close();
   await held.world.rest();
@@ -76,7 +76,7 @@ test('closed: the client was closed', async (t) => {
   isTold(t, held, 'closed', /the client was closed/);
 });
 
-test('a lock that was released is not lost', async (t) => {
+test('a released lock emits no lost event when its lease would have expired', async (t) => {
   const held = await holder(t, 'released');
   await held.lock.release();
   await held.world.pass(LEASE_MS + 1);
@@ -84,7 +84,7 @@ test('a lock that was released is not lost', async (t) => {
   t.deepEqual(held.published, []);
 });
 
-test('who lets go of a lock when its lease has run out is told that it is lost, though no timer has come round yet', async (t) => {
+test('releasing an expired lock reports the loss even before the expiry timer fires', async (t) => {
   for (const letGo of [(lock: Lock) => lock.release(), (lock: Lock) => lock.release({ confirm: true })]) {
     const held = await holder(t, 'late');
     standStill(held.world, LEASE_MS + 1);
@@ -97,7 +97,7 @@ test('who lets go of a lock when its lease has run out is told that it is lost, 
   isTold(t, held, 'lease', /the lease expired without a renewal/);
 });
 
-test('the signal of a group tells of this very moment, though no timer has come round yet', async (t) => {
+test('the signal of a lock group is aborted on expiry even before the expiry timer fires', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: LEASE_MS });
   await world.attach(A, 'one');
   const taking = world.client.lock(['one']);
@@ -109,7 +109,7 @@ test('the signal of a group tells of this very moment, though no timer has come 
   t.true(group.signal.aborted);
 });
 
-test('the node learns whether what is released was lost before', async (t) => {
+test('a release request flags whether the client had already lost the lock', async (t) => {
   const saysLost = ({ world }: Holder): boolean[] =>
     world
       .end(A)
@@ -125,7 +125,7 @@ test('the node learns whether what is released was lost before', async (t) => {
   t.deepEqual(saysLost(kept), [false]);
 });
 
-test('L3: a grant that comes together with the next attachment belongs to the one before, and is lost', async (t) => {
+test('L3: a grant from an ended session is lost even if it arrives together with the new attachment', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: LEASE_MS });
   await world.attach(A, 'job');
   const taking = world.client.lock('job');
@@ -148,7 +148,7 @@ test('L3: a grant that comes together with the next attachment belongs to the on
   t.is(await put, ATTACHMENT + 10n);
 });
 
-test('L4: of two leases the signal of the one that ends first is in time, also when it was taken last', async (t) => {
+test('L4: the lock whose lease ends first is lost on time, even if it was acquired last', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0, 1] }, { leaseMs: LEASE_MS });
   const locked = async (endpoint: string, key: string): Promise<Lock> => {
     const taking = world.client.lock(key);
@@ -161,7 +161,7 @@ test('L4: of two leases the signal of the one that ends first is in time, also w
   await world.attach(B, ofPartition(1));
   await world.pass(LEASE_MS / 3);
   await world.end(A).kept(world.end(A).only(), [0], []);
-  t.is(world.end(B).only().opcode, 'KEEP', 'and there is no answer');
+  t.is(world.end(B).only().opcode, 'KEEP', 'node B does not reply to the renewal');
   const longer = await locked(A, ofPartition(0));
   const shorter = await locked(B, ofPartition(1));
   const losses: LockLoss[] = [];
@@ -174,13 +174,13 @@ test('L4: of two leases the signal of the one that ends first is in time, also w
   t.true(longer.held);
 });
 
-/** So much time passes while the main thread comes round to nothing. */
+/** Advances the clock without running timers, as if the main thread were blocked. */
 function standStill({ time }: ClientWorld, ms: number): void {
   const nowMs = time.monotonicMs() + ms;
   time.monotonicMs = () => nowMs;
 }
 
-/** A key of one of two partitions. */
+/** Returns a key in the given partition, out of two. */
 function ofPartition(partition: number): string {
   for (let number = 0; ; number += 1) {
     const key = `key ${number}`;

@@ -20,10 +20,10 @@ const modes: readonly FullLockModeName[] = [
   'protected-write',
   'exclusive',
 ];
-/** Who goes together, in the order of `modes`. */
+/** The compatibility matrix, in the order of `modes`. */
 const together = ['111111', '111110', '111000', '110100', '110000', '100000'];
 
-test('L7: modes go together as in the table of VMS', async (t) => {
+test('L7: the six lock modes follow the VMS compatibility matrix', async (t) => {
   for (const [row, held] of modes.entries()) {
     for (const [column, wanted] of modes.entries()) {
       const key = `pair ${held} ${wanted}`;
@@ -37,7 +37,7 @@ test('L7: modes go together as in the table of VMS', async (t) => {
   }
 });
 
-test('the mode null is named by a string: JavaScript has a null of its own, which is none', async (t) => {
+test("the null lock mode must be the string 'null', and the value null is rejected", async (t) => {
   const message = "mode must be a string, got null; for the null lock mode, pass the string 'null'";
   await t.throwsAsync(kv.lock('no mode', { mode: null as never }), { code: 'KV_USAGE', message });
   await using lock = await kv.lock('no mode', { mode: 'null' });
@@ -46,21 +46,21 @@ test('the mode null is named by a string: JavaScript has a null of its own, whic
   t.is(lock.mode, 'null');
 });
 
-test('read is another name for protected-read, which locks and listings say', async (t) => {
+test("the mode 'read' is an alias that locks and listings report as 'protected-read'", async (t) => {
   await using lock = await kv.lock('said', { mode: 'read' });
   t.is(lock.mode, 'protected-read');
-  // @ts-expect-error it never says so
+  // @ts-expect-error a lock never reports the alias
   t.false(lock.mode === 'read');
   const [holder] = (await kv.admin().lock('said')).lock?.holders ?? [];
-  // @ts-expect-error nor does a listing
+  // @ts-expect-error a listing never reports the alias
   t.false(holder?.mode === 'read');
   lock.on('wanted', ({ mode }) => {
-    // @ts-expect-error nor who wants it
+    // @ts-expect-error a wanted event never reports the alias
     t.false(mode === 'read');
   });
 });
 
-test('L7: readers share a lock, and a writer that waits comes before readers that come after it', async (t) => {
+test('L7: readers share a lock, and a waiting writer is served before later readers', async (t) => {
   const readers = await Promise.all([kv, other].map((client) => client.lock('shared', { mode: 'read' })));
   const order: string[] = [];
   const writer = other.lock('shared').then(async (lock) => {
@@ -68,7 +68,7 @@ test('L7: readers share a lock, and a writer that waits comes before readers tha
     await lock.release();
   });
   await other.get('shared');
-  t.is(await kv.tryLock('shared', { mode: 'read' }), null, 'it would pass the writer by');
+  t.is(await kv.tryLock('shared', { mode: 'read' }), null, 'a new reader must not overtake the writer');
   const late = kv.lock('shared', { mode: 'read' }).then(async (lock) => {
     order.push('late reader');
     await lock.release();
@@ -79,7 +79,7 @@ test('L7: readers share a lock, and a writer that waits comes before readers tha
   t.deepEqual(order, ['writer', 'late reader']);
 });
 
-test('L7: a reader becomes the writer when the others have gone, with a new token and what they left', async (t) => {
+test("L7: a reader's upgrade waits for other readers, then gets a new token and the current value", async (t) => {
   const lock = await kv.lock('converted', { mode: 'read' });
   const reader = await other.lock('converted', { mode: 'read' });
   await t.throwsAsync(lock.put('too early'), { code: 'KV_USAGE' });
@@ -87,7 +87,7 @@ test('L7: a reader becomes the writer when the others have gone, with a new toke
   const waiting = other.lock('converted');
   const converted = lock.convert('exclusive');
   await kv.put('converted', 'present');
-  t.is(lock.mode, 'protected-read', 'as before, while it waits');
+  t.is(lock.mode, 'protected-read', 'the mode is unchanged while the upgrade waits');
   await reader.release();
   await converted;
   t.is(lock.mode, 'exclusive');
@@ -103,7 +103,7 @@ test('L7: a reader becomes the writer when the others have gone, with a new toke
   await next.release();
 });
 
-test('L7: a conversion that is given up leaves the lock as it was', async (t) => {
+test('L7: a timed-out or aborted conversion leaves the lock unchanged', async (t) => {
   const lock = await kv.lock('given up', { mode: 'read' });
   const reader = await other.lock('given up', { mode: 'read' });
   const { token } = lock;
@@ -111,7 +111,7 @@ test('L7: a conversion that is given up leaves the lock as it was', async (t) =>
   await t.throwsAsync(lock.convert('exclusive', { waitMs: 30 }), { code: 'KV_LOCK_BUSY' });
   const patience = new AbortController();
   const converted = lock.convert('exclusive', { signal: patience.signal });
-  await t.throwsAsync(lock.convert('exclusive'), { code: 'KV_USAGE' }, 'one at a time');
+  await t.throwsAsync(lock.convert('exclusive'), { code: 'KV_USAGE' }, 'only one conversion can be pending');
   patience.abort();
   await t.throwsAsync(converted, { code: 'KV_ABORTED' });
   t.is(lock.mode, 'protected-read');
@@ -123,19 +123,19 @@ test('L7: a conversion that is given up leaves the lock as it was', async (t) =>
   await lock.release();
 });
 
-test('L7: of two readers that both convert, the second is told that it cannot be', async (t) => {
+test('L7: if two readers both upgrade, the second fails with KV_DEADLOCK', async (t) => {
   const first = await kv.lock('both', { mode: 'read' });
   const second = await other.lock('both', { mode: 'read' });
   const converted = first.convert('exclusive');
   await kv.get('both');
   await t.throwsAsync(second.convert('exclusive'), { code: 'KV_DEADLOCK' });
-  t.true(second.held, 'it reads on');
+  t.true(second.held, 'the second reader still holds its lock');
   await second.release();
   await converted;
   await first.release();
 });
 
-test('L7: a lock that is let go of while it is being converted is free', async (t) => {
+test('L7: releasing a lock during a conversion aborts the conversion and frees the lock', async (t) => {
   const lock = await kv.lock('let go', { mode: 'read' });
   const reader = await other.lock('let go', { mode: 'read' });
   const converted = lock.convert('exclusive');
@@ -148,7 +148,7 @@ test('L7: a lock that is let go of while it is being converted is free', async (
   await next?.release();
 });
 
-test('L7: between concurrent write and read a lock goes through concurrent read', async (t) => {
+test('L7: a conversion from concurrent-write to read passes through concurrent-read', async (t) => {
   const lock = await kv.lock('sideways', { mode: 'concurrent-write' });
   const writer = await other.lock('sideways', { mode: 'concurrent-write' });
   await t.throwsAsync(lock.convert('read', { waitMs: 20 }), { code: 'KV_LOCK_BUSY' });
@@ -159,7 +159,7 @@ test('L7: between concurrent write and read a lock goes through concurrent read'
   await lock.release();
 });
 
-test('L7: a holder hears that somebody wants its lock, and how', async (t) => {
+test('L7: a holder gets a wanted event with the mode that each waiter requests', async (t) => {
   const lock = await kv.lock('wanted', { mode: 'read' });
   const heard = new Promise<string>((resolve) => {
     lock.on('wanted', ({ key, mode }) => resolve(`${String(key)} ${mode}`));
@@ -177,7 +177,7 @@ test('L7: a holder hears that somebody wants its lock, and how', async (t) => {
   await (await second).release();
 });
 
-test('L7: who begins to listen while somebody waits hears of it', async (t) => {
+test('L7: a wanted listener added while a client already waits is notified', async (t) => {
   const lock = await kv.lock('wanted before');
   const waiting = other.lock('wanted before');
   await other.get('wanted before');
@@ -189,7 +189,7 @@ test('L7: who begins to listen while somebody waits hears of it', async (t) => {
   await (await waiting).release();
 });
 
-test('L7: of two grants of one session under one token the one that stands in the way hears of it', async (t) => {
+test('L7: of two grants that share a token, only the one that blocks a waiter gets its wanted event', async (t) => {
   const writer = await other.lock('batch wanted');
   const waiting = (['read', 'concurrent-read'] as const).map((mode) => kv.lock('batch wanted', { mode }));
   await kv.get('batch wanted');
@@ -221,7 +221,7 @@ test('L7: of two grants of one session under one token the one that stands in th
   for (const lock of locks) await lock.release();
 });
 
-test('L7: two grants of one session under one token are let go of one by one', async (t) => {
+test('L7: two grants that share a session and token are released independently', async (t) => {
   const writer = await other.lock('batch');
   const waiting = [kv.lock('batch', { mode: 'read' }), kv.lock('batch', { mode: 'concurrent-read' })];
   await kv.get('batch');
@@ -230,13 +230,13 @@ test('L7: two grants of one session under one token are let go of one by one', a
   t.is(read?.token, concurrent?.token, 'granted in one step');
   await read?.release({ confirm: true });
   const next = await other.tryLock('batch', { mode: 'protected-write' });
-  t.truthy(next, 'beside the one that is left');
+  t.truthy(next, 'this mode is compatible with the remaining grant');
   await concurrent?.release({ confirm: true });
   await next?.convert('exclusive');
   await next?.release();
 });
 
-test('bad input is told by name', async (t) => {
+test('invalid lock arguments are rejected with an error that names them', async (t) => {
   const lock = await kv.lock('bad input');
   await t.throwsAsync(lock.convert('shared' as never), { code: 'KV_USAGE', message: /'shared'.*protected-read/ });
   await t.throwsAsync(kv.lock('bad input', { mode: 'toString' as never }), { code: 'KV_USAGE' });

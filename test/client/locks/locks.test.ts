@@ -11,7 +11,7 @@ async function client(t: { teardown(run: () => Promise<void>): void }): Promise<
   return kv;
 }
 
-/** Waits until so many wait for locks at the node. */
+/** Waits until the node has `count` lock waiters. */
 async function waiters(count: number): Promise<void> {
   while ((node.status() as { waiters: number }).waiters !== count) await sleep(2);
 }
@@ -23,7 +23,7 @@ test.before(async () => {
 
 test.after.always(() => node.close());
 
-test.serial('L2: tokens of a key grow; a holder is alone', async (t) => {
+test.serial('L2: an exclusive lock has one holder at a time, and its fencing tokens increase', async (t) => {
   const [one, two] = [await client(t), await client(t)];
   let last = 0n;
   for (let round = 0; round < 20; round += 1) {
@@ -36,7 +36,7 @@ test.serial('L2: tokens of a key grow; a holder is alone', async (t) => {
   }
 });
 
-test.serial('L5: first come, first served, over clients and within one', async (t) => {
+test.serial('L5: waiters are granted a lock in FIFO order, across clients and within one', async (t) => {
   const [one, two] = [await client(t), await client(t)];
   const held = await one.lock('line');
   const order: number[] = [];
@@ -54,7 +54,7 @@ test.serial('L5: first come, first served, over clients and within one', async (
   t.deepEqual(order, [0, 1, 2, 3, 4, 5]);
 });
 
-test.serial('L5: a wait that ends leaves nothing behind', async (t) => {
+test.serial('L5: a timed-out or aborted lock request is removed from the queue', async (t) => {
   const [one, two] = [await client(t), await client(t)];
   const held = await one.lock('ends');
   await t.throwsAsync(two.lock('ends', { waitMs: 30 }), { code: 'KV_LOCK_BUSY' });
@@ -70,7 +70,7 @@ test.serial('L5: a wait that ends leaves nothing behind', async (t) => {
   await next.release();
 });
 
-test.serial('L6: what is not held cannot be released', async (t) => {
+test.serial('L6: releasing a lock twice fails with KV_NOT_HELD', async (t) => {
   const kv = await client(t);
   const lock = await kv.lock('twice');
   await lock.release();
@@ -79,7 +79,7 @@ test.serial('L6: what is not held cannot be released', async (t) => {
   t.false(lock.held);
 });
 
-test.serial('the end of a session frees its locks and ends its waits', async (t) => {
+test.serial('closing a client frees its locks and cancels its waiting requests', async (t) => {
   const gone = await connect(node.address);
   const kv = await client(t);
   await gone.lock('session');
@@ -93,7 +93,7 @@ test.serial('the end of a session frees its locks and ends its waits', async (t)
   await Promise.all([lock.release(), other.release()]);
 });
 
-test.serial('withLock releases however the body ends, and tells of a loss', async (t) => {
+test.serial('withLock releases the lock whether the callback returns or throws', async (t) => {
   const kv = await client(t);
   t.is(await kv.withLock('body', async (lock) => (lock.held ? 'done' : 'not held')), 'done');
   await t.throwsAsync(
@@ -109,7 +109,7 @@ test.serial('withLock releases however the body ends, and tells of a loss', asyn
   await (await kv.lock('body', { waitMs: 20_000 })).release();
 });
 
-test.serial('waits and times that make no sense', async (t) => {
+test.serial('invalid wait times, timeouts, leases and lock keys are rejected', async (t) => {
   const kv = await client(t);
   await t.throwsAsync(kv.lock('k', { waitMs: -1 }), { code: 'KV_USAGE' });
   await t.throwsAsync(kv.lock('k', { timeoutMs: 0 }), { code: 'KV_USAGE' });

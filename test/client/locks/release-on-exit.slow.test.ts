@@ -1,4 +1,4 @@
-// The locks of a program that ends are free at once: their lease is a minute, and nobody here waits so long.
+// An exiting program frees its locks immediately. Their lease is a minute, which is longer than any wait here.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -22,7 +22,7 @@ test.before(async () => {
 
 class Program {
   readonly child: ChildProcess;
-  /** Exit code, or the signal that has ended it. */
+  /** The exit code, or the signal that ended the process. */
   readonly end: Promise<number | NodeJS.Signals>;
   readonly #lines: AsyncIterator<string>;
 
@@ -49,34 +49,34 @@ async function isFree(t: ExecutionContext): Promise<boolean> {
   }
 }
 
-test.serial('process.exit() keeps its code, and frees the lock', async (t) => {
+test.serial('process.exit() releases held locks and preserves the exit code', async (t) => {
   t.is(await new Program(t, { how: 'exit', connect: {} }).end, 3);
   t.true(await isFree(t));
 });
 
-test.serial('so does the main thread that renews alone', async (t) => {
+test.serial("process.exit() releases held locks with renewal: 'main'", async (t) => {
   t.is(await new Program(t, { how: 'exit', connect: { renewal: 'main' } }).end, 3);
   t.true(await isFree(t));
 });
 
-test.serial('so does a lock with a lease of its own', async (t) => {
+test.serial('process.exit() releases a lock that has its own lease', async (t) => {
   t.is(await new Program(t, { how: 'exit', connect: {}, lock: { leaseMs: 50_000 } }).end, 3);
   t.true(await isFree(t));
 });
 
-test.serial('an error that nobody catches', async (t) => {
+test.serial('an uncaught exception releases held locks', async (t) => {
   t.is(await new Program(t, { how: 'throw', connect: {} }).end, 1);
   t.true(await isFree(t));
 });
 
-test.serial('a wait in line ends, too', async (t) => {
+test.serial('process.exit() cancels a waiting lock request', async (t) => {
   const lock = await kv.lock(t.title);
   t.is(await new Program(t, { how: 'exit', connect: {}, lock: { label: 'in line' } }).end, 3);
   await lock.release();
   t.true(await isFree(t));
 });
 
-test.serial('L13: a lock-delay counts from the end of the program', async (t) => {
+test.serial('L13: a lock released by process.exit() stays unavailable for its lock-delay', async (t) => {
   t.is(await new Program(t, { how: 'exit', connect: {}, lock: { delayMs: 3_600_000 } }).end, 3);
   let { losses } = await kv.admin().lock(t.title);
   while (losses.length === 0) ({ losses } = await kv.admin().lock(t.title));
@@ -85,7 +85,7 @@ test.serial('L13: a lock-delay counts from the end of the program', async (t) =>
 });
 
 for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
-  test.serial(`releaseOnExit: true: ${signal} ends it as ever, and the lock is free`, async (t) => {
+  test.serial(`with releaseOnExit: true, ${signal} releases the lock and still terminates the process`, async (t) => {
     const program = new Program(t, { how: 'wait', connect: { releaseOnExit: true } });
     await program.says();
     program.child.kill(signal);
@@ -94,7 +94,7 @@ for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
   });
 }
 
-test.serial('by default nobody listens to signals, and the lock stays for its lease', async (t) => {
+test.serial('by default the client installs no signal handler, so a lock stays held after SIGTERM', async (t) => {
   const program = new Program(t, { how: 'wait', connect: {} });
   t.is(await program.says(), 'waiting with 0 listeners');
   program.child.kill('SIGTERM');
@@ -102,12 +102,12 @@ test.serial('by default nobody listens to signals, and the lock stays for its le
   t.is(await kv.tryLock(t.title), null);
 });
 
-test.serial('releaseOnExit: false: the lock stays for its lease', async (t) => {
+test.serial('with releaseOnExit: false, a lock stays held after process.exit()', async (t) => {
   t.is(await new Program(t, { how: 'exit', connect: { releaseOnExit: false } }).end, 3);
   t.is(await kv.tryLock(t.title), null);
 });
 
-test.serial('a program that handles a signal goes on, with its lock, until it ends by itself', async (t) => {
+test.serial('a program with its own signal handler retains its lock until it exits', async (t) => {
   const program = new Program(t, { how: 'handle', connect: { releaseOnExit: true } });
   await program.says();
   for (let times = 0; times < 2; times += 1) {
@@ -120,7 +120,7 @@ test.serial('a program that handles a signal goes on, with its lock, until it en
   t.true(await isFree(t));
 });
 
-test.serial('who ends the program where nobody else listens is not kept from it', async (t) => {
+test.serial('releaseOnExit does not block a signal handler that exits only if it is the last listener', async (t) => {
   const program = new Program(t, { how: 'cleanUp', connect: { releaseOnExit: true } });
   await program.says();
   program.child.kill('SIGTERM');

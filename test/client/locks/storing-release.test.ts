@@ -1,4 +1,4 @@
-/** L8 where things go wrong: a store in doubt, values that have to be asked for, handles that are being released. */
+/** L8: tests ambiguous releases with a value, separately fetched values, and locks that are being released. */
 import test from 'ava';
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import { codes } from '../../../src/errors.ts';
@@ -9,7 +9,7 @@ import { A, ATTACHMENT, ClientWorld, NOTHING_THERE } from '../support/world.ts';
 
 const table = { version: 1, primaries: [0] };
 const TOKEN = ATTACHMENT + 5n;
-/** Behind the token: there is a value, to be asked for. */
+/** The LKDK content flag that means that the client must fetch the value separately. */
 const APART = new Uint8Array([8]);
 const FLAGS_AT = 20;
 const STORE = 16;
@@ -27,7 +27,7 @@ async function holder(options = {}): Promise<{ world: ClientWorld; lock: Lock }>
   return { world, lock: await asking(world, NOTHING_THERE) };
 }
 
-test('L8: a client that is content with old values still asks for the present one of its lock', async (t) => {
+test('L8: a lock fetches its value with a strict read even if the client allows stale reads', async (t) => {
   const world = await ClientWorld.connected(table, { reads: 'stale' });
   await world.attach(A, 'key');
   const taking = world.client.lock('key');
@@ -48,7 +48,7 @@ test('L8: a client that is content with old values still asks for the present on
   t.is(await reading, null);
 });
 
-test('L8: a lock whose value cannot be had is given back', async (t) => {
+test('L8: a granted lock is released if fetching its value is aborted', async (t) => {
   const world = await ClientWorld.connected(table);
   await world.attach(A, 'key');
   const stop = new AbortController();
@@ -64,7 +64,7 @@ test('L8: a lock whose value cannot be had is given back', async (t) => {
   t.is(released.body.readBigUInt64BE(27), TOKEN);
 });
 
-test('L8, R24: after a store in doubt the lock is given back, so that nobody waits for it for ever', async (t) => {
+test('L8, R24: a plain release follows a release with a value that is ambiguous after a reconnect', async (t) => {
   const { world, lock } = await holder();
   const storing = t.throwsAsync(lock.release({ value: 'v' }), { code: 'KV_AMBIGUOUS' });
   await world.rest();
@@ -89,7 +89,7 @@ test('L8, R24: after a store in doubt the lock is given back, so that nobody wai
   t.is(given?.body.readBigUInt64BE(27), TOKEN);
 });
 
-test('L8, R24: so it is when a store was not answered in time, and refused later', async (t) => {
+test('L8, R24: a plain release follows a release with a value that timed out and was rejected later', async (t) => {
   const { world, lock } = await holder({ leaseMs: 1000, timeoutMs: 3000 });
   const storing = t.throwsAsync(lock.release({ value: 'v' }), { code: 'KV_AMBIGUOUS' });
   await world.rest();
@@ -111,7 +111,7 @@ test('L8, R24: so it is when a store was not answered in time, and refused later
   );
 });
 
-test('L8: while it is being released a lock says so', async (t) => {
+test('L8: a lock rejects calls during a release with a value, and stays held if the write fails', async (t) => {
   const { world, lock } = await holder();
   const storing = lock.release({ value: 'v' });
   await world.rest();
@@ -120,7 +120,7 @@ test('L8: while it is being released a lock says so', async (t) => {
     await t.throwsAsync(use(), { code: 'KV_NOT_HELD' });
   await world.end(A).fail(store, codes.KV_OUT_OF_MEMORY.wire);
   await t.throwsAsync(storing, { code: 'KV_OUT_OF_MEMORY' });
-  t.true(lock.held, 'it could not be stored');
+  t.true(lock.held, 'the value could not be stored');
   const again = lock.release({ value: 'v' });
   await world.rest();
   await world.end(A).done(world.end(A).only(), 99n);
@@ -128,7 +128,7 @@ test('L8: while it is being released a lock says so', async (t) => {
   await t.throwsAsync(async () => lock.assertHeld(), { code: 'KV_NOT_HELD', message: /was already released/ });
 });
 
-test('L8: what is left while it is being released, and then cannot be stored, is let go of', async (t) => {
+test('L8: a lock disposed during a release with a value is released even if the write fails', async (t) => {
   const { world, lock } = await holder();
   const leaving = t.throwsAsync(
     async () => {
@@ -147,13 +147,13 @@ test('L8: what is left while it is being released, and then cannot be stored, is
   t.is(released.body[FLAGS_AT], 0, 'a plain release');
 });
 
-test('L8: no value is no store', async (t) => {
+test('L8: release with value: undefined is rejected, and the lock stays held', async (t) => {
   const { lock } = await holder();
   await t.throwsAsync(lock.release({ value: undefined } as never), { code: 'KV_USAGE' });
   t.true(lock.held);
 });
 
-test('withLock: a body may release its lock itself; only a loss is an error', async (t) => {
+test('withLock succeeds if its callback releases the lock itself', async (t) => {
   const { world } = await holder();
   const inside = world.client.withLock('other', async (lock) => {
     await lock.release({ value: '1' });
@@ -165,7 +165,7 @@ test('withLock: a body may release its lock itself; only a loss is an error', as
   t.is(await inside, 'stored');
 });
 
-test('L11: the wait for the others ends when one that is held already is lost', async (t) => {
+test('L11: a waiting lock group fails with KV_LOCK_LOST if it loses a lock that it already holds', async (t) => {
   const world = await ClientWorld.connected(table, { leaseMs: 1000 });
   await world.attach(A, 'key');
   const taking = t.throwsAsync(world.client.lock(['key', 'other']), { code: 'KV_LOCK_LOST' });

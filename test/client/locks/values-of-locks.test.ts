@@ -12,7 +12,7 @@ test.before(async () => {
   kv = await file.client();
 });
 
-test('L8: a lock comes with the value of its key and its revision', async (t) => {
+test('L8: a lock provides the value and revision of its key at the time of the grant', async (t) => {
   const empty = await kv.lock('fresh');
   t.is(empty.value, null);
   t.is(empty.revision, 0n);
@@ -22,14 +22,14 @@ test('L8: a lock comes with the value of its key and its revision', async (t) =>
   t.is(lock.value, 'a');
   t.is(lock.revision, revision);
   await kv.put('fresh', 'b');
-  t.is(lock.value, 'a', 'as it was granted');
+  t.is(lock.value, 'a', 'lock.value is the value at the time of the grant');
   await lock.release({ confirm: true });
   await using without = await kv.lock('fresh', { fetch: false });
   t.throws(() => without.value, { code: 'KV_USAGE' });
   t.throws(() => without.revision, { code: 'KV_USAGE' });
 });
 
-test('L8: a read, a change and a write under a lock are two messages, and none gets lost', async (t) => {
+test('L8: concurrent read-modify-write with lock and release({ value }) loses no update', async (t) => {
   const other = await connect(node.address);
   const rounds = 40;
   const count = async (client: Client): Promise<void> => {
@@ -43,18 +43,18 @@ test('L8: a read, a change and a write under a lock are two messages, and none g
   await other.close();
 });
 
-test('L8: whoever waits gets what was stored with the release', async (t) => {
+test('L8: the next holder receives the value that was stored with the release', async (t) => {
   const first = await kv.lock('handed on');
   const second = kv.lock('handed on');
   await first.release({ value: 'from the first', ttlMs: 60_000 });
   const lock = await second;
   t.is(lock.value, 'from the first');
-  t.is(lock.revision, lock.token, 'one step');
+  t.is(lock.revision, lock.token, 'the write and the grant share one revision');
   t.true(((await kv.getEntry('handed on'))?.ttlMs ?? 0) > 50_000);
   await lock.release();
 });
 
-test('L8: large values', async (t) => {
+test('L8: release can store a 1 MB value or an empty value for the next holder', async (t) => {
   const large = 'x'.repeat(1_000_000);
   const lock = await kv.lock('large');
   await lock.release({ value: large });
@@ -63,10 +63,10 @@ test('L8: large values', async (t) => {
   t.is((await kv.getEntry('large'))?.revision, again.revision);
   await again.release({ value: '' });
   await using third = await kv.lock('large');
-  t.is(third.value, '', 'no bytes are a value');
+  t.is(third.value, '', 'an empty string is a value');
 });
 
-test('L8: what cannot be stored leaves the lock held', async (t) => {
+test('L8: a release with an invalid value or TTL fails and leaves the lock held', async (t) => {
   const buffers = await connect(node.address, { codec: 'buffer' });
   const lock = await buffers.lock('too much');
   await t.throwsAsync(lock.release({ value: new Uint8Array(64 * 1024 * 1024 + 1) }), { code: 'KV_TOO_LARGE' });
@@ -80,7 +80,7 @@ test('L8: what cannot be stored leaves the lock held', async (t) => {
   await buffers.close();
 });
 
-test('L8: a value that the codec cannot read is told when it is asked for; the lock is held', async (t) => {
+test('L8: an undecodable value throws on access to lock.value, and the lock stays held', async (t) => {
   await kv.put('not json', '{');
   const json = await connect(node.address, { codec: 'json' });
   const lock = await json.lock('not json');

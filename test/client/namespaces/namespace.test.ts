@@ -90,7 +90,7 @@ scenario('a transaction spans namespaces whose keys share a tag', { partitions: 
 });
 
 scenario(
-  'the locks of a namespace have its keys and values, and fence any view',
+  'namespace locks use relative keys and the namespace codec, and can fence writes outside it',
   { partitions: 4 },
   async (t, cluster) => {
     const kv = cluster.client;

@@ -136,20 +136,24 @@ scenario('a validator that never returns does not stall the holder of a lock', {
   t.not(await client.tryLock('p/a'), null);
 });
 
-scenario('a transformation applies once, and a value must survive its codec', {}, async (t, cluster) => {
-  const kv = cluster.client;
-  const doubled = kv.namespace('p/', { codec: 'json', schema: z.number().transform((n) => 2 * n) });
-  await doubled.put('a', 2);
-  t.deepEqual([await doubled.get('a'), await kv.get('p/a')], [4, '2']);
-  await t.throwsAsync(doubled.put('a', undefined as never), { message: /does not match the schema: .*number/ });
+scenario(
+  'a schema transformation applies once, and a value that the codec would change is rejected',
+  {},
+  async (t, cluster) => {
+    const kv = cluster.client;
+    const doubled = kv.namespace('p/', { codec: 'json', schema: z.number().transform((n) => 2 * n) });
+    await doubled.put('a', 2);
+    t.deepEqual([await doubled.get('a'), await kv.get('p/a')], [4, '2']);
+    await t.throwsAsync(doubled.put('a', undefined as never), { message: /does not match the schema: .*number/ });
 
-  const date = new Date(0);
-  const strict = kv.namespace('p/', { codec: 'json', schema: z.date() });
-  await t.throwsAsync(strict.put('b', date), { message: /'p\/b' is changed by the codec/ });
-  const coerced = kv.namespace('p/', { codec: 'json', schema: z.coerce.date() });
-  await coerced.put('b', date);
-  t.deepEqual(await coerced.get('b'), date);
-});
+    const date = new Date(0);
+    const strict = kv.namespace('p/', { codec: 'json', schema: z.date() });
+    await t.throwsAsync(strict.put('b', date), { message: /'p\/b' is changed by the codec/ });
+    const coerced = kv.namespace('p/', { codec: 'json', schema: z.coerce.date() });
+    await coerced.put('b', date);
+    t.deepEqual(await coerced.get('b'), date);
+  },
+);
 
 scenario('an exception from a validator counts as a rejection of the value', {}, async (t, cluster) => {
   const schema = z.string().transform((text) => new URL(text));

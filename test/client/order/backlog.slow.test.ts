@@ -2,7 +2,7 @@
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
 
 scenario(
-  'queued atomic calls with gets outlast the default timeout while they make progress',
+  'queued atomic calls that read do not time out while the queue makes progress',
   { stores: [LOCAL_THROUGH] },
   async (t, c) => {
     const { client } = c.sim.addClient();
@@ -14,7 +14,7 @@ scenario(
 );
 
 scenario(
-  'a lock is granted while a stalled store blocks continuous calls with its tag',
+  'a lock is granted while a stalled store blocks other calls with the same hash tag',
   { stores: [LOCAL_THROUGH] },
   async (t, c) => {
     const { client } = c.sim.addClient();

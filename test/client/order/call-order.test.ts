@@ -104,7 +104,7 @@ scenario('neither a release nor close overtakes a write that follows a failed co
   t.is(await c.client.get('{t}a'), '3');
 });
 
-scenario('a message does not overtake a blocked write or message with its tag', {}, async (t, c) => {
+scenario('a published message does not overtake a queued write or message with the same hash tag', {}, async (t, c) => {
   const { client } = c;
   await client.put('{t}state', 'new');
   const read = client.get('{t}state');
@@ -164,7 +164,7 @@ scenario('close sends the requests that wait for earlier ones', {}, async (t, c)
 });
 
 scenario(
-  'a read behind a write that the store delays reports the outage',
+  'a read queued behind a write fails with KV_NO_QUORUM while the store is down',
   { stores: [LOCAL_THROUGH] },
   async (t, c) => {
     const { client } = c.sim.addClient({ timeoutMs: 5000 });
@@ -179,17 +179,21 @@ scenario(
   },
 );
 
-scenario('a fence that works only by chance succeeds, with one warning', { partitions: 2 }, async (t, c) => {
-  const warnings: KeyvalError[] = [];
-  c.client.on('warning', (warning) => warnings.push(warning));
-  await using lock = await c.client.lock('{job}');
-  await c.client.put('{job}.state', 'tagged', { fence: lock });
-  t.deepEqual(warnings, []);
-  const writes = Array.from({ length: 20 }, (_, id) => c.client.put(`state:${id}`, '', { fence: lock }));
-  t.true((await Promise.allSettled(writes)).filter(({ status }) => status === 'fulfilled').length > 1);
-  t.is(warnings.length, 1);
-  t.regex(warnings[0]?.message as string, /happen to share a partition.*'\{job\}state:\d+'/);
-});
+scenario(
+  'a fence that shares the partition of the key only by chance succeeds, with one warning',
+  { partitions: 2 },
+  async (t, c) => {
+    const warnings: KeyvalError[] = [];
+    c.client.on('warning', (warning) => warnings.push(warning));
+    await using lock = await c.client.lock('{job}');
+    await c.client.put('{job}.state', 'tagged', { fence: lock });
+    t.deepEqual(warnings, []);
+    const writes = Array.from({ length: 20 }, (_, id) => c.client.put(`state:${id}`, '', { fence: lock }));
+    t.true((await Promise.allSettled(writes)).filter(({ status }) => status === 'fulfilled').length > 1);
+    t.is(warnings.length, 1);
+    t.regex(warnings[0]?.message as string, /happen to share a partition.*'\{job\}state:\d+'/);
+  },
+);
 
 scenario('close sends a write whose schema is still checking the value', {}, async (t, c) => {
   const { client } = c.sim.addClient();

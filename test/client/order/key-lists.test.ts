@@ -2,7 +2,7 @@ import test from 'ava';
 import { Access, hashOfKey, KeyLists, KeyUse } from '../../../src/client/order/key-lists.ts';
 import fc from '../../helpers/fast-check.ts';
 
-test('the lists agree with arrays after random appends, insertions and removals', (t) => {
+test('KeyLists agrees with arrays after random appends, insertions and removals', (t) => {
   const step = fc.tuple(fc.constantFrom('append', 'append', 'insert', 'remove'), fc.nat(200), fc.nat());
   fc.assert(
     fc.property(fc.array(step, { maxLength: 600, size: 'max' }), (steps) => {

@@ -120,7 +120,7 @@ test('a blocked request that is aborted or times out has no effect, and the next
   );
 });
 
-test('a lock request stays behind a blocked write with its tag, but for less than half a second', async (t) => {
+test('a lock request waits less than half a second behind a queued write with the same hash tag', async (t) => {
   const world = await attached();
   ignore(world.client.get('{tag}a'));
   ignore(world.client.put('{tag}a', 'value'));
@@ -130,7 +130,7 @@ test('a lock request stays behind a blocked write with its tag, but for less tha
   t.true(opcodesOf(await sent(world, 450)).includes('LCKK'));
 });
 
-test('a release stays behind blocked writes for as long as writes with its tag succeed', async (t) => {
+test('a release waits behind queued writes with the same hash tag as long as they make progress', async (t) => {
   const world = await attached(5);
   const locking = world.client.lock('{tag}', { fetch: false });
   await world.end(A).say(op.LKDK, ((await sent(world))[0] as Asked).messageId, number(8, 9n), NOTHING_THERE);
@@ -184,7 +184,7 @@ test('the client that serves HTTP callers sends their requests for one key witho
   t.is(distanceOf(requests[4] as Asked), 0);
 });
 
-test('every request that writes a key by name allows the flag that names its predecessor', (t) => {
+test('every key-writing operation accepts the flag that orders it after a previous write', (t) => {
   const writes = operations.filter(
     ({ writesKey, payload, name }) => writesKey !== 'never' && payload !== null && name !== 'PUTS',
   );

@@ -161,7 +161,7 @@ scenario('C25: the last participant of a barrier passes with the others, whereve
   t.is(phases.size, 2);
 });
 
-scenario('an abort at any step leaves no lock and no arrival behind', {}, async (t, c) => {
+scenario('aborting a recipe at any step leaves no lock or barrier entry behind', {}, async (t, c) => {
   const { client } = await connected(c, 10_000);
   for (const stepMs of STEPS_MS) {
     const holders = await c.client.lock(['lead', 'once']);
@@ -317,62 +317,74 @@ scenario('C23: a leader waits for old leases after a restart of all nodes', { st
   t.false(await c.client.lead('lead', { value: 'new' }, () => term.held));
 });
 
-scenario('windows, periods and latches with a TTL start again', { partitions: 4 }, async (t, c) => {
-  const { client } = c;
-  const limiter = client.rateLimiter('rate', { limit: 1, windowMs: 5000 });
-  const latch = client.latch('latch', 3, { ttlMs: 5000 });
-  const periods: number[] = [];
-  for (let round = 0; round < 2; round += 1) {
-    t.deepEqual([await latch.countDown('a'), await latch.countDown('b')], [2, 1]);
-    t.true(await client.oncePer('once', { periodMs: 5000 }, ({ period }) => periods.push(period)));
-    t.true((await limiter.consume('a')).allowed);
-    // A simulated machine's clock may run 1/12 too slowly.
-    await c.sleep((await limiter.consume('a')).retryAfterMs * 1.25);
-  }
-  t.is(new Set(periods).size, 2);
-  for await (const { key, ttlMs } of client.scan()) t.not(ttlMs, null, key);
-  const partitionsOf = async (name: string): Promise<number> => {
-    const located = await Promise.all([...'abcdefgh', '{x}'].map((id) => client.locate(counterKey(name, id))));
-    return new Set(located.map(({ partition }) => partition)).size;
-  };
-  t.true((await partitionsOf('rate')) > 1);
-  t.is(await partitionsOf('{rate}'), 1);
-});
+scenario(
+  'rate limit windows, oncePer periods and latches with a TTL reset after they expire',
+  { partitions: 4 },
+  async (t, c) => {
+    const { client } = c;
+    const limiter = client.rateLimiter('rate', { limit: 1, windowMs: 5000 });
+    const latch = client.latch('latch', 3, { ttlMs: 5000 });
+    const periods: number[] = [];
+    for (let round = 0; round < 2; round += 1) {
+      t.deepEqual([await latch.countDown('a'), await latch.countDown('b')], [2, 1]);
+      t.true(await client.oncePer('once', { periodMs: 5000 }, ({ period }) => periods.push(period)));
+      t.true((await limiter.consume('a')).allowed);
+      // A simulated machine's clock may run 1/12 too slowly.
+      await c.sleep((await limiter.consume('a')).retryAfterMs * 1.25);
+    }
+    t.is(new Set(periods).size, 2);
+    for await (const { key, ttlMs } of client.scan()) t.not(ttlMs, null, key);
+    const partitionsOf = async (name: string): Promise<number> => {
+      const located = await Promise.all([...'abcdefgh', '{x}'].map((id) => client.locate(counterKey(name, id))));
+      return new Set(located.map(({ partition }) => partition)).size;
+    };
+    t.true((await partitionsOf('rate')) > 1);
+    t.is(await partitionsOf('{rate}'), 1);
+  },
+);
 
-scenario('a full node rejects new persistent state before any body runs', { memoryBytesMax: 2 ** 22 }, async (t, c) => {
-  const { client } = c;
-  const filled: string[] = [];
-  for (const size of [60_000, 2000, 50, 0]) {
-    const put = (key: string) =>
-      client.put(key, 'x'.repeat(size)).then(
-        () => filled.push(key),
-        () => 0,
-      );
-    while ((await put(`fill/${filled.length}`)) > 0);
-  }
-  const calls = callsOf(client, 'full', () => t.fail());
-  for (const name of ['countDown', 'consume', 'oncePer'])
-    await t.throwsAsync(calls[name] as () => Promise<unknown>, { code: 'KV_OUT_OF_MEMORY' }, name);
-  await client.deleteMany(filled);
-  await c.sleep(5000);
-  for (const call of Object.values(callsOf(client, 'full', () => undefined))) await call();
-});
+scenario(
+  'a node that is out of memory rejects countDown, consume and oncePer before any callback runs',
+  { memoryBytesMax: 2 ** 22 },
+  async (t, c) => {
+    const { client } = c;
+    const filled: string[] = [];
+    for (const size of [60_000, 2000, 50, 0]) {
+      const put = (key: string) =>
+        client.put(key, 'x'.repeat(size)).then(
+          () => filled.push(key),
+          () => 0,
+        );
+      while ((await put(`fill/${filled.length}`)) > 0);
+    }
+    const calls = callsOf(client, 'full', () => t.fail());
+    for (const name of ['countDown', 'consume', 'oncePer'])
+      await t.throwsAsync(calls[name] as () => Promise<unknown>, { code: 'KV_OUT_OF_MEMORY' }, name);
+    await client.deleteMany(filled);
+    await c.sleep(5000);
+    for (const call of Object.values(callsOf(client, 'full', () => undefined))) await call();
+  },
+);
 
 const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));
 
-scenario('permissions for one prefix suffice', { secret: Buffer.from('secret'), partitions: 4 }, async (t, c) => {
-  const users = [{ name: 'anna', passwordHash, read: ['own/', 'lock/'], write: ['own/'], lock: ['own/', 'lock/'] }];
-  for (const seat of c.seats) nodeOf(seat).context.access.replace({ users });
-  const { client } = c.sim.addClient({ user: 'anna', password: 'password' });
-  for (const name of ['own/a', 'own/{t}/a'])
-    for (const call of Object.values(callsOf(client, name, () => undefined))) await call();
-  for (const [name, call] of Object.entries(callsOf(client, 'other/a', () => t.fail())))
-    await t.throwsAsync(call, { code: 'KV_FORBIDDEN' }, name);
-  await t.throwsAsync(
-    client.oncePer('lock/a', YEAR, () => t.fail()),
-    { code: 'KV_FORBIDDEN' },
-  );
-});
+scenario(
+  'every recipe works for a user who has permissions only for its prefix',
+  { secret: Buffer.from('secret'), partitions: 4 },
+  async (t, c) => {
+    const users = [{ name: 'anna', passwordHash, read: ['own/', 'lock/'], write: ['own/'], lock: ['own/', 'lock/'] }];
+    for (const seat of c.seats) nodeOf(seat).context.access.replace({ users });
+    const { client } = c.sim.addClient({ user: 'anna', password: 'password' });
+    for (const name of ['own/a', 'own/{t}/a'])
+      for (const call of Object.values(callsOf(client, name, () => undefined))) await call();
+    for (const [name, call] of Object.entries(callsOf(client, 'other/a', () => t.fail())))
+      await t.throwsAsync(call, { code: 'KV_FORBIDDEN' }, name);
+    await t.throwsAsync(
+      client.oncePer('lock/a', YEAR, () => t.fail()),
+      { code: 'KV_FORBIDDEN' },
+    );
+  },
+);
 
 scenario('with an old member, every recipe but oncePer fails with KV_VERSION', { isUpgraded: true }, async (t, c) => {
   const { client } = c.sim.addClient();
