@@ -59,7 +59,7 @@ const calls: Readonly<Record<string, (kv: Client) => Promise<unknown>>> = {
 };
 
 for (const [name, call] of Object.entries(calls)) {
-  test(name, async (t) => {
+  test(`with traceCalls, the error stack includes the calling function ${name}()`, async (t) => {
     const holder = await client(t, false);
     await holder.put('text', 'no number');
     await using _ = await holder.lock('taken', { waitMs: 10_000 });
@@ -68,7 +68,7 @@ for (const [name, call] of Object.entries(calls)) {
   });
 }
 
-test('connect', async (t) => {
+test('with traceCalls, the error stack of connect includes the calling function', async (t) => {
   const options = { connectTimeoutMs: 50, traceCalls: true };
   const unreachable = async (): Promise<unknown> => await connect('127.0.0.1:1', options);
   t.true((await callers(unreachable)).includes('unreachable'));

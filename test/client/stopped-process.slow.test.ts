@@ -43,7 +43,7 @@ test('writes around a SIGSTOP count once, and the lock is reported as lost', asy
   t.is((await lines.next()).value, 'stopping');
   for (const socket of sockets) socket.unpipe();
   await using other = await connect(address);
-  await other.lock('{a}lock'); // granted when the stopped session has expired
+  await other.lock('{a}lock'); // This lock is granted once the session of the stopped process has expired.
   child.kill('SIGCONT');
   t.is((await lines.next()).value, '2 3 false');
   t.is(await other.incr('{a}n', 0), 3n);

@@ -20,7 +20,7 @@ function client(endpoint: string, tls?: ConnectOptions['tls']): Promise<Client> 
   return connect<string>(endpoint, tls === undefined ? patient : { ...patient, tls });
 }
 
-test('a large value goes both ways', async (t) => {
+test('a large value is written and read back intact over TLS', async (t) => {
   const { address } = await readyNode(t, options);
   await using kv = await client(`keyvals://${address}`, { ca: readFileSync(caFile) });
   const value = Array.from({ length: 500_000 }, (_, index) => index).join();
@@ -38,7 +38,7 @@ test('contended transactions of two clients all commit over TLS', async (t) => {
   t.is(await first.get('counter'), '100');
 });
 
-test('the renewal thread speaks TLS, with the former file where that is half written', async (t) => {
+test('the renewal thread connects over TLS with the previous CA if the CA file is partly written', async (t) => {
   const { address } = await readyNode(t, { ...options, tls: 'allow' });
   const copy = join(own.folder, 'copy.pem');
   writeFileSync(copy, readFileSync(caFile));
@@ -53,7 +53,7 @@ test('the renewal thread speaks TLS, with the former file where that is half wri
   t.deepEqual(await encrypted(), [true, true]);
 });
 
-test('plain text is refused where TLS is required, in a code that the caller knows; the probes answer', async (t) => {
+test('a TLS-only node rejects plaintext clients with a code they know, but serves health probes', async (t) => {
   const { address } = await readyNode(t, options);
   const message = process.env.TEST_TRANSPORT === 'websocket' ? /accepts only TLS.*wss:/ : /accepts only TLS.*keyvals:/;
   await t.throwsAsync(client(address), { code: 'KV_TLS', message });
@@ -63,14 +63,14 @@ test('plain text is refused where TLS is required, in a code that the caller kno
   t.is((await fetch(`http://${address}/livez`)).status, 200);
 });
 
-test('a client that asks for TLS never goes on without', async (t) => {
+test('a client that requests TLS never falls back to plaintext', async (t) => {
   const { address } = await readyNode(t);
   const refusal = { code: 'KV_TLS', message: /does not have TLS enabled/ };
   await t.throwsAsync(client(`keyval://${address},keyvals://${address}`), refusal);
   await t.throwsAsync(client(address, { caFile }), refusal);
 });
 
-test('bad certificates of either side are refused by name', async (t) => {
+test('an invalid node or client certificate fails with KV_TLS and the reason', async (t) => {
   using foreign = new Certificates();
   const { address } = await readyNode(t, options);
   await t.throwsAsync(client(address, true), { code: 'KV_TLS', message: /node's certificate is not signed/ });
@@ -84,7 +84,7 @@ test('bad certificates of either side are refused by name', async (t) => {
     await t.throwsAsync(client(address, { caFile, certFile, keyFile }), { code: 'KV_TLS', message });
 });
 
-test('mistakes in the option are named, and show no key', async (t) => {
+test('invalid tls options are explained without revealing the private key', async (t) => {
   const { address } = await readyNode(t, options);
   const key = readFileSync(options.tlsKey, 'utf8');
   const mistakes: readonly (readonly [unknown, RegExp])[] = [

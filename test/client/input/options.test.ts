@@ -7,7 +7,7 @@ function settings(options: Record<string, unknown> = {}): ReturnType<typeof clie
   return clientSettings<string>('127.0.0.1', options as ConnectOptions<string>, 'here:1');
 }
 
-test('defaults', (t) => {
+test('connect options that are omitted get their default values', (t) => {
   t.deepEqual(settings(), {
     endpoints: ['127.0.0.1:6234'],
     codec: stringCodec,

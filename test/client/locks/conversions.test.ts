@@ -24,7 +24,7 @@ function only(world: ClientWorld): Asked {
     .end(A)
     .asked()
     .filter(({ opcode }) => opcode !== 'WANT');
-  if (asked.length !== 1) throw new Error(`${asked.length} requests`);
+  if (asked.length !== 1) throw new Error(`expected one request, got ${asked.length}`);
   return asked[0] as Asked;
 }
 

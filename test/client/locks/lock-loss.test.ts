@@ -44,7 +44,7 @@ async function holder(t: ExecutionContext, key: string): Promise<Holder> {
 
 function isTold(t: ExecutionContext, { lock, told, published }: Holder, cause: string, text: RegExp): void {
   const [loss] = told;
-  if (loss === undefined || told.length > 1) return t.fail(`told ${told.length} times`);
+  if (loss === undefined || told.length > 1) return t.fail(`expected one lost event, got ${told.length}`);
   const { key, token, cause: given, error } = loss;
   t.deepEqual({ key, token, given }, { key: lock.key, token: lock.token, given: cause } as never);
   t.is(error.code, 'KV_LOCK_LOST');

@@ -48,27 +48,31 @@ function callsOf(client: Client, name: string, body: () => void): Record<string,
 }
 
 for (const fault of ['killed', 'paused']) {
-  scenario(`C23: a candidate that is ${fault} at any step never leads together with another`, {}, async (t, c) => {
-    const phases = new Set<boolean>();
-    for (const stepMs of STEPS_MS) {
-      const [name, victim] = [`lead-${stepMs}`, await connected(c)];
-      const terms: { readonly held: boolean }[] = [];
-      const first = victim.client.lead(name, { value: 'victim' }, async (leadership) => {
-        if (terms.push(leadership) === 1) await once(leadership.signal, 'abort');
-      });
-      await c.sleep(stepMs);
-      phases.add(terms.length > 0);
-      const disturbed = disturb(c, victim, fault);
-      await c.client.lead(name, { value: 'rival' }, async (leadership) => {
-        t.false(terms.some(({ held }) => held));
-        t.is(await c.client.get(name), 'rival');
-        terms.push(leadership);
-      });
-      await disturbed;
-      if (fault === 'paused') await first.then(() => victim.client.close());
-    }
-    t.is(phases.size, 2);
-  });
+  scenario(
+    `C23: a leader candidate that is ${fault} at any step never leads at the same time as another`,
+    {},
+    async (t, c) => {
+      const phases = new Set<boolean>();
+      for (const stepMs of STEPS_MS) {
+        const [name, victim] = [`lead-${stepMs}`, await connected(c)];
+        const terms: { readonly held: boolean }[] = [];
+        const first = victim.client.lead(name, { value: 'victim' }, async (leadership) => {
+          if (terms.push(leadership) === 1) await once(leadership.signal, 'abort');
+        });
+        await c.sleep(stepMs);
+        phases.add(terms.length > 0);
+        const disturbed = disturb(c, victim, fault);
+        await c.client.lead(name, { value: 'rival' }, async (leadership) => {
+          t.false(terms.some(({ held }) => held));
+          t.is(await c.client.get(name), 'rival');
+          terms.push(leadership);
+        });
+        await disturbed;
+        if (fault === 'paused') await first.then(() => victim.client.close());
+      }
+      t.is(phases.size, 2);
+    },
+  );
 
   scenario(`C25: a participant that is ${fault} at any step neither opens nor blocks a barrier`, {}, async (t, c) => {
     for (const stepMs of STEPS_MS) {
@@ -117,26 +121,32 @@ scenario('a barrier of 1,024 participants opens with one watch for each client',
 });
 
 for (const ending of ['times out', 'aborts']) {
-  scenario(`C25: a group passes or fails together if a member ${ending} as the last one arrives`, {}, async (t, c) => {
-    const clients = (await Promise.all([connected(c), connected(c), connected(c)])).map(({ client }) => client);
-    const outcomes = new Set<string>();
-    for (let step = 0; step < 60; step += 1) {
-      const wait = (index: number, options: BarrierWaitOptions): Promise<string> =>
-        (clients[index % 3] as Client)
-          .barrier(`race/${step}`, 4)
-          .wait(options)
-          .then(
-            () => 'passed',
-            () => 'failed',
-          );
-      const aborter = new AbortController();
-      void c.sleep(50).then(() => aborter.abort());
-      const leaving = ending === 'aborts' ? { signal: aborter.signal } : { waitMs: 50 };
-      const last = c.sleep(38 + step / 4).then(() => wait(3, { waitMs: 500 }));
-      outcomes.add((await Promise.all([wait(0, leaving), wait(1, leaving), wait(2, { waitMs: 500 }), last])).join(' '));
-    }
-    t.deepEqual([...outcomes].sort(), ['failed failed failed failed', 'passed passed passed passed']);
-  });
+  scenario(
+    `C25: a barrier group passes or fails together if a member ${ending} as the last one arrives`,
+    {},
+    async (t, c) => {
+      const clients = (await Promise.all([connected(c), connected(c), connected(c)])).map(({ client }) => client);
+      const outcomes = new Set<string>();
+      for (let step = 0; step < 60; step += 1) {
+        const wait = (index: number, options: BarrierWaitOptions): Promise<string> =>
+          (clients[index % 3] as Client)
+            .barrier(`race/${step}`, 4)
+            .wait(options)
+            .then(
+              () => 'passed',
+              () => 'failed',
+            );
+        const aborter = new AbortController();
+        void c.sleep(50).then(() => aborter.abort());
+        const leaving = ending === 'aborts' ? { signal: aborter.signal } : { waitMs: 50 };
+        const last = c.sleep(38 + step / 4).then(() => wait(3, { waitMs: 500 }));
+        outcomes.add(
+          (await Promise.all([wait(0, leaving), wait(1, leaving), wait(2, { waitMs: 500 }), last])).join(' '),
+        );
+      }
+      t.deepEqual([...outcomes].sort(), ['failed failed failed failed', 'passed passed passed passed']);
+    },
+  );
 }
 
 scenario('C25: the last participant of a barrier passes with the others, wherever it pauses', {}, async (t, c) => {
@@ -182,7 +192,7 @@ scenario('aborting a recipe at any step leaves no lock or barrier entry behind',
   }
 });
 
-scenario('waiters, leaders and counters survive a failover', {}, async (t, c) => {
+scenario('waiting recipes, leaderships and rate limit counters survive a failover', {}, async (t, c) => {
   const { client } = await connected(c, 10_000);
   const seen: (string | undefined)[] = [];
   const observing = (async () => {
@@ -232,7 +242,7 @@ scenario(
   },
 );
 
-scenario('a wait that times out reports what it was waiting for', {}, async (t, c) => {
+scenario('a recipe that times out reports what it was waiting for', {}, async (t, c) => {
   const { client } = c;
   const busy = (call: Promise<unknown>, message: RegExp) => t.throwsAsync(call, { code: 'KV_LOCK_BUSY', message });
   await client.latch('latch', 3).countDown('a');
@@ -252,25 +262,29 @@ scenario('a wait that times out reports what it was waiting for', {}, async (t, 
 });
 
 for (const isDownFirst of [true, false]) {
-  scenario(`waitMs limits a wait that starts ${isDownFirst ? 'during' : 'before'} an outage`, {}, async (t, c) => {
-    const { client } = await connected(c, 10_000);
-    await c.client.lock('lead');
-    if (isDownFirst) c.kill();
-    await c.sleep(100);
-    const waitMs = 2000;
-    const expected = { code: 'KV_LOCK_BUSY', message: /the cluster was unavailable/ };
-    const ended = [
-      client.lead('lead', { value: '', waitMs }, () => t.fail()),
-      client.latch('latch', 1).wait({ waitMs }),
-      client.barrier('barrier', 2).wait({ waitMs }),
-    ].map((call) => t.throwsAsync<new () => KeyvalError>(call, expected));
-    await c.sleep(100);
-    if (!isDownFirst) c.kill();
-    await c.sleep(waitMs + 300);
-    t.deepEqual(await Promise.all(ended.map((call) => c.waits(call))), [false, false, false]);
-    // A lock request that was in flight when the nodes crashed has an unknown outcome.
-    t.like((await ended[0])?.cause, { code: isDownFirst ? 'KV_UNREACHABLE' : 'KV_AMBIGUOUS' });
-  });
+  scenario(
+    `waitMs limits the wait of a recipe that starts ${isDownFirst ? 'during' : 'before'} an outage`,
+    {},
+    async (t, c) => {
+      const { client } = await connected(c, 10_000);
+      await c.client.lock('lead');
+      if (isDownFirst) c.kill();
+      await c.sleep(100);
+      const waitMs = 2000;
+      const expected = { code: 'KV_LOCK_BUSY', message: /the cluster was unavailable/ };
+      const ended = [
+        client.lead('lead', { value: '', waitMs }, () => t.fail()),
+        client.latch('latch', 1).wait({ waitMs }),
+        client.barrier('barrier', 2).wait({ waitMs }),
+      ].map((call) => t.throwsAsync<new () => KeyvalError>(call, expected));
+      await c.sleep(100);
+      if (!isDownFirst) c.kill();
+      await c.sleep(waitMs + 300);
+      t.deepEqual(await Promise.all(ended.map((call) => c.waits(call))), [false, false, false]);
+      // A lock request that was in flight when the nodes crashed has an unknown outcome.
+      t.like((await ended[0])?.cause, { code: isDownFirst ? 'KV_UNREACHABLE' : 'KV_AMBIGUOUS' });
+    },
+  );
 }
 
 for (const leaseMs of [LEASE_MS, 10_000]) {
@@ -290,7 +304,7 @@ for (const leaseMs of [LEASE_MS, 10_000]) {
   );
 }
 
-scenario('waitMs does not start again if the lease expires before the term starts', {}, async (t, c) => {
+scenario('lead does not restart waitMs if its lease expires before it becomes leader', {}, async (t, c) => {
   const candidate = await connected(c);
   beforeSending(c, candidate, 'ATOM', 1, () => c.sim.world.schedule(null, 0, () => candidate.process.pause()));
   const ended = t.throwsAsync(

@@ -68,7 +68,7 @@ test('a bucket allows a burst of its capacity, also with quantities above 32 bit
   t.like(await bytes.consume('b', { cost: capacity }), { allowed: true, remaining: 0 });
 });
 
-test('invalid options, costs and durations are rejected with the name of the argument', async (t) => {
+test('a rate limiter rejects invalid options, costs and durations and names the argument', async (t) => {
   await using kv = await open();
   const invalid: [object, RegExp][] = [
     [{ algorithm: 'sliding-window' }, /algorithm must be 'fixed-window' or 'token-bucket'/],

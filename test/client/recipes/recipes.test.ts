@@ -61,10 +61,10 @@ function useAll(client: Client, name: string): Record<string, () => Promise<unkn
   };
 }
 
-test('a name with slashes or a tag works, and its keys stay under it', async (t) => {
+test('recipes accept a name with slashes or a hash tag and store all keys under that name', async (t) => {
   for (const name of ['n1/a/b/', 'n2/{t}/a', 'n3}{t}{', 'n4/é😀']) {
     for (const use of Object.values(useAll(kv, name))) await use();
-    await untilKeys(name, 6); // a gate, three keys of the latch, a counter and a marker
+    await untilKeys(name, 6); // These are a barrier gate, three latch keys, a counter and a marker.
     for (const key of await keysUnder(name.slice(0, 2)))
       t.true(key.startsWith(`${name}/`) && key.endsWith('/.keep'), key);
   }
@@ -77,7 +77,7 @@ test('every recipe rejects an invalid name', async (t) => {
   for (const use of Object.values(useAll(kv, 7 as never))) await t.throwsAsync(use, USAGE);
 });
 
-test('different names and IDs never share a key', (t) => {
+test('different recipe names and IDs never map to the same key', (t) => {
   const names = ['a', 'a/{a}', '{a}', 'a/rate', 'a/rate/a', 'a/latch', 'a/latch{a}', 'a/latch{a}/a', '{a}/latch'];
   const keys = names.flatMap((name) =>
     ODD_IDS.flatMap((id) => [counterKey(name, id), `${statePrefix(name, 'latch')}${escapeId(id)}/.keep`]),
@@ -85,7 +85,7 @@ test('different names and IDs never share a key', (t) => {
   t.is(new Set(keys.map((key) => key.toWellFormed())).size, keys.length);
 });
 
-test('invalid arguments fail with KV_USAGE', async (t) => {
+test('recipes reject invalid arguments with KV_USAGE', async (t) => {
   const body = (): void => t.fail();
   const calls: (() => unknown)[] = [
     () => kv.lead('bad', {} as never, body),
@@ -142,7 +142,7 @@ test("lead publishes its value in the client's codec, fences writes and returns 
   for (const [name, use] of Object.entries(useAll(json as Client, 'json'))) await t.notThrowsAsync(use, name);
 });
 
-test('after a loss, lead waits for the body, discards its outcome and campaigns again', async (t) => {
+test('after losing leadership, lead awaits the callback, discards its outcome and campaigns again', async (t) => {
   const tokens: bigint[] = [];
   const result = await kv.lead('lost', { value: 'me' }, async ({ token, signal }) => {
     if (tokens.push(token) === 3) return 'third';
@@ -157,7 +157,7 @@ test('after a loss, lead waits for the body, discards its outcome and campaigns 
   t.is(new Set(tokens).size, 3);
 });
 
-test('lead rethrows the error of a body that is still leading, and frees the lock', async (t) => {
+test('lead rethrows an error that its callback throws while leading, and frees the lock', async (t) => {
   const stale = { key: '{throws}/other', token: 1n };
   await t.throwsAsync(
     kv.lead('{throws}', { value: '' }, () => kv.put('{throws}/a', '', { fence: stale })),
@@ -178,7 +178,7 @@ test('lead rethrows the error of a body that is still leading, and frees the loc
   );
 });
 
-test('closing the client ends every waiter and every body with KV_CLOSED', async (t) => {
+test('closing the client ends every waiting or running recipe with KV_CLOSED', async (t) => {
   const client = await connect((await file.node()).address);
   const ends = [
     client.lead('close/lead', { value: '' }, ({ signal }) => untilAborted(signal)),
@@ -193,7 +193,7 @@ test('closing the client ends every waiter and every body with KV_CLOSED', async
   t.deepEqual(await Promise.all(ends), Array(6).fill('KV_CLOSED'));
 });
 
-test('a barrier lets callers pass in exact groups, and can be used again', async (t) => {
+test('a barrier releases callers in groups of exactly its count and is reusable', async (t) => {
   let passed = 0;
   const wait = (index: number) =>
     (index % 2 ? kv : other)
@@ -202,13 +202,13 @@ test('a barrier lets callers pass in exact groups, and can be used again', async
       .then(() => passed++);
   const waits = Array.from({ length: 8 }, (_, index) => wait(index));
   while (passed < 6) await sleep(5);
-  await untilKeys('groups/', 3); // the gate and two arrivals
+  await untilKeys('groups/', 3); // These are the gate and two waiting callers.
   t.is(passed, 6);
   await Promise.all([...waits, wait(8)]);
   await untilKeys('groups/', 1);
 });
 
-test('a barrier rejects another count, and does not count callers that have left', async (t) => {
+test('a barrier rejects a mismatched count and does not count callers that have aborted', async (t) => {
   const stop = new AbortController();
   const first = kv.barrier('left', 2).wait({ signal: stop.signal });
   await untilKeys('left/', 1);
@@ -252,7 +252,7 @@ test('a rate limiter allows exactly its limit per ID, and denials consume nothin
   t.is(results.filter(({ allowed }) => allowed).length, 3);
 });
 
-test('oncePer runs one of many callers, and another if that run fails', async (t) => {
+test('oncePer runs the job for one of many callers, and for another if that run fails', async (t) => {
   let runs = 0;
   const calls = [kv, other, kv, other].map((client) =>
     client
@@ -266,7 +266,7 @@ test('oncePer runs one of many callers, and another if that run fails', async (t
   t.is(await kv.get('{once}/period'), `${Math.floor(Date.now() / DECADE.periodMs)}`);
 });
 
-test('an aborted or lost run leaves its period open, unless atMostOnce is set', async (t) => {
+test('oncePer can run again in the same period after an aborted or lost run, unless atMostOnce is set', async (t) => {
   const stop = new AbortController();
   await t.throwsAsync(
     kv.oncePer('open', { ...DECADE, signal: stop.signal }, () => stop.abort()),

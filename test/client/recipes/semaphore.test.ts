@@ -19,7 +19,7 @@ async function untilWaiting(kv: Client, name: string, count: number): Promise<vo
   while ((await kv.admin().lock(name)).lock?.waiterCount !== count) await kv.ping();
 }
 
-test('a large request is not overtaken, and each grant takes the lowest free slots', async (t) => {
+test('a request for several permits is not overtaken, and each grant takes the lowest free slots', async (t) => {
   await using kv = await open();
   const semaphore = kv.semaphore('order', 3);
   const first = await semaphore.acquire();
@@ -34,7 +34,7 @@ test('a large request is not overtaken, and each grant takes the lowest free slo
   await t.throwsAsync(first.release(), { code: 'KV_NOT_HELD' });
 });
 
-test('listings show the limit and the permits', async (t) => {
+test('lock listings show the limit of a semaphore and the permits held', async (t) => {
   await using kv = await open();
   await using _held = await kv.semaphore('listed', 3).acquire({ permits: 2, label: 'render' });
   const expected = { limit: 3, holders: [{ permits: 2, label: 'render' }] };
@@ -42,7 +42,7 @@ test('listings show the limit and the permits', async (t) => {
   t.like((await kv.admin().locks({ prefix: 'listed' })).locks, [expected]);
 });
 
-test('a higher limit applies immediately, and a lower one waits until the total is within it', async (t) => {
+test('a higher semaphore limit applies immediately, and a lower one waits until usage fits within it', async (t) => {
   await using kv = await open();
   kv.on('warning', () => undefined);
   const [lower, higher] = [kv.semaphore('limits', 2), kv.semaphore('limits', 4)];
@@ -61,7 +61,7 @@ test('a higher limit applies immediately, and a lower one waits until the total 
   t.deepEqual(indexesOf(await waiting), [0]);
 });
 
-test('a request that finds another limit causes one warning, whether it is granted, queued or busy', async (t) => {
+test('a mismatched semaphore limit causes one warning, whether the request is granted, queued or busy', async (t) => {
   await using kv = await open();
   const warnings: string[] = [];
   kv.on('warning', ({ code, message }) => warnings.push(`${code} ${message.match(/'warned'|\d+/g)}`));
@@ -76,7 +76,7 @@ test('a request that finds another limit causes one warning, whether it is grant
   t.deepEqual(warnings, ["KV_USAGE 'warned',4,3", "KV_USAGE 'warned',2,3", "KV_USAGE 'warned',1,3"]);
 });
 
-test('invalid limits, permits, options and arguments are rejected', async (t) => {
+test('a semaphore rejects invalid limits, permit counts, options and arguments', async (t) => {
   await using kv = await open();
   for (const limit of [0, -1, 1.5, 1025, Number.NaN, Number.POSITIVE_INFINITY, '2', undefined])
     t.throws(() => kv.semaphore('bad', limit as number), USAGE, `${limit}`);
@@ -99,13 +99,13 @@ test('invalid limits, permits, options and arguments are rejected', async (t) =>
   t.is((await kv.admin().lock('bad')).lock, null);
 });
 
-test('all permits of the highest limit can be taken at once', async (t) => {
+test('one call can acquire all 1,024 permits of the largest semaphore', async (t) => {
   await using kv = await open();
   const slots = await kv.semaphore('largest', 1024).withPermit({ permits: 1024, label: 'x'.repeat(255) }, indexesOf);
   t.deepEqual(slots, [...Array(1024).keys()]);
 });
 
-test('any valid key is a name, and names never share permits', async (t) => {
+test('any valid key can name a semaphore, and different names never share permits', async (t) => {
   await using kv = await open();
   for (const name of ['{n}', '{n}/', '{n}/0', '{', '}{', '{}', '/', 'n/.keep', '\ufffd', Uint8Array.of(255)]) {
     t.not(await kv.semaphore(name, 1).tryAcquire(), null, `${name}`);

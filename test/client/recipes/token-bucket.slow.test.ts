@@ -45,26 +45,30 @@ const FAILOVERS: Readonly<Record<string, (c: StoredCluster) => unknown>> = {
 
 for (const [index, [fault, disturb]] of Object.entries(FAILOVERS).entries()) {
   for (const seed of [1 + index, 5 + index]) {
-    scenario(`64 callers stay within the bound when the primary ${fault} (seed ${seed})`, { seed }, async (t, c) => {
-      const epochOf = (): number | undefined => c.map.partitions[0]?.epoch;
-      const [epoch, startMs] = [epochOf(), c.sim.world.nowMs];
-      const load = await loadDuring(c, () => disturb(c));
-      const rates = c.seats.map(({ machine }) => machine.rate);
-      const tightest = tightestInterval(
-        load.allowed,
-        rates.reduce((a, b) => Math.max(a, b)),
-      );
-      t.log(`${load.calls} calls took ${load.tokens} tokens; ${describeInterval(tightest)}`);
-      t.not(epochOf(), epoch);
-      t.deepEqual(load.errors, []);
-      t.true(tightest.tokens <= tightest.bound);
-      const refilled = ((c.sim.world.nowMs - startMs - 500) * SLOWEST * BUCKET.limit) / BUCKET.windowMs;
-      t.true(load.tokens >= BUCKET.capacity + refilled, 'the failover loses no tokens');
-    });
+    scenario(
+      `64 callers stay within the rate limit when the primary ${fault} (seed ${seed})`,
+      { seed },
+      async (t, c) => {
+        const epochOf = (): number | undefined => c.map.partitions[0]?.epoch;
+        const [epoch, startMs] = [epochOf(), c.sim.world.nowMs];
+        const load = await loadDuring(c, () => disturb(c));
+        const rates = c.seats.map(({ machine }) => machine.rate);
+        const tightest = tightestInterval(
+          load.allowed,
+          rates.reduce((a, b) => Math.max(a, b)),
+        );
+        t.log(`${load.calls} calls took ${load.tokens} tokens; ${describeInterval(tightest)}`);
+        t.not(epochOf(), epoch);
+        t.deepEqual(load.errors, []);
+        t.true(tightest.tokens <= tightest.bound);
+        const refilled = ((c.sim.world.nowMs - startMs - 500) * SLOWEST * BUCKET.limit) / BUCKET.windowMs;
+        t.true(load.tokens >= BUCKET.capacity + refilled, 'the failover loses no tokens');
+      },
+    );
   }
 }
 
-scenario('the check of the bound fails if the bucket is refilled during a failover', {}, async (t, c) => {
+scenario("the test's rate limit check detects a bucket that is reset during a failover", {}, async (t, c) => {
   const load = await loadDuring(c, async () => {
     c.kill([c.primary]);
     await c.client.rateLimiter(NAME, BUCKET).reset(ID);
@@ -74,7 +78,7 @@ scenario('the check of the bound fails if the bucket is refilled during a failov
   t.true(tightest.tokens > tightest.bound);
 });
 
-scenario('each concurrent call on one bucket is a single log entry', {}, async (t, c) => {
+scenario('each concurrent consume call on one token bucket writes a single log entry', {}, async (t, c) => {
   const limiter = hourly(c.client);
   await limiter.consume('a');
   const entries = (): number => nodeOf(c.primary).context.primaries[0]?.log.next ?? 0;
@@ -99,7 +103,7 @@ scenario('a bucket refills evenly, as retryAfterMs predicts, and its key expires
   t.like(await limiter.peek('a'), { remaining: 5 });
 });
 
-scenario('after a block, a bucket has its earlier tokens and a fixed window starts anew', {}, async (t, c) => {
+scenario('when a block ends, a token bucket retains its tokens and a fixed window restarts', {}, async (t, c) => {
   const remaining: number[] = [];
   for (const limiter of ALGORITHMS.map((algorithm) => hourly(c.client, algorithm))) {
     await limiter.consume('a');
@@ -113,22 +117,26 @@ scenario('after a block, a bucket has its earlier tokens and a fixed window star
   t.deepEqual(remaining, [3, 2]);
 });
 
-scenario('a call whose reply is lost in a failover counts once, and a denial retains its wait', {}, async (t, c) => {
-  const caller = c.sim.addClient({ timeoutMs: 20_000 });
-  const limiter = hourly(caller.client);
-  const yearMs = 365 * 24 * HOUR_MS;
-  await limiter.block('blocked', yearMs);
-  const { primary } = c;
-  beforeSending(c, caller, 'RATE', 1, () => c.sim.network.cut(primary.host, caller.process.host));
-  const calls = Promise.all([limiter.consume('a'), limiter.consume('blocked')]);
-  await c.sleep(50);
-  t.like(await hourly(c.client).peek('a'), { remaining: 2 });
-  c.kill([primary]);
-  const [allowed, denied] = await calls;
-  t.deepEqual(allowed, { allowed: true, remaining: 2, retryAfterMs: 0 });
-  t.true(denied.retryAfterMs > yearMs - 50 && denied.retryAfterMs <= yearMs, `${denied.retryAfterMs}`);
-  t.like(await limiter.peek('a'), { remaining: 2 });
-});
+scenario(
+  'a consume call whose reply is lost in a failover counts once, and a denial retains retryAfterMs',
+  {},
+  async (t, c) => {
+    const caller = c.sim.addClient({ timeoutMs: 20_000 });
+    const limiter = hourly(caller.client);
+    const yearMs = 365 * 24 * HOUR_MS;
+    await limiter.block('blocked', yearMs);
+    const { primary } = c;
+    beforeSending(c, caller, 'RATE', 1, () => c.sim.network.cut(primary.host, caller.process.host));
+    const calls = Promise.all([limiter.consume('a'), limiter.consume('blocked')]);
+    await c.sleep(50);
+    t.like(await hourly(c.client).peek('a'), { remaining: 2 });
+    c.kill([primary]);
+    const [allowed, denied] = await calls;
+    t.deepEqual(allowed, { allowed: true, remaining: 2, retryAfterMs: 0 });
+    t.true(denied.retryAfterMs > yearMs - 50 && denied.retryAfterMs <= yearMs, `${denied.retryAfterMs}`);
+    t.like(await limiter.peek('a'), { remaining: 2 });
+  },
+);
 
 for (const [fault, disturb] of Object.entries(FAILOVERS)) {
   scenario(`the pipelined calls of one client keep their order when the primary ${fault}`, {}, async (t, c) => {
@@ -147,19 +155,23 @@ for (const [fault, disturb] of Object.entries(FAILOVERS)) {
   });
 }
 
-scenario('RATE notifies watches, invalidates cached copies and leaves ephemeral keys alone', {}, async (t, c) => {
-  const { client } = c.sim.addClient({ nearCache: true });
-  const [limiter, key] = [hourly(client), bucketKey('own/rate', 'a')];
-  await using mirror = await c.client.mirror('own/');
-  await limiter.consume('a');
-  for (let read = 0; read < 6; read += 1) await client.get(key);
-  await limiter.block('a', 2 * HOUR_MS);
-  await mirror.sync();
-  const stored = await c.client.get(key);
-  t.deepEqual([await client.get(key), mirror.get(key)], [stored, stored]);
-  await using _ = await c.client.register(bucketKey('own/rate', 'b'), '0 0 0');
-  await t.throwsAsync(limiter.consume('b'), { code: 'KV_FENCED' });
-});
+scenario(
+  'token bucket updates notify watches, invalidate cached copies and reject ephemeral keys',
+  {},
+  async (t, c) => {
+    const { client } = c.sim.addClient({ nearCache: true });
+    const [limiter, key] = [hourly(client), bucketKey('own/rate', 'a')];
+    await using mirror = await c.client.mirror('own/');
+    await limiter.consume('a');
+    for (let read = 0; read < 6; read += 1) await client.get(key);
+    await limiter.block('a', 2 * HOUR_MS);
+    await mirror.sync();
+    const stored = await c.client.get(key);
+    t.deepEqual([await client.get(key), mirror.get(key)], [stored, stored]);
+    await using _ = await c.client.register(bucketKey('own/rate', 'b'), '0 0 0');
+    await t.throwsAsync(limiter.consume('b'), { code: 'KV_FENCED' });
+  },
+);
 
 const RESTARTS = [
   ['a snapshot and a hand-over', {}, rebuildAndHandOver],
@@ -174,7 +186,7 @@ async function rebuildAndHandOver(c: StoredCluster): Promise<void> {
 }
 
 for (const [event, setup, cause] of RESTARTS) {
-  scenario(`counts and blocks survive ${event}`, setup, async (t, c) => {
+  scenario(`rate limit counts and blocks survive ${event}`, setup, async (t, c) => {
     for (const algorithm of ALGORITHMS) {
       await hourly(c.client, algorithm).consume('a', { cost: 2 });
       await hourly(c.client, algorithm).block('b', HOUR_MS);
@@ -190,7 +202,7 @@ for (const [event, setup, cause] of RESTARTS) {
 }
 
 scenario(
-  'a full node rejects consume and block, and serves peek and reset',
+  'a node that is out of memory rejects consume and block, but serves peek and reset',
   { memoryBytesMax: 2 ** 20 },
   async (t, c) => {
     const limiter = hourly(c.client);
@@ -210,50 +222,58 @@ scenario(
   },
 );
 
-scenario('peek needs only read, and the other calls also write', { secret: Buffer.from('secret') }, async (t, c) => {
-  const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));
-  const users = [
-    { name: 'writer', passwordHash, read: ['own/'], write: ['own/'] },
-    { name: 'reader', passwordHash, read: ['own/'] },
-  ];
-  for (const seat of c.seats) nodeOf(seat).context.access.replace({ users });
-  const clientOf = (user: string): Client => c.sim.addClient({ user, password: 'password' }).client;
-  const forbidden = { code: 'KV_FORBIDDEN' };
-  for (const algorithm of ALGORITHMS) {
-    const [writer, reader] = [hourly(clientOf('writer'), algorithm), hourly(clientOf('reader'), algorithm)];
-    await writer.consume('a');
-    await writer.block('b', HOUR_MS);
-    t.deepEqual([(await reader.peek('a')).remaining, (await reader.peek('b')).remaining], [2, 0]);
-    await t.throwsAsync(reader.consume('a'), forbidden);
-    await t.throwsAsync(reader.block('a', 1000), forbidden);
-  }
-  await t.throwsAsync(clientOf('writer').rateLimiter('other', BUCKET).consume('a'), forbidden);
-});
+scenario(
+  'peek needs only read permission, while consume and block also need write permission',
+  { secret: Buffer.from('secret') },
+  async (t, c) => {
+    const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));
+    const users = [
+      { name: 'writer', passwordHash, read: ['own/'], write: ['own/'] },
+      { name: 'reader', passwordHash, read: ['own/'] },
+    ];
+    for (const seat of c.seats) nodeOf(seat).context.access.replace({ users });
+    const clientOf = (user: string): Client => c.sim.addClient({ user, password: 'password' }).client;
+    const forbidden = { code: 'KV_FORBIDDEN' };
+    for (const algorithm of ALGORITHMS) {
+      const [writer, reader] = [hourly(clientOf('writer'), algorithm), hourly(clientOf('reader'), algorithm)];
+      await writer.consume('a');
+      await writer.block('b', HOUR_MS);
+      t.deepEqual([(await reader.peek('a')).remaining, (await reader.peek('b')).remaining], [2, 0]);
+      await t.throwsAsync(reader.consume('a'), forbidden);
+      await t.throwsAsync(reader.block('a', 1000), forbidden);
+    }
+    await t.throwsAsync(clientOf('writer').rateLimiter('other', BUCKET).consume('a'), forbidden);
+  },
+);
 
 const own = { ...defaultSettings.own, protocolVersion: VERSION_5 };
 const VERSION_5_NODES = { clusterMap: { ...defaultSettings, maxLeaseMs: 10_000, own } };
 
-scenario('buckets, blocks and a second semaphore limit wait for the last upgrade', VERSION_5_NODES, async (t, c) => {
-  const { client } = c.sim.addClient({ timeoutMs: 20_000 });
-  client.on('warning', () => undefined);
-  await client.semaphore('gpu', 1).acquire();
-  const expectVersion5 = async (): Promise<void> => {
-    const tooOld = { code: 'KV_VERSION', message: /of the rate limiter 'own\/rate' requires cluster version 6/ };
-    await t.throwsAsync(hourly(client).consume('a'), tooOld);
-    await t.throwsAsync(hourly(client, 'fixed-window').block('a', 1000), tooOld);
-    await t.throwsAsync(client.semaphore('gpu', 2).acquire(), { code: 'KV_USAGE', message: /limit of 1/ });
-    t.true((await hourly(client, 'fixed-window').consume('a')).allowed);
-  };
-  await expectVersion5();
-  own.protocolVersion = VERSION_6;
-  const [old, upgraded] = c.backups;
-  await c.roll(null, [c.primary, upgraded]);
-  await handOver(c, upgraded);
-  await expectVersion5();
-  await c.roll(null, [old]);
-  await c.until(() => c.map.settings.clusterVersion === VERSION_6);
-  await c.sleep(1000);
-  t.like(await hourly(client).consume('a'), { allowed: true, remaining: 2 });
-  t.like(await hourly(client, 'fixed-window').peek('a'), { remaining: 1 });
-  t.like(await client.semaphore('gpu', 2).acquire(), { slots: [{ index: 1 }] });
-});
+scenario(
+  'token buckets, blocks and differing semaphore limits fail until every node has version 6',
+  VERSION_5_NODES,
+  async (t, c) => {
+    const { client } = c.sim.addClient({ timeoutMs: 20_000 });
+    client.on('warning', () => undefined);
+    await client.semaphore('gpu', 1).acquire();
+    const expectVersion5 = async (): Promise<void> => {
+      const tooOld = { code: 'KV_VERSION', message: /of the rate limiter 'own\/rate' requires cluster version 6/ };
+      await t.throwsAsync(hourly(client).consume('a'), tooOld);
+      await t.throwsAsync(hourly(client, 'fixed-window').block('a', 1000), tooOld);
+      await t.throwsAsync(client.semaphore('gpu', 2).acquire(), { code: 'KV_USAGE', message: /limit of 1/ });
+      t.true((await hourly(client, 'fixed-window').consume('a')).allowed);
+    };
+    await expectVersion5();
+    own.protocolVersion = VERSION_6;
+    const [old, upgraded] = c.backups;
+    await c.roll(null, [c.primary, upgraded]);
+    await handOver(c, upgraded);
+    await expectVersion5();
+    await c.roll(null, [old]);
+    await c.until(() => c.map.settings.clusterVersion === VERSION_6);
+    await c.sleep(1000);
+    t.like(await hourly(client).consume('a'), { allowed: true, remaining: 2 });
+    t.like(await hourly(client, 'fixed-window').peek('a'), { remaining: 1 });
+    t.like(await client.semaphore('gpu', 2).acquire(), { slots: [{ index: 1 }] });
+  },
+);

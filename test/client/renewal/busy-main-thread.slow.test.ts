@@ -1,4 +1,4 @@
-/** L4: real programs that hold a lock and come round to nothing for a while, seen from outside. */
+/** L4: observes real programs that hold a lock while their main thread is blocked. */
 import { setTimeout as pause } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect, type RunningNode, startNode } from '../../../src/index.ts';
@@ -11,13 +11,13 @@ const LARGE_BUDGET_MS = 60_000;
 let node: RunningNode;
 let other: Client;
 
-test.before('a node and another program', async () => {
+test.before('start a node and a second client', async () => {
   node = await startNode({ port: 0, data: 'none', new: true, logLevel: 'silent', secret: SECRET, cluster: CLUSTER });
   await node.ready();
   other = await connect(node.address, { secret: SECRET, cluster: CLUSTER, timeoutMs: 20_000 });
 });
 
-test.after.always('they end', async () => {
+test.after.always('close the client and the node', async () => {
   await other.close();
   await node.close();
 });
@@ -31,7 +31,7 @@ function holder(t: ExecutionContext, parts: Parts): HolderProcess {
 
 async function isKept(t: ExecutionContext, holding: HolderProcess, key: string): Promise<void> {
   const { token } = await holding.tells('granted');
-  t.true(await holding.keepsFrom(other, key), `${key}: nobody else got it`);
+  t.true(await holding.keepsFrom(other, key), `${key}: no other client acquired the lock`);
   t.deepEqual(await holding.tells('back'), { event: 'back', wrote: 'ok', held: true, aborted: false });
   t.is(holding.has('noticed'), undefined);
   t.is(await other.get(key), 'written late');
@@ -40,17 +40,14 @@ async function isKept(t: ExecutionContext, holding: HolderProcess, key: string):
   t.true(next.token > BigInt(token));
 }
 
-test.serial(
-  'busy for several leases, within its budget: the lock is kept; so in a program that is a worker thread',
-  async (t) => {
-    const connect = { leaseMs: 4000, hangBudgetMs: LARGE_BUDGET_MS };
-    const main = holder(t, { key: 'kept', blockMs: 9000, asks: true, waits: true, connect });
-    const worker = holder(t, { key: 'worker', blockMs: 9000, inWorker: true, waits: true, connect });
-    await Promise.all([isKept(t, main, 'kept'), isKept(t, worker, 'worker')]);
-  },
-);
+test.serial('a lock survives blocking for several leases within hangBudgetMs, also in a worker thread', async (t) => {
+  const connect = { leaseMs: 4000, hangBudgetMs: LARGE_BUDGET_MS };
+  const main = holder(t, { key: 'kept', blockMs: 9000, asks: true, waits: true, connect });
+  const worker = holder(t, { key: 'worker', blockMs: 9000, inWorker: true, waits: true, connect });
+  await Promise.all([isKept(t, main, 'kept'), isKept(t, worker, 'worker')]);
+});
 
-test("renewal: 'main' loses it after a lease", async (t) => {
+test("with renewal: 'main', a blocked main thread loses its lock after one lease", async (t) => {
   const connect = { leaseMs: 1000, renewal: 'main' as const };
   const holding = holder(t, { key: 'main', blockMs: 60_000, asks: true, connect });
   await holding.tells('granted');
@@ -61,7 +58,7 @@ test("renewal: 'main' loses it after a lease", async (t) => {
   t.is(cause, 'lease');
 });
 
-test('busy for longer than its budget: given up although the lease would hold, and a late write is refused', async (t) => {
+test('blocking beyond hangBudgetMs gives up the lock before its lease ends and fences late writes', async (t) => {
   const connect = { leaseMs: 60_000, hangBudgetMs: 500 };
   const holding = holder(t, { key: 'hung', blockMs: 2500, waits: true, connect });
   await holding.tells('granted');
@@ -71,19 +68,19 @@ test('busy for longer than its budget: given up although the lease would hold, a
   t.regex(text, /the main thread was blocked for \d+ ms, longer than hangBudgetMs \(500\).*worker thread/);
   t.deepEqual(await holding.tells('back'), { event: 'back', wrote: 'KV_FENCED', held: false, aborted: true });
   await using next = await waiting;
-  t.true(next.held, 'whoever waits gets it, long before the lease would end');
+  t.true(next.held, 'the waiter gets the lock long before the lease would end');
   t.is(await other.get('hung'), null);
   t.is(await holding.exit, 0);
 });
 
-test('busy for longer than its budget: who asks is told so while it lasts', async (t) => {
+test('code that checks its lock while blocking beyond hangBudgetMs sees the loss', async (t) => {
   const connect = { leaseMs: 60_000, hangBudgetMs: 500 };
   const holding = holder(t, { key: 'asking', blockMs: 60_000, asks: true, waits: true, connect });
   await holding.tells('noticed');
   t.is((await holding.tells('lost')).cause, 'hang');
 });
 
-test('hung for good: the lock passes on when the lease ends', async (t) => {
+test('the lock of a permanently hung process goes to a waiter when the lease ends', async (t) => {
   const connect = { leaseMs: 1500, hangBudgetMs: 500 };
   const holding = holder(t, { key: 'dead', blockMs: 60_000, connect });
   await holding.tells('granted');
@@ -92,7 +89,7 @@ test('hung for good: the lock passes on when the lease ends', async (t) => {
   t.is(holding.has('back'), undefined);
 });
 
-test('stopped as a whole for longer than its budget: that is no hang', async (t) => {
+test('a process paused with SIGSTOP for longer than hangBudgetMs retains its lock', async (t) => {
   const connect = { leaseMs: 30_000, hangBudgetMs: 2000 };
   const holding = holder(t, { key: 'stopped', blockMs: 0, waits: true, connect });
   await holding.tells('waiting');

@@ -1,4 +1,4 @@
-/** L3: the session goes along when primaries change, and its lease is renewed where they are. */
+/** L3: a session follows a change of primary, and the client renews its lease at the current primary. */
 import test from 'ava';
 import * as op from '../../../src/protocol/opcode.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
@@ -19,7 +19,7 @@ async function holder(): Promise<{ world: ClientWorld; lost: () => boolean }> {
   return { world, lost: () => signal.aborted };
 }
 
-/** The only KEEP since the last look. A primary that is found anew is also asked for each lock (WANT). */
+/** Returns the only KEEP since the last call. It ignores the WANT that a new primary receives for each lock. */
 function keepAt(world: ClientWorld, endpoint: string): Asked {
   const keeps = world
     .end(endpoint)
@@ -29,7 +29,7 @@ function keepAt(world: ClientWorld, endpoint: string): Asked {
   return keeps[0];
 }
 
-test('a new primary hears of the session at once, and the lease counts from then on', async (t) => {
+test('the client renews its session at a new primary immediately, which restarts the lease', async (t) => {
   const { world, lost } = await holder();
   await world.pass(900);
   await world.end(C).push(primaryB);
@@ -39,10 +39,10 @@ test('a new primary hears of the session at once, and the lease counts from then
   await world.pass(LEASE_MS - 1);
   t.false(lost());
   await world.pass(2);
-  t.true(lost(), 'nobody has answered since');
+  t.true(lost(), 'no later renewal was acknowledged');
 });
 
-test('L4: the lease counts from when it was asked for, however late the answer comes', async (t) => {
+test('L4: a renewed lease counts from when the request was sent, not from the reply', async (t) => {
   const { world, lost } = await holder();
   await world.end(C).push(primaryB);
   const keep = keepAt(world, B);
@@ -54,7 +54,7 @@ test('L4: the lease counts from when it was asked for, however late the answer c
   t.true(lost());
 });
 
-test('L3: what is not answered is asked again a twelfth of the lease later; each answer counts from its own question', async (t) => {
+test('L3: an unacknowledged renewal is retried after 1/12 of the lease, and each counts from its send time', async (t) => {
   const { world, lost } = await holder();
   const asked: Asked[] = [];
   for (const ms of [LEASE_MS / 3, LEASE_MS / 12, LEASE_MS / 12]) {
@@ -65,14 +65,14 @@ test('L3: what is not answered is asked again a twelfth of the lease later; each
   await world.end(A).kept(second, [0], []);
   await world.end(A).kept(first, [0], []);
   await world.pass(LEASE_MS / 6);
-  t.deepEqual(world.end(A).asked(), [], 'a third after the question that was answered');
+  t.deepEqual(world.end(A).asked(), [], 'the next renewal is due a third of the lease after the acknowledged one');
   await world.pass(LEASE_MS - LEASE_MS / 4 - 1);
   t.false(lost());
   await world.pass(2);
-  t.true(lost(), 'nobody has answered since, and the third question has none');
+  t.true(lost(), 'the third renewal was never acknowledged');
 });
 
-test('one that does not serve yet is asked again soon; nothing is lost', async (t) => {
+test('a renewal is retried soon, without losing locks, if the new primary is not serving yet', async (t) => {
   const { world, lost } = await holder();
   await world.end(C).push(primaryB);
   await world.end(B).kept(keepAt(world, B), [], [0]);
@@ -81,27 +81,27 @@ test('one that does not serve yet is asked again soon; nothing is lost', async (
   t.is(again.opcode, 'KEEP');
   t.false(lost());
   await world.pass(300);
-  t.deepEqual(world.end(B).asked(), [], 'not while its answer is awaited');
+  t.deepEqual(world.end(B).asked(), [], 'no retry is sent while a reply is pending');
   await world.end(B).kept(again, [0], []);
   await world.pass(300);
-  t.deepEqual(world.end(B).asked(), [], 'it has heard of it');
+  t.deepEqual(world.end(B).asked(), [], 'no retry is sent after the renewal succeeded');
 });
 
-test('a session that the primary does not know is lost', async (t) => {
+test('locks are lost if the primary does not know the session', async (t) => {
   const { world, lost } = await holder();
   await world.pass(LEASE_MS / 3);
   await world.end(A).kept(keepAt(world, A), [], []);
   t.true(lost());
 });
 
-test('a node without the second list says the same', async (t) => {
+test('locks are lost if an older node replies to a renewal without listing the partition', async (t) => {
   const { world, lost } = await holder();
   await world.pass(LEASE_MS / 3);
   await world.end(A).say(op.KEPT, keepAt(world, A).messageId, number(2, 0));
   t.true(lost());
 });
 
-test('what a former primary does not name is not lost', async (t) => {
+test('locks are not lost if only a previous primary fails to renew the session', async (t) => {
   const { world, lost } = await holder();
   await world.pass(LEASE_MS / 3);
   const asked = keepAt(world, A);
@@ -110,7 +110,7 @@ test('what a former primary does not name is not lost', async (t) => {
   t.false(lost());
 });
 
-test('a primary whose connection broke hears of the session when it is back', async (t) => {
+test('the client renews its session as soon as it reconnects to the primary', async (t) => {
   const { world } = await holder();
   await world.end(A).break();
   await world.pass(500);
@@ -118,7 +118,7 @@ test('a primary whose connection broke hears of the session when it is back', as
   t.is(keepAt(world, A).opcode, 'KEEP');
 });
 
-test('without a primary nothing is lost before the lease has run out', async (t) => {
+test('a lock stays held within its lease while its partition has no primary', async (t) => {
   const { world, lost } = await holder();
   await world.end(C).push({ version: 2, primaries: [NONE] });
   await world.pass(LEASE_MS - 1);
@@ -129,7 +129,7 @@ test('without a primary nothing is lost before the lease has run out', async (t)
   t.false(lost());
 });
 
-test('a client that leaves asks nobody any more', async (t) => {
+test('a closing client sends no renewal or close request to a later primary', async (t) => {
   const { world } = await holder();
   await world.end(C).push(primaryB);
   const closed = world.client.close();

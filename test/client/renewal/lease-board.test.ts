@@ -2,18 +2,18 @@ import test from 'ava';
 import { LeaseBoard } from '../../../src/client/renewal/lease-board.ts';
 import fc from '../../helpers/fast-check.ts';
 
-/** One board as two threads see it, whose clocks began at different moments. */
+/** Returns one shared board as seen by two threads whose clocks have different origins. */
 function shared(partitions = 4): { main: LeaseBoard; thread: LeaseBoard } {
   const main = LeaseBoard.of(partitions, 7_000_000.4);
   return { main, thread: new LeaseBoard(main.cells, 7_000_250.2) };
 }
 
-/** `main` and `thread` in their own times; a lease ends a little early for those who share it. */
+/** Compares two expiry times. A shared lease may end slightly early because of rounding, but never late. */
 function isAbout(ms: number, wantedMs: number): boolean {
   return ms <= wantedMs && ms > wantedMs - 2.5;
 }
 
-test('nothing is attached at first, and partitions beyond the board are not on it', (t) => {
+test('a new LeaseBoard has no leases and covers only its own partitions', (t) => {
   const { main } = shared();
   t.is(main.untilMs(0), 0);
   t.deepEqual(main.endingBefore(Number.POSITIVE_INFINITY), []);
@@ -21,7 +21,7 @@ test('nothing is attached at first, and partitions beyond the board are not on i
   t.false(main.has(4));
 });
 
-test('each thread sees by its own clock what the other has heard', (t) => {
+test('each thread reads a lease written by the other thread in terms of its own clock', (t) => {
   const { main, thread } = shared();
   main.begin(2, 1000);
   t.true(isAbout(main.untilMs(2), 1000));
@@ -30,7 +30,7 @@ test('each thread sees by its own clock what the other has heard', (t) => {
   t.true(isAbout(main.untilMs(2), 2249.8));
 });
 
-test('a lease is never taken back by an earlier renewal', (t) => {
+test('a renewal with an earlier expiry never shortens a lease', (t) => {
   const { main } = shared();
   main.begin(0, 5000);
   main.renew(0, main.stamp(0), 4000);
@@ -38,20 +38,20 @@ test('a lease is never taken back by an earlier renewal', (t) => {
   t.true(isAbout(main.untilMs(0), 5000));
 });
 
-test('the answer to a question about a former attachment renews nothing', (t) => {
+test('a renewal reply for a previous attachment does not affect the current lease', (t) => {
   const { main, thread } = shared();
   main.begin(1, 1000);
   const stamp = thread.stamp(1);
   main.end(1);
   thread.renew(1, stamp, 9000);
-  t.is(main.untilMs(1), 0, 'it has ended');
+  t.is(main.untilMs(1), 0, 'the attachment has ended');
   main.begin(1, 2000);
   thread.renew(1, stamp, 9000);
   thread.forget(1, stamp);
-  t.true(isAbout(main.untilMs(1), 2000), 'another has taken its place');
+  t.true(isAbout(main.untilMs(1), 2000), 'a new attachment has replaced it');
 });
 
-test('forgotten by its node there is no lease, until the main thread hears otherwise or attaches anew', (t) => {
+test('a lease that the node forgot stays void until the main thread confirms it or attaches again', (t) => {
   const { main, thread } = shared();
   main.begin(0, 1000);
   thread.forget(0, thread.stamp(0));
@@ -69,10 +69,10 @@ test('forgotten by its node there is no lease, until the main thread hears other
   main.end(0);
   main.affirm(0, 5000);
   t.false(main.isForgotten(0));
-  t.is(main.untilMs(0), 0, 'given up is given up');
+  t.is(main.untilMs(0), 0, 'an ended lease cannot be confirmed again');
 });
 
-test('those that end soon', (t) => {
+test('endingBefore lists the partitions whose leases expire before a given time', (t) => {
   const { main } = shared();
   main.begin(0, 1000);
   main.begin(1, 3000);
@@ -82,7 +82,7 @@ test('those that end soon', (t) => {
   t.deepEqual(main.endingBefore(9999), [1, 3]);
 });
 
-test('any order of what two threads do gives what one object without shared memory would', (t) => {
+test('LeaseBoard agrees with a single-threaded model for any interleaving of two threads', (t) => {
   const step = fc.record({
     kind: fc.constantFrom('begin', 'end', 'asked', 'renew', 'forget', 'affirm' as const),
     ms: fc.integer({ min: 10, max: 100_000 }),
@@ -123,7 +123,7 @@ test('any order of what two threads do gives what one object without shared memo
   t.notThrows(() => fc.assert(holds, { numRuns: 200 }));
 });
 
-test('an expiry beyond 32 bits is read back without the stamp', (t) => {
+test('a lease expiry beyond 32 bits is read back correctly', (t) => {
   const board = LeaseBoard.of(1, 0);
   for (const untilMs of [2 ** 32 + 1, 2 ** 32 + 2, 2 ** 39 + 12_345, 2 ** 40]) {
     board.begin(0, untilMs);

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { Pulse } from '../../../src/client/renewal/pulse.ts';
 
-test('a stall counts from the time at which the next heartbeat was due, on either clock', (t) => {
+test('both threads measure a main-thread stall from when its next heartbeat was due', (t) => {
   const main = Pulse.create(1000);
   const thread = new Pulse(main.cells, 1100);
   main.tick(350);
@@ -16,7 +16,7 @@ test('a stall counts from the time at which the next heartbeat was due, on eithe
   t.is(thread.stalledMs, 0);
 });
 
-test('time during which the renewal thread did not run is not counted', (t) => {
+test('a stall excludes time during which the renewal thread did not run either', (t) => {
   const pulse = Pulse.create(0);
   pulse.tick(100);
   pulse.ran(50, 60_000);

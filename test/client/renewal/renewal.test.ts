@@ -1,4 +1,4 @@
-/** L4: the main thread's side. The test is the nodes, the clock and the renewal thread. */
+/** L4: tests the main thread's side of renewal. The test plays the nodes, the clock and the renewal thread. */
 import test from 'ava';
 import type { ConnectOptions } from '../../../src/client/input/options.ts';
 import type { LockLoss } from '../../../src/client/locks/held-lock.ts';
@@ -38,7 +38,7 @@ class ScriptedThread implements RenewalHost {
     return this.begun[0] as RenewalWork;
   }
 
-  /** The clock of the test counts from the same moment for both. */
+  /** The shared board. Both threads use the same clock origin in these tests. */
   get board(): LeaseBoard {
     return new LeaseBoard(this.work.leases, this.originMs);
   }
@@ -60,7 +60,7 @@ interface Holder {
   readonly losses: LockLoss[];
 }
 
-/** The lock of `key` in partition 0, whose primary is A. */
+/** Acquires the lock of `key` in partition 0, whose primary is A. */
 async function locked(world: ClientWorld, key: string, operation = 5n): Promise<Lock> {
   const taking = world.client.lock(key);
   await world.rest();
@@ -80,7 +80,7 @@ async function holder(options: ConnectOptions = {}): Promise<Holder> {
   return { world, thread, lock, losses };
 }
 
-test('the thread is begun with the first lock, and told where the nodes are', async (t) => {
+test('the renewal thread starts with the first lock and receives the endpoints and session', async (t) => {
   const thread = new ScriptedThread();
   const options = { leaseMs: LEASE_MS, hangBudgetMs: BUDGET_MS, name: 'me' };
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, options, thread);
@@ -97,15 +97,15 @@ test('the thread is begun with the first lock, and told where the nodes are', as
   );
   t.deepEqual(session, world.client.dispatcher.session.id);
   t.deepEqual({ leaseMs, hangBudgetMs }, { leaseMs: LEASE_MS, hangBudgetMs: BUDGET_MS });
-  t.true(thread.board.untilMs(0) > 0, 'what is attached stands on the board');
+  t.true(thread.board.untilMs(0) > 0, 'the attached partition has a lease on the shared board');
 });
 
-test("renewal: 'main' needs no thread", async (t) => {
+test("renewal: 'main' starts no renewal thread", async (t) => {
   const { thread } = await holder({ renewal: 'main' });
   t.is(thread.begun.length, 0);
 });
 
-test('what the thread renews counts, at once', async (t) => {
+test('a renewal by the renewal thread extends the lock immediately', async (t) => {
   const { world, thread, lock } = await holder();
   const { board } = thread;
   board.renew(0, board.stamp(0), 2 * LEASE_MS);
@@ -117,7 +117,7 @@ test('what the thread renews counts, at once', async (t) => {
   t.true(lock.signal.aborted);
 });
 
-test('what the main thread renews, and what it attaches anew, stands on the board', async (t) => {
+test('renewals and session losses seen by the main thread are shared with the renewal thread', async (t) => {
   const { world, thread, lock } = await holder();
   await world.pass(LEASE_MS / 3);
   await world.end(A).kept(world.end(A).only(), [0], []);
@@ -127,22 +127,22 @@ test('what the main thread renews, and what it attaches anew, stands on the boar
   await world.end(A).kept(world.end(A).only(), [], []);
   t.is(thread.board.untilMs(0), 0);
   thread.board.renew(0, stamp, 9 * LEASE_MS);
-  t.is(thread.board.untilMs(0), 0, 'the attachment that was asked about is lost');
+  t.is(thread.board.untilMs(0), 0, 'a late renewal does not revive the lost attachment');
   t.false(lock.held);
 });
 
-test('session: the thread has heard that its node does not know it any more', async (t) => {
+test('a lock is lost when the renewal thread learns that the node no longer knows the session', async (t) => {
   const { thread, lock, losses } = await holder();
   const { board } = thread;
   board.forget(0, board.stamp(0));
-  t.false(lock.held, 'without an event in between');
+  t.false(lock.held, 'the loss is visible without an event-loop turn');
   t.is(losses[0]?.cause, 'session');
 });
 
-test('hang: who asks is told at once, and the lock is given back ahead of whatever is written under it', async (t) => {
+test('after a hang, a fenced write detects the loss and is sent after the release of the lock', async (t) => {
   const { world, thread, lock, losses } = await holder();
   thread.stall(BUDGET_MS);
-  t.true(lock.held, 'it may stand still for as long as that');
+  t.true(lock.held, 'a stall of exactly the budget is allowed');
   thread.stall(1);
   const write = world.client.put('key', 'late', { fence: { key: 'key', token: lock.token } });
   t.deepEqual(
@@ -162,7 +162,7 @@ test('hang: who asks is told at once, and the lock is given back ahead of whatev
   await t.throwsAsync(write);
 });
 
-test('hang: whatever comes round first finds it; a lock that is granted then is none of those lost', async (t) => {
+test('a hang loses existing locks but not a lock that is granted right after it', async (t) => {
   const { world, thread, lock, losses } = await holder();
   const taking = world.client.lock('other');
   await world.rest();
@@ -178,7 +178,7 @@ test('hang: whatever comes round first finds it; a lock that is granted then is 
   t.true(other.held);
 });
 
-test('hang: the timer finds it, and from then on the main thread runs', async (t) => {
+test('the heartbeat timer detects a hang and resets the stall time', async (t) => {
   const { world, thread, losses } = await holder();
   thread.stall(BUDGET_MS + 1);
   await world.pass(BUDGET_MS / 10);
@@ -186,7 +186,7 @@ test('hang: the timer finds it, and from then on the main thread runs', async (t
   t.is(thread.pulse.stalledMs, 0);
 });
 
-test('a main thread that ticks is not hung, however long it runs', async (t) => {
+test('a main thread with regular heartbeats is never considered hung', async (t) => {
   const { world, thread, lock } = await holder();
   for (let passed = 0; passed < 20 * BUDGET_MS; passed += 100) {
     thread.stall(100);
@@ -196,7 +196,7 @@ test('a main thread that ticks is not hung, however long it runs', async (t) => 
   t.true(lock.held);
 });
 
-test('a thread that fails is told once, and the main thread goes on', async (t) => {
+test('if the renewal thread fails, the client warns once and the main thread continues to renew', async (t) => {
   const { world, thread, lock } = await holder();
   const warnings: KeyvalError[] = [];
   world.client.on('warning', (error) => warnings.push(error));
@@ -211,7 +211,7 @@ test('a thread that fails is told once, and the main thread goes on', async (t) 
   t.true(lock.held);
 });
 
-test('a thread that fails a lock with a lease of its own is told to whoever listens at the client', async (t) => {
+test('a renewal thread failure for a lock with its own lease emits a warning on the client', async (t) => {
   const thread = new ScriptedThread();
   const table = { version: 1, primaries: [0] };
   const world = await ClientWorld.connected(table, { leaseMs: LEASE_MS, hangBudgetMs: BUDGET_MS }, thread);
@@ -219,7 +219,7 @@ test('a thread that fails a lock with a lease of its own is told to whoever list
   world.client.on('warning', (warning) => warnings.push(warning));
   const taking = world.client.lock('key', { leaseMs: 2 * LEASE_MS });
   await world.rest();
-  const node = world.end(A); // of the session with that lease
+  const node = world.end(A); // This is the connection of the session with the lock's lease.
   await node.welcome(table);
   await node.done(node.only(), ATTACHMENT);
   await node.say(op.LKDK, node.only().messageId, number(8, ATTACHMENT + 5n), NOTHING_THERE);
@@ -230,7 +230,7 @@ test('a thread that fails a lock with a lease of its own is told to whoever list
   t.true(lock.held);
 });
 
-test('when a new cluster lowers the lease, the thread stops counting the previous one', async (t) => {
+test('when a new cluster lowers the lease limit, renewals under the previous lease no longer count', async (t) => {
   const thread = new ScriptedThread();
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, {}, thread);
   const node = world.end(A);
@@ -258,7 +258,7 @@ test('when a new cluster lowers the lease, the thread stops counting the previou
   t.false(lock.held, 'a late renewal under the previous lease does not count');
 });
 
-test('close ends it', async (t) => {
+test('closing the client stops the renewal thread', async (t) => {
   const { world, thread } = await holder();
   const closing = world.client.close();
   await world.rest();
@@ -267,7 +267,7 @@ test('close ends it', async (t) => {
   t.is(thread.ended, 1);
 });
 
-/** The lock of `key` in a session of another lease, beside a client that is attached. Gives what the session is sent last. */
+/** Acquires the lock of `key` in a separate session with its own lease. `main` is the main session's connection. */
 async function apart(): Promise<{ world: ClientWorld; thread: ScriptedThread; lock: Lock; main: NodeEnd }> {
   const thread = new ScriptedThread();
   const table = { version: 1, primaries: [0] };
@@ -295,7 +295,7 @@ const overrun: Readonly<Record<string, [run: (thread: ScriptedThread, world: Cli
 };
 
 for (const [cause, [run, text]] of Object.entries(overrun)) {
-  test(`L4, L9: ${cause}: a fence is a lock of whichever session, and that is the one that is looked at`, async (t) => {
+  test(`L4, L9: a write fenced by another session's lock fails locally after a ${cause} loss`, async (t) => {
     for (const fenceOf of [(lock: Lock) => lock, ({ key, token }: Lock) => ({ key, token })]) {
       const { world, thread, lock, main } = await apart();
       const fence = fenceOf(lock);
@@ -307,7 +307,7 @@ for (const [cause, [run, text]] of Object.entries(overrun)) {
       const late = world.client.put('key', 'late', { fence });
       await t.throwsAsync(late, { code: 'KV_FENCED', message: text });
       await world.rest();
-      t.deepEqual(main.asked(), [], 'it would come before what is given back, perhaps');
+      t.deepEqual(main.asked(), [], 'the write is not sent, because it could overtake the release');
       const asked = world
         .end(A)
         .asked()
@@ -318,7 +318,7 @@ for (const [cause, [run, text]] of Object.entries(overrun)) {
   });
 }
 
-test('L9: a fence that another session has let go of', async (t) => {
+test('L9: a write fenced by a lock that another session has released fails without being sent', async (t) => {
   const { world, lock, main } = await apart();
   await lock.release();
   const late = world.client.put('key', 'late', { fence: lock });

@@ -1,4 +1,7 @@
-/** L4: what the renewal thread asks, and whom, while the main thread is late. The test is the nodes and the clock. */
+/**
+ * L4: tests which renewals the renewal thread sends when the main thread is late. The test plays the nodes and the
+ * clock.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { LeaseBoard } from '../../../src/client/renewal/lease-board.ts';
 import { Pulse } from '../../../src/client/renewal/pulse.ts';
@@ -12,7 +15,7 @@ const LOOK_MS = 200;
 const primaryA = { version: 1, primaries: [0, 1] };
 const primaryB = { version: 2, primaries: [1, 1] };
 
-/** The dispatcher of a client whose own session is attached nowhere: it renews nothing by itself. */
+/** A Renewer on a client whose own session is not attached, so that the client sends no renewals itself. */
 class Thread {
   readonly world: ClientWorld;
   readonly board: LeaseBoard = LeaseBoard.of(2, 1_000_000);
@@ -40,7 +43,7 @@ class Thread {
     this.board.begin(partition, this.nowMs + LEASE_MS);
   }
 
-  /** Look by look, while the main thread ticks, or not. */
+  /** Advances time one check interval at a time, with or without main-thread heartbeats. */
   async pass(ms: number, ticks = true): Promise<void> {
     for (let passed = 0; passed < ms; passed += LOOK_MS) {
       if (ticks) this.pulse.tick(this.nowMs);
@@ -53,7 +56,7 @@ class Thread {
   }
 }
 
-test('it looks often enough for lease and budget', (t) => {
+test('the check interval of the renewal thread scales with the lease and hangBudgetMs', (t) => {
   t.is(checkIntervalMs(10_000, 5000), 500);
   t.is(checkIntervalMs(60_000, Number.POSITIVE_INFINITY), 500);
   t.is(checkIntervalMs(3000, 60_000), 250);
@@ -61,7 +64,7 @@ test('it looks often enough for lease and budget', (t) => {
   t.is(checkIntervalMs(100, 100), 20);
 });
 
-test('it says nothing while the main thread renews in time', async (t) => {
+test('the renewal thread sends nothing while the main thread renews on time', async (t) => {
   const thread = await Thread.on(t);
   thread.attach(0);
   for (let round = 0; round < 6; round += 1) {
@@ -71,7 +74,7 @@ test('it says nothing while the main thread renews in time', async (t) => {
   for (const node of [A, B, C]) t.deepEqual(thread.world.end(node).asked(), []);
 });
 
-test('what is late is renewed at its primary, counted from when it was asked', async (t) => {
+test('the renewal thread renews an overdue lease at its primary, counting from the send time', async (t) => {
   const thread = await Thread.on(t);
   thread.attach(0);
   thread.attach(1);
@@ -80,14 +83,17 @@ test('what is late is renewed at its primary, counted from when it was asked', a
   const [toA, toB] = [thread.keep(A), thread.keep(B)];
   t.deepEqual([toA.opcode, toB.opcode], ['KEEP', 'KEEP']);
   await thread.world.pass(LOOK_MS);
-  t.deepEqual(thread.world.end(A).asked(), [], 'not while its answer may be on its way');
+  t.deepEqual(thread.world.end(A).asked(), [], 'no retry is sent while a reply may be in flight');
   await thread.world.end(A).kept(toA, [0], []);
   const untilMs = thread.board.untilMs(0);
-  t.true(untilMs <= askedAtMs + LEASE_MS && untilMs > askedAtMs + LEASE_MS - 2 * LOOK_MS, 'whatever the answer took');
-  t.true(thread.board.untilMs(1) < untilMs, 'only what the answer names');
+  t.true(
+    untilMs <= askedAtMs + LEASE_MS && untilMs > askedAtMs + LEASE_MS - 2 * LOOK_MS,
+    'the delay of the reply does not extend the lease',
+  );
+  t.true(thread.board.untilMs(1) < untilMs, 'only the partition in the reply is renewed');
 });
 
-test('L3: a question is repeated long before the lease ends, and each answer counts from its own question', async (t) => {
+test('L3: the renewal thread retries well before expiry, and each renewal counts from its own send time', async (t) => {
   const thread = await Thread.on(t);
   thread.attach(0);
   await thread.pass(LATE_MS);
@@ -101,16 +107,19 @@ test('L3: a question is repeated long before the lease ends, and each answer cou
   const third = thread.keep(A);
   await thread.world.end(A).kept(second, [0], []);
   const untilMs = thread.board.untilMs(0);
-  t.true(untilMs <= secondAtMs + LEASE_MS && untilMs > secondAtMs + LEASE_MS - LOOK_MS, 'not from the third one');
+  t.true(
+    untilMs <= secondAtMs + LEASE_MS && untilMs > secondAtMs + LEASE_MS - LOOK_MS,
+    'the lease counts from the second request, not the third',
+  );
   await thread.world.end(A).kept(lost, [0], []);
-  t.is(thread.board.untilMs(0), untilMs, 'it comes late');
+  t.is(thread.board.untilMs(0), untilMs, 'the late reply to the first request changes nothing');
   await thread.world.end(A).kept(third, [0], []);
   t.is(thread.board.untilMs(0), untilMs + 2 * LOOK_MS);
   await thread.pass(LATE_MS - LEASE_MS / 12 - LOOK_MS);
-  t.deepEqual(thread.world.end(A).asked(), [], 'all is well');
+  t.deepEqual(thread.world.end(A).asked(), [], 'no further renewal is due');
 });
 
-test('an answer that comes when the session has attached anew renews nothing', async (t) => {
+test('a renewal reply that arrives after the session has attached again is ignored', async (t) => {
   const thread = await Thread.on(t);
   thread.attach(0);
   await thread.pass(LATE_MS + LOOK_MS);
@@ -121,7 +130,7 @@ test('an answer that comes when the session has attached anew renews nothing', a
   t.true(thread.board.untilMs(0) <= thread.nowMs + 1);
 });
 
-test('another primary is asked as soon as a table names it', async (t) => {
+test('the renewal thread contacts a new primary as soon as the routing table names it', async (t) => {
   const thread = await Thread.on(t);
   thread.attach(0);
   await thread.pass(LATE_MS + LOOK_MS);
@@ -134,10 +143,13 @@ test('another primary is asked as soon as a table names it', async (t) => {
   await thread.pass(LOOK_MS);
   const again = thread.keep(B);
   await thread.world.end(B).kept(again, [0], []);
-  t.true(thread.board.untilMs(0) > thread.nowMs + LEASE_MS - 2 * LOOK_MS, 'it was asked until it served');
+  t.true(
+    thread.board.untilMs(0) > thread.nowMs + LEASE_MS - 2 * LOOK_MS,
+    'the thread retried until the primary was serving',
+  );
 });
 
-test('what the primary does not know is lost at once; what a former one does not know is not', async (t) => {
+test('the renewal thread drops a lease unknown to the current primary, but not to a previous one', async (t) => {
   const thread = await Thread.on(t);
   thread.attach(0);
   thread.attach(1);
@@ -150,7 +162,7 @@ test('what the primary does not know is lost at once; what a former one does not
   t.true(thread.board.isForgotten(1));
 });
 
-test('over its budget it renews nothing, until the main thread comes round', async (t) => {
+test('the renewal thread stops renewing during a hang and resumes with the next heartbeat', async (t) => {
   const thread = await Thread.on(t);
   await thread.pass(BUDGET_MS + 2 * LOOK_MS, false);
   t.true(thread.pulse.stalledMs > BUDGET_MS);
@@ -161,12 +173,12 @@ test('over its budget it renews nothing, until the main thread comes round', asy
   t.is(thread.keep(A).opcode, 'KEEP');
 });
 
-test('a process that was stopped has not hung', async (t) => {
+test('a pause of the entire process does not count as a hang', async (t) => {
   const thread = await Thread.on(t);
   await thread.pass(LOOK_MS);
   const { time } = thread.world;
   const monotonicMs = time.monotonicMs.bind(time);
-  time.monotonicMs = (): number => monotonicMs() + 60_000; // and no timer has fired meanwhile
+  time.monotonicMs = (): number => monotonicMs() + 60_000; // No timer fires during the jump.
   await thread.world.pass(LOOK_MS);
   t.true(thread.pulse.stalledMs <= BUDGET_MS / 2);
 });

@@ -1,4 +1,7 @@
-/** L4: the thread begins with the first lock of a program and ends with its last client; without it the main thread renews. */
+/**
+ * L4: the renewal thread starts with a program's first lock and ends with its last client. If it fails, the main thread
+ * renews.
+ */
 import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
@@ -16,7 +19,7 @@ async function connectionsOf(kv: Client): Promise<number> {
   return node?.connections.length ?? 0;
 }
 
-/** Resolves when the node has so many; the test's time-out ends it otherwise. */
+/** Waits until the node has `count` connections, or until the test times out. */
 async function untilConnections(kv: Client, count: number): Promise<void> {
   while ((await connectionsOf(kv)) !== count) await pause(20);
 }
@@ -28,29 +31,32 @@ async function watched(t: ExecutionContext): Promise<{ node: RunningNode; watche
   return { node, watcher };
 }
 
-test.serial('it begins with the first lock, serves all clients, and ends with the last', async (t) => {
-  const { node, watcher } = await watched(t);
-  const one = await connect(node.address);
-  const two = await connect(node.address);
-  const plain = await connect(node.address, { renewal: 'main' });
-  await one.put('no lock', 'yet');
-  t.is(await connectionsOf(watcher), 4);
-  await one.lock('one');
-  await untilConnections(watcher, 5);
-  await two.lock('two');
-  await two.lock('three');
-  await plain.lock('four');
-  await untilConnections(watcher, 6);
-  await one.close();
-  await untilConnections(watcher, 4);
-  t.true((await two.lock('five')).held);
-  await two.close();
-  await untilConnections(watcher, 2);
-  await plain.close();
-  await using again = await connect(node.address);
-  t.true((await again.lock('one')).held);
-  await untilConnections(watcher, 3);
-});
+test.serial(
+  'the renewal thread connects at the first lock of each client and disconnects when it closes',
+  async (t) => {
+    const { node, watcher } = await watched(t);
+    const one = await connect(node.address);
+    const two = await connect(node.address);
+    const plain = await connect(node.address, { renewal: 'main' });
+    await one.put('no lock', 'yet');
+    t.is(await connectionsOf(watcher), 4);
+    await one.lock('one');
+    await untilConnections(watcher, 5);
+    await two.lock('two');
+    await two.lock('three');
+    await plain.lock('four');
+    await untilConnections(watcher, 6);
+    await one.close();
+    await untilConnections(watcher, 4);
+    t.true((await two.lock('five')).held);
+    await two.close();
+    await untilConnections(watcher, 2);
+    await plain.close();
+    await using again = await connect(node.address);
+    t.true((await again.lock('one')).held);
+    await untilConnections(watcher, 3);
+  },
+);
 
 async function clientWith(address: string, filename: string): Promise<Client> {
   const settings = clientSettings<string>(address, { leaseMs: 2000 }, 'failing');
@@ -62,9 +68,9 @@ async function clientWith(address: string, filename: string): Promise<Client> {
 
 for (const [how, filename] of [
   ['does not start', '../../helpers/broken-worker.ts'],
-  ['is not there', './no-such-file.ts'],
+  ['has no script file', './no-such-file.ts'],
 ] as const) {
-  test.serial(`a thread that ${how}: said once, and the main thread goes on`, async (t) => {
+  test.serial(`if the renewal thread ${how}, the client warns once and renews on the main thread`, async (t) => {
     const { node } = await watched(t);
     const kv = await clientWith(node.address, filename);
     t.teardown(() => kv.close());
@@ -81,7 +87,7 @@ for (const [how, filename] of [
       /^the thread that renews locks has failed \(.+\); locks are no longer renewed while the main thread is busy/,
     );
     await pause(5000);
-    t.true(lock.held, 'over several leases');
+    t.true(lock.held, 'the lock outlives several leases');
     const next = await kv.lock('another');
     t.true(next.held);
     t.is(warnings, 1);

@@ -1,4 +1,4 @@
-/** Questions to nodes end with the signal of whoever asks, as all other requests do, and leave nothing behind. */
+/** Status and admin requests honour their AbortSignal like all other requests, and leak nothing. */
 import { getEventListeners } from 'node:events';
 import test from 'ava';
 import type { Client } from '../../../src/client/client.ts';
@@ -43,7 +43,7 @@ function unanswered({ client }: ClientWorld): number {
 }
 
 for (const [name, ask] of Object.entries({ ...questions, ...changes })) {
-  test(`${name}: aborted while it waits`, async (t) => {
+  test(`aborting a pending ${name} rejects it and leaves no request or listener behind`, async (t) => {
     const world = await connected();
     const stop = new AbortController();
     const code = name in changes ? 'KV_AMBIGUOUS' : 'KV_ABORTED';
@@ -61,7 +61,7 @@ for (const [name, ask] of Object.entries({ ...questions, ...changes })) {
     t.is(asked(world), 0);
   });
 
-  test(`${name}: aborted before it is asked`, async (t) => {
+  test(`${name} with an already aborted signal fails without sending a request`, async (t) => {
     const world = await connected();
     const signal = AbortSignal.abort('too late');
     const asking = t.throwsAsync(ask(world.client, { signal }), { code: 'KV_ABORTED' });
@@ -73,7 +73,7 @@ for (const [name, ask] of Object.entries({ ...questions, ...changes })) {
 }
 
 for (const [name, ask] of Object.entries(changes)) {
-  test(`R24: ${name}, sent and not answered until the deadline: nobody knows`, async (t) => {
+  test(`R24: ${name} fails with KV_AMBIGUOUS if it was sent but no reply arrives in time`, async (t) => {
     const world = await connected();
     const asking = t.throwsAsync(ask(world.client, { timeoutMs: 300 }), { code: 'KV_AMBIGUOUS' });
     await world.rest();
@@ -83,7 +83,7 @@ for (const [name, ask] of Object.entries(changes)) {
   });
 }
 
-test('R24: admin().recover, sent and not answered until the deadline: nobody knows', async (t) => {
+test('R24: admin().recover fails with KV_AMBIGUOUS if it was sent but no reply arrives in time', async (t) => {
   const world = await connected();
   const asking = t.throwsAsync(world.client.admin({ timeoutMs: 300 }).recover(B, false), { code: 'KV_AMBIGUOUS' });
   await world.rest();
@@ -96,7 +96,7 @@ test('R24: admin().recover, sent and not answered until the deadline: nobody kno
   await asking;
 });
 
-test('what is answered leaves no listener at the signal', async (t) => {
+test('a completed request removes its listener from the AbortSignal', async (t) => {
   const world = await connected();
   const { signal } = new AbortController();
   const asking = world.client.ping(A, { signal });

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { allPartitions } from '../../../src/client/connection/router.ts';
 
-test('all partitions, as many as there are once one has answered', (t) => {
+test('allPartitions yields every partition, even if their count becomes known only during iteration', (t) => {
   t.deepEqual([...allPartitions({ partitions: 3 })], [0, 1, 2]);
   const router = { partitions: 0 };
   const walked: number[] = [];
@@ -12,7 +12,7 @@ test('all partitions, as many as there are once one has answered', (t) => {
   t.deepEqual(walked, [0, 1]);
 });
 
-test('another number of them is another cluster', (t) => {
+test('allPartitions throws KV_RESTARTED if the partition count changes during iteration', (t) => {
   const router = { partitions: 4 };
   const walk = allPartitions(router);
   t.is(walk.next().value, 0);

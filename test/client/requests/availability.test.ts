@@ -73,7 +73,7 @@ for (const [name, begin] of Object.entries(OUTAGES)) {
 }
 
 scenario(
-  'R28: a primary whose backups have exited causes fast failures within 3 s for every client',
+  'R28: with failFast, writes fail within 3 s for every client once all backups have exited',
   STORED,
   async (t, c) => {
     const clients: Client[] = [];
@@ -254,7 +254,7 @@ scenario(
 );
 
 scenario(
-  'R28: the time that the nodes need to stop counts towards the outage',
+  'R28: failFast counts a slow shutdown of the nodes as part of the outage',
   { store: SHARED_BEHIND },
   async (t, c) => {
     const kv = c.sim.addClient({ failFast: true }).client;
@@ -286,7 +286,7 @@ scenario('R28: a call succeeds as soon as a client that started offline emits co
   await kv.client.put('key', 'value');
 });
 
-scenario('a client that has been idle for long is still connected when its state is first used', {}, async (t, c) => {
+scenario('a long-idle client still reports connected when its connection state is first read', {}, async (t, c) => {
   const kv = c.sim.addClient().client;
   await kv.get('key');
   await c.sleep(60_000);
@@ -295,7 +295,7 @@ scenario('a client that has been idle for long is still connected when its state
   t.true(kv.connected);
 });
 
-scenario('R28: a node that has not joined a cluster yet does not end the outage', {}, async (t, c) => {
+scenario('R28: calls still fail fast if the only reachable node has not joined a cluster', {}, async (t, c) => {
   const kv = c.sim.addClient({ failFast: true }).client;
   await kv.put('key', 'value');
   const { primary } = c;
@@ -309,7 +309,7 @@ scenario('R28: a node that has not joined a cluster yet does not end the outage'
   t.true(ms < 10, `${ms} ms`);
 });
 
-scenario('R28: no call is left waiting when an outage ends', {}, async (t, c) => {
+scenario('R28: with failFast, a call made just as an outage ends succeeds', {}, async (t, c) => {
   const added = c.sim.addClient({ failFast: true });
   await added.client.put('key', 'value');
   const { availability } = added.client.dispatcher;

@@ -1,4 +1,4 @@
-/** Members come and go; the client keeps a connection to each, and finds back when all are gone. */
+/** The client maintains a connection to each member as members change, and reconnects after losing all of them. */
 import test from 'ava';
 import { ROLLBACK_AFTER_MS } from '../../../src/client/connection/table-rollback.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -9,7 +9,7 @@ import { A, B, C, ClientWorld } from '../support/world.ts';
 const D = '127.0.0.4:6234';
 const table = { version: 1, primaries: [0] };
 
-test('a new member gets a connection; one that is gone loses it once nothing is awaited from it', async (t) => {
+test('the client connects to a new member and disconnects from a removed one after its last reply', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [2] });
   const get = world.client.get('key');
   const ping = world.client.ping(C);
@@ -28,10 +28,14 @@ test('a new member gets a connection; one that is gone loses it once nothing is 
   await world.end(A).say(op.GOTK, again.messageId, 0, number(8, 0n), number(6, 0));
   t.is(await get, null);
   await world.pass(5000);
-  t.is(world.dialled.filter((endpoint) => endpoint === C).length, 1, 'nobody dials it any more');
+  t.is(
+    world.dialled.filter((endpoint) => endpoint === C).length,
+    1,
+    'the client does not dial the removed member again',
+  );
 });
 
-test('places without a member are left out of ping and status', async (t) => {
+test('ping and status skip empty slots in the member list', async (t) => {
   const world = await ClientWorld.connected(table);
   await world.end(A).push({ version: 2, primaries: [0], members: [A, '', C] });
   const ping = world.client.ping();
@@ -55,7 +59,7 @@ test('places without a member are left out of ping and status', async (t) => {
   );
 });
 
-test('one node under two names in the table has one connection', async (t) => {
+test('a node listed twice in the routing table is pinged only once', async (t) => {
   const world = await ClientWorld.connected(table);
   await world.end(A).push({ version: 2, primaries: [3], members: [A, B, C, A] });
   const ping = world.client.ping();
@@ -70,7 +74,7 @@ test('one node under two names in the table has one connection', async (t) => {
   void ping.catch(() => undefined);
 });
 
-test('an address that was given and is no member: let go while members are reached, come back to otherwise', async (t) => {
+test('a seed address that is not a member is closed, and dialled again when no member is reachable', async (t) => {
   const given = '10.0.0.1:6234';
   const world = new ClientWorld([given]);
   await world.rest();
@@ -90,7 +94,7 @@ test('an address that was given and is no member: let go while members are reach
   t.is(world.end(D).only().opcode, 'GETK');
 });
 
-test('a connection that broke is dialled anew, and its table counts if it is newer', async (t) => {
+test("after a reconnect, the client adopts the node's routing table only if it is newer", async (t) => {
   const world = await ClientWorld.connected({ version: 5, primaries: [0] });
   await world.end(B).break();
   await world.pass(1000);
@@ -104,7 +108,7 @@ test('a connection that broke is dialled anew, and its table counts if it is new
   t.is(world.end(B).only().opcode, 'GETK');
 });
 
-test('a cluster that was founded anew begins its versions anew', async (t) => {
+test('the client accepts a lower routing table version from a newly bootstrapped cluster', async (t) => {
   const world = await ClientWorld.connected({ version: 900, primaries: [0] });
   for (const endpoint of [A, B, C]) await world.end(endpoint).break();
   await world.pass(1000);
@@ -114,7 +118,7 @@ test('a cluster that was founded anew begins its versions anew', async (t) => {
   t.is(world.end(B).only().opcode, 'GETK');
 });
 
-test('a node that has an older table of the same cluster does not turn the client back, even alone', async (t) => {
+test('the client ignores an older routing table at first, even from the only reachable node', async (t) => {
   const world = await ClientWorld.connected({ version: 900, primaries: [0] });
   for (const endpoint of [A, B, C]) await world.end(endpoint).break();
   await world.pass(1000);
@@ -136,7 +140,7 @@ test('the client follows an older table when the restored nodes keep reporting i
   t.is(world.end(B).only().opcode, 'GETK');
 });
 
-test('a restored node turns the client back only when no connected node has the known table', async (t) => {
+test('the client adopts an older routing table only if no connected node has the current one', async (t) => {
   const world = await ClientWorld.connected({ version: 900, primaries: [0] });
   await world.end(B).break();
   await world.pass(1000);
@@ -154,7 +158,7 @@ test('a restored node turns the client back only when no connected node has the 
   t.is(world.end(B).only().opcode, 'GETK');
 });
 
-test('a node of another bootstrap is not spoken to while the known cluster is reached', async (t) => {
+test('a node with a different cluster ID is rejected while the known cluster is reachable', async (t) => {
   const world = await ClientWorld.connected({ version: 5, primaries: [1] });
   const refusals: unknown[] = [];
   world.client.on('status', ({ state, error }) => {
@@ -169,7 +173,7 @@ test('a node of another bootstrap is not spoken to while the known cluster is re
   t.deepEqual(world.end(B).asked(), []);
 });
 
-test('before the bootstrap requests wait; the first table of the cluster wakes them', async (t) => {
+test('requests wait until the cluster is bootstrapped and are sent with its first routing table', async (t) => {
   const world = new ClientWorld([A, B]);
   await world.rest();
   await world.end(A).welcome({ version: 0, primaries: [0xffff], members: [], self: 0xffff }, '');
@@ -190,14 +194,14 @@ test('before the bootstrap requests wait; the first table of the cluster wakes t
   t.is(await get, null);
 });
 
-test('a check of a partition without a primary says so', async (t) => {
+test("check reports 'unknown' for a partition without a primary", async (t) => {
   const world = await ClientWorld.connected(table);
   await world.end(A).push({ version: 2, primaries: [0xffff] });
   const { first } = await world.startCheck();
   t.like((await first).value, { verdict: 'unknown', reason: 'the partition currently has no primary' });
 });
 
-test('a check begins again at the primary that it is sent to', async (t) => {
+test('check restarts at the new primary after a redirect', async (t) => {
   const world = await ClientWorld.connected(table);
   const { first: check } = await world.startCheck();
   await world.end(A).moved(world.end(A).only(), 1);
@@ -210,7 +214,7 @@ for (const [reads, flag] of [
   ['lease', 32],
   ['stale', 48],
 ] as const) {
-  test(`reads: '${reads}', by the client or by one request, in GETK and SCAN`, async (t) => {
+  test(`reads: '${reads}' sets its flag on get and scan requests, per client or per call`, async (t) => {
     const [plain, all] = [await ClientWorld.connected(table), await ClientWorld.connected(table, { reads })];
     void plain.client.get('key').catch(() => undefined);
     void plain.client.getEntry('other', { reads }).catch(() => undefined);
@@ -227,7 +231,7 @@ for (const [reads, flag] of [
       .catch(() => undefined);
     await plain.rest();
     await all.rest();
-    // Stale gets may be asked anywhere.
+    // A stale get can go to any node.
     const flagsAsked = (world: ClientWorld): (number | undefined)[] =>
       [A, B, C].flatMap((node) => world.end(node).asked()).flatMap(({ body }) => body[4]);
     t.deepEqual(flagsAsked(plain).sort(), [0, flag, flag | 1].sort());
@@ -235,7 +239,7 @@ for (const [reads, flag] of [
   });
 }
 
-test('reads that there are not', async (t) => {
+test('get rejects an unknown reads mode with KV_USAGE', async (t) => {
   const world = await ClientWorld.connected(table);
   await t.throwsAsync(world.client.get('key', { reads: 'dirty' as 'stale' }), { code: 'KV_USAGE' });
 });

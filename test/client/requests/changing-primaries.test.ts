@@ -17,7 +17,7 @@ import {
   writeIn,
 } from '../support/world.ts';
 
-/** One partition: every key is in it. */
+/** These tables have one partition, which holds every key. */
 const primaryA = { version: 1, primaries: [0] };
 const primaryB = { version: 2, primaries: [1] };
 const noPrimary = { version: 2, primaries: [NONE] };
@@ -37,14 +37,14 @@ test('a client given one address finds all nodes of the cluster', async (t) => {
   t.deepEqual(world.dialled, [B, A, C]);
 });
 
-test('R22: a write whose primary changed is sent again under its sequence', async (t) => {
+test('R22: a write is resent to a new primary with the same sequence number', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const put = world.client.put('key', 'value');
   await world.rest();
   const first = world.end(A).only();
   t.is(first.opcode, 'PUTK');
-  // A is cut off: it never answers. Another node tells of the new primary.
+  // A is cut off and never replies. Another node announces the new primary.
   await world.end(C).push({ ...primaryB, self: 2 });
   const asked = world
     .end(B)
@@ -52,15 +52,15 @@ test('R22: a write whose primary changed is sent again under its sequence', asyn
     .filter(({ opcode }) => opcode === 'PUTK');
   t.is(asked.length, 1);
   const [again] = asked as [(typeof asked)[0]];
-  t.deepEqual(writeIn(again), writeIn(first), 'same attachment, same sequence, same mark: no new attachment');
+  t.deepEqual(writeIn(again), writeIn(first), 'the retry has the same attachment, sequence number and watermark');
   t.is(writeIn(again).attachment, ATTACHMENT);
   t.deepEqual(again.body.subarray(4), first.body.subarray(4));
-  await world.end(A).done(first, 1n); // too late: nobody waits for it
+  await world.end(A).done(first, 1n); // The client ignores this late reply.
   await world.end(B).done(again, 99n);
   t.is(await put, 99n);
 });
 
-test('R24: a write whose primary changed and that is then refused for good is unknown', async (t) => {
+test('R24: a write fails with KV_AMBIGUOUS if the new primary rejects its retry', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const put = codeOf(world.client.put('key', 'value'));
@@ -75,7 +75,7 @@ test('R24: a write whose primary changed and that is then refused for good is un
   t.is(await put, 'KV_AMBIGUOUS');
 });
 
-test('reads and scans under way are asked again at the new primary', async (t) => {
+test('in-flight reads and scans are resent to the new primary', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const get = world.client.get('key');
   const page = world.client.scan()[Symbol.asyncIterator]().next();
@@ -96,7 +96,7 @@ test('reads and scans under way are asked again at the new primary', async (t) =
   t.true((await page).done);
 });
 
-test('a scan that another primary goes on with begins the partition anew, and brings no key twice', async (t) => {
+test('after a failover, a scan restarts the partition and returns no key twice', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const found: string[] = [];
   const scan = (async () => {
@@ -108,14 +108,14 @@ test('a scan that another primary goes on with begins the partition anew, and br
   const second = world.end(A).only();
   t.is(cursorIn(second), 70);
   await world.end(C).push(primaryB);
-  // A node of the first release takes any cursor for its own.
+  // A node of the first release accepts a cursor from any other node.
   const foreign = world.end(B).only();
   t.is(cursorIn(foreign), 70);
   await world.end(B).say(op.SCND, foreign.messageId, ...page({ epoch: 2, cursor: 0, keys: ['b'] }));
   const anew = world.end(B).only();
   t.is(cursorIn(anew), 0);
   await world.end(B).say(op.SCND, anew.messageId, ...page({ epoch: 2, cursor: 3, keys: ['c', 'a', 'd'] }));
-  // A later one refuses what is not.
+  // A newer node rejects a cursor that it did not issue.
   await world.end(B).fail(world.end(B).only(), codes.KV_NOT_FOUND.wire);
   const last = world.end(B).only();
   t.is(cursorIn(last), 0);
@@ -124,7 +124,7 @@ test('a scan that another primary goes on with begins the partition anew, and br
   t.deepEqual(found, ['a', 'b', 'c', 'd', 'e']);
 });
 
-test('a scan that begins before the cluster is known waits for it', async (t) => {
+test('a scan started before the client has connected waits for the routing table', async (t) => {
   const world = new ClientWorld([A]);
   const first = world.client.scan({ values: false })[Symbol.asyncIterator]().next();
   await world.rest();
@@ -133,7 +133,7 @@ test('a scan that begins before the cluster is known waits for it', async (t) =>
   t.is((await first).value?.key, 'a');
 });
 
-test('an export that another primary goes on with, with another state, fails', async (t) => {
+test('an export fails with KV_NOT_FOUND if the primary changes between pages', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const pages = world.client.exportPartition(0)[Symbol.asyncIterator]();
   const xprd = (epoch: number): (Uint8Array | string)[] => [
@@ -151,7 +151,7 @@ test('an export that another primary goes on with, with another state, fails', a
   await second;
 });
 
-test('a listing of locks that cannot go on after a change of primaries is begun again', async (t) => {
+test('a lock listing restarts if its cursor is rejected after a failover', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const listing = world.client.admin().locks();
   await world.rest();
@@ -183,7 +183,7 @@ interface PageParts {
   readonly keys: readonly string[];
 }
 
-/** SCND without values. */
+/** Returns the body of an SCND reply without values. */
 function page({ epoch, cursor, keys }: PageParts): (Uint8Array | string)[] {
   const head = [number(2, 0), number(4, epoch), number(4, 1), number(4, cursor), number(4, keys.length)];
   const entries = keys.flatMap((key) => [
@@ -196,7 +196,7 @@ function page({ epoch, cursor, keys }: PageParts): (Uint8Array | string)[] {
   return [...head, ...entries];
 }
 
-test('requests go out in the order in which they were first sent', async (t) => {
+test('requests are resent to a new primary in their original order', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const puts = ['a', 'b', 'c'].map((key) => codeOf(world.client.put(key, 'value')));
@@ -214,7 +214,7 @@ test('requests go out in the order in which they were first sent', async (t) => 
   await Promise.all(puts);
 });
 
-test('a partition without a primary: requests wait, and the next table wakes them', async (t) => {
+test('a request for a partition without a primary waits until a routing table names one', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.end(A).push(noPrimary);
   const get = world.client.get('key');
@@ -226,7 +226,7 @@ test('a partition without a primary: requests wait, and the next table wakes the
   t.is(await get, null);
 });
 
-test('a partition that has no primary until the deadline is KV_NO_QUORUM', async (t) => {
+test('a request fails with KV_NO_QUORUM if its partition has no primary by the deadline', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.end(A).push(noPrimary);
   const get = codeOf(world.client.get('key'));
@@ -234,7 +234,7 @@ test('a partition that has no primary until the deadline is KV_NO_QUORUM', async
   t.is(await get, 'KV_NO_QUORUM');
 });
 
-test('R24: an answer that does not come in time is KV_DEADLINE, and what was answered before is its cause', async (t) => {
+test('R24: a retry that gets no reply fails with KV_DEADLINE, with the previous error as its cause', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const get = t.throwsAsync(world.client.get('key'), {
     code: 'KV_DEADLINE',
@@ -246,7 +246,7 @@ test('R24: an answer that does not come in time is KV_DEADLINE, and what was ans
   t.is(((await get).cause as KeyvalError).code, 'KV_OVERLOADED');
 });
 
-test('while nobody is named instead, the former primary may still answer', async (t) => {
+test('a reply from the previous primary is accepted while no new primary is known', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const get = world.client.get('key');
   await world.rest();
@@ -256,18 +256,18 @@ test('while nobody is named instead, the former primary may still answer', async
   t.is(await get, 'value');
 });
 
-test('what waits at a primary that is deposed stays there while another partition moves', async (t) => {
+test('a pending request stays at a deposed primary when only another partition gets a new one', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0, 0] });
   const page = world.client.scan()[Symbol.asyncIterator]().next();
   await world.rest();
-  const asked = world.end(A).only(); // of partition 0
+  const asked = world.end(A).only(); // This request scans partition 0.
   await world.end(C).push({ version: 2, primaries: [NONE, 1] });
   await world.end(A).say(op.SCND, asked.messageId, number(2, 0), number(8, 1n), number(4, 0), number(4, 0));
-  t.is(world.end(B).only().opcode, 'SCAN', 'of partition 1');
+  t.is(world.end(B).only().opcode, 'SCAN', 'the scan continues with partition 1');
   void page.catch(() => undefined);
 });
 
-test('R24: closing while a write looks for its new primary leaves it unknown', async (t) => {
+test('R24: closing the client during a failover fails an in-flight write with KV_AMBIGUOUS', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   world.unreachable.add(B);
@@ -281,7 +281,7 @@ test('R24: closing while a write looks for its new primary leaves it unknown', a
   t.is(await put, 'KV_AMBIGUOUS');
 });
 
-test('an older table, and one known already, change nothing', async (t) => {
+test('the client ignores a pushed routing table that is not newer than its own', async (t) => {
   const world = await ClientWorld.connected({ version: 5, primaries: [0] });
   await world.end(B).push({ version: 4, primaries: [1] });
   await world.end(B).push({ version: 5, primaries: [1] });
@@ -291,7 +291,7 @@ test('an older table, and one known already, change nothing', async (t) => {
   t.deepEqual(world.end(B).asked(), []);
 });
 
-test('a push wakes what waits for its next attempt, at once', async (t) => {
+test('a pushed routing table triggers a waiting retry immediately', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const get = world.client.get('key');
   await world.rest();
@@ -303,7 +303,7 @@ test('a push wakes what waits for its next attempt, at once', async (t) => {
   t.is(await get, null);
 });
 
-test('for two seconds after a failure attempts are at most 100 ms apart', async (t) => {
+test('retries are at most 100 ms apart for two seconds after a connection fails', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const gaps = async (forMs: number): Promise<number> => {
     let longest = 0;
@@ -327,7 +327,7 @@ test('for two seconds after a failure attempts are at most 100 ms apart', async 
   t.true(later > 100 && later <= 300, `${later} ms`);
 });
 
-test('a redirect is followed; the next table settles it', async (t) => {
+test('the client follows a redirect, and the next routing table overrides it', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const get = world.client.get('key');
   await world.rest();
@@ -336,14 +336,14 @@ test('a redirect is followed; the next table settles it', async (t) => {
   const asked = world.end(B).only();
   await world.end(B).say(op.GOTK, asked.messageId, 0, number(8, 0n), number(6, 0));
   t.is(await get, null);
-  // B had a newer table than the client. It comes, and says otherwise by now.
+  // B had a newer table than the client. The table that arrives next names yet another primary.
   await world.end(C).push({ version: 2, primaries: [2] });
   void world.client.get('key').catch(() => undefined);
   await world.rest();
   t.is(world.end(C).only().opcode, 'GETK');
 });
 
-test('a redirect to a node that is gone leaves the request with the primary of the table', async (t) => {
+test('a request redirected to an unreachable node is retried at the known primary', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   world.unreachable.add(B);
   await world.end(B).break();
@@ -356,20 +356,20 @@ test('a redirect to a node that is gone leaves the request with the primary of t
   t.is(await get, null);
 });
 
-test('a node that lags behind cannot lead the client back for good', async (t) => {
+test('a routing table push corrects a redirect from a node with an outdated table', async (t) => {
   const world = await ClientWorld.connected({ version: 2, primaries: [1] });
   const get = world.client.get('key');
   await world.rest();
-  await world.end(B).moved(world.end(B).only(), 0); // B has not heard yet that it is primary
+  await world.end(B).moved(world.end(B).only(), 0); // B does not know yet that it is the primary.
   await world.pass(10);
-  t.is(world.end(A).only().opcode, 'GETK'); // A is cut off and never answers
+  t.is(world.end(A).only().opcode, 'GETK'); // A is cut off and never replies.
   await world.end(B).push({ version: 2, primaries: [1], self: 1 });
   const asked = world.end(B).only();
   await world.end(B).say(op.GOTK, asked.messageId, 0, number(8, 0n), number(6, 0));
   t.is(await get, null);
 });
 
-test('R16: MOVD that says unknown: the write is sent again under its sequence', async (t) => {
+test('R16: a write redirected with an unknown outcome is resent with the same sequence number', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const put = world.client.put('key', 'value');
@@ -390,7 +390,7 @@ for (const [flags, code] of [
   [0, 'KV_NO_QUORUM'],
   [1, 'KV_AMBIGUOUS'],
 ] as const) {
-  test(`R24: a write redirected ${flags === 0 ? 'undone' : 'unknown'} until its deadline is ${code}`, async (t) => {
+  test(`R24: a write redirected as ${flags === 0 ? 'not applied' : 'possibly applied'} fails with ${code} at its deadline`, async (t) => {
     const world = await ClientWorld.connected(primaryA);
     await world.attach(A, 'key');
     const put = codeOf(world.client.put('key', 'value', { timeoutMs: 50 }));
@@ -402,7 +402,7 @@ for (const [flags, code] of [
   });
 }
 
-test('R24: KV_AMBIGUOUS said by a node is the end', async (t) => {
+test('R24: a write is not retried if a node replies with KV_AMBIGUOUS', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const put = codeOf(world.client.put('key', 'value'));
@@ -411,7 +411,7 @@ test('R24: KV_AMBIGUOUS said by a node is the end', async (t) => {
   t.is(await put, 'KV_AMBIGUOUS');
 });
 
-test('R22: a wait in line moves along with the primary', async (t) => {
+test('R22: a queued lock request is resent to the new primary with the same sequence number', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const wait = world.client.lock('key', { waitMs: 60_000, timeoutMs: 1000 });
@@ -425,12 +425,12 @@ test('R22: a wait in line moves along with the primary', async (t) => {
     .filter(({ opcode }) => opcode === 'LCKK');
   t.is(writeIn(again as never).sequence, writeIn(first).sequence);
   await world.end(B).say(op.WAIT, again?.messageId ?? 0);
-  await world.pass(2000); // longer than `timeoutMs`: it stands in line again
+  await world.pass(2000); // This exceeds `timeoutMs`, but the request is queued again.
   await world.end(B).say(op.LKDK, again?.messageId ?? 0, number(8, 77n), NOTHING_THERE);
   t.is((await wait).token, 77n);
 });
 
-test('R24: a wait that finds no line to stand in ends after its timeoutMs', async (t) => {
+test('R24: a lock request fails after timeoutMs if no new primary confirms that it is queued', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const wait = codeOf(world.client.lock('key', { waitMs: 60_000, timeoutMs: 1000 }));
@@ -438,19 +438,19 @@ test('R24: a wait that finds no line to stand in ends after its timeoutMs', asyn
   await world.end(A).say(op.WAIT, world.end(A).only().messageId);
   await world.end(C).push(primaryB);
   await world.pass(500);
-  await world.end(C).push({ version: 3, primaries: [2] }); // does not begin the time anew
+  await world.end(C).push({ version: 3, primaries: [2] }); // This does not restart the timeout.
   await world.pass(600);
   t.is(await wait, 'KV_AMBIGUOUS');
 });
 
-test('R24: so does a wait that has to find its line anew because its session has ended', async (t) => {
+test('R24: a queued lock request fails after timeoutMs if its session ends and cannot attach again', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const wait = codeOf(world.client.lock('key', { timeoutMs: 1000 }));
   await world.rest();
   const asked = world.end(A).only();
   await world.end(A).say(op.WAIT, asked.messageId);
-  await world.pass(5000); // longer than `timeoutMs`: it stands in line
+  await world.pass(5000); // This exceeds `timeoutMs`, but the request is queued.
   world.end(A).asked();
   await world.end(A).fail(asked, codes.KV_NO_SESSION.wire);
   await world.pass(200);
@@ -459,7 +459,7 @@ test('R24: so does a wait that has to find its line anew because its session has
   t.is(await wait, 'KV_NO_SESSION');
 });
 
-test('an attachment that the former primary never answers is asked for anew', async (t) => {
+test('an unacknowledged session attach request is resent to the new primary', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const put = world.client.put('key', 'value');
   await world.rest();
@@ -472,7 +472,7 @@ test('an attachment that the former primary never answers is asked for anew', as
   t.is(await put, 3n);
 });
 
-test('a large value on its way to the former primary goes to the new one', async (t) => {
+test('an in-flight large value is resent to the new primary and dropped at the previous one', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const put = world.client.put('key', 'x'.repeat(100_000));
@@ -490,7 +490,7 @@ test('a large value on its way to the former primary goes to the new one', async
       .end(A)
       .asked()
       .some(({ opcode }) => opcode === 'DROP'),
-    'the former primary forgets it',
+    'the previous primary is told to drop the value',
   );
   await world.end(B).say(op.STGD, pieces[0]?.messageId ?? 0);
   const asked = world.end(B).only();
@@ -499,7 +499,7 @@ test('a large value on its way to the former primary goes to the new one', async
   t.is(await put, 4n);
 });
 
-test('a digest of one replica is not asked of another', async (t) => {
+test('a digest request for a specific replica is not rerouted after a failover', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const { first: check } = await world.startCheck();
   const digest = [0, number(8, 5n), number(6, 1), new Uint8Array(32)];
@@ -512,7 +512,7 @@ test('a digest of one replica is not asked of another', async (t) => {
   t.is((await check).value?.verdict, 'same');
 });
 
-test('a question to one node is not handed to another', async (t) => {
+test('a ping to a specific node is not rerouted after a failover', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const ping = world.client.ping(A);
   await world.rest();
@@ -524,10 +524,10 @@ test('a question to one node is not handed to another', async (t) => {
 });
 
 for (const [title, body] of [
-  ['cut short', number(4, 9)],
-  ['with a primary that is no member', [number(4, 9), number(2, 1), number(2, 0), number(2, 0), number(2, 3)]],
+  ['that is truncated', number(4, 9)],
+  ['whose primary is not a member', [number(4, 9), number(2, 1), number(2, 0), number(2, 0), number(2, 3)]],
 ] as const) {
-  test(`a pushed table ${title} costs the node its connection, nothing else`, async (t) => {
+  test(`a pushed routing table ${title} closes only the connection to its sender`, async (t) => {
     const world = await ClientWorld.connected(primaryA);
     await world.end(C).say(op.TABL, 0, ...(Array.isArray(body) ? body : [body as Uint8Array]));
     t.true(world.end(C).channel.closed);
@@ -536,7 +536,7 @@ for (const [title, body] of [
   });
 }
 
-test('an attachment that is not answered in its time is asked for anew, while the write has time left', async (t) => {
+test('a session attach request that times out is retried until the deadline of the write', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] });
   const patient = world.client.put('key', 'v', { timeoutMs: 40_000 });
   const hasty = t.throwsAsync(world.client.put('other', 'v', { timeoutMs: 12_000 }), {

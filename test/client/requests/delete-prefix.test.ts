@@ -76,12 +76,16 @@ scenario('overlapping prefix deletions and writes keep their order through a fai
   t.deepEqual(await cluster.content(), { 'a/1': 'new', 'a/b/2': 'new' });
 });
 
-scenario('clear deletes an earlier write whose validation is slow, and spares a later one', {}, async (t, cluster) => {
-  const validate = (value: unknown): Promise<{ value: unknown }> => cluster.sleep(100).then(() => ({ value }));
-  const slow = cluster.client.namespace('a/', { schema: { '~standard': { version: 1, vendor: 'test', validate } } });
-  await Promise.all([slow.put('earlier', 'v'), slow.clear(), slow.put('later', 'v')]);
-  t.deepEqual(await cluster.content(), { 'a/later': 'v' });
-});
+scenario(
+  'clear deletes an earlier write that is still being validated, but not a later write',
+  {},
+  async (t, cluster) => {
+    const validate = (value: unknown): Promise<{ value: unknown }> => cluster.sleep(100).then(() => ({ value }));
+    const slow = cluster.client.namespace('a/', { schema: { '~standard': { version: 1, vendor: 'test', validate } } });
+    await Promise.all([slow.put('earlier', 'v'), slow.clear(), slow.put('later', 'v')]);
+    t.deepEqual(await cluster.content(), { 'a/later': 'v' });
+  },
+);
 
 scenario('locks and close do not wait for a running deletePrefix', {}, async (t, cluster) => {
   const { client: kv } = cluster.sim.addClient();

@@ -47,7 +47,7 @@ const conditionalCalls: Record<string, (client: Client) => Promise<unknown>> = {
 };
 
 for (const [name, call] of Object.entries(conditionalCalls)) {
-  test(`${name} is marked as the only attempt until an attempt gets no reply`, async (t) => {
+  test(`${name} carries the onlyAttempt flag until an attempt gets no reply`, async (t) => {
     const world = await attachedWorld();
     call(world.client).catch(() => undefined);
     const first = await nextWrite(world);
@@ -61,7 +61,7 @@ for (const [name, call] of Object.entries(conditionalCalls)) {
     t.false(isOnlyAttempt(await nextWrite(world)), 'the second attempt may still arrive');
   });
 
-  test(`${name} is not marked for a node that does not know the flag`, async (t) => {
+  test(`${name} omits the onlyAttempt flag for a node that does not support it`, async (t) => {
     const world = await attachedWorld(VERSION_5 - 1);
     call(world.client).catch(() => undefined);
     t.false(isOnlyAttempt(await nextWrite(world)));
@@ -79,7 +79,7 @@ for (const code of ['KV_OUT_OF_MEMORY', 'KV_FORBIDDEN', 'KV_DEADLINE', 'KV_VERSI
   });
 }
 
-test('only errors that come from the log settle a write with an unanswered attempt', (t) => {
+test('after an attempt without a reply, only errors from the replicated log prove that a write failed', (t) => {
   const ignore = (): void => undefined;
   const write = new Operation(op.PUTK, 'key', null, 0, ignore, ignore);
   const notDone = (Object.keys(codes) as Code[]).filter((code) => codes[code].outcome === 'not-done');

@@ -1,4 +1,4 @@
-// A key that is taken away: by one caller alone, whoever else asks or writes, and without a doubt that is not told.
+// `getAndDelete` returns each value to exactly one caller despite concurrent calls, and reports an unknown outcome.
 import test from 'ava';
 import { type Client, connect, KeyvalError, type RunningNode } from '../../../src/index.ts';
 import * as op from '../../../src/protocol/opcode.ts';
@@ -15,14 +15,14 @@ test.before(async () => {
   kv = await file.client();
 });
 
-test('it gives the value, and the key is gone', async (t) => {
+test('getAndDelete returns the value and removes the key', async (t) => {
   await kv.put('code', '1234');
   t.is(await kv.getAndDelete('code'), '1234');
   t.is(await kv.get('code'), null);
   t.is(await kv.getAndDelete('code'), null);
 });
 
-test('of many callers one gets each value', async (t) => {
+test('exactly one of many concurrent getAndDelete calls receives the value', async (t) => {
   const clients = [kv, await file.client(), await file.client()];
   for (let round = 0; round < 20; round += 1) {
     await kv.put('ticket', `${round}`);
@@ -32,7 +32,7 @@ test('of many callers one gets each value', async (t) => {
   }
 });
 
-test('what is written meanwhile is taken, not lost', async (t) => {
+test('getAndDelete loses no value that is written concurrently', async (t) => {
   const taken: string[] = [];
   let writing = true;
   const takes = (async (): Promise<void> => {
@@ -54,7 +54,7 @@ test('what is written meanwhile is taken, not lost', async (t) => {
   );
 });
 
-test('a value that does not fit the codec stays', async (t) => {
+test('getAndDelete does not delete a value that the codec cannot decode', async (t) => {
   const json = await connect(node.address, { codec: 'json' });
   t.teardown(() => json.close());
   await kv.put('text', 'no json');
@@ -62,7 +62,7 @@ test('a value that does not fit the codec stays', async (t) => {
   t.is(await kv.get('text'), 'no json');
 });
 
-test('L9: it counts only under its fence, also where there is nothing', async (t) => {
+test('L9: getAndDelete with a stale fence fails with KV_FENCED, even for a missing key', async (t) => {
   const lock = await kv.lock('{job}');
   await kv.put('{job}.a', '1');
   const former = { key: '{job}', token: lock.token };
@@ -81,7 +81,7 @@ function say(end: NodeEnd, { messageId }: Asked, revision: bigint): Promise<void
   return end.say(op.GOTK, messageId, 1, number(8, revision), number(6, 0), 'value');
 }
 
-test('R24: when the answer to its delete is lost for good, nobody knows', async (t) => {
+test('R24: getAndDelete fails with KV_AMBIGUOUS if the reply to its delete never arrives', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] });
   await world.attach(A, 'k');
   const taken = t.throwsAsync(world.client.getAndDelete('k'), { instanceOf: KeyvalError, code: 'KV_AMBIGUOUS' });
@@ -90,17 +90,17 @@ test('R24: when the answer to its delete is lost for good, nobody knows', async 
   await say(node, node.only(), REVISION);
   const remove = node.only();
   t.is(remove.opcode, 'DELK');
-  t.is(remove.body.readBigUInt64BE(27), REVISION, 'only what was read is deleted');
+  t.is(remove.body.readBigUInt64BE(27), REVISION, 'the delete is conditional on the revision that was read');
   world.unreachable.add(A);
   await node.break();
   for (let waited = 0; waited < 4000; waited += 100) await world.pass(100);
   await taken;
 });
 
-test('while others write it all the time it ends with its deadline, and nothing is deleted', async (t) => {
+test('getAndDelete fails with KV_DEADLINE and deletes nothing if the key keeps changing', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] });
   await world.attach(A, 'k');
-  await world.pass(20); // deadlines are looked at every 50 ms
+  await world.pass(20); // The client checks deadlines every 50 ms.
   const taken = t.throwsAsync(world.client.getAndDelete('k', { timeoutMs: 1000 }), {
     code: 'KV_DEADLINE',
     message: /not deleted.*'k'/,

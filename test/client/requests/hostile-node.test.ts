@@ -1,4 +1,7 @@
-/** A client whose node sends what no node should: requests end with a KeyvalError, nothing else happens. Found by fuzzing. */
+/**
+ * If a node sends invalid replies, requests fail with a KeyvalError and the client does not crash. Fuzzing found these
+ * cases.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { KeyvalError } from '../../../src/errors.ts';
 import * as op from '../../../src/protocol/opcode.ts';
@@ -49,7 +52,7 @@ async function errorOf(t: ExecutionContext, world: ClientWorld, request: Promise
   return outcome as KeyvalError;
 }
 
-test('a page that announces more entries than it has', async (t) => {
+test('a scan page with fewer entries than announced fails with KV_BAD_FRAME', async (t) => {
   const world = await connected();
   const entries = world.client.scan()[Symbol.asyncIterator]();
   const first = entries.next();
@@ -59,7 +62,7 @@ test('a page that announces more entries than it has', async (t) => {
   t.is((await errorOf(t, world, first)).code, 'KV_BAD_FRAME');
 });
 
-test('a get that is told to wait in line', async (t) => {
+test('a get that receives a WAIT reply fails with KV_BAD_FRAME', async (t) => {
   const world = await connected();
   const get = world.client.get('key');
   await world.rest();
@@ -73,7 +76,7 @@ for (const [title, reply] of [
   ['an opcode of zeros', frame(0, 1)],
   ['half a revision', frame(op.DONE, 1, 1, number(4, 1))],
 ] as const) {
-  test(`attaching that is answered with ${title}`, async (t) => {
+  test(`a write fails with a KeyvalError if the reply to its session attach request is ${title}`, async (t) => {
     const world = await connected();
     const put = world.client.put('key', 'value');
     await world.rest();
@@ -82,7 +85,7 @@ for (const [title, reply] of [
   });
 }
 
-test('an increment whose answer lacks the sum may have taken effect', async (t) => {
+test('incr fails with KV_AMBIGUOUS if its reply lacks the sum', async (t) => {
   const world = await connected();
   const sum = world.client.incr('n');
   await world.rest();
@@ -92,12 +95,12 @@ test('an increment whose answer lacks the sum may have taken effect', async (t) 
 });
 
 for (const [title, parts] of [
-  ['partitions that are no power of two', { partitions: 3 }],
+  ['a partition count that is not a power of two', { partitions: 3 }],
   ['no partitions', { partitions: 0 }],
-  ['a primary that is no member', { primary: 1 }],
-  ['a sender that is no member', { self: 1 }],
+  ['a primary that is not a member', { primary: 1 }],
+  ['a sender that is not a member', { self: 1 }],
 ] as const) {
-  test(`a welcome whose table has ${title} is refused`, async (t) => {
+  test(`a login reply is rejected if its routing table has ${title}`, async (t) => {
     const world = new ClientWorld([A], { timeoutMs: REQUEST_MS });
     const told: string[] = [];
     world.client.on('status', ({ state, error }) => told.push(`${state} ${error?.code}`));
@@ -114,9 +117,24 @@ const replies: readonly [
   opcode: number,
   bytes: number,
 ][] = [
-  ['a page of an export without its head', (world) => first(world.client.exportPartition(0)), op.XPRD, 54],
-  ['a digest without its head', (world) => world.client.digest('key'), op.HSHD, 14],
-  ['an account of a load without its head', (world) => world.client.load('{"key":"a","value":"b"}'), op.LODD, 9],
+  [
+    'an export page with a truncated header is rejected as malformed',
+    (world) => first(world.client.exportPartition(0)),
+    op.XPRD,
+    54,
+  ],
+  [
+    'a digest reply with a truncated header is rejected as malformed',
+    (world) => world.client.digest('key'),
+    op.HSHD,
+    14,
+  ],
+  [
+    'a load reply with a truncated header is rejected as malformed',
+    (world) => world.client.load('{"key":"a","value":"b"}'),
+    op.LODD,
+    9,
+  ],
 ];
 
 async function first(pages: AsyncIterable<unknown>): Promise<unknown> {
@@ -135,7 +153,7 @@ for (const [title, ask, opcode, length] of replies) {
   });
 }
 
-test('an account of a load that announces more failures than it has', async (t) => {
+test('a load reply with fewer failures than announced fails with KV_BAD_FRAME', async (t) => {
   const world = await connected();
   const asked = world.client.load('{"key":"a","value":"b"}');
   asked.catch(() => undefined);

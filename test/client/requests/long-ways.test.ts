@@ -1,4 +1,4 @@
-/** L3, L4: short leases over long ways: a node that answers late, whatever it is asked. */
+/** L3, L4: tests short leases on a high-latency connection. */
 import test from 'ava';
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import * as op from '../../../src/protocol/opcode.ts';
@@ -13,7 +13,7 @@ interface Answer {
   readonly to: Asked;
 }
 
-/** A node at the other end of a way that takes `roundTripMs` both ways together. */
+/** A scripted node that replies to every request after `roundTripMs`. */
 class FarNode {
   readonly world: ClientWorld;
   readonly #roundTripMs: number;
@@ -47,7 +47,7 @@ class FarNode {
   }
 }
 
-test('leaseMs 100, and 40 ms each way: the lock is had at the first attempt, and kept', async (t) => {
+test('a lock with a 100 ms lease is acquired and renewed over an 80 ms round trip', async (t) => {
   const node = await FarNode.at(80);
   let lock: Lock | null = null;
   void node.world.client.lock('job').then((taken) => {
@@ -61,7 +61,7 @@ test('leaseMs 100, and 40 ms each way: the lock is had at the first attempt, and
   t.false(held?.signal.aborted);
 });
 
-test('a way that takes as long as the lease: the lock is refused, and the error names the option', async (t) => {
+test('lock fails and suggests a higher leaseMs if the round trip exceeds the lease', async (t) => {
   const node = await FarNode.at(120);
   const refused = t.throwsAsync(node.world.client.lock('job'), { code: 'KV_LOCK_LOST' });
   await node.pass(500);

@@ -1,11 +1,11 @@
-/** More writes at once than a node keeps outcomes for: the client sends them as others are answered. */
+/** If there are more concurrent writes than a node retains outcomes for, the client holds the excess back. */
 import test from 'ava';
 import { Attachment } from '../../../src/client/requests/session.ts';
 import { connect, startNode } from '../../../src/index.ts';
 import { UNANSWERED_WRITES_MAX } from '../../../src/protocol/limits.ts';
 import { RECORDS_MAX } from '../../../src/replication/outcomes.ts';
 
-test('R22: an attachment has room for as many writes as the node keeps outcomes for', (t) => {
+test('R22: the client limits unacknowledged writes per partition to the number of outcomes a node retains', (t) => {
   t.is(UNANSWERED_WRITES_MAX, RECORDS_MAX);
   const told: number[] = [];
   const attachment = new Attachment(7, (partition) => told.push(partition));
@@ -15,16 +15,16 @@ test('R22: an attachment has room for as many writes as the node keeps outcomes 
   }
   t.true(attachment.isFull);
   attachment.acknowledge(2);
-  t.true(attachment.isFull, 'the first one is not answered yet');
+  t.true(attachment.isFull, 'the first write is still unacknowledged');
   attachment.acknowledge(1);
   t.false(attachment.isFull);
-  t.deepEqual(told, [], 'nobody waits');
+  t.deepEqual(told, [], 'no write is held back');
   attachment.hasHeldWrites = true;
   attachment.acknowledge(3);
   t.deepEqual(told, [7]);
 });
 
-test('three times as many writes of one partition at once are all done', async (t) => {
+test('concurrent writes at three times the in-flight limit each take effect exactly once', async (t) => {
   const node = await startNode({ port: 0, partitions: 1, logLevel: 'silent' });
   const client = await connect(`keyval://${node.address}`, { timeoutMs: 60_000 });
   const count = 3 * UNANSWERED_WRITES_MAX;

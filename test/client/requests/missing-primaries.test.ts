@@ -1,7 +1,7 @@
 /** The advice that a client gives when a partition has no primary after a restart of all nodes. */
 import { SHARED_BEHIND, scenario } from '../../node/support/stored-cluster.ts';
 
-scenario('without a store, the error names the command that restarts the lost partition', {}, async (t, c) => {
+scenario('without a store, the error for a lost partition names the command that restarts it', {}, async (t, c) => {
   const clients = [c.sim.addClient().client, c.sim.addClient({ failFast: true }).client];
   await Promise.all(clients.map((kv) => kv.put('key', '')));
   await c.stop();
@@ -14,15 +14,19 @@ scenario('without a store, the error names the command that restarts the lost pa
   }
 });
 
-scenario('with a store, the error never advises emptying the partition', { store: SHARED_BEHIND }, async (t, c) => {
-  const kv = c.sim.addClient().client;
-  await kv.put('key', '');
-  await c.stop();
-  c.suffer('down');
-  c.boot();
-  const messages: string[] = [];
-  for (const timeoutMs of [500, 500, 5000, 5000])
-    messages.push((await t.throwsAsync(kv.get('key', { timeoutMs }))).message);
-  t.regex(messages.at(-1) ?? '', /store/);
-  t.notRegex(messages.join(), /on-loss/);
-});
+scenario(
+  'with a store, the error for a partition without a primary never advises emptying it',
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    const kv = c.sim.addClient().client;
+    await kv.put('key', '');
+    await c.stop();
+    c.suffer('down');
+    c.boot();
+    const messages: string[] = [];
+    for (const timeoutMs of [500, 500, 5000, 5000])
+      messages.push((await t.throwsAsync(kv.get('key', { timeoutMs }))).message);
+    t.regex(messages.at(-1) ?? '', /store/);
+    t.notRegex(messages.join(), /on-loss/);
+  },
+);

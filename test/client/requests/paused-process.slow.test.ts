@@ -10,7 +10,7 @@ let seed = 0;
 for (const kind of ['frozen', 'asleep'] as const) {
   for (const faults of [[], ['drop'], ['failover'], ['drop', 'failover']]) {
     for (const pauseMs of [9000, EXPIRING_MS]) {
-      const title = [`${kind} for ${pauseMs} ms`, ...faults].join(', ');
+      const title = `client ${kind} for ${pauseMs} ms (other faults: ${faults.join(', ') || 'none'})`;
       for (const issued of ['before', 'around', 'after'] as const) {
         const ownSeed = ++seed;
         test.serial(`${title}: increments issued ${issued} the pause count once, in order`, async (t) => {
@@ -31,39 +31,45 @@ for (const kind of ['frozen', 'asleep'] as const) {
     }
   }
 
-  test.serial(`${kind}, drop: every kind of call succeeds, and the lock is reported as lost`, async (t) => {
-    const scene = await PausedClient.start(t, 100);
-    const { kv, other } = scene;
-    const revision = await scene.settle(kv.put('{a}swap', 'old'));
-    const lost = await scene.settle(kv.lock('{a}lost'));
-    scene.dropConnections();
-    await scene.pause(kind, EXPIRING_MS);
-    const large = 'x'.repeat(INLINE_VALUE_BYTES_MAX + 1);
-    const [read, swap, , batch, lock] = await scene.settle(
-      Promise.all([
-        kv.get('{a}absent'),
-        kv.cas('{a}swap', revision, 'new'),
-        kv.put('{a}large', large),
-        kv.batch([{ incr: '{a}n' }, { incr: 'elsewhere' }]),
-        kv.lock('{a}next'),
-      ]),
-    );
-    const one = { ok: true, value: 1n };
-    t.deepEqual([read, swap.ok, batch, lock.held], [null, true, [one, one], true]);
-    t.deepEqual([lost.held, lost.signal.reason.code], [false, 'KV_LOCK_LOST']);
-    t.true((await scene.settle(other.get('{a}large'))) === large);
-    t.not(await scene.settle(other.tryLock('{a}lost')), null);
-    t.is(await scene.settle(other.tryLock('{a}next')), null);
-  });
+  test.serial(
+    `client ${kind}, connections dropped: every kind of call succeeds, and the lock is reported as lost`,
+    async (t) => {
+      const scene = await PausedClient.start(t, 100);
+      const { kv, other } = scene;
+      const revision = await scene.settle(kv.put('{a}swap', 'old'));
+      const lost = await scene.settle(kv.lock('{a}lost'));
+      scene.dropConnections();
+      await scene.pause(kind, EXPIRING_MS);
+      const large = 'x'.repeat(INLINE_VALUE_BYTES_MAX + 1);
+      const [read, swap, , batch, lock] = await scene.settle(
+        Promise.all([
+          kv.get('{a}absent'),
+          kv.cas('{a}swap', revision, 'new'),
+          kv.put('{a}large', large),
+          kv.batch([{ incr: '{a}n' }, { incr: 'elsewhere' }]),
+          kv.lock('{a}next'),
+        ]),
+      );
+      const one = { ok: true, value: 1n };
+      t.deepEqual([read, swap.ok, batch, lock.held], [null, true, [one, one], true]);
+      t.deepEqual([lost.held, lost.signal.reason.code], [false, 'KV_LOCK_LOST']);
+      t.true((await scene.settle(other.get('{a}large'))) === large);
+      t.not(await scene.settle(other.tryLock('{a}lost')), null);
+      t.is(await scene.settle(other.tryLock('{a}next')), null);
+    },
+  );
 
-  test.serial(`${kind}, drop: a lock outlives a pause within its lease, and its release stores a value`, async (t) => {
-    const scene = await PausedClient.start(t, 101);
-    const lock = await scene.settle(scene.kv.lock('k'));
-    scene.dropConnections();
-    await scene.pause(kind, 3000);
-    await scene.settle(lock.release({ value: 'result' }));
-    t.is((await scene.settle(scene.other.lock('k', { fetch: true, waitMs: 0 }))).value, 'result');
-  });
+  test.serial(
+    `client ${kind}, connections dropped: a lock outlives a pause within its lease, and its release stores a value`,
+    async (t) => {
+      const scene = await PausedClient.start(t, 101);
+      const lock = await scene.settle(scene.kv.lock('k'));
+      scene.dropConnections();
+      await scene.pause(kind, 3000);
+      await scene.settle(lock.release({ value: 'result' }));
+      t.is((await scene.settle(scene.other.lock('k', { fetch: true, waitMs: 0 }))).value, 'result');
+    },
+  );
 }
 
 test.serial('replies that arrive during a pause count, although the deadlines have passed on the clock', async (t) => {
@@ -99,7 +105,7 @@ test.serial('a wait for a lock continues in a new session after a pause', async 
   t.true((await scene.settle(waiting)).held);
 });
 
-test.serial('a write that close() follows after a pause precedes the end of the session', async (t) => {
+test.serial('after a process pause, a write issued just before close() still takes effect', async (t) => {
   const scene = await PausedClient.start(t, 104);
   await scene.settle(scene.kv.incr('n'));
   await scene.pause('frozen', 3000);
@@ -119,7 +125,7 @@ test.serial('a write succeeds in a process that pauses during every round trip',
   t.is(await scene.settle(write), 2n);
 });
 
-test.serial('if no node replies after a pause, a write fails as not done', async (t) => {
+test.serial("a write fails with the outcome 'not-done' if no node replies after a process pause", async (t) => {
   const scene = await PausedClient.start(t, 106);
   await scene.settle(scene.kv.incr('n'));
   scene.freezeNodes();

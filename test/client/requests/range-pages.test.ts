@@ -125,7 +125,7 @@ test('a range resumes after keys of up to 65,535 bytes that share a long prefix'
 
 const NUMBERED = Array.from({ length: 8000 }, (_, number) => `key:${String(number).padStart(5, '0')}`);
 
-test('a short prefix takes one request per primary', async (t) => {
+test('a range with few matching keys takes one request per primary', async (t) => {
   const cluster = new Cluster(32, 3, NUMBERED);
   t.deepEqual(await cluster.list({ prefix: 'key:0012' }), NUMBERED.slice(120, 130));
   t.like(cluster, { requests: 3, entriesSent: 10 });

@@ -1,4 +1,4 @@
-/** A scan whose partition changes hands: over real tables, which have their keys in different slots. */
+/** Tests scans across failovers on real key tables, whose replicas store the same keys in different slots. */
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { readU16, readU32 } from '../../../src/base/bytes.ts';
@@ -18,17 +18,17 @@ interface Entry {
 
 const PARTITION = 3;
 const NO_VALUE = new Uint8Array(0);
-/** Keys that are there all the time; beside them others come and go. */
+/** The number of keys that exist throughout the scan. The PASSING keys are created and deleted meanwhile. */
 const LASTING = 40;
 const PASSING = 60;
 const REPLICAS = 3;
 
 const remember = (): SeenKeys => new SeenKeys(new Prng(1));
 
-/** A partition with its replicas: what is committed is applied by all. */
+/** A partition whose replicas all apply every committed write. */
 class Partition {
   readonly replicas: KeyTable[] = Array.from({ length: REPLICAS }, () => new KeyTable(new Arena()));
-  /** These are of the first release: any cursor is a slot to them. */
+  /** Marks the replicas of the first release, which treat any cursor as a slot number. */
   readonly released: readonly boolean[];
   primary = 0;
   epoch = 1_700_000_000;
@@ -51,13 +51,13 @@ class Partition {
     }
   }
 
-  /** Somebody else, or the same node in another epoch. */
+  /** Makes the replica primary in a new epoch, even if it already was the primary. */
   elect(replica: number): void {
     this.primary = replica;
     this.epoch += 1;
   }
 
-  /** The replica starts anew, and is filled by a snapshot; if it was primary, another is now. */
+  /** Restarts the replica from a snapshot. If it was the primary, another replica takes over. */
   restart(replica: number): void {
     if (replica === this.primary) this.elect((replica + 1) % REPLICAS);
     const from = this.replicas[this.primary] as KeyTable;
@@ -118,7 +118,7 @@ function make(partition: Partition, { act, on }: { readonly act: 'put' | 'delete
   else partition[act](on);
 }
 
-test('a key that is there all the time comes exactly once, whatever changes between two pages', async (t) => {
+test('a scan returns each unchanged key exactly once despite writes and failovers between pages', async (t) => {
   const anySchedule = fc.record({
     released: fc.array(fc.boolean(), { minLength: REPLICAS, maxLength: REPLICAS }),
     before: fc.array(change, { maxLength: 100 }),
@@ -148,7 +148,7 @@ test('a key that is there all the time comes exactly once, whatever changes betw
   );
 });
 
-test('a node refuses the cursor of another epoch, partition or cluster', (t) => {
+test('a node rejects a scan cursor that it did not issue in its current epoch', (t) => {
   const partition = new Partition([false, false, false]);
   for (let index = 0; index < LASTING; index += 1) partition.put(`lasting-${index}`);
   const { cursor } = partition.read(0, 10);
@@ -159,7 +159,7 @@ test('a node refuses the cursor of another epoch, partition or cluster', (t) => 
   t.throws(() => partition.read(cursor, 10), { code: 'KV_NOT_FOUND' });
 });
 
-test('a partition that has to be begun anew after more keys than are remembered fails', async (t) => {
+test('a scan fails with KV_MOVED if it must restart after more keys than it can remember', async (t) => {
   const partition = new Partition([false, false, false]);
   for (let index = 0; index < 2000; index += 1) partition.put(`lasting-${index}`);
   const few = (): SeenKeys => new SeenKeys(new Prng(1), 1024);
@@ -173,12 +173,12 @@ test('a partition that has to be begun anew after more keys than are remembered 
     }
     return count;
   };
-  t.is(await scan(-1), 2000, 'nothing has to be remembered');
+  t.is(await scan(-1), 2000, 'without a failover, the number of keys is not limited');
   t.is(await scan(700), 2000);
   await t.throwsAsync(scan(1000), { code: 'KV_MOVED', message: /partition 3 .* scan again/ });
 });
 
-test('an error that says nothing of the cursor ends the scan', async (t) => {
+test('a scan fails instead of restarting on an error that is unrelated to its cursor', async (t) => {
   const gone = pagesOf(PARTITION, remember, () => Promise.reject(new KeyvalError('KV_NOT_FOUND', 'there is nothing')));
   await t.throwsAsync(gone.next(), { code: 'KV_NOT_FOUND' });
   const refuse = async (cursor: number): Promise<Page<Entry>> => {

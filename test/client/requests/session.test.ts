@@ -2,12 +2,12 @@ import test from 'ava';
 import { Attachment, NO_SEQUENCE, Session } from '../../../src/client/requests/session.ts';
 import fc from '../../helpers/fast-check.ts';
 
-/** Takes `count` sequences and says that all of them were answered. */
+/** Takes `count` sequence numbers and acknowledges each of them. */
 function pass(attachment: Attachment, count: number): void {
   for (let step = 0; step < count; step += 1) attachment.acknowledge(attachment.takeSequence());
 }
 
-test('R22: sequences count from 1, and the lowest unanswered sequence is the lowest without an answer', (t) => {
+test('R22: sequence numbers start at 1, and lowestUnacknowledged advances only past acknowledged ones', (t) => {
   const attachment = new Attachment();
   t.deepEqual(
     [1, 2, 3].map(() => attachment.takeSequence()),
@@ -22,7 +22,7 @@ test('R22: sequences count from 1, and the lowest unanswered sequence is the low
   t.is(attachment.lowestUnacknowledged, 4);
 });
 
-test('R22: an answer that comes twice, or late, moves nothing', (t) => {
+test('R22: a duplicate or late acknowledgement does not move lowestUnacknowledged', (t) => {
   const attachment = new Attachment();
   for (let count = 0; count < 5; count += 1) attachment.takeSequence();
   attachment.acknowledge(3);
@@ -34,7 +34,7 @@ test('R22: an answer that comes twice, or late, moves nothing', (t) => {
   t.is(attachment.lowestUnacknowledged, 4);
 });
 
-test('R22: the lowest unanswered sequence is always the lowest sequence without an answer, in whatever order answers come', (t) => {
+test('R22: lowestUnacknowledged is correct for any order of acknowledgements', (t) => {
   const order = fc.shuffledSubarray(Array.from({ length: 40 }, (_, index) => index + 1));
   const run = fc.property(order, (answers) => {
     const attachment = new Attachment();
@@ -49,7 +49,7 @@ test('R22: the lowest unanswered sequence is always the lowest sequence without 
   fc.assert(run);
 });
 
-test('an attachment that is new begins with sequence 1, and with nothing answered', (t) => {
+test('attaching a session again resets its sequence numbers to 1', (t) => {
   const attachment = new Attachment();
   pass(attachment, 5);
   attachment.takeSequence();
@@ -63,7 +63,7 @@ test('an attachment that is new begins with sequence 1, and with nothing answere
   t.is(attachment.lowestUnacknowledged, 12);
 });
 
-test('an attachment is told by the entry that made it, while it lasts', (t) => {
+test('an attachment is identified by the log entry that created it, until it is lost', (t) => {
   const attachment = new Attachment();
   t.false(attachment.is(0, 0));
   attachment.attaching = true;
@@ -78,7 +78,7 @@ test('an attachment is told by the entry that made it, while it lasts', (t) => {
   t.is(attachment.leaseUntilMs, 0);
 });
 
-test('a session has an id that nobody can guess, and a place in every partition', (t) => {
+test('a session has an owner-prefixed random ID and a separate attachment per partition', (t) => {
   const random = { u32: () => 0, fill: (target: Uint8Array) => target.fill(0xab) };
   const owner = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
   const session = new Session(10_000, random, owner);
@@ -94,7 +94,7 @@ test('a session has an id that nobody can guess, and a place in every partition'
   t.deepEqual(session.attached(), [200]);
 });
 
-test('the sequence that means none is never given', (t) => {
+test('takeSequence does not return the reserved value NO_SEQUENCE', (t) => {
   const attachment = new Attachment();
   for (let count = 0; count < 1000; count += 1) t.not(attachment.takeSequence(), NO_SEQUENCE);
 });

@@ -12,7 +12,7 @@ const table = { version: 1, primaries: [0] };
 const NODES = [A, B, C];
 const LONGER_THAN_PATIENCE_MS = 400;
 
-/** Who was asked since the last look. */
+/** Returns the requests since the last call, each with the node that received it. */
 function askedIn(world: ClientWorld): [string, Asked][] {
   return NODES.flatMap((node) =>
     world
@@ -24,7 +24,7 @@ function askedIn(world: ClientWorld): [string, Asked][] {
 
 function onlyAsked(world: ClientWorld): [string, Asked] {
   const asked = askedIn(world);
-  if (asked.length !== 1) throw new Error(`${asked.length} were asked`);
+  if (asked.length !== 1) throw new Error(`expected one request, got ${asked.length}`);
   return asked[0] as [string, Asked];
 }
 
@@ -45,7 +45,7 @@ test('R13: a stale read is labelled with its age', async (t) => {
   const value = world.client.get('key', { reads: 'stale' });
   await world.rest();
   await answer(world, onlyAsked(world), 0);
-  t.is(await value, 'value', 'a get gives just the value');
+  t.is(await value, 'value', 'get returns only the value');
 
   const unbounded = world.client.getEntry('key', { reads: 'stale' });
   await world.rest();
@@ -53,7 +53,7 @@ test('R13: a stale read is labelled with its age', async (t) => {
   t.is((await unbounded)?.staleMs, Number.POSITIVE_INFINITY);
 });
 
-test('R13: what is absent at a replica is null, and any other read has no age', async (t) => {
+test('R13: a stale read of a missing key returns null, and a normal read has no staleMs', async (t) => {
   const world = await ClientWorld.connected(table);
   const absent = world.client.getEntry('key', { reads: 'stale' });
   await world.rest();
@@ -66,7 +66,7 @@ test('R13: what is absent at a replica is null, and any other read has no age', 
   t.is((await fresh)?.staleMs, null);
 });
 
-test('a large value of a stale read comes in pieces behind its age', async (t) => {
+test('a stale read of a chunked value returns the complete value and its age', async (t) => {
   const world = await ClientWorld.connected(table);
   const entry = world.client.getEntry('key', { reads: 'stale' });
   await world.rest();
@@ -78,7 +78,7 @@ test('a large value of a stale read comes in pieces behind its age', async (t) =
   t.like(await entry, { value: 'value!', staleMs: 99 });
 });
 
-/** A router whose members are connected, and owe so many answers each; −1: not connected. */
+/** Builds a router whose members have the given numbers of pending requests; -1 means disconnected. */
 function routerOver(owed: readonly number[]): { router: Router; links: NodeLink[] } {
   const router = new Router();
   const links = owed.map((size) => ({ up: size >= 0, pending: { size } }) as unknown as NodeLink);
@@ -89,13 +89,13 @@ function routerOver(owed: readonly number[]): { router: Router; links: NodeLink[
   return { router, links };
 }
 
-/** Draws the given numbers, over and over. */
+/** Returns a random source that cycles through the given numbers. */
 function drawing(...numbers: readonly number[]): Random {
   let next = 0;
   return { u32: () => numbers[next++ % numbers.length] as number, fill: () => undefined };
 }
 
-test('stale reads are spread by chance; of two drawn the one that owes fewer answers is asked', (t) => {
+test('a stale read goes to the less busy of two randomly chosen nodes', (t) => {
   const { router, links } = routerOver([0, 0, 0]);
   const drawn = [0, 1, 2].map((number) => links.indexOf(router.pickConnected(drawing(number), null) as NodeLink));
   t.deepEqual(drawn, [0, 1, 2]);
@@ -104,18 +104,18 @@ test('stale reads are spread by chance; of two drawn the one that owes fewer ans
   t.is(frozen.router.pickConnected(drawing(0, 1), null), frozen.links[0] ?? null);
 });
 
-test('stale reads go to nobody who is not connected, nor again to the one asked just now', (t) => {
+test('a stale read skips disconnected nodes and the node that was just tried', (t) => {
   const { router, links } = routerOver([-1, 0, -1]);
   for (const number of [0, 1, 2]) t.is(router.pickConnected(drawing(number), null), links[1] ?? null);
   t.is(router.pickConnected(drawing(0), links[1] as NodeLink), null);
 });
 
-test('R13: a member that does not keep the partition says so, and the primary is asked', async (t) => {
+test('R13: a stale read is redirected to the primary by a node that has no replica of the partition', async (t) => {
   const world = await ClientWorld.connected(table);
   const get = world.client.get('key', { reads: 'stale' });
   await world.rest();
   const [node, asked] = onlyAsked(world);
-  t.not(node, A, 'the random numbers of this world lead to another one first');
+  t.not(node, A, 'the fixed random numbers select another node first');
   await world.end(node).moved(asked, 0);
   await world.pass(20);
   const again = onlyAsked(world);
@@ -132,7 +132,7 @@ test('a stale read needs no primary', async (t) => {
   t.is(await get, 'value');
 });
 
-test('R13: a member that does not answer is given up for another one, and its late answer is nobody’s', async (t) => {
+test('R13: a stale read retries on another node if the first is silent, and ignores the late reply', async (t) => {
   const world = await ClientWorld.connected(table);
   const get = world.client.getEntry('key', { reads: 'stale' });
   await world.rest();
@@ -145,7 +145,7 @@ test('R13: a member that does not answer is given up for another one, and its la
   t.is((await get)?.staleMs, 2);
 });
 
-test('a node that labels as stale what was not asked so is not followed', async (t) => {
+test('the client disconnects from a node that sends a stale reply to a normal read', async (t) => {
   const world = await ClientWorld.connected(table);
   void world.client.get('key').catch(() => undefined);
   await world.rest();

@@ -1,4 +1,4 @@
-/** Values that pass through a client piece by piece, while callers are slow and primaries change. */
+/** Tests values that a client streams in chunks, with slow callers and changing primaries. */
 import test from 'ava';
 import { putStreamed, StreamedRead } from '../../../src/client/requests/streamed-values.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -11,7 +11,7 @@ const KEY = Buffer.from('key');
 const primaryA = { version: 1, primaries: [0] };
 const primaryB = { version: 2, primaries: [1], self: 1 };
 
-/** Announces six bytes, and sends these pieces of them. */
+/** Announces a six-byte value and sends the given chunks of it. */
 async function serve(node: NodeEnd, revision: bigint, pieces: readonly string[]): Promise<void> {
   const { messageId } = node.only();
   await node.say(GOTK, messageId, GotFlag.value | GotFlag.fragmented, number(8, revision), number(6, 0), number(4, 6));
@@ -19,7 +19,7 @@ async function serve(node: NodeEnd, revision: bigint, pieces: readonly string[])
     await node.say(FRAG, messageId, number(4, index * piece.length), piece);
 }
 
-/** A has sent four bytes, which nobody has taken. */
+/** Starts a read for which node A has sent four bytes that the caller has not consumed yet. */
 async function reading() {
   const world = await ClientWorld.connected(primaryA);
   const flow: string[] = [];
@@ -35,7 +35,7 @@ async function reading() {
   return { world, flow, all };
 }
 
-test('a reader that is behind stops the connection; a node that then sends nothing ends the read', async (t) => {
+test('a slow reader pauses the connection, and a streamed read times out if the node then stalls', async (t) => {
   const { world, flow, all } = await reading();
   t.deepEqual(flow, ['pause']);
   const failing = t.throwsAsync(all(), { code: 'KV_DEADLINE' });
@@ -45,7 +45,7 @@ test('a reader that is behind stops the connection; a node that then sends nothi
   await failing;
 });
 
-test('a read goes on at the next primary, however long its reader has taken', async (t) => {
+test('a streamed read resumes at the new primary, however slow its reader has been', async (t) => {
   const { world, all } = await reading();
   await world.pass(10 * TIMEOUT_MS);
   await world.end(B).push(primaryB);
@@ -54,7 +54,7 @@ test('a read goes on at the next primary, however long its reader has taken', as
 });
 
 for (const fate of ['replaced', 'deleted']) {
-  test(`a read is of one revision: it fails where the next primary has ${fate} the value`, async (t) => {
+  test(`a streamed read fails with KV_MOVED if the new primary has ${fate} the value`, async (t) => {
     const { world, all } = await reading();
     const node = world.end(B);
     await node.push(primaryB);
@@ -65,7 +65,7 @@ for (const fate of ['replaced', 'deleted']) {
   });
 }
 
-/** The first of two pieces is at A. */
+/** Starts a write whose first of two chunks has reached node A. */
 async function writing() {
   const world = await ClientWorld.connected(primaryA, { leaseMs: 60_000 });
   const node = world.end(A);
@@ -88,14 +88,14 @@ async function writing() {
   return { world, node, last, result, finish };
 }
 
-test('a write waits for its value for longer than its timeout', async (t) => {
+test('a streamed write does not time out while it waits for its source', async (t) => {
   const { world, node, result, finish } = await writing();
   await world.pass(3 * TIMEOUT_MS);
   await node.done(await finish(), 9n);
   t.is(await result, 9n);
 });
 
-test('a value that breaks off is dropped, and no write names it', async (t) => {
+test('a streamed write whose source fails drops the staged chunks and writes nothing', async (t) => {
   const { world, node, last, result } = await writing();
   last.reject(new KeyvalError('KV_ABORTED', 'gone'));
   await world.rest();
@@ -107,7 +107,7 @@ for (const [when, expected] of [
   ['before', 'KV_MOVED not-done'],
   ['after', 'KV_AMBIGUOUS unknown'],
 ]) {
-  test(`R24: the primary changes ${when} a streamed write is sent: ${expected}`, async (t) => {
+  test(`R24: a streamed write fails with '${expected}' if the primary changes ${when} it is sent`, async (t) => {
     const { world, result, finish } = await writing();
     if (when === 'after') await finish();
     await world.end(B).push(primaryB);

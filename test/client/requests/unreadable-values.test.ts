@@ -1,6 +1,4 @@
-/**
- * A value that a codec cannot write or read fails by itself: the other entries of a scan, or of a batch, are as good as before.
- */
+/** A value that the codec cannot encode or decode fails alone, without affecting the rest of a scan or batch. */
 import test from 'ava';
 import { type Client, type ConnectOptions, connect, KeyvalError } from '../../../src/index.ts';
 import { FileNode } from '../../helpers/node.ts';
@@ -19,7 +17,7 @@ test.before(async () => {
 });
 test.after.always(() => json?.close());
 
-/** Of each key its value, or what its entry throws. */
+/** Returns the value of each key, or the error that its entry throws. */
 async function scanned(client: Client<unknown>, prefix: string): Promise<Record<string, unknown>> {
   const found: Record<string, unknown> = {};
   for await (const entry of client.scan({ prefix })) {
@@ -32,7 +30,7 @@ async function scanned(client: Client<unknown>, prefix: string): Promise<Record<
   return found;
 }
 
-test('a scan goes on behind a value that does not fit the codec', async (t) => {
+test('a scan continues past a value that the codec cannot decode', async (t) => {
   const large = 'x'.repeat(2_000_000);
   await plain.batch([
     { put: 'scan:1', value: '1' },
@@ -53,7 +51,7 @@ test('a scan goes on behind a value that does not fit the codec', async (t) => {
   t.is(keys.length, 4);
 });
 
-test('the same with a codec of the caller, whose error is the cause', async (t) => {
+test('an error from a custom codec affects only its own entry and is preserved as the cause', async (t) => {
   const cause = new RangeError('odd');
   const refuse = (): never => {
     throw cause;
@@ -68,7 +66,7 @@ test('the same with a codec of the caller, whose error is the cause', async (t) 
   t.deepEqual(get, { ok: true, value: null });
 });
 
-test('a token in a value: the write fails and names the key, the lock stays', async (t) => {
+test('writing a bigint token as JSON fails, names the key and leaves the lock held', async (t) => {
   const refused = { code: 'KV_USAGE', message: /^JSON cannot represent a bigint.*'job'/ };
   const lock = await json.lock('job');
   await t.throwsAsync(json.put('job', { by: lock.token }), refused);
@@ -78,7 +76,7 @@ test('a token in a value: the write fails and names the key, the lock stays', as
   t.deepEqual(await json.get('job'), { by: `${lock.token}` });
 });
 
-test('the value of a lock that is no JSON', async (t) => {
+test('lock.value throws KV_USAGE if the json codec cannot decode the stored value', async (t) => {
   await plain.put('odd', '{');
   await using lock = await json.lock('odd');
   t.throws(() => lock.value, { code: 'KV_USAGE', instanceOf: KeyvalError });

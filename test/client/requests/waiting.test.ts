@@ -1,4 +1,4 @@
-// L12: when a client tries again that was sent away.
+// L12: tests the retry backoff of a client whose requests are rejected.
 import test from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
 import type { ClientPorts } from '../../../src/client/connection/node-link.ts';
@@ -7,13 +7,13 @@ import { Waiting } from '../../../src/client/requests/waiting.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { ManualTime } from '../../../tools/fuzz/world/manual-time.ts';
 
-/** As waiting.ts has them. */
+/** These constants mirror those in waiting.ts. */
 const BASE_MS = 5;
 const CAP_MS = 200;
 const FAILOVER_CAP_MS = 100;
 const CLIENTS = 100;
 
-/** The delays before the attempts of a request that is always sent away. */
+/** Returns the delays between the attempts of a request that is always rejected. */
 function delaysOf(seed: number, attempts: number, afterFailure: boolean): number[] {
   const time = new ManualTime();
   const random = new Prng(seed);
@@ -39,7 +39,7 @@ function delaysOfAll(attempts: number, afterFailure = false): number[][] {
 
 const mean = (delays: readonly number[]): number => delays.reduce((sum, delay) => sum + delay, 0) / delays.length;
 
-test('L12: delays grow from attempt to attempt, up to a cap', (t) => {
+test('L12: retry delays grow with each attempt, up to a cap', (t) => {
   const all = delaysOfAll(20);
   for (const delays of all) {
     t.is(delays.length, 20);
@@ -53,14 +53,14 @@ test('L12: delays grow from attempt to attempt, up to a cap', (t) => {
   t.true(last > 3 * first, `${first} ms, then ${last} ms`);
 });
 
-test('L12: clients that were sent away together do not come back together', (t) => {
+test('L12: jitter spreads out the retries of clients that were rejected at the same time', (t) => {
   for (const attempt of [5, 10, 15]) {
     const times = delaysOfAll(attempt).map((delays) => delays.reduce((sum, delay) => sum + delay, 0));
     t.true(new Set(times).size > CLIENTS / 2, `attempt ${attempt}: ${times.join(' ')}`);
   }
 });
 
-test('L12: for a while after a failure attempts stand closer together', (t) => {
+test('L12: retry delays have a lower cap shortly after a node failure', (t) => {
   const highest = Math.max(...delaysOfAll(15, true).flat());
   t.true(highest <= FAILOVER_CAP_MS, `${highest} ms`);
   t.true(Math.max(...delaysOfAll(15).flat()) > FAILOVER_CAP_MS);

@@ -1,6 +1,6 @@
 /**
- * A real client whose nodes are the test: it sees what each node is sent, and says what each answers. The clock stands
- * still until the test moves it.
+ * A real client with scripted nodes. The test inspects the requests to each node and sends the replies. The clock
+ * advances only when the test moves it.
  */
 import { formatAddress } from '../../../src/base/address.ts';
 import type { Channel, ChannelHandler } from '../../../src/base/ports.ts';
@@ -27,15 +27,15 @@ const NEVER_PROBED = { silenceMs: Number.POSITIVE_INFINITY };
 
 export interface TableParts {
   readonly version: number;
-  /** By partition: place of its primary in `members`. */
+  /** For each partition, the index of its primary in `members`. */
   readonly primaries: readonly number[];
   readonly members?: readonly string[];
   readonly self?: number;
 }
 
-/** What a node was sent. */
+/** A request that a node received. */
 export interface Asked {
-  /** Four letters. */
+  /** The four-letter name of the opcode. */
   readonly opcode: string;
   readonly messageId: number;
   readonly body: Buffer;
@@ -62,7 +62,7 @@ export class NodeEnd {
     this.#rest = rest;
   }
 
-  /** What came since the last look. */
+  /** Returns the requests received since the last call. */
   asked(): Asked[] {
     const stream = new Uint8Array(Buffer.concat(this.channel.take()));
     return readStream(stream, 2 ** 24).frames.map(({ opcode, messageId, body }) => {
@@ -70,10 +70,11 @@ export class NodeEnd {
     });
   }
 
-  /** The only request that came since the last look. */
+  /** Returns the only request received since the last call. Throws if there is not exactly one. */
   only(): Asked {
     const asked = this.asked();
-    if (asked.length !== 1) throw new Error(`${asked.map(({ opcode }) => opcode).join(' ') || 'nothing'} was asked`);
+    if (asked.length !== 1)
+      throw new Error(`expected one request, got ${asked.map(({ opcode }) => opcode).join(' ') || 'nothing'}`);
     return asked[0] as Asked;
   }
 
@@ -82,7 +83,7 @@ export class NodeEnd {
     await this.#rest();
   }
 
-  /** Lets the client in; takes its HELO. */
+  /** Consumes the client's HELO and accepts the login. */
   async welcome(table: TableParts, clusterId = 'c1', version = 1): Promise<void> {
     this.asked();
     const node = bytes(number(6, 7), text8(clusterId), text8(this.#endpoint));
@@ -111,7 +112,7 @@ export class NodeEnd {
     return this.say(op.KEPT, messageId, list(renewed), list(elsewhere));
   }
 
-  /** The connection breaks. */
+  /** Breaks the connection. */
   async break(): Promise<void> {
     this.channel.close();
     await this.#rest();
@@ -121,11 +122,11 @@ export class NodeEnd {
 export class ClientWorld {
   readonly client: Client;
   readonly time: ManualTime = new ManualTime();
-  /** What the client told of its connections. */
+  /** The client's status events, each as "endpoint state". */
   readonly told: string[] = [];
   /** Nodes that cannot be reached. */
   readonly unreachable: Set<string> = new Set();
-  /** Addresses dialled, each time. */
+  /** The address of every connection attempt, in order. */
   readonly dialled: string[] = [];
   readonly #ends: Map<string, NodeEnd> = new Map();
   #endTurn: (() => void) | null = null;
@@ -165,7 +166,7 @@ export class ClientWorld {
     return found;
   }
 
-  /** What is under way comes to rest. */
+  /** Runs pending microtasks and ends the client's current event-loop turn. */
   async rest(): Promise<void> {
     for (let round = 0; round < 20; round += 1) await null;
     const run = this.#endTurn;
@@ -179,7 +180,7 @@ export class ClientWorld {
     await this.rest();
   }
 
-  /** A client of A, B and C, let in by all of them. */
+  /** Returns a client that is logged in at A, B and C. */
   static async connected(
     table: TableParts,
     options: ConnectOptions = {},
@@ -203,7 +204,7 @@ export class ClientWorld {
     return { first };
   }
 
-  /** Attaches by a first write to `key` at its primary; all are answered. */
+  /** Attaches the session to the partition of `key` by completing a first write at its primary. */
   async attach(endpoint: string, key: string): Promise<void> {
     const put = this.client.put(key, 'first');
     await this.rest();
@@ -214,13 +215,13 @@ export class ClientWorld {
   }
 }
 
-/** What `attach` attaches by. */
+/** The attachment ID that `attach` assigns. */
 export const ATTACHMENT: bigint = (7n << 32n) + 2n;
 
-/** In an LKDK, behind the token: the key of the lock holds nothing. */
+/** The part of an LKDK reply after the token, for a key that has no value. */
 export const NOTHING_THERE: Uint8Array = new Uint8Array(15);
 
-/** Fields of a write. */
+/** Decodes the session fields of a write request. */
 export function writeIn({ body }: Asked): { attachment: bigint; sequence: number; lowestUnanswered: number } {
   return {
     attachment: body.readBigUInt64BE(4),

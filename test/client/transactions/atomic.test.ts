@@ -10,7 +10,7 @@ test.before(async () => {
   kv = await file.client();
 });
 
-test.serial('all writes get one revision, and the first increment returns its sum', async (t) => {
+test.serial('atomic gives all writes one revision and returns the sum of the first increment', async (t) => {
   await kv.put('{all}/cart', 'full');
   await kv.put('{all}/second', '40');
   const { revision, sum, values } = await kv.atomic([
@@ -30,7 +30,7 @@ test.serial('all writes get one revision, and the first increment returns its su
   t.is(await kv.get('{all}/cart'), null);
 });
 
-test.serial('a failing operation is named by its index, and nothing is written', async (t) => {
+test.serial('a failing atomic call writes nothing and reports the index of the failed operation', async (t) => {
   const revision = await kv.put('{none}/text', 'abc');
   await kv.put('{none}/count', '5');
   const failures = [
@@ -51,7 +51,7 @@ test.serial('a failing operation is named by its index, and nothing is written',
   t.deepEqual(await kv.getMany(['{none}/before', '{none}/count', '{none}/missing']), [null, '5', null]);
 });
 
-test.serial('gets return the values from before the writes', async (t) => {
+test.serial('gets in an atomic call return the values from before its writes', async (t) => {
   const revision = await kv.put('{get}/a', 'old');
   const gets = [{ get: '{get}/a' }, { get: '{get}/b' }, { get: '{get}/a' }];
   const read = await kv.atomic([...gets, { check: '{get}/a', revision }]);
@@ -63,7 +63,7 @@ test.serial('gets return the values from before the writes', async (t) => {
   t.is(await kv.get('{get}/a'), 'new');
 });
 
-test.serial('a key whose TTL has ended counts as missing', async (t) => {
+test.serial('atomic treats an expired key as missing', async (t) => {
   const keys = ['{ttl}/a', '{ttl}/b', '{ttl}/c'];
   await kv.atomic(keys.map((put) => ({ put, value: '7', ttlMs: 1 })));
   await delay(3);
@@ -71,18 +71,23 @@ test.serial('a key whose TTL has ended counts as missing', async (t) => {
   t.is((await kv.atomic([{ check: '{ttl}/b', exists: false }, { incr: '{ttl}/c' }])).sum, 1n);
 });
 
-test.serial('keys with different tags are rejected with an example, even in the same partition', async (t) => {
-  const message = /but 'a' and 'b' do not; use keys such as '\{app\}\/a' and '\{app\}\/b'$/;
-  await t.throwsAsync(kv.atomic([{ delete: 'a' }, { delete: 'b' }]), { code: 'KV_CROSS_PARTITION', message });
-  await t.throwsAsync(kv.atomic([{ get: '{u}/a' }, { delete: 'x/{v}' }]), { message: /'\{u\}\/a' and 'x\/\{u\}\/v'$/ });
-  const { partition } = await kv.locate('k0');
-  let other = 1;
-  while ((await kv.locate(`k${other}`)).partition !== partition) other += 1;
-  await t.throwsAsync(kv.atomic([{ delete: 'k0' }, { delete: `k${other}` }]), { code: 'KV_CROSS_PARTITION' });
-  await t.notThrowsAsync(kv.atomic([{ delete: 'grüße' }, { delete: Buffer.from('x{grüße}') }]));
-});
+test.serial(
+  'atomic rejects keys with different hash tags, even in the same partition, and suggests a fix',
+  async (t) => {
+    const message = /but 'a' and 'b' do not; use keys such as '\{app\}\/a' and '\{app\}\/b'$/;
+    await t.throwsAsync(kv.atomic([{ delete: 'a' }, { delete: 'b' }]), { code: 'KV_CROSS_PARTITION', message });
+    await t.throwsAsync(kv.atomic([{ get: '{u}/a' }, { delete: 'x/{v}' }]), {
+      message: /'\{u\}\/a' and 'x\/\{u\}\/v'$/,
+    });
+    const { partition } = await kv.locate('k0');
+    let other = 1;
+    while ((await kv.locate(`k${other}`)).partition !== partition) other += 1;
+    await t.throwsAsync(kv.atomic([{ delete: 'k0' }, { delete: `k${other}` }]), { code: 'KV_CROSS_PARTITION' });
+    await t.notThrowsAsync(kv.atomic([{ delete: 'grüße' }, { delete: Buffer.from('x{grüße}') }]));
+  },
+);
 
-test.serial('a cluster with one partition needs no tags', async (t) => {
+test.serial('atomic needs no hash tags in a cluster with one partition', async (t) => {
   await using single = await (await readyNode(t, { partitions: 1 })).client();
   await single.atomic([
     { put: 'a', value: '1' },
@@ -125,7 +130,7 @@ test.serial('a transaction at the limits commits, and can be read back in one ca
   await t.throwsAsync(kv.atomic([{ get: '{big}/large' }]), { code: 'KV_TOO_LARGE', message: /'\{big\}\/large'/ });
 });
 
-test.serial('a fence guards all writes', async (t) => {
+test.serial('an atomic call with a stale fence fails with KV_FENCED and writes nothing', async (t) => {
   const lock = await kv.lock('{fence}');
   const operations = [{ incr: '{fence}/a' }, { incr: '{fence}/b' }];
   await kv.atomic(operations, { fence: lock });
@@ -146,25 +151,28 @@ test.serial('a client with a near cache reads its own transaction', async (t) =>
   }
 });
 
-test.serial('a full node rejects a transaction with a put as a whole, and accepts one that only deletes', async (t) => {
-  await using full = await (await readyNode(t, { maxMemoryBytes: 4 * 1024 * 1024, partitions: 1 })).client();
-  const value = 'x'.repeat(30_000);
-  let count = 0;
-  await until(async () => {
-    const operations = Array.from({ length: 4 }, (_, index) => ({ put: `k${4 * count + index}`, value }));
-    const error = await full.atomic(operations).then(
-      () => null,
-      (cause) => cause,
-    );
-    if (error === null) count += 1;
-    else t.is(error.code, 'KV_OUT_OF_MEMORY');
-    return error !== null;
-  });
-  t.is((await Array.fromAsync(full.scan({ values: false }))).length, 4 * count);
-  await t.notThrowsAsync(full.atomic([{ check: 'k0', exists: true }, { delete: 'k0' }, { delete: 'k1' }]));
-});
+test.serial(
+  'a node that is out of memory rejects an atomic call with puts, but accepts one that only deletes',
+  async (t) => {
+    await using full = await (await readyNode(t, { maxMemoryBytes: 4 * 1024 * 1024, partitions: 1 })).client();
+    const value = 'x'.repeat(30_000);
+    let count = 0;
+    await until(async () => {
+      const operations = Array.from({ length: 4 }, (_, index) => ({ put: `k${4 * count + index}`, value }));
+      const error = await full.atomic(operations).then(
+        () => null,
+        (cause) => cause,
+      );
+      if (error === null) count += 1;
+      else t.is(error.code, 'KV_OUT_OF_MEMORY');
+      return error !== null;
+    });
+    t.is((await Array.fromAsync(full.scan({ values: false }))).length, 4 * count);
+    await t.notThrowsAsync(full.atomic([{ check: 'k0', exists: true }, { delete: 'k0' }, { delete: 'k1' }]));
+  },
+);
 
-test.serial('the suggested keys retain their prefix', async (t) => {
+test.serial('the keys suggested by KV_CROSS_PARTITION retain their original prefix', async (t) => {
   for (const [first, second, hint] of [
     ['shop/a', 'shop/b', "'shop/{app}/a' and 'shop/{app}/b'"],
     ['shop:eu:a1', 'shop:eu:a2', "'shop:eu:{app}:a1' and 'shop:eu:{app}:a2'"],
@@ -177,14 +185,14 @@ test.serial('the suggested keys retain their prefix', async (t) => {
   }
 });
 
-test.serial('errors name the fields and limits of an operation', async (t) => {
+test.serial('atomic errors name the unknown fields or the exceeded bounds of an operation', async (t) => {
   await t.throwsAsync(kv.atomic([{ set: 'a', value: '1' } as never]), { message: /got the fields 'set', 'value'$/ });
   await t.throwsAsync(kv.atomic([{ incr: 'range', by: -3, min: -2, max: 5 }]), {
     message: /range \(min -2, max 5\) after adding -3/,
   });
 });
 
-test.serial('a get that conflicts until the timeout is named as the cause', async (t) => {
+test.serial('an atomic call whose get conflicts until the timeout advises removing the get', async (t) => {
   await kv.put('contended', '0');
   const decode = (): string => {
     // This is sent between the read and the commit, and its timeout is too short for a guard to delay it.

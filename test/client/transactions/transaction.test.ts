@@ -8,7 +8,7 @@ test.before(async () => {
   kv = await file.client();
 });
 
-test.serial('concurrent transfers keep the total, and no callback sees another', async (t) => {
+test.serial('concurrent transfers preserve the total balance, and every callback sees that total', async (t) => {
   const accounts = ['{bank}/a', '{bank}/b', '{bank}/c'];
   await kv.atomic(accounts.map((put) => ({ put, value: '100' })));
   const totals = new Set<number>();
@@ -77,21 +77,24 @@ test.serial('an error from the callback writes nothing and is not retried, even 
   t.deepEqual([runs, await kv.get('{throw}/a')], [1, null]);
 });
 
-test.serial('constant interference ends in KV_CONFLICT at the timeout, and an abort ends it earlier', async (t) => {
-  const body = async (tx: Transaction): Promise<void> => {
-    await tx.get('{busy}');
-    await kv.incr('{busy}');
-    tx.put('{busy}/result', '1');
-  };
-  await t.throwsAsync(kv.transaction(body, { timeoutMs: 1000 }), {
-    code: 'KV_CONFLICT',
-    message: /each of its \d+ attempts/,
-  });
-  const aborter = new AbortController();
-  const aborting = (tx: Transaction) => body(tx).then(() => aborter.abort());
-  await t.throwsAsync(kv.transaction(aborting, { signal: aborter.signal }), { code: 'KV_ABORTED' });
-  t.is(await kv.get('{busy}/result'), null);
-});
+test.serial(
+  'a transaction that always conflicts fails with KV_CONFLICT at its timeout, or earlier on abort',
+  async (t) => {
+    const body = async (tx: Transaction): Promise<void> => {
+      await tx.get('{busy}');
+      await kv.incr('{busy}');
+      tx.put('{busy}/result', '1');
+    };
+    await t.throwsAsync(kv.transaction(body, { timeoutMs: 1000 }), {
+      code: 'KV_CONFLICT',
+      message: /each of its \d+ attempts/,
+    });
+    const aborter = new AbortController();
+    const aborting = (tx: Transaction) => body(tx).then(() => aborter.abort());
+    await t.throwsAsync(kv.transaction(aborting, { signal: aborter.signal }), { code: 'KV_ABORTED' });
+    t.is(await kv.get('{busy}/result'), null);
+  },
+);
 
 test.serial('tx cannot be used after its callback has returned', async (t) => {
   const tx = await kv.transaction((handle) => handle);
@@ -102,7 +105,7 @@ test.serial('tx cannot be used after its callback has returned', async (t) => {
   await t.throwsAsync(kv.transaction([] as never), { code: 'KV_USAGE', message: /requires a function/ });
 });
 
-test.serial('too many writes or another tag fail the transaction as a whole', async (t) => {
+test.serial('too many writes or a different hash tag fail the entire transaction', async (t) => {
   const tooMany = kv.transaction((tx) => {
     for (let index = 0; index < 128; index += 1) tx.put(`{many}/${index}`, '');
     t.throws(() => tx.put('{many}/last', ''), { code: 'KV_TOO_LARGE' });
@@ -113,7 +116,7 @@ test.serial('too many writes or another tag fail the transaction as a whole', as
   t.is(await kv.get('{many}/0'), null);
 });
 
-test.serial('options that tx does not have are rejected, so that no condition is lost', async (t) => {
+test.serial('tx methods reject extra options instead of silently ignoring a condition', async (t) => {
   await kv.put('{extra}', 'kept');
   const calls = { delete: '{extra}', get: '{extra}', getMany: ['{extra}'] };
   for (const [method, first] of Object.entries(calls)) {

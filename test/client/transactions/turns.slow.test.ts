@@ -99,7 +99,7 @@ for (const count of [1, 8]) {
   });
 }
 
-scenario('a queue that advances extends the default timeout, but not one that was given', {}, async (t, c) => {
+scenario('a progressing transaction queue extends the default timeout, but not an explicit one', {}, async (t, c) => {
   const body: Body = (tx) => increment(tx).then(() => c.sleep(100));
   await burst(await clientsOf(c, 2), 120, body);
   t.deepEqual(await c.client.getMany(PAIR), ['120', '120']);
@@ -138,7 +138,7 @@ scenario('transactions that share only a key that never changes do not wait for 
 });
 
 for (const workMs of [0, 5, 1.2 * TURN_MS]) {
-  scenario(`32 callers commit as often as one if the callback works for ${workMs} ms`, {}, async (t, c) => {
+  scenario(`32 contending callers match the throughput of one if the callback takes ${workMs} ms`, {}, async (t, c) => {
     const clients = await clientsOf(c, 4);
     const commitsOf = async (loops: number): Promise<number> => {
       const key = `{t}/${loops}`;
@@ -165,7 +165,7 @@ scenario('an uncontended transaction sends one read and one commit', {}, async (
   await c.sleep(2 * TURN_MS);
 });
 
-scenario('a slow reader of many keys finishes beside writers that never conflict', {}, async (t, c) => {
+scenario('a slow transaction that reads many keys finishes despite continuous writes to them', {}, async (t, c) => {
   const [reader, writer] = (await clientsOf(c, 2)) as [Client, Client];
   const keys = Array.from({ length: 10 }, (_, index) => `{t}/${index}`);
   const stop = repeat(10, (loop) => {
@@ -183,49 +183,61 @@ scenario('a slow reader of many keys finishes beside writers that never conflict
 
 for (const isSameClient of [false, true]) {
   const whose = isSameClient ? 'its own' : 'another';
-  scenario(`a reader that follows a pointer finishes beside blind writes of ${whose} client`, {}, async (t, c) => {
-    const [reader, other] = (await clientsOf(c, 2)) as [Client, Client];
-    const writer = isSameClient ? reader : other;
-    let item = 0;
-    const stop = repeat(4, () => {
-      item += 1;
-      return writer.atomic([
-        { put: '{t}/head', value: `${item}` },
-        { put: `{t}/item/${item}`, value: `${item}` },
-      ]);
-    });
-    await c.sleep(5);
-    let runs = 0;
-    const [head, value] = await reader.transaction(async (tx) => {
-      runs += 1;
-      const pointer = await tx.get('{t}/head');
+  scenario(
+    `a transaction that follows a pointer finishes despite unconditional writes by ${whose} client`,
+    {},
+    async (t, c) => {
+      const [reader, other] = (await clientsOf(c, 2)) as [Client, Client];
+      const writer = isSameClient ? reader : other;
+      let item = 0;
+      const stop = repeat(4, () => {
+        item += 1;
+        return writer.atomic([
+          { put: '{t}/head', value: `${item}` },
+          { put: `{t}/item/${item}`, value: `${item}` },
+        ]);
+      });
       await c.sleep(5);
-      return [pointer, await tx.get(`{t}/item/${pointer}`)];
-    });
-    await stop();
-    t.deepEqual([value, runs], [head, 3]);
-  });
+      let runs = 0;
+      const [head, value] = await reader.transaction(async (tx) => {
+        runs += 1;
+        const pointer = await tx.get('{t}/head');
+        await c.sleep(5);
+        return [pointer, await tx.get(`{t}/item/${pointer}`)];
+      });
+      await stop();
+      t.deepEqual([value, runs], [head, 3]);
+    },
+  );
 
-  scenario(`transactions and atomic calls with gets commit beside increments of ${whose} client`, {}, async (t, c) => {
-    const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
-    const stop = repeat(4, () => (isSameClient ? client : other).incr('{t}/a'));
-    const calls = Array.from({ length: 20 }, () => client.atomic([{ get: '{t}/a' }, { incr: '{t}/a' }]));
-    await burst([client], 20, (tx) => increment(tx));
-    for (const { values, sum } of await Promise.all(calls)) t.is(Number(values[0]) + 1, Number(sum));
-    t.is((await stop()) + 40, Number(await client.get('{t}/a')));
-  });
+  scenario(
+    `transactions and atomic calls with gets commit despite concurrent increments by ${whose} client`,
+    {},
+    async (t, c) => {
+      const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
+      const stop = repeat(4, () => (isSameClient ? client : other).incr('{t}/a'));
+      const calls = Array.from({ length: 20 }, () => client.atomic([{ get: '{t}/a' }, { incr: '{t}/a' }]));
+      await burst([client], 20, (tx) => increment(tx));
+      for (const { values, sum } of await Promise.all(calls)) t.is(Number(values[0]) + 1, Number(sum));
+      t.is((await stop()) + 40, Number(await client.get('{t}/a')));
+    },
+  );
 }
 
-scenario('a reader finishes although the writers of its client queue for longer than its timeout', {}, async (t, c) => {
-  const writing = burst([c.client], 100, (tx) => increment(tx).then(() => c.sleep(20)), PATIENT);
-  await c.sleep(100);
-  const read = async (tx: Transaction) => [await tx.get('{t}/a'), await c.sleep(50).then(() => tx.get('{t}/b'))];
-  const [a, b] = await c.client.transaction(read, { timeoutMs: 500 });
-  t.is(a, b);
-  await writing;
-});
+scenario(
+  'a read-only transaction does not time out behind the queued write transactions of its client',
+  {},
+  async (t, c) => {
+    const writing = burst([c.client], 100, (tx) => increment(tx).then(() => c.sleep(20)), PATIENT);
+    await c.sleep(100);
+    const read = async (tx: Transaction) => [await tx.get('{t}/a'), await c.sleep(50).then(() => tx.get('{t}/b'))];
+    const [a, b] = await c.client.transaction(read, { timeoutMs: 500 });
+    t.is(a, b);
+    await writing;
+  },
+);
 
-scenario('values that were read ahead are dropped when a later read sees a newer state', {}, async (t, c) => {
+scenario('a transaction discards prefetched values when a later read sees a newer state', {}, async (t, c) => {
   let runs = 0;
   const [c1, b] = await c.client.transaction(async (tx) => {
     runs += 1;
@@ -249,41 +261,55 @@ scenario('a key that only an earlier run has read cannot fail a transaction', { 
 });
 
 for (const isSameClient of [false, true]) {
-  scenario(`a turn lapses if a callback of ${isSameClient ? 'the same' : 'another'} client hangs`, {}, async (t, c) => {
-    const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
-    await hangInTurn(c, isSameClient ? client : other, 1);
-    const waitedMs = await msOf(c, () => queueForPair(c, client));
-    t.true(waitedMs > TURN_MS / 2 && waitedMs < 1.2 * TURN_MS, `${waitedMs} ms`);
-  });
+  scenario(
+    `a queued transaction proceeds after TURN_MS if a callback of ${isSameClient ? 'the same' : 'another'} client hangs`,
+    {},
+    async (t, c) => {
+      const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
+      await hangInTurn(c, isSameClient ? client : other, 1);
+      const waitedMs = await msOf(c, () => queueForPair(c, client));
+      t.true(waitedMs > TURN_MS / 2 && waitedMs < 1.2 * TURN_MS, `${waitedMs} ms`);
+    },
+  );
 }
 
-scenario('a turn delays no lock, plain read, plain write or first run', {}, async (t, c) => {
-  const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
-  await hangInTurn(c, other, 1);
-  const calls = async (): Promise<void> => {
-    await client.withLock('{t}/a', () => client.get('{t}/a'));
-    await client.atomic([{ get: '{t}/a' }]);
-    await client.transaction((tx) => increment(tx));
-    await client.put('{t}/a', '0');
-  };
-  t.true((await msOf(c, calls)) < TURN_MS / 5);
-});
-
-scenario('a guard delays the writes to its keys for one turn, and retains the order of a client', {}, async (t, c) => {
-  const [client, other, third] = (await clientsOf(c, 3)) as [Client, Client, Client];
-  await hangInTurn(c, other, 2);
-  const startMs = c.sim.world.nowMs;
-  const writes = Promise.all(['{t}/a', '{t}/free', '{t}/b'].map((key) => client.atomic([{ put: key, value: 'new' }])));
-  await third.put('{t}/unrelated', '');
-  t.true(c.sim.world.nowMs - startMs < TURN_MS / 5);
-  const [first, second, last] = (await writes).map(({ revision }) => revision) as [bigint, bigint, bigint];
-  const waitedMs = c.sim.world.nowMs - startMs;
-  t.true(first < second && second < last);
-  t.true(waitedMs > TURN_MS / 2 && waitedMs < 1.2 * TURN_MS, `${waitedMs} ms`);
-});
+scenario(
+  'a retrying transaction with priority delays no lock, plain read, plain write or first attempt',
+  {},
+  async (t, c) => {
+    const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
+    await hangInTurn(c, other, 1);
+    const calls = async (): Promise<void> => {
+      await client.withLock('{t}/a', () => client.get('{t}/a'));
+      await client.atomic([{ get: '{t}/a' }]);
+      await client.transaction((tx) => increment(tx));
+      await client.put('{t}/a', '0');
+    };
+    t.true((await msOf(c, calls)) < TURN_MS / 5);
+  },
+);
 
 scenario(
-  'a write with a short timeout is not delayed, and releases the earlier writes of its client',
+  'a transaction that guards its keys delays writes to them for TURN_MS and preserves their order',
+  {},
+  async (t, c) => {
+    const [client, other, third] = (await clientsOf(c, 3)) as [Client, Client, Client];
+    await hangInTurn(c, other, 2);
+    const startMs = c.sim.world.nowMs;
+    const writes = Promise.all(
+      ['{t}/a', '{t}/free', '{t}/b'].map((key) => client.atomic([{ put: key, value: 'new' }])),
+    );
+    await third.put('{t}/unrelated', '');
+    t.true(c.sim.world.nowMs - startMs < TURN_MS / 5);
+    const [first, second, last] = (await writes).map(({ revision }) => revision) as [bigint, bigint, bigint];
+    const waitedMs = c.sim.world.nowMs - startMs;
+    t.true(first < second && second < last);
+    t.true(waitedMs > TURN_MS / 2 && waitedMs < 1.2 * TURN_MS, `${waitedMs} ms`);
+  },
+);
+
+scenario(
+  "a write with a short timeout bypasses a transaction's guard, after the earlier writes of its client",
   {},
   async (t, c) => {
     const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
@@ -294,20 +320,24 @@ scenario(
   },
 );
 
-scenario('a turn passes on immediately if its transaction throws or writes nothing', {}, async (t, c) => {
-  const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
-  const fail = (tx: Transaction) => tx.getMany(PAIR).then(() => Promise.reject(new Error('sold out')));
-  const calls = async (): Promise<void> => {
-    await t.throwsAsync(other.transaction(afterConflicts(c, 2, fail)), { message: 'sold out' });
-    await other.transaction(afterConflicts(c, 2, (tx) => tx.getMany(PAIR)));
-    await queueForPair(c, client);
-  };
-  t.true((await msOf(c, calls)) < TURN_MS / 2);
-});
+scenario(
+  'the next queued transaction starts immediately if the current one throws or writes nothing',
+  {},
+  async (t, c) => {
+    const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
+    const fail = (tx: Transaction) => tx.getMany(PAIR).then(() => Promise.reject(new Error('sold out')));
+    const calls = async (): Promise<void> => {
+      await t.throwsAsync(other.transaction(afterConflicts(c, 2, fail)), { message: 'sold out' });
+      await other.transaction(afterConflicts(c, 2, (tx) => tx.getMany(PAIR)));
+      await queueForPair(c, client);
+    };
+    t.true((await msOf(c, calls)) < TURN_MS / 2);
+  },
+);
 
 for (const isSameClient of [false, true]) {
   scenario(
-    `a signal and a timeout end a wait ${isSameClient ? 'in the client' : 'at the primary'}`,
+    `an abort or timeout ends the wait of a transaction queued ${isSameClient ? 'in the client' : 'at the primary'}`,
     {},
     async (t, c) => {
       const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
@@ -343,7 +373,7 @@ scenario('callbacks that start contended transactions in opposite orders do not 
 });
 
 for (const fault of ['killed', 'replaced by a hand-over']) {
-  scenario(`a burst commits exactly once each if the primary is ${fault}`, {}, async (t, c) => {
+  scenario(`contended transactions each commit exactly once if the primary is ${fault}`, {}, async (t, c) => {
     const bursting = burst(await clientsOf(c, 8), 400, (tx) => increment(tx));
     await c.sleep(100);
     if (fault === 'killed') c.kill([c.primary]);
@@ -357,28 +387,32 @@ for (const [where, setup] of Object.entries({
   'with a store in through mode': { stores: THROUGH },
   'through a relay': { viaBalancer: true },
 })) {
-  scenario(`a burst needs at most 3 runs per commit ${where}`, setup, async (t, c) => {
+  scenario(`contended transactions need at most 3 runs per commit ${where}`, setup, async (t, c) => {
     t.true((await burst(await clientsOf(c, 8), 100, (tx) => increment(tx), PATIENT)) <= 3);
     t.deepEqual(await c.client.getMany(PAIR), ['100', '100']);
   });
 }
 
-scenario('a burst with strict reads needs at most 3 runs per commit', {}, async (t, c) => {
+scenario('contended transactions with strict reads need at most 3 runs per commit', {}, async (t, c) => {
   const clients = Array.from({ length: 8 }, () => c.sim.addClient({ reads: 'strict' }).client);
   t.true((await burst(clients, 200, (tx) => increment(tx))) <= 3);
 });
 
-scenario('a full node gives turns to transactions that free memory', { memoryBytesMax: 2 ** 22 }, async (t, c) => {
-  const clients = await clientsOf(c, 8);
-  const keys = Array.from({ length: 16 }, (_, index) => `{t}/job/${index}`);
-  await c.client.atomic(keys.map((put) => ({ put, value: '' })));
-  let filled = 0;
-  for (const size of [60_000, 2000, 50, 0])
-    while (await c.client.put(`fill/${filled++}`, 'x'.repeat(size)).then(Boolean, () => false));
-  const takeJob: Body = async (tx) => tx.delete(keys[(await tx.getMany(keys)).indexOf('')] as string);
-  await burst(clients, 16, takeJob);
-  t.deepEqual(new Set(await c.client.getMany(keys)), new Set([null]));
-});
+scenario(
+  'contended transactions that only delete keys commit on a node that is out of memory',
+  { memoryBytesMax: 2 ** 22 },
+  async (t, c) => {
+    const clients = await clientsOf(c, 8);
+    const keys = Array.from({ length: 16 }, (_, index) => `{t}/job/${index}`);
+    await c.client.atomic(keys.map((put) => ({ put, value: '' })));
+    let filled = 0;
+    for (const size of [60_000, 2000, 50, 0])
+      while (await c.client.put(`fill/${filled++}`, 'x'.repeat(size)).then(Boolean, () => false));
+    const takeJob: Body = async (tx) => tx.delete(keys[(await tx.getMany(keys)).indexOf('')] as string);
+    await burst(clients, 16, takeJob);
+    t.deepEqual(new Set(await c.client.getMany(keys)), new Set([null]));
+  },
+);
 
 const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));
 
@@ -391,10 +425,14 @@ function logIn(c: StoredCluster, user: 'reader' | 'writer'): Client {
   return c.sim.addClient({ user, password: 'password' }).client;
 }
 
-scenario('turns need no permission to lock', { secret: Buffer.from('secret') }, async (t, c) => {
-  const clients = Array.from({ length: 4 }, () => logIn(c, 'writer'));
-  t.true((await burst(clients, 200, (tx) => increment(tx))) <= 3);
-});
+scenario(
+  'contended transactions are queued even for a user without the lock permission',
+  { secret: Buffer.from('secret') },
+  async (t, c) => {
+    const clients = Array.from({ length: 4 }, () => logIn(c, 'writer'));
+    t.true((await burst(clients, 200, (tx) => increment(tx))) <= 3);
+  },
+);
 
 scenario('a user who may only read cannot delay writers for long', { secret: Buffer.from('secret') }, async (t, c) => {
   const readers = Array.from({ length: 4 }, () => logIn(c, 'reader'));
@@ -414,27 +452,31 @@ scenario('a user who may only read cannot delay writers for long', { secret: Buf
   t.true(writes > 650 && reads > 0, `${writes} of about 1,000 writes, and ${reads} reads`);
 });
 
-scenario('a large write does not overtake the write of its client that a guard has delayed', {}, async (t, c) => {
-  const [reader, disturber, writer] = (await clientsOf(c, 3)) as [Client, Client, Client];
-  const large = 'x'.repeat(1_500_000);
-  let runs = 0;
-  let writing: Promise<unknown> = Promise.resolve();
-  await reader.transaction(async (tx) => {
-    runs += 1;
-    if (runs <= 3) await tx.get('{t}/a');
-    if (runs < 3) await disturber.put('{t}/a', `${runs}`);
-    if (runs === 3) {
-      writing = Promise.all([writer.put('{t}/a', 'small'), writer.put('{t}/a', large)]);
-      await c.sleep(TURN_MS / 2);
-    }
-    tx.put('{t}/b', 'done');
-  });
-  await writing;
-  t.is((await writer.get('{t}/a'))?.length, large.length);
-});
+scenario(
+  "a large write does not overtake an earlier write that a transaction's guard has delayed",
+  {},
+  async (t, c) => {
+    const [reader, disturber, writer] = (await clientsOf(c, 3)) as [Client, Client, Client];
+    const large = 'x'.repeat(1_500_000);
+    let runs = 0;
+    let writing: Promise<unknown> = Promise.resolve();
+    await reader.transaction(async (tx) => {
+      runs += 1;
+      if (runs <= 3) await tx.get('{t}/a');
+      if (runs < 3) await disturber.put('{t}/a', `${runs}`);
+      if (runs === 3) {
+        writing = Promise.all([writer.put('{t}/a', 'small'), writer.put('{t}/a', large)]);
+        await c.sleep(TURN_MS / 2);
+      }
+      tx.put('{t}/b', 'done');
+    });
+    await writing;
+    t.is((await writer.get('{t}/a'))?.length, large.length);
+  },
+);
 
 scenario(
-  'an unstored key that only an earlier run has read does not fail a transaction',
+  'a transaction is not failed by an unpersisted key that only its earlier attempt read',
   { stores: THROUGH },
   async (t, c) => {
     const [reader, writer] = (await clientsOf(c, 2)) as [Client, Client];

@@ -7,7 +7,7 @@ import { type StoredCluster, scenario } from '../../node/support/stored-cluster.
 const LEASE_MS = 3000;
 const TAKE_OVER_MS = 3 * LEASE_MS;
 
-/** Voters on one topic, and what they are told. */
+/** A set of voters on one topic, with the events that they receive. */
 class Poll {
   readonly events: string[] = [];
   readonly told: { voter: SimClient; value: unknown; token: bigint; hasFinished: boolean }[] = [];
@@ -37,7 +37,7 @@ class Poll {
     return voter;
   }
 
-  /** Like `a=x b=y`. */
+  /** Casts votes in sequence. `votes` has the form `a=x b=y`, with pairs of voter and choice. */
   async inTurn(votes: string): Promise<void> {
     for (const vote of votes.split(' ')) {
       this.vote(...(vote.split('=') as [string, string]));
@@ -51,7 +51,7 @@ function work({ process }: SimClient, ms: number): Promise<void> {
 }
 
 scenario(
-  'V23: a name votes once, the first total count, and an expired topic is free again',
+  'V23: an election counts one vote per name up to total, and its topic is reusable after expiry',
   {},
   async (t, cluster) => {
     const poll = new Poll(cluster, { expire: 2000 });
@@ -67,7 +67,7 @@ scenario(
 );
 
 scenario(
-  'V24: the deciding voter alone is told, however long it works and whoever comes later',
+  'V24: only the deciding voter gets the quorum event, despite a slow listener and later votes',
   {},
   async (t, cluster) => {
     const poll = new Poll(cluster);
@@ -90,7 +90,7 @@ const losses: Record<string, (voter: SimClient) => unknown> = {
 };
 for (const [how, lose] of Object.entries(losses)) {
   scenario(
-    `V24: a voter that is ${how} in its listener is taken over, also after the election's time`,
+    `V24: another voter takes over if the deciding voter is ${how} in its listener, even after expiry`,
     {},
     async (t, cluster) => {
       const poll = new Poll(cluster, { expire: 1000 });
@@ -106,7 +106,7 @@ for (const [how, lose] of Object.entries(losses)) {
   );
 }
 
-scenario('V24: a listener that closes its own client has finished', {}, async (t, cluster) => {
+scenario('V24: no other voter takes over if the quorum listener closes its own client', {}, async (t, cluster) => {
   const poll = new Poll(cluster);
   poll.act = ({ client }) => client.close();
   await poll.inTurn('a=x b=x');
@@ -115,7 +115,7 @@ scenario('V24: a listener that closes its own client has finished', {}, async (t
   t.true(poll.told[0]?.hasFinished);
 });
 
-scenario('the vote of a client that closes at once counts', {}, async (t, cluster) => {
+scenario('a vote counts even if its client closes immediately afterwards', {}, async (t, cluster) => {
   const poll = new Poll(cluster);
   await poll.inTurn('a=x');
   await poll.vote('b', 'x').client.close();
@@ -138,7 +138,7 @@ scenario('V23: a slow voter overwrites no vote that was cast meanwhile', {}, asy
   t.deepEqual(poll.events, ['a: x']);
 });
 
-scenario('different rules and a key with another value are reported as errors', {}, async (t, cluster) => {
+scenario('mismatched election rules or a foreign value in the election key emit KV_USAGE', {}, async (t, cluster) => {
   await cluster.client.put('vine/elections/taken', 'null');
   const polls = [{}, { total: 5 }, { topic: 'taken' }].map((options) => new Poll(cluster, options));
   for (const poll of polls) await poll.inTurn('a=x');
@@ -177,7 +177,7 @@ scenario(
   },
 );
 
-scenario('V24: a quorum that nobody has finished goes to a caller that votes later', {}, async (t, cluster) => {
+scenario('V24: an unhandled quorum event is delivered to a client that votes later', {}, async (t, cluster) => {
   const poll = new Poll(cluster);
   const told: unknown[] = [];
   const { vine } = cluster.client;
@@ -189,18 +189,22 @@ scenario('V24: a quorum that nobody has finished goes to a caller that votes lat
   t.deepEqual([poll.events, told], [[], ['x']]);
 });
 
-scenario('V24: a listener that closes its client loses no quorum of another topic', {}, async (t, cluster) => {
-  const topics = ['{mail}1', '{mail}2']; // of one partition, so that their answers come together
-  const told: string[] = [];
-  const { client } = cluster.sim.addClient();
-  client.vine.on('quorum', (topic) => told.push(topic) && client.close());
-  cluster.client.vine.on('quorum', (topic) => told.push(topic));
-  for (const { vine } of [cluster.client, client]) {
-    for (const topic of topics) vine.election({ topic, total: 2 }).vote(topic, 'x');
-    await cluster.sleep(1100);
-  }
-  t.deepEqual(told.sort(), topics);
-});
+scenario(
+  'V24: a quorum listener that closes its client does not lose the quorum event of another topic',
+  {},
+  async (t, cluster) => {
+    const topics = ['{mail}1', '{mail}2']; // These topics share a partition, so their replies arrive together.
+    const told: string[] = [];
+    const { client } = cluster.sim.addClient();
+    client.vine.on('quorum', (topic) => told.push(topic) && client.close());
+    cluster.client.vine.on('quorum', (topic) => told.push(topic));
+    for (const { vine } of [cluster.client, client]) {
+      for (const topic of topics) vine.election({ topic, total: 2 }).vote(topic, 'x');
+      await cluster.sleep(1100);
+    }
+    t.deepEqual(told.sort(), topics);
+  },
+);
 
 scenario('an election whose deadline passes in an outage expires afterwards', { nodes: 1 }, async (t, cluster) => {
   const poll = new Poll(cluster, { expire: 2000 });

@@ -2,7 +2,7 @@
 import { DELETIONS_RETAINED } from '../../../src/gossip/node/change-feed.ts';
 import { gossiping } from '../../gossip/node/support/gossiping-cluster.ts';
 
-gossiping('calls keep their order, and listings go over several pages', {}, async (t, { client: { vine } }) => {
+gossiping('vine calls take effect in order, and keys() lists several pages', {}, async (t, { client: { vine } }) => {
   const keys = Array.from({ length: 600 }, (_, index) => `k${index}`).sort();
   for (const key of keys) vine.set(key, 0).set(key, key);
   t.is(await vine.set('gone', 1).delete('gone').get('gone'), undefined);
@@ -10,7 +10,7 @@ gossiping('calls keep their order, and listings go over several pages', {}, asyn
   t.deepEqual(await vine.keys(), keys);
 });
 
-gossiping('a node that is cut off serves gossip, but no quorum', {}, async (t, cluster, gossip) => {
+gossiping('an isolated node serves plain vine calls but fails quorum writes', {}, async (t, cluster, gossip) => {
   const { vine } = cluster.client;
   const [own, other] = await gossip.seatsOf(cluster.client);
   gossip.muted.add(own.host);
@@ -24,44 +24,52 @@ gossiping('a node that is cut off serves gossip, but no quorum', {}, async (t, c
   await cluster.until(() => gossip.get(other, 'k') === 1);
 });
 
-gossiping('V19: a node that lags behind the lost one tells nothing older', {}, async (t, cluster, gossip) => {
-  const { vine } = cluster.client;
-  const [own, other] = await gossip.seatsOf(cluster.client);
-  const heard: string[] = [];
-  vine
-    .on('data', (key, value) => heard.push(`${key}=${value}`))
-    .set('a', 1)
-    .set('b', 1);
-  await cluster.sleep(1000);
-  gossip.muted.add(own.host);
-  vine.set('a', 2).delete('b').set('c', 1);
-  await cluster.sleep(1000);
-  own.process?.pause();
-  await cluster.sleep(5000);
-  gossip.set(other, 'a', 3);
-  await cluster.sleep(500);
-  t.deepEqual(heard, ['a=1', 'b=1', 'a=2', 'b=undefined', 'c=1', 'a=3']);
-});
-
-gossiping('V19: a deletion is heard from a node that never had the value', {}, async (t, cluster, gossip) => {
-  const { client, process } = cluster.sim.addClient();
-  const [own, ...others] = await gossip.seatsOf(client);
-  const heard: unknown[] = [];
-  gossip.muted.add(own.host);
-  client.vine.set('k', 1).on('data', 'k', (value) => heard.push(value));
-  await cluster.sleep(500);
-  cluster.sim.network.cut(own.host, process.host);
-  gossip.set(own, 'k');
-  await cluster.sleep(5000);
-  t.true(others.includes((await gossip.seatsOf(client))[0]));
-  t.deepEqual(heard, [1]);
-  gossip.muted.clear();
-  await cluster.until(() => heard.length > 1);
-  t.deepEqual(heard, [1, undefined]);
-});
+gossiping(
+  'V19: a listener receives no older values after it fails over to a lagging node',
+  {},
+  async (t, cluster, gossip) => {
+    const { vine } = cluster.client;
+    const [own, other] = await gossip.seatsOf(cluster.client);
+    const heard: string[] = [];
+    vine
+      .on('data', (key, value) => heard.push(`${key}=${value}`))
+      .set('a', 1)
+      .set('b', 1);
+    await cluster.sleep(1000);
+    gossip.muted.add(own.host);
+    vine.set('a', 2).delete('b').set('c', 1);
+    await cluster.sleep(1000);
+    own.process?.pause();
+    await cluster.sleep(5000);
+    gossip.set(other, 'a', 3);
+    await cluster.sleep(500);
+    t.deepEqual(heard, ['a=1', 'b=1', 'a=2', 'b=undefined', 'c=1', 'a=3']);
+  },
+);
 
 gossiping(
-  'V19: a slow client gets the newest value, and deletions that its node has forgotten',
+  'V19: a listener receives a deletion from a node that never had the value',
+  {},
+  async (t, cluster, gossip) => {
+    const { client, process } = cluster.sim.addClient();
+    const [own, ...others] = await gossip.seatsOf(client);
+    const heard: unknown[] = [];
+    gossip.muted.add(own.host);
+    client.vine.set('k', 1).on('data', 'k', (value) => heard.push(value));
+    await cluster.sleep(500);
+    cluster.sim.network.cut(own.host, process.host);
+    gossip.set(own, 'k');
+    await cluster.sleep(5000);
+    t.true(others.includes((await gossip.seatsOf(client))[0]));
+    t.deepEqual(heard, [1]);
+    gossip.muted.clear();
+    await cluster.until(() => heard.length > 1);
+    t.deepEqual(heard, [1, undefined]);
+  },
+);
+
+gossiping(
+  'V19: a slow listener receives the latest value, and deletions that its node no longer retains',
   { nodes: 1 },
   async (t, cluster, gossip) => {
     const { client, process } = cluster.sim.addClient();
@@ -81,62 +89,82 @@ gossiping(
   },
 );
 
-gossiping('a write that a frozen node reads late does not undo later ones', {}, async (t, cluster, gossip) => {
-  const { vine } = cluster.client;
-  const [own] = await gossip.seatsOf(cluster.client);
-  own.process?.pause();
-  const inDoubt = t.throwsAsync(vine.set('q', 1, { n: 3, w: 2 }), { code: 'KV_AMBIGUOUS' });
-  t.is(await vine.set('k', 1).get('k'), 1);
-  vine.set('k', 2);
-  await cluster.sleep(2000);
-  own.process?.resume();
-  await cluster.sleep(5000);
-  for (const seat of cluster.seats) t.is(gossip.get(seat, 'k'), 2);
-  await inDoubt;
-});
-
-gossiping('without a node calls fail, and listeners wait', {}, async (t, cluster, gossip) => {
-  const { vine } = cluster.client;
-  const value = vine.once('data', 'k');
-  await vine.ready();
-  cluster.kill();
-  await cluster.sleep(100);
-  const error = new Promise((resolve) => vine.on('error', resolve).set('k', 1));
-  await t.throwsAsync(vine.get('k'), { code: 'KV_UNREACHABLE' });
-  t.like(await error, { code: 'KV_UNREACHABLE' });
-  cluster.boot();
-  for (const seat of cluster.seats) gossip.set(seat, 'k', 2);
-  t.is(await value, 2);
-});
-
-gossiping('the death and return of the node that was asked are heard', {}, async (t, cluster, gossip) => {
-  const [own] = await gossip.seatsOf(cluster.client);
-  const heard: string[] = [];
-  cluster.client.vine.on('member', ({ name, state }) => heard.push(`${name} ${state}`));
-  await cluster.sleep(100);
-  cluster.kill([own]);
-  await cluster.sleep(15_000);
-  cluster.boot();
-  await cluster.sleep(5000);
-  t.deepEqual(heard, [`${own.address} dead`, `${own.address} alive`]);
-});
-
-gossiping('a quorum call keeps its place at the node for a minute at most', { nodes: 1 }, async (t, cluster) => {
-  const call = cluster.client.vine.get('k', { n: 3, timeoutMs: 86_400_000 });
-  await t.throwsAsync(Promise.race([call, cluster.sleep(80_000)]), { code: 'KV_NO_QUORUM' });
-});
-
-gossiping("one client's quorum calls leave room for those of others", { nodes: 1 }, async (t, cluster) => {
-  const stuck = Array.from({ length: 2100 }, () =>
-    cluster.client.vine.get('k', { n: 3, timeoutMs: 5000 }).catch(({ code }) => code),
-  );
-  await cluster.sleep(2000);
-  t.is(await cluster.sim.addClient({}).client.vine.get('k', { n: 1 }), undefined);
-  t.deepEqual([...new Set(await Promise.all(stuck))], ['KV_NO_QUORUM', 'KV_OVERLOADED']);
-});
+gossiping(
+  'a vine write that a frozen node processes late does not overwrite later writes',
+  {},
+  async (t, cluster, gossip) => {
+    const { vine } = cluster.client;
+    const [own] = await gossip.seatsOf(cluster.client);
+    own.process?.pause();
+    const inDoubt = t.throwsAsync(vine.set('q', 1, { n: 3, w: 2 }), { code: 'KV_AMBIGUOUS' });
+    t.is(await vine.set('k', 1).get('k'), 1);
+    vine.set('k', 2);
+    await cluster.sleep(2000);
+    own.process?.resume();
+    await cluster.sleep(5000);
+    for (const seat of cluster.seats) t.is(gossip.get(seat, 'k'), 2);
+    await inDoubt;
+  },
+);
 
 gossiping(
-  'V13: a listener follows a key on from a node whose first stamps were a day ahead',
+  'while all nodes are down, vine calls fail and listeners wait for recovery',
+  {},
+  async (t, cluster, gossip) => {
+    const { vine } = cluster.client;
+    const value = vine.once('data', 'k');
+    await vine.ready();
+    cluster.kill();
+    await cluster.sleep(100);
+    const error = new Promise((resolve) => vine.on('error', resolve).set('k', 1));
+    await t.throwsAsync(vine.get('k'), { code: 'KV_UNREACHABLE' });
+    t.like(await error, { code: 'KV_UNREACHABLE' });
+    cluster.boot();
+    for (const seat of cluster.seats) gossip.set(seat, 'k', 2);
+    t.is(await value, 2);
+  },
+);
+
+gossiping(
+  'a member listener reports the death and return of the node that it was connected to',
+  {},
+  async (t, cluster, gossip) => {
+    const [own] = await gossip.seatsOf(cluster.client);
+    const heard: string[] = [];
+    cluster.client.vine.on('member', ({ name, state }) => heard.push(`${name} ${state}`));
+    await cluster.sleep(100);
+    cluster.kill([own]);
+    await cluster.sleep(15_000);
+    cluster.boot();
+    await cluster.sleep(5000);
+    t.deepEqual(heard, [`${own.address} dead`, `${own.address} alive`]);
+  },
+);
+
+gossiping(
+  'a quorum read fails after about a minute, even with a much longer timeout',
+  { nodes: 1 },
+  async (t, cluster) => {
+    const call = cluster.client.vine.get('k', { n: 3, timeoutMs: 86_400_000 });
+    await t.throwsAsync(Promise.race([call, cluster.sleep(80_000)]), { code: 'KV_NO_QUORUM' });
+  },
+);
+
+gossiping(
+  "one client's flood of quorum calls does not block those of other clients",
+  { nodes: 1 },
+  async (t, cluster) => {
+    const stuck = Array.from({ length: 2100 }, () =>
+      cluster.client.vine.get('k', { n: 3, timeoutMs: 5000 }).catch(({ code }) => code),
+    );
+    await cluster.sleep(2000);
+    t.is(await cluster.sim.addClient({}).client.vine.get('k', { n: 1 }), undefined);
+    t.deepEqual([...new Set(await Promise.all(stuck))], ['KV_NO_QUORUM', 'KV_OVERLOADED']);
+  },
+);
+
+gossiping(
+  'V13: a listener receives new values after failing over from a node whose clock was a day ahead',
   {},
   async (t, cluster, gossip) => {
     const { vine } = cluster.client;

@@ -5,7 +5,7 @@ import { changeWatch, memberWatch } from '../../../src/client/vine/watches.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { VineCommand } from '../../../src/protocol/vine-codec.ts';
 
-test('a listener to all keys goes on at another node after its user has lost the right to one of them', async (t) => {
+test('a listener on all keys resumes at another node after its user loses access to one key', async (t) => {
   const heard: string[] = [];
   const refused: string[] = [];
   const step = changeWatch('', ({ key }) => heard.push(key));

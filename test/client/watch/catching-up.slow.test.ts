@@ -93,31 +93,39 @@ class SlowReader {
   }
 }
 
-scenario('C14: a long listing outlasts the buffer and a failover', { partitions: 4 }, async (t, c) => {
-  await putKeys(c, 6000);
-  limitBuffers(c, 100_000);
-  const stop = keepWriting(c, 6000, 20);
-  const reader = new SlowReader(c, 5);
-  await reader.readUntil(({ type }) => type === 'changes');
-  c.kill([c.primary]);
-  await reader.untilSynced();
-  await stop();
-  await reader.mustMatch(t);
-  t.deepEqual(reader.resets, ['start']);
-});
+scenario(
+  'C14: a watch with a slow initial listing survives a small change buffer and a failover without a reset',
+  { partitions: 4 },
+  async (t, c) => {
+    await putKeys(c, 6000);
+    limitBuffers(c, 100_000);
+    const stop = keepWriting(c, 6000, 20);
+    const reader = new SlowReader(c, 5);
+    await reader.readUntil(({ type }) => type === 'changes');
+    c.kill([c.primary]);
+    await reader.untilSynced();
+    await stop();
+    await reader.mustMatch(t);
+    t.deepEqual(reader.resets, ['start']);
+  },
+);
 
-scenario('C14: a key that was received ahead is not listed after its change', { partitions: 4 }, async (t, c) => {
-  // With two primaries, their pages end at different keys.
-  await handOver(c, c.backups[0]);
-  await putKeys(c, 1500);
-  const reader = new SlowReader(c, 1);
-  await reader.readUntil(({ type }) => type === 'changes');
-  await putKeys(c, 1500, 'new');
-  await reader.untilSynced();
-  await reader.mustMatch(t);
-});
+scenario(
+  'C14: a watch does not list a key again after it has delivered a newer change of that key',
+  { partitions: 4 },
+  async (t, c) => {
+    // With two primaries, their pages end at different keys.
+    await handOver(c, c.backups[0]);
+    await putKeys(c, 1500);
+    const reader = new SlowReader(c, 1);
+    await reader.readUntil(({ type }) => type === 'changes');
+    await putKeys(c, 1500, 'new');
+    await reader.untilSynced();
+    await reader.mustMatch(t);
+  },
+);
 
-scenario('C7: a watch and a subscription retain their feeds while their readers are busy', SINGLE, async (t, c) => {
+scenario('C7: a watch and a subscription stay alive while their readers are busy', SINGLE, async (t, c) => {
   await putKeys(c, 100);
   const news = await c.client.subscribe({ channel: 'news' });
   await c.client.publish('news', 'unread');
@@ -127,19 +135,23 @@ scenario('C7: a watch and a subscription retain their feeds while their readers 
   t.like((await news[Symbol.asyncIterator]().next()).value, { value: 'unread' });
 });
 
-scenario('C14: a watch lists smaller pages if the changes during one exceed the buffer', SINGLE, async (t, c) => {
-  await putKeys(c, 1200);
-  limitBuffers(c, 5000);
-  const stop = keepWriting(c, 1200, 20);
-  const reader = new SlowReader(c, 10);
-  await reader.untilSynced();
-  await stop();
-  await reader.mustMatch(t);
-  t.deepEqual([reader.resets, reader.warnings], [['start', 'lagged', 'lagged'], []]);
-});
+scenario(
+  'C14: a watch shrinks its listing pages if the changes during one page overflow the buffer',
+  SINGLE,
+  async (t, c) => {
+    await putKeys(c, 1200);
+    limitBuffers(c, 5000);
+    const stop = keepWriting(c, 1200, 20);
+    const reader = new SlowReader(c, 10);
+    await reader.untilSynced();
+    await stop();
+    await reader.mustMatch(t);
+    t.deepEqual([reader.resets, reader.warnings], [['start', 'lagged', 'lagged'], []]);
+  },
+);
 
 scenario(
-  'C14: pages shrink even if each partition is listed separately',
+  'C14: a watch shrinks its listing pages even if each partition is listed separately',
   { ...SINGLE, partitions: 16 },
   async (t, c) => {
     await putKeys(c, 1200);
@@ -168,19 +180,23 @@ scenario('C14: a reader that is slower than the writers fails with KV_LAGGING', 
   await stop();
 });
 
-scenario('C14: after synced, such a reader gets a warning, and catches up when it can', SINGLE, async (t, c) => {
-  await putKeys(c, 200);
-  limitBuffers(c, 5000);
-  const reader = new SlowReader(c, 50);
-  await reader.untilSynced();
-  const stop = keepWriting(c, 200, 20);
-  await reader.readUntil(() => reader.resets.length === 7);
-  t.deepEqual(reader.resets.slice(4), ['lagged', 'lagging', 'lagging']);
-  t.deepEqual(reader.warnings, ['KV_LAGGING']);
-  await stop();
-  await reader.untilSynced();
-  await reader.mustMatch(t);
-});
+scenario(
+  'C14: a synced watch warns with KV_LAGGING if its reader is too slow, and catches up later',
+  SINGLE,
+  async (t, c) => {
+    await putKeys(c, 200);
+    limitBuffers(c, 5000);
+    const reader = new SlowReader(c, 50);
+    await reader.untilSynced();
+    const stop = keepWriting(c, 200, 20);
+    await reader.readUntil(() => reader.resets.length === 7);
+    t.deepEqual(reader.resets.slice(4), ['lagged', 'lagging', 'lagging']);
+    t.deepEqual(reader.warnings, ['KV_LAGGING']);
+    await stop();
+    await reader.untilSynced();
+    await reader.mustMatch(t);
+  },
+);
 
 const SLOW_NETWORK: Setup = {
   ...SINGLE,

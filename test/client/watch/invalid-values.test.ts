@@ -44,7 +44,7 @@ scenario('a mirror keeps the last valid value through a reset', { stores: [LOCAL
   t.deepEqual([mirror.get('c/a'), [...mirror.invalid.keys()], warnings.length], [1, ['c/a'], 1]);
 });
 
-scenario('events, messages and leaders with an invalid value have an error', {}, async (t, cluster) => {
+scenario('watch events, messages and leaders with an undecodable value carry an error', {}, async (t, cluster) => {
   const { kv } = jsonClient(cluster);
   await cluster.client.register('a', 'bad');
   await kv.put('b', 1);
@@ -125,7 +125,7 @@ scenario('a mirror finishes checking large values after an outage', { stores: [L
   t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['a', null]], ['b']]);
 });
 
-scenario('the largest message is checked, and a larger one cannot be published', {}, async (t, cluster) => {
+scenario('a maximum-size message is still decoded, and a larger one cannot be published', {}, async (t, cluster) => {
   const subscription = await jsonClient(cluster).kv.subscribe({ channel: 'news' });
   await t.throwsAsync(cluster.client.publish('news', LARGE), { code: 'KV_TOO_LARGE' });
   await cluster.client.publish('news', LARGE.slice(1));

@@ -34,7 +34,7 @@ test.serial('a mirror is a read-only map that has every acknowledged write after
   await t.throwsAsync(mirror.sync(), { code: 'KV_CLOSED' });
 });
 
-test.serial('a change listener sees the whole transaction', async (t) => {
+test.serial("a mirror's change listener never sees a partly applied transaction", async (t) => {
   await using mirror = await kv.mirror('{pair}/');
   const seen = new Set<boolean>();
   mirror.on('change', () => seen.add(mirror.get('{pair}/a') === mirror.get('{pair}/b')));
@@ -43,7 +43,7 @@ test.serial('a change listener sees the whole transaction', async (t) => {
   t.deepEqual([[...seen], mirror.get('{pair}/a')], [[true], '200']);
 });
 
-test.serial('keys that are not valid UTF-8 stay distinct', async (t) => {
+test.serial('a mirror distinguishes keys that are not valid UTF-8', async (t) => {
   const keys = [Buffer.from('bin/\xfe', 'latin1'), Buffer.from('bin/\xff', 'latin1'), 'bin/\ufffd'];
   await using mirror = await kv.mirror('bin/');
   for (const key of keys) await kv.put(key, '1');

@@ -76,7 +76,7 @@ test.serial('only a transaction that commits publishes, and its messages keep th
 });
 
 test.serial(
-  'the cursor of every message resumes exactly, also within transactions of several partitions',
+  "a subscription resumes exactly from any message's cursor, even in the middle of a transaction",
   async (t) => {
     await using first = await kv.subscribe({ prefix: 'resume/' });
     let after = first.cursor;
@@ -110,7 +110,7 @@ test.serial('a garbled cursor, or that of a watch or another range, is rejected'
   t.throws(() => kv.watch({ key: 'own', after: cursor }), USAGE);
 });
 
-test.serial('invalid arguments are rejected, and a message may have 64 KiB', async (t) => {
+test.serial('publish and subscribe reject invalid arguments and messages above 64 KiB', async (t) => {
   const invalid = [undefined, 'news', {}, { channel: 'a', prefix: 'a' }, { key: 'a' }, { channel: 'a', timeoutMs: 0 }];
   for (const options of invalid) await t.throwsAsync(kv.subscribe(options as never), USAGE);
   for (const channel of ['', '\ud800', 'x'.repeat(65_536)]) {
@@ -157,7 +157,7 @@ test.serial('a subscription ends with its signal, its client or close, even with
   await t.throwsAsync(client.subscribe({ channel: 'end' }), { code: 'KV_CLOSED' });
 });
 
-test('the JSON form of a transaction has publish', (t) => {
+test('parseAtomicJson accepts publish operations and rejects invalid ones', (t) => {
   t.deepEqual(parseAtomicJson('[{"publish":"c","value64":"/w=="}]'), [
     { publish: Buffer.from('c'), value: Buffer.of(255) },
   ]);

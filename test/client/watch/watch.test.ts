@@ -83,20 +83,23 @@ test.serial('invalid options are rejected when the watch is created', (t) => {
   t.throws(() => kv.watch({ key: 'a', timeoutMs: 0 }), { code: 'KV_USAGE' });
 });
 
-test.serial('a large value gives only its size, and an undecodable one throws only when it is read', async (t) => {
-  await using json = await connect((await file.node()).address, { codec: 'json' });
-  const values = { large: `"${'x'.repeat(65_535)}"`, limit: `"${'x'.repeat(65_534)}"`, text: 'not JSON' };
-  for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
-  await using reader = new WatchReader(json.watch({ prefix: '{odd}/' }));
-  await reader.next();
-  const listed = await reader.events(3);
-  for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
-  for (const [large, limit, text] of [listed, await reader.events(3)]) {
-    t.like(large, { value: null, size: 65_537 });
-    t.is((limit?.value as string | undefined)?.length, 65_534);
-    t.throws(() => text?.value, { code: 'KV_USAGE', message: /\{odd\}\/text/ });
-  }
-});
+test.serial(
+  'a watch reports only the size of a large value, and an undecodable value throws only on access',
+  async (t) => {
+    await using json = await connect((await file.node()).address, { codec: 'json' });
+    const values = { large: `"${'x'.repeat(65_535)}"`, limit: `"${'x'.repeat(65_534)}"`, text: 'not JSON' };
+    for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
+    await using reader = new WatchReader(json.watch({ prefix: '{odd}/' }));
+    await reader.next();
+    const listed = await reader.events(3);
+    for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
+    for (const [large, limit, text] of [listed, await reader.events(3)]) {
+      t.like(large, { value: null, size: 65_537 });
+      t.is((limit?.value as string | undefined)?.length, 65_534);
+      t.throws(() => text?.value, { code: 'KV_USAGE', message: /\{odd\}\/text/ });
+    }
+  },
+);
 
 test.serial('writes during the listing are delivered once, and no key goes backwards', async (t) => {
   const keys = Array.from({ length: 2500 }, (_, index) => `race/${`${index}`.padStart(4, '0')}`);
@@ -165,6 +168,6 @@ test.serial('a watch has one reader at a time, and cannot be iterated after its 
   await t.throwsAsync(Array.fromAsync(watch), { code: 'KV_USAGE', message: /has ended/ });
 });
 
-test.serial('a callback is rejected with the correct call', (t) => {
+test.serial('watch rejects a callback argument and suggests for await', (t) => {
   t.throws(() => Reflect.apply(kv.watch, kv, [{ prefix: 'p/' }, () => undefined]), { message: /for await/ });
 });

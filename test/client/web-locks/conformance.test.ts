@@ -100,7 +100,7 @@ both('an exception during a conversion becomes the rejection', async (t, locks, 
   await t.throwsAsync(untyped(locks, name, { mode: throwing }, t.fail), { is: error });
 });
 
-both('only a leading hyphen is reserved', async (t, locks) => {
+both('a name is rejected if it starts with a hyphen, but may contain one elsewhere', async (t, locks) => {
   for (const name of ['-', '-a', -1]) await t.throwsAsync(untyped(locks, name, t.fail), NOT_SUPPORTED);
   t.true(await isAvailable(locks, 'a-'));
 });
@@ -294,7 +294,7 @@ both('nested requests that block each other wait until one is aborted', async (t
   });
 });
 
-both('a request sees the release of a request that has settled', async (t, locks, name) => {
+both('a lock is available again as soon as the previous request has settled', async (t, locks, name) => {
   for (const _ of numbers(30)) t.true(await isAvailable(locks, name));
 });
 

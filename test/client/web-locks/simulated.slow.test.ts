@@ -18,13 +18,17 @@ async function orderOfGrants({ locks }: Client): Promise<number[]> {
   return order;
 }
 
-scenario('the first calls of a client that is not connected yet keep their order', { partitions: 8 }, async (t, c) => {
-  t.deepEqual(await orderOfGrants(c.sim.addClient().client), numbers(40));
-  for (const scope of ['a', 'b', 'c', 'd']) {
-    await held(c.client.lockManager(scope), scope);
-    t.like(await c.sim.addClient().client.lockManager(scope).query(), { held: [{ name: scope }] });
-  }
-});
+scenario(
+  'Web Lock requests made before the client has connected are granted in order',
+  { partitions: 8 },
+  async (t, c) => {
+    t.deepEqual(await orderOfGrants(c.sim.addClient().client), numbers(40));
+    for (const scope of ['a', 'b', 'c', 'd']) {
+      await held(c.client.lockManager(scope), scope);
+      t.like(await c.sim.addClient().client.lockManager(scope).query(), { held: [{ name: scope }] });
+    }
+  },
+);
 
 const FAULTS: Readonly<Record<string, (c: StoredCluster) => void>> = {
   'is killed': (c) => c.sim.world.schedule(null, 0, () => c.kill([c.primary])),

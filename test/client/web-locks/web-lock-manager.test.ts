@@ -61,7 +61,7 @@ test('two clients exclude each other, and each sees the releases of the other', 
   for (const n of numbers(40)) t.true(await isAvailable((n % 2 === 0 ? other : one).locks, 'two'));
 });
 
-test('query tells clients apart by the session that operators see', async (t) => {
+test('query reports the same session ID as clientId that the admin API shows', async (t) => {
   const [one, other] = [await node.client(), await node.client()];
   const holder = await held(one.lockManager('ids'), 'a');
   const waiter = hold(other.lockManager('ids'), 'a');
@@ -119,7 +119,7 @@ test('closing the client aborts its holders and fails its other calls with KV_CL
   t.true(await isAvailable((await node.client()).locks, 'closed'));
 });
 
-test('scopes are independent, even if one is a prefix of another', async (t) => {
+test('Web Lock scopes are independent, even if one is a prefix of another', async (t) => {
   const client = await node.client();
   const scopes = ['s', 's/t', '{s}', '{s}/t', 's{', 's}'].map((scope) => client.lockManager(scope));
   const holders = scopes.flatMap((locks) => ['a', 't/a'].map((name) => hold(locks, name, { ifAvailable: true })));
@@ -128,7 +128,7 @@ test('scopes are independent, even if one is a prefix of another', async (t) => 
   await Promise.all(holders.map(({ release }) => release()));
 });
 
-test('managers of one scope share their order', async (t) => {
+test('two lock managers for the same scope preserve the order of their requests', async (t) => {
   const client = await node.client();
   t.is(client.locks, client.locks);
   const holders = [hold(client.locks, 'same'), hold(client.lockManager('web-locks'), 'same', { mode: 'shared' })];
@@ -137,7 +137,7 @@ test('managers of one scope share their order', async (t) => {
   await Promise.all(holders.map(({ release }) => release()));
 });
 
-test('an invalid scope is rejected', async (t) => {
+test('lockManager rejects an invalid scope', async (t) => {
   const client = await node.client();
   for (const scope of ['', 'a{}', '}', '\ud800', 'x'.repeat(40_000)])
     t.throws(() => client.lockManager(scope), { code: 'KV_BAD_KEY' });
@@ -145,7 +145,7 @@ test('an invalid scope is rejected', async (t) => {
     t.throws(() => client.lockManager(scope as never), { code: 'KV_USAGE' });
 });
 
-test('the longest names are reported intact, and a longer one is rejected', async (t) => {
+test('Web Lock names of the maximum length are reported intact, and longer ones are rejected', async (t) => {
   const locks = (await node.client()).lockManager('long');
   const names = numbers(12).map((n) => `${n}`.padStart(KEY_BYTES_MAX - locks.prefix.length, '"'));
   const holders = names.map((name) => hold(locks, name));
@@ -162,7 +162,7 @@ test('the longest names are reported intact, and a longer one is rejected', asyn
   await Promise.all(holders.map(({ release }) => release()));
 });
 
-test('every short name has its own well-formed key, from which it can be recovered', (t) => {
+test('Web Lock names map to distinct well-formed keys and back', (t) => {
   const parts = ['', '%', '/', '2F', 'u', 'D800', '\0', '\x9f', '\ud800', '\udc00', '{', '}'];
   const names = parts.flatMap((a) => parts.flatMap((b) => parts.map((c) => a + b + c)));
   const keys = names.map((name) => keyOfName('{p}/', name));

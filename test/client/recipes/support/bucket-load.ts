@@ -76,7 +76,7 @@ export function tightestInterval(allowed: readonly Allowed[], clockRate = 1): In
       if (startMs < fromMs) continue;
       tokens += cost;
       const lengthMs = endMs - fromMs;
-      // Nodes count whole milliseconds.
+      // Nodes measure time in integer milliseconds.
       const bound = BUCKET.capacity + (Math.ceil(lengthMs * clockRate) * BUCKET.limit) / BUCKET.windowMs;
       if (tokens - bound > tightest.tokens - tightest.bound) tightest = { lengthMs, tokens, bound };
     }
