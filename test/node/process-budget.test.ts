@@ -48,7 +48,7 @@ test('the process of a node with the default limit fits into its container', (t)
   for (const size of [272, 384, 512, 1024, 65_536]) t.is(processBytesFor(defaultMemoryLimit(size * MIB)), size * MIB);
 });
 
-test('garbage is collected only while the process is near its size', (t) => {
+test('garbage collection is forced only when the process is near its memory budget', (t) => {
   const process = new Process(256);
   process.garbage = 50;
   process.runAt(300);
@@ -58,7 +58,7 @@ test('garbage is collected only while the process is near its size', (t) => {
   t.false(process.budget.isCrowded);
 });
 
-test('buffers that no component counts lower the limit for slow receivers, and are not collected repeatedly', (t) => {
+test('unaccounted buffers lower the limit for slow receivers, and cause no repeated garbage collection', (t) => {
   const process = new Process(256);
   process.runAt(300);
   t.is(process.memory.bufferBytesMax, Number.POSITIVE_INFINITY);
@@ -72,7 +72,7 @@ test('buffers that no component counts lower the limit for slow receivers, and a
   t.is(process.memory.bufferBytesMax, 64 * MIB);
 });
 
-test('a cache loses up to three quarters of its limit as the process approaches its size, and gets them back', (t) => {
+test('a cache gives up to three quarters of its limit back near the process budget, and regains it', (t) => {
   const process = new Process(256);
   const { memory } = process;
   const withheld = [436, 468, 500, 600, 400].map((resident) => {
@@ -104,7 +104,7 @@ test('no memory is withheld from keys that cannot be evicted while the machine h
   t.is(contained.memory.withheldBytes, 192 * MIB);
 });
 
-test('a small cache also shrinks as its process approaches its size', (t) => {
+test('a small cache also shrinks when the process nears its memory budget', (t) => {
   const process = new Process(64);
   process.memory.pinnedBytes = 0;
   process.runAt(280);
@@ -124,7 +124,7 @@ test('exports cannot use the memory that a cache withholds', (t) => {
   t.true(memory.hasMemoryForCopy(memory.limits.copyReserve));
 });
 
-test('a process near its size is sampled during a burst of allocations, before any time has passed', (t) => {
+test('a process near its memory budget is sampled during an allocation burst, without waiting for a tick', (t) => {
   const process = new Process(256);
   process.runAt(400);
   process.resident = 505;

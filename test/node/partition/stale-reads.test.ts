@@ -137,7 +137,7 @@ test('R5, R13: a stale read never returns an uncommitted write', (t) => {
   t.is(new Member(world, 2).get('k')?.value, 'one');
 });
 
-test('R13: what was vouched for by one entry of the cluster map says nothing of the next; what is known stays known', (t) => {
+test('R13: a freshness confirmation does not carry over to a changed in-sync set, but a known age does', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 1);
   member.vouchedFor();
@@ -152,7 +152,7 @@ test('R13: what was vouched for by one entry of the cluster map says nothing of 
   t.is(fresh.get('k')?.ageMs, AGE_UNKNOWN);
 });
 
-test('R13: who is not in sync answers nothing; who was when commits froze does (R8)', (t) => {
+test('R8, R13: an out-of-sync replica serves stale reads only if it was in sync when commits stopped', (t) => {
   const member = new Member(worldWith(['k', 'one']), 1);
   member.context.clusterMap = withPartition(founded, PARTITION, { primary: 0, isr: [0, 2], eligible: [] });
   t.is(member.get('k'), null);
@@ -160,13 +160,13 @@ test('R13: who is not in sync answers nothing; who was when commits froze does (
   t.is(member.get('k')?.value, 'one');
 });
 
-test('R4, R13: an incarnation that the cluster map does not name answers nothing', (t) => {
+test('R4, R13: a node that is not in the cluster map serves no stale read', (t) => {
   const member = new Member(worldWith(['k', 'one']), 1);
   member.context.members.self = NO_MEMBER;
   t.is(member.get('k'), null);
 });
 
-test('R23: a key that is due is there until its expiry has committed, with the least time left', (t) => {
+test('R23: a stale read returns an expired key with a TTL of 1 ms until its expiry has committed', (t) => {
   const world = new PartitionWorld({ backups: 2 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 1000 });
@@ -184,14 +184,14 @@ test('R23: a key that is due is there until its expiry has committed, with the l
   t.is(member.get('k')?.value, null);
 });
 
-test('R12, R13: when a clock cannot be trusted nothing is known of ages', (t) => {
+test('R12, R13: after a clock jump, stale reads report an unknown age', (t) => {
   const member = new Member(worldWith(['k', 'one']), 1);
   member.vouchedFor();
   member.reads.void();
   t.is(member.get('k')?.ageMs, AGE_UNKNOWN);
 });
 
-test('R9, R13: a replica that begins anew has forgotten how fresh it was', (t) => {
+test('R9, R13: a replica that is reset discards its freshness timestamp', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 1);
   member.vouchedFor();
@@ -200,7 +200,7 @@ test('R9, R13: a replica that begins anew has forgotten how fresh it was', (t) =
   t.is(world.keptBy(1).latestMs, Number.NEGATIVE_INFINITY);
 });
 
-test('R19, R13: while a replica catches up nothing is vouched for, nor later for that time', (t) => {
+test('R19, R13: a freshness confirmation is ignored while the replica is out of sync', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 1);
   member.context.clusterMap = withPartition(member.context.clusterMap as ClusterMap, PARTITION, { isr: [0, 2] });
@@ -212,14 +212,14 @@ test('R19, R13: while a replica catches up nothing is vouched for, nor later for
   t.not(member.get('k')?.ageMs, AGE_UNKNOWN);
 });
 
-// ---- for whom a primary vouches
+// ---- which backups a primary confirms as current
 
 function vouches(member: Member): boolean[] {
   member.reads.vouch();
   return member.context.peers.map((peer) => peer.vouches);
 }
 
-test('R13: a primary vouches under its lease, for those that follow it', (t) => {
+test('R13: a primary confirms freshness only under its lease, and only to backups that follow it', (t) => {
   const world = worldWith();
   const member = new Member(world, 0);
   t.deepEqual(vouches(member), [true, true]);
@@ -232,7 +232,7 @@ test('R13: a primary vouches under its lease, for those that follow it', (t) => 
   t.deepEqual(vouches(member), [false, false]);
 });
 
-test('R8, R13: below min, as an orphan, or before it serves, a primary vouches for nobody', (t) => {
+test('R8, R13: a primary confirms no freshness without a quorum or commander, or before it serves', (t) => {
   const world = worldWith();
   const member = new Member(world, 0);
   world.freeze();
@@ -244,7 +244,7 @@ test('R8, R13: below min, as an orphan, or before it serves, a primary vouches f
   t.deepEqual(vouches(new Member(new PartitionWorld({ backups: 2, opens: false }), 0)), [false, false]);
 });
 
-test('R12, R13: who waits to be primary vouches for nobody who follows it', (t) => {
+test('R12, R13: a node that is elected but not yet primary confirms no freshness', (t) => {
   const member = new Member(worldWith(), 1);
   t.deepEqual(vouches(member), [true, true], 'primary of nothing');
   member.context.elected.add(PARTITION);

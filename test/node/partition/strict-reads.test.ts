@@ -1,4 +1,4 @@
-/** R10 */
+/** R10: a strict read is served only after the other replicas have confirmed the primary's epoch. */
 import test from 'ava';
 import { DEFERRED_REPLY_BYTES_MAX } from '../../../src/node/partition/parked-requests.ts';
 import { StrictReads } from '../../../src/node/partition/strict-reads.ts';
@@ -24,7 +24,7 @@ class Subject extends EpochSubject {
     this.reads.add(PARTITION, this.caller, this.#lastId, SCAN, bodies.scan({ partition: PARTITION }));
   }
 
-  /** Numbers of the rounds that the member in `slot` was asked to confirm. */
+  /** Returns the rounds that the member in `slot` was requested to confirm. */
   asked(slot: number): number[] {
     const frames = this.controls[slot]?.takeFrames() ?? [];
     return frames.map(({ opcode, messageId, body }) => {
@@ -38,7 +38,7 @@ class Subject extends EpochSubject {
   }
 }
 
-test('R10: reads are answered when every other member of the electorate has confirmed the epoch', (t) => {
+test('R10: a strict read is served once all other in-sync replicas have confirmed the epoch', (t) => {
   const subject = new Subject();
   subject.get();
   subject.scan();
@@ -62,7 +62,7 @@ test('a confirmed read is rejected if its connection has too many unsent replies
   t.deepEqual(subject.caller.read(), ['1 FAIL KV_OVERLOADED']);
 });
 
-test('R10: a read that comes later needs a later round, with a new number', (t) => {
+test('R10: a strict read that arrives during a confirmation round waits for the next round', (t) => {
   const subject = new Subject();
   subject.get();
   subject.reads.endOfTurn();
@@ -83,7 +83,7 @@ test('R10: a read that comes later needs a later round, with a new number', (t) 
   t.deepEqual(subject.caller.read(), ['2 GOTK nothing']);
 });
 
-test('R10: it reads what is committed when the round is complete', (t) => {
+test('R10: a strict read returns what is committed when its confirmation round completes', (t) => {
   const subject = new Subject();
   const session = new TestSession(subject.world);
   subject.get();
@@ -95,7 +95,7 @@ test('R10: it reads what is committed when the round is complete', (t) => {
   t.deepEqual(subject.caller.read(), ["1 GOTK 'late' 9.3"]);
 });
 
-test('R10: of another epoch nothing counts', (t) => {
+test('R10: confirmations of another epoch are ignored', (t) => {
   const subject = new Subject();
   subject.get();
   subject.reads.endOfTurn();
@@ -103,7 +103,7 @@ test('R10: of another epoch nothing counts', (t) => {
   t.deepEqual(subject.caller.read(), []);
 });
 
-test('R10: a round that is not complete is begun anew, for all that waits', (t) => {
+test('R10: a confirmation round that times out is restarted for all waiting reads', (t) => {
   const subject = new Subject();
   subject.get();
   subject.reads.endOfTurn();
@@ -119,7 +119,7 @@ test('R10: a round that is not complete is begun anew, for all that waits', (t) 
   t.deepEqual(subject.caller.read(), ['1 GOTK nothing', '2 GOTK nothing']);
 });
 
-test('R10: another electorate has to confirm it, the former one does not count', (t) => {
+test('R10: a change of the in-sync set restarts the confirmation round', (t) => {
   const subject = new Subject();
   subject.get();
   subject.reads.endOfTurn();
@@ -133,14 +133,14 @@ test('R10: another electorate has to confirm it, the former one does not count',
   t.deepEqual(subject.caller.read(), ['1 GOTK nothing']);
 });
 
-test('R10: without others no round is needed', (t) => {
+test('R10: a primary without backups serves strict reads without a confirmation round', (t) => {
   const subject = new Subject({ others: 0, min: 1 });
   subject.get();
   subject.reads.endOfTurn();
   t.deepEqual(subject.caller.read(), ['1 GOTK nothing']);
 });
 
-test('R10: a round of an epoch that has ended confirms nothing: its reads are handled as if they had just come', (t) => {
+test('R10: strict reads are dispatched again if the epoch ends before their round completes', (t) => {
   const subject = new Subject();
   subject.get();
   subject.reads.endOfTurn();
@@ -153,7 +153,7 @@ test('R10: a round of an epoch that has ended confirms nothing: its reads are ha
   t.deepEqual(subject.again, [1, 2]);
 });
 
-test('a read whose time is over is answered so, and who has gone is not answered', (t) => {
+test('a waiting strict read fails at its deadline, and a closed connection gets no reply', (t) => {
   const subject = new Subject();
   subject.cut(1);
   subject.get(300);

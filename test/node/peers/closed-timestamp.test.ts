@@ -1,10 +1,10 @@
-/** R13: up to when a primary has told everything, worked out from its heartbeats. */
+/** R13: the time up to which a primary has sent all commits, as derived from its heartbeats. */
 import test from 'ava';
 import { ClosedTimestamp } from '../../../src/node/peers/closed-timestamp.ts';
 
 const VERSION = 3;
 
-/** A heartbeat at `sent` ms on the peer's clock that echoes what this node sent at `asked`. */
+/** A heartbeat that the peer sent at `sent` on its clock. It echoes this node's heartbeat from time `asked`. */
 interface Beat {
   readonly sent: number;
   readonly asked?: number;
@@ -23,7 +23,7 @@ function hear(time: ClosedTimestamp, beat: Beat, applied = VERSION): void {
   time.onHeartbeat(vouches, sent * 1000, asked, version, applied);
 }
 
-test('R13: two heartbeats in a row that vouch: everything before the first is told, and as much as clocks may differ by', (t) => {
+test('R13: two confirming heartbeats set the closed timestamp to the first, allowing for clock drift', (t) => {
   const time = heard([
     { sent: 70_000, asked: 400 },
     { sent: 70_100, asked: 500 },
@@ -32,32 +32,28 @@ test('R13: two heartbeats in a row that vouch: everything before the first is to
   t.is(time.version, VERSION);
 });
 
-test('R13: one alone says nothing', (t) => {
+test('R13: a single heartbeat sets no closed timestamp', (t) => {
   t.is(heard([{ sent: 70_000, asked: 400 }]).untilMs, Number.NEGATIVE_INFINITY);
 });
 
 for (const [title, first, second] of [
-  ['the first does not vouch', { sent: 1, vouches: false }, { sent: 2, asked: 500 }],
-  ['the second does not vouch', { sent: 1 }, { sent: 2, asked: 500, vouches: false }],
-  ['nothing is echoed: nobody knows when it left', { sent: 1 }, { sent: 2 }],
-  [
-    'the peer has applied more of the cluster map than this node',
-    { sent: 1 },
-    { sent: 2, asked: 500, version: VERSION + 1 },
-  ],
+  ['the first heartbeat does not confirm freshness', { sent: 1, vouches: false }, { sent: 2, asked: 500 }],
+  ['the second heartbeat does not confirm freshness', { sent: 1 }, { sent: 2, asked: 500, vouches: false }],
+  ['the heartbeats echo no local time', { sent: 1 }, { sent: 2 }],
+  ['the peer has a newer cluster map than this node', { sent: 1 }, { sent: 2, asked: 500, version: VERSION + 1 }],
   ['the clock of the peer went back', { sent: 9 }, { sent: 2, asked: 500 }],
 ] as const) {
-  test(`R13: nothing is known when ${title}`, (t) => {
+  test(`R13: no closed timestamp is set when ${title}`, (t) => {
     t.is(heard([first, second]).untilMs, Number.NEGATIVE_INFINITY);
   });
 }
 
-test('R13: a primary that slept between two heartbeats has told nothing meanwhile', (t) => {
+test('R13: the closed timestamp does not advance over a pause of the primary', (t) => {
   const time = heard([{ sent: 0 }, { sent: 100, asked: 1000 }, { sent: 60_100, asked: 61_000 }]);
   t.is(time.untilMs, 1000 - 120, 'what was committed before it slept may not have been told');
 });
 
-test('R13: it counts for the cluster map of the first of the two', (t) => {
+test('R13: the closed timestamp has the cluster map version of the first of its two heartbeats', (t) => {
   const time = heard([
     { sent: 0, version: 1 },
     { sent: 100, asked: 1000, version: 2 },
@@ -65,7 +61,7 @@ test('R13: it counts for the cluster map of the first of the two', (t) => {
   t.is(time.version, 1);
 });
 
-test('R13: a new link begins with nothing told; what was known before stays', (t) => {
+test('R13: after a reconnect, the closed timestamp stays and needs two new heartbeats to advance', (t) => {
   const time = heard([{ sent: 0 }, { sent: 100, asked: 1000 }]);
   time.linkChanged();
   hear(time, { sent: 200, asked: 1100 });
@@ -74,7 +70,7 @@ test('R13: a new link begins with nothing told; what was known before stays', (t
   t.is(time.untilMs, 1200 - 120);
 });
 
-test('R12, R13: after a clock has jumped nothing counts that was asked before', (t) => {
+test('R12, R13: after a clock jump, echoes of earlier heartbeats set no closed timestamp', (t) => {
   const time = heard([{ sent: 0 }, { sent: 100, asked: 1000 }]);
   time.void(1500);
   t.is(time.untilMs, Number.NEGATIVE_INFINITY);

@@ -1,4 +1,4 @@
-/** When other nodes are looked for, whom that leads to, and whom not; the network is played by the test. */
+/** When a node searches for other nodes, and which ones it connects to. The test plays the network. */
 import test from 'ava';
 import { formatAddress } from '../../../src/base/address.ts';
 import { type JoinSource, parseJoinSource } from '../../../src/base/join-source.ts';
@@ -13,20 +13,20 @@ import { contextOf } from '../support/context.ts';
 const X = '1'.repeat(16);
 const Y = '2'.repeat(16);
 
-/** A node at 10.0.0.9 that looks for others; everything else is a table. */
+/** A node at 10.0.0.9 that runs discovery. DNS and the other nodes are lookup tables. */
 class Scene {
   nowMs = 0;
   clusterId = '';
   readonly context: NodeContext;
   commanderHeardMs = Number.NEGATIVE_INFINITY;
   members: { health: string }[] | null = null;
-  /** By name: addresses. */
+  /** Maps a host name to its addresses. */
   readonly hosts = new Map<string, readonly string[]>();
-  /** By address: who answers. */
+  /** Maps an address to its reply to a probe. */
   readonly nodes = new Map<string, ProbeReply>();
-  /** By name: links there are, or are to come. */
+  /** The existing and pending links, by address. */
   readonly links = new Map<string, Partial<Peer>>();
-  /** When names were asked for. */
+  /** The times of the DNS lookups. */
   readonly askedMs: number[] = [];
   readonly probed: string[] = [];
   readonly lines: string[] = [];
@@ -98,7 +98,7 @@ class Scene {
   }
 }
 
-test('it asks again after 1, 2, 4 to 30 s, and not while nobody is missing', async (t) => {
+test('discovery retries with a backoff from 1 to 30 s, and pauses while all members are up', async (t) => {
   const scene = new Scene('dns:kv');
   await scene.run(100_000);
   const pauses = scene.askedMs.slice(1).map((ms, at) => Math.round((ms - (scene.askedMs[at] as number)) / 1000));
@@ -114,7 +114,7 @@ test('it asks again after 1, 2, 4 to 30 s, and not while nobody is missing', asy
   t.is(scene.askedMs.length, 3);
 });
 
-test('a link is made to the address by which the node calls itself', async (t) => {
+test('discovery links to the address that a node advertises, not the one that was probed', async (t) => {
   const scene = new Scene('dns:kv', '10.0.0.3');
   scene.hosts.set('kv', ['10.0.0.1', '10.0.0.9']);
   scene.node('kv-1.example:6234', 1, X, '10.0.0.1:6234');
@@ -125,7 +125,7 @@ test('a link is made to the address by which the node calls itself', async (t) =
   t.is(scene.searchReport, '');
 });
 
-test('of two clusters it joins neither, and names both', async (t) => {
+test('a node that discovers two clusters joins neither and reports both', async (t) => {
   const scene = new Scene('dns:kv');
   scene.hosts.set('kv', ['10.0.0.1', '10.0.0.2', '10.0.0.3']);
   scene.node('10.0.0.1:6234', 1, X);
@@ -136,7 +136,7 @@ test('of two clusters it joins neither, and names both', async (t) => {
   t.regex(scene.searchReport, new RegExp(`10.0.0.1:6234 belongs to ${X}, 10.0.0.2:6234 belongs to ${Y}`));
 });
 
-test('a member links members of its cluster and leaves others alone', async (t) => {
+test('a member links only to discovered members of its own cluster', async (t) => {
   const scene = new Scene('dns:kv');
   scene.clusterId = X;
   scene.hosts.set('kv', ['10.0.0.1', '10.0.0.2', '10.0.0.3']);
@@ -151,7 +151,7 @@ test('a member links members of its cluster and leaves others alone', async (t) 
   );
 });
 
-test('an answer that names fewer nodes takes none away; who is gone is given up in time', async (t) => {
+test('a shorter DNS reply removes no link, but unreachable nodes are eventually forgotten', async (t) => {
   const scene = new Scene('dns:kv');
   scene.hosts.set('kv', ['10.0.0.1', '10.0.0.2']);
   scene.node('10.0.0.1:6234', 1);
@@ -166,7 +166,7 @@ test('an answer that names fewer nodes takes none away; who is gone is given up 
   t.is(scene.links.size, 0);
 });
 
-test('addresses that lead nowhere from here, or to this one, are told', async (t) => {
+test('discovery reports nodes that advertise a loopback address or the address of this node', async (t) => {
   const scene = new Scene('10.0.0.1', '10.0.0.2');
   scene.node('127.0.0.1:6234', 1, X, '10.0.0.1:6234');
   scene.node('10.0.0.9:6234', 2, X, '10.0.0.2:6234');
@@ -180,7 +180,7 @@ test('addresses that lead nowhere from here, or to this one, are told', async (t
   ]);
 });
 
-test('256 addresses at most; new ones take the place of those that were named longest ago', async (t) => {
+test('discovery tracks at most 256 addresses, and replaces the oldest first', async (t) => {
   const scene = new Scene('dns:kv');
   const hosts = (net: number): string[] => Array.from({ length: 300 }, (_, at) => `10.${net}.${at >> 8}.${at & 255}`);
   scene.hosts.set('kv', hosts(1));

@@ -20,12 +20,12 @@ const PRIMARY = 2;
 class Forwarding {
   readonly forwarder = new Forwarder();
   readonly caller = new Caller();
-  /** Numbers under which the primary got requests. */
+  /** The message IDs under which the primary received the requests. */
   readonly numbers: number[] = [];
-  /** Whose requests they were, as the primary was told. */
+  /** The session owner that was sent with each request. */
   readonly owners: string[] = [];
 
-  /** Sends a request on; false when it was refused. */
+  /** Forwards a request. Returns false if it was rejected. */
   forward(
     messageId: number,
     opcode: number,
@@ -47,7 +47,7 @@ class Forwarding {
     return true;
   }
 
-  /** The primary answers under `number`. */
+  /** Delivers a reply of the primary with the message ID `number`. */
   reply(number: number, opcode: string, body: Uint8Array, member = PRIMARY): void {
     const decoder = new FrameDecoder();
     decoder.push(frame(opcode, number, body));
@@ -63,7 +63,7 @@ class Forwarding {
 const put = write({ attachment: 1n, sequence: 1, key: 'k' });
 const token = Buffer.alloc(8, 1);
 
-test('a reply comes back under the number of its caller', (t) => {
+test('a forwarded reply reaches its client under the original message ID', (t) => {
   const forwarding = new Forwarding();
   const other = new Caller();
   t.true(forwarding.forward(7, op.GETK, getk('a')));
@@ -88,7 +88,7 @@ test('many unanswered requests count as congestion, until a reply or the next ti
   }
 });
 
-test('a reply comes once', (t) => {
+test('a duplicate reply to a forwarded request is dropped', (t) => {
   const forwarding = new Forwarding();
   forwarding.forward(7, op.PUTK, put);
   forwarding.reply(forwarding.last(), 'LKDK', token);
@@ -97,7 +97,7 @@ test('a reply comes once', (t) => {
   t.deepEqual(forwarding.caller.read(), []);
 });
 
-test('WAIT is not the last word', (t) => {
+test('a forwarded lock request stays open after WAIT, and receives its grant', (t) => {
   const forwarding = new Forwarding();
   forwarding.forward(7, op.LCKK, put);
   forwarding.reply(forwarding.last(), 'WAIT', Buffer.alloc(0));
@@ -105,7 +105,7 @@ test('WAIT is not the last word', (t) => {
   t.deepEqual(forwarding.caller.read(), ['7 WAIT', '7 LKDK 16843009.16843009']);
 });
 
-test('numbers are used again', (t) => {
+test('the message ID of a completed forwarded request is reused', (t) => {
   const forwarding = new Forwarding();
   forwarding.forward(7, op.PUTK, put);
   forwarding.reply(forwarding.last(), 'LKDK', token);
@@ -113,7 +113,7 @@ test('numbers are used again', (t) => {
   t.is(forwarding.numbers[1], forwarding.numbers[0]);
 });
 
-test('a reply of another member, or to nobody, is dropped', (t) => {
+test('a reply from the wrong member or with an unknown message ID is dropped', (t) => {
   const forwarding = new Forwarding();
   forwarding.forward(7, op.PUTK, put);
   forwarding.reply(forwarding.last(), 'LKDK', token, PRIMARY + 1);
@@ -123,7 +123,7 @@ test('a reply of another member, or to nobody, is dropped', (t) => {
   t.is(forwarding.caller.read().length, 1);
 });
 
-test('a reply to who has gone is dropped, and its number is free', (t) => {
+test('a reply for a closed connection is dropped, and its message ID is reused', (t) => {
   const forwarding = new Forwarding();
   forwarding.forward(7, op.PUTK, put);
   forwarding.caller.closed = true;
@@ -133,7 +133,7 @@ test('a reply to who has gone is dropped, and its number is free', (t) => {
   t.is(forwarding.numbers[1], forwarding.numbers[0]);
 });
 
-test('R24: when the link breaks reads did nothing, and of everything else nobody knows', (t) => {
+test('R24: when the link breaks, forwarded reads fail with KV_NO_QUORUM and writes with KV_AMBIGUOUS', (t) => {
   const forwarding = new Forwarding();
   const opcodes = [op.GETK, op.SCAN, op.PUTK, op.CASK, op.DELK, op.INCR, op.TTLK, op.LCKK, op.ULKK, op.ATCH];
   for (const [index, opcode] of opcodes.entries()) forwarding.forward(index, opcode, put);
@@ -148,7 +148,7 @@ test('R24: when the link breaks reads did nothing, and of everything else nobody
   t.regex(forwarding.caller.failure, /10\.0\.0\.2:6234/);
 });
 
-test('only what went to the member whose link broke is ended', (t) => {
+test('a broken link does not fail requests that were forwarded to other members', (t) => {
   const forwarding = new Forwarding();
   const other = new Caller();
   forwarding.forward(7, op.PUTK, put);
@@ -159,7 +159,7 @@ test('only what went to the member whose link broke is ended', (t) => {
   t.is(other.read().length, 1);
 });
 
-test('so many requests and no more', (t) => {
+test('the total number of forwarded requests in flight is limited', (t) => {
   const forwarding = new Forwarding();
   const callers = Array.from({ length: FORWARDS_MAX / FORWARDS_PER_CALLER_MAX }, () => new Caller());
   const link = encoded((writer) => {
@@ -176,7 +176,7 @@ test('so many requests and no more', (t) => {
   t.is(forwarding.last(), 9);
 });
 
-test('one caller does not take all places', (t) => {
+test('forwarded requests are limited per connection, without affecting other connections', (t) => {
   const forwarding = new Forwarding();
   for (let count = 0; count < FORWARDS_PER_CALLER_MAX; count += 1) t.true(forwarding.forward(count, op.GETK, put));
   t.false(forwarding.forward(1, op.GETK, put));
@@ -187,7 +187,7 @@ test('one caller does not take all places', (t) => {
   t.true(forwarding.forward(1, op.GETK, put), 'an answer makes room');
 });
 
-test('the primary is told whose sessions each request speaks of', (t) => {
+test('each forwarded request is preceded by the session owner of its client', (t) => {
   const forwarding = new Forwarding();
   const [one, nobody] = [new Caller(), new Caller()];
   one.owner = '00112233445566ff';

@@ -1,4 +1,4 @@
-/** What no peer that keeps the rules sends, on a link that is logged in: the link is closed, the node lives. Found by fuzzing. */
+/** Invalid frames on an authenticated peer link close that link, and the node survives. Fuzzing found these cases. */
 
 import test from 'ava';
 import * as op from '../../../src/protocol/opcode.ts';
@@ -11,7 +11,7 @@ import { type LinkKind, Planes } from '../support/planes.ts';
 
 const ATTACH: Uint8Array = attach({ partition: PARTITION, session: new Uint8Array(16).fill(0xc0) }).subarray(4);
 
-/** Slot 0 is primary of the partition, and hostile to slot 1; it has appended and committed its barrier, and nothing else. */
+/** Slot 0 is the primary and sends invalid frames to slot 1. Its log contains only its committed barrier. */
 class Links {
   readonly planes: Planes = new Planes(2, 1);
   readonly epoch: number = this.planes.entry.epoch;
@@ -25,7 +25,7 @@ class Links {
     return this.planes.node(0).incarnation;
   }
 
-  /** The next entry, with everything before it committed. True when the link is still there. */
+  /** Sends the next entry and commits all earlier ones. Returns whether the link is still open. */
   entry(kind: number, body: Uint8Array, epoch: number = this.epoch): boolean {
     this.#operation = kind === EntryKind.barrier ? 1 : this.#operation + 1;
     return this.record(this.epoch, epoch, this.#operation, this.#operation - 1, bytes(kind, number(6, 1000), body));
@@ -46,7 +46,7 @@ class Links {
     return this.planes.node(1).replica?.state.keys.size;
   }
 
-  /** The attachment is the entry behind the barrier. */
+  /** Encodes a put. Its attachment is the entry after the barrier. */
   put(
     parts: {
       readonly key?: string;
@@ -60,7 +60,7 @@ class Links {
   }
 }
 
-test('entries with their layout are taken', (t) => {
+test('well-formed log entries from a peer are accepted', (t) => {
   const links = new Links().begin();
   t.true(links.entry(WriteKind.put, links.put()));
   t.true(links.entry(WriteKind.increment, links.put({ key: 'n', sequence: 2, payload: number(8, 1) })));
@@ -77,17 +77,17 @@ for (const [title, kind, make] of [
   ['an increment without a number', WriteKind.increment, (links) => links.put({ payload: 'short' })],
   ['an expiry without a key', EntryKind.expireKey, () => bytes(number(8, 0), number(2, 0))],
   ['an attachment whose name is cut off', EntryKind.attach, () => ATTACH.subarray(0, -1)],
-  ['a wait that is cut off', EntryKind.cancel, () => new Uint8Array(12)],
-  ['a kind that there is not', 99, (links) => links.put()],
-  ['a value in pieces that never came', WriteKind.put, (links) => links.put({ flags: 2, payload: number(8, 9) })],
+  ['a truncated cancel', EntryKind.cancel, () => new Uint8Array(12)],
+  ['an unknown entry kind', 99, (links) => links.put()],
+  ['a reference to a missing upload', WriteKind.put, (links) => links.put({ flags: 2, payload: number(8, 9) })],
 ] as const satisfies readonly (readonly [string, number, (links: Links) => Uint8Array])[]) {
-  test(`${title}: the link is closed`, (t) => {
+  test(`a malformed log entry closes the peer link: ${title}`, (t) => {
     const links = new Links().begin();
     t.false(links.entry(kind, make(links)));
   });
 }
 
-test('a value in pieces is kept from the moment an entry names it', (t) => {
+test('an uploaded value survives a DROP once a log entry refers to it', (t) => {
   const links = new Links().begin();
   links.send('bulk', 1, frame(op.STGE, 9, number(4, 9), number(4, 4), number(4, 0), 'abcd'));
   t.true(links.entry(WriteKind.put, links.put({ flags: 2, payload: bytes(number(4, 9), number(4, 4)) })));
@@ -97,14 +97,14 @@ test('a value in pieces is kept from the moment an entry names it', (t) => {
   t.is(links.keys, 2);
 });
 
-test('R15: a barrier that would cut off what is committed: the link is closed', (t) => {
+test('R15: a barrier that would truncate committed entries closes the link', (t) => {
   const links = new Links().begin();
   links.entry(WriteKind.put, links.put());
   links.entry(WriteKind.put, links.put({ sequence: 2 }));
   t.false(links.entry(EntryKind.barrier, bytes(number(4, links.epoch), number(4, 1)), links.epoch + 1));
 });
 
-test('R15: an entry that would go on otherwise where everything is committed long since cuts nothing off', (t) => {
+test('R15: an old entry that conflicts with the committed log truncates nothing', (t) => {
   const links = new Links().begin();
   const { epoch } = links;
   const barrier = bytes(EntryKind.barrier, number(6, 1000), number(4, epoch), number(4, 2));
@@ -114,7 +114,7 @@ test('R15: an entry that would go on otherwise where everything is committed lon
   t.deepEqual([links.planes.node(1).replica?.log.next, links.planes.node(1).replica?.core.commit], [next, next]);
 });
 
-test('R2: what belongs to another configuration than the cluster map has is not taken, and harms nobody', (t) => {
+test('R2: entries from a primary of another epoch are ignored without closing the link', (t) => {
   const links = new Links().begin();
   const { epoch } = links;
   const next = links.planes.node(1).replica?.log.next;
@@ -133,14 +133,14 @@ function acknowledgement(
   return frame(op.ACKN, 0, incarnation, number(2, PARTITION), 0, ...numbers);
 }
 
-test('an acknowledgement of what was never sent: the link is closed', (t) => {
+test('an acknowledgement of an entry that was never sent closes the link', (t) => {
   const links = new Links();
   const { incarnation } = links.planes.node(1);
   t.true(links.send('control', 0, acknowledgement(links, incarnation, 1)));
   t.false(links.send('control', 0, acknowledgement(links, incarnation, 2)));
 });
 
-test('R2, R3: acknowledgements of another incarnation, or for another epoch, count for nothing', (t) => {
+test('R2, R3: acknowledgements from another incarnation or epoch are ignored', (t) => {
   const links = new Links();
   const { incarnation } = links.planes.node(1);
   t.true(links.send('control', 0, acknowledgement(links, new Uint8Array(8).fill(99), 2)));
@@ -149,17 +149,17 @@ test('R2, R3: acknowledgements of another incarnation, or for another epoch, cou
 
 for (const [title, kind, sent] of [
   ['a heartbeat that is cut off', 'control', frame(op.BEAT, 0, new Uint8Array(8).fill(16), 0)],
-  ['a question for a round that is cut off', 'control', frame(op.CONF, 1, number(4, 1))],
+  ['a truncated confirmation request', 'control', frame(op.CONF, 1, number(4, 1))],
   ['a report that is cut off', 'control', frame(op.REPT, 0, number(2, PARTITION), number(4, 1), 2, number(2, 1))],
-  ['a slice of a snapshot without its head', 'bulk', frame(op.SNAP, 0, number(4, 1))],
-  ['an answer to a slice that is cut off', 'bulk', frame(op.SNPD, 0, number(4, 1))],
+  ['a snapshot slice without a header', 'bulk', frame(op.SNAP, 0, number(4, 1))],
+  ['a truncated reply to a snapshot slice', 'bulk', frame(op.SNPD, 0, number(4, 1))],
 ] as const) {
-  test(`${title}: the link is closed`, (t) => {
+  test(`a malformed frame closes the peer link: ${title}`, (t) => {
     t.false(new Links().send(kind, 1, sent));
   });
 }
 
-test('R21: slices that are no snapshot are given up, and nothing is installed', (t) => {
+test('R21: invalid snapshot slices are discarded, and nothing is installed', (t) => {
   const links = new Links().begin();
   const next = links.planes.node(1).replica?.log.next;
   const head = bytes(number(2, PARTITION), number(4, links.epoch), number(4, 77));

@@ -1,4 +1,4 @@
-/** `--join multicast` on the network of this machine alone: real datagrams, garbage among them. */
+/** `--join multicast` on loopback, with real datagrams, including invalid ones. */
 
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
@@ -21,7 +21,7 @@ function membersOf(node: RunningNode): string[] {
   return [...(node.status().members as string[])].sort();
 }
 
-test('nodes that know nothing but a number and a secret found one cluster; another one joins it', async (t) => {
+test('nodes with --expect and a shared secret bootstrap by multicast, and a later node joins them', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const options = { join: ['multicast:239.255.62.41:26941'], secret: 'a secret of some length' };
@@ -60,7 +60,7 @@ test('a node finds a cluster that is at an adjacent step of a secret rotation', 
   t.deepEqual(membersOf(second), ['127.0.0.1:26949', '127.0.0.2:26949']);
 });
 
-test('H16: garbage is ignored, strangers get no answer, and everybody together ten a second', async (t) => {
+test('H16: multicast discovery ignores invalid or unauthenticated queries, and replies at most 10 times/s', async (t) => {
   const secret = new TextEncoder().encode('a secret of some length');
   const port = 26942;
   const node = await started(t, { join: [`multicast:239.255.62.42:${port}`], secret, listen: `127.0.0.1:${port}` });

@@ -25,14 +25,14 @@ function membersOf(node: RunningNode): string[] {
   return [...(node.status().members as string[])].sort();
 }
 
-/** Why it is not ready, once that says so much. */
+/** Waits until the reason why the node is not ready matches `like`, and returns it. */
 async function obstacle(node: RunningNode, like: RegExp): Promise<string> {
   const text = (): string => String(node.status().obstacle);
   await until(() => like.test(text()), { goal: `it says ${like}`, timeoutMs: 40_000 });
   return text();
 }
 
-test('a new node becomes a member by the name of the cluster, or by its service', async (t) => {
+test('a new node joins a cluster through a DNS A or SRV record', async (t) => {
   const secret = 'a secret of some length';
   const peers = [1, 2, 3].map((host) => `127.0.0.${host}:26930`);
   await startedAll(
@@ -59,7 +59,7 @@ test('a new node becomes a member by the name of the cluster, or by its service'
   await client.close();
 });
 
-test('members that all come back under other addresses find each other', async (t) => {
+test('members that all restart with new addresses find each other through DNS', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const server = await DnsServer.start(t, { 'kv.test': { A: ['127.0.0.11', '127.0.0.12', '127.0.0.13'] } });
@@ -76,7 +76,7 @@ test('members that all come back under other addresses find each other', async (
   const after = await Promise.all(
     addresses.map((listen, place) => started(t, { ...options, data: data(place), listen })),
   );
-  // They take each other in. What they kept is gone with the memory of all of them.
+  // The nodes admit each other. Their data is lost, because it was only in memory.
   for (const node of after)
     await until(() => isDeepStrictEqual(membersOf(node), addresses), {
       goal: 'it knows the new addresses',
@@ -85,7 +85,7 @@ test('members that all come back under other addresses find each other', async (
   t.pass();
 });
 
-test('nodes that know only a name and their number found one cluster', async (t) => {
+test('nodes with only a DNS name and --expect bootstrap one cluster', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const hosts = ['127.0.0.31', '127.0.0.32', '127.0.0.33'];
@@ -99,7 +99,7 @@ test('nodes that know only a name and their number found one cluster', async (t)
   t.deepEqual(nodes.map(membersOf), [all, all, all]);
 });
 
-test('what is wrong is told: no such name, nobody there, two clusters', async (t) => {
+test('a joining node reports an unknown DNS name, unreachable nodes, or two clusters', async (t) => {
   const server = await DnsServer.start(t, { 'kv.test': { A: ['127.0.0.21', '127.0.0.22'] } });
   const options = { dnsServers: [server.address] };
   const lost = await started(t, { ...options, join: ['dns:typo.test:26932'], listen: '127.0.0.23:26932' });

@@ -1,4 +1,4 @@
-/** R12: what clocks that jump do to leases, and clocks that are slewed do not. */
+/** R12: a clock jump voids read leases, but clock slewing does not. */
 import test from 'ava';
 import { Leases } from '../../../src/node/peers/leases.ts';
 import { HEARTBEAT_MS } from '../../../src/node/peers/peer.ts';
@@ -17,7 +17,7 @@ class Clocks {
     });
   }
 
-  /** `rate`: how much faster the wall clock runs than the other one. */
+  /** Advances both clocks. The wall clock runs `rate` times as fast as the monotonic clock. */
   pass(ms: number, rate: number): void {
     for (let passed = 0; passed < ms; passed += HEARTBEAT_MS) {
       this.monotonicMs += HEARTBEAT_MS;
@@ -27,7 +27,7 @@ class Clocks {
   }
 }
 
-test('R12: a wall clock that is slewed against the monotonic one, for however long, takes no lease away', (t) => {
+test('R12: a slewed wall clock never voids read leases', (t) => {
   for (const rate of [1 + 1 / 6, 1 - 1 / 6]) {
     const clocks = new Clocks();
     clocks.pass(600_000, rate);
@@ -35,7 +35,7 @@ test('R12: a wall clock that is slewed against the monotonic one, for however lo
   }
 });
 
-test('R12: one that jumps does, once', (t) => {
+test('R12: a wall clock jump voids read leases once', (t) => {
   const clocks = new Clocks();
   clocks.pass(1000, 1);
   clocks.unixMs += 2000;

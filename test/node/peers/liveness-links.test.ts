@@ -1,4 +1,4 @@
-/** Links of liveness threads at a node, and what a node tells its own. Nothing here waits: the clock is the test's. */
+/** The links from other nodes' liveness threads, and what a node sends to its own thread. The clock is manual. */
 import test from 'ava';
 import type { Connection } from '../../../src/node/connection/connection.ts';
 import { LivenessLinks, STALL_REPORT_TTL_MS } from '../../../src/node/peers/liveness-links.ts';
@@ -14,7 +14,7 @@ import { type ScriptedConnection, ScriptedNode } from '../../helpers/scripted-no
 import { contextOf } from '../support/context.ts';
 
 const MEMBERS = ['127.0.0.1:6234', '127.0.0.2:6234', '127.0.0.3:6234'];
-/** The last one is looked at: the others dial it. */
+/** The node under test is the last member, so the others dial it. */
 const SELF = MEMBERS[2] as string;
 const LIFE = new Uint8Array(8).fill(1);
 const NEXT_LIFE = new Uint8Array(8).fill(2);
@@ -56,7 +56,7 @@ class Bench {
   }
 }
 
-/** `WLCM BEAT`; of FAIL the text, too. */
+/** Returns the opcodes of the frames, such as `WLCM BEAT`. A FAIL includes its message. */
 function saidBy(bytes: Uint8Array): string {
   const frames = decodeChunks([bytes]);
   return frames
@@ -72,7 +72,7 @@ function linked(): { bench: Bench; link: ScriptedConnection } {
   return { bench, link };
 }
 
-test('a stall that is told is believed for 300 ms, and for longer while it is told again', (t) => {
+test('a stall report is valid for 300 ms, and each repeat extends it', (t) => {
   const { bench, link } = linked();
   t.false(bench.isStalled);
   link.send(stall());
@@ -92,7 +92,7 @@ test('a stall that is told is believed for 300 ms, and for longer while it is to
   );
 });
 
-test('telling of a stall is not to be heard: the main thread is as silent as before', (t) => {
+test('a stall report does not count as a heartbeat of the peer', (t) => {
   const { bench, link } = linked();
   const { heardAtMs } = bench.peer;
   for (let at = 0; at < 7; at += 1) {
@@ -104,7 +104,7 @@ test('telling of a stall is not to be heard: the main thread is as silent as bef
   t.true(bench.isStalled);
 });
 
-test('R3: what another incarnation tells, or another node, counts for nothing', (t) => {
+test('R3: a stall report from another incarnation or node is ignored', (t) => {
   const { bench, link } = linked();
   link.send(stall({ incarnation: NEXT_LIFE }));
   link.send(stall({ nodeId: NODE_ID + 1 }));
@@ -120,7 +120,7 @@ test('R3: what another incarnation tells, or another node, counts for nothing', 
   t.false(bench.isStalled);
 });
 
-test('an incarnation without a control link is let in by no other', (t) => {
+test('a liveness link is rejected unless the same incarnation has a control link', (t) => {
   const bench = new Bench();
   const refusal = /^FAIL HELO: 127\.0\.0\.1:6234 must open a control connection/;
   t.regex(bench.login(Role.liveness).said, refusal);
@@ -130,7 +130,7 @@ test('an incarnation without a control link is let in by no other', (t) => {
   t.regex(bench.login(Role.liveness + 1).said, /^FAIL HELO: unknown role 4/);
 });
 
-test('whoever does not know the secret is let in by no role', (t) => {
+test('control and liveness links both require the secret', (t) => {
   const bench = new Bench(new TextEncoder().encode('the secret'));
   for (const role of [Role.control, Role.liveness]) {
     const { link, said } = bench.login(role);
@@ -150,7 +150,7 @@ for (const [what, bytes] of [
   ['a stall that is cut short', frame('STLL', 0, new Uint8Array(STALL_BYTES - 1))],
   ['a frame that is too long', u32(LOGIN_FRAME_LENGTH_MAX + 1)],
 ] as const) {
-  test(`${what} on a liveness link: the link is closed, the others stay`, async (t) => {
+  test(`${what} on a liveness link closes only that link`, async (t) => {
     const { bench, link } = linked();
     const answer = link.send(bytes);
     await new Promise((resolve) => setImmediate(resolve));
@@ -161,7 +161,7 @@ for (const [what, bytes] of [
   });
 }
 
-test('a member has one liveness link: the last', (t) => {
+test('a new liveness link from a member replaces its previous one', (t) => {
   const { bench, link } = linked();
   const { link: second } = bench.login(Role.liveness);
   t.true(link.channel.destroyed);
@@ -175,7 +175,7 @@ test('a member has one liveness link: the last', (t) => {
 
 // ---- this node's own stalls
 
-test('the thread is told with each tick that all is well, whom to tell when they change, and the end', (t) => {
+test('the liveness thread is notified of each tick, of peer changes, and of shutdown', (t) => {
   const said: string[] = [];
   const liveness = {
     ticked: () => void said.push('ticked'),

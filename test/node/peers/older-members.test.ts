@@ -1,4 +1,4 @@
-// While a member is of version 1, nothing comes into the log that it would not understand.
+// While a member has protocol version 1, the log contains nothing that it could not read.
 import test from 'ava';
 import { defaultSettings } from '../../../src/node/settings.ts';
 import { A, ClientWorld } from '../../client/support/world.ts';
@@ -9,7 +9,7 @@ import { ScriptedNode } from '../../helpers/scripted-node.ts';
 const session = Buffer.alloc(16, 7);
 const VERSION = 7;
 
-test('a node refuses what is newer than the cluster', (t) => {
+test('a node rejects requests that need a newer version than the cluster has', (t) => {
   const own = { ...defaultSettings.own, protocolVersion: 1 };
   const connection = new ScriptedNode({ partitions: 1, own }).connect();
   connection.send(bodies.frame('HELO', 0, bodies.hello()));
@@ -26,7 +26,7 @@ test('a node refuses what is newer than the cluster', (t) => {
   t.is(answer('INCR', 2, { payload: bodies.i64(1n) }), 'DONE');
 });
 
-test('a client sends a node of version 1 nothing that is newer', async (t) => {
+test('a client does not send newer requests to a version 1 node, and fails with KV_VERSION', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] });
   await world.attach(A, 'k');
   const refused = { code: 'KV_VERSION', message: /127\.0\.0\.1:6234 is too old.*upgrade.*'k'/ };

@@ -1,9 +1,9 @@
-/** R12: what two nodes grant each other, and until when. */
+/** R12: the read leases that two nodes grant each other, and when they end. */
 import test from 'ava';
 import { grantorWaitMs } from '../../../src/base/clock-drift.ts';
 import { GRACE_MS, LEASE_MS, PeerLease } from '../../../src/node/peers/peer-lease.ts';
 
-test('R12: the grantor waits longer than the holder may believe, however long the answer took', (t) => {
+test('R12: a read lease expires at its holder before it expires at its grantor', (t) => {
   t.true(GRACE_MS >= grantorWaitMs(LEASE_MS));
   const [holder, grantor] = [new PeerLease(), new PeerLease()];
   holder.received(1000, 7, 7, 1000);
@@ -13,7 +13,7 @@ test('R12: the grantor waits longer than the holder may believe, however long th
   t.true(grantor.grantedUntilMs > holder.untilMs);
 });
 
-test('R12: a grant counts once the holder has applied the version that its grantor had', (t) => {
+test('R12: a lease grant counts only once the holder has applied the cluster map version of the grantor', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 8, 7, 1000);
   t.is(lease.untilMs, Number.NEGATIVE_INFINITY);
@@ -23,7 +23,7 @@ test('R12: a grant counts once the holder has applied the version that its grant
   t.is(lease.untilMs, 1000 + LEASE_MS);
 });
 
-test('a grant that waits takes nothing away from the one that counts, and an old answer shortens nothing', (t) => {
+test('neither a pending grant nor a delayed older one shortens the current read lease', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 7, 7, 1000);
   lease.received(1100, 8, 7, 1100);
@@ -34,7 +34,7 @@ test('a grant that waits takes nothing away from the one that counts, and an old
   t.is(lease.untilMs, 1100 + LEASE_MS);
 });
 
-test('R12: what is void stays so until it is granted anew, what waits included', (t) => {
+test('R12: voiding a read lease also discards pending grants, until a new grant arrives', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 7, 7, 1000);
   lease.received(1100, 8, 7, 1100);
@@ -45,7 +45,7 @@ test('R12: what is void stays so until it is granted anew, what waits included',
   t.is(lease.untilMs, 1200 + LEASE_MS);
 });
 
-test('R3, R12: another incarnation has been granted nothing, but what its former one was granted is waited for', (t) => {
+test('R3, R12: a peer restart resets its grant, but the lease granted to it is still waited out', (t) => {
   const lease = new PeerLease();
   lease.heardSent = 5;
   lease.granted(1000);
@@ -55,7 +55,7 @@ test('R3, R12: another incarnation has been granted nothing, but what its former
   t.is(lease.grantedUntilMs, 1000 + GRACE_MS);
 });
 
-test('L3: since when a lease is held is known, whatever was lost in between', (t) => {
+test('L3: the start time of a read lease resets whenever the lease has lapsed', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 7, 7, 1002);
   lease.received(1100, 7, 7, 1102);

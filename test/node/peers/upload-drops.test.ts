@@ -3,7 +3,7 @@ import type { Connection } from '../../../src/node/connection/connection.ts';
 import { ChunkDrops, EntryDrops } from '../../../src/node/peers/upload-drops.ts';
 import fc from '../../helpers/fast-check.ts';
 
-/** A link that carries frames in order, until it breaks with some still on their way. */
+/** A link that delivers frames in order, and loses those in flight when it breaks. */
 class Link {
   readonly frames: { begin: (opcode: number, upload: number) => void; end: () => void };
   readonly #peer: Set<number>;
@@ -22,7 +22,7 @@ class Link {
     this.#onTheWay.push(arrive);
   }
 
-  /** So many frames arrive. */
+  /** Delivers the next `count` frames. */
   carry(count: number): void {
     for (const arrive of this.#onTheWay.splice(0, count)) arrive();
   }
@@ -34,7 +34,7 @@ class Link {
 
 const steps = fc.array(fc.tuple(fc.constantFrom('value', 'carry', 'break'), fc.nat(4)), { maxLength: 60 });
 
-test('a peer forgets the pieces of every write that came to nothing, whenever links break', (t) => {
+test('a peer discards the chunks of every abandoned write, however its links break', (t) => {
   fc.assert(
     fc.property(steps, (all) => {
       const peer = new Set<number>();
@@ -64,7 +64,7 @@ test('a peer forgets the pieces of every write that came to nothing, whenever li
   t.pass();
 });
 
-test('what is sent again is not forgotten when the next link begins', (t) => {
+test('an upload that is sent again is not dropped when the link reconnects', (t) => {
   const peer = new Set([7, 8]);
   const drops = new ChunkDrops();
   drops.add(7, null);
@@ -76,7 +76,7 @@ test('what is sent again is not forgotten when the next link begins', (t) => {
   t.deepEqual([...peer], [7]);
 });
 
-test('values of entries that are not sent any more are told until a later heartbeat was answered', (t) => {
+test('the drop of an upload is resent on each new link until a later heartbeat is acknowledged', (t) => {
   const peer = new Set([7]);
   const drops = new EntryDrops();
   drops.add(7);

@@ -1,4 +1,4 @@
-/** Fills over links in memory: they leave room, they end, and they give way to requests (H6 to H8). */
+/** Snapshot transfers over in-memory links respect memory limits, terminate, and yield to requests (H6 to H8). */
 import test from 'ava';
 import { hexOf } from '../../../src/base/bytes.ts';
 import { NodeMemory } from '../../../src/node/node-memory.ts';
@@ -10,7 +10,7 @@ const MIB = 1024 * 1024;
 const VALUE = 'x'.repeat(16_000);
 const KEYS = 200;
 
-/** Slot 2 has lost everything, and the first slice of a snapshot of 3 MB is on its way there. */
+/** Slot 2 has restarted empty, and the first slice of a 3 MB snapshot is in flight to it. */
 class Fill {
   readonly planes: Planes = new Planes(3, 2);
   readonly #session: TestSession = new TestSession(this.planes, 'a', 600_000);
@@ -46,7 +46,7 @@ class Fill {
     return [...atOnce, ...session.read()].join();
   }
 
-  /** Writes more than a log holds; gives the first refusal. */
+  /** Writes more than the log can hold, and returns the first rejection. */
   flood(): string {
     for (let bytes = 0; bytes < 34 * MIB; bytes += VALUE.length) {
       const answer = this.put();
@@ -63,7 +63,7 @@ class Fill {
     throw new Error(`it does not come about: ${holds}`);
   }
 
-  /** The bulk links carry again; later slices take `slowerMs` longer than the first, or more. */
+  /** Resumes the bulk links. Each later slice takes at least `slowerMs` longer than the first. */
   release(slowerMs = 0): void {
     const { planes } = this;
     const { catchUp } = planes.node(2).dataPlane;
@@ -78,7 +78,7 @@ class Fill {
   }
 }
 
-test('H6: a member without room refuses its copy, says so, is asked ever more rarely, and takes it when it has room', (t) => {
+test('H6: a member without memory rejects a snapshot, which is retried with backoff until it fits', (t) => {
   const fill = new Fill();
   const { context } = fill.planes.node(2);
   const { memory, arena } = context;
@@ -104,7 +104,7 @@ test('H6: a member without room refuses its copy, says so, is asked ever more ra
   );
 });
 
-test('H7: writes that outrun a fill are held back, for longer with each attempt, until one succeeds', (t) => {
+test('H7: writes that outrun a snapshot transfer are throttled, longer on each attempt, until it completes', (t) => {
   const fill = new Fill();
   t.regex(fill.flood(), /KV_OVERLOADED/);
   t.is(
@@ -124,7 +124,7 @@ test('H7: writes that outrun a fill are held back, for longer with each attempt,
   t.regex(fill.put(), /applied/);
 });
 
-test('H7: a fill without progress is given up at both ends', (t) => {
+test('H7: both nodes abort a snapshot transfer that makes no progress', (t) => {
   const fill = new Fill();
   fill.release(3);
   fill.planes.holdsBulk = true;
@@ -136,7 +136,7 @@ test('H7: a fill without progress is given up at both ends', (t) => {
   t.is(fill.loadedBytes, 0);
 });
 
-test('H8: a fill pauses where slices are delayed, unless writes wait for it', (t) => {
+test('H8: a snapshot transfer slows down when latency rises, unless writes are waiting for it', (t) => {
   const [free, delayed, belowMin] = [new Fill(), new Fill(), new Fill()];
   belowMin.planes.change({ isr: [0], target: [0, 2] });
   free.release();
@@ -146,7 +146,7 @@ test('H8: a fill pauses where slices are delayed, unless writes wait for it', (t
   t.true(delayed.beatsUntil(() => delayed.isDone) > 0);
 });
 
-test('H8: a member that joins takes four snapshots at a time, and all in the end', (t) => {
+test('H8: a joining member receives at most four snapshots at a time, and eventually all', (t) => {
   const planes = new Planes(4, 1);
   const epoch = planes.entry.epoch + 5;
   const partitions = [0, 1, 2, 3, 4];

@@ -15,12 +15,12 @@ function isKept(logMib: number, peer: object | null, memory: object = { pinnedBy
   );
 }
 
-test('H7: no write is held back for a member that only lags', (t) => {
+test('H7: the primary retains at most 32 MiB of log for a lagging follower', (t) => {
   t.true(isKept(32, { control: {}, state: 'up' }));
   t.false(isKept(33, { control: {}, state: 'up' }));
 });
 
-test('little is kept for a member that is silent, and nothing for one that is no member', (t) => {
+test('the primary retains little log for an unresponsive follower, and none for a non-member', (t) => {
   t.false(isKept(1, { control: {}, state: 'silent' }));
   t.true(isKept(0.2, { control: null, state: 'connecting', lostAtMs: 40_000 }));
   t.false(isKept(0.2, { control: null, state: 'connecting', lostAtMs: 20_000 }));

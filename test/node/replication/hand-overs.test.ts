@@ -1,4 +1,4 @@
-/** R17 */
+/** R17: the planned hand-over of a partition to another primary. */
 import test from 'ava';
 import { HandOvers } from '../../../src/node/replication/hand-overs.ts';
 import { EpochSubject } from '../support/epoch.ts';
@@ -24,7 +24,7 @@ function proposal(primaryEpoch: EpochSubject, to: number): object {
   return { kind: 'hand-over', partition: PARTITION, version: primaryEpoch.entry.version, epoch: EPOCH, by: 0, to };
 }
 
-test('R17: when the target holds everything the cluster map is asked, once, and nothing is written any more', (t) => {
+test('R17: a hand-over to an up-to-date target is proposed once, and blocks further writes', (t) => {
   const { primaryEpoch, handOvers, session } = subject();
   t.is(handOvers.begin(PARTITION, 1), null);
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 1)]);
@@ -35,7 +35,7 @@ test('R17: when the target holds everything the cluster map is asked, once, and 
   t.true(primaryEpoch.primary.starting);
 });
 
-test('R17: it is not asked before the target holds everything, and all of it is committed', (t) => {
+test('R17: a hand-over is proposed only when the target has all entries and they are committed', (t) => {
   const { primaryEpoch, handOvers, session } = subject();
   const { world } = primaryEpoch;
   session.put('k', 'v');
@@ -51,7 +51,7 @@ test('R17: it is not asked before the target holds everything, and all of it is 
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 1)]);
 });
 
-test('R17: a target that does not get everything in time is given up, and nothing was proposed', (t) => {
+test('R17: a hand-over is abandoned if its target does not catch up in time', (t) => {
   const { primaryEpoch, handOvers, session } = subject();
   primaryEpoch.world.silent.add(0);
   session.put('k', 'v');
@@ -63,7 +63,7 @@ test('R17: a target that does not get everything in time is given up, and nothin
   t.true(primaryEpoch.primary.writable);
 });
 
-test('R17: with the end of the epoch it is done', (t) => {
+test('R17: a hand-over is complete when the epoch ends', (t) => {
   const { primaryEpoch, handOvers } = subject();
   handOvers.begin(PARTITION, 1);
   primaryEpoch.primary.end();
@@ -71,7 +71,7 @@ test('R17: with the end of the epoch it is done', (t) => {
   t.deepEqual([handOvers.size, handOvers.done], [0, 1]);
 });
 
-test('R17: who hears nothing asks again, then ends its proposal, and goes on only when the cluster map has passed it', (t) => {
+test('R17: an undecided hand-over is retried, then revoked, and writes resume once the map has changed', (t) => {
   const { primaryEpoch, handOvers } = subject();
   handOvers.begin(PARTITION, 1);
   const [first] = primaryEpoch.takeProposed();
@@ -95,7 +95,7 @@ test('R17: who hears nothing asks again, then ends its proposal, and goes on onl
   t.deepEqual(primaryEpoch.takeProposed(), []);
 });
 
-test('R17: it is begun only where it can be', (t) => {
+test('R17: a hand-over is rejected with a reason if the primary or the target is not ready', (t) => {
   const { primaryEpoch, handOvers } = subject();
   t.regex(handOvers.begin(PARTITION - 1, 1) ?? '', /not the primary of the partition/);
   primaryEpoch.proposing = true;

@@ -13,20 +13,20 @@ function subject(options: { readonly others?: number; readonly min?: number } = 
   return { primaryEpoch, keeper: new InSyncKeeper(primaryEpoch.context, primaryEpoch.report) };
 }
 
-/** As the primary of slot 0 proposes it now. */
+/** Returns the command that the primary in slot 0 would propose now. */
 function proposal(primaryEpoch: EpochSubject, kind: 'shrink' | 'expand', ...slots: number[]): object {
   const members = slots.map((slot) => ({ slot, incarnation: primaryEpoch.clusterMap.members[slot]?.incarnation }));
   return { kind, partition: PARTITION, version: primaryEpoch.entry.version, epoch: EPOCH, by: 0, members };
 }
 
-test('nothing is proposed while everybody is there', (t) => {
+test('no in-sync set change is proposed while all members are up', (t) => {
   const { primaryEpoch, keeper } = subject();
   keeper.tick();
   t.deepEqual(primaryEpoch.takeProposed(), []);
   t.false(keeper.isProposing(PARTITION));
 });
 
-test('R18: a member that is silent is proposed to leave, and waited for until the cluster map has it', (t) => {
+test('R18: an unresponsive backup is proposed for removal, and still counts until the map changes', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   keeper.tick();
@@ -41,7 +41,7 @@ test('R18: a member that is silent is proposed to leave, and waited for until th
   t.deepEqual(primaryEpoch.takeProposed(), []);
 });
 
-test('R18: a link that broke just now is given time to come back', (t) => {
+test('R18: a backup whose link breaks gets a grace period before its removal is proposed', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.cut(2);
   keeper.tick();
@@ -51,7 +51,7 @@ test('R18: a link that broke just now is given time to come back', (t) => {
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 'shrink', 2)]);
 });
 
-test('R18: a member whose liveness thread tells of a stall is waited for, but not for ever', (t) => {
+test('R18: the removal of a backup that reports a stall is delayed for a limited time', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   primaryEpoch.peer(2).stalledUntilMs = primaryEpoch.nowMs + 60_000;
@@ -62,7 +62,7 @@ test('R18: a member whose liveness thread tells of a stall is waited for, but no
   t.is(primaryEpoch.takeProposed().length, 1);
 });
 
-test('R3: another incarnation than the cluster map names is no member, but the cluster map is given time to know it', (t) => {
+test('R3: a restarted backup is proposed for removal if the map lacks its incarnation for too long', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.peer(2).isNamed = false;
   primaryEpoch.peer(2).lostAtMs = primaryEpoch.nowMs;
@@ -73,7 +73,7 @@ test('R3: another incarnation than the cluster map names is no member, but the c
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 'shrink', 2)]);
 });
 
-test('R18: it does not fall below min on its own, but reports whom it cannot reach', (t) => {
+test('R18: the primary does not shrink the in-sync set below min, but reports unreachable members', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.change({ isr: [0, 1] });
   primaryEpoch.silence(1);
@@ -88,7 +88,7 @@ test('R18: it does not fall below min on its own, but reports whom it cannot rea
   t.is(primaryEpoch.reports.length, 2);
 });
 
-test('a proposal of which nothing is heard is made again, the same one', (t) => {
+test('an undecided in-sync proposal is repeated unchanged', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   keeper.tick();
@@ -99,7 +99,7 @@ test('a proposal of which nothing is heard is made again, the same one', (t) => 
   t.deepEqual(primaryEpoch.takeProposed(), [first]);
 });
 
-test('R18: who is back before the cluster map goes on without it is not to go: the version is moved on instead', (t) => {
+test('R18: a pending removal is revoked if the backup returns before it is decided', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   keeper.tick();
@@ -116,7 +116,7 @@ test('R18: who is back before the cluster map goes on without it is not to go: t
   t.deepEqual(primaryEpoch.takeProposed(), []);
 });
 
-test('R18: of two that were to go one is back: the other is proposed alone', (t) => {
+test('R18: if one of two unresponsive backups returns, only the other is proposed for removal', (t) => {
   const { primaryEpoch, keeper } = subject({ others: 3 });
   primaryEpoch.silence(1);
   primaryEpoch.silence(2);
@@ -131,7 +131,7 @@ test('R18: of two that were to go one is back: the other is proposed alone', (t)
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 'shrink', 2)]);
 });
 
-test('R1: a proposal ends when the cluster map has passed the version it named, whatever came of it', (t) => {
+test('R1: a proposal is made again for the new version after the cluster map has changed', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   keeper.tick();
@@ -141,14 +141,14 @@ test('R1: a proposal ends when the cluster map has passed the version it named, 
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 'shrink', 2)]);
 });
 
-/** Slot 2 is not in sync, and has everything. */
+/** Slot 2 has all entries, but is not in the in-sync set. */
 function withCandidate(): { primaryEpoch: EpochSubject; keeper: InSyncKeeper } {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.change({ isr: [0, 1] });
   return { primaryEpoch, keeper };
 }
 
-test('R19: who has caught up in this epoch is proposed, and has to hold everything and grant its lease from then on', (t) => {
+test('R19: a caught-up backup is proposed for the in-sync set, and counts for writes and leases from then', (t) => {
   const { primaryEpoch, keeper } = withCandidate();
   primaryEpoch.primary.lease.setGrantors([1]);
   keeper.tick();
@@ -157,14 +157,14 @@ test('R19: who has caught up in this epoch is proposed, and has to hold everythi
   t.deepEqual(primaryEpoch.primary.lease.grantors, [1, 2]);
 });
 
-test('R19: the incarnation that was measured is named', (t) => {
+test('R19: a proposal to add a backup includes its current incarnation', (t) => {
   const { primaryEpoch, keeper } = withCandidate();
   primaryEpoch.context.clusterMap = withMember(primaryEpoch.clusterMap, 2, { incarnation: 'feedfeedfeedfeed' });
   keeper.tick();
   t.like(primaryEpoch.takeProposed()[0], { members: [{ slot: 2, incarnation: 'feedfeedfeedfeed' }] });
 });
 
-test('R19: nobody is proposed who lacks something that is committed', (t) => {
+test('R19: a backup that lacks a committed entry is not proposed for the in-sync set', (t) => {
   const { primaryEpoch, keeper } = withCandidate();
   const candidate = primaryEpoch.world.follower(1);
   new TestSession(primaryEpoch.world);
@@ -177,7 +177,7 @@ test('R19: nobody is proposed who lacks something that is committed', (t) => {
   t.is(primaryEpoch.takeProposed().length, 1);
 });
 
-test('R19: nobody is proposed who was not heard in this epoch, or is behind its barrier', (t) => {
+test('R19: a backup is not proposed until it has acknowledged the first entry of the current epoch', (t) => {
   const { primaryEpoch, keeper } = withCandidate();
   const candidate = primaryEpoch.world.follower(1);
   const { match } = candidate;
@@ -193,7 +193,7 @@ test('R19: nobody is proposed who was not heard in this epoch, or is behind its 
   t.is(primaryEpoch.takeProposed().length, 1);
 });
 
-test('R19: what a member held before it knew of its place counts for nothing: it may have dropped that', (t) => {
+test('R19: a backup is not proposed until it has applied the cluster map that assigns it the partition', (t) => {
   const { primaryEpoch, keeper } = withCandidate();
   const peer = primaryEpoch.peer(2);
   const { version } = primaryEpoch.entry;
@@ -209,7 +209,7 @@ test('R19: what a member held before it knew of its place counts for nothing: it
   t.is(peer.settledVersion, 0);
 });
 
-test('nobody is proposed who is not there, or whom placement does not want', (t) => {
+test('an unresponsive, restarted or unassigned member is not proposed for the in-sync set', (t) => {
   const { primaryEpoch, keeper } = withCandidate();
   primaryEpoch.silence(2);
   keeper.tick();
@@ -222,7 +222,7 @@ test('nobody is proposed who is not there, or whom placement does not want', (t)
   t.deepEqual(primaryEpoch.takeProposed(), []);
 });
 
-test('R8: who is eligible is let in again, wanted by placement or not', (t) => {
+test('R8: an eligible replica is proposed for the in-sync set even if it is no longer assigned', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.change({ isr: [0], eligible: [1], target: [0, 2] });
   primaryEpoch.peer(2).state = 'silent';
@@ -230,7 +230,7 @@ test('R8: who is eligible is let in again, wanted by placement or not', (t) => {
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 'expand', 1)]);
 });
 
-test('while the partition is handed over its in-sync set is left alone', (t) => {
+test('no in-sync set change is proposed during a hand-over', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   primaryEpoch.primary.closedFor = 'it is being handed over';
@@ -238,7 +238,7 @@ test('while the partition is handed over its in-sync set is left alone', (t) => 
   t.deepEqual(primaryEpoch.takeProposed(), []);
 });
 
-test('with the end of the epoch its proposals are nothing any more', (t) => {
+test('pending in-sync proposals are dropped when the epoch ends', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   keeper.tick();

@@ -1,4 +1,4 @@
-/** Values that every copy must hold before an entry names them, over real links in memory. */
+/** Large values, which every replica must hold before a log entry refers to them. The links are in memory. */
 
 import test from 'ava';
 import type { Connection } from '../../../src/node/connection/connection.ts';
@@ -8,10 +8,10 @@ import { Caller } from '../support/caller.ts';
 import { Planes } from '../support/planes.ts';
 import { TestSession } from '../support/session.ts';
 
-/** More than one piece. */
+/** A value of more than one chunk. */
 const value = new Uint8Array(150_000).fill(7);
 
-/** Puts the value as the node does that has it whole. Gives who waits for the answer. */
+/** Starts the write as a node does after receiving the complete value. Returns the caller that gets the reply. */
 function putLarge(planes: Planes, { attachment, hex }: TestSession, key: string): Caller {
   const caller = new Caller();
   caller.owner = hex;
@@ -23,7 +23,7 @@ function putLarge(planes: Planes, { attachment, hex }: TestSession, key: string)
   return caller;
 }
 
-/** Pieces leave one after the other, each when the one before has left. */
+/** Runs enough turns to send all chunks. Each chunk is sent only after the previous one. */
 async function settle(planes: Planes): Promise<void> {
   for (let round = 0; round < 20; round += 1) {
     planes.settle();
@@ -31,7 +31,7 @@ async function settle(planes: Planes): Promise<void> {
   }
 }
 
-test('a value that all copies have is put', async (t) => {
+test('a large value is written once all replicas have received it', async (t) => {
   const planes = new Planes(3, 2);
   const caller = putLarge(planes, new TestSession(planes), 'k');
   await settle(planes);
@@ -43,7 +43,7 @@ test('a value that all copies have is put', async (t) => {
   );
 });
 
-test('what a copy had before it was restarted does not count: nothing is put', async (t) => {
+test('a large write fails if a replica restarts after receiving its value', async (t) => {
   const planes = new Planes(3, 2);
   const session = new TestSession(planes);
   planes.node(2).stopped = true;
@@ -58,7 +58,7 @@ test('what a copy had before it was restarted does not count: nothing is put', a
   t.is(planes.primary.replica.state.keys.size, 0);
 });
 
-test('the last follower is told to forget a value that was on its way when it left', async (t) => {
+test('a follower that is removed during a large write discards the uploaded value', async (t) => {
   const planes = new Planes(2, 1);
   const caller = putLarge(planes, new TestSession(planes), 'k');
   planes.change({ isr: [0], target: [0] }, [0]);

@@ -1,15 +1,15 @@
-/** How followers learn the commit point when no further entry brings it. */
+/** How followers learn the commit point when no later entry carries it. */
 import test from 'ava';
 import { type Follower, FollowerState } from '../../../src/replication/follower.ts';
 import { Planes } from '../support/planes.ts';
 import { TestSession } from '../support/session.ts';
 
-test('R13: a follower whose first acknowledgement comes after the commit point was told still applies the last write', (t) => {
+test('R13: a follower applies the last write even if it acknowledges after the commit point was sent', (t) => {
   const planes = new Planes(3, 2);
   const session = new TestSession(planes, 'a', 600_000);
   const late = planes.node(2);
   planes.change({ isr: [0, 1] });
-  // As when it has just installed a snapshot.
+  // This is the state of a follower that has just installed a snapshot.
   (planes.primary.primary.follower(late.slot) as Follower).state = FollowerState.unknown;
   late.stopped = true;
   session.put('key', 'value');

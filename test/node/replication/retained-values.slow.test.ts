@@ -30,7 +30,7 @@ scenario('H9: a primary retains no large values for a killed backup, which recov
 });
 
 scenario(
-  'C36: gaps between the remaining keys are closed without eviction',
+  'C36: memory that deletes have fragmented is compacted without eviction',
   { memoryBytesMax: 8 * MIB },
   async (t, c) => {
     for (let key = 0; key < 800; key += 1) await c.client.put(`key ${key}`, 'x'.repeat(8000));

@@ -11,7 +11,7 @@ function filledLog(bytes: number): ReplicationLog {
   return log;
 }
 
-test('a follower above the bound is too slow only after a second, and no more when it has caught up', (t) => {
+test('a follower is too slow after a second above the backlog limit, and recovers by catching up', (t) => {
   const slow = new SlowFollowers();
   const log = filledLog(IN_FLIGHT_PER_FOLLOWER_MAX + 1);
   const follower = new Follower(3);
@@ -24,13 +24,13 @@ test('a follower above the bound is too slow only after a second, and no more wh
   t.false(slow.isTooSlow(follower, log, 1200), 'it counts anew');
 });
 
-test('it is let in again later and later, and after five minutes as at first', (t) => {
+test('the penalty of a slow follower doubles up to a minute, and resets after five minutes', (t) => {
   const slow = new SlowFollowers();
   const waits: number[] = [];
   let now = 0;
   for (let times = 0; times < 8; times += 1) {
     slow.penalize(3, now);
-    slow.penalize(3, now + 1); // another partition, the same trouble
+    slow.penalize(3, now + 1); // A second partition reports the same slowness.
     let wait = 0;
     while (!slow.mayReturn(3, now + wait)) wait += 500;
     waits.push(wait);
@@ -44,7 +44,7 @@ test('it is let in again later and later, and after five minutes as at first', (
   t.false(slow.mayReturn(3, now + 999));
 });
 
-test('who has not acknowledged for two seconds what it was to hold is too slow, however little it lacks', (t) => {
+test('a follower that acknowledges nothing for two seconds is too slow, however small its backlog', (t) => {
   const slow = new SlowFollowers();
   const log = filledLog(1);
   const follower = new Follower(3);

@@ -1,4 +1,4 @@
-/** Bodies that do not have their layout: cut at every byte, too long, random, or frames with some bytes changed. */
+/** Malformed request bodies: truncated at every byte, too long, random, or with some bytes changed. */
 import test from 'ava';
 import * as bodies from '../../helpers/bodies.ts';
 import { decodeChunks, decodeOne } from '../../helpers/decode.ts';
@@ -14,7 +14,7 @@ const key = 'key';
 const write = (parts: Partial<bodies.WriteParts> = {}): Buffer =>
   bodies.write({ attachment, sequence: 1, key, ...parts });
 
-/** Requests as they should be, and how many of their bytes are more than an optional end. */
+/** Valid requests, each with the number of its bytes that are mandatory. */
 const requests: readonly [opcode: string, body: Buffer, fixedBytes: number][] = [
   ['GETK', bodies.getk(key), 10],
   ['PUTK', write({ payload: 'value' }), 40],
@@ -34,7 +34,7 @@ const requests: readonly [opcode: string, body: Buffer, fixedBytes: number][] = 
   ['STGE', bodies.upload(1, 10, 0, Buffer.alloc(10)), 12],
 ];
 
-/** Logged in, and attached to every partition. */
+/** Returns a connection that is logged in and attached to every partition. */
 function attached(node = new ScriptedNode({ partitions: PARTITIONS })): ScriptedConnection {
   const connection = node.connect();
   connection.send(bodies.frame('HELO', 0, bodies.hello()));
@@ -45,7 +45,7 @@ function attached(node = new ScriptedNode({ partitions: PARTITIONS })): Scripted
   return connection;
 }
 
-/** Opcode of the reply; the number of the code, if it is FAIL. */
+/** Returns the opcode of the reply, or the numeric error code of a FAIL. */
 function answer(connection: ScriptedConnection, opcode: string, body: Uint8Array): string | number {
   const reply = decodeOne(connection.send(bodies.frame(opcode, 9, body)));
   return reply.opcode === 'FAIL' ? Buffer.from(reply.body).readUInt16BE(0) : reply.opcode;
@@ -61,13 +61,13 @@ function takeFirstLock(node: ScriptedNode, connection: ScriptedConnection): void
 const BAD_REQUEST = 4;
 const BAD_KEY = 5;
 
-/** Names an upload that is not there: KV_BAD_REQUEST in any case. */
+/** Whether the request refers to a missing upload, and therefore always fails with KV_BAD_REQUEST. */
 function isUploaded(opcode: string, body: Buffer): boolean {
   return opcode === 'PUTK' && body[20] === bodies.UPLOADED;
 }
 
 for (const [opcode, body, fixedBytes] of requests) {
-  test(`${opcode} of ${body.length} bytes, cut at every byte, is KV_BAD_REQUEST`, (t) => {
+  test(`${opcode} of ${body.length} bytes fails with KV_BAD_REQUEST when truncated at any offset`, (t) => {
     const node = new ScriptedNode({ partitions: PARTITIONS });
     const connection = attached(node);
     if (opcode === 'LCKK') takeFirstLock(node, connection);
@@ -80,19 +80,19 @@ for (const [opcode, body, fixedBytes] of requests) {
 const ofFixedLength = requests.filter(([, body, fixedBytes]) => body.length === fixedBytes);
 
 for (const [opcode, body] of ofFixedLength) {
-  test(`${opcode} of ${body.length} bytes with a byte more is KV_BAD_REQUEST`, (t) => {
+  test(`${opcode} of ${body.length} bytes fails with KV_BAD_REQUEST when a byte is appended`, (t) => {
     t.is(answer(attached(), opcode, Buffer.concat([body, Buffer.alloc(1)])), BAD_REQUEST);
   });
 }
 
 for (const opcode of ['PUTK', 'CASK', 'DELK', 'INCR', 'TTLK', 'LCKK', 'ULKK', 'CNCL']) {
-  test(`${opcode} of an empty key is KV_BAD_KEY`, (t) => {
+  test(`${opcode} with an empty key fails with KV_BAD_KEY`, (t) => {
     t.is(answer(attached(), opcode, write({ key: '', payload: bodies.i64(0n) })), BAD_KEY);
   });
 }
 
 for (const opcode of ['PUTK', 'CASK', 'DELK', 'INCR', 'TTLK', 'LCKK', 'ULKK', 'CNCL']) {
-  test(`${opcode} with flags that mean nothing to it is KV_BAD_REQUEST`, (t) => {
+  test(`${opcode} with an unsupported flag fails with KV_BAD_REQUEST`, (t) => {
     const { IF_REVISION, UPLOADED, FENCED, FETCH, STORE, GIVEN_BACK, ONLY_ATTEMPT } = bodies;
     const FOLLOWS = FETCH; // The writes of keys use this bit to name their predecessor.
     const put = IF_REVISION | UPLOADED | FENCED | FOLLOWS | ONLY_ATTEMPT;
@@ -113,7 +113,7 @@ for (const opcode of ['PUTK', 'CASK', 'DELK', 'INCR', 'TTLK', 'LCKK', 'ULKK', 'C
   });
 }
 
-test('a partition that does not exist', (t) => {
+test('ATCH and SCAN reject a partition that does not exist, and KEEP skips it', (t) => {
   const connection = attached();
   t.is(answer(connection, 'ATCH', bodies.attach({ partition: PARTITIONS, session })), BAD_REQUEST);
   t.is(answer(connection, 'SCAN', bodies.scan({ partition: 65_535 })), BAD_REQUEST);
@@ -134,7 +134,7 @@ test('a range with invalid partitions, limits or flags is rejected', (t) => {
   t.deepEqual([...decodeOne(connection.send(bodies.frame('RNGE', 1, backwards))).body], [0, 0, 0, 0, 0]);
 });
 
-test('a lease that is too short or too long', (t) => {
+test('attaching with a lease that is too short or too long fails with KV_BAD_REQUEST', (t) => {
   const connection = attached();
   for (const leaseMs of [0, 99, 60_001, 0xffff_ffff]) {
     t.is(answer(connection, 'ATCH', bodies.attach({ partition: 0, session, leaseMs })), BAD_REQUEST);
@@ -143,7 +143,7 @@ test('a lease that is too short or too long', (t) => {
 
 const opcodes = [...new Set(requests.map(([opcode]) => opcode)), 'BTCH', 'PING', 'STAT', 'TABL', 'NONE'];
 
-test('random bodies are answered, each by one frame, and never end the node', (t) => {
+test('each request with a random body gets one reply, and the node survives', (t) => {
   const connection = attached();
   const body = fc.uint8Array({ maxLength: 80 });
   fc.assert(
@@ -159,7 +159,7 @@ test('random bodies are answered, each by one frame, and never end the node', (t
   t.is(answer(connection, 'PING', Buffer.alloc(0)), 'PONG');
 });
 
-test('good requests with some bytes changed never end the node', (t) => {
+test('valid requests with corrupted bytes never crash the node', (t) => {
   const change = fc.tuple(fc.nat(60), fc.constantFrom(0, 1, 2, 0x7f, 0x80, 0xff));
   const changed = fc.tuple(fc.constantFrom(...requests), fc.array(change, { minLength: 1, maxLength: 4 }));
   fc.assert(
@@ -176,7 +176,7 @@ test('good requests with some bytes changed never end the node', (t) => {
   );
 });
 
-test('no sequence and no mark ends the node', (t) => {
+test('arbitrary sequence numbers never crash the node', (t) => {
   const near = fc.constantFrom(0, 1, 2, 4095, 4096, 4097, 0x7fff_ffff, 0x8000_0000, 0xffff_f000, 0xffff_ffff);
   const number = fc.oneof(near, fc.integer({ min: 0, max: 0xffff_ffff }));
   fc.assert(
@@ -198,7 +198,7 @@ function withChanges(body: Buffer, changes: readonly (readonly [number, number])
   return changed;
 }
 
-test('a batch of random bytes is refused, or what it holds is answered', (t) => {
+test('a batch of random bytes fails with an error reply', (t) => {
   const connection = attached();
   fc.assert(
     fc.property(fc.uint8Array({ minLength: 1, maxLength: 60 }), (bytes) => {

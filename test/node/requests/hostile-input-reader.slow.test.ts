@@ -1,4 +1,4 @@
-/** A peer that asks and never reads: the node stops reading it, others do not notice, and nothing is lost. */
+/** The node pauses a client that sends requests and never reads. Other clients are unaffected, and no reply is lost. */
 import test from 'ava';
 import { startNode } from '../../../src/index.ts';
 import { QUEUE_PAUSE_BYTES } from '../../../src/node/connection/connection.ts';
@@ -10,7 +10,7 @@ const MIB = 1024 * 1024;
 /** Far more than the node queues and the kernels of both sides hold. */
 const ASKED_BYTES = 64 * MIB;
 
-test('a peer that never reads is paused, and gets everything once it reads', async (t) => {
+test('a client that does not read is paused, and receives every reply once it reads', async (t) => {
   const node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
   const witness = await Witness.of(node.address);
@@ -43,7 +43,7 @@ test('a peer that never reads is paused, and gets everything once it reads', asy
   await node.close();
 });
 
-/** Resolves when `measure` gives the same for a while, `meanwhile` being done over and over. */
+/** Calls `meanwhile` repeatedly until `measure` has returned the same value 50 times. */
 async function untilSteady(measure: () => number, meanwhile: () => Promise<void>): Promise<void> {
   for (let same = 0, last = -1; same < 50; ) {
     await meanwhile();

@@ -1,4 +1,6 @@
-/** What no well-behaved peer sends, over real sockets: each is told so or closed, the node lives, others do not notice. */
+/**
+ * Invalid input over real sockets gets an error or a disconnect. The node survives, and other clients are unaffected.
+ */
 import test from 'ava';
 import { startNode } from '../../../src/index.ts';
 import { CLIENT_FRAME_LENGTH_MAX, FRAME_LENGTH_MAX, LOGIN_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
@@ -19,7 +21,7 @@ test.after.always(async () => {
 
 const empty = Buffer.alloc(0);
 
-/** Nobody could mean these as frames: title, bytes. */
+/** Byte sequences that are not frames. */
 const garbage: readonly [title: string, bytes: Uint8Array][] = [
   ['a length of 0', frame('HELO', 0, empty, 0)],
   ['a length of 7', frame('HELO', 0, empty, 7)],
@@ -36,7 +38,7 @@ const tooLongBeforeLogin: readonly [title: string, bytes: Uint8Array][] = [
 ];
 
 for (const [title, bytes] of [...garbage, ...tooLongBeforeLogin]) {
-  test(`before the login, ${title}: KV_BAD_FRAME, closed`, async (t) => {
+  test(`before login, ${title} fails with KV_BAD_FRAME and closes the connection`, async (t) => {
     const client = await RawClient.connect(node.address);
     client.sendBytes(bytes);
     const said = await client.next();
@@ -58,7 +60,7 @@ const tooLongAfterLogin: readonly [title: string, bytes: Uint8Array][] = [
 ];
 
 for (const [title, bytes] of [...garbage, ...tooLongAfterLogin]) {
-  test(`after the login, ${title}: KV_BAD_FRAME, closed`, async (t) => {
+  test(`after login, ${title} fails with KV_BAD_FRAME and closes the connection`, async (t) => {
     const client = await RawClient.login(node.address);
     client.sendBytes(bytes);
     const said = await client.next();
@@ -68,7 +70,7 @@ for (const [title, bytes] of [...garbage, ...tooLongAfterLogin]) {
   });
 }
 
-test('what was asked before the garbage is answered', async (t) => {
+test('requests that precede an invalid frame still get their replies', async (t) => {
   const client = await RawClient.login(node.address);
   client.sendBytes(
     Buffer.concat([frame('PING', 1), frame('GETK', 2, getk('key')), frame('PING', 3, empty, 3), frame('PING', 4)]),
@@ -79,11 +81,11 @@ test('what was asked before the garbage is answered', async (t) => {
   await client.closed;
 });
 
-/** First frames that are frames, and not what a login begins with: title, bytes, code. */
+/** Well-framed first messages that are not a valid login, with the expected error code. */
 const badLogins: readonly [title: string, bytes: Uint8Array, code: string][] = [
   ['a request', frame('GETK', 5, getk('key')), 'KV_BAD_FRAME'],
   ['a frame between nodes', frame('APND', 0, Buffer.alloc(100)), 'KV_BAD_FRAME'],
-  ['a proof that nobody asked for', frame('PROV', 0, Buffer.alloc(32)), 'KV_BAD_FRAME'],
+  ['an unsolicited proof', frame('PROV', 0, Buffer.alloc(32)), 'KV_BAD_FRAME'],
   ['an unknown opcode', frame('\0\xff\n ', 0), 'KV_BAD_FRAME'],
   ['an empty HELO', frame('HELO', 0), 'KV_BAD_REQUEST'],
   ['a HELO cut short', frame('HELO', 0, hello().subarray(0, -1)), 'KV_BAD_REQUEST'],
@@ -96,7 +98,7 @@ const badLogins: readonly [title: string, bytes: Uint8Array, code: string][] = [
 ];
 
 for (const [title, bytes, code] of badLogins) {
-  test(`${title} instead of a login: ${code}, closed`, async (t) => {
+  test(`${title} instead of a login fails with ${code} and closes the connection`, async (t) => {
     const client = await RawClient.connect(node.address);
     client.sendBytes(bytes);
     t.is(codeIn(await client.next()), code);
@@ -104,14 +106,14 @@ for (const [title, bytes, code] of badLogins) {
   });
 }
 
-test('a second login on one connection is an unknown request', async (t) => {
+test('a second login on one connection fails with KV_UNKNOWN_OPCODE', async (t) => {
   const client = await RawClient.login(node.address);
   t.is(codeIn(await client.request('HELO', 1, hello())), 'KV_UNKNOWN_OPCODE');
   client.destroy();
 });
 
 for (const opcode of ['ZZZZ', 'getk', '\0\0\0\0', '\xff\xff\xff\xff', 'GOTK', 'DONE', 'FAIL', 'APND', 'BEAT']) {
-  test(`${JSON.stringify(opcode)} from a client: KV_UNKNOWN_OPCODE, and the connection stays`, async (t) => {
+  test(`opcode ${JSON.stringify(opcode)} from a client fails with KV_UNKNOWN_OPCODE; the connection stays open`, async (t) => {
     const client = await RawClient.login(node.address);
     const said = await client.request(opcode, 77, Buffer.alloc(20, 1));
     t.is(codeIn(said), 'KV_UNKNOWN_OPCODE');
@@ -120,7 +122,7 @@ for (const opcode of ['ZZZZ', 'getk', '\0\0\0\0', '\xff\xff\xff\xff', 'GOTK', 'D
   });
 }
 
-test('whoever announces a frame and sends nothing more holds up nobody', async (t) => {
+test('clients that stall in the middle of a frame do not block other clients', async (t) => {
   const clients = await Promise.all(Array.from({ length: 20 }, () => RawClient.login(node.address)));
   for (const client of clients)
     client.sendBytes(Buffer.concat([u32(CLIENT_FRAME_LENGTH_MAX), Buffer.from('PUTK'), u32(1)]));
@@ -129,7 +131,7 @@ test('whoever announces a frame and sends nothing more holds up nobody', async (
   t.pass();
 });
 
-test('who asks and sends no more is answered, then closed', async (t) => {
+test('a client that half-closes its connection receives all replies before the node closes it', async (t) => {
   const client = await RawClient.login(node.address);
   const asked = Array.from({ length: 5000 }, (_, index) => frame('GETK', index, getk('key')));
   client.socket.end(Buffer.concat(asked));
@@ -138,14 +140,14 @@ test('who asks and sends no more is answered, then closed', async (t) => {
   await client.closed;
 });
 
-test('a bad frame and the end of the stream in one packet are answered', async (t) => {
+test('an invalid frame gets an error reply even if the stream ends right after it', async (t) => {
   const client = await RawClient.connect(node.address);
   client.socket.end(Buffer.alloc(100, 0xff));
   t.is(codeIn(await client.next()), 'KV_BAD_FRAME');
   await client.closed;
 });
 
-test.serial('connections that come and go in the middle of frames leave nothing behind', async (t) => {
+test.serial('connections that close in the middle of a frame are not leaked', async (t) => {
   const before = node.status().connections;
   for (let round = 0; round < 50; round += 1) {
     const client = await RawClient.login(node.address);
@@ -158,20 +160,20 @@ test.serial('connections that come and go in the middle of frames leave nothing 
   t.is(after, before);
 });
 
-/** The node's connections, once they are what they should be. */
+/** Returns the node's connection count, after waiting a bounded time for it to reach `expected`. */
 async function connectionsOf(expected: unknown): Promise<unknown> {
   for (let look = 0; look < 100 && node.status().connections !== expected; look += 1) await witness.check();
   return node.status().connections;
 }
 
-test('a key longer than its request is KV_BAD_REQUEST', async (t) => {
+test('a key length that exceeds the request body fails with KV_BAD_REQUEST', async (t) => {
   const client = await RawClient.login(node.address);
   const body = Buffer.concat([u32(1000), Buffer.from([0]), u16(65_535), Buffer.from('short')]);
   t.is(codeIn(await client.request('GETK', 1, body)), 'KV_BAD_REQUEST');
   client.destroy();
 });
 
-test('a key of 0 bytes is KV_BAD_KEY', async (t) => {
+test('a read of an empty key fails with KV_BAD_KEY', async (t) => {
   const client = await RawClient.login(node.address);
   t.is(codeIn(await client.request('GETK', 1, getk(''))), 'KV_BAD_KEY');
   t.is((await client.request('PING', 2)).opcode, 'PONG');

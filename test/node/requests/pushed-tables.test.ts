@@ -1,4 +1,4 @@
-/** Clients that ask nothing still hear where the primaries are when a node has gone. Three nodes, real sockets. */
+/** Idle clients receive the new routing table when a node leaves. The tests use three nodes and real sockets. */
 import test from 'ava';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { RawClient } from '../../helpers/raw-client.ts';
@@ -7,7 +7,7 @@ const PARTITIONS = 16;
 const ROUTES = 1;
 const CLIENTS = 150;
 
-test('all clients of a node are told when another leaves, in few tables', async (t) => {
+test('when a node leaves, every idle client receives the new routing table in a bounded number of pushes', async (t) => {
   const cluster = await LocalCluster.on(24_210, { partitions: PARTITIONS });
   const [near = ''] = cluster.addresses;
   const clients = await Promise.all(Array.from({ length: CLIENTS }, () => RawClient.login(near, { flags: ROUTES })));

@@ -1,4 +1,4 @@
-/** L9: fenced writes over real sockets: what a node takes, and what it refuses before anything is appended. */
+/** L9: fenced writes over real sockets: which ones a node accepts, and which it rejects before logging them. */
 import test from 'ava';
 import { connect, startNode } from '../../../src/index.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
@@ -19,12 +19,12 @@ test.after.always(async () => {
   await node.close();
 });
 
-/** Whatever a request's payload is, with a fence behind it. */
+/** Sends a write whose payload ends with a fence, and returns the reply's opcode or error code. */
 function fenced(opcode: string, payload: Uint8Array, key = GUARDED, flags = 0): Promise<string> {
   return session.write(opcode, { key, flags: flags | FENCED, payload }).then(codeIn);
 }
 
-test('writes under the lock are taken, under a former token refused', async (t) => {
+test('fenced writes succeed with the current token, and fail with KV_FENCED with an older one', async (t) => {
   const holding = fence(TOKEN, '{job}');
   const former = fence(TOKEN - 1n, '{job}');
   for (const [opcode, payload, key] of [
@@ -38,7 +38,7 @@ test('writes under the lock are taken, under a former token refused', async (t) 
   }
 });
 
-test('the longest value and a large one', async (t) => {
+test('a fence works with the largest inline value and with an uploaded value', async (t) => {
   const longest = Buffer.alloc(INLINE_VALUE_BYTES_MAX, 1);
   t.is(await fenced('PUTK', Buffer.concat([longest, fence(TOKEN, '{job}')])), 'DONE');
   t.is(await fenced('PUTK', Buffer.concat([longest, Buffer.alloc(1), fence(TOKEN, '{job}')])), 'KV_TOO_LARGE');
@@ -57,7 +57,7 @@ test('the longest value and a large one', async (t) => {
   await reader.close();
 });
 
-test('a lock of another partition is refused, whoever sends it', async (t) => {
+test('a fence on a lock in another partition fails with KV_FENCE_PARTITION', async (t) => {
   const elsewhere = Array.from({ length: 99 }, (_, index) => `k${index}`).find(
     (key) => partitionOf(key, PARTITIONS) !== partitionOf('{job}', PARTITIONS),
   );
@@ -65,7 +65,7 @@ test('a lock of another partition is refused, whoever sends it', async (t) => {
   t.is(await fenced('DELK', fence(TOKEN, elsewhere)), 'KV_FENCE_PARTITION');
 });
 
-test('what is no fence is KV_BAD_REQUEST, and the connection stays', async (t) => {
+test('a malformed fence fails with KV_BAD_REQUEST, and the connection stays open', async (t) => {
   const bad: readonly [string, string, Uint8Array][] = [
     ['none', 'PUTK', Buffer.alloc(0)],
     ['too short', 'PUTK', Buffer.alloc(9)],

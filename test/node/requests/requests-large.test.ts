@@ -1,4 +1,4 @@
-/** Values too large for one frame: uploaded towards the node, in fragments from it. */
+/** Values that are too large for one frame are uploaded in chunks and read in fragments. */
 import test from 'ava';
 import { connect, startNode } from '../../../src/index.ts';
 import { INLINE_VALUE_BYTES_MAX, VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
@@ -27,7 +27,7 @@ async function peer(): Promise<Peer> {
   return { client, session: new RawSession(client, PARTITIONS) };
 }
 
-/** Sends a value in pieces; gives the reply to the last. */
+/** Uploads a value in chunks, and returns the reply to the last one. */
 async function sendUpload(client: RawClient, number: number, value: Buffer): Promise<string> {
   const id = nextMessageId();
   for (let offset = 0; offset < value.length; offset += PIECE_BYTES) {
@@ -36,7 +36,7 @@ async function sendUpload(client: RawClient, number: number, value: Buffer): Pro
   return codeIn(await client.reply(id));
 }
 
-/** The value of a key, put together from its fragments. */
+/** Reads a large value and reassembles its fragments. */
 async function getLarge(client: RawClient, key: string): Promise<Buffer> {
   const id = nextMessageId();
   const head = await client.request('GETK', id, getk(key));
@@ -50,7 +50,7 @@ async function getLarge(client: RawClient, key: string): Promise<Buffer> {
   return value;
 }
 
-test('a value over 64 KiB in one frame is KV_TOO_LARGE, and the connection stays', async (t) => {
+test('an inline value over 64 KiB fails with KV_TOO_LARGE, and the connection stays open', async (t) => {
   const { client, session } = await peer();
   const refused = await session.write('PUTK', { key: 'inline', payload: Buffer.alloc(INLINE_VALUE_BYTES_MAX + 1) });
   t.is(codeIn(refused), 'KV_TOO_LARGE');
@@ -58,7 +58,7 @@ test('a value over 64 KiB in one frame is KV_TOO_LARGE, and the connection stays
   client.destroy();
 });
 
-test('an uploaded value is stored whole, and read in fragments', async (t) => {
+test('an uploaded value is stored intact and read back in fragments', async (t) => {
   const { client, session } = await peer();
   const value = numbered(3 * PIECE_BYTES + 5);
   t.is(await sendUpload(client, 7, value), 'STGD');
@@ -72,7 +72,7 @@ test('an uploaded value is stored whole, and read in fragments', async (t) => {
   client.destroy();
 });
 
-test('L8: a release stores an uploaded value; one that is uploaded and not stored is KV_BAD_REQUEST', async (t) => {
+test('L8: a release can store an uploaded value, but rejects the upload flag without the store flag', async (t) => {
   const { client, session } = await peer();
   const value = numbered(2 * PIECE_BYTES);
   const token = revisionIn(await session.write('LCKK', { key: 'released' }));
@@ -89,7 +89,7 @@ test('L8: a release stores an uploaded value; one that is uploaded and not store
   client.destroy();
 });
 
-test('other frames pass between the pieces of two values', async (t) => {
+test('the chunks of two uploads can be interleaved with each other and with other requests', async (t) => {
   const { client, session } = await peer();
   const [one, other] = [numbered(2 * PIECE_BYTES), Buffer.alloc(2 * PIECE_BYTES, 9)];
   const [oneId, otherId] = [nextMessageId(), nextMessageId()];
@@ -111,7 +111,7 @@ test('other frames pass between the pieces of two values', async (t) => {
   client.destroy();
 });
 
-test('a value over 64 MiB is KV_TOO_LARGE at its first piece; pieces behind it are refused, the connection stays', async (t) => {
+test('an upload over 64 MiB fails with KV_TOO_LARGE at its first chunk, and the connection stays open', async (t) => {
   const { client } = await peer();
   t.is(codeIn(await client.request('STGE', 1, upload(1, VALUE_BYTES_MAX + 1, 0, Buffer.alloc(100)))), 'KV_TOO_LARGE');
   t.is(codeIn(await client.request('STGE', 2, upload(1, 0xffff_ffff, 0, Buffer.alloc(100)))), 'KV_TOO_LARGE');
@@ -123,7 +123,7 @@ test('a value over 64 MiB is KV_TOO_LARGE at its first piece; pieces behind it a
   client.destroy();
 });
 
-test('pieces that do not follow each other are refused, and the upload is gone', async (t) => {
+test('an out-of-order chunk is rejected and discards its upload', async (t) => {
   const { client, session } = await peer();
   const bad: readonly [title: string, body: Buffer][] = [
     ['no piece before it', upload(1, 100, 50, Buffer.alloc(10))],
@@ -140,7 +140,7 @@ test('pieces that do not follow each other are refused, and the upload is gone',
   client.destroy();
 });
 
-test('offset 0 starts an upload afresh', async (t) => {
+test('a chunk at offset 0 restarts an upload', async (t) => {
   const { client, session } = await peer();
   client.send('STGE', nextMessageId(), upload(1, 100, 0, Buffer.alloc(50, 1)));
   const value = Buffer.alloc(80_000, 2);
@@ -150,7 +150,7 @@ test('offset 0 starts an upload afresh', async (t) => {
   client.destroy();
 });
 
-test('an upload that is not there, not whole, or used up is KV_BAD_REQUEST', async (t) => {
+test('a write with a missing, incomplete or already used upload fails with KV_BAD_REQUEST', async (t) => {
   const { client, session } = await peer();
   const put = (number: number): ReturnType<typeof session.write> =>
     session.write('PUTK', { key: 'uploaded', flags: UPLOADED, payload: uploadReference(number, 70_000) });
@@ -163,7 +163,7 @@ test('an upload that is not there, not whole, or used up is KV_BAD_REQUEST', asy
   client.destroy();
 });
 
-test('uploads belong to their connection', async (t) => {
+test('a connection cannot use the upload of another connection', async (t) => {
   const [one, other] = [await peer(), await peer()];
   await sendUpload(one.client, 1, Buffer.alloc(70_000));
   const stolen = await other.session.write('PUTK', {
@@ -176,7 +176,7 @@ test('uploads belong to their connection', async (t) => {
   other.client.destroy();
 });
 
-test('a fifth large value under way is KV_OVERLOADED', async (t) => {
+test('a fifth concurrent upload on one connection fails with KV_OVERLOADED', async (t) => {
   const { client, session } = await peer();
   for (const number of [1, 2, 3, 4]) t.is(await sendUpload(client, number, Buffer.alloc(70_000)), 'STGD');
   t.is(codeIn(await client.request('STGE', nextMessageId(), upload(5, 70_000, 0, Buffer.alloc(10)))), 'KV_OVERLOADED');
@@ -185,7 +185,7 @@ test('a fifth large value under way is KV_OVERLOADED', async (t) => {
   client.destroy();
 });
 
-test('a write that is refused uses its upload up', async (t) => {
+test('a rejected write frees its upload', async (t) => {
   const { client, session } = await peer();
   for (let number = 1; number <= 10; number += 1) {
     t.is(await sendUpload(client, number, Buffer.alloc(70_000)), 'STGD');
@@ -195,7 +195,7 @@ test('a write that is refused uses its upload up', async (t) => {
   client.destroy();
 });
 
-test('an upload that nobody will name is dropped', async (t) => {
+test('DROP discards an upload', async (t) => {
   const { client, session } = await peer();
   for (let number = 1; number <= 10; number += 1) {
     t.is(await sendUpload(client, number, Buffer.alloc(70_000)), 'STGD');
@@ -206,7 +206,7 @@ test('an upload that nobody will name is dropped', async (t) => {
   client.destroy();
 });
 
-test('a value too large for the memory limit is KV_OUT_OF_MEMORY before it is sent', async (t) => {
+test('an upload that exceeds the memory limit fails with KV_OUT_OF_MEMORY at its first chunk', async (t) => {
   const small = await startNode({ port: 0, logLevel: 'silent', partitions: 1, maxMemoryBytes: 4 * 1024 * 1024 });
   await small.ready();
   const client = await RawClient.login(small.address);
@@ -217,7 +217,7 @@ test('a value too large for the memory limit is KV_OUT_OF_MEMORY before it is se
   await small.close();
 });
 
-test('far more than a connection queues is answered, whether or not there is a socket in between', async (t) => {
+test('replies that exceed the output queue all arrive, over a socket and in process', async (t) => {
   const remote = await connect(`keyval://${node.address}`, { codec: 'buffer' });
   const local = await node.client<Uint8Array>({ codec: 'buffer' });
   const value = Buffer.alloc(60_000, 1);
@@ -229,7 +229,7 @@ test('far more than a connection queues is answered, whether or not there is a s
   }
 });
 
-test('a node that closes sends a large value that is under way to its end', async (t) => {
+test('a stopping node finishes sending a large value', async (t) => {
   const closing = await startNode({ port: 0, logLevel: 'silent', partitions: 1 });
   await closing.ready();
   const kv = await closing.client<Uint8Array>({ codec: 'buffer' });
@@ -243,7 +243,7 @@ test('a node that closes sends a large value that is under way to its end', asyn
   await client.closed;
 });
 
-test('the library sends and reads large values, up to 64 MiB', async (t) => {
+test('the client writes and reads values of up to 64 MiB, and rejects larger ones', async (t) => {
   const kv = await connect(`keyval://${node.address}`, { codec: 'buffer', timeoutMs: 20_000 });
   for (const bytes of [INLINE_VALUE_BYTES_MAX, INLINE_VALUE_BYTES_MAX + 1, VALUE_BYTES_MAX]) {
     const value = Buffer.alloc(bytes, bytes & 255);

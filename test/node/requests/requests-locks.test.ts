@@ -6,7 +6,7 @@ import { RawClient, type RawFrame } from '../../helpers/raw-client.ts';
 import { codeIn, nextMessageId, RawSession, revisionIn } from '../../helpers/raw-session.ts';
 
 const PARTITIONS = 4;
-/** Longest wait: for ever. */
+/** The largest wait time, which means no timeout. */
 const FOREVER_MS = 2 ** 48 - 1;
 const node = await startNode({ port: 0, logLevel: 'silent', partitions: PARTITIONS });
 await node.ready();
@@ -21,7 +21,7 @@ function newSession(): RawSession {
   return new RawSession(client, PARTITIONS);
 }
 
-/** Takes a free lock; gives its token. */
+/** Acquires a free lock and returns its token. */
 async function taken(session: RawSession, key: string): Promise<bigint> {
   const reply = await session.write('LCKK', { key });
   if (reply.opcode !== 'LKDK') throw new Error(codeIn(reply));
@@ -50,7 +50,7 @@ test('a free lock is granted, a held one is busy, a released one is free', async
   t.true((await taken(other, 'free')) > token, 'tokens grow');
 });
 
-test('L13: a lock-delay has an upper bound, and a lock that asks for more is not taken', async (t) => {
+test('L13: a lock request with a lock-delay above one hour fails with KV_BAD_REQUEST', async (t) => {
   const session = newSession();
   const [longest, longer] = [3_600_000, 3_600_001].map((delayMs) => bodies.lockOf(5, { delayMs }));
   for (const span of [0, FOREVER_MS]) {
@@ -63,13 +63,13 @@ test('L13: a lock-delay has an upper bound, and a lock that asks for more is not
   t.is((await session.write('LCKK', down)).opcode, 'LKDK', 'of a conversion these bytes are no delay');
 });
 
-test('a lock needs no value and makes none', async (t) => {
+test('acquiring a lock does not create a value for its key', async (t) => {
   await taken(newSession(), 'no value');
   const { body } = await client.request('GETK', nextMessageId(), bodies.getk('no value'));
   t.is(body.readUInt8(0), 0);
 });
 
-test('WAIT comes at once, LKDK under the same message id, first come first served', async (t) => {
+test('a queued lock request gets WAIT, then its grant under the same message ID, in FIFO order', async (t) => {
   const [holder, first, second] = [newSession(), newSession(), newSession()];
   const token = await taken(holder, 'line');
   const [one, other] = [await queued(first, 'line'), await queued(second, 'line')];
@@ -81,7 +81,7 @@ test('WAIT comes at once, LKDK under the same message id, first come first serve
   t.true(revisionIn(await client.reply(other.id)) > revisionIn(granted));
 });
 
-test('a wait that has ended is KV_LOCK_BUSY under its message id', async (t) => {
+test('a lock wait that times out fails with KV_LOCK_BUSY under its message ID', async (t) => {
   const holder = newSession();
   await taken(holder, 'short');
   const { id } = await queued(newSession(), 'short', 1);
@@ -108,7 +108,7 @@ test('only the holder releases, and only with its token', async (t) => {
   t.is(codeIn(await release(holder, 'mine', token)), 'KV_NOT_HELD');
 });
 
-test('LCKK that is sent again is the same grant', async (t) => {
+test('a retried lock request returns the same grant', async (t) => {
   const session = newSession();
   const body = await session.body({ key: 'granted', span: FOREVER_MS });
   const first = await client.request('LCKK', nextMessageId(), body);
@@ -117,7 +117,7 @@ test('LCKK that is sent again is the same grant', async (t) => {
   t.deepEqual(second.body, first.body);
 });
 
-test('a wait is picked up on a new connection, also when the lowest unanswered sequence has passed it', async (t) => {
+test('a lock wait can be resumed on a new connection, even after the retry window has passed it', async (t) => {
   const [holder, waiter] = [newSession(), newSession()];
   const token = await taken(holder, 'moved');
   const { body } = await queued(waiter, 'moved');
@@ -132,7 +132,7 @@ test('a wait is picked up on a new connection, also when the lowest unanswered s
   other.destroy();
 });
 
-test('CNCL ends a wait, and says so to it', async (t) => {
+test('cancelling a lock wait fails it with KV_LOCK_BUSY, and the next waiter moves up', async (t) => {
   const [holder, waiter, next] = [newSession(), newSession(), newSession()];
   const token = await taken(holder, 'cancelled');
   const { id, body } = await queued(waiter, 'cancelled');
@@ -145,7 +145,7 @@ test('CNCL ends a wait, and says so to it', async (t) => {
   t.is((await client.reply(later.id)).opcode, 'LKDK', 'the next in line');
 });
 
-test('CNCL that comes too late releases what was granted', async (t) => {
+test('cancelling a lock request that was already granted releases the lock', async (t) => {
   const [holder, next] = [newSession(), newSession()];
   const body = await holder.body({ key: 'late', span: FOREVER_MS });
   await client.request('LCKK', nextMessageId(), body);
@@ -166,7 +166,7 @@ test('the end of a session passes its locks on and ends its waits', async (t) =>
   t.is((await client.reply(second.id)).opcode, 'LKDK');
 });
 
-test('a broken connection keeps what its session holds', async (t) => {
+test('a session retains its locks when its connection breaks', async (t) => {
   const other = await RawClient.login(node.address);
   const holder = new RawSession(other, PARTITIONS);
   t.is((await holder.write('LCKK', { key: 'keeps' })).opcode, 'LKDK');

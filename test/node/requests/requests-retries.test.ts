@@ -21,13 +21,13 @@ async function storedAt(key: string): Promise<string> {
   return body.toString('utf8', 15);
 }
 
-/** The same body twice, under two message ids. */
+/** Sends the same body twice, under different message IDs. */
 async function twice(opcode: string, body: Buffer): Promise<[RawFrame, RawFrame]> {
   const first = await client.request(opcode, nextMessageId(), body);
   return [first, await client.request(opcode, nextMessageId(), body)];
 }
 
-test('the same sequence twice: one increment, the same answer', async (t) => {
+test('a retried increment is applied once and returns the same reply', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const [first, second] = await twice('INCR', await session.body({ key: 'once', payload: bodies.i64(5n) }));
   t.is(first.opcode, 'DONE');
@@ -35,7 +35,7 @@ test('the same sequence twice: one increment, the same answer', async (t) => {
   t.is(await storedAt('once'), '5');
 });
 
-test('both under way at once: one increment, and the answer goes to the later', async (t) => {
+test('a pipelined duplicate increment is applied once, and the later attempt gets the result', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const body = await session.body({ key: 'joined', payload: bodies.i64(5n) });
   const [first, second] = [nextMessageId(), nextMessageId()];
@@ -44,7 +44,7 @@ test('both under way at once: one increment, and the answer goes to the later', 
   t.is(await storedAt('joined'), '5');
 });
 
-test('over another connection it is the same request', async (t) => {
+test('a retry on another connection is deduplicated', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const body = await session.body({ key: 'elsewhere', payload: bodies.i64(5n) });
   const first = await client.request('INCR', nextMessageId(), body);
@@ -54,7 +54,7 @@ test('over another connection it is the same request', async (t) => {
   other.destroy();
 });
 
-test('a put that is sent again does not undo what came in between', async (t) => {
+test('a retried put does not overwrite a later write', async (t) => {
   const [one, other] = [new RawSession(client, PARTITIONS), new RawSession(client, PARTITIONS)];
   const body = await one.body({ key: 'overtaken', payload: 'first' });
   const first = await client.request('PUTK', nextMessageId(), body);
@@ -63,7 +63,7 @@ test('a put that is sent again does not undo what came in between', async (t) =>
   t.is(await storedAt('overtaken'), 'second');
 });
 
-test('a compare-and-set that is sent again is still won', async (t) => {
+test('a retried compare-and-set returns its original success', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const body = await session.body({ key: 'won', flags: bodies.IF_REVISION, revision: 0n, payload: 'x' });
   const [first, second] = await twice('CASK', body);
@@ -71,7 +71,7 @@ test('a compare-and-set that is sent again is still won', async (t) => {
   t.deepEqual(second.body, first.body);
 });
 
-test('a delete and its answer, too', async (t) => {
+test('a retried delete returns its original reply', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   await session.write('PUTK', { key: 'deleted', payload: 'x' });
   const [first, second] = await twice('DELK', await session.body({ key: 'deleted' }));
@@ -79,7 +79,7 @@ test('a delete and its answer, too', async (t) => {
   t.deepEqual(second.body, first.body);
 });
 
-test('an error that came from the log is kept like an answer', async (t) => {
+test('a retry returns the recorded error even if the request would now succeed', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   await session.write('PUTK', { key: 'no number', payload: 'x' });
   const body = await session.body({ key: 'no number', payload: bodies.i64(1n) });
@@ -88,7 +88,7 @@ test('an error that came from the log is kept like an answer', async (t) => {
   t.is(codeIn(await client.request('INCR', nextMessageId(), body)), 'KV_NOT_INTEGER');
 });
 
-test('what was refused before it was tried is tried anew', async (t) => {
+test('a request that was rejected before it was logged is executed when it is retried', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('anew');
   const parts = { attachment, sequence: 1, key: 'anew', payload: bodies.i64(1n) };
@@ -97,7 +97,7 @@ test('what was refused before it was tried is tried anew', async (t) => {
   t.is((await client.request('INCR', nextMessageId(), bodies.write(parts))).opcode, 'DONE');
 });
 
-test('below the lowest unanswered sequence the answer is forgotten: KV_AMBIGUOUS, and no effect', async (t) => {
+test('a retry below the lowest unanswered sequence fails with KV_AMBIGUOUS and has no effect', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('forgotten');
   const increment = (sequence: number, lowestUnanswered: number): Promise<RawFrame> => {
@@ -110,7 +110,7 @@ test('below the lowest unanswered sequence the answer is forgotten: KV_AMBIGUOUS
   t.is(await storedAt('forgotten'), '2');
 });
 
-test('the lowest unanswered sequence never goes back', async (t) => {
+test('the lowest unanswered sequence of a session never decreases', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('back');
   const put = (sequence: number, lowestUnanswered: number): Promise<RawFrame> =>
@@ -124,7 +124,7 @@ test('the lowest unanswered sequence never goes back', async (t) => {
   t.is(codeIn(await put(9, 1)), 'KV_AMBIGUOUS');
 });
 
-test('sequences may be answered in any order from the lowest unanswered sequence on', async (t) => {
+test('requests within the retry window may arrive in any order, and each is applied once', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('order');
   const replies: string[] = [];
@@ -138,7 +138,7 @@ test('sequences may be answered in any order from the lowest unanswered sequence
   );
 });
 
-test('sequences go round 32 bits', async (t) => {
+test('sequence numbers wrap around at 32 bits', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('round');
   const increment = (sequence: number, lowestUnanswered: number): Promise<RawFrame> => {
@@ -152,7 +152,7 @@ test('sequences go round 32 bits', async (t) => {
   t.is(codeIn(await increment(0xffff_fffd, 0xffff_fffe)), 'KV_AMBIGUOUS');
 });
 
-test('too far ahead of the lowest unanswered sequence: KV_OVERLOADED', async (t) => {
+test('a sequence number beyond the retry window fails with KV_OVERLOADED', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('ahead');
   const put = (sequence: number, lowestUnanswered: number): Promise<RawFrame> =>
@@ -167,7 +167,7 @@ test('too far ahead of the lowest unanswered sequence: KV_OVERLOADED', async (t)
   t.is((await put(WINDOW + 1, 2)).opcode, 'DONE');
 });
 
-test('an attachment that the node does not know: KV_NO_SESSION', async (t) => {
+test('a write with an unknown attachment fails with KV_NO_SESSION', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('unknown');
   for (const wrong of [0n, attachment + 1_000_000n, attachment + (1n << 32n), 2n ** 64n - 1n]) {
@@ -177,7 +177,7 @@ test('an attachment that the node does not know: KV_NO_SESSION', async (t) => {
   t.is(await storedAt('unknown'), '');
 });
 
-test('after the end of its session a retry is KV_NO_SESSION', async (t) => {
+test('a retry after its session has closed fails with KV_NO_SESSION', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const body = await session.body({ key: 'ended', payload: bodies.i64(1n) });
   await client.request('INCR', nextMessageId(), body);
@@ -186,7 +186,7 @@ test('after the end of its session a retry is KV_NO_SESSION', async (t) => {
   t.is(await storedAt('ended'), '1');
 });
 
-test('a session that attaches twice has one attachment; a new one after it has ended has another', async (t) => {
+test('attaching twice returns the same attachment, and attaching after a close returns a new one', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const partition = partitionOf('again', PARTITIONS);
   const attach = bodies.attach({ partition, session: session.id });
@@ -196,7 +196,7 @@ test('a session that attaches twice has one attachment; a new one after it has e
   t.true(revisionIn(await client.request('ATCH', nextMessageId(), attach)) > first);
 });
 
-test('KEEP names the partitions where the session is attached, CLOS those it leaves', async (t) => {
+test('KEEP returns the partitions where the session is attached, and CLOS those that it has left', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const partition = partitionOf('kept', PARTITIONS);
   await session.attachment('kept');
@@ -210,7 +210,7 @@ test('KEEP names the partitions where the session is attached, CLOS those it lea
   t.deepEqual(await named('KEEP'), []);
 });
 
-test('a lease that is not renewed runs out', async (t) => {
+test('a session expires if its lease is not renewed', async (t) => {
   const partition = partitionOf('lease', PARTITIONS);
   const { id } = new RawSession(client, PARTITIONS);
   const attached = await client.request(
@@ -222,7 +222,7 @@ test('a lease that is not renewed runs out', async (t) => {
   let stored = '';
   for (let answer = ''; answer !== 'KV_NO_SESSION'; ) {
     answer = codeIn(await client.request('PUTK', nextMessageId(), body));
-    if (answer === 'DONE') stored = 'x'; // on a busy machine the lease may be over before
+    if (answer === 'DONE') stored = 'x'; // On a busy machine, the lease may expire before the first write.
   }
   t.is(await storedAt('lease'), stored);
 });

@@ -1,4 +1,4 @@
-/** Any node takes any request: serves it, forwards it, or says who is primary. Three nodes. */
+/** Each of three nodes accepts any request: it serves it, forwards it, or redirects the client to the primary. */
 import { setTimeout } from 'node:timers/promises';
 import test from 'ava';
 import { connect } from '../../../src/index.ts';
@@ -11,7 +11,7 @@ import { codeIn, nextMessageId, partitionOf, RawSession, type SessionWrite } fro
 
 const PORT = 24_110;
 const PARTITIONS = 16;
-/** Flag of HELO. */
+/** The HELO flag of a client that routes requests to primaries itself. */
 const ROUTES = 1;
 const PASSING: ReadonlySet<string> = new Set(['KV_NO_QUORUM', 'KV_UNAVAILABLE', 'KV_AMBIGUOUS']);
 
@@ -30,7 +30,7 @@ test.after.always(async () => {
   await cluster.close();
 });
 
-/** By partition: index of the member that is primary. */
+/** Returns the index of the primary of each partition. */
 function primariesIn(table: Buffer): number[] {
   const start = table.length - 2 * PARTITIONS;
   return Array.from({ length: PARTITIONS }, (_, partition) => table.readUInt16BE(start + 2 * partition));
@@ -44,7 +44,7 @@ function keyAt(member: number, name: string): string {
   }
 }
 
-/** A node that the machine leaves without a processor for long is passed over for a moment: asked again, it is the same. */
+/** Sends a request, and retries transient errors, which occur when a busy machine starves a node of CPU. */
 async function ask(request: () => Promise<RawFrame>): Promise<RawFrame> {
   let reply = await request();
   for (let again = 0; again < 50 && PASSING.has(codeIn(reply)); again += 1) {
@@ -63,14 +63,14 @@ async function write(by: RawSession, opcode: string, parts: SessionWrite): Promi
   return ask(() => plain.request(opcode, nextMessageId(), body));
 }
 
-test('every node is primary of something', (t) => {
+test('each of the three nodes is primary of at least one partition', (t) => {
   t.deepEqual([...new Set(primaries)].sort(), [0, 1, 2]);
 });
 
 for (const member of [0, 1, 2]) {
   const where = member === 0 ? 'of this node' : `of member ${member}`;
 
-  test(`without routing, writes and reads of a key ${where} are answered`, async (t) => {
+  test(`a non-routing client can write and read a key ${where}`, async (t) => {
     const key = keyAt(member, 'plain');
     t.is((await write(session, 'PUTK', { key, payload: 'value' })).opcode, 'DONE');
     t.is((await get(plain, key)).body.toString('utf8', 15), 'value');
@@ -80,7 +80,7 @@ for (const member of [0, 1, 2]) {
     t.is((await get(plain, key)).body.readUInt8(0), 0);
   });
 
-  test(`without routing, a transaction and a multi-get of keys ${where} are answered`, async (t) => {
+  test(`a non-routing client can run a transaction and a multi-get on keys ${where}`, async (t) => {
     const key = keyAt(member, 'atomic');
     const tagged = `{${key}}2`;
     const argument = Buffer.concat([bodies.u48(0), Buffer.from('v')]);
@@ -106,7 +106,7 @@ for (const member of [0, 1, 2]) {
     t.is(codeIn(await ask(() => routing.request('MGET', nextMessageId(), gets))), member === 0 ? 'MGOT' : 'MOVD');
   });
 
-  test(`without routing, locks of a key ${where} are granted and waited for`, async (t) => {
+  test(`a non-routing client can acquire and wait for a lock on a key ${where}`, async (t) => {
     const key = keyAt(member, 'lock');
     const held = await write(session, 'LCKK', { key });
     t.is(held.opcode, 'LKDK');
@@ -117,7 +117,7 @@ for (const member of [0, 1, 2]) {
     t.is((await plain.reply(id)).opcode, 'LKDK');
   });
 
-  test(`without routing, a partition ${where} is scanned`, async (t) => {
+  test(`a non-routing client can scan a partition ${where}`, async (t) => {
     const key = keyAt(member, 'scan');
     await write(session, 'PUTK', { key, payload: 'value' });
     const partition = partitionOf(key, PARTITIONS);
@@ -126,7 +126,7 @@ for (const member of [0, 1, 2]) {
     t.true(page.body.readUInt32BE(14) >= 1);
   });
 
-  test(`without routing, errors about a key ${where} come back`, async (t) => {
+  test(`a non-routing client receives the errors for a key ${where}`, async (t) => {
     const key = keyAt(member, 'text');
     await write(session, 'PUTK', { key, payload: 'text' });
     t.is(codeIn(await write(session, 'INCR', { key, payload: bodies.i64(1n) })), 'KV_NOT_INTEGER');
@@ -135,7 +135,7 @@ for (const member of [0, 1, 2]) {
 }
 
 for (const member of [1, 2]) {
-  test(`with routing, a key of member ${member} is MOVD there, and nothing is done`, async (t) => {
+  test(`a routing client is redirected with MOVD for a key of member ${member}, without effect`, async (t) => {
     const key = keyAt(member, 'routes');
     const partition = partitionOf(key, PARTITIONS);
     const attachment = await session.attachment(key);
@@ -155,11 +155,11 @@ for (const member of [1, 2]) {
   });
 }
 
-test('with routing, a key of this node is served', async (t) => {
+test('a routing client is served directly by the primary of its key', async (t) => {
   t.is((await get(routing, keyAt(0, 'served'))).opcode, 'GOTK');
 });
 
-test('a retry that takes another way is the same request', async (t) => {
+test('a forwarded write that is retried directly at the primary is applied once', async (t) => {
   const key = keyAt(1, 'retry');
   const body = await session.body({ key, payload: bodies.i64(1n) });
   const forwarded = await plain.request('INCR', nextMessageId(), body);
@@ -169,7 +169,7 @@ test('a retry that takes another way is the same request', async (t) => {
   direct.destroy();
 });
 
-test('an uploaded value is not forwarded: MOVD, also without routing', async (t) => {
+test('a write with an uploaded value is redirected with MOVD instead of being forwarded', async (t) => {
   const key = keyAt(1, 'uploaded');
   const id = nextMessageId();
   plain.send('STGE', id, bodies.upload(1, 70_000, 0, Buffer.alloc(70_000)));
@@ -179,7 +179,7 @@ test('an uploaded value is not forwarded: MOVD, also without routing', async (t)
   t.is(put.body.readUInt16BE(2), 1);
 });
 
-test('a large value is read at its primary: KV_MOVED by another way', async (t) => {
+test('a large value can be read only at its primary; a forwarded read fails with KV_MOVED', async (t) => {
   const key = keyAt(2, 'large');
   const direct = await RawClient.login(cluster.addresses[2] as string);
   const own = new RawSession(direct, PARTITIONS);
@@ -193,7 +193,7 @@ test('a large value is read at its primary: KV_MOVED by another way', async (t) 
   direct.destroy();
 });
 
-test('KEEP renews what the node that gets it is primary of', async (t) => {
+test('KEEP renews a session only in the partitions whose primary is the receiving node', async (t) => {
   const own = new RawSession(plain, PARTITIONS);
   for (const member of [0, 1, 2]) await own.attachment(keyAt(member, 'keep'));
   const partitions = [0, 1, 2].map((member) => partitionOf(keyAt(member, 'keep'), PARTITIONS));
@@ -205,7 +205,7 @@ test('KEEP renews what the node that gets it is primary of', async (t) => {
   t.deepEqual(body, Buffer.concat([1, renewed, 2, ...elsewhere].map(bodies.u16)));
 });
 
-test('a batch is answered from all nodes', async (t) => {
+test('a batch with keys of three different primaries gets all its replies', async (t) => {
   const keys = [0, 1, 2].map((member) => keyAt(member, 'batch'));
   const ids = keys.map(() => nextMessageId());
   const frames = keys.map((key, index) => bodies.frame('GETK', ids[index] as number, bodies.getk(key)));
@@ -213,7 +213,7 @@ test('a batch is answered from all nodes', async (t) => {
   for (const id of ids) t.is((await plain.reply(id)).opcode, 'GOTK');
 });
 
-test('nobody who left before the answer holds anything up', async (t) => {
+test('clients that disconnect with forwarded requests in flight do not block other clients', async (t) => {
   const key = keyAt(1, 'left');
   for (let round = 0; round < 20; round += 1) {
     const client = await RawClient.login(near);

@@ -58,7 +58,7 @@ const transactions: fc.Arbitrary<OperationParts[]> = fc
   .tuple(fc.array(checks, { maxLength: 2 }), fc.uniqueArray(writes, { minLength: 1, selector: ([, key]) => key }))
   .map((lists) => lists.flat(1));
 
-test('valid operations are read as they were written, and no truncation or extension of them is valid', (t) => {
+test('transaction operations survive an encoding round trip; truncated or extended ones are invalid', (t) => {
   const property = fc.property(transactions, (operations) => {
     const payload = operationsPayload(operations);
     const padded = Buffer.concat([u8(9), payload, u8(0)]);
@@ -160,13 +160,13 @@ function readInTurn(id: number, key: string): Uint8Array {
   return withTurn(bodies.multiGet([get(key)], TurnFlag.named), id, [0]);
 }
 
-test('a multi-get with a turn rejects every truncation', (t) => {
+test('a truncated multi-get that requests a transaction turn is rejected', (t) => {
   const body = readInTurn(1, '{k}cut');
   for (let length = 0; length < body.length; length += 1)
     t.is(client.request('MGET', body.subarray(0, length)).kind, 'KV_BAD_REQUEST');
 });
 
-test('reads get their turns in order, and wait for at most a second', (t) => {
+test('contending transaction reads are served in order, and wait for at most a second', (t) => {
   const own = new ScriptedNode();
   const reader = new ScriptedClient(own);
   const ids = (replies: Reply[]): number[] => replies.map(({ messageId }) => messageId);
@@ -182,7 +182,7 @@ test('reads get their turns in order, and wait for at most a second', (t) => {
   t.is(own.node.dataPlane.turns.bytes, 0);
 });
 
-test('reads beyond the memory limit for turns are served without waiting', (t) => {
+test('contending transaction reads are served without waiting when their queue is out of memory', (t) => {
   const own = new ScriptedNode();
   const reader = new ScriptedClient(own);
   const frames = Array.from({ length: 100 }, (_, id) =>

@@ -1,4 +1,4 @@
-/** Every request over a real socket, as docs/reference/protocol.md has it. */
+/** Every request over a real socket, as docs/reference/protocol.md specifies it. */
 import test from 'ava';
 import { connect, startNode } from '../../../src/index.ts';
 import * as bodies from '../../helpers/bodies.ts';
@@ -20,7 +20,7 @@ function request(opcode: string, body?: Uint8Array): Promise<RawFrame> {
   return client.request(opcode, nextMessageId(), body);
 }
 
-/** Flags, revision, time to live, value. */
+/** Reads a key and decodes the reply. */
 async function get(
   key: string | Uint8Array,
 ): Promise<{ found: boolean; revision: bigint; ttlMs: number; value: Buffer }> {
@@ -43,14 +43,14 @@ function done(reply: RawFrame): { applied: boolean; revision: bigint } {
 const everyByte = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
 
 for (const [title, key, value] of [
-  ['any byte', everyByte, everyByte],
+  ['every byte value', everyByte, everyByte],
   ['a NUL', Buffer.from([0]), Buffer.from([0])],
-  ['bytes that are no UTF-8', Buffer.from([0xff, 0xfe, 0xc0]), Buffer.from([0xff, 0xc0, 0x80])],
+  ['invalid UTF-8', Buffer.from([0xff, 0xfe, 0xc0]), Buffer.from([0xff, 0xc0, 0x80])],
   ['an empty value', Buffer.from('empty'), Buffer.alloc(0)],
   ['the longest key', Buffer.alloc(65_535, 0x6b), Buffer.from('value')],
   ['the largest value of one frame', Buffer.from('64 KiB'), Buffer.alloc(65_536, 0xee)],
 ] as const) {
-  test(`${title}: stored and found as it was`, async (t) => {
+  test(`a put and a get round-trip ${title}`, async (t) => {
     const { applied, revision } = done(await session.write('PUTK', { key, payload: value }));
     t.true(applied);
     const found = await get(key);
@@ -61,7 +61,7 @@ for (const [title, key, value] of [
   });
 }
 
-test('a key that is not there has no value and revision 0', async (t) => {
+test('a read of a missing key returns no value and revision 0', async (t) => {
   t.deepEqual(await get('never stored'), { found: false, revision: 0n, ttlMs: 0, value: Buffer.alloc(0) });
 });
 
@@ -71,7 +71,7 @@ test('revisions grow with every write', async (t) => {
   t.true(second.revision > first.revision);
 });
 
-test('ifRevision 0: only if the key is absent', async (t) => {
+test('a put with ifRevision 0 succeeds only if the key is absent', async (t) => {
   const absent = { key: 'absent', flags: bodies.IF_REVISION, revision: 0n };
   const first = done(await session.write('PUTK', { ...absent, payload: 'first' }));
   const second = done(await session.write('PUTK', { ...absent, payload: 'second' }));
@@ -80,7 +80,7 @@ test('ifRevision 0: only if the key is absent', async (t) => {
   t.is((await get('absent')).value.toString(), 'first');
 });
 
-test('compare and set: under its revision, once', async (t) => {
+test('compare-and-set succeeds once for a given revision', async (t) => {
   const stored = done(await session.write('PUTK', { key: 'swap', payload: 'a' }));
   const swap = { key: 'swap', flags: bodies.IF_REVISION, revision: stored.revision };
   const swapped = done(await session.write('CASK', { ...swap, payload: 'b' }));
@@ -92,7 +92,7 @@ test('compare and set: under its revision, once', async (t) => {
   t.is((await get('swap')).value.toString(), 'b');
 });
 
-test('a delete says whether there was anything, and may have a condition', async (t) => {
+test('a delete reports whether the key existed, and can be conditional on its revision', async (t) => {
   const { revision } = done(await session.write('PUTK', { key: 'gone', payload: 'x' }));
   const wrong = done(await session.write('DELK', { key: 'gone', flags: bodies.IF_REVISION, revision: revision + 1n }));
   t.deepEqual(wrong, { applied: false, revision });
@@ -102,7 +102,7 @@ test('a delete says whether there was anything, and may have a condition', async
   t.false((await get('gone')).found);
 });
 
-test('INCR adds to decimal text, and says the sum', async (t) => {
+test('INCR adds to a decimal value and returns the sum', async (t) => {
   const add = async (by: bigint): Promise<bigint> => {
     const reply = await session.write('INCR', { key: 'count', payload: bodies.i64(by) });
     return reply.body.readBigInt64BE(9);
@@ -112,7 +112,7 @@ test('INCR adds to decimal text, and says the sum', async (t) => {
   t.is((await get('count')).value.toString(), '-2');
 });
 
-test('INCR gives a time to live to the key that it makes, and to no other', async (t) => {
+test('INCR sets a TTL only when it creates the key', async (t) => {
   const add = { key: 'rate', payload: bodies.i64(1n) };
   await session.write('INCR', { ...add, span: 60_000 });
   await session.write('INCR', { ...add, span: 600_000 });
@@ -124,7 +124,7 @@ test('INCR gives a time to live to the key that it makes, and to no other', asyn
   t.is((await get('count for ever')).ttlMs, 0);
 });
 
-test('INCR of a text, or past 64 bits, is KV_NOT_INTEGER and changes nothing', async (t) => {
+test('INCR of a non-integer or beyond 64 bits fails with KV_NOT_INTEGER and changes nothing', async (t) => {
   await session.write('PUTK', { key: 'text', payload: 'twelve' });
   t.is(codeIn(await session.write('INCR', { key: 'text', payload: bodies.i64(1n) })), 'KV_NOT_INTEGER');
   await session.write('PUTK', { key: 'most', payload: String(2n ** 63n - 1n) });
@@ -132,7 +132,7 @@ test('INCR of a text, or past 64 bits, is KV_NOT_INTEGER and changes nothing', a
   t.is((await get('most')).value.toString(), String(2n ** 63n - 1n));
 });
 
-test('TTLK gives a key another time to live; its value and revision stay', async (t) => {
+test('TTLK changes the TTL of a key, but not its value or revision', async (t) => {
   const { revision } = done(await session.write('PUTK', { key: 'live', payload: 'x' }));
   t.deepEqual(done(await session.write('TTLK', { key: 'live', span: 60_000 })), { applied: true, revision });
   const { ttlMs, value } = await get('live');
@@ -145,7 +145,7 @@ test('TTLK gives a key another time to live; its value and revision stay', async
   t.deepEqual(done(await session.write('TTLK', { key: 'nowhere', span: 1 })), { applied: true, revision: 0n });
 });
 
-test('a time to live is told, and ends', async (t) => {
+test('a read reports the remaining TTL, and a key disappears when its TTL ends', async (t) => {
   await session.write('PUTK', { key: 'minute', payload: 'x', span: 60_000 });
   const { ttlMs } = await get('minute');
   t.true(ttlMs > 0 && ttlMs <= 60_000);
@@ -164,13 +164,13 @@ const withoutTime: readonly [opcode: string, body: () => Promise<Buffer>][] = [
 ];
 
 for (const [opcode, body] of withoutTime) {
-  test(`${opcode} without time left is not started: KV_DEADLINE`, async (t) => {
+  test(`${opcode} with an expired deadline fails with KV_DEADLINE and has no effect`, async (t) => {
     t.is(codeIn(await request(opcode, await body())), 'KV_DEADLINE');
     t.false((await get('late')).found);
   });
 }
 
-test('requests of one batch are answered one by one, in order', async (t) => {
+test('the requests of a batch run in order, and each gets its own reply', async (t) => {
   const [first, second, third] = [nextMessageId(), nextMessageId(), nextMessageId()];
   const put = await session.body({ key: 'batched', payload: 'x' });
   const inner = [
@@ -184,7 +184,7 @@ test('requests of one batch are answered one by one, in order', async (t) => {
   t.is(codeIn(await client.reply(third)), 'KV_BAD_KEY');
 });
 
-test('a batch inside a batch, or one that is cut, is KV_BAD_REQUEST, and none of it is handled', async (t) => {
+test('a nested or truncated batch fails with KV_BAD_REQUEST, and none of its requests runs', async (t) => {
   const ping = (id: number): Buffer => bodies.frame('PING', id);
   for (const broken of [
     bodies.frame('BTCH', 1, ping(2)),
@@ -200,7 +200,7 @@ test('a batch inside a batch, or one that is cut, is KV_BAD_REQUEST, and none of
   }
 });
 
-test('a scan brings every key of a partition once, page by page', async (t) => {
+test('a paged scan returns every key of a partition exactly once', async (t) => {
   const keys = Array.from({ length: 50 }, (_, index) => `scan:{same}:${index}`);
   for (const key of keys) await session.write('PUTK', { key, payload: key.toUpperCase() });
   const partition = partitionOf('{same}', PARTITIONS);
@@ -231,7 +231,7 @@ function entriesOf(body: Buffer): [string, string][] {
   return entries;
 }
 
-test('a scan without values names the keys; a cursor that no page brought is refused', async (t) => {
+test('a scan can omit values, and rejects a cursor that it did not issue', async (t) => {
   await session.write('PUTK', { key: 'cursor', payload: 'x' });
   const partition = partitionOf('cursor', PARTITIONS);
   for (const cursor of [1, 0x7fff_ffff, 0x8000_0000, 0xffff_ffff])
@@ -240,13 +240,13 @@ test('a scan without values names the keys; a cursor that no page brought is ref
   t.is(page.body.readUInt32BE(18 + 2), 0xffff_ffff);
 });
 
-test('PING comes back as it was', async (t) => {
+test('PING echoes its body', async (t) => {
   const { opcode, body } = await request('PING', everyByte);
   t.is(opcode, 'PONG');
   t.deepEqual(body, everyByte);
 });
 
-test('STAT is a JSON object, TABL the table of the welcome', async (t) => {
+test('STAT returns the node status as JSON, and TABL returns the routing table', async (t) => {
   const stat = await request('STAT');
   t.like(JSON.parse(stat.body.toString()), { cluster: 'keyval', keptIn: 'memory' });
   const table = await request('TABL');
@@ -254,7 +254,7 @@ test('STAT is a JSON object, TABL the table of the welcome', async (t) => {
   t.is(table.body.readUInt16BE(4), PARTITIONS);
 });
 
-test('a key of 65,536 bytes cannot be said on the wire; the library refuses it with KV_BAD_KEY', async (t) => {
+test('the client rejects an empty key or one above 65,535 bytes with KV_BAD_KEY', async (t) => {
   const kv = await connect(`keyval://${node.address}`);
   for (const key of ['k'.repeat(65_536), Buffer.alloc(65_536), 'é'.repeat(32_768), '']) {
     await t.throwsAsync(kv.get(key), { code: 'KV_BAD_KEY' });

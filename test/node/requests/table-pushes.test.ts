@@ -1,4 +1,4 @@
-/** Whom a node tells the table unasked, when, and in which order. Time passes when the test says so. */
+/** Which clients a node pushes its routing table to, when, and in which order. The clock is manual. */
 import test from 'ava';
 import { Connection, type FrameHandler } from '../../../src/node/connection/connection.ts';
 import { replyFail, replyMoved } from '../../../src/node/connection/reply.ts';
@@ -22,7 +22,7 @@ class Told {
     this.channel.handler = this.connection;
   }
 
-  /** Versions of the tables that came since the last look. */
+  /** Returns the versions of the tables that have arrived since the last call. */
   versions(): number[] {
     const bytes = this.channel.sent.slice(this.#read);
     this.#read += bytes.length;
@@ -78,12 +78,12 @@ class Scene {
     return this.clients[at] as Told;
   }
 
-  /** Somebody has asked something. */
+  /** Marks the client at index `at` as recently active. */
   ask(at: number): void {
     this.one(at).connection.received(new Uint8Array(0));
   }
 
-  /** The cluster map changes, and with `primaries` the table. */
+  /** Sets a new cluster map version and, if they are given, new primaries. */
   change(version: number, ...primaries: readonly number[]): void {
     this.#table = {
       ...this.#table,
@@ -98,7 +98,7 @@ class Scene {
     this.#turn.end();
   }
 
-  /** What was put off to the end of the turn, then `ms` pass. */
+  /** Runs the callbacks for the end of the turn, and then advances the clock by `ms`. */
   pass(ms: number): void {
     for (const run of this.#atTurnEnd.splice(0)) run();
     this.nowMs += ms;
@@ -108,7 +108,7 @@ class Scene {
     this.endTurn();
   }
 
-  /** How many clients got which versions since the last look. */
+  /** Counts the clients by the table versions that they have received since the last call. */
   told(): Record<string, number> {
     const counts: Record<string, number> = {};
     for (const client of this.clients) {
@@ -119,7 +119,7 @@ class Scene {
   }
 }
 
-test('few clients are told in the very turn in which a primary changes', (t) => {
+test('a few routing clients receive the new table in the same turn in which a primary changes', (t) => {
   const scene = new Scene(3);
   scene.one(2).connection.routes = false;
   scene.change(2, 1, 1);
@@ -128,7 +128,7 @@ test('few clients are told in the very turn in which a primary changes', (t) => 
   t.deepEqual(scene.told(), { '': 3 });
 });
 
-test('a change that moves nobody is told to those alone who were turned away, once', (t) => {
+test('a map change that moves no primary is pushed once, only to redirected or rejected clients', (t) => {
   const scene = new Scene(4);
   replyMoved(scene.one(0).connection, 1, 0, 1);
   replyFail(scene.one(1).connection, 1, 'KV_NO_QUORUM', 'too few copies');
@@ -142,7 +142,7 @@ test('a change that moves nobody is told to those alone who were turned away, on
   t.deepEqual(scene.told(), { '': 4 });
 });
 
-test('many are told a lot at a time; who has asked lately, or was turned away, comes first', (t) => {
+test('tables are pushed to many clients in batches, to active and redirected clients first', (t) => {
   const scene = new Scene(3 * TABLES_AT_A_TIME);
   const last = 3 * TABLES_AT_A_TIME - 1;
   scene.ask(last);
@@ -158,7 +158,7 @@ test('many are told a lot at a time; who has asked lately, or was turned away, c
   t.deepEqual(scene.told(), { '': 3 * TABLES_AT_A_TIME });
 });
 
-test('who has not had its turn when the table changes again gets the newest only', (t) => {
+test('a client that still waits for its push receives only the newest table', (t) => {
   const scene = new Scene(2 * TABLES_AT_A_TIME);
   scene.change(2, 1, 1);
   scene.change(3, 0, 0);
@@ -167,7 +167,7 @@ test('who has not had its turn when the table changes again gets the newest only
   t.deepEqual(scene.told(), { '2 4': TABLES_AT_A_TIME, 4: TABLES_AT_A_TIME });
 });
 
-test('who does not read has one table on its way, and gets the newest when it reads again', (t) => {
+test('a client that does not read has one table queued, and gets the newest when it reads again', (t) => {
   const scene = new Scene(1);
   const { channel } = scene.one(0);
   channel.holds = true;
@@ -183,7 +183,7 @@ test('who does not read has one table on its way, and gets the newest when it re
   t.deepEqual(scene.one(0).versions(), [2, 49]);
 });
 
-test('who has gone is passed over', (t) => {
+test('table pushes skip closed connections', (t) => {
   const scene = new Scene(2 * TABLES_AT_A_TIME);
   scene.change(2, 1, 1);
   for (const { connection } of scene.clients) connection.ended(null);

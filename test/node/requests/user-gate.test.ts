@@ -1,4 +1,4 @@
-/** What users may ask of three nodes, frame by frame; two of the nodes forward. Port 28910. */
+/** Permission checks for each request, on three nodes of which two forward. Port 28910. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -98,17 +98,20 @@ const needs: readonly (readonly [what: string, body: Buffer, ...rights: Right[]]
 ];
 
 for (const right of RIGHTS) {
-  test.serial(`exactly the requests that take ${right} are refused without it, also in a batch`, async (t) => {
-    for (const address of addresses) {
-      const client = await as(t, `no-${right}`, address);
-      for (const [what, body, ...rights] of needs) {
-        const opcode = what.slice(0, 4);
-        client.send('BTCH', 1, b.frame(opcode, 2, body));
-        for (const code of [codeIn(await client.reply(2)), await answer(client, opcode, body)])
-          t.is(code === 'KV_FORBIDDEN', rights.includes(right), `${what}: ${code}`);
+  test.serial(
+    `a user without the ${right} permission is denied exactly the requests that need it, also in a batch`,
+    async (t) => {
+      for (const address of addresses) {
+        const client = await as(t, `no-${right}`, address);
+        for (const [what, body, ...rights] of needs) {
+          const opcode = what.slice(0, 4);
+          client.send('BTCH', 1, b.frame(opcode, 2, body));
+          for (const code of [codeIn(await client.reply(2)), await answer(client, opcode, body)])
+            t.is(code === 'KV_FORBIDDEN', rights.includes(right), `${what}: ${code}`);
+        }
       }
-    }
-  });
+    },
+  );
 }
 
 test.serial('a range needs the right to read its prefix, or the common prefix of its bounds', async (t) => {
@@ -121,7 +124,7 @@ test.serial('a range needs the right to read its prefix, or the common prefix of
   await t.throwsAsync(list({ from: 'own/', to: 'own0' }), { code: 'KV_FORBIDDEN' });
 });
 
-test.serial('locks are listed and shown below the prefix only', async (t) => {
+test.serial('a user can list and inspect only the locks under its prefix', async (t) => {
   const client = await as(t, 'tenant');
   const survey = { from: { partition: 0, slot: 0 }, limit: 10 };
   t.is(await answer(client, 'CLUS', clus('locks', survey)), 'KV_FORBIDDEN');
@@ -129,7 +132,7 @@ test.serial('locks are listed and shown below the prefix only', async (t) => {
   t.is(await answer(client, 'CLUS', clus('locks', { ...survey, prefix: { key: 'own/' } })), 'CLUD');
 });
 
-test.serial('loads are checked row by row, and a refused large value is forgotten', async (t) => {
+test.serial('a bulk load checks permissions per row, and a forbidden large write frees its upload', async (t) => {
   const options = { password: PASSWORD, timeoutMs: 30_000, connectTimeoutMs: 30_000 };
   await using kv = await connect(addresses, { ...options, user: 'tenant' });
   const loaded = await kv.load('{"key":"own/row","value":"1"}\n{"key":"row","value":"2"}');
@@ -146,7 +149,7 @@ test.serial('loads are checked row by row, and a refused large value is forgotte
   });
 });
 
-test.serial("a user cannot act under another's session, by whichever id it knows it", async (t) => {
+test.serial('a user cannot use the session of another user, even with its ID', async (t) => {
   const session = new RawSession(await as(t, 'tenant'), 1);
   const key = 'own/held';
   const revision = revisionIn(await session.write('LCKK', { key }));
@@ -173,18 +176,15 @@ test.serial("a user cannot act under another's session, by whichever id it knows
   t.is(await answer(await as(t, 'tenant', addresses[1]), 'ULKK', release), 'DONE', 'the user itself can, at any node');
 });
 
-test.serial(
-  'a lock brings no value that may not be read, nor when it is asked for again under another key',
-  async (t) => {
-    await root.put('unread', 'classified');
-    const session = new RawSession(await as(t, 'no-read'), 1);
-    const first = await session.write('LCKK', { key: 'unread', sequence: 1, flags: b.FETCH });
-    const again = await session.write('LCKK', { key: 'own/x', sequence: 1, flags: b.FETCH });
-    for (const { opcode, body } of [first, again]) t.deepEqual([opcode, body.length], ['LKDK', 8]);
-  },
-);
+test.serial('a grant omits a value that the user may not read, even on a retry with another key', async (t) => {
+  await root.put('unread', 'classified');
+  const session = new RawSession(await as(t, 'no-read'), 1);
+  const first = await session.write('LCKK', { key: 'unread', sequence: 1, flags: b.FETCH });
+  const again = await session.write('LCKK', { key: 'own/x', sequence: 1, flags: b.FETCH });
+  for (const { opcode, body } of [first, again]) t.deepEqual([opcode, body.length], ['LKDK', 8]);
+});
 
-test.serial("a deadlock's text hides the keys of others, also when it is forwarded", async (t) => {
+test.serial('a deadlock error hides keys that the user may not see, even when it is forwarded', async (t) => {
   for (const [round, address] of addresses.entries()) {
     const victim = await as(t, 'tenant', address);
     const clients = [await as(t, 'no-admin'), await as(t, 'no-read'), victim];
@@ -194,7 +194,7 @@ test.serial("a deadlock's text hides the keys of others, also when it is forward
     for (const [at, session] of sessions.entries())
       await session.write('LCKK', { key: keys[at] as string, payload: b.lockOf(5, { flow }) });
     for (const [at, session] of sessions.entries()) {
-      await new Promise((resolve) => setTimeout(resolve, 20)); // the youngest wait is ended
+      await new Promise((resolve) => setTimeout(resolve, 20)); // The delay makes the victim's wait the youngest, which is the one that is aborted.
       await session.write(
         'LCKK',
         { key: keys[(at + 1) % 3] as string, span: 60_000, payload: b.lockOf(5, { flow: flow + 1 }) },
@@ -221,7 +221,7 @@ test.serial('a user can page through the waiters of its own locks only, and cann
   t.true(outcomes.includes('CLUD'));
 });
 
-test.serial('a proof is good once, and never for a node', async (t) => {
+test.serial("a user's login proof cannot be replayed or used to log in as a node", async (t) => {
   const attempt = async (hello: Buffer, prove: (challenge: Buffer) => Uint8Array): Promise<string> => {
     const client = await RawClient.connect(addresses[0] as string);
     t.teardown(() => client.destroy());

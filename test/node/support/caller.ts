@@ -1,4 +1,4 @@
-/** Whoever asks a partition: its replies, decoded, one readable line each. */
+/** A fake connection that sends requests to a partition, and decodes each reply into a readable line. */
 import { readBigU64, readU16, readU32, readU48 } from '../../../src/base/bytes.ts';
 import { codeOfWire } from '../../../src/errors.ts';
 import { NO_OWNER } from '../../../src/node/connection/connection.ts';
@@ -8,12 +8,12 @@ import { FrameWriter } from '../../../src/protocol/frame-writer.ts';
 import { type DecodedFrame, decodeChunks } from '../../helpers/decode.ts';
 import { ManualTurn } from '../../helpers/manual-turn.ts';
 
-/** Revisions and tokens as people read them: epoch.operation. */
+/** Formats a revision or token as `epoch.operation`. */
 export function revisionText(revision: bigint): string {
   return `${revision >> 32n}.${revision & 0xffff_ffffn}`;
 }
 
-/** `9.4` as a 64-bit number. */
+/** Parses text such as `9.4` into a 64-bit revision. */
 export function revisionOf(text: string): bigint {
   const [epoch = '', operation = ''] = text.split('.');
   return (BigInt(epoch) << 32n) | BigInt(operation);
@@ -37,10 +37,10 @@ export class Caller implements ReplyTarget {
   units = 0;
   leased = false;
   turnedAway = false;
-  /** Text of the FAIL read last. */
+  /** The message of the last FAIL that was read. */
   failure = '';
 
-  /** Values that came in pieces: message id, length, and age where it was told. */
+  /** The values that were sent in chunks: message ID, length, and age if the reply has one. */
   readonly large: (readonly [messageId: number, bytes: number, ageMs?: number])[] = [];
 
   sendLarge(
@@ -65,7 +65,7 @@ export class Caller implements ReplyTarget {
     return decodeChunks([bytes]);
   }
 
-  /** The same as lines: message id, opcode, what it says. */
+  /** Returns those frames as lines with the message ID, the opcode and the content. */
   read(): string[] {
     return this.takeFrames().map((frame) => `${frame.messageId} ${frame.opcode}${this.#describe(frame)}`);
   }
@@ -107,7 +107,7 @@ function describeDone(body: Uint8Array): string {
   return ` ${body[0] === 1 ? 'applied' : 'refused'} ${revisionText(readBigU64(body, 1))}${sum}`;
 }
 
-/** Partition, commit point, where to go on, then the keys with their values. */
+/** Formats a scan page: partition, commit point, next cursor, and the keys with their values. */
 function describeScanned(body: Uint8Array): string {
   const entries: string[] = [];
   for (let at = 18, count = readU32(body, 14); count > 0; count -= 1) {

@@ -1,4 +1,4 @@
-/** What the parts of a node share (src/node/context.ts), in tests: that of a node without a cluster, but for what the test gives. */
+/** Builds a NodeContext (src/node/context.ts) for a node without a cluster, with the overrides that a test passes. */
 import { InlineWorkers } from '../../../src/bulk/worker-pool.ts';
 import { systemCrypto } from '../../../src/io/process/random.ts';
 import { NodeContext } from '../../../src/node/context.ts';
@@ -7,7 +7,7 @@ import type { NodePorts } from '../../../src/node/ports.ts';
 import { defaultSettings, type NodeSettings } from '../../../src/node/settings.ts';
 import { ManualTurn } from '../../helpers/manual-turn.ts';
 
-/** Of an object what is used. */
+/** The fields of an object that a test uses. */
 type Some<T> = { readonly [K in keyof T]?: T[K] extends Whole ? T[K] : Partial<T[K]> };
 type Whole =
   | ((...given: never[]) => unknown)
@@ -18,7 +18,7 @@ type Whole =
   | number
   | boolean;
 
-/** What is given as a getter is asked for anew each time. */
+/** Overrides for the context. A getter is evaluated on every access. */
 export type Given = Some<Omit<NodeContext, 'ports' | 'incarnation'>> & {
   readonly ports?: Some<NodePorts>;
   readonly incarnation?: Uint8Array;
@@ -50,7 +50,7 @@ const control: Some<ControlPlane> = {
   propose: () => undefined,
 };
 
-/** Given in part: the rest is as usual. Everything else takes the place of what the context has. */
+/** These overrides are merged with the defaults. All others replace the field of the context. */
 const inPart: readonly string[] = ['settings', 'ports', 'control', 'members', 'memory'] satisfies (keyof Given)[];
 
 /** The clock stands still unless `nowMs` is given, no timer fires, and the turn does not end. */
@@ -76,7 +76,7 @@ export function contextOf(given: Given = {}): NodeContext {
   over(context.members, given.members);
   over(context.memory, given.memory);
   const whole = Object.entries(Object.getOwnPropertyDescriptors(given)).filter(([name]) => !inPart.includes(name));
-  // The context sets its clock when it reads it: here the test's counts.
+  // The context assigns `nowMs` when it reads the clock. A no-op setter lets the test's getter win.
   for (const [name, descriptor] of whole)
     Object.defineProperty(
       context,

@@ -1,4 +1,4 @@
-/** An epoch in a cluster: the partition's world, a cluster map, and peers of which the test says what is heard. */
+/** One epoch of a partition, with a cluster map and peers whose state the test controls. */
 import type { ClusterMap, MapPartition } from '../../../src/cluster/cluster-map.ts';
 import type { Command } from '../../../src/cluster/commands.ts';
 import type { Connection } from '../../../src/node/connection/connection.ts';
@@ -15,19 +15,19 @@ import { EPOCH, PARTITION, PartitionWorld } from './partition.ts';
 
 export class EpochSubject {
   readonly world: PartitionWorld;
-  /** What the parts of this node share, which is in slot 0. */
+  /** The context of this node, which is in slot 0. */
   readonly context: NodeContext;
   readonly turn: ManualTurn = new ManualTurn();
-  /** By slot; nobody at 0, which is this node. */
+  /** The peers by slot. Slot 0 is this node, and therefore null. */
   readonly peers: (Peer | null)[];
-  /** What the peers were sent, by slot: over the control link, and over the bulk link. */
+  /** The frames that each peer was sent over its control link and its bulk link, by slot. */
   readonly controls: readonly Caller[];
   readonly bulks: readonly Caller[];
   readonly proposed: Command[] = [];
   readonly reports: (readonly number[])[] = [];
-  /** Requests handled again from the beginning: message ids. */
+  /** The message IDs of the requests that were dispatched again. */
   readonly again: number[] = [];
-  /** An in-sync change is under way. */
+  /** Whether a change of the in-sync set is pending. */
   proposing = false;
 
   constructor({ others = 2, min = 2 }: { readonly others?: number; readonly min?: number } = {}) {
@@ -61,7 +61,7 @@ export class EpochSubject {
 
   #peer(slot: number, name: string): Peer {
     const peer = new Peer(slot - 1, name, { host: name, port: 6234 }, new Uploads(1, () => true));
-    // It knows every change of the cluster map at once.
+    // The peer applies every cluster map change immediately.
     peer.settledVersion = Number.MAX_SAFE_INTEGER;
     peer.slot = slot;
     peer.isNamed = true;
@@ -94,7 +94,7 @@ export class EpochSubject {
     return this.clusterMap.partitions[PARTITION] as MapPartition;
   }
 
-  /** The cluster map's entry changes; followers are told as the node would. */
+  /** Changes the partition's entry in the cluster map, and updates the followers as the node would. */
   change(changes: Partial<MapPartition>): void {
     this.context.clusterMap = withPartition(this.clusterMap, PARTITION, changes);
     for (const follower of this.primary.primary.followers) {
@@ -108,12 +108,12 @@ export class EpochSubject {
     return this.peers[slot] as Peer;
   }
 
-  /** Nothing is heard from there any more, since now. */
+  /** Marks the peer as unresponsive. */
   silence(slot: number): void {
     this.peer(slot).state = 'silent';
   }
 
-  /** The link to it breaks now. */
+  /** Breaks the links to the peer. */
   cut(slot: number): void {
     const peer = this.peer(slot);
     peer.control = null;
@@ -122,12 +122,12 @@ export class EpochSubject {
     peer.state = 'connecting';
   }
 
-  /** What was proposed since the last look. */
+  /** Returns the commands that were proposed since the last call. */
   takeProposed(): Command[] {
     return this.proposed.splice(0);
   }
 
-  // ---- what the parts of a node call
+  // ---- callbacks for the components under test
 
   readonly report = (_: PartitionPrimary, unreachable: readonly number[]): void => {
     this.reports.push(unreachable);

@@ -1,6 +1,6 @@
 /**
- * A partition at one primary after the other, under the test's control, with its backups if it has any: the clock stands
- * still until it is moved, entries and acknowledgements travel when the test says so.
+ * A partition with successive primaries and optional backups. The test advances the clock, and decides when entries and
+ * acknowledgements are delivered.
  */
 import { Arena } from '../../../src/base/arena.ts';
 import { writeU16, writeU32 } from '../../../src/base/bytes.ts';
@@ -37,9 +37,9 @@ export interface ParkedRead extends WaitingRead {
 }
 
 export interface PartitionWorldOptions {
-  /** Member 0 is primary, so many behind it are its backups, all in sync; default 0. */
+  /** The number of in-sync backups of the primary, which is member 0. The default is 0. */
   readonly backups?: number;
-  /** Whether everybody is heard from the beginning, so that everything serves; default true. If not, all are silent. */
+  /** Whether the backups respond from the start, so that the primary serves. The default is true. */
   readonly opens?: boolean;
   /** Largest operation number of an epoch. */
   readonly operationsMax?: number;
@@ -48,34 +48,34 @@ export interface PartitionWorldOptions {
 export class PartitionWorld {
   /** Monotonic milliseconds, as of the beginning of the turn. */
   nowMs = 5000;
-  /** The wall clock, as whoever is elected reads it. */
+  /** The wall clock time that a newly elected primary reads. */
   unixMs: number = UNIX_MS;
-  /** So much later it really is: the process has slept since. */
+  /** How long the process has been paused since the start of the turn. */
   sleptMs = 0;
-  /** Whether anything more may be kept. */
+  /** Whether the node has free memory. */
   room = true;
   roomForSessions = true;
   readsStrictly = false;
-  /** Of members: why they cannot be counted on. */
+  /** The blocking reason of each member that has one. */
   readonly obstacles: Map<number, string> = new Map();
-  /** Places in `backups` that nothing reaches, and that are not heard. */
+  /** The indexes in `backups` of the backups that neither receive nor send anything. */
   readonly silent: Set<number> = new Set();
-  /** Until when members have granted their leases; those that are not here, for ever. */
+  /** When the lease grant of each member ends. A member without an entry has granted it forever. */
   readonly leases: Map<number, number> = new Map();
-  /** Since when all have. */
+  /** Since when all members have granted their leases. */
   leasedFromMs: number = Number.NEGATIVE_INFINITY;
-  /** Members whose log is not kept for them any longer, unless they are in sync. */
+  /** The members for which the primary retains no log unless they are in sync. */
   readonly given: Set<number> = new Set();
   readonly parked: ParkedRead[] = [];
-  /** Reads that wait for a round. */
+  /** The strict reads that wait for a confirmation round. */
   readonly confirming: WaitingRead[] = [];
   readonly losses: string[] = [];
   readonly uploads: Map<number, Uint8Array> = new Map();
   readonly replicas: readonly PartitionReplica[];
   primary: PartitionPrimary;
-  /** Those of the others, in the order of their members; the primary's followers stand in the same order. */
+  /** The backups in member order. The primary's followers have the same order. */
   backups: readonly PartitionBackup[];
-  /** Member that the cluster map names. */
+  /** The member that is primary according to the cluster map. */
   primaryMember = 0;
   readonly #operationsMax: number | undefined;
   #clears = false;
@@ -100,7 +100,7 @@ export class PartitionWorld {
     return value;
   }
 
-  /** The member that the cluster map names begins its epoch, everybody else follows it. */
+  /** Starts an epoch in which `primaryMember` is primary and all other members follow it. */
   #begin(epoch: number): [PartitionPrimary, PartitionBackup[]] {
     const { primaryMember, unixMs } = this;
     const limit = this.#operationsMax === undefined ? {} : { operationsMax: this.#operationsMax };
@@ -116,7 +116,7 @@ export class PartitionWorld {
     return this.replicas[member] as PartitionReplica;
   }
 
-  /** The cluster map names `member`: whoever was primary is told, and the next epoch begins. What was under way is lost. */
+  /** Ends the current epoch and makes `member` the primary of `epoch`. Messages in flight are lost. */
   elect(member: number, epoch: number): void {
     this.primaryMember = member;
     this.primary.end();
@@ -125,13 +125,13 @@ export class PartitionWorld {
     this.primary.changed();
   }
 
-  /** The member has granted its lease until then, and no longer: what was known of it is forgotten. */
+  /** Sets when the member's lease grant ends, and clears the primary's cached lease. */
   lease(member: number, untilMs: number): void {
     this.leases.set(member, untilMs);
     this.primary.lease.void();
   }
 
-  /** Moves the clock, and lets the partition do what is due with each heartbeat. */
+  /** Advances the clock, and ticks the primary at each heartbeat interval. */
   pass(ms: number): void {
     for (let leftMs = ms; ; leftMs -= HEARTBEAT_MS) {
       this.nowMs += Math.min(leftMs, HEARTBEAT_MS);
@@ -141,7 +141,7 @@ export class PartitionWorld {
     }
   }
 
-  /** Turns pass until nothing is left that can be cleared away now. */
+  /** Runs turns until no cleanup is due. */
   #clear(): void {
     while (this.#clears) {
       this.#clears = false;
@@ -149,12 +149,12 @@ export class PartitionWorld {
     }
   }
 
-  /** R7: the cluster map has left fewer in sync than may commit. */
+  /** R7: simulates a cluster map with too few in-sync replicas to commit. */
   freeze(): void {
     this.primary.primary.frozen = true;
   }
 
-  /** There are enough again. */
+  /** Undoes `freeze`. */
   thaw(): void {
     this.primary.primary.frozen = false;
     this.primary.advance();
@@ -166,7 +166,7 @@ export class PartitionWorld {
     return this.primary.primary.followers[backup] as Follower;
   }
 
-  /** Hands a backup at most `entriesMax` entries. */
+  /** Sends at most `entriesMax` entries to a backup. */
   send(backup: number, entriesMax: number = Number.POSITIVE_INFINITY): void {
     const { log } = this.primary;
     const follower = this.follower(backup);
@@ -193,7 +193,7 @@ export class PartitionWorld {
     this.backups[backup]?.record(record, 0, record.length, this.nowMs);
   }
 
-  /** Tells the primary what a backup holds. */
+  /** Delivers a backup's acknowledgement to the primary. */
   acknowledge(backup: number): void {
     const { backup: core, ackStatus, replica } = this.backups[backup] as PartitionBackup;
     const { epoch, operation } = ackStatus === AcceptStatus.mismatch ? core.lacking : replica.core.last;
@@ -203,18 +203,18 @@ export class PartitionWorld {
     }
   }
 
-  /** Tells a backup how far everything is committed. */
+  /** Sends the commit point to a backup. */
   tellCommit(backup: number): void {
     const { epoch, commitOperation } = this.primary.primary;
     this.#record(backup, epoch, commitOperation, COMMIT_ONLY);
   }
 
-  /** Everybody who is not silent. */
+  /** The indexes of the backups that are not silent. */
   get #heard(): number[] {
     return [...this.backups.keys()].filter((backup) => !this.silent.has(backup));
   }
 
-  /** Carries everything there and back until nothing is left to do. */
+  /** Delivers entries and acknowledgements until none is left. */
   settle(): void {
     do {
       for (const backup of this.#heard) {
@@ -228,7 +228,7 @@ export class PartitionWorld {
 
   // ---- reads that wait
 
-  /** Answers the reads that were put aside and need not wait any longer. */
+  /** Serves the parked reads that no longer have to wait. */
   retryParked(): void {
     for (const read of this.parked.splice(0)) {
       const waits =
@@ -238,7 +238,7 @@ export class PartitionWorld {
     }
   }
 
-  /** A round has confirmed the primary: answers the reads that waited for it. */
+  /** Completes a confirmation round, and serves the strict reads that waited for it. */
   confirmed(): void {
     for (const read of this.confirming.splice(0)) this.#read(read, true);
   }
@@ -249,7 +249,7 @@ export class PartitionWorld {
     else reads.scan(to, messageId, body, 0, body.length, opcode, confirmed);
   }
 
-  // ---- what the primary asks of its node
+  // ---- what the primary needs from its node
 
   #context(): NodeContext {
     const world = this;

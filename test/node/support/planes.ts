@@ -1,6 +1,6 @@
 /**
- * Nodes without a control plane: real data planes, peers and links in memory, and a cluster map that the test changes by what the
- * nodes propose, or by itself. The clock stands still until it is moved; frames travel when the test says so.
+ * Nodes without a control plane. They have real data planes and in-memory links. The test changes the cluster map,
+ * directly or by applying the nodes' proposals. It also advances the clock and decides when frames are delivered.
  */
 import { hexOf } from '../../../src/base/bytes.ts';
 import type { TimerHandle } from '../../../src/base/ports.ts';
@@ -47,9 +47,9 @@ export class PlaneNode {
   readonly incarnation: Uint8Array;
   readonly dataPlane: DataPlane;
   readonly handler: PeerHandler;
-  /** Whom its primaries have reported as out of reach. */
+  /** The slots that this node's primaries have reported as unreachable. */
   readonly reports: (readonly number[])[] = [];
-  /** The process stands still, or is cut off from the cluster map: it learns nothing and its time does not pass. */
+  /** Whether the process is paused. It then receives no frames, ticks or cluster maps. */
   stopped = false;
   readonly #turn: ManualTurn = new ManualTurn();
 
@@ -145,7 +145,7 @@ export class PlaneNode {
     }
   }
 
-  // ---- the partition that tests look at
+  // ---- the partition under test
 
   get primary(): PartitionPrimary | null {
     return this.context.primaries[PARTITION] ?? null;
@@ -174,7 +174,7 @@ export class PlaneNode {
     this.endTurn();
   }
 
-  /** A turn with something to replicate lingers once. */
+  /** Ends the turn, and the extra turn that pending replication requests. */
   endTurn(): void {
     do this.#turn.end();
     while (this.#turn.isAwaited);
@@ -186,15 +186,15 @@ export class Planes {
   readonly addresses: readonly string[];
   readonly nodes: PlaneNode[];
   clusterMap: ClusterMap;
-  /** What was proposed and not decided. */
+  /** The proposals that have not been decided. */
   readonly proposed: Command[] = [];
-  /** Bulk links carry nothing while it is set. */
+  /** While this is true, the bulk links deliver nothing. */
   holdsBulk = false;
   #wires: Wire[] = [];
   #timers: { readonly node: PlaneNode; readonly atMs: number; readonly run: () => void }[] = [];
   readonly #incarnations: number[];
 
-  /** All know the cluster map and each other, slot 0 is primary of the partition, everybody in sync. */
+  /** Creates linked nodes that all have the cluster map and are in sync. Slot 0 is the primary of the partition. */
   constructor(count: number, min: number) {
     this.addresses = Array.from({ length: count }, (_, slot) => `127.0.0.${slot + 1}:6234`);
     this.#incarnations = this.addresses.map(() => 0);
@@ -203,7 +203,7 @@ export class Planes {
     for (const { slot, incarnation } of this.nodes)
       clusterMap = withMember(clusterMap, slot, { incarnation: hexOf(incarnation) });
     const slots = this.nodes.map(({ slot }) => slot);
-    // All other partitions are of no interest: one member keeps them.
+    // The tests do not use the other partitions, so each has only one replica.
     for (let other = 0; other < PARTITION; other += 1)
       clusterMap = withPartition(clusterMap, other, { primary: 0, isr: [0], target: [0] });
     this.clusterMap = withPartition(clusterMap, PARTITION, {
@@ -245,7 +245,7 @@ export class Planes {
     }
   }
 
-  /** The links of `slot` break, with what is on them: all of them, or those to `other`. */
+  /** Breaks all links of `slot`, or only those to `other`. Frames in flight are lost. */
   cut(slot: number, other = -1): void {
     const node = this.node(slot);
     const isCut = ({ ends }: Wire): boolean =>
@@ -255,7 +255,7 @@ export class Planes {
     for (const { ends } of cut) for (const { channel } of ends) channel.close();
   }
 
-  /** The process ends and another one begins at the same address, with nothing, under another incarnation. */
+  /** Replaces the node with an empty one that has the same address and a new incarnation. */
   restart(slot: number): PlaneNode {
     this.cut(slot);
     const incarnation = (this.#incarnations[slot] as number) + 1;
@@ -265,7 +265,7 @@ export class Planes {
     return node;
   }
 
-  /** Raw bytes from one node to another, as if it had sent them. False: the link was closed for it. */
+  /** Delivers raw bytes as if `from` had sent them. Returns false if the receiver closes the link. */
   inject(kind: LinkKind, from: number, to: number, bytes: Uint8Array): boolean {
     const wire = this.#wires.find(
       (one) => one.kind === kind && one.ends.every(({ node }) => node.slot === from || node.slot === to),
@@ -277,7 +277,7 @@ export class Planes {
     return !end.channel.ending;
   }
 
-  /** Everything that is on its way arrives, and what is answered. */
+  /** Delivers all frames in flight, and the replies to them. */
   settle(): void {
     for (let round = 0; round < ROUNDS_MAX; round += 1) {
       for (const node of this.nodes) if (!node.stopped) node.endTurn();
@@ -310,7 +310,7 @@ export class Planes {
     };
   }
 
-  /** So many heartbeats of everybody, with whatever comes due. */
+  /** Advances all nodes by `count` heartbeats, and runs the timers that are due. */
   beat(count = 1): void {
     for (let beat = 0; beat < count; beat += 1) {
       this.nowMs += HEARTBEAT_MS;
@@ -324,7 +324,7 @@ export class Planes {
 
   // ---- the cluster map
 
-  /** The cluster map changes, and everybody who is there learns of it, or only some. */
+  /** Sets the cluster map, and delivers it to the running nodes in `learners`, by default all. */
   decide(clusterMap: ClusterMap, learners: readonly number[] = this.nodes.map(({ slot }) => slot)): void {
     this.clusterMap = clusterMap;
     for (const slot of learners) if (!this.node(slot).stopped) this.node(slot).learn(clusterMap);
@@ -337,12 +337,12 @@ export class Planes {
     return refused;
   }
 
-  /** What was proposed is decided as the control plane would; gives why something was refused. */
+  /** Applies all proposals as the control plane would. Returns the rejection reason of each, or null. */
   decideProposed(): (string | null)[] {
     return this.proposed.splice(0).map((command) => this.apply(command));
   }
 
-  /** The partition's entry is changed as if the commander had. */
+  /** Changes the partition's entry as the commander would. */
   change(changes: Partial<MapPartition>, learners?: readonly number[]): void {
     this.decide(withPartition(this.clusterMap, PARTITION, changes), learners);
   }

@@ -19,18 +19,18 @@ export function holdersIn(c: StoredCluster): Seat[] {
   );
 }
 
-/** Reads that have come to the nodes so far. */
+/** Returns the number of reads that the nodes have received. */
 export function readsAt(seats: readonly Seat[]): number {
   return seats.reduce((sum, { node }) => sum + (node?.requestStats.requests[0] ?? 0), 0);
 }
 
-/** About 500 reads a second. */
+/** Reads `key` about 500 times a second for `ms`. */
 export async function readFor(c: StoredCluster, client: Client, ms: number, key = 'a'): Promise<void> {
   for (const untilMs = c.sim.world.nowMs + ms; c.sim.world.nowMs < untilMs; await c.sleep(20))
     await client.getMany(Array(10).fill(key));
 }
 
-/** A client whose near cache has just asked for `keys`. */
+/** Returns a client whose near cache has just requested `keys`. */
 export async function nearClient(
   c: StoredCluster,
   keys: readonly string[] = ['a'],

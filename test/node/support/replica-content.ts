@@ -1,4 +1,4 @@
-/** What a replica of a partition holds, in a form that two of them can be compared by. */
+/** The content of a replica, in a form that can be compared with that of another replica. */
 
 import { contentDigest } from '../../../src/keyspace/content-digest.ts';
 import { RecordStatus } from '../../../src/replication/outcomes.ts';
@@ -9,11 +9,11 @@ export interface ReplicaContent {
   readonly digest: bigint;
   /** By key: holders with their tokens, conversions, then the waiters in order. */
   readonly locks: Record<string, readonly string[]>;
-  /** By session: what attached it, and the outcomes kept. */
+  /** By session: its attachment and its recorded outcomes. */
   readonly sessions: Record<string, readonly string[]>;
 }
 
-/** Sequences from the lowest unanswered sequence on whose records are compared; tests have no more under way. */
+/** How many records are compared, from the lowest unanswered sequence on. No test has more in flight. */
 const RECORDS_COMPARED = 150;
 
 export function describeReplica(state: PartitionState): ReplicaContent {
@@ -63,7 +63,7 @@ function requestText({ locks, attachments }: PartitionState, request: number): s
   return `${request}: ${who} ${requests.sequence(request)} ${token} ${times} ${what}`;
 }
 
-/** What is pending is known to the primary alone, and no part of it. */
+/** Describes the sessions. It omits pending requests, because only the primary knows them. */
 function sessionsOf({ attachments }: PartitionState): Record<string, string[]> {
   const found: Record<string, string[]> = {};
   for (const attachment of attachments) {

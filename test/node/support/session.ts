@@ -1,6 +1,6 @@
 /**
- * A session at a partition, as a client has it: its requests count their message ids and sequences themselves. Each
- * gives the replies that came at once, as lines; what comes later is read with `read`.
+ * A client session on one partition, which assigns message IDs and sequences itself. Each request returns its immediate
+ * replies as lines, and `read` returns later ones.
  */
 
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
@@ -12,7 +12,7 @@ import * as bodies from '../../helpers/bodies.ts';
 import { Caller, revisionOf } from './caller.ts';
 import { PARTITION } from './partition.ts';
 
-/** Bytes before and behind every body: it lies in a larger buffer. */
+/** The padding before and after every body, so that it lies inside a larger buffer. */
 const MARGIN = 5;
 
 export interface WriteOptions {
@@ -23,7 +23,7 @@ export interface WriteOptions {
   readonly lowestUnanswered?: number;
   readonly flags?: number;
   readonly span?: number;
-  /** Condition or token, as epoch.operation; a condition only with the flag. */
+  /** A token or an expected revision, as `epoch.operation`. An expected revision also needs its flag. */
   readonly revision?: string;
   readonly payload?: Uint8Array;
 }
@@ -38,21 +38,21 @@ export interface GrantName {
   readonly sequence: number;
 }
 
-/** Where a session may be. */
+/** The partition that a session attaches to. */
 export interface SessionWorld {
   readonly primary: PartitionPrimary;
   settle(): void;
 }
 
 export class TestSession {
-  /** The connection it uses now. */
+  /** The session's current connection. */
   caller: Caller = new Caller();
   readonly id: Uint8Array;
   /** Revision of the attachment, once it is known. */
   attachment = 0n;
   messageId = 0;
   sequence = 0;
-  /** Lowest sequence without an answer, as told with every write. */
+  /** The lowest sequence without a reply, which every write carries. */
   lowestUnanswered = 1;
   readonly #world: SessionWorld;
   readonly #leaseMs: number;
@@ -66,7 +66,7 @@ export class TestSession {
     this.attach();
   }
 
-  /** Session id as the node writes it. */
+  /** The session ID in hex, as the node formats it. */
   get hex(): string {
     return Buffer.from(this.id).toString('hex');
   }
@@ -93,7 +93,7 @@ export class TestSession {
     return this.caller.read();
   }
 
-  /** Goes on over another connection; gives the one that broke. */
+  /** Switches to a new connection, and returns the closed one. */
   reconnect(): Caller {
     const broken = this.caller;
     broken.closed = true;
@@ -142,7 +142,7 @@ export class TestSession {
     return this.put(key, value, { flags: bodies.IF_REVISION, revision, ...options });
   }
 
-  /** A value that was uploaded before under `upload`. */
+  /** Puts the value that was uploaded under the number `upload`. */
   putUploaded(key: string, upload: number, options: WriteOptions = {}): string[] {
     return this.put(key, '', { flags: bodies.UPLOADED, payload: bodies.uploadReference(upload, 0), ...options });
   }
@@ -159,17 +159,17 @@ export class TestSession {
     return this.#write(WriteKind.increment, key, { payload: bodies.i64(by), ...options });
   }
 
-  /** Waits at most `waitMs`; 0: not at all. */
+  /** Requests an exclusive lock, and waits at most `waitMs` for it. */
   lock(key: string, waitMs: number, options: WriteOptions = {}): string[] {
     return this.#write(WriteKind.acquire, key, { span: waitMs, ...options });
   }
 
-  /** In a mode of `LockMode`. */
+  /** Requests a lock in a `LockMode`. */
   share(key: string, mode: number, waitMs: number, { lock, ...options }: ShareOptions = {}): string[] {
     return this.lock(key, waitMs, { payload: bodies.lockOf(mode, lock), ...options });
   }
 
-  /** Another mode for what was granted under `token` to the request `granted`; 0: the exclusive grant. */
+  /** Converts a grant to another mode. A grant sequence of 0 means the exclusive grant. */
   convert(key: string, grant: GrantName, mode: number, waitMs: number, options: WriteOptions = {}): string[] {
     const payload = bodies.conversionOf(mode, grant.sequence);
     return this.lock(key, waitMs, { revision: grant.token, payload, ...options });
@@ -179,17 +179,17 @@ export class TestSession {
     return this.#write(WriteKind.release, key, { revision: token, ...options });
   }
 
-  /** One of several grants under one token, or what is not exclusive. */
+  /** Releases a grant by token and sequence, which is needed for modes other than exclusive. */
   unlockGrant(key: string, { token, sequence }: GrantName, options: WriteOptions = {}): string[] {
     return this.unlock(key, token, { flags: bodies.NAMES_GRANT, payload: bodies.u32(sequence >>> 0), ...options });
   }
 
-  /** Ends the wait that `sequence` began, or lets go of what it was granted. */
+  /** Cancels the lock request with this sequence, or releases its grant. */
   cancel(key: string, sequence: number): string[] {
     return this.#write(EntryKind.cancel, key, { sequence, payload: bodies.u32(sequence >>> 0) });
   }
 
-  /** `flags`: how fresh, `ReadsFlag`. */
+  /** Reads a key. `flags` is a `ReadsFlag`, which selects the consistency. */
   get(key: string, flags = 0): string[] {
     const body = framed(bodies.getk(key));
     body[MARGIN + READ_FLAGS] = flags;

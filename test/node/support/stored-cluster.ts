@@ -26,7 +26,7 @@ export const SHARED_THROUGH: StoreChoice = { kind: 'shared', mode: 'through' };
 export const BEHIND: readonly StoreChoice[] = [LOCAL_BEHIND, SHARED_BEHIND];
 export const THROUGH: readonly StoreChoice[] = [LOCAL_THROUGH, SHARED_THROUGH];
 export const EVERY_STORE: readonly StoreChoice[] = [...BEHIND, ...THROUGH];
-/** After this the floor has reached what is stored now (S16). */
+/** After this time, the floor in the cluster map covers everything that is stored now (S16). */
 export const FLOOR_MS = 23_000;
 
 const TEST_MS_MAX = 7_200_000;
@@ -56,15 +56,15 @@ const USUAL: ClusterSettings = {
 export interface Setup extends Partial<ClusterSettings> {
   /** The seed of the simulation. The default is 1. */
   readonly seed?: number;
-  /** The test is run with each. */
+  /** The test runs once with each of these stores. */
   readonly stores?: readonly StoreChoice[];
-  /** False: the rules of replication are not checked, for an operator breaks them. */
+  /** False turns off the checks of the replication rules, for tests in which an operator breaks them. */
   readonly isObserved?: boolean;
-  /** Before the nodes start. */
+  /** Runs before the nodes start. */
   readonly prepare?: (cluster: StoredCluster) => void;
 }
 
-/** `body` begins when the cluster serves: three nodes and one partition, unless `setup` says otherwise. */
+/** Declares a test whose `body` starts when the cluster serves. The default is three nodes and one partition. */
 export function scenario(
   title: string,
   setup: Setup,
@@ -112,20 +112,20 @@ export class StoredCluster {
     this.#copies = new CopyWatch(context, new LoadWatch(context, () => undefined));
   }
 
-  /** Other machines on another network with the same stores; they are not started yet. */
+  /** Returns a second cluster with new machines and the same stores. Its nodes have not been started. */
   another(settings: Partial<ClusterSettings> = {}): StoredCluster {
     const other = new StoredCluster(this.sim.world, { ...this.sim.settings, ...settings });
     for (const seat of other.seats) {
-      seat.incarnations = 100; // the luck of a process goes by its name
+      seat.incarnations = 100; // A process's random numbers depend on its name, which includes the incarnation.
       seat.store.shared = this.sim.database;
       seat.store.local = (this.seats[seat.index] as Seat).store.local;
     }
     return other;
   }
 
-  // ---- what there is
+  // ---- state
 
-  /** A new one after each `start`. */
+  /** The default client. Each `start` replaces it. */
   get client(): Client {
     this.#client ??= this.sim.addClient({ timeoutMs: 20_000 }).client;
     return this.#client;
@@ -139,7 +139,7 @@ export class StoredCluster {
     return newestMapOf(this.sim) as ClusterMap;
   }
 
-  /** Of the first partition, as all that follows. */
+  /** The primary of the first partition. The members below also refer to that partition. */
   get primary(): Seat {
     const { members, partitions } = this.map;
     return this.seats.find(({ address }) => address === members[partitions[0]?.primary ?? -1]?.address) as Seat;
@@ -161,7 +161,7 @@ export class StoredCluster {
     return seat.node?.dataPlane.durability.status() as StoreFacts;
   }
 
-  /** What `keyval status` says stands in the way. */
+  /** The blocking reasons that `keyval status` shows, one line for each node. */
   get obstacle(): string {
     return this.seats.map(({ node }) => node && nodeStatus(node).obstacle).join('\n');
   }
@@ -172,7 +172,7 @@ export class StoredCluster {
     return lines.map((line) => JSON.parse(line.slice(line.indexOf('{'))));
   }
 
-  /** All keys with their values, as a client finds them. */
+  /** Returns all keys and values, as a client's scan finds them. */
   async content(): Promise<Record<string, unknown>> {
     const content: Record<string, unknown> = {};
     for await (const { key, value } of this.client.scan()) content[key] = value;
@@ -197,7 +197,7 @@ export class StoredCluster {
     return this.logged(event).at(-1) ?? {};
   }
 
-  /** Whether it has no answer after half a second. */
+  /** Returns whether `request` is still pending after half a second. */
   waits(request: Promise<unknown>): Promise<boolean> {
     return Promise.race([request.then(() => false), this.sleep(500).then(() => true)]);
   }
@@ -208,13 +208,13 @@ export class StoredCluster {
     );
   }
 
-  /** Until every store has what its node has, and the cluster map has had time to know. */
+  /** Waits until every store is up to date, and then a second for the cluster map to record that. */
   async stored(): Promise<void> {
     await this.until(() => this.#copies.unstored === null);
     await this.sleep(1000);
   }
 
-  // ---- what happens
+  // ---- faults and restarts
 
   suffer(trouble: StoreFailureMode, seats: readonly Seat[] = this.seats): () => void {
     const ends = seats.map(({ store }) => store.injectFailure(trouble));
@@ -223,7 +223,7 @@ export class StoredCluster {
     };
   }
 
-  /** From all other nodes, until it is undone. */
+  /** Disconnects a node from all other nodes. Returns a function that reconnects it. */
   cutOff({ host }: Seat): () => void {
     const set = (to: 'cut' | 'heal'): void => {
       for (const other of this.seats) {
@@ -244,7 +244,7 @@ export class StoredCluster {
     await this.until(() => seats.every(({ node }) => node === null));
   }
 
-  /** Starts those that are down, and waits for nothing. */
+  /** Starts the nodes that are down, without waiting for them. */
   boot(seats: readonly Seat[] = this.seats): void {
     for (const seat of seats) if (seat.node === null) this.sim.startNode(seat);
     this.#client = null;

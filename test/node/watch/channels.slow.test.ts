@@ -70,75 +70,91 @@ scenario('C31: a publish whose reply is lost is retried without a second message
   );
 });
 
-scenario('C31: a snapshot carries the feeds of channels, so a current cursor resumes', {}, async (t, c) => {
-  const subscription = await c.client.subscribe({ channel });
-  const outdated = subscription.cursor;
-  await c.client.publish(channel, 'before');
-  await through(subscription, 'before');
-  await subscription.close();
-  const [seat] = c.backups;
-  await rebuild(c, seat);
-  await handOver(c, seat);
-  const resumed = await c.client.subscribe({ channel, after: subscription.cursor });
-  const lagging = await c.client.subscribe({ channel, after: outdated });
-  await c.client.publish(channel, 'after');
-  t.deepEqual(await through(resumed, 'after'), ['after']);
-  t.deepEqual(await through(lagging, 'after'), ['gap lagged', 'after']);
-});
+scenario(
+  'C31: a current subscription cursor resumes on a replica that was rebuilt from a snapshot',
+  {},
+  async (t, c) => {
+    const subscription = await c.client.subscribe({ channel });
+    const outdated = subscription.cursor;
+    await c.client.publish(channel, 'before');
+    await through(subscription, 'before');
+    await subscription.close();
+    const [seat] = c.backups;
+    await rebuild(c, seat);
+    await handOver(c, seat);
+    const resumed = await c.client.subscribe({ channel, after: subscription.cursor });
+    const lagging = await c.client.subscribe({ channel, after: outdated });
+    await c.client.publish(channel, 'after');
+    t.deepEqual(await through(resumed, 'after'), ['after']);
+    t.deepEqual(await through(lagging, 'after'), ['gap lagged', 'after']);
+  },
+);
 
-scenario('C31: a restart from the store is a gap, and no message is stored', { stores: EVERY_STORE }, async (t, c) => {
-  const subscription = await newClient(c).subscribe({ channel });
-  await c.client.atomic([
-    { put: 'key', value: '1' },
-    { publish: channel, value: 'before' },
-  ]);
-  await through(subscription, 'before');
-  await c.stored();
-  const reading = through(subscription, 'live');
-  await c.killAndStart();
-  t.deepEqual(await reading, ['stale', 'gap data-loss', 'live']);
-  await c.client.publish(channel, 'after');
-  t.deepEqual(await through(subscription, 'after'), ['after']);
-  t.deepEqual(await c.content(), { key: '1' });
-});
+scenario(
+  'C31: subscribers see a gap after a restart from the store, and no message is stored',
+  { stores: EVERY_STORE },
+  async (t, c) => {
+    const subscription = await newClient(c).subscribe({ channel });
+    await c.client.atomic([
+      { put: 'key', value: '1' },
+      { publish: channel, value: 'before' },
+    ]);
+    await through(subscription, 'before');
+    await c.stored();
+    const reading = through(subscription, 'live');
+    await c.killAndStart();
+    t.deepEqual(await reading, ['stale', 'gap data-loss', 'live']);
+    await c.client.publish(channel, 'after');
+    t.deepEqual(await through(subscription, 'after'), ['after']);
+    t.deepEqual(await c.content(), { key: '1' });
+  },
+);
 
-scenario('C31: a message waits only for the writes up to its own entry', { stores: THROUGH }, async (t, c) => {
-  const subscription = await newClient(c).subscribe({ channel });
-  const mend = c.suffer('stalled');
-  await c.client.publish(channel, 'idle');
-  const committing = c.client.atomic([
-    { publish: channel, value: 'with a write' },
-    { put: 'key', value: '1' },
-  ]);
-  await c.until(() => slotOf(c.primary, 'key') >= 0);
-  t.deepEqual(await through(subscription, 'idle'), ['idle']);
-  const reading = through(subscription, 'with a write');
-  t.true(await c.waits(reading));
-  mend();
-  await Promise.all([committing, reading]);
-  t.deepEqual(c.storedKeys(), ['key']);
-});
+scenario(
+  'C31: a message waits for the store only if a write up to its log entry is unstored',
+  { stores: THROUGH },
+  async (t, c) => {
+    const subscription = await newClient(c).subscribe({ channel });
+    const mend = c.suffer('stalled');
+    await c.client.publish(channel, 'idle');
+    const committing = c.client.atomic([
+      { publish: channel, value: 'with a write' },
+      { put: 'key', value: '1' },
+    ]);
+    await c.until(() => slotOf(c.primary, 'key') >= 0);
+    t.deepEqual(await through(subscription, 'idle'), ['idle']);
+    const reading = through(subscription, 'with a write');
+    t.true(await c.waits(reading));
+    mend();
+    await Promise.all([committing, reading]);
+    t.deepEqual(c.storedKeys(), ['key']);
+  },
+);
 
-scenario('C31: a full node publishes, and a slow reader gets a gap', { memoryBytesMax: 2 ** 20 }, async (t, c) => {
-  const { client } = c;
-  const [fast, slow] = [await newClient(c).subscribe({ channel }), await newClient(c).subscribe({ channel })];
-  let keys = 0;
-  for (const bytes of [20_000, 1000, 1000, 10]) {
-    await c.sleep(1000);
-    const fill = async (): Promise<never> => {
-      for (; ; keys += 1) await client.put(`filler/${keys}`, 'x'.repeat(bytes));
-    };
-    await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
-  }
-  const reading = through(fast, 'last');
-  for (let count = 0; count < 400; count += 1) await client.publish(channel, 'x'.repeat(5000));
-  await client.publish(channel, 'last');
-  t.deepEqual(await reading, [...Array(400).fill('x'.repeat(20)), 'last']);
-  for (const seat of c.seats) t.true(nodeOf(seat).context.feedBudget.bytes <= 2 ** 20 / 32);
-  t.deepEqual(await through(slow, 'gap lagged'), ['gap lagged']);
-  await client.publish(channel, 'after the gap');
-  t.deepEqual(await through(slow, 'after the gap'), ['after the gap']);
-});
+scenario(
+  'C31: a node at its memory limit still publishes, and a slow subscriber gets a gap',
+  { memoryBytesMax: 2 ** 20 },
+  async (t, c) => {
+    const { client } = c;
+    const [fast, slow] = [await newClient(c).subscribe({ channel }), await newClient(c).subscribe({ channel })];
+    let keys = 0;
+    for (const bytes of [20_000, 1000, 1000, 10]) {
+      await c.sleep(1000);
+      const fill = async (): Promise<never> => {
+        for (; ; keys += 1) await client.put(`filler/${keys}`, 'x'.repeat(bytes));
+      };
+      await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
+    }
+    const reading = through(fast, 'last');
+    for (let count = 0; count < 400; count += 1) await client.publish(channel, 'x'.repeat(5000));
+    await client.publish(channel, 'last');
+    t.deepEqual(await reading, [...Array(400).fill('x'.repeat(20)), 'last']);
+    for (const seat of c.seats) t.true(nodeOf(seat).context.feedBudget.bytes <= 2 ** 20 / 32);
+    t.deepEqual(await through(slow, 'gap lagged'), ['gap lagged']);
+    await client.publish(channel, 'after the gap');
+    t.deepEqual(await through(slow, 'after the gap'), ['after the gap']);
+  },
+);
 
 scenario('C31: a message neither changes nor invalidates the key with its name', {}, async (t, c) => {
   await c.client.put(channel, 'value');

@@ -62,19 +62,23 @@ scenario('C7: watches, mirrors and subscriptions start on a full cluster', { mem
   t.is((await client.mirror('app/b')).size, 1);
 });
 
-scenario('C32: the reserve is bounded, and one user cannot exhaust it', { memoryBytesMax: MIB }, async (t, c) => {
-  const { client } = c.sim.addClient();
-  await fill(c);
-  const { watches, code } = await openAll(client, GREEDY, 1000);
-  t.is(code, 'KV_OUT_OF_MEMORY');
-  t.true(watches.length * 1000 > 0.03 * MIB && watches.length * 1000 < 0.05 * MIB, `${watches.length} watches`);
-  t.is(typeof (await open(client, OTHER, 'other/'.padEnd(1000))), 'object');
-  for (const watch of watches) await watch.close();
-  t.is(typeof (await open(client, GREEDY, 'again/'.padEnd(1000))), 'object');
-});
+scenario(
+  'C32: the memory reserve for watches is bounded, and one user cannot exhaust it',
+  { memoryBytesMax: MIB },
+  async (t, c) => {
+    const { client } = c.sim.addClient();
+    await fill(c);
+    const { watches, code } = await openAll(client, GREEDY, 1000);
+    t.is(code, 'KV_OUT_OF_MEMORY');
+    t.true(watches.length * 1000 > 0.03 * MIB && watches.length * 1000 < 0.05 * MIB, `${watches.length} watches`);
+    t.is(typeof (await open(client, OTHER, 'other/'.padEnd(1000))), 'object');
+    for (const watch of watches) await watch.close();
+    t.is(typeof (await open(client, GREEDY, 'again/'.padEnd(1000))), 'object');
+  },
+);
 
 scenario(
-  'C32: feeds from before the node was full leave the reserve to others',
+  'C32: watches that were opened before the node was full do not use up the watch reserve',
   { memoryBytesMax: MIB },
   async (t, c) => {
     const { client } = c.sim.addClient();
@@ -116,16 +120,20 @@ scenario("C32: a user with all of a node's polls leaves room for others", { memo
   t.true(watch.isSynced);
 });
 
-scenario("C7: at a limit, a user's closed watches give way first, and open ones stay", { nodes: 1 }, async (t, c) => {
-  const { client } = c.sim.addClient();
-  const other = (await open(client, OTHER, 'other/')) as Watch;
-  const prefixOf = (index: number): string => `${index}/`.padEnd(65_000);
-  const kept = await open(client, GREEDY, prefixOf(0));
-  await other.close();
-  for (let index = 1; index <= LONG_RANGES + 10; index += 1)
-    await ((await open(client, GREEDY, prefixOf(index))) as Watch).close();
-  t.true(stateOf(c.primary).feeds.size <= LONG_RANGES + 1);
-  t.not(feedOf(c.primary, 'other/'), null);
-  t.not(feedOf(c.primary, prefixOf(0)), null);
-  t.true((kept as Watch).isSynced);
-});
+scenario(
+  "C7: at the watch limit, the feeds of a user's closed watches are dropped before open ones",
+  { nodes: 1 },
+  async (t, c) => {
+    const { client } = c.sim.addClient();
+    const other = (await open(client, OTHER, 'other/')) as Watch;
+    const prefixOf = (index: number): string => `${index}/`.padEnd(65_000);
+    const kept = await open(client, GREEDY, prefixOf(0));
+    await other.close();
+    for (let index = 1; index <= LONG_RANGES + 10; index += 1)
+      await ((await open(client, GREEDY, prefixOf(index))) as Watch).close();
+    t.true(stateOf(c.primary).feeds.size <= LONG_RANGES + 1);
+    t.not(feedOf(c.primary, 'other/'), null);
+    t.not(feedOf(c.primary, prefixOf(0)), null);
+    t.true((kept as Watch).isSynced);
+  },
+);

@@ -83,7 +83,7 @@ test('a malformed poll is rejected and registers nothing', (t) => {
   t.deepEqual([polls.size, node.node.context.primaries[0]?.state.feeds.size], [0, 0]);
 });
 
-test('a position that the node cannot continue from gets the documented status', (t) => {
+test('a poll from a position that cannot be resumed gets the documented status', (t) => {
   const world = new World();
   const parts = world.start('p');
   const head = parts.positions[0]?.[1] as bigint;

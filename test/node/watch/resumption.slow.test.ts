@@ -4,25 +4,29 @@ import { BEHIND, scenario } from '../support/stored-cluster.ts';
 
 const prefix = 'app/';
 
-scenario('C9: a cursor at an evicted delete resumes, and one just below it resets', {}, async (t, c) => {
-  const watch = await synced(c, { prefix });
-  await c.client.put('app/a', '1');
-  await watch.through('write app/a=1');
-  const below = watch.cursor;
-  const { revision } = await c.client.atomic([{ delete: 'app/a' }]);
-  await watch.through('delete app/a');
-  const at = watch.cursor;
-  // The buffer has room for the next batch only.
-  nodeOf(c.primary).context.feedBudget.bytesMax = 1500;
-  const value = 'x'.repeat(1000);
-  await c.client.put('app/b', value);
-  t.like(feedOf(c.primary, prefix), { floorOperation: Number(BigInt.asUintN(32, revision)) });
-  t.deepEqual(await linesUntilSynced(c, { prefix, after: at }), [`write app/b=${value}`, 'synced']);
-  t.deepEqual(await linesUntilSynced(c, { prefix, after: below }), ['reset lagged', `list app/b=${value}`, 'synced']);
-});
+scenario(
+  'C9: a watch resumes from the last change that left its buffer, and resets from an earlier one',
+  {},
+  async (t, c) => {
+    const watch = await synced(c, { prefix });
+    await c.client.put('app/a', '1');
+    await watch.through('write app/a=1');
+    const below = watch.cursor;
+    const { revision } = await c.client.atomic([{ delete: 'app/a' }]);
+    await watch.through('delete app/a');
+    const at = watch.cursor;
+    // The buffer has room for the next batch only.
+    nodeOf(c.primary).context.feedBudget.bytesMax = 1500;
+    const value = 'x'.repeat(1000);
+    await c.client.put('app/b', value);
+    t.like(feedOf(c.primary, prefix), { floorOperation: Number(BigInt.asUintN(32, revision)) });
+    t.deepEqual(await linesUntilSynced(c, { prefix, after: at }), [`write app/b=${value}`, 'synced']);
+    t.deepEqual(await linesUntilSynced(c, { prefix, after: below }), ['reset lagged', `list app/b=${value}`, 'synced']);
+  },
+);
 
 scenario(
-  'C9, C10: a quiet feed survives a flood elsewhere and a rolling restart',
+  'C9, C10: a quiet watch stays resumable across heavy writes elsewhere and a rolling restart',
   { memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     const quiet = await synced(c, { prefix });
@@ -42,7 +46,7 @@ scenario(
 );
 
 scenario(
-  'C7: an idle feed is dropped after five minutes, and its cursors reset when it is back',
+  'C7: an unwatched change feed is dropped after five minutes, and its old cursors then reset',
   { nodes: 1 },
   async (t, c) => {
     await c.client.put('app/a', '1');
@@ -63,73 +67,85 @@ scenario(
   },
 );
 
-scenario('C11: a load that continues from before a delivered change is data-loss', { stores: BEHIND }, async (t, c) => {
-  await c.client.put('app/a', '90');
-  await c.stored();
-  const watch = await synced(c, { prefix });
-  const mend = c.suffer('down');
-  await c.client.put('app/a', '100');
-  await watch.through('write app/a=100');
-  const after = watch.cursor;
-  c.kill();
-  mend();
-  await watch.through('stale');
-  await c.start();
-  const expected = ['reset data-loss', 'list app/a=90', 'synced'];
-  t.deepEqual(await watch.through('synced'), expected);
-  // The feed exists again, and the partition has passed the cursor's revision.
-  for (let round = 0; round < 20; round += 1) await c.client.put('other', '1');
-  t.deepEqual(await linesUntilSynced(c, { prefix, after }), expected);
-});
+scenario(
+  'C11: a watch resets with data-loss if a load from the store lacks a delivered change',
+  { stores: BEHIND },
+  async (t, c) => {
+    await c.client.put('app/a', '90');
+    await c.stored();
+    const watch = await synced(c, { prefix });
+    const mend = c.suffer('down');
+    await c.client.put('app/a', '100');
+    await watch.through('write app/a=100');
+    const after = watch.cursor;
+    c.kill();
+    mend();
+    await watch.through('stale');
+    await c.start();
+    const expected = ['reset data-loss', 'list app/a=90', 'synced'];
+    t.deepEqual(await watch.through('synced'), expected);
+    // The feed exists again, and the partition has passed the cursor's revision.
+    for (let round = 0; round < 20; round += 1) await c.client.put('other', '1');
+    t.deepEqual(await linesUntilSynced(c, { prefix, after }), expected);
+  },
+);
 
-scenario('C11: a forced recovery from before a delivered change is data-loss', { isObserved: false }, async (t, c) => {
-  const watch = await synced(c, { prefix });
-  await c.client.put('app/a', '90');
-  await c.sleep(500);
-  const [survivor] = c.backups;
-  const lost = c.seats.filter((seat) => seat !== survivor);
-  const heal = c.cutOff(survivor);
-  await c.client.put('app/a', '100');
-  await watch.through('write app/a=100');
-  const after = watch.cursor;
-  c.kill(lost);
-  for (const { disk } of lost) disk.wipe();
-  heal();
-  await c.sleep(45_000);
-  t.deepEqual(watch.take(), ['stale']);
-  c.sim.world.schedule(survivor.process, 0, () => t.is(nodeOf(survivor).recover(false), null));
-  await c.until(() => nodeOf(survivor).context.control.isCommander);
-  await c.start();
-  t.not(feedOf(survivor, prefix), null);
-  const expected = ['reset data-loss', 'list app/a=90', 'synced'];
-  t.deepEqual(await watch.through('synced'), expected);
-  for (let round = 0; round < 20; round += 1) await c.client.put('other', '1');
-  t.deepEqual(await linesUntilSynced(c, { prefix, after }), expected);
-});
+scenario(
+  'C11: a watch resets with data-loss if a forced recovery lacks a delivered change',
+  { isObserved: false },
+  async (t, c) => {
+    const watch = await synced(c, { prefix });
+    await c.client.put('app/a', '90');
+    await c.sleep(500);
+    const [survivor] = c.backups;
+    const lost = c.seats.filter((seat) => seat !== survivor);
+    const heal = c.cutOff(survivor);
+    await c.client.put('app/a', '100');
+    await watch.through('write app/a=100');
+    const after = watch.cursor;
+    c.kill(lost);
+    for (const { disk } of lost) disk.wipe();
+    heal();
+    await c.sleep(45_000);
+    t.deepEqual(watch.take(), ['stale']);
+    c.sim.world.schedule(survivor.process, 0, () => t.is(nodeOf(survivor).recover(false), null));
+    await c.until(() => nodeOf(survivor).context.control.isCommander);
+    await c.start();
+    t.not(feedOf(survivor, prefix), null);
+    const expected = ['reset data-loss', 'list app/a=90', 'synced'];
+    t.deepEqual(await watch.through('synced'), expected);
+    for (let round = 0; round < 20; round += 1) await c.client.put('other', '1');
+    t.deepEqual(await linesUntilSynced(c, { prefix, after }), expected);
+  },
+);
 
-scenario('C14, C17: a transaction changes a listed and an unlisted key', { nodes: 1 }, async (t, c) => {
-  const keys = Array.from({ length: 1200 }, (_, index) => `app/${1000 + index}`);
-  const pair = [keys[0], keys.at(-1)] as string[];
-  const putAll = (names: string[], value: string) => c.client.atomic(names.map((put) => ({ put, value })));
-  for (let at = 0; at < keys.length; at += 100) await putAll(keys.slice(at, at + 100), 'old');
-  const reader = c.sim.addClient();
-  const route = [reader.process.host, c.primary.host] as const;
-  await reader.client.ping();
-  const commitBeforeSecondPage = (value: string): void =>
-    beforeSending(c, reader, 'RNGE', 2, () => {
-      c.sim.network.cut(...route);
-      void putAll(pair, value).then(() => c.sim.network.heal(...route));
-    });
+scenario(
+  'C14, C17: a transaction during the initial listing of a watch is delivered as one change',
+  { nodes: 1 },
+  async (t, c) => {
+    const keys = Array.from({ length: 1200 }, (_, index) => `app/${1000 + index}`);
+    const pair = [keys[0], keys.at(-1)] as string[];
+    const putAll = (names: string[], value: string) => c.client.atomic(names.map((put) => ({ put, value })));
+    for (let at = 0; at < keys.length; at += 100) await putAll(keys.slice(at, at + 100), 'old');
+    const reader = c.sim.addClient();
+    const route = [reader.process.host, c.primary.host] as const;
+    await reader.client.ping();
+    const commitBeforeSecondPage = (value: string): void =>
+      beforeSending(c, reader, 'RNGE', 2, () => {
+        c.sim.network.cut(...route);
+        void putAll(pair, value).then(() => c.sim.network.heal(...route));
+      });
 
-  commitBeforeSecondPage('new');
-  const lines = await new Recorder(c, reader.client, { prefix }).through('synced');
-  t.deepEqual(
-    lines.filter((line) => pair.some((key) => line.includes(key))),
-    ['list app/1000=old', 'write app/1000=new', 'write app/2199=new'],
-  );
+    commitBeforeSecondPage('new');
+    const lines = await new Recorder(c, reader.client, { prefix }).through('synced');
+    t.deepEqual(
+      lines.filter((line) => pair.some((key) => line.includes(key))),
+      ['list app/1000=old', 'write app/1000=new', 'write app/2199=new'],
+    );
 
-  commitBeforeSecondPage('newer');
-  const mirror = await reader.client.mirror(prefix);
-  t.is(mirror.size, keys.length);
-  for (const key of pair) t.like(mirror.getEntry(key), { value: 'newer', cause: 'write' });
-});
+    commitBeforeSecondPage('newer');
+    const mirror = await reader.client.mirror(prefix);
+    t.is(mirror.size, keys.length);
+    for (const key of pair) t.like(mirror.getEntry(key), { value: 'newer', cause: 'write' });
+  },
+);

@@ -5,7 +5,7 @@ import { BEHIND, scenario, THROUGH } from '../support/stored-cluster.ts';
 const prefix = 'app/';
 
 scenario(
-  'C13: a change that a crash takes before it is stored is never delivered',
+  'C13: a watch never delivers a change that a crash loses before it is stored',
   { stores: THROUGH },
   async (t, c) => {
     const writer = c.sim.addClient();

@@ -19,15 +19,19 @@ function lapseLease(c: StoredCluster): () => void {
   return () => Reflect.deleteProperty(lease, 'untilAsOf');
 }
 
-scenario('C13: a busy partition does not hide an unavailable one', SETUP, async (t, c) => {
-  const watch = await synced(c, { prefix: 'app/' });
-  lapseLease(c);
-  for (let round = 0; round < 25; round += 1) {
-    await c.client.put(keyIn(1), String(round));
-    await c.sleep(200);
-  }
-  t.true(watch.take().includes('stale'));
-});
+scenario(
+  'C13: a watch reports stale for an unavailable partition although another one is busy',
+  SETUP,
+  async (t, c) => {
+    const watch = await synced(c, { prefix: 'app/' });
+    lapseLease(c);
+    for (let round = 0; round < 25; round += 1) {
+      await c.client.put(keyIn(1), String(round));
+      await c.sleep(200);
+    }
+    t.true(watch.take().includes('stale'));
+  },
+);
 
 scenario('C13: an unavailable partition does not delay the changes of the others', SETUP, async (t, c) => {
   const watch = await synced(c, { prefix: 'app/' });
