@@ -92,6 +92,7 @@ test('R9: forced recovery raises all epochs and delays locks until old leases ha
 test('R9: forced recovery is rejected while other members are connected or may still be serving', (t) => {
   const world = founded();
   const node = world.node('c:1');
+  const { clusterId } = node;
   t.regex(recover(world, node) ?? '', /^a:1, b:1 are still connected; permanently stop all other members/);
   world.node('a:1').crash();
   world.run(ALL_STOPPED_MS * 2);
@@ -99,7 +100,7 @@ test('R9: forced recovery is rejected while other members are connected or may s
   world.node('b:1').crash();
   world.run(2000);
   t.regex(recover(world, node) ?? '', /may still be serving.*try again in 30 s$/);
-  t.is(node.clusterId, world.node('a:1').clusterId || node.clusterId);
+  t.is(node.clusterId, clusterId);
   world.run(31_000);
   t.is(recover(world, node), null);
 });
@@ -186,7 +187,10 @@ for (const seed of [1, 2, 3, 4, 5]) {
     t.is(node.clusterId, recovered);
     t.true(leads(node), 'no term of the others ends its own');
     t.deepEqual(node.plane?.status.voters, [node.address]);
-    t.true(mapAt(node).members.every((member) => member?.address !== '' || member === null));
+    t.deepEqual(
+      mapAt(node).members.flatMap((member) => (member?.health === 'up' ? [member.address] : [])),
+      [node.address],
+    );
     for (const address of lost) {
       t.is(world.node(address).clusterId, former);
       t.is(mapAt(world.node(address)).settings.clusterId, former, 'nothing of the new history reached them');

@@ -78,7 +78,7 @@ test('a member that is missing from the Raft configuration is added as a learner
 
 test('departed members are removed from Raft: learners first, the leader last', (t) => {
   t.is(changeOf({ voters: [1, 2, 3], learners: [4], clusterMap: [1, 2] }), 'remove 4');
-  t.is(changeOf({ voters: [1, 2, 3], clusterMap: [2] }), 'remove 2'.replace('2', '3'));
+  t.is(changeOf({ voters: [1, 2, 3], clusterMap: [2] }), 'remove 3');
   t.is(changeOf({ voters: [1, 2], clusterMap: [2] }), 'remove 1');
 });
 
