@@ -62,15 +62,19 @@ scenario('H9: a full cluster is loaded from its store', { ...FULL, stores: BEHIN
   await expectKeys(t, c, keys);
 });
 
-scenario('H9: a store that holds twice the limit is loaded too', { ...FULL, store: LOCAL_BEHIND }, async (t, c) => {
-  const keys = await fill(c);
-  await c.stored();
-  c.kill();
-  Object.assign(c.sim.settings, { memoryBytesMax: LIMIT / 2 });
-  await c.start();
-  await expectKeys(t, c, keys);
-  await t.throwsAsync(c.client.put('more', 'x'), OUT_OF_MEMORY);
-});
+scenario(
+  'H9: a store that holds twice the memory limit is loaded, and new writes are rejected',
+  { ...FULL, store: LOCAL_BEHIND },
+  async (t, c) => {
+    const keys = await fill(c);
+    await c.stored();
+    c.kill();
+    Object.assign(c.sim.settings, { memoryBytesMax: LIMIT / 2 });
+    await c.start();
+    await expectKeys(t, c, keys);
+    await t.throwsAsync(c.client.put('more', 'x'), OUT_OF_MEMORY);
+  },
+);
 
 scenario('H6: a new node replaces a lost one in a full cluster', FULL, async (t, c) => {
   const keys = await fill(c);

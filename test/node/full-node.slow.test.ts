@@ -42,7 +42,7 @@ test.serial('an export retains the keys that are deleted while it runs', async (
   t.is(count, keys);
 });
 
-test.serial('HTTP locks are granted, and their release returns the reserve', async (t) => {
+test.serial('a full node grants HTTP locks, and each release returns its memory to the reserve', async (t) => {
   const { node } = await fullNode(t, 256 * 1024, 0);
   // The reserves hold fewer than 100 locks at a time.
   for (let round = 0; round < 150; round += 1) {

@@ -40,7 +40,7 @@ test('a node with several routable addresses, or none, fails with an explanation
   t.throws(() => place({ listen: '0.0.0.0:0' }, CONTAINER), { message: /--advertise HOST:PORT$/ });
 });
 
-test('a wildcard is replaced by the specific address that the node listens on, or by loopback', (t) => {
+test('a wildcard address is advertised as the specific listen address, or as loopback', (t) => {
   const advertised = (options: Partial<PlaceOptions>, machine = CONTAINER): string =>
     resolveAddresses({ members: [], joins: [], port: 6234, ...options }, machine).address;
   t.is(advertised({ listen: '0.0.0.0' }), '127.0.0.1:6234');

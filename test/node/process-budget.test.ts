@@ -85,7 +85,7 @@ test('a cache gives up to three quarters of its limit back near the process budg
   t.deepEqual(withheld, [0, 96, 192, 192, 0]);
 });
 
-test('withheld memory delays writes, but not the recovery of a partition', (t) => {
+test('memory that is withheld near the process budget blocks writes, but not partition recovery', (t) => {
   const process = new Process(256);
   const { memory } = process;
   memory.pinnedBytes = 0;

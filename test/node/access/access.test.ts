@@ -120,7 +120,7 @@ test('the source of a login is its IPv4 address or its IPv6 /64 prefix', (t) => 
   t.deepEqual(sources, ['10.0.0.1', '10.0.0.1', '2001:db8:0:0', '2001:db8:0:0']);
 });
 
-test('fingerprints depend on the secret and the incarnation, and a node with another secret compares only that', (t) => {
+test('option fingerprints depend on secret and incarnation; with different secrets only that is compared', (t) => {
   const accessWith = (secret: string): Access => {
     const clock = { monotonicMs: () => 0, unixMs: () => 0 };
     const access = new Access(Buffer.from(secret), { crypto: simCrypto, clock }, { sessionKey: Buffer.from('key') });

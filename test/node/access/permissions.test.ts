@@ -9,7 +9,7 @@ import { parseUsersInSteps } from '../../../src/node/access/users-document.ts';
 
 const build = (grants: Grants): Permissions => finish(Permissions.build(grants, new StepCounter()));
 
-test('checks and comparisons agree with a linear search over the prefixes', (t) => {
+test('permission checks agree with a linear search over the granted prefixes', (t) => {
   let state = 1;
   const below = (limit: number): number => {
     state = (state * 48_271) % 0x7fffffff;
@@ -30,7 +30,7 @@ test('checks and comparisons agree with a linear search over the prefixes', (t) 
   }
 });
 
-test('prefixes with the same hash keep their own rights', (t) => {
+test('permission prefixes with colliding hashes retain their own rights', (t) => {
   // These two words collide in 32-bit FNV-1a.
   const [first, second] = [Buffer.from('declinate'), Buffer.from('macallums')];
   const permissions = build({ read: ['declinate'], write: ['macallums'] });
@@ -38,7 +38,7 @@ test('prefixes with the same hash keep their own rights', (t) => {
   t.deepEqual([rightsFor(first), rightsFor(second)], [['read'], ['write']]);
 });
 
-test('a check reads the key at most twice, however many prefixes there are', (t) => {
+test('a permission check reads the key at most twice, however many prefixes there are', (t) => {
   const permissions = build({ read: Array.from({ length: 20_000 }, (_, at) => `customer/${at}/`) });
   const key = Buffer.from('customer/19999/x');
   let reads = 0;
@@ -52,7 +52,7 @@ test('a check reads the key at most twice, however many prefixes there are', (t)
   t.true(reads <= 2 * key.length, `${reads} reads`);
 });
 
-test('a reload yields in proportion to the file, and the previous users apply until its last step', (t) => {
+test('reloading a large users file yields often, and the old users apply until it completes', (t) => {
   const access = new Access(Buffer.from('secret'), { crypto: systemCrypto, clock: systemClock });
   const key = Buffer.from('old/1');
   access.replace({

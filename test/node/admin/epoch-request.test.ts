@@ -2,7 +2,7 @@
 import { LOCAL_THROUGH, SHARED_BEHIND, scenario } from '../support/stored-cluster.ts';
 
 scenario(
-  'S26: raised epochs are above the backup and the clock, retain locks, and survive a restart',
+  'S26: raiseEpochs moves epochs above the given value and the clock, retains locks, and is durable',
   { stores: [LOCAL_THROUGH, SHARED_BEHIND], partitions: 4 },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -25,9 +25,13 @@ scenario(
   },
 );
 
-scenario('S26: an epoch far ahead of the clock is rejected and changes nothing', {}, async (t, c) => {
-  const before = c.map.partitions[0]?.epoch as number;
-  for (const above of [before + 2 * 86_400, 2 ** 32 - 1, 2 ** 40])
-    await t.throwsAsync(c.client.admin().raiseEpochs(above), { code: 'KV_USAGE', message: /more than a day ahead/ });
-  t.is(c.map.partitions[0]?.epoch, before);
-});
+scenario(
+  'S26: raising epochs to more than a day ahead of the clock is rejected and changes nothing',
+  {},
+  async (t, c) => {
+    const before = c.map.partitions[0]?.epoch as number;
+    for (const above of [before + 2 * 86_400, 2 ** 32 - 1, 2 ** 40])
+      await t.throwsAsync(c.client.admin().raiseEpochs(above), { code: 'KV_USAGE', message: /more than a day ahead/ });
+    t.is(c.map.partitions[0]?.epoch, before);
+  },
+);

@@ -50,7 +50,7 @@ test('metrics count requests, errors, keys and locks, and the set of series stay
   await next;
 });
 
-test('transactions, watches and ephemeral keys are counted', async (t) => {
+test('metrics count transactions, watches and ephemeral keys', async (t) => {
   const node = await readyNode(t);
   await using kv = await connect(node.address, { timeoutMs: 60_000 });
   await using watch = kv.watch({ prefix: '{p}' });

@@ -92,7 +92,7 @@ test('all pages of an export show the values and TTLs from the time of its first
   t.is(caller.export(first.snapshot).error, 'KV_NOT_FOUND');
 });
 
-test('the first request can select pages of packed rows, which include the revisions', (t) => {
+test('an export can use the packed row format, which includes revisions', (t) => {
   const { caller } = subject();
   caller.put('a', '1', 10_000);
   caller.put('b', '');

@@ -116,7 +116,7 @@ test('when total unsent output exceeds its limit, the connection with the larges
   ]);
 });
 
-test('H9: near the size of the process, unsent replies are limited to their reserve without waiting for a sweep', (t) => {
+test('H9: near the process memory budget, the client with most unsent replies is dropped immediately', (t) => {
   const { connections, client, dropped } = bench({ bufferBytesMax: 1_000_000 });
   const [large, small] = [client(), client()];
   owe(large.connection, 900_000);

@@ -115,7 +115,7 @@ test('waiting connections are throttled while the node is congested, and resume 
   t.is(later.served.length, 1);
 });
 
-test('rounds shrink while their units take too long, grow again, and each sends its output immediately', (t) => {
+test('the work budget of a round shrinks while work is slow and grows back, and each round flushes output', (t) => {
   const turns: (() => void)[] = [];
   const served: number[] = [];
   let [nowMs, msPerUnit, hurries] = [0, 1, 0];

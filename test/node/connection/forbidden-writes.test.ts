@@ -17,7 +17,7 @@ function bypassed(forbidden: readonly Buffer[], ...admitted: Buffer[]): Buffer |
   return admitted.at(-1);
 }
 
-test('a write behind forbidden writes follows the last unanswered write before them', (t) => {
+test('a pipelined write skips forbidden predecessors and follows the last pending write before them', (t) => {
   t.deepEqual(bypassed([encode(2, 1), encode(3, 2)], encode(4, 3)), encode(4, 1));
   t.deepEqual(bypassed([encode(2, null)], encode(3, 2)), encode(3, null));
   const later = { lowestUnanswered: 2 };

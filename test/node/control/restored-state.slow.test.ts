@@ -61,20 +61,24 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
     },
   );
 
-  scenario(`L2: quick restarts of ${shape} do not outrun the clock`, { ...setup, isObserved: false }, async (t, c) => {
-    synchronizeClocks(c);
-    c.kill();
-    const restore = snapshotVolumes(c.seats);
-    let last = 0n;
-    for (let restart = 0; restart < 8; restart += 1) {
-      await c.killAndStart();
-      last = await c.client.put('a', '1');
-    }
-    c.kill();
-    restore();
-    await c.start();
-    t.true((await c.client.put('a', '2')) > last);
-  });
+  scenario(
+    `L2: revisions still increase when a backup is restored after quick restarts of ${shape}`,
+    { ...setup, isObserved: false },
+    async (t, c) => {
+      synchronizeClocks(c);
+      c.kill();
+      const restore = snapshotVolumes(c.seats);
+      let last = 0n;
+      for (let restart = 0; restart < 8; restart += 1) {
+        await c.killAndStart();
+        last = await c.client.put('a', '1');
+      }
+      c.kill();
+      restore();
+      await c.start();
+      t.true((await c.client.put('a', '2')) > last);
+    },
+  );
 
   scenario(`L2: a clock 70 years ahead does not use up the epochs of ${shape}`, setup, async (t, c) => {
     const before = epochOf(c);
@@ -87,7 +91,7 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
 }
 
 scenario(
-  'L2: many hand-overs in a few seconds do not outrun the clock',
+  'L2: revisions still increase when a backup is restored after many quick hand-overs',
   { ...IN_MEMORY, isObserved: false },
   async (t, c) => {
     synchronizeClocks(c);

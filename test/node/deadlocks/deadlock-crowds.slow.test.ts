@@ -94,7 +94,7 @@ for (const [role, seatOf] of [
   ['primary', primaryOfCrowd],
 ] as const) {
   scenario(
-    `the ${role} crashes during a confirmation: only the youngest wait of the cycle ends`,
+    `only the youngest wait of a deadlock is aborted if the ${role} crashes during its confirmation`,
     SETUP,
     async (t, cluster) => {
       const crowd = await crowdIn(cluster, 'chain', 10_000);
@@ -142,7 +142,7 @@ scenario('a cycle that dissolves before its confirmation aborts no wait', SETUP,
 });
 
 scenario(
-  'a partition without a primary makes searches incomplete, and other deadlocks still end',
+  'deadlocks are still resolved while another partition has no primary',
   { ...SETUP, replicas: 1 },
   async (t, cluster) => {
     const commander = commanderOf(cluster);
@@ -203,7 +203,7 @@ async function keysAt({ client }: StoredCluster, { node }: Seat): Promise<[strin
 }
 
 scenario(
-  'a rolling upgrade: deadlocks end with every mix of versions, and the log names the limit',
+  'deadlocks are resolved throughout a rolling upgrade, and incomplete detection is logged',
   { ...SETUP, isUpgraded: true },
   async (t, cluster) => {
     await crowdIn(cluster, 'queue', 9000);
@@ -225,7 +225,7 @@ scenario(
 );
 
 scenario(
-  'L19: a deadlock of a small session ends while the full search makes no progress',
+  'L19: a deadlock of a session with few locks is resolved while the full search is stuck',
   SETUP,
   async (t, cluster) => {
     const crowd = await crowdIn(cluster, 'chain', 6000);

@@ -146,7 +146,7 @@ test('without waits, deadlock detection runs one round per period', (t) => {
   t.deepEqual(scene.asked, [1, 2, 3]);
 });
 
-test('a silent member delays a search once, and late pages are ignored', (t) => {
+test('an unresponsive member delays a deadlock search only once, and its late reports are ignored', (t) => {
   const scene = new Scene();
   scene.members = [1, 2];
   scene.own = [mine];
@@ -162,7 +162,7 @@ test('a silent member delays a search once, and late pages are ignored', (t) => 
   t.like(scene.condemned, [{ by: 1 }]);
 });
 
-test('a round lasts as long as pages keep arriving', (t) => {
+test('a deadlock search round does not time out while report pages keep arriving', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.start(theirs);
@@ -173,7 +173,7 @@ test('a round lasts as long as pages keep arriving', (t) => {
   t.is(scene.condemned.length, 1);
 });
 
-test('every incomplete search is counted, and a lasting gap is logged once', (t) => {
+test('incomplete deadlock searches are counted, and logged once if they persist', (t) => {
   const scene = new Scene();
   const search = (isPartial: boolean): void =>
     scene.after(1000).rounds.onPage(1, scene.asked.at(-1) as number, { ...pageOf([]), isPartial });

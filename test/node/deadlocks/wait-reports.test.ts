@@ -216,13 +216,13 @@ function crowded(count: number): { scene: Scene; flows: number[] } {
   return { scene, flows };
 }
 
-test('the report of holders names the owners of locks that a flow waits for, and no others', (t) => {
+test('the holders report lists only the holders of contended locks', (t) => {
   const scene = waiting();
   scene.ask('uncontended', 2, 8);
   t.deepEqual([...holdersReport(scene.primaries(), 500)].at(-1)?.holders?.buckets, ownersOf(0, [1]).buckets);
 });
 
-test('a long queue is reduced to the requested owner and one wait that represents those ahead', (t) => {
+test('a wait report reduces a long queue to the requested waiter and one entry for those ahead', (t) => {
   const { scene } = crowded(5000);
   const pages = [...waitsReport(scene.after(500).primaries(), 500, ownersOf(1, [4000]))];
   t.deepEqual(
@@ -232,7 +232,7 @@ test('a long queue is reduced to the requested owner and one wait that represent
   t.is(scene.lookups, 2, 'each session is decoded once, not once per request');
 });
 
-test('a lock that spans several pages is reassembled unchanged', (t) => {
+test('a wait report for a lock that spans several pages is reassembled unchanged', (t) => {
   const { scene, flows } = crowded(3000);
   scene.ask('short', 0, 2);
   scene.ask('short', 1, 3);
@@ -249,7 +249,7 @@ test('a lock that spans several pages is reassembled unchanged', (t) => {
   t.deepEqual(round.locks, scene.report());
 });
 
-test('a report is partial if the epoch ends between two pages, or the lease does not hold', (t) => {
+test('a wait report is marked partial if the epoch ends between pages or the read lease has expired', (t) => {
   const { scene, flows } = crowded(3000);
   scene.ask('short', 0, 2);
   scene.ask('short', 1, 3);

@@ -74,7 +74,7 @@ for (const nodes of [1, 3]) {
     for (const hasRosters of [true, false]) {
       const title = `adoption by ${nodes} nodes with ${copies} copies waits for the files of later members`;
       scenario(
-        `S29: ${title}${hasRosters ? '' : ', without rosters'}`,
+        `S29: ${title}${hasRosters ? '' : ' (no member lists stored)'}`,
         { ...SETUP, nodes, replicas: nodes },
         async (t, c) => {
           const added = await grow(c);
@@ -101,7 +101,7 @@ for (const nodes of [1, 3]) {
 }
 
 scenario(
-  'S29: only --accept-loss loads copies while a listed file is missing',
+  'S29: adoption needs --accept-loss while the file of a previous member is missing',
   { ...SETUP, nodes: 1, replicas: 1 },
   async (t, c) => {
     await grow(c);
@@ -120,7 +120,7 @@ scenario(
 );
 
 scenario(
-  'S29: without rosters, keyval cluster load opens the partitions that were idle',
+  'S29: adoption without stored member lists needs keyval cluster load for idle partitions',
   { ...SETUP, nodes: 1 },
   async (t, c) => {
     await putAll(c, 'old');
@@ -141,7 +141,7 @@ scenario(
 );
 
 scenario(
-  'S29: the rosters of the previous cluster are deleted once every partition is stored again',
+  'S29: the member lists of an adopted cluster are deleted once every partition is stored again',
   SETUP,
   async (t, c) => {
     await putAll(c, 'old');

@@ -107,7 +107,7 @@ scenario(
 );
 
 scenario(
-  'S19: rows that the survivor of a forced recovery never had are rescued',
+  'S19: stored rows that the survivor of a forced recovery lacks are set aside, not deleted',
   { stores: THROUGH, isObserved: false },
   async (t, c) => {
     const { primary } = c;

@@ -20,7 +20,7 @@ scenario('S8: an idle node notices a lost file and fills a new one', SETUP, asyn
   t.deepEqual(c.storedKeys(), ['a']);
 });
 
-scenario('S8: a node that cannot fill a new file when it stops loses no key', SETUP, async (t, c) => {
+scenario('S8: a node that stops with an unreadable store file and a full disk loses no key', SETUP, async (t, c) => {
   await loseFile(c);
   const mend = c.suffer('full');
   await c.stop();

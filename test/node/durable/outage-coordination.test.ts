@@ -56,23 +56,27 @@ scenario(
   },
 );
 
-scenario('an ephemeral key does not reveal a delete that is not stored', { stores: THROUGH }, async (t, c) => {
-  const { client } = c;
-  await client.put('svc/a', 'persistent');
-  const watch = await synced(c, { prefix: 'svc/' });
-  const mend = c.suffer('stalled');
-  const deleting = client.delete('svc/a', { timeoutMs: 100_000 });
-  await c.until(() => slotOf(c.primary, 'svc/a') < 0);
-  const registering = client.register('svc/a', 'ephemeral', { timeoutMs: 100_000 });
-  await c.until(() => slotOf(c.primary, 'svc/a') >= 0);
-  const late = [registering, client.get('svc/a'), Array.fromAsync(client.range({ prefix: 'svc/' }))];
-  for (const request of late) t.true(await c.waits(request));
-  t.deepEqual(watch.take(), []);
-  mend();
-  await Promise.all([deleting, ...late]);
-  t.deepEqual(await watch.through('write svc/a=ephemeral'), ['delete svc/a', 'write svc/a=ephemeral']);
-  t.deepEqual(c.storedKeys(), []);
-});
+scenario(
+  'a registration is not visible until the earlier delete of its key is stored',
+  { stores: THROUGH },
+  async (t, c) => {
+    const { client } = c;
+    await client.put('svc/a', 'persistent');
+    const watch = await synced(c, { prefix: 'svc/' });
+    const mend = c.suffer('stalled');
+    const deleting = client.delete('svc/a', { timeoutMs: 100_000 });
+    await c.until(() => slotOf(c.primary, 'svc/a') < 0);
+    const registering = client.register('svc/a', 'ephemeral', { timeoutMs: 100_000 });
+    await c.until(() => slotOf(c.primary, 'svc/a') >= 0);
+    const late = [registering, client.get('svc/a'), Array.fromAsync(client.range({ prefix: 'svc/' }))];
+    for (const request of late) t.true(await c.waits(request));
+    t.deepEqual(watch.take(), []);
+    mend();
+    await Promise.all([deleting, ...late]);
+    t.deepEqual(await watch.through('write svc/a=ephemeral'), ['delete svc/a', 'write svc/a=ephemeral']);
+    t.deepEqual(c.storedKeys(), []);
+  },
+);
 
 for (const [what, other] of [
   ['writes', { put: '{t}/data', value: 'new' }],

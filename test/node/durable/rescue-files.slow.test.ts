@@ -136,7 +136,7 @@ scenario('S32: a stale rescue file never rolls a key back', { stores: BEHIND }, 
 });
 
 scenario(
-  'S32: the rows of a rescue file that came too late go to a backup file',
+  'S32: a rescue file that appears after the load is converted to a backup file',
   { store: SHARED_BEHIND },
   async (t, c) => {
     const [late] = c.backups;

@@ -62,7 +62,7 @@ scenario(
 );
 
 scenario(
-  'S36: after all nodes are killed, older copies get only what differs',
+  'S36: after all nodes are killed, nodes with older stored copies receive only the difference',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);

@@ -137,7 +137,7 @@ scenario(
 );
 
 scenario(
-  'the policy can change while the cache is full, and only lru needs memory for the order',
+  'the eviction policy can change on a full cache, and only lru allocates a usage index',
   cacheWith('ttl'),
   async (t, c) => {
     const kv = c.client;

@@ -77,7 +77,7 @@ test('LRU victims are ordered by last use, whatever changes before and during th
   fc.assert(property);
 });
 
-test('keys of earlier epochs are older, and no key is a victim before the build is complete', (t) => {
+test('the LRU index sorts keys of earlier epochs first, and yields no victim until it is built', (t) => {
   const table = new Table();
   table.epoch = 2 ** 31 + 1;
   table.put('newest');
@@ -92,7 +92,7 @@ test('keys of earlier epochs are older, and no key is a victim before the build 
   t.deepEqual(table.victims(), ['oldest', 'older', 'newest']);
 });
 
-test('an iteration ends at the first key that has not been idle long enough, also when the time wraps', (t) => {
+test('LRU victims stop at the first key that is not idle long enough, even when the timestamp wraps', (t) => {
   for (const startMs of [0, 10 * 2 ** 31 - 1000, 10 * 2 ** 32 - 1000]) {
     const table = new Table();
     table.nowMs = startMs;

@@ -9,7 +9,7 @@ function put(keys: KeyTable, name: string, deadlineMs: number, valueBytes = 10):
   return keys.put(key, 0, key.length, new Uint8Array(valueBytes), 0, valueBytes, 1, 1, deadlineMs);
 }
 
-test('the search compares remaining TTLs across partitions, and skips protected keys', (t) => {
+test('TTL eviction picks the shortest remaining TTLs across partitions, and skips protected keys', (t) => {
   const [near, far] = [new KeyTable(new Arena()), new KeyTable(new Arena())];
   for (let index = 0; index < 100; index += 1) {
     put(near, `${index}`, 9000 + index);
@@ -30,7 +30,7 @@ test('the search compares remaining TTLs across partitions, and skips protected 
   ]);
 });
 
-test('after any changes, the victims are the evictable keys in order, and expiry still sees every deadline', (t) => {
+test('TTL eviction yields evictable keys in deadline order, and expiry still sees protected keys', (t) => {
   const change = fc.record({
     name: fc.constantFrom(
       'a',

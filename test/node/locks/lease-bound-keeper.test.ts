@@ -86,7 +86,7 @@ function withBound(leaseMs: number): { scene: Scene; session: TestSession } {
   return { scene, session };
 }
 
-test('a lock is admitted once its lease is in the cluster map', (t) => {
+test('a lock is granted only after the cluster map records a lease bound that covers its lease', (t) => {
   const scene = new Scene();
   const session = scene.session(10_000);
   t.false(scene.admitsLock(session));
@@ -142,14 +142,14 @@ test('a longer lease in an unapplied attach entry delays locks until the bound c
   t.false(scene.admitsLock(session));
 });
 
-test('below cluster version 5 every lock is admitted and nothing is proposed', (t) => {
+test('below cluster version 5, locks need no lease bound in the cluster map', (t) => {
   const scene = new Scene(STORE_VERSION);
   t.true(scene.admitsLock(scene.session(60_000)));
   scene.idle();
   t.deepEqual(scene.proposed, []);
 });
 
-test('adopting a store resets the bounds to the longest lease', (t) => {
+test('adopting a store resets the lease bounds to the maximum lease', (t) => {
   const { scene } = withBound(10_000);
   scene.commit([
     { kind: 'use-store', choice: { kind: 'local', mode: 'behind' }, adopts: true, onLoss: 'auto', nowMs: 1 },

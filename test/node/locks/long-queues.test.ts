@@ -76,7 +76,7 @@ test('writers that queue behind listening readers notify each reader once per mo
   t.is(scene.noticed.length, 3 * COUNT, 'the first waiter of a new queue notifies them again');
 });
 
-test('each holder in a long queue starts listening without a pass over the queue', (t) => {
+test('subscribing to waiter notices does not scan the lock queue', (t) => {
   const scene = new Scene();
   for (const holder of scene.askMany(COUNT, exclusive)) {
     scene.notices.watch(holder, scene.listener);
@@ -95,7 +95,7 @@ test('a conversion is queued without a pass over the other conversions', (t) => 
   t.true(scene.visits < VISITS_MAX, `${scene.visits}`);
 });
 
-test('the counted modes of a long queue are those of its waiters after any operations', (t) => {
+test('the cached modes of a lock queue match its waiters after random operations', (t) => {
   const operation = fc.tuple(fc.constantFrom('ask', 'end', 'end', 'convert'), fc.nat(200), fc.nat(5));
   fc.assert(
     fc.property(fc.array(operation, { minLength: 100, maxLength: 400 }), (operations) => {

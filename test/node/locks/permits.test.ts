@@ -44,7 +44,7 @@ scenario('the slots of a killed holder pass on after its lease and its lock-dela
   t.is(new Set(permits.map(({ token }) => token).filter((token) => token > dead.token)).size, LIMIT);
 });
 
-scenario('a paused holder loses its permit, and its token is fenced while the others hold theirs', {}, async (t, c) => {
+scenario('a paused semaphore holder loses its permit, and its token is fenced off', {}, async (t, c) => {
   const first = await gpus(c).acquire({ permits: LIMIT });
   const holder = c.sim.addClient({ leaseMs: 2000 });
   const wanted = gpus(holder).acquire();
@@ -104,7 +104,7 @@ for (const isQueued of [false, true]) {
   }
 }
 
-scenario('an abort at any moment of a grant leaks no permit', {}, async (t, c) => {
+scenario('aborting a semaphore acquire at any moment leaks no permit', {}, async (t, c) => {
   const caller = c.sim.addClient();
   const outcomes = new Set<string>();
   for (let afterMs = 0; afterMs < 4; afterMs += 0.1) {
@@ -122,7 +122,7 @@ scenario('an abort at any moment of a grant leaks no permit', {}, async (t, c) =
   await c.until(() => stateOf(c.primary).locks.size === 0);
 });
 
-scenario('holders, slots and waiters survive a snapshot and a hand-over', {}, async (t, c) => {
+scenario('semaphore holders, slots and waiters survive a snapshot and a hand-over', {}, async (t, c) => {
   const [lowest, rest] = [await gpus(c).acquire(), await gpus(c).acquire({ permits: 2 })];
   const waits = await queue(c, 2);
   const [backup] = c.backups;
@@ -134,7 +134,7 @@ scenario('holders, slots and waiters survive a snapshot and a hand-over', {}, as
 });
 
 scenario(
-  'requests with different limits retain them and their order through a snapshot and a failover',
+  'semaphore requests with different limits retain limit and order across a snapshot and a failover',
   {},
   async (t, c) => {
     const acquire = (limit: number): Promise<Permit> =>
@@ -163,21 +163,25 @@ scenario(
   },
 );
 
-scenario('the warning about different limits repeats once a minute, and ends when they agree', {}, async (t, c) => {
-  let warnings = 0;
-  c.client.on('warning', () => {
-    warnings += 1;
-  });
-  const held = await gpus(c.sim.addClient()).acquire();
-  const counts: number[] = [];
-  for (let round = 0; round < 5; round += 1) {
-    if (round === 3) await held.release({ confirm: true });
-    await c.client.semaphore('gpu', LIMIT + 1).withPermit(() => undefined);
-    counts.push(warnings);
-    await c.sleep(40_000);
-  }
-  t.deepEqual(counts, [1, 1, 2, 2, 2]);
-});
+scenario(
+  'the warning about different semaphore limits repeats once a minute, and ends when they agree',
+  {},
+  async (t, c) => {
+    let warnings = 0;
+    c.client.on('warning', () => {
+      warnings += 1;
+    });
+    const held = await gpus(c.sim.addClient()).acquire();
+    const counts: number[] = [];
+    for (let round = 0; round < 5; round += 1) {
+      if (round === 3) await held.release({ confirm: true });
+      await c.client.semaphore('gpu', LIMIT + 1).withPermit(() => undefined);
+      counts.push(warnings);
+      await c.sleep(40_000);
+    }
+    t.deepEqual(counts, [1, 1, 2, 2, 2]);
+  },
+);
 
 for (const version of [VERSION_5, VERSION_6]) {
   for (const mixesLimits of [false, true]) {
@@ -241,7 +245,7 @@ for (const role of ['the primary', 'a backup']) {
   });
 }
 
-scenario('a user needs only the lock permission for the name', { secret: Buffer.from('secret') }, async (t, c) => {
+scenario('a semaphore needs only the lock permission for its name', { secret: Buffer.from('secret') }, async (t, c) => {
   const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));
   const users = [{ name: 'anna', passwordHash, read: ['data/'], write: ['data/'], lock: ['own/'] }];
   for (const seat of c.seats) nodeOf(seat).context.access.replace({ users });

@@ -5,7 +5,7 @@ import { LOCAL_BEHIND, scenario } from '../support/stored-cluster.ts';
 const LEASE_MS = 30_000;
 const SETUP = { clusterMap: { ...defaultSettings, maxLeaseMs: LEASE_MS }, store: LOCAL_BEHIND };
 
-scenario('C22: a new primary continues the wait after a restart despite a registration', SETUP, async (t, c) => {
+scenario('C22: a service registration does not end the wait for old leases at a new primary', SETUP, async (t, c) => {
   await c.sim.addClient().client.lock('job', { leaseMs: LEASE_MS, renew: false });
   await c.stop();
   await c.start();

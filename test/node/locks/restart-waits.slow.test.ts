@@ -60,18 +60,26 @@ function boundMs(c: StoredCluster): number {
 }
 
 for (const [shape, setup] of Object.entries(SHAPES)) {
-  scenario(`L15: no wait after an orderly stop without locks, with ${shape}`, setup, async (t, c) => {
-    await (await c.client.lock('free', { leaseMs: MAX_LEASE_MS })).release({ confirm: true });
-    await c.stop();
-    await c.start();
-    t.is(await waitSeconds(c), 0);
-  });
+  scenario(
+    `L15: locks are available immediately after a clean stop without held locks, with ${shape}`,
+    setup,
+    async (t, c) => {
+      await (await c.client.lock('free', { leaseMs: MAX_LEASE_MS })).release({ confirm: true });
+      await c.stop();
+      await c.start();
+      t.is(await waitSeconds(c), 0);
+    },
+  );
 
-  scenario(`L15: no wait after a crash if no lock was ever taken, with ${shape}`, setup, async (t, c) => {
-    await c.client.put('a', '1');
-    await c.killAndStart();
-    t.is(await waitSeconds(c), 0);
-  });
+  scenario(
+    `L15: locks are available immediately after a crash if none was ever taken, with ${shape}`,
+    setup,
+    async (t, c) => {
+      await c.client.put('a', '1');
+      await c.killAndStart();
+      t.is(await waitSeconds(c), 0);
+    },
+  );
 
   for (const end of ['kill', 'stop'] as const) {
     scenario(`L15: new locks wait for a lease that was held at a ${end}, with ${shape}`, setup, async (t, c) => {
@@ -85,7 +93,7 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
   }
 }
 
-scenario('L15: no wait after three nodes stop in any order and with any gaps', STORED, async (t, c) => {
+scenario('L15: locks are available immediately after three nodes stop cleanly in any order', STORED, async (t, c) => {
   const orders = ['012', '021', '102', '120', '201', '210'];
   for (const gapMs of [3, 40, 250, 3000]) {
     for (const order of orders) {
@@ -102,7 +110,7 @@ scenario('L15: no wait after three nodes stop in any order and with any gaps', S
 });
 
 scenario(
-  'L15: no wait after five nodes with one replica stop',
+  'L15: locks are available immediately after five nodes with one replica stop cleanly',
   { ...STORED, nodes: 5, replicas: 1, partitions: 8 },
   async (t, c) => {
     const keys = [...'abcdefghijklmnop'];
@@ -155,7 +163,7 @@ scenario(
 );
 
 scenario(
-  'L15: only the first lock with a lease changes the cluster map',
+  'L15: only the first lock on each primary changes the lease bound in the cluster map',
   { ...IN_MEMORY, partitions: 8 },
   async (t, c) => {
     await c.sleep(5000);
@@ -191,7 +199,7 @@ scenario('L15: a second restart does not end the wait for old leases', { ...STOR
 });
 
 scenario(
-  'L15: the first restart after an upgrade waits for the longest lease',
+  'L15: after the first restart following an upgrade, locks wait for the maximum lease',
   { ...IN_MEMORY, nodes: 1, isUpgraded: true },
   async (t, c) => {
     await c.stop();
@@ -208,7 +216,7 @@ scenario(
 
 const RESTORED: Setup = { ...STORED, nodes: 1, isObserved: false };
 
-scenario('L15: a node on a copied directory waits for the longest lease', RESTORED, async (t, c) => {
+scenario('L15: on a copied state directory, locks wait for the maximum lease', RESTORED, async (t, c) => {
   await c.stop();
   const restore = snapshotVolumes(c.seats);
   await c.start();
@@ -220,7 +228,7 @@ scenario('L15: a node on a copied directory waits for the longest lease', RESTOR
   t.true(isWaitFor(await waitSeconds(c), MAX_LEASE_MS));
 });
 
-scenario('L15: a store that is ahead of the cluster map forces the longest wait', RESTORED, async (t, c) => {
+scenario('L15: if the store is ahead of the cluster map, locks wait for the maximum lease', RESTORED, async (t, c) => {
   await c.stop();
   const restore = snapshotDirectory(c.seats[0] as Seat);
   await c.start();
@@ -232,7 +240,7 @@ scenario('L15: a store that is ahead of the cluster map forces the longest wait'
 });
 
 scenario(
-  'L15: a truncated Raft log forces the longest wait',
+  'L15: after the Raft log is truncated, locks wait for the maximum lease',
   { ...IN_MEMORY, nodes: 1, isObserved: false },
   async (t, c) => {
     await otherClient(c).lock('job', { leaseMs: MAX_LEASE_MS });
@@ -249,7 +257,7 @@ for (const [shape, setup] of [
   ['a load', STORED],
   ['an empty start', IN_MEMORY],
 ] as const) {
-  scenario(`R9: a rolling restart does not repeat the wait after ${shape}`, setup, async (t, c) => {
+  scenario(`R9: a rolling restart does not repeat the wait for old leases after ${shape}`, setup, async (t, c) => {
     await c.client.lock('job', { renew: false });
     await c.killAndStart();
     await c.sleep(15_000);

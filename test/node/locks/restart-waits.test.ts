@@ -57,7 +57,7 @@ test('a new primary does not wait for old leases if a lock has already been gran
   t.is(waitMs(world, { agoMs: 80_000 }), 0);
 });
 
-test('the wait does not return when the list of lost locks wraps around', (t) => {
+test('the wait for old leases does not restart when the list of lost locks wraps around', (t) => {
   const world = new PartitionWorld();
   world.pass(80_000);
   const loss = { atMs: world.primary.logTimeMs(), key: new Uint8Array(1), name: '', label: '', by: '' } as Loss;

@@ -41,7 +41,7 @@ scenario('a steal notifies all 70 sessions that hold the lock', {}, async (t, c)
   t.like((await c.client.admin().lock('k')).losses[0], { cause: 'broken', by: 'thief' });
 });
 
-scenario('the waiters keep their order and are not granted before the thief releases', {}, async (t, c) => {
+scenario('waiters retain their order and stay queued until a stolen lock is released', {}, async (t, c) => {
   await c.client.lock('k');
   const { order } = await queue(c, 'read', 'exclusive', 'read', 'exclusive');
   const thief = await steal(newClient(c));
@@ -102,16 +102,20 @@ scenario('stealing from a live holder does not start its lock-delay', {}, async 
   t.deepEqual(await holderTokens(c), []);
 });
 
-scenario('the ephemeral key is deleted before the thief reads it', {}, async (t, c) => {
-  const holder = await newClient(c).lock('k');
-  await holder.put('mine', { ephemeral: true });
-  const watch = await synced(c, { key: 'k' });
-  const thief = await steal(newClient(c));
-  t.is(thief.value, null);
-  await t.throwsAsync(c.client.put('k', 'late', { fence: { key: 'k', token: holder.token } }), { code: 'KV_FENCED' });
-  await thief.put('stolen', { ephemeral: true });
-  t.deepEqual(await watch.through('write k=stolen'), ['release k', 'write k=stolen']);
-});
+scenario(
+  'a steal deletes the ephemeral key of the previous holder before the new holder reads it',
+  {},
+  async (t, c) => {
+    const holder = await newClient(c).lock('k');
+    await holder.put('mine', { ephemeral: true });
+    const watch = await synced(c, { key: 'k' });
+    const thief = await steal(newClient(c));
+    t.is(thief.value, null);
+    await t.throwsAsync(c.client.put('k', 'late', { fence: { key: 'k', token: holder.token } }), { code: 'KV_FENCED' });
+    await thief.put('stolen', { ephemeral: true });
+    t.deepEqual(await watch.through('write k=stolen'), ['release k', 'write k=stolen']);
+  },
+);
 
 scenario('a steal takes all permits of a semaphore, and its waiter continues afterwards', {}, async (t, c) => {
   const semaphore = c.client.semaphore('k', 2);
@@ -184,18 +188,22 @@ scenario('an abort that races the steal leaves either the previous holder or the
   t.deepEqual([...outcomes].sort(), ['KV_ABORTED, not stolen', 'KV_ABORTED, stolen', 'granted, stolen']);
 });
 
-scenario('a replica that is rebuilt from a snapshot has the thief and the queue', {}, async (t, c) => {
-  const holder = await c.client.lock('k');
-  const { order } = await queue(c, 'exclusive', 'read', 'exclusive');
-  const first = await steal(newClient(c));
-  const [rebuilt] = c.backups;
-  await rebuild(c, rebuilt);
-  await handOver(c, rebuilt);
-  t.deepEqual(await holderTokens(c), [first.token]);
-  const second = await steal(newClient(c));
-  t.deepEqual(await replicaVerdicts(c), ['same']);
-  t.true(await c.waits(order));
-  t.deepEqual([holder.held, first.held], [false, false]);
-  await second.release();
-  t.deepEqual(await order, [0, 1, 2]);
-});
+scenario(
+  'a replica that is rebuilt from a snapshot has the holder and the queue of a stolen lock',
+  {},
+  async (t, c) => {
+    const holder = await c.client.lock('k');
+    const { order } = await queue(c, 'exclusive', 'read', 'exclusive');
+    const first = await steal(newClient(c));
+    const [rebuilt] = c.backups;
+    await rebuild(c, rebuilt);
+    await handOver(c, rebuilt);
+    t.deepEqual(await holderTokens(c), [first.token]);
+    const second = await steal(newClient(c));
+    t.deepEqual(await replicaVerdicts(c), ['same']);
+    t.true(await c.waits(order));
+    t.deepEqual([holder.held, first.held], [false, false]);
+    await second.release();
+    t.deepEqual(await order, [0, 1, 2]);
+  },
+);

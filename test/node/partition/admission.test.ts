@@ -31,7 +31,7 @@ test('L12: lock waits are limited per session, without affecting other sessions'
   t.false(hasTooManyWaits(locks, 2));
 });
 
-test('L12: the waits of all sessions together are bounded', (t) => {
+test('L12: the total number of lock waits in a partition is limited', (t) => {
   const { locks, wait } = heldLock();
   const sessions = 2 * Math.ceil(WAITS_MAX / WAITS_PER_SESSION_MAX);
   for (let waits = 0; waits < WAITS_MAX; waits += 1) {

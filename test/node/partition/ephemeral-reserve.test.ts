@@ -51,38 +51,46 @@ scenario(
   },
 );
 
-scenario('a candidate continues its campaign until the reserve has free memory again', LIMITED, async (t, c) => {
-  await fill(c);
-  const { client } = c.sim.addClient();
-  const value = 'x'.repeat(4000);
-  const registrations = await untilFull((index) => c.client.register(`large/${index}`, value));
-  const warnings: string[] = [];
-  client.on('warning', ({ code }) => warnings.push(code));
-  for (const waitMs of [0, 1000])
-    await t.throwsAsync(
-      client.lead('cleaner', { value, waitMs }, () => t.fail()),
-      FULL,
-    );
-  warnings.length = 0;
-  const leading = client.lead('cleaner', { value }, () => 'led');
-  await c.sleep(10_000);
-  t.deepEqual(warnings, [FULL.code]);
-  await registrations[0]?.close();
-  t.is(await leading, 'led');
-});
+scenario(
+  'an election candidate on a full cluster retries until the memory reserve has space again',
+  LIMITED,
+  async (t, c) => {
+    await fill(c);
+    const { client } = c.sim.addClient();
+    const value = 'x'.repeat(4000);
+    const registrations = await untilFull((index) => c.client.register(`large/${index}`, value));
+    const warnings: string[] = [];
+    client.on('warning', ({ code }) => warnings.push(code));
+    for (const waitMs of [0, 1000])
+      await t.throwsAsync(
+        client.lead('cleaner', { value, waitMs }, () => t.fail()),
+        FULL,
+      );
+    warnings.length = 0;
+    const leading = client.lead('cleaner', { value }, () => 'led');
+    await c.sleep(10_000);
+    t.deepEqual(warnings, [FULL.code]);
+    await registrations[0]?.close();
+    t.is(await leading, 'led');
+  },
+);
 
-scenario('a transaction with a persistent key cannot use the reserve', LIMITED, async (t, c) => {
-  await fill(c);
-  const fence = await c.client.lock('{t}/owner');
-  const own = { put: '{t}/owner', value: 'me', ephemeral: true } as const;
-  await t.throwsAsync(c.client.atomic([own, { put: '{t}/data', value: 'x'.repeat(15_000) }], { fence }), FULL);
-  await c.client.atomic([own, { publish: '{t}/news', value: 'elected' }], { fence });
-});
+scenario(
+  'a transaction with a persistent key cannot use the memory reserve for ephemeral keys',
+  LIMITED,
+  async (t, c) => {
+    await fill(c);
+    const fence = await c.client.lock('{t}/owner');
+    const own = { put: '{t}/owner', value: 'me', ephemeral: true } as const;
+    await t.throwsAsync(c.client.atomic([own, { put: '{t}/data', value: 'x'.repeat(15_000) }], { fence }), FULL);
+    await c.client.atomic([own, { publish: '{t}/news', value: 'elected' }], { fence });
+  },
+);
 
 const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16)));
 
 scenario(
-  'one user cannot take the entire reserve from another',
+  'one user cannot take the entire memory reserve for ephemeral keys',
   { ...LIMITED, secret: Buffer.from('secret') },
   async (t, c) => {
     const users = ['anna', 'ben'].map((name) => ({ name, passwordHash, write: [name], lock: [name] }));

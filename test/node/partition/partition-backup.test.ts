@@ -225,7 +225,7 @@ function committedPuts(count: number, prefix = 'key'): RecordParts[] {
   return Array.from({ length: count }, (_, index) => put(3 + index, `${prefix}${index}`, 3 + index));
 }
 
-test('committed entries are applied and trimmed in groups (R27)', (t) => {
+test('a backup applies committed entries and trims its log in batches (R27)', (t) => {
   const { partition, replica, keys } = attachedBackup();
   const puts = committedPuts(GROUP_ENTRIES);
   take(partition, puts.slice(0, -1));
@@ -235,13 +235,13 @@ test('committed entries are applied and trimmed in groups (R27)', (t) => {
   t.is(replica.log.usedBytes, 0);
 });
 
-test('large entries end a group early (R27)', (t) => {
+test('large entries make a backup apply its batch early (R27)', (t) => {
   const { partition, keys } = attachedBackup();
   take(partition, committedPuts(2, 'k'.repeat(GROUP_BYTES / 2)));
   t.is(keys.size, 2);
 });
 
-test('reading the state or the applied position applies the committed entries and no others (R27)', (t) => {
+test('reading the state of a backup first applies its deferred committed entries (R27)', (t) => {
   const { partition, replica, keys } = attachedBackup();
   take(partition, [put(3, 'a'), put(4, 'b', 3)]);
   t.is(replica.state.keys.size, 1);
@@ -250,7 +250,7 @@ test('reading the state or the applied position applies the committed entries an
   t.is(keys.size, 2);
 });
 
-test('nothing is deferred in write-through mode, for a waiting digest or with a large value (R27)', (t) => {
+test('a backup applies immediately in write-through mode, for a waiting digest or a large value (R27)', (t) => {
   for (const prepare of [
     (replica: PartitionReplica) => Object.assign(replica, { gate: {} as DurablePartition }),
     (replica: PartitionReplica) => Object.assign(replica.state, { onApplied: () => undefined }),
@@ -263,7 +263,7 @@ test('nothing is deferred in write-through mode, for a waiting digest or with a 
   }
 });
 
-test('deferred entries are not applied to a state that replaces theirs (R27)', (t) => {
+test('a backup discards its deferred entries when its state is reset (R27)', (t) => {
   const { partition, replica } = attachedBackup();
   take(partition, committedPuts(3));
   replica.forget();

@@ -11,7 +11,7 @@ const LEASE_MS = 10_000;
 /** The primary waits this long after the last renewal. */
 const END_MS: number = grantorWaitMs(LEASE_MS);
 
-test('L3: a session ends when ttl·(1+ρ)+δ have passed without a renewal, not before', (t) => {
+test('L3: a session expires exactly when its lease plus the clock-drift margin has passed', (t) => {
   const world = new PartitionWorld();
   new TestSession(world);
   const { attachments } = world.primary.state;

@@ -76,7 +76,7 @@ test('a forwarded reply reaches its client under the original message ID', (t) =
   t.is(forwarding.caller.failure, 'why');
 });
 
-test('many unanswered requests count as congestion, until a reply or the next tick', (t) => {
+test('many pending forwarded requests count as congestion, until a reply or the next tick', (t) => {
   const forwarding = new Forwarding();
   const { forwarder } = forwarding;
   for (let id = 1; id < FORWARDS_CONGESTED; id += 1) forwarding.forward(id, op.PUTK, put);

@@ -116,7 +116,7 @@ test('a transaction accepts no flag except fenced and follows', (t) => {
   for (const flags of [1, 2, 16, 32, 64, 128]) t.is(atomic([put('{k}x')], { flags }).kind, 'KV_BAD_REQUEST');
 });
 
-test('a key in another partition is rejected without effect', (t) => {
+test('a transaction or multi-get across partitions fails with KV_CROSS_PARTITION and has no effect', (t) => {
   const [here, there] = [keyIn(0, 'cross'), keyIn(1, 'cross')];
   const before = digests();
   t.is(atomic([put(here), put(there)], { key: here }).kind, 'KV_CROSS_PARTITION');
@@ -132,7 +132,7 @@ test('128 checks and 128 writes commit with one revision', (t) => {
   t.deepEqual(multiGet(several(128, get)).body, Buffer.concat([u8(1), revision, ...Array(128).fill(entry)]));
 });
 
-test('replies contain the first sum, or the failed operation and its reason', (t) => {
+test('a transaction reply contains the first sum, or the failed operation and its reason', (t) => {
   const { body } = atomic([put('{k}text'), increment('{k}n', -7n), increment('{k}m', 1n)]);
   t.deepEqual([body[0], body.readBigInt64BE(9)], [1, -7n]);
   const failure = (reason: number): Buffer => Buffer.concat([u8(0), body.subarray(1, 9), u32(reason), u32(1)]);

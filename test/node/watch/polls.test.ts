@@ -97,7 +97,7 @@ test('a poll from a position that cannot be resumed gets the documented status',
   t.is(statusOf({ positions: [[0, head + 9n]] }), 4);
 });
 
-test('events have the documented layout, with and without values', (t) => {
+test('watch events have the documented layout, with and without values', (t) => {
   const world = new World();
   const parts = world.start('p');
   const key = keyIn(0, 'p');
@@ -141,7 +141,7 @@ test('a poll replaces a waiting one with the same message ID', (t) => {
   t.deepEqual([idsOf(client.take()), world.polls.size], [[1], 0]);
 });
 
-test('the limit per connection does not affect other connections, and closing frees all memory', (t) => {
+test('watch polls are limited per connection, and closing the connection frees their memory', (t) => {
   const world = new World();
   const parts = world.start('p');
   const { bytes } = world.polls;
@@ -247,7 +247,7 @@ test('writes cause no work for a watcher that is not reading, and it is served w
   t.is(new Set(idsOf(client.take())).size, 100);
 });
 
-test('replies are bounded, and every watcher receives each partition that has a backlog', (t) => {
+test('poll replies are bounded in size, and no partition with a backlog starves', (t) => {
   const world = new World();
   const parts = world.start('p', [0, 1, 2, 3]);
   for (let write = 0; write < 12; write += 1) world.put(keyIn(write % 2, 'p'), Buffer.alloc(60_000));
