@@ -40,7 +40,7 @@ export const ExitCode = {
   software: 70,
 } as const;
 
-const { error, usage, notFound, conflict, noQuorum, lock, software } = ExitCode;
+const { error, usage: invalid, notFound, conflict, noQuorum, lock, software } = ExitCode;
 
 function row(wire: number, retryable: boolean, outcome: Outcome, exitCode: number, meaning: string): CodeInfo {
   return { wire, retryable, outcome, exitCode, meaning };
@@ -90,7 +90,7 @@ export type Code =
 
 /** The properties and the description of every error code. */
 export const codes: Readonly<Record<Code, CodeInfo>> = {
-  KV_USAGE: row(1, false, 'not-done', usage, 'An option or argument is invalid; the message names it.'),
+  KV_USAGE: row(1, false, 'not-done', invalid, 'An option or argument is invalid; the message names it.'),
   KV_BAD_FRAME: row(
     2,
     false,
@@ -106,12 +106,12 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     'The node does not support this request because it is older than the client.',
   ),
   KV_BAD_REQUEST: row(4, false, 'not-done', error, 'The request is malformed or exceeds a limit of the node.'),
-  KV_BAD_KEY: row(5, false, 'not-done', usage, 'The key is invalid; a key must have 1 to 65,535 bytes.'),
+  KV_BAD_KEY: row(5, false, 'not-done', invalid, 'The key is invalid; a key must have 1 to 65,535 bytes.'),
   KV_TOO_LARGE: row(
     6,
     false,
     'not-done',
-    usage,
+    invalid,
     'The value or request is too large; a value may have at most 64 MiB, or 64 KiB in a transaction or an ephemeral key.',
   ),
   KV_VERSION: row(
@@ -222,7 +222,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     33,
     false,
     'not-done',
-    usage,
+    invalid,
     'The lock that guards the write is in a different partition than the key; give both the same {tag}.',
   ),
   KV_DEADLOCK: row(
@@ -257,7 +257,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     38,
     false,
     'not-done',
-    usage,
+    invalid,
     'The keys of a transaction do not share a hash tag; give all of them the same {tag}.',
   ),
   KV_LAGGING: row(
@@ -432,4 +432,9 @@ export function reasonOf(error: unknown): ErrorReason | undefined {
 /** @internal Returns true if a thrown value has a reason of this kind. */
 export function hasReason(error: unknown, kind: ErrorReason['kind']): boolean {
   return reasonOf(error)?.kind === kind;
+}
+
+/** Creates the KV_USAGE error for an invalid argument, option or input. */
+export function usage(message: string): KeyvalError {
+  return new KeyvalError('KV_USAGE', message);
 }

@@ -14,8 +14,8 @@ import {
   toUsageError,
   valueOption,
 } from '../src/cli/shared/command-line.ts';
-import { type RawValues, usage, Values } from '../src/cli/shared/values.ts';
-import { KeyvalError } from '../src/errors.ts';
+import { type RawValues, Values } from '../src/cli/shared/values.ts';
+import { KeyvalError, usage } from '../src/errors.ts';
 
 export { usage };
 

@@ -4,7 +4,7 @@ import type { Client, TextView } from '../client/client.ts';
 import { waitForFirstConnection } from '../client/first-connection.ts';
 import { systemClient, systemSettings } from '../client/index.ts';
 import { type ClientSettings, type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 
 /**
  * A client from `connect`, with any codec and read mode. The type is structural, so that a client from an ES module can
@@ -42,11 +42,11 @@ export class Connection {
     const client = target as Partial<Client> | null | undefined;
     if (typeof client?.text?.atomic !== 'function') {
       const expected = "a client from await connect() or a URL such as 'keyval://db1,db2,db3'";
-      throw new KeyvalError('KV_USAGE', `${adapter} requires ${expected}, got ${describeValue(target)}`);
+      throw usage(`${adapter} requires ${expected}, got ${describeValue(target)}`);
     }
     if (given.length > 0) {
       const text = `${adapter}: the option ${given[0]?.[0]} requires a URL instead of a client; pass it to connect()`;
-      throw new KeyvalError('KV_USAGE', text);
+      throw usage(text);
     }
     this.#target = client.adapterView?.() ?? client.text;
   }

@@ -4,7 +4,7 @@ import { TTL_MS_MAX } from '../client/input/codecs.ts';
 import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
 import { isOutage } from '../client/requests/error-classification.ts';
-import { KeyvalError } from '../errors.ts';
+import { type KeyvalError, usage } from '../errors.ts';
 import { KEEP_SUFFIX } from '../protocol/limits.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
 import { KeySpace, normalizePrefix, toNumber } from './key-space.ts';
@@ -78,10 +78,7 @@ export class KeyvalRateLimitStore {
     if (Number.isNaN(ttlMs)) {
       const advice =
         'pass the store and windowMs to rateLimit(), and before express-rate-limit 6 also call store.init({ windowMs })';
-      throw new KeyvalError(
-        'KV_USAGE',
-        `${ADAPTER}: windowMs must be a number, got ${describeValue(this.#windowMs)}; ${advice}`,
-      );
+      throw usage(`${ADAPTER}: windowMs must be a number, got ${describeValue(this.#windowMs)}; ${advice}`);
     }
     // As in the library's own store, a window without a length has ended before the next hit.
     if (ttlMs <= 0) return { totalHits: 1, resetTime: resetTimeOf(0) };

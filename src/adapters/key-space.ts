@@ -11,7 +11,7 @@ import type { TextView } from '../client/client.ts';
 import { TTL_MS_MAX } from '../client/input/codecs.ts';
 import { rejectOversizedKey, requireWellFormed } from '../client/input/key-buffer.ts';
 import { forEachInBatches, skipEphemeralKey } from '../client/requests/delete-prefix.ts';
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import { decodeValue, encodeValue } from './stored-values.ts';
 
@@ -72,7 +72,7 @@ function unescapeName(escaped: string): string {
 export function normalizePrefix(adapter: string, prefix: string): string {
   if (prefix === '') {
     const text = `${adapter}: prefix must not be empty, because clearing the store would delete unrelated keys; omit it to use the default`;
-    throw new KeyvalError('KV_USAGE', text);
+    throw usage(text);
   }
   requireWellFormed(prefix);
   return prefix.endsWith('/') ? prefix : `${prefix}/`;

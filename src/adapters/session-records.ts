@@ -10,7 +10,7 @@ import { Sweeps } from '../client/order/sweeps.ts';
 import { deleteListed, forEachInBatches, skipEphemeralKey } from '../client/requests/delete-prefix.ts';
 import { awaitAllWrites } from '../client/requests/many-keys.ts';
 import type { AtomicOperation } from '../client/transactions/operations.ts';
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import type { Connection } from './connection.ts';
 import { KeySpace, limitTtl, toName } from './key-space.ts';
@@ -225,7 +225,7 @@ export class SessionRecords {
   #requireIndex(method: string): UserIndex {
     if (this.#index !== null) return this.#index;
     const example = 'new KeyvalSessionStore(kv, { userOf: (session) => session.userId })';
-    throw new KeyvalError('KV_USAGE', `${method} requires the store's userOf option, as in ${example}`);
+    throw usage(`${method} requires the store's userOf option, as in ${example}`);
   }
 
   /**

@@ -5,7 +5,7 @@ import type { TextView } from '../client/client.ts';
 import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
 import type { Watch } from '../client/watch/watch.ts';
-import { KeyvalError } from '../errors.ts';
+import { type KeyvalError, usage } from '../errors.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
 import { KeyChanges } from './key-changes.ts';
 import { KeySpace, normalizePrefix, toNumber } from './key-space.ts';
@@ -57,9 +57,9 @@ export default function keyvalDriver(options: KeyvalDriverOptions): Driver {
   validateOptions(table, options);
   const target = options?.client ?? options?.url;
   if (target === undefined || (options.client !== undefined && options.url !== undefined))
-    throw new KeyvalError('KV_USAGE', `${ADAPTER} requires exactly one of client and url, as in { client: kv }`);
+    throw usage(`${ADAPTER} requires exactly one of client and url, as in { client: kv }`);
   if (options.base && options.prefix !== undefined)
-    throw new KeyvalError('KV_USAGE', `${ADAPTER}: base and prefix mean the same; pass only one of them`);
+    throw usage(`${ADAPTER}: base and prefix mean the same; pass only one of them`);
   const connection = new Connection(ADAPTER, target, options);
   const keys = new KeySpace(normalizePrefix(ADAPTER, options.prefix ?? (options.base || 'unstorage/')));
   const onError = options.onError ?? ((error: Error): void => process.emitWarning(error));
@@ -107,8 +107,7 @@ export default function keyvalDriver(options: KeyvalDriverOptions): Driver {
 /** Converts unstorage's `ttl`, where 0 and other falsy values mean that the item does not expire. */
 function ttlMsOf(ttl: unknown): number {
   const seconds = toNumber(ttl || 0);
-  if (Number.isNaN(seconds))
-    throw new KeyvalError('KV_USAGE', `ttl must be a number of seconds, got ${describeValue(ttl)}`);
+  if (Number.isNaN(seconds)) throw usage(`ttl must be a number of seconds, got ${describeValue(ttl)}`);
   return seconds * 1000 || Number.POSITIVE_INFINITY;
 }
 

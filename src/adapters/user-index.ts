@@ -9,7 +9,7 @@ import type { SessionData } from 'express-session';
 import { describeValue } from '../base/option-table.ts';
 import type { TextView } from '../client/client.ts';
 import { tagOf } from '../client/transactions/operations.ts';
-import { KeyvalError } from '../errors.ts';
+import { type KeyvalError, usage } from '../errors.ts';
 import { KEEP_SUFFIX } from '../protocol/limits.ts';
 import { escapeName, KeySpace } from './key-space.ts';
 
@@ -30,7 +30,7 @@ export class UserIndex {
     this.#userOf = userOf;
     if (tagOf(this.entriesOf('user').keyOf('id')) !== tagOf(`${prefix}id`)) {
       const text = `with userOf, braces in the prefix must enclose a hash tag, as in '{shop}/session/', got ${describeValue(prefix)}`;
-      throw new KeyvalError('KV_USAGE', text);
+      throw usage(text);
     }
   }
 
@@ -64,5 +64,5 @@ export class UserIndex {
 /** @throws KeyvalError KV_USAGE unless `user` is a string or a number. */
 export function toUserId(user: unknown, subject: string): string {
   if (typeof user === 'string' || typeof user === 'number') return String(user);
-  throw new KeyvalError('KV_USAGE', `${subject} must be a user ID as a string or a number, got ${describeValue(user)}`);
+  throw usage(`${subject} must be a user ID as a string or a number, got ${describeValue(user)}`);
 }

@@ -1,7 +1,7 @@
 /** The main function of the `keyval` command-line client: selects the command, parses its options and runs it. */
 import type { Argv } from 'yargs';
 import { redactCredentials } from '../base/secret.ts';
-import { ExitCode, type KeyvalError } from '../errors.ts';
+import { ExitCode, type KeyvalError, usage } from '../errors.ts';
 import { commandNames, loadCommands, suggestCommand } from './command-list.ts';
 import { variablesOf } from './config/option.ts';
 import { exactArguments } from './shared/argument-bytes.ts';
@@ -15,7 +15,7 @@ import { type Command, invocationOf, synopsis } from './shared/command.ts';
 import { commandLine, examplesText, splitAtDashes, toUsageError } from './shared/command-line.ts';
 import { print } from './shared/streams.ts';
 import { table } from './shared/table.ts';
-import { type RawValues, usage } from './shared/values.ts';
+import type { RawValues } from './shared/values.ts';
 
 const NAME = 'keyval';
 

@@ -6,7 +6,7 @@
 import { EventEmitter } from 'node:events';
 import { describeValue } from '../base/option-table.ts';
 import { NO_USER } from '../base/shares.ts';
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
 import { AtomicKind } from '../protocol/atomic-codec.ts';
 import * as op from '../protocol/opcode.ts';
@@ -286,10 +286,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
         operation.span = encodeTtl(options?.ttlMs);
         applyFence(operation, options?.fence);
         if (options?.ifAbsent === true && options.ifRevision !== undefined && options.ifRevision !== 0n) {
-          throw new KeyvalError(
-            'KV_USAGE',
-            'ifAbsent cannot be combined with a non-zero ifRevision; pass only one of them',
-          );
+          throw usage('ifAbsent cannot be combined with a non-zero ifRevision; pass only one of them');
         }
         if (options?.ifAbsent === true) requireRevision(operation, 0n);
         else if (options?.ifRevision !== undefined) requireRevision(operation, options.ifRevision);
@@ -442,10 +439,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    */
   async expire(key: Key, ttlMs: number, options?: ExpireOptions): Promise<boolean> {
     if (typeof ttlMs !== 'number')
-      throw new KeyvalError(
-        'KV_USAGE',
-        `expire expects ttlMs to be a number of milliseconds, got ${describeValue(ttlMs)}`,
-      );
+      throw usage(`expire expects ttlMs to be a number of milliseconds, got ${describeValue(ttlMs)}`);
     return this.#requester.sendTtlRequest(key, encodeTtl(ttlMs), options, tables.expire);
   }
 
@@ -871,8 +865,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * ```
    */
   flow<T>(body: () => T): T {
-    if (typeof body !== 'function')
-      throw new KeyvalError('KV_USAGE', `flow requires a function, got ${describeValue(body)}`);
+    if (typeof body !== 'function') throw usage(`flow requires a function, got ${describeValue(body)}`);
     return this.#core.flows.run(body);
   }
 

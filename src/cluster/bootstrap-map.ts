@@ -6,7 +6,7 @@
 
 import { assert } from '../base/assert.ts';
 import { HEALING_VERSION, SETTINGS_VERSION, VERSION_5 } from '../base/versions.ts';
-import { KeyvalError } from '../errors.ts';
+import { usage } from '../errors.ts';
 import { NEVER_ABSENT } from './absence.ts';
 import {
   type ClusterMap,
@@ -54,7 +54,7 @@ export function bootstrapMap(bootstrap: Bootstrap): ClusterMap {
   );
   assert(founders.length < NO_MEMBER, 'too many initial members for the available slots');
   if (!founders.some((founder) => founder.role === 'data')) {
-    throw new KeyvalError('KV_USAGE', 'every node of --peers is a witness; start at least one without --witness');
+    throw usage('every node of --peers is a witness; start at least one without --witness');
   }
   const settings = settingsFrom(bootstrap);
   const members = founders.map(memberFrom);

@@ -6,7 +6,7 @@
 import { describeValue } from '../base/option-table.ts';
 import type { AtomicOperation } from '../client/transactions/operations.ts';
 import type { AtomicResult } from '../client/transactions/run.ts';
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 import { JsonSizeError, JsonSyntaxError, parseExactJson } from '../json/json-text.ts';
 import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
 import { bytesField } from './key-json.ts';
@@ -178,8 +178,4 @@ function isObject(value: unknown): value is Record<string, unknown> {
 
 function describe(value: unknown): string {
   return typeof value === 'bigint' ? `${value}` : describeValue(value);
-}
-
-function usage(message: string): KeyvalError {
-  return new KeyvalError('KV_USAGE', message);
 }

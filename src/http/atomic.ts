@@ -1,11 +1,11 @@
 /** Handles `POST /atomic`, which runs the transaction in its JSON body. */
 import type { AtomicOperation } from '../client/transactions/operations.ts';
 import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../documents/atomic-json.ts';
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import { ATOMIC_OPERATIONS_MAX, ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import type { Call } from './call.ts';
-import { sendBytes, usage } from './responses.ts';
+import { sendBytes } from './responses.ts';
 import { bodyOf, fenceOf } from './writes.ts';
 
 /** The permissions of each kind of operation, as in node/requests/user-gate.ts (C6). */

@@ -1,5 +1,5 @@
 /** Defines the context that an HTTP route handler receives: the authenticated request and access to the cluster. */
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
@@ -38,7 +38,7 @@ export function requirePermission(caller: User, right: Right, key: Uint8Array): 
  */
 export async function requireEmptyBody({ exchange }: Call, message: string): Promise<void> {
   await exchange.body(0).catch((error: KeyvalError) => {
-    throw error.code === 'KV_TOO_LARGE' ? new KeyvalError('KV_USAGE', message) : error;
+    throw error.code === 'KV_TOO_LARGE' ? usage(message) : error;
   });
 }
 

@@ -3,10 +3,10 @@
  * Redirects are relative, so that they also work under the sub-path of a proxy.
  */
 import { gunzipSync } from 'node:zlib';
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { UiFiles } from '../io/http/ui-files.ts';
-import { sendError, usage } from './responses.ts';
+import { sendError } from './responses.ts';
 
 export type LoadUiFiles = () => Promise<UiFiles>;
 

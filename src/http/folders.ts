@@ -8,10 +8,10 @@
  */
 import { writePrefixEnd } from '../base/byte-order.ts';
 import { type KeySpan, spanAfter } from '../client/requests/key-span.ts';
+import { usage } from '../errors.ts';
 import { type Call, yieldTurn } from './call.ts';
 import { intersect, type Page, PageBuilder, type ReadPage } from './paging.ts';
 import type { Parameters } from './parameters.ts';
-import { usage } from './responses.ts';
 
 const DELIMITER_BYTES_MAX = 16;
 /** The number of keys in the first read. Later reads adapt to the number of rows that the previous one produced. */

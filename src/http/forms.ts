@@ -4,9 +4,8 @@
  */
 
 import { formatKey } from '../client/input/key-in-errors.ts';
-import type { KeyvalError } from '../errors.ts';
+import { type KeyvalError, usage } from '../errors.ts';
 import { Parameters } from './parameters.ts';
-import { usage } from './responses.ts';
 
 const FIELDS = ['key', 'value'];
 

@@ -3,7 +3,7 @@
  * host and origin checks, authentication, routing and the permission check, in that order. The dashboard's files are
  * served after the host check.
  */
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { User } from '../node/access/user.ts';
@@ -15,7 +15,7 @@ import { isBrowserAtRoot, isDashboardPath, type LoadUiFiles, serveDashboard } fr
 import { EventStreams } from './event-streams.ts';
 import { Logins } from './logins.ts';
 import { Parameters, percentDecoded } from './parameters.ts';
-import { sendError, statusOf, usage } from './responses.ts';
+import { sendError, statusOf } from './responses.ts';
 import { isWatchQuery, type Methods, routeOf, routes, variantOf } from './routes.ts';
 import { serveAnonymous, serveProbe } from './status/routes.ts';
 import { sendReconnect, shouldReconnect } from './watches.ts';

@@ -12,12 +12,13 @@ import {
   missingNodes,
 } from '../documents/lock-json.ts';
 import { PRIMITIVES } from '../documents/schema.ts';
+import { usage } from '../errors.ts';
 import { LOCKS_LISTED_MAX } from '../protocol/lock-facts.ts';
 import { SEARCH_LENGTH_MAX } from '../protocol/lock-search.ts';
 import { type Call, requirePermission } from './call.ts';
 import { graphDocument } from './lock-graph.ts';
 import { parseRevision } from './parameters.ts';
-import { sendJson, usage } from './responses.ts';
+import { sendJson } from './responses.ts';
 import type { Methods } from './routes.ts';
 
 const LOCKS_DEFAULT_LIMIT = 100;

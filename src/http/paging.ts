@@ -7,10 +7,10 @@
  */
 import { compareKeys, writePrefixEnd } from '../base/byte-order.ts';
 import { type KeySpan, spanAfter, spanOf } from '../client/requests/key-span.ts';
+import { usage } from '../errors.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import type { Call } from './call.ts';
 import { percentEncoded } from './parameters.ts';
-import { usage } from './responses.ts';
 
 export const DEFAULT_LIMIT = 1000;
 export const LIMIT_MAX = 10_000;

@@ -3,7 +3,7 @@
  */
 import { parseDurationMs } from '../base/quantities.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
-import { usage } from './responses.ts';
+import { usage } from '../errors.ts';
 
 const PERCENT = 0x25;
 const BAD_ESCAPE = /%(?![0-9a-f]{2})/i;

@@ -4,7 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { counted } from '../base/counted.ts';
 import type { KeySpan } from '../client/requests/key-span.ts';
 import { bytesField, type KeyJson, type ListingRow } from '../documents/key-json.ts';
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 import { AGE_UNKNOWN, LISTING_FLAG, OmitFlag } from '../protocol/client-codec.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { type Found, readAll, readDetails, readOutline, readWithValue } from './entries.ts';
@@ -12,7 +12,7 @@ import { delimitersOf, Folders } from './folders.ts';
 import { readLocalPage } from './local-keys.ts';
 import { linkNextPage, PageBuilder, type ReadPage, readPage } from './paging.ts';
 import { notFound, setAgeHeader } from './reads.ts';
-import { sendJson, usage } from './responses.ts';
+import { sendJson } from './responses.ts';
 
 const KEYS_PER_TURN = 256;
 /** The number of keys that a listing requests at a time. It covers a page of the default size and one more key. */

@@ -7,7 +7,7 @@ import type { Outline } from '../client/connection/reply-decoders.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { StreamedRead } from '../client/requests/streamed-values.ts';
 import type { ErrorJson } from '../documents/error-json.ts';
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 import type { NextPart } from '../io/http/http-exchange.ts';
 import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
 import type { Call } from './call.ts';
@@ -21,7 +21,7 @@ import {
   storedValue,
   tryReadSync,
 } from './entries.ts';
-import { sendJson, setContentType, usage } from './responses.ts';
+import { sendJson, setContentType } from './responses.ts';
 
 /** Sends the response for a large value that was omitted from the initial lookup. */
 type SendLarge = (call: Call, outline: Outline<Buffer>) => Promise<void>;

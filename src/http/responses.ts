@@ -1,6 +1,6 @@
 /** Writes HTTP responses (JSON, raw bytes and errors) and maps keyval error codes to HTTP status codes. */
 import { errorToJson } from '../documents/error-json.ts';
-import { type Code, KeyvalError } from '../errors.ts';
+import type { Code, KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 
 const STATUSES: Partial<Record<Code, number>> = {
@@ -57,8 +57,4 @@ export function sendError(exchange: HttpExchange, error: KeyvalError, status: nu
 /** The dashboard has its own login form, so it gets no Basic challenge, which would open the browser's dialog. */
 function challengeFor({ headers }: HttpExchange): string {
   return headers['x-requested-with'] === 'keyval' ? 'Bearer realm="keyval"' : 'Basic realm="keyval", charset="UTF-8"';
-}
-
-export function usage(message: string): KeyvalError {
-  return new KeyvalError('KV_USAGE', message);
 }

@@ -6,7 +6,7 @@
 import { isUtf8 } from 'node:buffer';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { bytesField, type KeyJson, type ListingRow } from '../documents/key-json.ts';
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 import { VALUE_BYTES_MAX } from '../gossip/core/limits.ts';
 import { checkedKey, isReserved } from '../gossip/vine/keys.ts';
 import type { Member } from '../gossip/vine/member/member-map.ts';
@@ -15,7 +15,7 @@ import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { findPage, type KeySink, linkNextPage } from './paging.ts';
 import { VALUES_BYTES_MAX } from './prefixes.ts';
 import { notFound } from './reads.ts';
-import { sendBytes, sendJson, usage } from './responses.ts';
+import { sendBytes, sendJson } from './responses.ts';
 import { bodyOf } from './writes.ts';
 
 const KEYS_PER_TURN = 2048;

@@ -4,7 +4,7 @@ import { formatKey } from '../client/input/key-in-errors.ts';
 import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/request-options.ts';
 import { putStreamed, type StreamedOptions } from '../client/requests/streamed-values.ts';
 import type { KeyJson } from '../documents/key-json.ts';
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, usage } from '../errors.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { type Call, requirePermission } from './call.ts';
@@ -12,7 +12,7 @@ import { BUFFERED_BYTES_MAX } from './clients.ts';
 import { parseForm } from './forms.ts';
 import { parseRevision, percentDecoded, percentEncoded } from './parameters.ts';
 import { notFound } from './reads.ts';
-import { sendError, sendJson, usage } from './responses.ts';
+import { sendError, sendJson } from './responses.ts';
 
 const TTL_MS_MAX: number = 2 ** 47;
 /** The maximum size of a form. It is small because forms are parsed synchronously. */

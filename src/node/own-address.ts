@@ -4,7 +4,7 @@ import { formatAddress, isLoopback, isWildcard, parseAddress } from '../base/add
 import type { JoinSource } from '../base/join-source.ts';
 import type { Address } from '../base/ports.ts';
 import { redactCredentials } from '../base/secret.ts';
-import { KeyvalError } from '../errors.ts';
+import { usage } from '../errors.ts';
 
 export interface PlaceOptions {
   readonly listen?: string;
@@ -74,10 +74,6 @@ export function addressOf(option: string, text: string, port: number): Address {
   throw usage(
     `--${option}: '${redactCredentials(text)}' is not a valid address; expected host, host:port or [v6]:port`,
   );
-}
-
-function usage(message: string): KeyvalError {
-  return new KeyvalError('KV_USAGE', message);
 }
 
 function addressesOfMachine(): readonly string[] {

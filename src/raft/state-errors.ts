@@ -3,7 +3,7 @@
  * may have lost a vote or an entry that it had acknowledged, so it must not vote or lead again under the same node ID.
  */
 
-import { type Code, KeyvalError } from '../errors.ts';
+import { type Code, KeyvalError, usage } from '../errors.ts';
 
 /** The error code for a corrupt state directory. Restarting does not help; an operator must intervene. */
 const UNUSABLE: Code = 'KV_STATE';
@@ -37,8 +37,7 @@ export function otherCluster(path: string, theirs: string, ours: string): Keyval
 }
 
 export function foreignFiles(path: string, names: readonly string[]): KeyvalError {
-  return new KeyvalError(
-    'KV_USAGE',
+  return usage(
     `--data: ${path} is not a keyval state directory, because it contains ${names.slice(0, 3).join(', ')}; specify an empty or new directory`,
   );
 }

@@ -8,6 +8,7 @@ import { JOIN_RULE, type JoinSource, parseJoinSource } from '../base/join-source
 import type { Address, LogLevel, NodeTlsFiles } from '../base/ports.ts';
 import { normalizeSecret, redactCredentials } from '../base/secret.ts';
 import { INVALID_STORE_URL_TEXT, parseStoreUrl, type StoreLocation } from '../durable/store-url.ts';
+import { usage } from '../errors.ts';
 import type { HttpSettings } from '../http/browsers.ts';
 import { addressOf, type NodeAddresses, resolveAddresses } from '../node/own-address.ts';
 import {
@@ -24,7 +25,6 @@ import {
   MEMBERS_MAX,
   NO_DATA,
   type NodeOptions,
-  usage,
   valueOrDefault,
 } from './node-options.ts';
 import { tlsFilesOf } from './tls-options.ts';

@@ -22,7 +22,7 @@ import {
 import type { LogLevel } from '../base/ports.ts';
 import { REPLICAS_MAX } from '../base/replicas.ts';
 import { redactCredentials } from '../base/secret.ts';
-import { KeyvalError } from '../errors.ts';
+import { usage } from '../errors.ts';
 import {
   DEFAULT_CLUSTER,
   DEFAULT_CONNECTIONS_MAX,
@@ -671,8 +671,4 @@ function checkValue<F extends keyof Values>(field: F, value: Values[F]): Values[
   const problem = type.check?.(value) ?? null;
   if (problem !== null) throw usage(`--${name} must be ${problem}`);
   return value;
-}
-
-export function usage(message: string): KeyvalError {
-  return new KeyvalError('KV_USAGE', message);
 }

@@ -11,7 +11,7 @@ import { waitForFirstConnection } from '../client/first-connection.ts';
 import { systemPorts } from '../client/index.ts';
 import { type ClientSettings, type ConnectOptions, clientSettings, DEFAULT_LEASE_MS } from '../client/input/options.ts';
 import { Flows } from '../client/locks/flows.ts';
-import { KeyvalError } from '../errors.ts';
+import { type KeyvalError, usage } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
 import type { StateDirectory } from '../io/fs/state-directory.ts';
 import type { Acceptor } from '../io/net/acceptor.ts';
@@ -146,10 +146,7 @@ export class RunningNode implements AsyncDisposable {
    */
   get vine(): SharedVine<false> {
     if (this.gossip !== null) return this.gossip.vine;
-    throw new KeyvalError(
-      'KV_USAGE',
-      `${this.address} was started with gossip: 'off'; remove that option to use node.vine`,
-    );
+    throw usage(`${this.address} was started with gossip: 'off'; remove that option to use node.vine`);
   }
 
   /**

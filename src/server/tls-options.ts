@@ -1,6 +1,7 @@
 /** Checks that a node's TLS options are consistent. `npm run test:transport -- tls` replaces this module to enable TLS by default. */
 import type { NodeTlsFiles } from '../base/ports.ts';
-import { explicitValue, type NodeOptions, usage } from './node-options.ts';
+import { usage } from '../errors.ts';
+import { explicitValue, type NodeOptions } from './node-options.ts';
 
 /**
  * Returns the paths of the TLS files and whether TLS is required, or null if TLS is not configured.

@@ -7,7 +7,7 @@
 import type { Client } from '../client/client.ts';
 import { waitForFirstConnection } from '../client/first-connection.ts';
 import type { ConnectOptions } from '../client/input/options.ts';
-import { KeyvalError } from '../errors.ts';
+import { usage } from '../errors.ts';
 import { defaultSettings } from '../node/settings.ts';
 import { delay } from '../waiting.ts';
 import { FaultRunner } from './cluster/fault-runner.ts';
@@ -257,8 +257,7 @@ function settingsOf(options: SimulateOptions, world: World): ClusterSettings {
   const chosen = clusterSettings(world.random('cluster'));
   const { nodes = chosen.nodes, partitions = chosen.partitions, replicas = chosen.replicas } = options;
   for (const [name, value] of Object.entries({ nodes, partitions, replicas })) {
-    if (!(Number.isInteger(value) && value >= 1))
-      throw new KeyvalError('KV_USAGE', `${name} must be a positive integer, got ${value}`);
+    if (!(Number.isInteger(value) && value >= 1)) throw usage(`${name} must be a positive integer, got ${value}`);
   }
   const fixed = { memoryBytesMax: 0, cluster: 'keyval', secret: null, clusterMap: defaultSettings };
   return { ...chosen, nodes, partitions, replicas, ...fixed };

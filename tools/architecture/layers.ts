@@ -239,10 +239,10 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
   },
   { files: 'server/node-options.ts', may: ['base/', 'node/settings.ts', 'errors.ts'] },
-  { files: 'server/tls-options.ts', may: ['base/', 'server/node-options.ts'] },
+  { files: 'server/tls-options.ts', may: ['base/', 'errors.ts', 'server/node-options.ts'] },
   {
     files: 'server/check-options.ts',
-    may: ['base/', 'durable/', 'node/', 'server/node-options.ts', 'server/tls-options.ts'],
+    may: ['base/', 'durable/', 'errors.ts', 'node/', 'server/node-options.ts', 'server/tls-options.ts'],
     mayTypes: ['http/'],
     builtins: 'pure',
   },

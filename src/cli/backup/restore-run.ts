@@ -5,7 +5,7 @@
 import { bytesEqual, copyBytes } from '../../base/bytes.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
 import { type BackupContents, type BackupRows, type BackupVisitor, readBackup } from '../../durable/backup-reader.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { fileInfo, readChunksInPlace } from '../../io/fs/long-files.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { LoaderOptions } from '../bulk/attempts.ts';
@@ -13,7 +13,6 @@ import { countText, type ProgressCounters } from '../bulk/progress.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { oneLine } from '../shared/output.ts';
-import { usage } from '../shared/values.ts';
 import { clusterStateOf, DataLossWatch } from './cluster-state.ts';
 import type { Restorer } from './restorer.ts';
 import { type GuardOptions, RevisionGuard } from './revision-guard.ts';

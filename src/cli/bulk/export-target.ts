@@ -6,6 +6,7 @@
  * length at that point and the incarnations of the nodes. `--resume` truncates the output to that length and continues.
  */
 import { counted } from '../../base/counted.ts';
+import { usage } from '../../errors.ts';
 import {
   fileInfo,
   GrowingFile,
@@ -15,7 +16,6 @@ import {
   writeAtomically,
 } from '../../io/fs/long-files.ts';
 import { print } from '../shared/streams.ts';
-import { usage } from '../shared/values.ts';
 import { FileOutput, type Output, StreamOutput } from './output.ts';
 import { type ClusterIdentity, checkNoRestart, isClusterIdentity } from './restart-detector.ts';
 

@@ -4,9 +4,9 @@
  * replaced atomically a few times per second and removed when the import completes.
  */
 
+import { usage } from '../../errors.ts';
 import { type FileInfo, readSmallText, removeFile, writeAtomically } from '../../io/fs/long-files.ts';
 import { systemClock } from '../../io/process/clock.ts';
-import { usage } from '../shared/values.ts';
 import { type ClusterIdentity, checkNoRestart, isClusterIdentity, type RestartDetector } from './restart-detector.ts';
 
 export interface ImportProgress {

@@ -4,8 +4,8 @@
  * can be retried after a failover.
  */
 import { randomBytes } from 'node:crypto';
+import { usage } from '../../errors.ts';
 import { fileInfo, followLink, GrowingFile, removeFile, replaceFile, syncFolderOf } from '../../io/fs/long-files.ts';
-import { usage } from '../shared/values.ts';
 
 /** Receives blocks of bytes. The writer commits them after each partition. */
 export interface Output {

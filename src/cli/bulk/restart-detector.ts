@@ -7,10 +7,9 @@
  */
 import { smallestOf } from '../../base/arrays.ts';
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { parseObstacle } from '../../protocol/error-texts.ts';
 import type { BytesClient } from '../shared/connection.ts';
-import { usage } from '../shared/values.ts';
 import { Attempts } from './attempts.ts';
 import type { Interruption } from './interruption.ts';
 

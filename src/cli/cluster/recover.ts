@@ -3,11 +3,10 @@
  * (R9).
  */
 import type { ClusterView } from '../../client/admin/cluster-admin.ts';
-import { ExitCode } from '../../errors.ts';
+import { ExitCode, usage } from '../../errors.ts';
 import type { NodeInCluster } from '../../protocol/cluster-facts.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printReport } from '../shared/output.ts';
-import { usage } from '../shared/values.ts';
 import { toMemberAddress } from './text.ts';
 
 export const recoverAction: Action = {

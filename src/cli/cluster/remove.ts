@@ -4,13 +4,13 @@
  */
 import { counted } from '../../base/counted.ts';
 import type { ClusterAdmin, RemovalOptions } from '../../client/admin/cluster-admin.ts';
-import { ExitCode } from '../../errors.ts';
+import { ExitCode, usage } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import type { MemberFacts } from '../../protocol/cluster-facts.ts';
 import { delay } from '../../waiting.ts';
 import type { Action, ActionContext } from '../shared/action-command.ts';
 import { printResult } from '../shared/output.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 import { warnOfShortages } from './removal-memory.ts';
 import { toMemberAddress } from './text.ts';
 

@@ -4,12 +4,11 @@
  */
 import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
 import { parseDurationMs } from '../../base/quantities.ts';
-import { ExitCode } from '../../errors.ts';
+import { ExitCode, usage } from '../../errors.ts';
 import type { ClusterSummary, SettingsChange } from '../../protocol/cluster-facts.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printReport } from '../shared/output.ts';
 import { table } from '../shared/table.ts';
-import { usage } from '../shared/values.ts';
 import { bestView } from './status.ts';
 
 const MS_PER_SECOND = 1000;

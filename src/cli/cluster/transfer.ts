@@ -4,13 +4,13 @@
  */
 import { counted } from '../../base/counted.ts';
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import type { MemberFacts, PartitionFacts, TransferAnswer } from '../../protocol/cluster-facts.ts';
 import { delay } from '../../waiting.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 import { toMemberAddress } from './text.ts';
 
 /** Without --timeout: a hand-over takes milliseconds, unless the node that takes over is behind. */

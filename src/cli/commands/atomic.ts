@@ -3,7 +3,7 @@ import type { Fence } from '../../client/input/fence.ts';
 import type { AtomicOperation } from '../../client/transactions/operations.ts';
 import type { AtomicResult } from '../../client/transactions/run.ts';
 import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../../documents/atomic-json.ts';
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { readSmallFile } from '../../io/fs/files.ts';
 import { encodingOfJson } from '../../io/fs/text-encoding.ts';
 import type { Command } from '../shared/command.ts';
@@ -12,7 +12,7 @@ import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { documentText, type Format, formatOf, oneLine, printReport } from '../shared/output.ts';
 import { print, readInput, unlessReaderGone } from '../shared/streams.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 
 export const atomic: Command = {
   name: 'atomic',

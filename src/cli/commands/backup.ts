@@ -1,7 +1,7 @@
 /** `keyval backup` writes the keys of a running cluster, or of its durable store, to one checksummed file. */
 import { counted } from '../../base/counted.ts';
 import { StoreError } from '../../durable/store-port.ts';
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { backUpCluster } from '../backup/from-cluster.ts';
 import { backUpStore } from '../backup/from-store.ts';
 import type { BackupJob } from '../backup/job.ts';
@@ -15,7 +15,7 @@ import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { formatOf, printResult } from '../shared/output.ts';
 import { print, ReaderGone, unlessReaderGone } from '../shared/streams.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 
 export const backup: Command = {
   name: 'backup',

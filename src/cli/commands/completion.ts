@@ -1,7 +1,7 @@
 /** `keyval completion SHELL` prints a tab-completion script for `keyval` and `keyval-node`. */
 
 import { nearest } from '../../base/nearest.ts';
-import { ExitCode } from '../../errors.ts';
+import { ExitCode, usage } from '../../errors.ts';
 import { bashScript } from '../completion/bash.ts';
 import { fishScript } from '../completion/fish.ts';
 import { type CompletedProgram, completedProgram } from '../completion/model.ts';
@@ -10,7 +10,6 @@ import { NODE_PROGRAM, nodeCommandOptions } from '../node/node-option-table.ts';
 import { sharedOptions } from '../shared/client-configuration.ts';
 import type { Command } from '../shared/command.ts';
 import { print } from '../shared/streams.ts';
-import { usage } from '../shared/values.ts';
 
 const scripts: ReadonlyMap<string, (programs: readonly CompletedProgram[]) => string> = new Map([
   ['bash', bashScript],

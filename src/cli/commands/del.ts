@@ -3,7 +3,7 @@ import { counted } from '../../base/counted.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { DeleteOptions } from '../../client/input/request-options.ts';
 import { throwIfAnyFailed } from '../../client/requests/many-keys.ts';
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
@@ -11,7 +11,7 @@ import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, prefixInsteadOf, quoted } from '../shared/key.ts';
 import { bytesField, type Document, documentText, type Format, formatOf, printResult } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 
 const LINE_END = Buffer.from('\n');
 const OPTIONS_FOR_NAMED_KEYS = ['print', 'if-revision', ...Object.keys(fenceOptions)];

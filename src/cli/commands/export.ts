@@ -1,6 +1,6 @@
 /** `keyval export` writes all keys and values of the cluster as NDJSON. */
 import { counted } from '../../base/counted.ts';
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { followLink } from '../../io/fs/long-files.ts';
 import { retryLimitsOf } from '../bulk/attempts.ts';
 import { ExportRun } from '../bulk/export-run.ts';
@@ -14,7 +14,7 @@ import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
 import { type Format, formatOf, printResult } from '../shared/output.ts';
 import { ReaderGone, unlessReaderGone } from '../shared/streams.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 
 const RESTART_CONSEQUENCE =
   'while keys were being exported, so the output would mix data from before and after the restart; start the export again, with --force if it goes to a file';

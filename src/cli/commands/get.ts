@@ -2,14 +2,13 @@
 import type { Entry } from '../../client/connection/reply-decoders.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { ReadMode } from '../../client/input/options.ts';
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
 import { bytesField, type Document, documentText, formatOf } from '../shared/output.ts';
 import { print, printRaw } from '../shared/streams.ts';
-import { usage } from '../shared/values.ts';
 
 const READ_MODES: readonly ReadMode[] = ['strict', 'lease', 'cached', 'stale'];
 const LINE_END = Buffer.from('\n');

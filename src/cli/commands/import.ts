@@ -1,6 +1,6 @@
 /** `keyval import` loads keys from a file or from standard input into the cluster. */
 import { counted } from '../../base/counted.ts';
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { fileInfo, readChunks } from '../../io/fs/long-files.ts';
 import { parseReason } from '../../protocol/error-texts.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
@@ -21,7 +21,7 @@ import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
 import { formatOf, printResult } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 
 const DEFAULT_CONCURRENCY = 6;
 const CONCURRENCY_MAX = 32;

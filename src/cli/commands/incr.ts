@@ -1,5 +1,5 @@
 /** `keyval incr KEY [AMOUNT]` atomically adds to an integer value. */
-import { ExitCode } from '../../errors.ts';
+import { ExitCode, usage } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
@@ -7,7 +7,7 @@ import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
 import { formatOf, printResult } from '../shared/output.ts';
 import { ttlOption } from '../shared/ttl.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 
 export const incr: Command = {
   name: 'incr',

@@ -2,6 +2,8 @@
  * `keyval locks ACTION` shows the holders, waiters and past losses of locks, and can forcibly release a lock (L14). The
  * actions are in src/cli/locks.
  */
+
+import { usage } from '../../errors.ts';
 import { breakAction } from '../locks/break.ts';
 import { graphAction } from '../locks/graph.ts';
 import { lsAction } from '../locks/ls.ts';
@@ -13,7 +15,7 @@ import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { keyOf, keyOptions } from '../shared/key.ts';
 import { formatOf } from '../shared/output.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 
 const actions: readonly Action[] = [lsAction, showAction, whyAction, breakAction, graphAction];
 const names: readonly string[] = actions.map(({ name }) => name);

@@ -1,6 +1,6 @@
 /** `keyval put KEY VALUE` writes a value, optionally with a TTL or a condition. */
 import type { PutOptions } from '../../client/input/request-options.ts';
-import { ExitCode } from '../../errors.ts';
+import { ExitCode, usage } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
@@ -8,7 +8,7 @@ import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, valueBytes, valueDetails } from '../shared/key.ts';
 import { formatOf, printResult, revisionText } from '../shared/output.ts';
 import { ttlOption } from '../shared/ttl.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 
 export const put: Command = {
   name: 'put',

@@ -3,14 +3,14 @@
  * offline and does not contact the cluster.
  */
 import { parseAddress } from '../../base/address.ts';
-import { ExitCode } from '../../errors.ts';
+import { ExitCode, usage } from '../../errors.ts';
 import { AUTHORITY_DAYS, CertificateAuthority, type Issued } from '../../io/tls/certificate-authority.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { formatOf, printResults } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
 import { table } from '../shared/table.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 
 const actions = ['init', 'issue'];
 const DEFAULT_VALIDITY_DAYS = 730;

@@ -1,13 +1,14 @@
 /** `keyval watch` prints the existing keys of a key or prefix, and then their changes. */
 import type { WatchEvent, WatchOptions, WatchUpdate } from '../../client/watch/updates.ts';
 import { watchUpdateToJson } from '../../documents/watch-json.ts';
+import { usage } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { followUntilSignal } from '../shared/follow.ts';
 import { keyOf, keyOptions, prefixInsteadOf } from '../shared/key.ts';
 import { documentText, type Format, formatOf, oneLine } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 
 type Update = WatchUpdate<Uint8Array>;
 

@@ -1,6 +1,8 @@
 /** The options of `keyval import` that specify how its input is read. */
+
+import { usage } from '../../errors.ts';
 import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 
 export const inputFormats = ['ndjson', 'json', 'listing', 'consul', 'etcd', 'csv', 'tsv', 'env'] as const;
 export type InputFormat = (typeof inputFormats)[number];

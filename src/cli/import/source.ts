@@ -3,10 +3,9 @@
  * read into memory, validated and converted before the first line is returned.
  */
 import { createHash } from 'node:crypto';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { countText } from '../bulk/progress.ts';
 import { RowLines } from '../bulk/row-lines.ts';
-import { usage } from '../shared/values.ts';
 import { Base64Evidence } from './base64-text.ts';
 import { type Conversion, type ConvertedFormat, convert, formatNames } from './convert.ts';
 import { detectFormat, SAMPLE_LENGTH } from './detect.ts';

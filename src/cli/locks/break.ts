@@ -1,13 +1,13 @@
 /** `keyval locks break` forcibly releases a lock that a client holds. */
 import type { BrokenLock, LockInfo } from '../../client/admin/lock-admin.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import type { Action } from '../shared/action-command.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { keyField, keyOf, quoted } from '../shared/key.ts';
 import { type Document, printReport } from '../shared/output.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 import { holdersText } from './show.ts';
 import { holderName, lockDocument, lossDocument, lossText } from './text.ts';
 

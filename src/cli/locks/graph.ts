@@ -11,13 +11,12 @@ import {
   type WaitGraph,
   waitGraph,
 } from '../../client/admin/waits/wait-graph.ts';
-import { ExitCode } from '../../errors.ts';
+import { ExitCode, usage } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import type { Action } from '../shared/action-command.ts';
 import { type Document, type Format, formatOf, printResults } from '../shared/output.ts';
 import { note, print } from '../shared/streams.ts';
 import { fittedTable, shortened } from '../shared/table.ts';
-import { usage } from '../shared/values.ts';
 import { errorLines, keyText, missingDocument, missingLines, shownText, timeText } from './text.ts';
 
 export const graphAction: Action = {

@@ -3,7 +3,7 @@
 import { DEFAULT_PORT } from '../../base/address.ts';
 import { counted } from '../../base/counted.ts';
 import { redactCredentials } from '../../base/secret.ts';
-import { ExitCode } from '../../errors.ts';
+import { ExitCode, usage } from '../../errors.ts';
 import type { NodeOptions } from '../../index.ts';
 import { printedConfiguration } from '../config/configuration.ts';
 import { variablesOf } from '../config/option.ts';
@@ -11,7 +11,7 @@ import { jsonSchemaOf } from '../config/schema.ts';
 import { commandLine, examplesText, splitAtDashes, toUsageError } from '../shared/command-line.ts';
 import { reportFailure } from '../shared/failure.ts';
 import { print, printErrorLine } from '../shared/streams.ts';
-import { type RawValues, usage, Values } from '../shared/values.ts';
+import { type RawValues, Values } from '../shared/values.ts';
 import { type NodeConfiguration, nodeConfiguration } from './node-configuration.ts';
 import { NODE_FILE_VARIABLE, NODE_PROGRAM, nodeCommandOptions, nodeOptionTable } from './node-option-table.ts';
 

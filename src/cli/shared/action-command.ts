@@ -3,10 +3,11 @@
  * ACTION`.
  */
 import { nearest } from '../../base/nearest.ts';
+import { usage } from '../../errors.ts';
 import type { OptionTable } from './command-line.ts';
 import type { BytesClient } from './connection.ts';
 import type { Format } from './output.ts';
-import { usage, type Values } from './values.ts';
+import type { Values } from './values.ts';
 
 export interface ActionContext {
   readonly client: BytesClient;

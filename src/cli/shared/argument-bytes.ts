@@ -4,9 +4,10 @@
  * and values may contain such bytes, and all other arguments are rejected if they do.
  */
 import { redactCredentials } from '../../base/secret.ts';
+import { usage } from '../../errors.ts';
 import { processStrings } from '../../io/process/proc-files.ts';
 import { decodeLosslessly } from './raw-bytes.ts';
-import { type RawValues, usage } from './values.ts';
+import type { RawValues } from './values.ts';
 
 const REPLACEMENT = '\ufffd';
 /** The options whose value is a key. */

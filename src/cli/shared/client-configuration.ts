@@ -4,6 +4,7 @@
  */
 import { DEFAULT_ENDPOINT } from '../../base/address.ts';
 import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../../base/cluster-name.ts';
+import { usage } from '../../errors.ts';
 import { DEFAULT_CLUSTER } from '../../node/settings.ts';
 import { configurationOf, printedConfiguration, type ResolvedOption } from '../config/configuration.ts';
 import { choice, list, path, type Setting, text, time } from '../config/kinds.ts';
@@ -11,7 +12,7 @@ import { type ConfigOption, yargsOptions } from '../config/option.ts';
 import { flag, type OptionTable, valueOption } from './command-line.ts';
 import { formats } from './output.ts';
 import { userOptions } from './user-options.ts';
-import { type RawValues, usage, Values } from './values.ts';
+import { type RawValues, Values } from './values.ts';
 
 /**
  * The environment variable with the path of the client's configuration file. Nodes use a different variable, because

@@ -7,9 +7,9 @@
  */
 import yargs, { type Argv, type Options } from 'yargs';
 import { nearest } from '../../base/nearest.ts';
+import { usage } from '../../errors.ts';
 import { version } from '../../version.ts';
 import { formats } from './output.ts';
-import { usage } from './values.ts';
 
 /** The suggestions that shell completion offers for a value: file names, a fixed list of words, or nothing. */
 export type Completes = 'files' | 'nothing' | readonly string[];

@@ -1,9 +1,10 @@
 /** Defines the interface that every `keyval` command implements, and validates a command's operands. */
 
 import { redactCredentials } from '../../base/secret.ts';
+import { usage } from '../../errors.ts';
 import { requireUtf8 } from './argument-bytes.ts';
 import type { OptionTable } from './command-line.ts';
-import { usage, type Values } from './values.ts';
+import type { Values } from './values.ts';
 
 const BINARY_OPERANDS: readonly string[] = ['KEY', 'VALUE', 'CHANNEL', 'MESSAGE'];
 

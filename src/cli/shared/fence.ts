@@ -5,9 +5,10 @@
 
 import type { Fence } from '../../client/input/fence.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
+import { usage } from '../../errors.ts';
 import { type CommandOption, type OptionTable, valueOption } from './command-line.ts';
 import { literalKey } from './key.ts';
-import { usage, type Values } from './values.ts';
+import type { Values } from './values.ts';
 
 export const fenceOptions: OptionTable = {
   fence: valueOption(

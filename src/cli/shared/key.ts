@@ -4,12 +4,13 @@
  */
 import { printable } from '../../base/printable.ts';
 import { emptyKeyError, type Key, requireChannel } from '../../client/input/key-buffer.ts';
+import { usage } from '../../errors.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { flag, type OptionTable } from './command-line.ts';
 import { bytesField, type Document } from './output.ts';
 import { encodeLosslessly } from './raw-bytes.ts';
 import { note, readInput } from './streams.ts';
-import { usage, type Values } from './values.ts';
+import type { Values } from './values.ts';
 
 export const keyOptions: OptionTable = { 'base64-key': flag('decode KEY from base64, for binary keys') };
 export const channelOptions: OptionTable = { 'base64-key': flag('decode CHANNEL from base64, for binary names') };

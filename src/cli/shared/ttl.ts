@@ -1,7 +1,8 @@
 /** Parses the TTLs of all commands, and warns about one that has no unit. */
 import { parseDurationMs } from '../../base/quantities.ts';
+import { usage } from '../../errors.ts';
 import { note } from './streams.ts';
-import { usage, type Values } from './values.ts';
+import type { Values } from './values.ts';
 
 /** The word for "no expiry", which `keyval expire` accepts and `keyval ttl` prints. */
 export const NEVER = 'never';

@@ -4,11 +4,12 @@
  */
 import { normalizeSecret } from '../../base/secret.ts';
 import type { ConnectOptions } from '../../client/input/options.ts';
+import { usage } from '../../errors.ts';
 import { readSecretFile } from '../../io/fs/files.ts';
 import { USER_NAME_RULE } from '../../protocol/password-proofs.ts';
 import { path, text } from '../config/kinds.ts';
 import type { ConfigOption } from '../config/option.ts';
-import { usage, type Values } from './values.ts';
+import type { Values } from './values.ts';
 
 export const PASSWORD_VARIABLE = 'KEYVAL_PASSWORD';
 

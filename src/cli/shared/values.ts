@@ -3,7 +3,7 @@
  * error can name the option and the expected format.
  */
 import { parseByteSize, parseDurationMs } from '../../base/quantities.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 
 /** The output of yargs. `_` holds the operands. Each option is a string, a boolean, or an array if it was repeated. */
 export interface RawValues {
@@ -119,8 +119,4 @@ export function revisionOf(label: string, text: string): bigint {
   throw usage(
     `${label} must be a revision as printed by \`get --output json\`, or 0 for a key that does not exist, got '${text}'`,
   );
-}
-
-export function usage(message: string): KeyvalError {
-  return new KeyvalError('KV_USAGE', message);
 }

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { createInterface } from 'node:readline';
 import { validatePassword } from '../../client/input/user-login.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { editFile } from '../../io/fs/edited-file.ts';
 import { FILE_BYTES_MAX, type NamedFile, readNamedFile } from '../../io/fs/watched-file.ts';
 import { systemCrypto, systemRandom } from '../../io/process/random.ts';
@@ -15,7 +15,7 @@ import { type Format, printResult, printResults } from '../shared/output.ts';
 import { note, readInput } from '../shared/streams.ts';
 import { table } from '../shared/table.ts';
 import { decodePassword, readPasswordFile } from '../shared/user-options.ts';
-import { usage, type Values } from '../shared/values.ts';
+import type { Values } from '../shared/values.ts';
 
 interface Job {
   readonly file: NamedFile;

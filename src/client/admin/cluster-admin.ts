@@ -3,7 +3,7 @@ import { pushAll } from '../../base/arrays.ts';
 import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
 import { VERSION_6 } from '../../base/versions.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import type {
   ClusterRequest,
   EpochsAnswer,
@@ -341,7 +341,7 @@ export class ClusterAdmin {
    */
   async recover(endpoint: string, isTrial: boolean): Promise<RecoveryAnswer> {
     const link = this.#links.find((one) => one.endpoint === endpoint);
-    if (link === undefined) throw new KeyvalError('KV_USAGE', `${endpoint} is not a node of the cluster`);
+    if (link === undefined) throw usage(`${endpoint} is not a node of the cluster`);
     const obstacle = await this.#obstacleToRecovery(link);
     const answer = await this.#request<RecoveryAnswer>(link, {
       command: 'reform',

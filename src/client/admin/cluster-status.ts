@@ -1,5 +1,5 @@
 /** Implements the client's `ping`, `status` and `connections` methods, which query each node about itself. */
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { StatusOf } from '../../protocol/client-codec.ts';
 import { isCompleteDisplayText } from '../../protocol/deadlock-cycle.ts';
 import type {
@@ -169,7 +169,7 @@ function nodesOf(dispatcher: Dispatcher): readonly NodeLink[] {
  */
 export function pingNodes(dispatcher: Dispatcher, bounds: Bounds, endpoint?: string): Promise<PingResult[]> {
   const links = nodesOf(dispatcher).filter((link) => endpoint === undefined || link.endpoint === endpoint);
-  if (links.length === 0) throw new KeyvalError('KV_USAGE', `${endpoint} is not a member of the cluster`);
+  if (links.length === 0) throw usage(`${endpoint} is not a member of the cluster`);
   const { clock } = dispatcher.ports;
   return Promise.all(
     links.map(async (link) => {

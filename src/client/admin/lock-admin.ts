@@ -4,7 +4,7 @@
  */
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
 import { bigint, bytes, number, OptionTable, text } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import {
   BROKEN_TOKENS_MAX,
   type BrokenAnswer,
@@ -188,12 +188,9 @@ export class LockAdmin {
     validateOptions(locksTable, options);
     const { prefix, search, limit = DEFAULT_LIMIT } = options;
     if (!Number.isInteger(limit) || limit < 1 || limit > LOCKS_LISTED_MAX)
-      throw new KeyvalError('KV_USAGE', `limit must be an integer from 1 to ${LOCKS_LISTED_MAX}, got ${limit}`);
+      throw usage(`limit must be an integer from 1 to ${LOCKS_LISTED_MAX}, got ${limit}`);
     if (search !== undefined && search.length > SEARCH_LENGTH_MAX)
-      throw new KeyvalError(
-        'KV_USAGE',
-        `search must have at most ${SEARCH_LENGTH_MAX} characters, got ${search.length}`,
-      );
+      throw usage(`search must have at most ${SEARCH_LENGTH_MAX} characters, got ${search.length}`);
     const all = await this.#listAll(limit, { ...prefixField(prefix), ...(search ? { search } : {}) });
     const locks = [...all.locks].sort(compareLocks).slice(0, limit);
     return { ...all, locks, truncated: all.truncated || all.matching > locks.length };

@@ -2,7 +2,7 @@
  * Implements `Client.load`. It sends chunks of NDJSON rows to the connected nodes in round-robin order, and the
  * receiving node parses and writes the rows.
  */
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { LOAD_BYTES_MAX } from '../../protocol/limits.ts';
 import { decodeLoaded, encodeLoad, type LoadResult } from '../../protocol/load-codec.ts';
 import { LOAD } from '../../protocol/opcode.ts';
@@ -37,13 +37,10 @@ export class BulkLoader {
     listen: (operation: Operation) => boolean,
   ): Promise<LoadResult> {
     if (typeof chunk === 'string' && !chunk.isWellFormed())
-      throw new KeyvalError('KV_USAGE', 'the rows contain a lone surrogate, which UTF-8 cannot encode');
+      throw usage('the rows contain a lone surrogate, which UTF-8 cannot encode');
     const lines = typeof chunk === 'string' ? encoder.encode(chunk) : chunk;
     if (!(lines instanceof Uint8Array)) {
-      throw new KeyvalError(
-        'KV_USAGE',
-        'load takes NDJSON as a string or as bytes; write each row on its own line with JSON.stringify',
-      );
+      throw usage('load takes NDJSON as a string or as bytes; write each row on its own line with JSON.stringify');
     }
     if (lines.length > LOAD_BYTES_MAX) {
       const text = `the chunk has ${lines.length} bytes, but the maximum is ${LOAD_BYTES_MAX}; split it between lines, and write any larger row with put`;

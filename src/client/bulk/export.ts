@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { bytesEqual, readBigU64, readU32, writeU16, writeU32 } from '../../base/bytes.ts';
 import { bytes, type Kinds, number, OptionTable } from '../../base/option-table.ts';
 import type { TimerHandle, Timers } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import { XPRT } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS } from '../../protocol/time-left.ts';
@@ -64,7 +64,7 @@ export async function* exportPartition(
   validateOptions(exportPartitionTable, options);
   const { known, partitions } = dispatcher.router;
   if (!Number.isInteger(partition) || partition < 0 || (known && partition >= partitions))
-    throw new KeyvalError('KV_USAGE', `partition must be from 0 to ${partitions - 1}, got ${partition}`);
+    throw usage(`partition must be from 0 to ${partitions - 1}, got ${partition}`);
   const check = createHash('sha256');
   let snapshot = 0;
   let firstRevision = 0n;

@@ -3,7 +3,7 @@
  * values, TTLs and increments in requests.
  */
 import { describeValue } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Key } from './key-buffer.ts';
 import { withKeyInMessage } from './key-in-errors.ts';
@@ -97,14 +97,10 @@ const reader = new TextReader();
 export const stringCodec: Codec<string> = {
   encode: (value) => {
     if (typeof value !== 'string')
-      throw new KeyvalError(
-        'KV_USAGE',
-        `value must be a string, got ${describe(value)}; use codec 'json' for other types`,
-      );
+      throw usage(`value must be a string, got ${describe(value)}; use codec 'json' for other types`);
     const short = encodeShort(value);
     if (short !== null) return short;
-    if (!value.isWellFormed())
-      throw new KeyvalError('KV_USAGE', 'the value contains a lone surrogate, which UTF-8 cannot encode');
+    if (!value.isWellFormed()) throw usage('the value contains a lone surrogate, which UTF-8 cannot encode');
     return encoder.encode(value);
   },
   decode: (bytes, start, end) => reader.read(bytes, start, end),
@@ -112,8 +108,7 @@ export const stringCodec: Codec<string> = {
 
 export const bufferCodec: Codec<Uint8Array> = {
   encode: (value) => {
-    if (!(value instanceof Uint8Array))
-      throw new KeyvalError('KV_USAGE', `value must be a Buffer or Uint8Array, got ${describe(value)}`);
+    if (!(value instanceof Uint8Array)) throw usage(`value must be a Buffer or Uint8Array, got ${describe(value)}`);
     return value;
   },
   decode: (bytes, start, end) => Buffer.from(bytes.subarray(start, end)),
@@ -122,7 +117,7 @@ export const bufferCodec: Codec<Uint8Array> = {
 export const jsonCodec: Codec<unknown> = {
   encode: (value) => {
     const text = jsonOf(value); // JSON.stringify escapes lone surrogates, so they survive the round trip.
-    if (text === undefined) throw new KeyvalError('KV_USAGE', `JSON cannot represent ${describe(value)}`);
+    if (text === undefined) throw usage(`JSON cannot represent ${describe(value)}`);
     return encodeShort(text) ?? encoder.encode(text);
   },
   decode: (bytes, start, end) => {
@@ -197,10 +192,9 @@ export function decodeValue<V>(codec: Codec<V>, bytes: Uint8Array | null, key: K
  */
 export function encodeIncrement(by: bigint | number): Uint8Array {
   if (typeof by !== 'bigint' && !Number.isSafeInteger(by))
-    throw new KeyvalError('KV_USAGE', `incr requires an integer amount, got ${describeValue(by)}`);
+    throw usage(`incr requires an integer amount, got ${describeValue(by)}`);
   const summand = BigInt(by);
-  if (BigInt.asIntN(64, summand) !== summand)
-    throw new KeyvalError('KV_USAGE', `${by} does not fit in a signed 64-bit integer`);
+  if (BigInt.asIntN(64, summand) !== summand) throw usage(`${by} does not fit in a signed 64-bit integer`);
   const bytes = new Uint8Array(8);
   new DataView(bytes.buffer).setBigInt64(0, summand);
   return bytes;
@@ -213,9 +207,6 @@ export function encodeIncrement(by: bigint | number): Uint8Array {
 export function encodeTtl(ttlMs: number | undefined): number {
   if (ttlMs === undefined || ttlMs === Number.POSITIVE_INFINITY) return 0;
   if (!(ttlMs > 0) || ttlMs > TTL_MS_MAX)
-    throw new KeyvalError(
-      'KV_USAGE',
-      `ttlMs must be above 0 and at most 2^47, or Infinity, got ${describeValue(ttlMs)}`,
-    );
+    throw usage(`ttlMs must be above 0 and at most 2^47, or Infinity, got ${describeValue(ttlMs)}`);
   return Math.ceil(ttlMs);
 }

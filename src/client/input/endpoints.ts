@@ -8,7 +8,7 @@
 import { DEFAULT_HOST, formatAddress, parseAddress } from '../../base/address.ts';
 import { isWebSocketEndpoint, parseEndpoint } from '../../base/endpoint.ts';
 import { describeValue } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 
 /** The address of a node. */
 export interface HostAndPort {
@@ -142,8 +142,4 @@ function unescaped(text: string): string {
   } catch {
     return text; // The text is not valid percent-encoding, so treat % as a literal character.
   }
-}
-
-function usage(message: string): KeyvalError {
-  return new KeyvalError('KV_USAGE', message);
 }

@@ -4,7 +4,7 @@
  */
 import { highU32, lowU32 } from '../../base/bytes.ts';
 import { describeValue } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { Key } from './key-buffer.ts';
@@ -29,7 +29,7 @@ export interface Fence {
 export function applyFence(operation: Operation, fence: Fence | undefined): void {
   if (fence === undefined) return;
   const fault = fenceProblem(fence);
-  if (fault !== null) throw new KeyvalError('KV_USAGE', fault);
+  if (fault !== null) throw usage(fault);
   // The key of a namespace's lock is relative.
   operation.fence = (fence as { readonly unscoped?: Fence }).unscoped ?? fence;
   operation.flags |= WriteFlag.fenced;
@@ -88,7 +88,7 @@ function withLockTag(key: string, lock: string): string {
  */
 export function requireRevision(operation: Operation, revision: bigint): void {
   if (typeof revision !== 'bigint' || BigInt.asUintN(64, revision) !== revision) {
-    throw new KeyvalError('KV_USAGE', `revision must be an unsigned 64-bit bigint, got ${describeValue(revision)}`);
+    throw usage(`revision must be an unsigned 64-bit bigint, got ${describeValue(revision)}`);
   }
   operation.flags |= WriteFlag.ifRevision;
   operation.epoch = highU32(revision);

@@ -3,7 +3,7 @@
  * next is encoded.
  */
 import { describeValue } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import { withKeyInMessage } from './key-in-errors.ts';
 
@@ -82,7 +82,7 @@ export function rejectOversizedKey(key: Key): void {
  */
 export function requireChannel(channel: Key): void {
   if (typeof channel !== 'string' && !(channel instanceof Uint8Array))
-    throw new KeyvalError('KV_USAGE', `channel must be a string or a Uint8Array, got ${describeValue(channel)}`);
+    throw usage(`channel must be a string or a Uint8Array, got ${describeValue(channel)}`);
   if (typeof channel === 'string' && !channel.isWellFormed())
     throw new KeyvalError('KV_BAD_KEY', 'the channel contains a lone surrogate, which UTF-8 cannot encode');
   const length = Buffer.byteLength(channel);
@@ -101,7 +101,7 @@ function keyTooLongError(): KeyvalError {
 /** Creates the error for a key argument that is neither a string nor a Uint8Array. */
 export function keyTypeError(given: unknown): KeyvalError {
   const advice = Array.isArray(given) ? '; for several keys use getMany, deleteMany or batch' : '';
-  return new KeyvalError('KV_USAGE', `key must be a string or a Uint8Array, got ${describeValue(given)}${advice}`);
+  return usage(`key must be a string or a Uint8Array, got ${describeValue(given)}${advice}`);
 }
 
 /**

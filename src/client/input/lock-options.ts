@@ -2,7 +2,7 @@
 
 import { LockMode } from '../../base/lock-mode.ts';
 import { anything, describeValue, flag, type Kinds, number, OptionTable, text } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { type KeyvalError, usage } from '../../errors.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { LABEL_BYTES_MAX } from '../../protocol/write.ts';
 import { type RequestOptions, requestKinds } from './request-options.ts';
@@ -54,12 +54,8 @@ export function modeName(mode: number): FullLockModeName {
  */
 export function modeOf(name: LockModeName): number {
   if (typeof name === 'string' && Object.hasOwn(modes, name)) return modes[name];
-  if (name === null)
-    throw new KeyvalError(
-      'KV_USAGE',
-      "mode must be a string, got null; for the null lock mode, pass the string 'null'",
-    );
-  throw new KeyvalError('KV_USAGE', `unknown lock mode ${describeValue(name)}; use ${MODE_NAMES.join(', ')}`);
+  if (name === null) throw usage("mode must be a string, got null; for the null lock mode, pass the string 'null'");
+  throw usage(`unknown lock mode ${describeValue(name)}; use ${MODE_NAMES.join(', ')}`);
 }
 
 /** The options of `Lock.convert`. They also apply when a lock is acquired. */
@@ -174,8 +170,8 @@ interface Defaults {
  */
 export function waitSettings(options: ConvertOptions, defaults: Defaults): WaitSettings {
   const { waitMs = Number.POSITIVE_INFINITY, timeoutMs = defaults.timeoutMs, fetch = true, signal } = options;
-  if (!(waitMs >= 0)) throw new KeyvalError('KV_USAGE', `waitMs must be 0 or more, got ${waitMs}`);
-  if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be above 0, got ${timeoutMs}`);
+  if (!(waitMs >= 0)) throw usage(`waitMs must be 0 or more, got ${waitMs}`);
+  if (!(timeoutMs > 0)) throw usage(`timeoutMs must be above 0, got ${timeoutMs}`);
   return { waitMs, timeoutMs, fetch, signal };
 }
 
@@ -186,9 +182,9 @@ export function waitSettings(options: ConvertOptions, defaults: Defaults): WaitS
 export function lockSettings(options: LockOptions, defaults: Defaults): LockSettings {
   const { mode = 'exclusive', leaseMs = defaults.leaseMs, renew = true, delayMs = 0, label = '' } = options;
   if (!Number.isInteger(delayMs) || delayMs < 0 || delayMs > LOCK_DELAY_MS_MAX)
-    throw new KeyvalError('KV_USAGE', `delayMs must be an integer from 0 to ${LOCK_DELAY_MS_MAX}, got ${delayMs}`);
+    throw usage(`delayMs must be an integer from 0 to ${LOCK_DELAY_MS_MAX}, got ${delayMs}`);
   if (typeof label !== 'string' || Buffer.byteLength(label) > LABEL_BYTES_MAX)
-    throw new KeyvalError('KV_USAGE', `label must be a string of at most ${LABEL_BYTES_MAX} bytes`);
+    throw usage(`label must be a string of at most ${LABEL_BYTES_MAX} bytes`);
   return {
     ...waitSettings(options, defaults),
     mode: modeOf(mode),
@@ -210,20 +206,14 @@ export function lockSettings(options: LockOptions, defaults: Defaults): LockSett
 export function validateLease(leaseMs: number): number {
   if (Number.isInteger(leaseMs) && leaseMs >= LEASE_MS_MIN && leaseMs <= LEASE_MS_MAX) return leaseMs;
   const limit = leaseMs > LEASE_MS_MAX ? "; the nodes' --max-lease may set a lower limit" : '';
-  throw new KeyvalError(
-    'KV_USAGE',
-    `leaseMs must be an integer from ${LEASE_MS_MIN} to ${LEASE_MS_MAX}, got ${leaseMs}${limit}`,
-  );
+  throw usage(`leaseMs must be an integer from ${LEASE_MS_MIN} to ${LEASE_MS_MAX}, got ${leaseMs}${limit}`);
 }
 
 /** Creates the error for a `withLock` call whose last argument is not a function. */
 export function missingBodyError(second: unknown, third: unknown): KeyvalError {
   if (typeof second === 'function')
-    return new KeyvalError(
-      'KV_USAGE',
-      'withLock expects the options before the callback: withLock(key, options, callback)',
-    );
+    return usage('withLock expects the options before the callback: withLock(key, options, callback)');
   const given = third ?? (second instanceof Promise ? second : undefined);
   const instead = given === undefined ? '' : `, got ${describeValue(given)}`;
-  return new KeyvalError('KV_USAGE', `withLock requires a function as its last argument${instead}`);
+  return usage(`withLock requires a function as its last argument${instead}`);
 }

@@ -14,7 +14,7 @@ import {
 } from '../../base/option-table.ts';
 import type { TlsSettings } from '../../base/ports.ts';
 import { normalizeSecret } from '../../base/secret.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { CACHED_READ, ReadsFlag } from '../../protocol/client-codec.ts';
 import { bufferCodec, type Codec, jsonCodec, stringCodec } from './codecs.ts';
 import { type Endpoint, type HostAndPort, hasTlsScheme, isOptionsObject, parseEndpoints } from './endpoints.ts';
@@ -263,8 +263,7 @@ export function codecOf<V>(codec: ConnectOptions<V>['codec']): Codec<V> {
   if (typeof codec === 'object') return codec;
   const named = { string: stringCodec, buffer: bufferCodec, json: jsonCodec };
   const name = codec ?? 'string';
-  if (!Object.hasOwn(named, name))
-    throw new KeyvalError('KV_USAGE', `unknown codec '${name}'; use string, buffer or json`);
+  if (!Object.hasOwn(named, name)) throw usage(`unknown codec '${name}'; use string, buffer or json`);
   return named[name] as Codec<unknown> as Codec<V>;
 }
 
@@ -283,13 +282,13 @@ export function readFlagsOf(reads: ReadMode | undefined, otherwise: number): num
     case 'cached':
       return CACHED_READ;
     default:
-      throw new KeyvalError('KV_USAGE', `unknown read mode '${reads}'; use strict, lease, cached or stale`);
+      throw usage(`unknown read mode '${reads}'; use strict, lease, cached or stale`);
   }
 }
 
 function renewalOf(renewal: RenewalMode): RenewalMode {
   if (renewal === 'thread' || renewal === 'main') return renewal;
-  throw new KeyvalError('KV_USAGE', `unknown renewal mode '${renewal}'; use thread or main`);
+  throw usage(`unknown renewal mode '${renewal}'; use thread or main`);
 }
 
 function defaultHangBudget(leaseMs: number): number {
@@ -304,19 +303,18 @@ export function withLease<V>(settings: ClientSettings<V>, leaseMs: number): Clie
 
 function hangBudgetOf(budgetMs: number): number {
   if (typeof budgetMs === 'number' && budgetMs >= HANG_BUDGET_MS_MIN) return budgetMs;
-  throw new KeyvalError('KV_USAGE', `hangBudgetMs must be ${HANG_BUDGET_MS_MIN} or more, got ${budgetMs}`);
+  throw usage(`hangBudgetMs must be ${HANG_BUDGET_MS_MIN} or more, got ${budgetMs}`);
 }
 
 function positive(name: string, value: number): number {
-  if (typeof value !== 'number' || !(value > 0))
-    throw new KeyvalError('KV_USAGE', `${name} must be above 0, got ${value}`);
+  if (typeof value !== 'number' || !(value > 0)) throw usage(`${name} must be above 0, got ${value}`);
   return value;
 }
 
 function secretOf(secret: string | Uint8Array | undefined): Uint8Array | null {
   if (secret === undefined) return null;
   const bytes = typeof secret === 'string' ? new TextEncoder().encode(secret) : secret;
-  if (normalizeSecret(bytes).length === 0) throw new KeyvalError('KV_USAGE', 'the secret is empty');
+  if (normalizeSecret(bytes).length === 0) throw usage('the secret is empty');
   return bytes;
 }
 
@@ -351,8 +349,8 @@ export function nearCacheOf(given: boolean | NearCacheOptions = false): NearCach
   validateOptions(table, options);
   const { keys = 10_000, maxAgeMs = Number.POSITIVE_INFINITY } = options;
   if (!Number.isInteger(keys) || keys < 1 || keys > KEYS_MAX)
-    throw new KeyvalError('KV_USAGE', `nearCache.keys must be an integer from 1 to ${KEYS_MAX}, got ${keys}`);
-  if (!(maxAgeMs >= 1)) throw new KeyvalError('KV_USAGE', `nearCache.maxAgeMs must be 1 or more, got ${maxAgeMs}`);
+    throw usage(`nearCache.keys must be an integer from 1 to ${KEYS_MAX}, got ${keys}`);
+  if (!(maxAgeMs >= 1)) throw usage(`nearCache.maxAgeMs must be 1 or more, got ${maxAgeMs}`);
   return { keys, maxAgeMs: Math.floor(maxAgeMs) };
 }
 
@@ -384,7 +382,7 @@ export function resolveConnectArguments<V>(
   const foreign = FOREIGN_ADDRESS_OPTIONS.find((name) => Reflect.get(inline, name) !== undefined);
   if (foreign !== undefined) {
     const fix = "pass the endpoints first, as in connect('db1,db2', options), or use { host, port }";
-    throw new KeyvalError('KV_USAGE', `connect: unknown option '${foreign}'; ${fix}`);
+    throw usage(`connect: unknown option '${foreign}'; ${fix}`);
   }
   const endpoints = host === undefined && port === undefined ? defaultEndpoints(variable) : { host, port };
   // A second argument that is not an object is passed through, so that option validation rejects it later.

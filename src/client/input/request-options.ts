@@ -1,6 +1,6 @@
 /** Defines the options of client requests. They are validated against an `OptionTable` before a request is sent. */
 import { anything, describeValue, type Kinds, number, type OptionTable, signal } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import type { Fence } from './fence.ts';
 import type { ReadMode } from './options.ts';
 
@@ -85,7 +85,7 @@ export interface LockPutOptions extends Omit<PutOptions, 'fence'> {
 export function validateOptions<T extends object>(table: OptionTable<T>, options: T | undefined): void {
   if (options === undefined) return;
   const fault = table.validate(options);
-  if (fault !== null) throw new KeyvalError('KV_USAGE', fault);
+  if (fault !== null) throw usage(fault);
 }
 
 export const requestKinds: Kinds<RequestOptions> = { timeoutMs: number, signal };
@@ -123,9 +123,9 @@ export function validatePutOptions(
   const redis = [options, ...surplus].flatMap(namesIn).find((name) => REPLACEMENTS.has(name.toUpperCase()));
   if (redis !== undefined) {
     const fix = `pass ${REPLACEMENTS.get(redis.toUpperCase())} as the third argument`;
-    throw new KeyvalError('KV_USAGE', `${method}: the Redis option ${redis} is not supported; ${fix}`);
+    throw usage(`${method}: the Redis option ${redis} is not supported; ${fix}`);
   }
-  throw new KeyvalError('KV_USAGE', fault ?? `${method} takes a key, a value and one object of options, but got more`);
+  throw usage(fault ?? `${method} takes a key, a value and one object of options, but got more`);
 }
 
 function namesIn(argument: unknown): string[] {
@@ -135,8 +135,7 @@ function namesIn(argument: unknown): string[] {
 
 /** @throws KeyvalError KV_USAGE unless `extra` is undefined. `call` is the method with the parameters that it has. */
 export function rejectExtraArgument(call: string, extra: unknown, advice: string): void {
-  if (extra !== undefined)
-    throw new KeyvalError('KV_USAGE', `${call} takes no further argument, got ${describeValue(extra)}; ${advice}`);
+  if (extra !== undefined) throw usage(`${call} takes no further argument, got ${describeValue(extra)}; ${advice}`);
 }
 
 /**

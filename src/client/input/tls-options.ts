@@ -5,7 +5,7 @@
 import { resolve } from 'node:path';
 import { bytes, OptionTable, text } from '../../base/option-table.ts';
 import type { TlsSettings, TlsTexts } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 
 /**
  * The client's TLS certificates and key. Give each one either as PEM data or as the path of a PEM file. Files are read
@@ -73,8 +73,4 @@ function partsOf(options: TlsOptions): Pick<TlsSettings, 'texts' | 'files'> {
     files[part] = resolve(path);
   }
   return { texts, files };
-}
-
-function usage(message: string): KeyvalError {
-  return new KeyvalError('KV_USAGE', message);
 }

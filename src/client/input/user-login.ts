@@ -2,7 +2,7 @@
  * Validates the user name and password from the client's options or URL. Error messages include neither, because the
  * caller may have swapped them.
  */
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { PASSWORD_BYTES_MAX, passwordBytes, USER_NAME_FORM, USER_NAME_RULE } from '../../protocol/password-proofs.ts';
 
 /** A user's credentials. They must be plain data, because they are copied to the lock renewal thread. */
@@ -39,8 +39,4 @@ export function validatePassword(given: unknown): string {
     throw usage('the password contains a lone surrogate, which UTF-8 cannot encode');
   if (typeof given === 'string' && given !== '' && passwordBytes(given).length <= PASSWORD_BYTES_MAX) return given;
   throw usage(`the password must be a string of 1 to ${PASSWORD_BYTES_MAX} bytes`);
-}
-
-function usage(message: string): KeyvalError {
-  return new KeyvalError('KV_USAGE', message);
 }

@@ -13,7 +13,7 @@
 
 import { isDownward, LockMode } from '../../base/lock-mode.ts';
 import type { Timers } from '../../base/ports.ts';
-import { type Code, hasReason, KeyvalError } from '../../errors.ts';
+import { type Code, hasReason, KeyvalError, usage } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -86,10 +86,7 @@ export class Conversions {
     const settings = waitSettings(options, { timeoutMs, leaseMs: this.#dispatcher.session.leaseMs });
     throwIfAborted(settings.signal);
     if (this.#inProgress.has(held))
-      throw new KeyvalError(
-        'KV_USAGE',
-        `the lock on ${held.name} is already being converted; wait for that conversion to finish`,
-      );
+      throw usage(`the lock on ${held.name} is already being converted; wait for that conversion to finish`);
     this.#inProgress.add(held);
     try {
       if (held.unsettled !== null) await this.#waitForPrevious(held, held.unsettled, settings);
@@ -120,8 +117,7 @@ export class Conversions {
     if (mode === held.mode) return null;
     if (isDownward(mode, held.mode)) return this.#upgrade(held, mode, settings);
     if (held.handles > 1)
-      throw new KeyvalError(
-        'KV_USAGE',
+      throw usage(
         `this flow acquired the lock on ${held.name} ${held.handles} times; release the other handles before downgrading it`,
       );
     if (isDownward(held.mode, mode)) {

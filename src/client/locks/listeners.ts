@@ -3,7 +3,7 @@
  * asynchronously and the other listeners still run.
  */
 import type { EventEmitter } from 'node:events';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { runOutsideFlow } from './flows.ts';
 
 export function notifyAll<T>(listeners: Iterable<(event: T) => void>, event: T): void {
@@ -12,7 +12,7 @@ export function notifyAll<T>(listeners: Iterable<(event: T) => void>, event: T):
       runOutsideFlow(() => listener(event));
     } catch (error) {
       queueMicrotask(() => {
-        throw error instanceof Error ? error : new KeyvalError('KV_USAGE', String(error));
+        throw error instanceof Error ? error : usage(String(error));
       });
     }
   }

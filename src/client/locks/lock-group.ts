@@ -6,7 +6,7 @@ import { onAbort } from '../../base/abort-listeners.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
 import { flag, OptionTable } from '../../base/option-table.ts';
 import type { Clock } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { LockSettings } from '../input/lock-options.ts';
@@ -188,7 +188,7 @@ export async function lockAll<V>(
  * @throws KeyvalError KV_USAGE if the list is empty or contains a key twice.
  */
 function sortForLocking(keys: readonly Key[]): Key[] {
-  if (keys.length === 0) throw new KeyvalError('KV_USAGE', 'lock: the list of keys is empty');
+  if (keys.length === 0) throw usage('lock: the list of keys is empty');
   const buffer = new KeyBuffer();
   const placed = keys.map((key) => {
     buffer.set(key);
@@ -201,10 +201,7 @@ function sortForLocking(keys: readonly Key[]): Key[] {
   placed.sort((a, b) => a.slot - b.slot || Buffer.compare(a.bytes, b.bytes));
   placed.forEach(({ key, bytes }, index) => {
     if (index > 0 && placed[index - 1]?.bytes.equals(bytes))
-      throw new KeyvalError(
-        'KV_USAGE',
-        `lock: the key ${typeof key === 'string' ? `'${key}' ` : ''}appears in the list twice`,
-      );
+      throw usage(`lock: the key ${typeof key === 'string' ? `'${key}' ` : ''}appears in the list twice`);
   });
   return placed.map(({ key }) => key);
 }

@@ -4,7 +4,7 @@
  */
 import { LockMode, mayWrite } from '../../base/lock-mode.ts';
 import { anything, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import type { ClientView } from '../client.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import { defineInspect } from '../input/inspect.ts';
@@ -221,7 +221,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     if (this.#content instanceof KeyvalError) throw this.#content;
     if (this.#content !== null) return this.#content;
     const text = `the value of the lock on ${this.#held.name} was not fetched (fetch: false, or the read failed); use lock.get()`;
-    throw new KeyvalError('KV_USAGE', text);
+    throw usage(text);
   }
 
   /** True until the lock is released or lost. Reading this property checks the lease against the local clock. */
@@ -294,7 +294,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     if (!ephemeral) return this.#values.put(this.key, value, { ...rest, fence: this });
     if (this.#held.mode !== LockMode.exclusive) {
       const text = `put: an ephemeral key requires an exclusive lock, but ${this.#held.name} is held in mode ${this.mode}; convert it first`;
-      throw new KeyvalError('KV_USAGE', text);
+      throw usage(text);
     }
     return this.#values.putEphemeral(this.key, value, { ...rest, fence: this });
   }
@@ -318,7 +318,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     this.assertHeld();
     if (!mayWrite(this.#held.mode)) {
       const text = `${what}: the lock on ${this.#held.name} is held in mode ${this.mode}, which is read-only; convert it first`;
-      throw new KeyvalError('KV_USAGE', text);
+      throw usage(text);
     }
   }
 
@@ -403,11 +403,9 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
    */
   on(event: 'wanted', listener: (wanted: LockWanted) => void): this;
   on(event: 'lost' | 'wanted', listener: ((loss: LockLoss) => void) & ((wanted: LockWanted) => void)): this {
-    if (typeof listener !== 'function')
-      throw new KeyvalError('KV_USAGE', `listener must be a function, got ${describeValue(listener)}`);
+    if (typeof listener !== 'function') throw usage(`listener must be a function, got ${describeValue(listener)}`);
     if (event === 'wanted') return this.#onWanted(listener);
-    if (event !== 'lost')
-      throw new KeyvalError('KV_USAGE', `unknown lock event '${String(event)}'; use 'lost' or 'wanted'`);
+    if (event !== 'lost') throw usage(`unknown lock event '${String(event)}'; use 'lost' or 'wanted'`);
     const held = this.#held;
     if (held.loss !== null) listener(held.loss);
     else
@@ -459,7 +457,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
       this.#storing = this.#store(options.value as Input, options.ttlMs);
       return this.#storing;
     }
-    if (options.ttlMs !== undefined) throw new KeyvalError('KV_USAGE', 'release: ttlMs needs a value');
+    if (options.ttlMs !== undefined) throw usage('release: ttlMs needs a value');
     return this.#releaseHandle(options);
   }
 

@@ -5,7 +5,7 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import { withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
@@ -296,10 +296,7 @@ export class Locks<V> implements LockHost<V> {
    */
   extend(held: HeldLock, ms: number = held.leaseMs): void {
     if (held.untilMs === Number.POSITIVE_INFINITY)
-      throw new KeyvalError(
-        'KV_USAGE',
-        'extend: the lock is renewed automatically; acquire it with renew: false to extend it',
-      );
+      throw usage('extend: the lock is renewed automatically; acquire it with renew: false to extend it');
     const previousMs = held.untilMs;
     held.untilMs = this.#nowMs + validateLease(ms);
     if (held.untilMs < previousMs) this.#expiries.add(held);
@@ -532,7 +529,7 @@ function lateGrantError({ name }: HeldLock, leaseMs: number): KeyvalError {
 
 function renewMismatchError({ name }: HeldLock): KeyvalError {
   const text = `this flow holds the lock on ${name} with renew: false and cannot re-enter it with automatic renewal; pass renew: false to both calls or to neither`;
-  return new KeyvalError('KV_USAGE', text);
+  return usage(text);
 }
 
 function closedError(): KeyvalError {

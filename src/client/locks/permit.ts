@@ -1,6 +1,6 @@
 /** The handle for granted permits of a semaphore. It wraps the lock that holds them, without its value and modes. */
 import { flag, OptionTable } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { validateOptions } from '../input/request-options.ts';
@@ -90,7 +90,7 @@ export class Permit implements AsyncDisposable {
    * ```
    */
   on(event: 'lost', listener: (loss: LockLoss) => void): this {
-    if (event !== 'lost') throw new KeyvalError('KV_USAGE', `unknown permit event '${String(event)}'; use 'lost'`);
+    if (event !== 'lost') throw usage(`unknown permit event '${String(event)}'; use 'lost'`);
     this.#lock.on(event, listener);
     return this;
   }

@@ -2,7 +2,7 @@
 
 import { EventEmitter } from 'node:events';
 import { number, OptionTable } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { Backoff } from '../../waiting.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import { defineInspect } from '../input/inspect.ts';
@@ -128,7 +128,7 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     const name = keyText(this.key);
     if (keys.has(name)) {
       const text = `this client has already registered ${formatKey(this.key)}; call update() on that registration, or close it first`;
-      throw new KeyvalError('KV_USAGE', text);
+      throw usage(text);
     }
     keys.add(name);
     this.#closer.signal.addEventListener('abort', () => keys.delete(name));

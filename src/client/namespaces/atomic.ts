@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { bytes as keyKind } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { type KeyvalError, usage } from '../../errors.ts';
 import { encodeValue } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -138,5 +138,5 @@ async function evaluateCheck(
 
 function incomparableError(key: Key, reason: string): KeyvalError {
   const text = `the value of ${formatKey(key)} cannot be compared, because ${reason}; check the revision from getEntry instead`;
-  return new KeyvalError('KV_USAGE', text);
+  return usage(text);
 }

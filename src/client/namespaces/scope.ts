@@ -1,7 +1,7 @@
 /** Converts between a namespace's keys and values and the full keys and bytes that the cluster stores. */
 import { isDeepStrictEqual } from 'node:util';
 import { describeValue, bytes as keyKind, OptionTable } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { type Codec, decodeValue, encodeValue, stringCodec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.ts';
@@ -63,12 +63,9 @@ export class Scope<V> {
    */
   within(prefix: Key, options: NamespaceOptions | undefined): Scope<unknown> {
     if (!keyKind.accepts(prefix))
-      throw new KeyvalError(
-        'KV_USAGE',
-        `namespace requires a prefix, as in namespace('user/'), got ${describeValue(prefix)}`,
-      );
+      throw usage(`namespace requires a prefix, as in namespace('user/'), got ${describeValue(prefix)}`);
     if (schemaKind.accepts(options))
-      throw new KeyvalError('KV_USAGE', "namespace: pass the schema as an option, as in { codec: 'json', schema }");
+      throw usage("namespace: pass the schema as an option, as in { codec: 'json', schema }");
     validateOptions(table, options);
     const { codec, schema = codec === undefined ? this.schema : null } = options ?? {};
     return new Scope(this.keyOf(prefix), codec === undefined ? this.codec : codecOf(codec), schema);
@@ -182,7 +179,7 @@ export class Scope<V> {
   requireIncrementable(key: Key): void {
     if (this.schema === null) return;
     const text = `incr cannot check the new value of ${formatKey(key)} against the schema; use a transaction, or a namespace without a schema`;
-    throw new KeyvalError('KV_USAGE', text);
+    throw usage(text);
   }
 }
 

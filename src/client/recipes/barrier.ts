@@ -5,7 +5,7 @@
  */
 import { onAbort } from '../../base/abort-listeners.ts';
 import { number, OptionTable, signal } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
 import type { TextView } from '../client.ts';
@@ -75,7 +75,7 @@ export class Barrier {
   async wait(options: BarrierWaitOptions = {}): Promise<void> {
     validateOptions(waitTable, options);
     const { signal, waitMs = Number.POSITIVE_INFINITY, ...lockOptions } = options;
-    if (!(waitMs > 0)) throw new KeyvalError('KV_USAGE', `barrier.wait: waitMs must be above 0, got ${waitMs}`);
+    if (!(waitMs > 0)) throw usage(`barrier.wait: waitMs must be above 0, got ${waitMs}`);
     const subject = `the barrier ${formatKey(this.name)}`;
     using call = new CallScope(this.#core, `the wait at ${subject}`, signal);
     const id = Buffer.alloc(16);

@@ -1,6 +1,6 @@
 /** Implements `lead` and `leaders`. The leader holds an ordinary lock and writes its key as an ephemeral key (C23). */
 import { anything, number, OptionTable, signal, text } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import type { Client, TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
@@ -85,16 +85,13 @@ export async function lead<V, T>(
 ): Promise<T> {
   requireName('lead', name);
   if (typeof options === 'function')
-    throw new KeyvalError(
-      'KV_USAGE',
-      "lead requires options before its function, as in lead(name, { value: 'host-1' }, body)",
-    );
+    throw usage("lead requires options before its function, as in lead(name, { value: 'host-1' }, body)");
   requireBody('lead(name, { value }, body)', body);
   validateOptions(leadTable, options);
   if (options?.value === undefined)
-    throw new KeyvalError('KV_USAGE', 'lead requires the option value, which identifies the leader to observers');
+    throw usage('lead requires the option value, which identifies the leader to observers');
   const { value, signal, waitMs = Number.POSITIVE_INFINITY, ...lockOptions } = options;
-  if (!(waitMs >= 0)) throw new KeyvalError('KV_USAGE', `waitMs must be 0 or more, got ${waitMs}`);
+  if (!(waitMs >= 0)) throw usage(`waitMs must be 0 or more, got ${waitMs}`);
   valueStep(AtomicKind.putEphemeral, name, value, undefined, core.settings.codec);
   const subject = `the campaign for ${formatKey(name)}`;
   using call = new CallScope(core, subject, signal);

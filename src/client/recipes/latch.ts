@@ -4,7 +4,7 @@
  * counted, so the keys of an earlier round are harmless.
  */
 import { number, OptionTable, signal } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import type { TextView } from '../client.ts';
 import { defineInspect } from '../input/inspect.ts';
@@ -154,7 +154,7 @@ export class Latch {
   async wait(options: LatchWaitOptions = {}): Promise<void> {
     validateOptions(waitTable, options);
     const { waitMs = Number.POSITIVE_INFINITY } = options;
-    if (!(waitMs >= 0)) throw new KeyvalError('KV_USAGE', `waitMs must be 0 or more, got ${waitMs}`);
+    if (!(waitMs >= 0)) throw usage(`waitMs must be 0 or more, got ${waitMs}`);
     const subject = `the latch ${formatKey(this.name)}`;
     const failure = `${subject} did not open within ${waitMs} ms`;
     let missing = this.count;

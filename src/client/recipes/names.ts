@@ -3,7 +3,7 @@
  * `NAME/KIND/PART/.keep`, where PART has no slash, so the key identifies the name and the part unambiguously.
  */
 import { describeValue } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import { rejectOversizedKey } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -27,8 +27,7 @@ function nameProblem(name: string): string | null {
 
 /** @throws KeyvalError KV_USAGE if `name` is not a string; KV_BAD_KEY if it cannot be the name of a recipe. */
 export function requireName(call: string, name: string): void {
-  if (typeof name !== 'string')
-    throw new KeyvalError('KV_USAGE', `${call}: the name must be a string, got ${describeValue(name)}`);
+  if (typeof name !== 'string') throw usage(`${call}: the name must be a string, got ${describeValue(name)}`);
   const problem = nameProblem(name);
   if (problem !== null) throw new KeyvalError('KV_BAD_KEY', `${call}: the name ${describeValue(name)} ${problem}`);
 }
@@ -36,22 +35,19 @@ export function requireName(call: string, name: string): void {
 /** @throws KeyvalError KV_USAGE unless `value` is an integer from 1 to `max`. */
 export function requireInteger(call: string, what: string, value: number, max: number): void {
   if (Number.isInteger(value) && value >= 1 && value <= max) return;
-  throw new KeyvalError(
-    'KV_USAGE',
-    `${call}: ${what} must be an integer from 1 to ${max}, got ${describeValue(value)}`,
-  );
+  throw usage(`${call}: ${what} must be an integer from 1 to ${max}, got ${describeValue(value)}`);
 }
 
 /** @throws KeyvalError KV_USAGE unless `body` is a function. `call` is the method with its parameters. */
 export function requireBody(call: string, body: unknown): void {
   if (typeof body !== 'function')
-    throw new KeyvalError('KV_USAGE', `${call} requires a function as its last argument, got ${describeValue(body)}`);
+    throw usage(`${call} requires a function as its last argument, got ${describeValue(body)}`);
 }
 
 /** Creates the error for a caller that disagrees with others on the count of a barrier or latch. */
 export function countMismatchError(kind: string, name: string, given: number, inUse: number): KeyvalError {
   const text = `the ${kind} ${formatKey(name)} is in use with a count of ${inUse}, got ${given}; pass the same count everywhere, or use another name`;
-  return new KeyvalError('KV_USAGE', text);
+  return usage(text);
 }
 
 /**
@@ -59,7 +55,7 @@ export function countMismatchError(kind: string, name: string, given: number, in
  * @throws KeyvalError KV_USAGE if `id` is not a string; KV_BAD_KEY if it is longer than any key.
  */
 export function escapeId(id: string): string {
-  if (typeof id !== 'string') throw new KeyvalError('KV_USAGE', `the ID must be a string, got ${describeValue(id)}`);
+  if (typeof id !== 'string') throw usage(`the ID must be a string, got ${describeValue(id)}`);
   rejectOversizedKey(id);
   return id.replace(/[%/{}\p{Surrogate}]/gu, (unit) => {
     const hex = unit.charCodeAt(0).toString(16).toUpperCase();

@@ -1,6 +1,6 @@
 /** Implements `semaphore`. The lock table counts the permits, so they are queued, renewed and lost like locks (C24). */
 import { describeValue, type Kinds, number, OptionTable, text } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { PERMITS_MAX } from '../../protocol/write.ts';
 import type { ClientCore } from '../client-core.ts';
 import { defineInspect } from '../input/inspect.ts';
@@ -56,7 +56,7 @@ export class LimitWarnings {
     this.#emitted.add(problem);
     const advice = `each caller's own limit applies to it, so pass the same limit everywhere unless a deployment is changing it`;
     // A listener that throws must not interrupt the processing of the node's replies.
-    queueMicrotask(() => this.#core.warn(new KeyvalError('KV_USAGE', `${problem}; ${advice}`)));
+    queueMicrotask(() => this.#core.warn(usage(`${problem}; ${advice}`)));
   }
 }
 
@@ -83,7 +83,7 @@ export class Semaphore {
     if (typeof name !== 'string' && !(name instanceof Uint8Array)) throw keyTypeError(name);
     if (!Number.isInteger(limit) || limit < 1 || limit > PERMITS_MAX) {
       const problem = `must be an integer from 1 to ${PERMITS_MAX}, got ${describeValue(limit)}`;
-      throw new KeyvalError('KV_USAGE', `the limit of the semaphore ${formatKey(name)} ${problem}`);
+      throw usage(`the limit of the semaphore ${formatKey(name)} ${problem}`);
     }
     this.#core = core;
     this.#progress = { onOtherLimit: (otherLimit) => warnings.report(this, otherLimit) };
@@ -115,7 +115,7 @@ export class Semaphore {
     const { name, limit } = this;
     if (!Number.isInteger(count) || count < 1 || count > limit) {
       const range = `from 1 to ${limit}, the limit of the semaphore ${formatKey(name)}`;
-      throw new KeyvalError('KV_USAGE', `permits must be an integer ${range}, got ${count}`);
+      throw usage(`permits must be an integer ${range}, got ${count}`);
     }
     const wanted = { ...rest, mode: 'concurrent-write', fetch: false } as const;
     const special = { permits: { count, limit }, progress: this.#progress };
@@ -179,7 +179,7 @@ export class Semaphore {
   async withPermit<T>(first: AcquireOptions | Body<T>, second?: Body<T>): Promise<T> {
     const [options, body] = typeof first === 'function' && second === undefined ? [{}, first] : [first, second];
     if (typeof body !== 'function')
-      throw new KeyvalError('KV_USAGE', 'withPermit requires a function as its last argument, after any options');
+      throw usage('withPermit requires a function as its last argument, after any options');
     await using permit = await this.#acquire(options as AcquireOptions);
     const result = await body(permit);
     permit.throwIfLost();

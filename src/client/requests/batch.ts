@@ -3,7 +3,7 @@
  * socket write per node.
  */
 import { anything, describeValue, type Kinds, number, OptionTable } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import type { Client } from '../client.ts';
 import type { Fence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -97,8 +97,7 @@ export function runBatch<V, Input>(
   operations: readonly BatchOperation<Input>[],
   options: RequestOptions | undefined,
 ): Promise<BatchResult<V>[]> {
-  if (!Array.isArray(operations))
-    throw new KeyvalError('KV_USAGE', `batch expects an array of operations, got ${describeValue(operations)}`);
+  if (!Array.isArray(operations)) throw usage(`batch expects an array of operations, got ${describeValue(operations)}`);
   return Promise.all(
     operations.map((operation) => {
       try {
@@ -131,8 +130,7 @@ function start<V, Input>(
   options: RequestOptions | undefined,
 ): Promise<BatchResult<V>> {
   if (typeof operation !== 'object' || operation === null)
-    throw new KeyvalError(
-      'KV_USAGE',
+    throw usage(
       `a batch operation must be an object with get, put, delete, incr or expire, got ${describeValue(operation)}`,
     );
   if ('get' in operation) {
@@ -158,8 +156,7 @@ function start<V, Input>(
     validateOptions(expireTable, operation);
     return client.expire(operation.expire, operation.ttlMs, fencedOptions).then(withFound, failed);
   }
-  throw new KeyvalError(
-    'KV_USAGE',
+  throw usage(
     `a batch operation must have a get, put, delete, incr or expire property, got ${Object.keys(operation).join(', ')}`,
   );
 }

@@ -1,6 +1,6 @@
 /** Implements `deletePrefix`, which lists the keys with a prefix and deletes them in batches. */
 import { bytes, describeValue } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { type KeyvalError, usage } from '../../errors.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { RunningSweep } from '../order/sweeps.ts';
 import { awaitAllWrites } from './many-keys.ts';
@@ -10,11 +10,10 @@ const KEYS_PER_BATCH = 1000;
 
 /** @throws KeyvalError KV_USAGE unless `prefix` is a string or bytes, and is not empty. */
 export function requireDeletablePrefix(method: string, prefix: Key): void {
-  if (!bytes.accepts(prefix))
-    throw new KeyvalError('KV_USAGE', `${method}: the prefix must be ${bytes.words}, got ${describeValue(prefix)}`);
+  if (!bytes.accepts(prefix)) throw usage(`${method}: the prefix must be ${bytes.words}, got ${describeValue(prefix)}`);
   if (prefix.length === 0) {
     const text = `${method}: the prefix must not be empty, because that would delete every key; use a prefix such as 'cache/'`;
-    throw new KeyvalError('KV_USAGE', text);
+    throw usage(text);
   }
 }
 

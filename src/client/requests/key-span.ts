@@ -1,7 +1,7 @@
 /** Validates the prefix and bounds of a scan or range, and tracks the part of it that remains to be read. */
 import { compareKeys, keyAfter } from '../../base/byte-order.ts';
 import { partitionOfSlot, slotOfPrefix } from '../../base/hash-slot.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import { BOUND_BYTES_MAX, type RangeBounds } from '../../protocol/range-codec.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -31,7 +31,7 @@ export function spanOf(options: SpanOptions): KeySpan | null {
   const to = bytesOf('to', options.to ?? '', BOUND_BYTES_MAX);
   if (options.to !== undefined && compareKeys(from, to) > 0) {
     const text = 'from must not be greater than to; from is the lower bound, also with reverse, so swap them';
-    throw new KeyvalError('KV_USAGE', text);
+    throw usage(text);
   }
   if (options.to !== undefined && to.length === 0) return null;
   // All keys between two bounds start with the bounds' common prefix, which may contain a hash tag or be one that the
@@ -73,7 +73,7 @@ export function partitionOfPrefix(prefix: Uint8Array, partitions: number): numbe
 
 function bytesOf(name: string, key: Key, bytesMax: number): Uint8Array {
   if (typeof key !== 'string' && !(key instanceof Uint8Array))
-    throw new KeyvalError('KV_USAGE', `${name} must be a string or a Uint8Array, got ${typeof key}`);
+    throw usage(`${name} must be a string or a Uint8Array, got ${typeof key}`);
   const subject = name === 'prefix' ? 'the prefix' : `the bound '${name}'`;
   if (typeof key === 'string' && !key.isWellFormed())
     throw new KeyvalError('KV_BAD_KEY', `${subject} contains an unpaired surrogate, which cannot be encoded as UTF-8`);

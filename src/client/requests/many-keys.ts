@@ -1,6 +1,6 @@
 /** Validation and error handling for methods that take an array of keys, such as `getMany` and `deleteMany`. */
 import { describeValue } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 
 /**
@@ -15,11 +15,10 @@ let scratch: KeyBuffer | null = null;
  * @throws KeyvalError KV_USAGE if `keys` is not an array or is too long, or KV_BAD_KEY if a key is invalid.
  */
 export function validateKeys(method: string, keys: readonly Key[]): void {
-  if (!Array.isArray(keys))
-    throw new KeyvalError('KV_USAGE', `${method} expects an array of keys, got ${describeValue(keys)}`);
+  if (!Array.isArray(keys)) throw usage(`${method} expects an array of keys, got ${describeValue(keys)}`);
   if (keys.length > KEYS_PER_CALL_MAX) {
     const text = `${method} accepts at most ${KEYS_PER_CALL_MAX} keys, got ${keys.length}; split them over several calls`;
-    throw new KeyvalError('KV_USAGE', text);
+    throw usage(text);
   }
   scratch ??= new KeyBuffer();
   for (const key of keys) scratch.set(key);

@@ -2,7 +2,7 @@
 
 import type { OptionTable } from '../../base/option-table.ts';
 import type { Clock } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { LISTING_FLAG } from '../../protocol/client-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import { GETK } from '../../protocol/opcode.ts';
@@ -53,7 +53,7 @@ export class Requester<V> {
    */
   deadline(options: RequestOptions | undefined, nowMs: number = this.#clock.monotonicMs()): number {
     const timeoutMs = options?.timeoutMs ?? this.#timeoutMs;
-    if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be greater than 0, got ${timeoutMs}`);
+    if (!(timeoutMs > 0)) throw usage(`timeoutMs must be greater than 0, got ${timeoutMs}`);
     return nowMs + timeoutMs;
   }
 

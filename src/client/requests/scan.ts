@@ -5,7 +5,7 @@
  */
 import { keyAfter } from '../../base/byte-order.ts';
 import { bytes, flag, type Kinds, number, OptionTable } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { type KeyvalError, usage } from '../../errors.ts';
 import { isCachedRead, ReadsFlag, ScanFlag } from '../../protocol/client-codec.ts';
 import { SCAN_PAGE_ENTRIES_MAX } from '../../protocol/limits.ts';
 import type { Entry } from '../connection/reply-decoders.ts';
@@ -59,7 +59,7 @@ export async function* listEntries<V>(
   validateOptions(tables[method], options);
   const { prefix, from, to, reverse, values, pageSize, limit = Number.POSITIVE_INFINITY, ...read } = options;
   if (limit < 1 || !(Number.isInteger(limit) || limit === Number.POSITIVE_INFINITY))
-    throw new KeyvalError('KV_USAGE', `limit must be an integer of at least 1, got ${limit}; omit it for no limit`);
+    throw usage(`limit must be an integer of at least 1, got ${limit}; omit it for no limit`);
   const reader = createReader(requester, options, readFlags);
   const span = spanOf({ prefix, from, to, reverse });
   if (span === null) return;
@@ -118,10 +118,7 @@ function createReader<V>(requester: Requester<V>, options: ScanOptions, readFlag
   const { dispatcher } = requester.core;
   const { codec, failFast: failsFast } = requester.settings;
   if (!Number.isInteger(pageSize) || pageSize < 1 || pageSize > SCAN_PAGE_ENTRIES_MAX) {
-    throw new KeyvalError(
-      'KV_USAGE',
-      `pageSize must be an integer from 1 to ${SCAN_PAGE_ENTRIES_MAX}, got ${pageSize}`,
-    );
+    throw usage(`pageSize must be an integer from 1 to ${SCAN_PAGE_ENTRIES_MAX}, got ${pageSize}`);
   }
   return {
     flags: (readFlags & ReadsFlag.mask) | (values ? ScanFlag.values : 0),

@@ -1,7 +1,7 @@
 /** Validates and encodes the operations of a transaction, and explains why one of them failed. */
 import { readBigU64, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import { anything, bigint, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
-import { type Code, KeyvalError, type KeyvalErrorOptions, reasonOf, withReason } from '../../errors.ts';
+import { type Code, KeyvalError, type KeyvalErrorOptions, reasonOf, usage, withReason } from '../../errors.ts';
 import * as wire from '../../protocol/atomic-codec.ts';
 import { AtomicFailure, AtomicKind } from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH } from '../../protocol/client-codec.ts';
@@ -199,7 +199,7 @@ export function valueStep<V>(kind: number, key: Key, value: V, ttlMs: number | u
 export function stepsOf<V>(operations: readonly AtomicOperation<V>[], codec: Codec<V>): Step[] {
   if (!Array.isArray(operations) || operations.length === 0) {
     const given = Array.isArray(operations) ? 'an empty list' : describeValue(operations);
-    throw new KeyvalError('KV_USAGE', `atomic requires a list of at least one operation, got ${given}`);
+    throw usage(`atomic requires a list of at least one operation, got ${given}`);
   }
   if (operations.length > 2 * wire.ATOMIC_OPERATIONS_MAX) throw tooManyError(`${operations.length} operations`);
   const written = new Set<string>();
@@ -208,7 +208,7 @@ export function stepsOf<V>(operations: readonly AtomicOperation<V>[], codec: Cod
     for (const operation of operations) {
       const step = stepOf(operation, codec);
       if (isWrite(step) && step.kind !== AtomicKind.publish && written.size === written.add(step.key).size)
-        throw new KeyvalError('KV_USAGE', `the key ${nameOf(step)} is written twice; combine the two operations`);
+        throw usage(`the key ${nameOf(step)} is written twice; combine the two operations`);
       steps.push(step);
     }
   } catch (error) {
@@ -235,18 +235,18 @@ function stepOf<V>(operation: AtomicOperation<V>, codec: Codec<V>): Step {
   const fields = describeValue(operation) === 'an object' ? Object.keys(operation).slice(0, 8).map(describeValue) : [];
   const given = fields.length > 0 ? `the fields ${fields.join(', ')}` : describeValue(operation);
   const text = `an operation must be an object with one of check, get, put, delete, incr and publish, got ${given}`;
-  throw new KeyvalError('KV_USAGE', text);
+  throw usage(text);
 }
 
 function checkStep<V>(operation: Check<V>, codec: Codec<V>): Step {
   validateOptions(tables.check, operation);
   const { check, revision, value, exists } = operation;
   if ([revision, value, exists].filter((condition) => condition !== undefined).length !== 1)
-    throw new KeyvalError('KV_USAGE', 'a check requires exactly one of revision, value and exists');
+    throw usage('a check requires exactly one of revision, value and exists');
   if (value !== undefined) return valueStep(AtomicKind.checkValue, check, value, undefined, codec);
   if (exists === true) return plainStep(AtomicKind.checkExists, stepKey(check));
   if (revision !== undefined && BigInt.asUintN(64, revision) !== revision)
-    throw new KeyvalError('KV_USAGE', `revision must be an unsigned 64-bit bigint, got ${describeValue(revision)}`);
+    throw usage(`revision must be an unsigned 64-bit bigint, got ${describeValue(revision)}`);
   return revisionCheck(stepKey(check), revision ?? 0n);
 }
 
@@ -255,10 +255,7 @@ function putStep<V>(operation: Put<V>, codec: Codec<V>): Step {
   const { put, value, ttlMs, ephemeral } = operation;
   const step = valueStep(ephemeral ? AtomicKind.putEphemeral : AtomicKind.put, put, value, ttlMs, codec);
   if (ephemeral && step.ttlMs !== 0)
-    throw new KeyvalError(
-      'KV_USAGE',
-      'an ephemeral key cannot have a TTL, because it lasts as long as its lock; omit ttlMs',
-    );
+    throw usage('an ephemeral key cannot have a TTL, because it lasts as long as its lock; omit ttlMs');
   return step;
 }
 
@@ -271,7 +268,7 @@ function incrementStep(operation: Increment): Step {
   validateOptions(tables.incr, operation);
   const { incr, by = 1n, min = -INT64_MAX - 1n, max = INT64_MAX, ttlMs } = operation;
   const [amount, lowest, highest] = [integerOf('by', by), integerOf('min', min), integerOf('max', max)];
-  if (lowest > highest) throw new KeyvalError('KV_USAGE', `min must not be greater than max, got ${min} and ${max}`);
+  if (lowest > highest) throw usage(`min must not be greater than max, got ${min} and ${max}`);
   const argument = encodeIntegers(amount, lowest, highest);
   return { kind: AtomicKind.increment, key: stepKey(incr), ttlMs: encodeTtl(ttlMs), argument };
 }
@@ -279,7 +276,7 @@ function incrementStep(operation: Increment): Step {
 function integerOf(name: string, given: bigint | number): bigint {
   const isValid = typeof given === 'bigint' ? BigInt.asIntN(64, given) === given : Number.isSafeInteger(given);
   if (isValid) return BigInt(given);
-  throw new KeyvalError('KV_USAGE', `${name} must be a signed 64-bit integer, got ${describeValue(given)}`);
+  throw usage(`${name} must be a signed 64-bit integer, got ${describeValue(given)}`);
 }
 
 function encodeIntegers(...integers: bigint[]): Uint8Array {

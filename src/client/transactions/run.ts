@@ -1,7 +1,7 @@
 /** Runs `atomic` and `transaction`, and repeats them in turns when a key that they have read changes (C4, C39). */
 import { onAbort } from '../../base/abort-listeners.ts';
 import { describeValue } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import { delay, nextDelayMs } from '../../waiting.ts';
 import type { Codec } from '../input/codecs.ts';
@@ -110,10 +110,7 @@ export async function runTransaction<V, T>(
   body: (tx: Transaction<V>) => Promise<T> | T,
 ): Promise<T> {
   if (typeof body !== 'function')
-    throw new KeyvalError(
-      'KV_USAGE',
-      `transaction requires a function as its first argument, got ${describeValue(body)}`,
-    );
+    throw usage(`transaction requires a function as its first argument, got ${describeValue(body)}`);
   return repeat(parts, TRANSACTION_ADVICE, async (attempt) => {
     const tx = new Transaction(new RunState(attempt, parts.order), parts.codec, null);
     let result: T;

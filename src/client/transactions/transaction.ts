@@ -1,6 +1,6 @@
 /** The handle through which the callback of `Client.transaction` reads and writes keys. */
 import { describeValue, number, OptionTable } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
 import { bufferCodec, type Codec, decodeValue, type Stated } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -87,10 +87,10 @@ export class Transaction<V = string, Input = V> {
   in<T, TInput>(namespace: Namespace<T, TInput>): Transaction<T, TInput> {
     const scope = namespace?.scope;
     if (typeof scope?.keyOf !== 'function')
-      throw new KeyvalError('KV_USAGE', `tx.in requires a result of kv.namespace, got ${describeValue(namespace)}`);
+      throw usage(`tx.in requires a result of kv.namespace, got ${describeValue(namespace)}`);
     if (namespace.order !== this.#state.order) {
       const text = `tx.in: the namespace ${formatKey(scope.prefix)} belongs to another client; create it with the client that runs the transaction`;
-      throw new KeyvalError('KV_USAGE', text);
+      throw usage(text);
     }
     return new Transaction(this.#state, scope.codec as Codec<T>, scope);
   }
@@ -139,8 +139,7 @@ export class Transaction<V = string, Input = V> {
   async #read(keys: readonly Key[], call: string, extra: unknown): Promise<(V | null)[]> {
     this.#assertOpen();
     rejectExtraArgument(call, extra, READ_ADVICE);
-    if (!Array.isArray(keys))
-      throw new KeyvalError('KV_USAGE', `tx.getMany requires a list of keys, got ${describeValue(keys)}`);
+    if (!Array.isArray(keys)) throw usage(`tx.getMany requires a list of keys, got ${describeValue(keys)}`);
     if (keys.length > ATOMIC_OPERATIONS_MAX) throw tooManyError(`${keys.length} reads`);
     const fullKeys = this.#scope?.keysOf(keys) ?? keys;
     const names = fullKeys.map(stepKey);
@@ -234,7 +233,7 @@ export class Transaction<V = string, Input = V> {
 
   #assertOpen(): void {
     if (this.#state.hasEnded)
-      throw new KeyvalError('KV_USAGE', 'the transaction has ended; await every use of tx before its callback returns');
+      throw usage('the transaction has ended; await every use of tx before its callback returns');
   }
 
   /** @internal Rejects further calls. */
@@ -252,7 +251,7 @@ export class Transaction<V = string, Input = V> {
     if (this.#state.pendingReads > 0) {
       const text =
         "the transaction's callback returned while a read was pending, so nothing was written; await every tx.get, and use for...of or Promise.all instead of forEach";
-      throw new KeyvalError('KV_USAGE', text);
+      throw usage(text);
     }
     this.end();
     const { writes, messages, validations } = this.#state;

@@ -12,7 +12,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Clock, Timers } from '../../base/ports.ts';
 import { ELECTION_PREFIX } from '../../base/protected-keys.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import type { ElectionBackend, ElectionListener, ElectionRules, OpenElection } from '../../gossip/vine/backend.ts';
 import { canonicalChoice } from '../../gossip/vine/values.ts';
 import { fromBase64, toBase64 } from '../../protocol/vine-codec.ts';
@@ -141,7 +141,7 @@ export class ClusterElection implements OpenElection {
     const { topic, min, total } = this.#rules;
     if (box.min !== min || box.total !== total) {
       const text = `the election '${topic}' was started with min ${box.min} and total ${box.total}, but this voter passed min ${min} and total ${total}; all voters must use the same values`;
-      throw new KeyvalError('KV_USAGE', text);
+      throw usage(text);
     }
     this.#round = box.round;
     this.#untilMs = this.#voter.clock.monotonicMs() + leftMs;

@@ -10,7 +10,7 @@
  */
 import { copyBytes, hashBytes, readBigU64, readU32, writeU32 } from '../../base/bytes.ts';
 import { describeValue } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 
 const WATCH = {
   format: 1,
@@ -64,8 +64,8 @@ export class Cursor {
     const { format, stride, invalid, foreign } = range.isChannel ? SUBSCRIPTION : WATCH;
     const hasLayout = bytes.length >= FRAME_BYTES && (bytes.length - FRAME_BYTES) % stride === 0 && bytes[0] === format;
     if (!hasLayout || readU32(bytes, bytes.length - 4) !== checksumOf(bytes))
-      throw new KeyvalError('KV_USAGE', `${describeValue(text)} ${invalid}`);
-    if (readU32(bytes, RANGE) !== hashOf(range)) throw new KeyvalError('KV_USAGE', foreign);
+      throw usage(`${describeValue(text)} ${invalid}`);
+    if (readU32(bytes, RANGE) !== hashOf(range)) throw usage(foreign);
     return new Cursor(bytes, stride);
   }
 

@@ -1,7 +1,7 @@
 /** The parts that watches and subscriptions share: iteration, closing, polling and reporting an outage (C12, C13). */
 import { onAbort } from '../../base/abort-listeners.ts';
 import { type Kinds, number, signal, text } from '../../base/option-table.ts';
-import { type Code, KeyvalError } from '../../errors.ts';
+import { type Code, KeyvalError, usage } from '../../errors.ts';
 import { Backoff } from '../../waiting.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { rejectCloseOptions } from '../input/request-options.ts';
@@ -79,7 +79,7 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
   /** @internal */
   constructor(parts: StreamParts<V> & PollerParts<V>, options: MirrorOptions) {
     const { timeoutMs = parts.timeoutMs, signal } = options;
-    if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be greater than 0, got ${timeoutMs}`);
+    if (!(timeoutMs > 0)) throw usage(`timeoutMs must be greater than 0, got ${timeoutMs}`);
     this.parts = parts;
     this.#backoff = new Backoff(RETRY_BACKOFF, parts.dispatcher.ports.random);
     this.#words = parts.range.isChannel ? WORDS.channels : WORDS.keys;
@@ -106,8 +106,7 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
    */
   [Symbol.asyncIterator](): AsyncIterator<Update, void, undefined> & AsyncIterable<Update> {
     const { noun, method } = this.#words;
-    if (this.#hasEnded)
-      throw new KeyvalError('KV_USAGE', `the ${noun} has ended; call ${method} again, with the last cursor as after`);
+    if (this.#hasEnded) throw usage(`the ${noun} has ended; call ${method} again, with the last cursor as after`);
     if (this.#pendingReads > 0) throw this.#secondLoopError();
     const iterator = {
       next: (): Promise<IteratorResult<Update, void>> => this.#next(iterator),
@@ -158,7 +157,7 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
 
   #secondLoopError(): KeyvalError {
     const { noun, method } = this.#words;
-    return new KeyvalError('KV_USAGE', `another loop is reading this ${noun}; call ${method} once for each loop`);
+    return usage(`another loop is reading this ${noun}; call ${method} once for each loop`);
   }
 
   /**

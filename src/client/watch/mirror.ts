@@ -4,7 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { EventEmitter } from 'node:events';
 import { OptionTable } from '../../base/option-table.ts';
 import type { Timers } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -170,7 +170,7 @@ export class Mirror<V = string>
   async sync(options?: RequestOptions): Promise<void> {
     validateOptions(syncTable, options);
     const { timeoutMs: ms = this.#host.timeoutMs, signal } = options ?? {};
-    if (!(ms > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be greater than 0, got ${ms}`);
+    if (!(ms > 0)) throw usage(`timeoutMs must be greater than 0, got ${ms}`);
     throwIfAborted(signal);
     if (this.#error !== null) throw this.#error;
     this.#waiting ??= Promise.withResolvers();

@@ -3,7 +3,7 @@
  * than that. Between the pages, it delivers the changes from those revisions (C14). A new watch starts in the same way.
  */
 import { bytes, describeValue, flag, OptionTable } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { LISTING_FLAG } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { GETK } from '../../protocol/opcode.ts';
@@ -78,7 +78,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   constructor(parts: StreamParts<V>, options: WatchOptions) {
     if (typeof options !== 'object' || options === null || options instanceof Uint8Array) {
       const text = `watch requires exactly one of key and prefix, as in watch({ prefix: 'cfg/' }) or watch({ key: 'cfg/a' }), got ${describeValue(options)}`;
-      throw new KeyvalError('KV_USAGE', text);
+      throw usage(text);
     }
     validateOptions(table, options);
     const range = rangeOf(options);
@@ -268,14 +268,14 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
 export function mirrorWatchOptions(prefix: Key, options: MirrorOptions): WatchOptions {
   validateOptions(mirrorTable, options);
   if (!bytes.accepts(prefix))
-    throw new KeyvalError('KV_USAGE', `mirror requires a prefix, as in mirror('cfg/'), got ${describeValue(prefix)}`);
+    throw usage(`mirror requires a prefix, as in mirror('cfg/'), got ${describeValue(prefix)}`);
   return { ...options, prefix };
 }
 
 function rangeOf({ key, prefix }: WatchOptions): WatchRange {
   const given = key ?? prefix;
   if (given === undefined || (key !== undefined && prefix !== undefined))
-    throw new KeyvalError('KV_USAGE', "watch requires exactly one of key and prefix, as in watch({ prefix: 'cfg/' })");
+    throw usage("watch requires exactly one of key and prefix, as in watch({ prefix: 'cfg/' })");
   if (key?.length === 0) throw emptyKeyError();
   return { isPrefix: key === undefined, bytes: bytesOfPrefix(given) };
 }

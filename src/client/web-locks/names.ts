@@ -1,7 +1,7 @@
 /** Maps the scopes and names of Web Locks to lock keys and back (C29). */
 import { slotOfPrefix } from '../../base/hash-slot.ts';
 import { describeValue } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import { requireWellFormed } from '../input/key-buffer.ts';
 
@@ -14,8 +14,7 @@ const ESCAPE_SEQUENCE = /%u([0-9A-F]{4})|%([0-9A-F]{2})/g;
  * @throws KeyvalError KV_USAGE if the scope is not a string; KV_BAD_KEY if it cannot be part of a tagged key.
  */
 export function prefixOfScope(scope: string): string {
-  if (typeof scope !== 'string')
-    throw new KeyvalError('KV_USAGE', `lockManager: scope must be a string, got ${describeValue(scope)}`);
+  if (typeof scope !== 'string') throw usage(`lockManager: scope must be a string, got ${describeValue(scope)}`);
   if (scope.length > KEY_BYTES_MAX) throw scopeTooLongError();
   requireWellFormed(scope);
   const prefix = hasTag(scope) ? `${scope}/` : `${scope}/{${scope}}/`;

@@ -4,7 +4,7 @@
  */
 
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { GossipContext } from './context.ts';
 import { NAME_BYTES_MAX } from './limits.ts';
 import { checkWrite, type Entry, quoteKey } from './map/entry.ts';
@@ -32,10 +32,7 @@ export class Gossip {
   constructor(settings: GossipSettings, ports: GossipPorts, listener: GossipListener) {
     const { name, secret } = settings;
     if (name === '' || !name.isWellFormed() || utf8(name).length > NAME_BYTES_MAX) {
-      throw new KeyvalError(
-        'KV_USAGE',
-        `the gossip member name must be a string of 1 to ${NAME_BYTES_MAX} bytes, got ${quoteKey(name)}`,
-      );
+      throw usage(`the gossip member name must be a string of 1 to ${NAME_BYTES_MAX} bytes, got ${quoteKey(name)}`);
     }
     this.#parts = new Parts(new GossipContext(settings, ports, listener));
     this.name = name;

@@ -4,7 +4,7 @@
 import { isDate } from 'node:util/types';
 import { anything, describeValue, number, OptionTable } from '../../base/option-table.ts';
 import { parseDurationMs } from '../../base/quantities.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { MEMBERS_MAX, QUORUM_TIMEOUT_MS } from '../core/limits.ts';
 import type { Quorum } from '../core/ports.ts';
 import type { ElectionRules } from './backend.ts';
@@ -29,10 +29,6 @@ const electionTable = new OptionTable<ElectionOptions>('election', {
   min: number,
   expire: anything,
 });
-
-export function usage(message: string): KeyvalError {
-  return new KeyvalError('KV_USAGE', message);
-}
 
 export function checked<T extends object>(table: OptionTable<T>, options: T): T {
   const fault = table.validate(options);

@@ -3,9 +3,8 @@
  * affects neither the gossip member nor the other listeners.
  */
 import { describeValue } from '../../base/option-table.ts';
-import type { Code, KeyvalError } from '../../errors.ts';
+import { type Code, type KeyvalError, usage } from '../../errors.ts';
 import type { Unwatch, VineBackend } from './backend.ts';
-import { usage } from './call-options.ts';
 import { checkedKey } from './keys.ts';
 import { Subscription } from './subscription.ts';
 import { decodeValue } from './values.ts';

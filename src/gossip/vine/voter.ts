@@ -2,8 +2,9 @@
  * Tracks the elections that a vine takes part in. Allows one vote per election (V23) and emits the outcomes as events.
  */
 import { describeValue } from '../../base/option-table.ts';
+import { usage } from '../../errors.ts';
 import type { OpenElection, VineBackend } from './backend.ts';
-import { electionRulesOf, usage } from './call-options.ts';
+import { electionRulesOf } from './call-options.ts';
 import type { Listeners } from './listeners.ts';
 import type { ElectionOptions } from './types.ts';
 import { decodeValue, encodeValue, isSameValue } from './values.ts';

@@ -16,7 +16,7 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { describeFileError } from './file-errors.ts';
 
 const READ_BYTES: number = 1024 * 1024;
@@ -52,7 +52,7 @@ export async function followLink(path: string): Promise<string> {
   try {
     if (target !== null) return target.regular ? await realpath(path) : path;
     const text = `${path} is a symbolic link to ${await readlink(path)}, which does not exist; write to that path, or remove the link`;
-    throw new KeyvalError('KV_USAGE', text);
+    throw usage(text);
   } catch (cause) {
     throw cause instanceof KeyvalError ? cause : failed('read', path, cause);
   }

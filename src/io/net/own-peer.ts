@@ -7,7 +7,7 @@ import { lookup } from 'node:dns/promises';
 import { hostname, networkInterfaces } from 'node:os';
 import { formatAddress, isIp, isLoopback, isWildcard, parseAddress } from '../../base/address.ts';
 import type { Address } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 
 interface AddressOptions {
   readonly peers?: readonly string[];
@@ -58,7 +58,7 @@ async function ownName(
   if (own.length < 2) return own[0] ?? null;
   const all = own.map(formatAddress);
   const text = `several entries of --peers refer to this machine (${all.join(' and ')}); specify which one is this node, for example --advertise ${all[0]}`;
-  throw new KeyvalError('KV_USAGE', text);
+  throw usage(text);
 }
 
 /** Returns true if two host names are equal or one is a short form of the other, such as `db1` and `db1.example`. */

@@ -6,7 +6,7 @@
 import { accessSync, constants, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { type StoreLocation, storeName } from '../../durable/store-url.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { describeFileError } from '../fs/file-errors.ts';
 import { workerFileUrl } from '../threads/threads.ts';
 import { type ConnectionSettings, resolveSettings } from './libpq/settings.ts';
@@ -24,7 +24,7 @@ export function validateLocation(
   const location = requested.kind === 'local' ? { ...requested, path: resolve(requested.path) } : requested;
   const problem =
     location.kind === 'local' ? findFileProblem(location.path, access) : findPostgresProblem(location.url, warn);
-  if (problem !== null) throw new KeyvalError('KV_USAGE', `--store ${storeName(location)}: ${problem}`);
+  if (problem !== null) throw usage(`--store ${storeName(location)}: ${problem}`);
   return location;
 }
 

@@ -4,7 +4,7 @@
  */
 import type { StorePort } from '../../durable/store-port.ts';
 import { INVALID_STORE_URL_TEXT, parseStoreUrl } from '../../durable/store-url.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { defaultLimits, type StoreContents } from './messages.ts';
 import { validateLocation } from './store-location.ts';
 import { StoreProxy } from './store-proxy.ts';
@@ -30,7 +30,7 @@ const IDLE_MS = 600_000;
  */
 export async function openStoreReader(url: string, warn: (message: string) => void = () => {}): Promise<StoreReader> {
   const requested = parseStoreUrl(url);
-  if (requested === null) throw new KeyvalError('KV_USAGE', `--store${INVALID_STORE_URL_TEXT}`);
+  if (requested === null) throw usage(`--store${INVALID_STORE_URL_TEXT}`);
   const location = validateLocation(requested, 'read', warn);
   const limits = { ...defaultLimits, idleMs: IDLE_MS };
   const store = new StoreProxy(

@@ -14,7 +14,7 @@ import {
 } from 'node:fs';
 import { isIPv6, SocketAddress } from 'node:net';
 import { join, resolve } from 'node:path';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { describeFileError } from '../fs/file-errors.ts';
 import { type CertificateRequest, createCertificate, type Issuer } from './x509.ts';
 
@@ -147,8 +147,4 @@ function readPrivateKey(path: string): KeyObject {
   } catch {
     throw usage(`${path} is not an unencrypted PEM private key; if it has a passphrase, decrypt it first`);
   }
-}
-
-function usage(message: string): KeyvalError {
-  return new KeyvalError('KV_USAGE', message);
 }

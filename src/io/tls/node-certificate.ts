@@ -7,7 +7,7 @@ import { duplexPair } from 'node:stream';
 import { connect, createSecureContext, getCACertificates, TLSSocket } from 'node:tls';
 import { parseAddress } from '../../base/address.ts';
 import type { NodeTlsFiles, TlsTexts } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import type { NamedFile } from '../fs/watched-file.ts';
 import {
   certificateFault,
@@ -71,7 +71,7 @@ export async function nodeCertificate(
   const [certificate] = chain;
   const named = (fault: string | null): string | null => fault && `${names.cert} ${fault}`;
   const invalid = named(ownFault(certificate));
-  if (invalid !== null) throw new KeyvalError('KV_USAGE', invalid);
+  if (invalid !== null) throw usage(invalid);
   const trust = await verifyChain(texts, ca, '--tls-ca');
   const faults = {
     name: named(nameFault(certificate, parseAddress(addresses.address)?.host ?? '')),
@@ -79,7 +79,7 @@ export async function nodeCertificate(
     chain: named(trust && (await verifyChain(texts, `${chain.at(-1)}`, 'the same file'))),
   };
   const rejectionReason = faults.name ?? faults.trust;
-  if (rejectionReason !== null && !hasNoPeers(addresses)) throw new KeyvalError('KV_USAGE', rejectionReason);
+  if (rejectionReason !== null && !hasNoPeers(addresses)) throw usage(rejectionReason);
   return { texts, certificate, rejectionReason, faults };
 }
 
@@ -91,7 +91,7 @@ export async function nodeCertificate(
 export function checkRenewal(current: NodeCertificate, next: NodeCertificate): void {
   for (const check of CHECKS) {
     const fault = next.faults[check];
-    if (fault !== null && current.faults[check] === null) throw new KeyvalError('KV_USAGE', fault);
+    if (fault !== null && current.faults[check] === null) throw usage(fault);
   }
 }
 

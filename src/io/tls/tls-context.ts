@@ -6,7 +6,7 @@ import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls';
 import type { TlsTexts } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 
 /** The labels (option or file names) by which error messages refer to the CA, certificate and key. */
 export type TlsNames = Readonly<Record<keyof TlsTexts, string>>;
@@ -27,7 +27,7 @@ export function checkedContext(texts: TlsTexts, names: TlsNames): SecureContext 
   const { ca, cert, key = '' } = texts;
   if (ca !== undefined) certificatesIn(ca, names.ca);
   if (cert !== undefined && !certificatesIn(cert, names.cert)[0].checkPrivateKey(keyIn(key, names.key))) {
-    throw new KeyvalError('KV_USAGE', `${names.key} is not the key of ${names.cert}`);
+    throw usage(`${names.key} is not the key of ${names.cert}`);
   }
   try {
     return createSecureContext(contextOptions(texts));
@@ -42,7 +42,7 @@ export function checkedContext(texts: TlsTexts, names: TlsNames): SecureContext 
  */
 export function certificatesIn(text: string, name: string): [X509Certificate, ...X509Certificate[]] {
   const [first, ...more] = text.match(/-----BEGIN CERTIFICATE-----[^-]*(?:-----END CERTIFICATE-----)?/g) ?? [];
-  if (first === undefined) throw new KeyvalError('KV_USAGE', `${name} contains no PEM certificate`);
+  if (first === undefined) throw usage(`${name} contains no PEM certificate`);
   try {
     return [new X509Certificate(first), ...more.map((one) => new X509Certificate(one))];
   } catch (cause) {

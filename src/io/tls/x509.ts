@@ -3,7 +3,7 @@
  */
 import { createHash, createPublicKey, type KeyObject, randomBytes, sign, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { childrenOf, decode, type Element, encode, objectId, sequence, Tag, time } from './der.ts';
 
 export interface CertificateRequest {
@@ -63,7 +63,7 @@ export function createCertificate(request: CertificateRequest, subjectKey: KeyOb
   if (algorithm === undefined) {
     const supported = Object.keys(ALGORITHMS).join(', ');
     const text = `the authority's key has type ${signingKey.asymmetricKeyType}; use one of ${supported}`;
-    throw new KeyvalError('KV_USAGE', text);
+    throw usage(text);
   }
   const commonName = sequence(objectId(Oid.commonName), encode(Tag.utf8String, Buffer.from(request.commonName)));
   const subject = sequence(encode(Tag.set, commonName));

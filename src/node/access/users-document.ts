@@ -4,7 +4,7 @@
  */
 import * as v from 'valibot';
 import { finish, StepCounter, type Steps } from '../../base/steps.ts';
-import { KeyvalError } from '../../errors.ts';
+import { type KeyvalError, usage } from '../../errors.ts';
 import { type JsonPath, JsonSyntaxError, locateInJson, readJson, type TextPosition } from '../../json/json-text.ts';
 import { USER_NAME_FORM, USER_NAME_RULE } from '../../protocol/password-proofs.ts';
 import { HASH_FORM } from './hash-text.ts';
@@ -129,5 +129,5 @@ function* findConflict({ seed, users }: UsersDocument): Steps<Problem | null> {
 }
 
 function usersFileError(path: string, { line, column }: TextPosition, what: string): KeyvalError {
-  return new KeyvalError('KV_USAGE', `--users: ${path}:${line}:${column}: ${what}`);
+  return usage(`--users: ${path}:${line}:${column}: ${what}`);
 }

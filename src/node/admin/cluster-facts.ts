@@ -16,7 +16,7 @@ import {
   wantedMin,
 } from '../../cluster/electorate.ts';
 import { replaceAfterOf } from '../../cluster/healing.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import type {
   ClusterSummary,
   MemberFacts,
@@ -162,7 +162,7 @@ export function slotAt(clusterMap: ClusterMap, address: string): number {
   const member = memberAt(clusterMap, address);
   if (member !== null) return member.slot;
   const known = clusterMap.members.flatMap((one) => (one === null ? [] : [one.address]));
-  throw new KeyvalError('KV_USAGE', `${address} is not a member of the cluster; the members are ${known.join(', ')}`);
+  throw usage(`${address} is not a member of the cluster; the members are ${known.join(', ')}`);
 }
 
 export function partitionFacts(clusterMap: ClusterMap, partition: number): PartitionFacts {

@@ -16,7 +16,7 @@ import { isUpDataMember, memberAt } from '../../cluster/electorate.ts';
 import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { askLoadCommand } from '../../cluster/store-changes.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import type {
   ClusterRequest,
   EpochsAnswer,
@@ -251,13 +251,12 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
   const partition = clusterMap.partitions[index];
   if (partition === undefined) {
     const last = clusterMap.partitions.length - 1;
-    throw new KeyvalError('KV_USAGE', `there is no partition ${index}; valid partitions are 0 to ${last}`);
+    throw usage(`there is no partition ${index}; valid partitions are 0 to ${last}`);
   }
   if (partition.primary === NO_MEMBER) throw handOverError(index, 'it currently has no primary');
   const to = address === undefined ? successorOf(clusterMap, partition, index) : slotAt(clusterMap, address);
   const reply = { partition: index, from: addressOf(clusterMap, partition.primary), to: addressOf(clusterMap, to) };
-  if (to === partition.primary)
-    throw new KeyvalError('KV_USAGE', `${reply.to} is already primary of partition ${index}`);
+  if (to === partition.primary) throw usage(`${reply.to} is already primary of partition ${index}`);
   if (!partition.isr.includes(to)) throw handOverError(index, `${reply.to} is not in sync`);
   if (!isUpDataMember(clusterMap, to)) throw handOverError(index, `${reply.to} is not up`);
   const blockingReason = host.requestTransfer(index, to);
@@ -281,16 +280,13 @@ function settings(
   { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime, eviction }: SettingsChange,
 ): SettingsAnswer {
   if (replicas !== undefined && (replicas < 1 || replicas > REPLICAS_MAX)) {
-    throw new KeyvalError('KV_USAGE', `replicas must be from 1 to ${REPLICAS_MAX}, got ${replicas}`);
+    throw usage(`replicas must be from 1 to ${REPLICAS_MAX}, got ${replicas}`);
   }
   if (typeof replaceAfterMs === 'number' && replaceAfterMs > WAIT_MS_MAX) {
-    throw new KeyvalError(
-      'KV_USAGE',
-      `replace-after must be at most ${WAIT_MS_MAX} ms (49 days), got ${replaceAfterMs} ms`,
-    );
+    throw usage(`replace-after must be at most ${WAIT_MS_MAX} ms (49 days), got ${replaceAfterMs} ms`);
   }
   if (onLoss === 'load' && mapOf(host).store === undefined) {
-    throw new KeyvalError('KV_USAGE', 'on-loss=load needs a store; start every node with --store');
+    throw usage('on-loss=load needs a store; start every node with --store');
   }
   const reply = proposeIfNeeded(host, {
     kind: 'settings',
@@ -317,7 +313,7 @@ function proposeIfNeeded(host: ClusterHost, command: Command | null): SettingsAn
     throw new KeyvalError('KV_VERSION', text);
   }
   const { clusterMap: after, refused } = applyCommand(clusterMap, command);
-  if (refused !== null) throw new KeyvalError('KV_USAGE', refused);
+  if (refused !== null) throw usage(refused);
   if (after !== clusterMap) host.propose(command);
   return { isDone: after === clusterMap };
 }
@@ -331,13 +327,10 @@ function recover(host: ClusterHost, isTrial: boolean): RecoveryAnswer {
   const { leader, directory } = host.controlStatus();
   if (leader !== '') {
     const text = `the cluster has a commander, ${leader}, so a majority of its voters is available and nothing needs to be recovered`;
-    throw new KeyvalError('KV_USAGE', text);
+    throw usage(text);
   }
   if (directory === '') {
-    throw new KeyvalError(
-      'KV_USAGE',
-      `${host.address} has no state directory (--data none); run the command on a node that has one`,
-    );
+    throw usage(`${host.address} has no state directory (--data none); run the command on a node that has one`);
   }
   const steps = stepsOfRecovery(host.address, clusterMap, host.controlStatus());
   const blockingReason = host.recover(isTrial);
@@ -373,7 +366,7 @@ function raiseEpochsCommand(
   const epoch = Math.max(above, isAboveClock ? clockEpoch : 0) + 1;
   if (above > clockEpoch + LEAD_SECONDS_MAX && clusterMap.partitions.some((partition) => partition.epoch < epoch)) {
     const text = `epoch ${above} is more than a day ahead of this node's clock (Unix second ${Math.floor(unixMs / 1000)}), or that clock is wrong`;
-    throw new KeyvalError('KV_USAGE', text);
+    throw usage(text);
   }
   return { kind: 'raise-epochs', epoch };
 }
@@ -396,7 +389,7 @@ function removalCommand(
     return { kind: 'drain', ...named, to: stays ? null : successor };
   }
   if (incarnation !== undefined && incarnation !== named.incarnation) {
-    throw new KeyvalError('KV_USAGE', `${address} has restarted; to remove it, omit --lost`);
+    throw usage(`${address} has restarted; to remove it, omit --lost`);
   }
   return { kind: 'drop', ...named, nowMs, mayLose };
 }

@@ -17,7 +17,7 @@
  */
 import { ByteWriter } from '../../base/byte-writer.ts';
 import type { TimerHandle } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import * as codec from '../../protocol/control-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import * as op from '../../protocol/opcode.ts';
@@ -94,7 +94,7 @@ export class Bootstrap {
     }
     if (vote !== null && founders.length > 0) {
       const text = `${path} contains a bootstrap vote from a start with --expect; start the node with --expect again, or move the directory away`;
-      throw new KeyvalError('KV_USAGE', text);
+      throw usage(text);
     }
     this.#vote = expect === 0 ? null : new BootstrapVote(host, vote, (set) => this.#createWhenDue(set));
   }

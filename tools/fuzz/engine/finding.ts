@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { usage } from '../../../src/cli/shared/values.ts';
+import { usage } from '../../../src/errors.ts';
 
 export type FindingKind = 'exception' | 'hang' | 'memory';
 

@@ -5,7 +5,8 @@
 import { parseAddress } from '../../../base/address.ts';
 import { JOIN_RULE, type JoinSource, parseJoinSource } from '../../../base/join-source.ts';
 import { anything, describeValue, OptionTable, text } from '../../../base/option-table.ts';
-import { checked, requireInteger, usage } from '../call-options.ts';
+import { usage } from '../../../errors.ts';
+import { checked, requireInteger } from '../call-options.ts';
 
 const PORT_MAX = 65_535;
 

@@ -5,9 +5,10 @@ import { bytes, describeValue, type Kind, OptionTable, text, texts } from '../..
 import type { Address, Log } from '../../../base/ports.ts';
 import { printable } from '../../../base/printable.ts';
 import { normalizeSecret } from '../../../base/secret.ts';
+import { usage } from '../../../errors.ts';
 import { DNS_PORT } from '../../../io/net/dns.ts';
 import { ADDRESSES_MAX, NAME_BYTES_MAX } from '../../core/limits.ts';
-import { checked, usage } from '../call-options.ts';
+import { checked } from '../call-options.ts';
 import { isText } from '../keys.ts';
 
 export const DEFAULT_CLUSTER = 'vine';

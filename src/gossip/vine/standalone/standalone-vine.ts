@@ -1,9 +1,8 @@
 /** The object that `Vine()` returns. Its methods can be chained immediately, and take effect once the port is bound. */
 
-import { KeyvalError } from '../../../errors.ts';
+import { KeyvalError, usage } from '../../../errors.ts';
 import { openGossipPort } from '../../../io/net/gossip-port.ts';
 import { systemClock, systemTimers } from '../../../io/process/clock.ts';
-import { usage } from '../call-options.ts';
 import { MapElections } from '../member/map-elections.ts';
 import { MemberMap } from '../member/member-map.ts';
 import { SharedVine } from '../shared-vine.ts';

@@ -4,7 +4,7 @@
  */
 
 import { closeSync, openSync, readSync } from 'node:fs';
-import { KeyvalError } from '../../../errors.ts';
+import { KeyvalError, usage } from '../../../errors.ts';
 
 /** The read size, which is large enough to amortize system calls and small enough to fit in the CPU cache. */
 const CHUNK_BYTES = 1024 * 1024;
@@ -59,8 +59,7 @@ function* completeLines(buffer: Buffer, filled: number): Generator<string, numbe
 
 function grow(buffer: Buffer, path: string): Buffer {
   const bytes = buffer.length * 2;
-  if (bytes > LINE_BYTES_MAX)
-    throw new KeyvalError('KV_USAGE', `${path}: a line is longer than ${LINE_BYTES_MAX} bytes`);
+  if (bytes > LINE_BYTES_MAX) throw usage(`${path}: a line is longer than ${LINE_BYTES_MAX} bytes`);
   const larger = Buffer.allocUnsafe(bytes);
   buffer.copy(larger);
   return larger;

@@ -3,7 +3,7 @@
  * order, because several threads may write to the same file.
  */
 
-import { KeyvalError } from '../../../errors.ts';
+import { type KeyvalError, usage } from '../../../errors.ts';
 import { asFields, type Fields, LineError } from './fields.ts';
 import { type Answer, answer, parseCall, parseReply } from './line-parser.ts';
 import { defaultMeta, type Meta, parseMeta } from './meta.ts';
@@ -96,6 +96,6 @@ class HistoryReader {
   }
 
   #malformed(line: number, message: string): KeyvalError {
-    return new KeyvalError('KV_USAGE', `${this.#source}:${line}: ${message}`);
+    return usage(`${this.#source}:${line}: ${message}`);
   }
 }

@@ -3,7 +3,7 @@
  * unknown outcome.
  */
 
-import { KeyvalError } from '../../../errors.ts';
+import { usage } from '../../../errors.ts';
 import { compareDecimals } from '../history/decimal.ts';
 import type { Meta } from '../history/meta.ts';
 import type { Operation } from '../history/operation.ts';
@@ -98,10 +98,7 @@ function toUnknownAcquires(unknown: readonly Operation[], granted: readonly Oper
 
 function requireLeaseDuration(acquire: Operation, meta: Meta): void {
   if (acquire.ttl !== undefined || meta.ttlNs !== undefined) return;
-  throw new KeyvalError(
-    'KV_USAGE',
-    `line ${acquire.line}: the acquire has no "ttl"; set it on the acquire or in the "meta" line`,
-  );
+  throw usage(`line ${acquire.line}: the acquire has no "ttl"; set it on the acquire or in the "meta" line`);
 }
 
 /** Returns the number of events invoked before `moment`. The events must be sorted by invocation time. */
