@@ -1,21 +1,16 @@
 /** The actions of `keyval user`, which add, change, remove and list the users in a users file. */
 import { randomUUID } from 'node:crypto';
-import { createInterface } from 'node:readline';
-import { validatePassword } from '../../client/input/user-login.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { editFile } from '../../io/fs/edited-file.ts';
 import { FILE_BYTES_MAX, type NamedFile, readNamedFile } from '../../io/fs/watched-file.ts';
-import { systemCrypto, systemRandom } from '../../io/process/random.ts';
-import { formatHash } from '../../node/access/hash-text.ts';
 import { type Grants, RIGHTS } from '../../node/access/user.ts';
 import { parseUsers, type UserEntry, type UsersDocument } from '../../node/access/users-document.ts';
-import { hashPassword, PASSWORD_BYTES_MAX, SALT_BYTES } from '../../protocol/password-proofs.ts';
 import type { ActionDefinition } from '../shared/action-command.ts';
 import { type Format, printResult, printResults } from '../shared/output.ts';
-import { note, readInput } from '../shared/streams.ts';
+import { note } from '../shared/streams.ts';
 import { table } from '../shared/table.ts';
-import { decodePassword, readPasswordFile } from '../shared/user-options.ts';
 import type { Values } from '../shared/values.ts';
+import { newPasswordHash } from './new-password.ts';
 
 interface Job {
   readonly file: NamedFile;
@@ -148,40 +143,4 @@ function fileText(document: UsersDocument, { path }: NamedFile): string {
   if (bytes <= FILE_BYTES_MAX) return compact;
   const problem = `${path} would have ${bytes} bytes, but a node reads at most ${FILE_BYTES_MAX}`;
   throw new KeyvalError('KV_TOO_LARGE', `${problem}; the file is unchanged; remove users or prefixes first`);
-}
-
-/**
- * Reads the new password and returns its salted hash in the format of the users file.
- * @throws KeyvalError KV_USAGE if the password is empty or invalid.
- */
-async function newPasswordHash(values: Values): Promise<string> {
-  const password = await newPassword(values);
-  if (password === '') throw usage('the password is empty; pass it on standard input or with --password-file');
-  const salt = new Uint8Array(SALT_BYTES);
-  systemRandom.fill(salt);
-  return formatHash(await hashPassword(systemCrypto, validatePassword(password), salt));
-}
-
-async function newPassword(values: Values): Promise<string> {
-  // Only the command-line flag counts. A password file set in the environment or the configuration file holds the
-  // caller's own password.
-  if (values.isGiven('password-file')) return await readPasswordFile(values.text('password-file') as string);
-  return process.stdin.isTTY ? await promptTwice() : decodePassword(await readInput(4 * PASSWORD_BYTES_MAX));
-}
-
-async function promptTwice(): Promise<string> {
-  // The readline interface has no output stream, so the typed password is not echoed.
-  using reader = createInterface({ input: process.stdin, terminal: true, historySize: 0 });
-  const lines = reader[Symbol.asyncIterator]();
-  const ask = async (prompt: string): Promise<string> => {
-    process.stderr.write(prompt);
-    const { done, value } = await lines.next();
-    process.stderr.write('\n');
-    if (done) throw usage('no password was entered; nothing was changed');
-    return value;
-  };
-  const password = await ask('Password: ');
-  if (password !== (await ask('Again: '))) throw usage('the passwords do not match; nothing was changed');
-  if (password.includes('\ufffd')) throw usage('the password is not valid UTF-8; set the terminal to UTF-8');
-  return password;
 }
