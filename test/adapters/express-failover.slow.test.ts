@@ -46,5 +46,5 @@ test('Express sessions and rate limits stay correct while a cluster node is kill
     await Promise.all(users.map(browse)),
     users.map((user) => [...Array.from({ length: LIMIT }, (_, index) => `${user} ${index + 1}`), '429', '429']),
   );
-  t.deepEqual(await Promise.all(exits), [null]);
+  t.deepEqual(await Promise.all(exits), [{ code: null, signal: 'SIGKILL', failure: null }]);
 });

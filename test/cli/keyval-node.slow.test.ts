@@ -61,10 +61,7 @@ const mistakes: readonly (readonly [readonly string[], RegExp])[] = [
   [['--max-memory', '1M'], /^--max-memory must be at least 16M, or 0 for no limit, got 1048576$/],
   [['--max-connections', '0'], /^--max-connections must be an integer from 1/],
   [['--cluster', 'a b'], /^--cluster must be 1 to 64 letters/],
-  [
-    ['keyval-node prints nothing with --log-level silent', 'loud'],
-    /^--log-level must be one of silent, fatal, error, warn, info, debug, got 'loud'$/,
-  ],
+  [['--log-level', 'loud'], /^--log-level must be one of silent, fatal, error, warn, info, debug, got 'loud'$/],
   [['--secret-file', '/does/not/exist'], /^--secret-file: \/does\/not\/exist does not exist/],
   [['--peers'], /^--peers needs a value$/],
   [['127.0.0.1'], /^unexpected argument '127\.0\.0\.1'; see keyval-node --help$/],
@@ -134,7 +131,7 @@ test.serial('keyval-node warns about a weak secret but still starts', async (t) 
 });
 
 test.serial('keyval-node prints nothing with --log-level silent', async (t) => {
-  const node = startKeyvalNode(t, ['--port', '0', 'keyval-node prints nothing with --log-level silent', 'silent'], {
+  const node = startKeyvalNode(t, ['--port', '0', '--log-level', 'silent'], {
     ipc: true,
   });
   await node.until(() => node.messages[0]);
