@@ -11,7 +11,7 @@ const PATIENT = ['--timeout', '30s'];
 
 for (const listen of ['0.0.0.0', '::']) {
   needs('ip', 'veth', 'git-history').serial(
-    `after an upgrade from a release, a node on ${listen} retains its keys and serves released clients`,
+    `an upgraded node on ${listen} retains its keys and serves clients of the older release`,
     async (t) => {
       await using old = await released(RELEASED_VERSION_4);
       const { host } = await ContainerNetwork.create(t);
@@ -59,42 +59,39 @@ test.serial('multicast finds a node whose interface has two addresses', async (t
   await t.notThrowsAsync(Promise.all(nodes.map((node) => node.serving())));
 });
 
-test.serial(
-  'a node warns about each file that is mounted on its own, and reloads files in a mounted directory',
-  async (t) => {
-    const { host, folder } = await ContainerNetwork.create(t);
-    for (const directory of ['outside', 'single files', 'directory']) mkdirSync(join(folder, directory));
-    writeFileSync(join(folder, 'outside/secret'), randomBytes(32).toString('base64'));
-    writeFileSync(join(folder, 'outside/users.json'), '{"users":[]}');
-    await host.keyval(['tls', 'init', 'outside', '--nodes', 'localhost']);
-    const files = Object.entries({
-      '--secret-file': 'secret',
-      '--users': 'users.json',
-      '--tls-cert': 'node-localhost.pem',
-      '--tls-key': 'node-localhost.key',
-      '--tls-ca': 'ca.pem',
-    });
-    const names = files.map(([, name]) => name);
-    await host.sh(`mount --bind outside directory
+test.serial('a node warns if its users file or TLS files are bind-mounted individually', async (t) => {
+  const { host, folder } = await ContainerNetwork.create(t);
+  for (const directory of ['outside', 'single files', 'directory']) mkdirSync(join(folder, directory));
+  writeFileSync(join(folder, 'outside/secret'), randomBytes(32).toString('base64'));
+  writeFileSync(join(folder, 'outside/users.json'), '{"users":[]}');
+  await host.keyval(['tls', 'init', 'outside', '--nodes', 'localhost']);
+  const files = Object.entries({
+    '--secret-file': 'secret',
+    '--users': 'users.json',
+    '--tls-cert': 'node-localhost.pem',
+    '--tls-key': 'node-localhost.key',
+    '--tls-ca': 'ca.pem',
+  });
+  const names = files.map(([, name]) => name);
+  await host.sh(`mount --bind outside directory
     for name in ${names.join(' ')}; do touch "single files/$name"; mount --bind outside/$name "single files/$name"; done`);
-    const start = (directory: string) =>
-      host.startNode(['--port', '0', ...files.flatMap(([option, name]) => [option, `${directory}/${name}`])]);
-    const [single, whole] = [start('single files'), start('directory')];
-    await Promise.all([single.serving(), whole.serving()]);
-    const warned = (output: string): string[] =>
-      [...output.matchAll(/"path":"[^"]*\/([^"]+)".*mounted on its own/g)].map(([, name]) => `${name}`).sort();
-    // The secret is read only at startup, and a container gets a fresh mount whenever it starts.
-    t.deepEqual(warned(single.output), names.filter((name) => name !== 'secret').sort());
-    t.deepEqual(warned(whole.output), []);
+  const start = (directory: string) =>
+    host.startNode(['--port', '0', ...files.flatMap(([option, name]) => [option, `${directory}/${name}`])]);
+  const [single, whole] = [start('single files'), start('directory')];
+  await Promise.all([single.serving(), whole.serving()]);
+  const warned = (output: string): string[] =>
+    [...output.matchAll(/"path":"[^"]*\/([^"]+)".*mounted on its own/g)].map(([, name]) => `${name}`).sort();
+  // The secret is read only at startup, and a container gets a fresh mount whenever it starts.
+  t.deepEqual(warned(single.output), names.filter((name) => name !== 'secret').sort());
+  t.deepEqual(warned(whole.output), []);
 
-    const addUser = (file: string) =>
-      host.sh(
-        `echo a-long-password-1 | ${process.execPath} ${import.meta.dirname}/../../src/cli/keyval.ts user add shop --users '${file}' --read '*'`,
-      );
-    await t.throwsAsync(addUser('single files/users.json'), {
-      message: /mounted as a single file; mount its directory/,
-    });
-    await addUser('outside/users.json');
-    await t.notThrowsAsync(whole.printed(/"users":1,"msg":"users file read"/));
-  },
-);
+  const addUser = (file: string) =>
+    host.sh(
+      `echo a-long-password-1 | ${process.execPath} ${import.meta.dirname}/../../src/cli/keyval.ts user add shop --users '${file}' --read '*'`,
+    );
+  await t.throwsAsync(addUser('single files/users.json'), {
+    message: /mounted as a single file; mount its directory/,
+  });
+  await addUser('outside/users.json');
+  await t.notThrowsAsync(whole.printed(/"users":1,"msg":"users file read"/));
+});

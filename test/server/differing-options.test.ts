@@ -39,7 +39,7 @@ function differing(nodes: readonly RunningNode[]): string[] {
   return nodes.map((node) => ((node.status().mismatches ?? []) as OptionMismatch[]).map(({ option }) => option).join());
 }
 
-test('a different session key is reported by both nodes, and status shows it once without the key', async (t) => {
+test('nodes with different --session-key-file contents report the mismatch without revealing the key', async (t) => {
   const common = { secret: NEW, users: usersFile(t, [ANNA]) };
   const nodes = await startPair(t, { ...common, sessionKey: OLD }, common);
   t.deepEqual(differing(nodes), ['--session-key-file', '--session-key-file']);
@@ -57,14 +57,14 @@ test('a different session key is reported by both nodes, and status shows it onc
   t.deepEqual(Object.keys(mismatch), ['option', 'peer', 'effect', 'fix']);
 });
 
-test('nodes in different steps of a rotation agree, with and without users', async (t) => {
+test('nodes at different steps of a secret rotation report no mismatch', async (t) => {
   for (const common of [{}, { users: usersFile(t, [ANNA]), sessionKey: OLD }]) {
     const rotated = { ...common, secret: NEW, acceptSecret: OLD };
     t.deepEqual(differing(await startPair(t, { ...common, secret: OLD, acceptSecret: NEW }, rotated)), ['', '']);
   }
 });
 
-test('different users are reported until the file is corrected, whatever their order', async (t) => {
+test('nodes report a mismatch of their users files until both list the same users, in any order', async (t) => {
   const users = usersFile(t, [{ ...ANNA, lock: ['other/'] }, BERT]);
   const nodes = await startPair(t, { secret: NEW, users: usersFile(t, [ANNA, BERT]) }, { secret: NEW, users });
   t.deepEqual(differing(nodes), ['--users', '--users']);
@@ -72,12 +72,12 @@ test('different users are reported until the file is corrected, whatever their o
   await until(() => differing(nodes).join('') === '');
 });
 
-test('a node without a users file is reported', async (t) => {
+test('a mismatch is reported if only one of two nodes has a users file', async (t) => {
   const nodes = await startPair(t, { secret: NEW, users: usersFile(t, [ANNA]) }, { secret: NEW });
   t.deepEqual(differing(nodes), ['--users', '--users']);
 });
 
-test('an option is no longer compared once a cluster setting overrides it', async (t) => {
+test('a mismatch of an option is no longer reported once a cluster setting overrides that option', async (t) => {
   const nodes = await startPair(t, {}, { reads: 'strict', eviction: 'ttl', zone: 'east', maxMemoryBytes: 2 ** 26 });
   t.deepEqual(differing(nodes), ['--reads,--eviction', '--reads,--eviction']);
   await using client = await connect(nodes[0].address);

@@ -9,7 +9,7 @@ import { startedNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 
 for (const storeMode of ['behind', 'through'] as const) {
-  test(`a file that is deleted under an idle node is written again before the node stops (${storeMode})`, async (t) => {
+  test(`an idle node rewrites its deleted SQLite file before it stops (write-${storeMode})`, async (t) => {
     t.timeout(120_000);
     const folder = folderFor(t);
     const file = join(folder, 'keys.db');

@@ -17,7 +17,7 @@ test('keyval-node reads each secret from its own file', async (t) => {
   t.deepEqual(texts, ['a', 'b\nc', 'd']);
 });
 
-test('combinations that would lock clients out or lose locks are rejected', (t) => {
+test('an incomplete set of options for secret rotation is rejected with KV_USAGE', (t) => {
   const invalid: readonly (readonly [NodeOptions, RegExp])[] = [
     [{ acceptSecret: 'new' }, /^--accept-secret-file needs --secret-file/],
     [{ sessionKey: 'old' }, /^--session-key-file needs --secret-file/],

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { readyNode } from '../helpers/node.ts';
 
-test('in-process clients shorten their lease to a low --max-lease, so that node.vine can vote', async (t) => {
+test('voting through node.vine works even if --max-lease is below the default lease', async (t) => {
   const { vine } = await readyNode(t, { maxLeaseMs: 9000 });
   const told = await new Promise((resolve) => {
     vine.on('quorum', resolve).on('error', resolve).election({ topic: 'go', total: 1 }).vote('go', true);

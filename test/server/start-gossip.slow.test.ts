@@ -33,7 +33,7 @@ async function pair(t: ExecutionContext, first: NodeOptions, second = first): Pr
 
 const factsOf = (node: RunningNode): GossipFacts => node.status().gossip as GossipFacts;
 
-test.serial("nodes and clients share one vine, even if one node's secret has a trailing newline", async (t) => {
+test.serial("gossip data reaches nodes and clients even if one node's secret has a trailing newline", async (t) => {
   const [one, other] = await pair(t, { secret: 's' }, { secret: 's\n' });
   await using kv = await connect(other.address, { ...PATIENT, secret: 's' });
   const large = Buffer.alloc(65_536, 7);
@@ -45,21 +45,18 @@ test.serial("nodes and clients share one vine, even if one node's secret has a t
   t.throws(() => kv.vine.set('k', 1), { code: 'KV_CLOSED' });
 });
 
-test.serial(
-  'a node and two clients in one process have three votes in an election, regardless of their codecs',
-  async (t) => {
-    const node = await readyNode(t);
-    await using one = await connect(node.address, { ...PATIENT, codec: 'buffer' });
-    await using other = await connect(node.address, { ...PATIENT, codec: 'json' });
-    const told = await new Promise((resolve) => {
-      for (const vine of [node.vine, one.vine, other.vine] as SharedVine[]) {
-        vine.on('quorum', (_, value, { voters, token }) => resolve([value, voters.length, typeof token]));
-        vine.election({ topic: 'go', total: 3, min: 3 }).vote('go', true);
-      }
-    });
-    t.deepEqual(told, [true, 3, 'bigint']);
-  },
-);
+test.serial('a node and two clients in one process count as three voters in a gossip election', async (t) => {
+  const node = await readyNode(t);
+  await using one = await connect(node.address, { ...PATIENT, codec: 'buffer' });
+  await using other = await connect(node.address, { ...PATIENT, codec: 'json' });
+  const told = await new Promise((resolve) => {
+    for (const vine of [node.vine, one.vine, other.vine] as SharedVine[]) {
+      vine.on('quorum', (_, value, { voters, token }) => resolve([value, voters.length, typeof token]));
+      vine.election({ topic: 'go', total: 3, min: 3 }).vote('go', true);
+    }
+  });
+  t.deepEqual(told, [true, 3, 'bigint']);
+});
 
 test.serial('gossip does not use UDP if TLS is required and there is no secret', async (t) => {
   const [one, other] = await pair(t, certificates.options);
@@ -120,7 +117,7 @@ test.serial('a node whose UDP port is taken gossips over TCP', async (t) => {
   t.false(factsOf(one).udp);
 });
 
-test.serial('with gossip off, using the vine fails with KV_USAGE on the node and on its clients', async (t) => {
+test.serial('with gossip disabled, using `vine` fails with KV_USAGE on the node and on its clients', async (t) => {
   const node = await readyNode(t, { gossip: 'off' });
   await using kv = await node.client(PATIENT);
   t.throws(() => node.vine, { code: 'KV_USAGE', message: /gossip: 'off'/ });
@@ -129,7 +126,7 @@ test.serial('with gossip off, using the vine fails with KV_USAGE on the node and
   await t.throwsAsync(readyNode(t, { gossip: 'no' as 'off' }), { message: /^--gossip must be one of on, tcp, off/ });
 });
 
-test.serial('a user receives and lists only the vine keys that it may read', async (t) => {
+test.serial('a user receives and lists only the gossip keys that it may read', async (t) => {
   const node = await readyNode(t, { secret: 's', users });
   await using kv = await connect(node.address, { ...PATIENT, user: 'tenant', password: PASSWORD });
   const first = new Promise((resolve) => kv.vine.once('data', resolve));
@@ -142,7 +139,7 @@ test.serial('a user receives and lists only the vine keys that it may read', asy
   t.like(refusal, { code: 'KV_FORBIDDEN' });
 });
 
-test.serial('invalid vine requests are rejected, and the connection remains usable', async (t) => {
+test.serial('invalid gossip requests are rejected, and the connection remains usable', async (t) => {
   const node = await readyNode(t, { secret: 's', users });
   const raw = await rawUser(node.address, 'tenant');
   t.teardown(() => raw.destroy());

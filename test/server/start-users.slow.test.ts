@@ -29,36 +29,33 @@ test.serial('--users requires a secret and a valid users file', async (t) => {
   await t.throwsAsync(startNode({ ...options, secret: 's', users: fileOf(t, '{') }), { message: /users\.json:1:2/ });
 });
 
-test.serial(
-  'a client logs in with credentials from the URL or options in preference to the secret, and never shows the password',
-  async (t) => {
-    const saved = Buffer.from(`\ufeff${usersText([ANNA]).replaceAll('\n', '\r\n')}`, 'utf16le');
-    const { address } = await readyNode(t, { secret: 's', users: fileOf(t, saved) });
-    for (const [url, options] of [
-      [`keyval://anna:${PASSWORD}@${address}`, PATIENT],
-      [new URL(`keyval://anna:${encodeURIComponent(PASSWORD.normalize('NFD'))}@${address}`), PATIENT],
-      [`keyval://:s@${address}`, LOGIN],
-    ] as const) {
-      await using kv = await connect(url, options);
-      await kv.put('a/1', 'x');
-      await t.throwsAsync(kv.put('b', 'x'), {
-        code: 'KV_FORBIDDEN',
-        message: /'anna' lacks the permission 'write' for 'b'/,
-      });
-      await t.throwsAsync(kv.check()[Symbol.asyncIterator]().next(), { code: 'KV_FORBIDDEN' });
-      await t.throwsAsync(kv.delete(['a/1'] as never), { code: 'KV_USAGE', message: /deleteMany/ });
-      t.notRegex(inspect(kv, { depth: 9 }), /fish|password/);
-    }
-    for (const name of ['anna', 'nobody']) {
-      await t.throwsAsync(connect(`keyval://${name}:fish@${address}`, PATIENT), {
-        code: 'KV_UNAUTHORIZED',
-        message: 'the user name or the password is wrong',
-      });
-    }
-    for (const login of ['fish', 'fish!:anna', 'fish:'])
-      t.notRegex((await t.throwsAsync(connect(`keyval://${login}@${address}`), { code: 'KV_USAGE' })).message, /fish/);
-  },
-);
+test.serial('a client logs in as the user in its URL or options, even if it also has the cluster secret', async (t) => {
+  const saved = Buffer.from(`\ufeff${usersText([ANNA]).replaceAll('\n', '\r\n')}`, 'utf16le');
+  const { address } = await readyNode(t, { secret: 's', users: fileOf(t, saved) });
+  for (const [url, options] of [
+    [`keyval://anna:${PASSWORD}@${address}`, PATIENT],
+    [new URL(`keyval://anna:${encodeURIComponent(PASSWORD.normalize('NFD'))}@${address}`), PATIENT],
+    [`keyval://:s@${address}`, LOGIN],
+  ] as const) {
+    await using kv = await connect(url, options);
+    await kv.put('a/1', 'x');
+    await t.throwsAsync(kv.put('b', 'x'), {
+      code: 'KV_FORBIDDEN',
+      message: /'anna' lacks the permission 'write' for 'b'/,
+    });
+    await t.throwsAsync(kv.check()[Symbol.asyncIterator]().next(), { code: 'KV_FORBIDDEN' });
+    await t.throwsAsync(kv.delete(['a/1'] as never), { code: 'KV_USAGE', message: /deleteMany/ });
+    t.notRegex(inspect(kv, { depth: 9 }), /fish|password/);
+  }
+  for (const name of ['anna', 'nobody']) {
+    await t.throwsAsync(connect(`keyval://${name}:fish@${address}`, PATIENT), {
+      code: 'KV_UNAUTHORIZED',
+      message: 'the user name or the password is wrong',
+    });
+  }
+  for (const login of ['fish', 'fish!:anna', 'fish:'])
+    t.notRegex((await t.throwsAsync(connect(`keyval://${login}@${address}`), { code: 'KV_USAGE' })).message, /fish/);
+});
 
 test.serial("a client rejects a node that cannot prove that it knows the user's password", async (t) => {
   for (const options of [{}, { secret: 's' }])
@@ -68,7 +65,7 @@ test.serial("a client rejects a node that cannot prove that it knows the user's 
   await t.throwsAsync(connect(address, LOGIN), { message: /does not know the password/ });
 });
 
-test.serial('the renewal thread logs in as the user', async (t) => {
+test.serial("the client's lease renewal thread logs in as the same user as the client", async (t) => {
   const node = await readyNode(t, { secret: 's', users: fileOf(t) });
   await using kv = await connect(node.address, LOGIN);
   await using _lock = await kv.lock('a/1');

@@ -52,7 +52,7 @@ async function mustHaveRescuedWrites(t: ExecutionContext, options: NodeOptions):
   t.is(node.closeError, null);
 }
 
-test('close() reports the rescue file, and the next start applies it', async (t) => {
+test('writes that close() could not store are saved to a rescue file and loaded at the next start', async (t) => {
   const { options, rescueFile } = await closeDuringOutage(t, true);
   await mustHaveRescuedWrites(t, options);
   // The store has the writes now.
@@ -60,12 +60,12 @@ test('close() reports the rescue file, and the next start applies it', async (t)
   await mustHaveRescuedWrites(t, options);
 });
 
-test('without a state directory the file is next to the database, and adopting the store applies it', async (t) => {
+test('a node without a state directory saves unstored writes next to the database for --store-adopt', async (t) => {
   const { options, cluster } = await closeDuringOutage(t, false);
   await mustHaveRescuedWrites(t, { ...options, storeAdopt: cluster });
 });
 
-test('a rescue file can be copied into a new state directory', async (t) => {
+test('a node recovers unstored writes from a rescue file that was copied into a new state directory', async (t) => {
   const { folder, options, cluster, name, rescueFile } = await closeDuringOutage(t, true);
   const data = join(folder, 'new-state');
   mkdirSync(data);

@@ -9,7 +9,7 @@ import { folderFor } from '../helpers/notes.ts';
 
 const test = needs('postgres');
 
-test('in write-through mode, HTTP locks work during a store outage on a key whose last write is not stored', async (t) => {
+test('in write-through mode, a key can be locked over HTTP while the store is down', async (t) => {
   t.timeout(180_000);
   await using postgres = await PostgresServer.create({ syncs: false });
   const data = join(folderFor(t), 'state');

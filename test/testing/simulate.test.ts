@@ -57,7 +57,7 @@ test('simulate compares the states of the replicas during a run', async (t) => {
   t.true(counters.toJSON().happened.digestsCompared > 0);
 });
 
-test('transactions, watches, mirrors and registrations work in simulate and are deterministic for a seed', async (t) => {
+test('transactions, watches, mirrors and ephemeral keys run deterministically in simulate()', async (t) => {
   const run = async (cluster: SimulatedCluster): Promise<void> => {
     const kv = await cluster.client({ timeoutMs: 30_000 });
     await using mirror = await kv.mirror('app/');

@@ -94,7 +94,7 @@ for (const command of commands) {
   });
 }
 
-test('a package runs on exactly the Node.js versions of `engines`', (t) => {
+test('the installed command runs only on the Node.js versions listed in `engines`', (t) => {
   const folder = makeFolder(t);
   writeProgram(folder, '.dist/cli/keyval.js', 'build');
   t.is(engines.node, '^22.20 || >=24');

@@ -79,7 +79,7 @@ test('a build that fails on a syntax error leaves the previous output in place',
   t.regex(read(folder, 'index.js'), /one = 1/);
 });
 
-test('entry points share one copy of a module, and a module that uses its own URL keeps its path', async (t) => {
+test('the built entry points share one copy of each module, and import.meta.url stays correct', async (t) => {
   const folder = makeCheckout(t);
   write(folder, 'base/one.ts', 'export class Shared {}\n');
   write(folder, 'base/where.ts', 'export const url: string = import.meta.url;\n');

@@ -216,7 +216,7 @@ export async function program(kv: Client): Promise<void> {
 }
 `;
 
-test('a schema gives a namespace its types, and the example service compiles under strict without a cast', async (t) => {
+test('typed namespaces and the example service compile in strict mode without casts', async (t) => {
   const app = installed(t, files);
   addAdapterLibraries(app);
   writeFileSync(join(app, 'schemas.mts'), schemaProgram);

@@ -131,7 +131,7 @@ test('npm start skips the packages for tests, and a later npm test adds them wit
   t.deepEqual(checkout.calls, [addNode, addRoot, addAll]);
 });
 
-test('prepare adds the workspaces only after an installation that the user started in the checkout', (t) => {
+test('`set-up --prepare` installs workspaces only after a plain npm install or npm ci in the checkout', (t) => {
   const checkout = new Checkout(t);
   checkout.lock({ ...ava, ...pino });
   checkout.installed(pino);

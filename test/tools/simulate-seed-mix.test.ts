@@ -5,7 +5,7 @@ import { DEFAULT_MIX, replayCommand, runOptions } from '../../tools/simulate/see
 
 const SEEDS = Array.from({ length: 50 }, (_, index) => index + 1);
 
-test('the default seeds include combined runs, drills, stores and hot keys', (t) => {
+test('the first ten default simulation seeds cover every kind of run', (t) => {
   const runs = SEEDS.slice(0, 10).map((seed) => runOptions(seed, DEFAULT_MIX));
   const kinds = runs.map(({ ingredients, drill, store, load }) => {
     if (ingredients !== undefined) return 'combined';
@@ -42,7 +42,7 @@ test('--combine selects the features of a run, and rejects unknown names and --d
   t.throws(() => runOptions(1, { ...mix, drill: 'zones' }), { code: 'KV_USAGE', message: /--drill zones/ });
 });
 
-test('every kind of run has seeds with the coordination workload, and --coordination overrides the choice', (t) => {
+test('every kind of simulation includes the coordination workload for some seeds by default', (t) => {
   const digits = SEEDS.filter((seed) => runOptions(seed, DEFAULT_MIX).coordination).map((seed) => seed % 10);
   t.is(new Set(digits).size, 10);
   t.true(SEEDS.every((seed) => runOptions(seed, { ...DEFAULT_MIX, coordination: 'all' }).coordination));

@@ -58,7 +58,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   });
 }
 
-test.serial('restarting npm start preserves keys, warns that locks may wait, and issues higher tokens', async (t) => {
+test.serial('keys survive a restart of npm start, and fencing tokens keep increasing', async (t) => {
   const port = await freePortFor(nodes);
   const args = ['--nodes', `${nodes}`, '--port', `${port}`];
   const first = npmStart(t, [...args, '--empty', '--max-lease', '2s']);

@@ -18,23 +18,26 @@ async function burst(clients: readonly Client[], key: string): Promise<number> {
   return runs;
 }
 
-needs('git-history')('old and new clients share transactions and barriers on an old and on a new node', async (t) => {
-  t.timeout(180_000);
-  await using version = await released(RELEASED_VERSION_5);
-  const old = await library(version);
-  for (const start of [old.startNode, startNode]) {
-    await using node = await start(NODE);
-    await node.ready();
-    await using newClient = await connect(node.address, PATIENT);
-    await using oldClient = await old.connect(node.address, PATIENT);
-    t.true((await burst([newClient], 'alone')) <= 3 * 40);
-    await burst([newClient, oldClient], 'mixed');
-    t.deepEqual(await oldClient.getMany(['alone', 'mixed']), ['40', '80']);
-    // This is the gate that a participant leaves behind when it withdraws before any group has passed.
-    await newClient.put('mixed/barrier{mixed}/gate/.keep', '0');
-    const waits = [newClient, oldClient, oldClient, newClient, newClient, oldClient].map((client) =>
-      client.barrier('mixed', 3).wait(),
-    );
-    await t.notThrowsAsync(Promise.all(waits));
-  }
-});
+needs('git-history')(
+  'old and new clients can contend in transactions and barriers, on an old or a new node',
+  async (t) => {
+    t.timeout(180_000);
+    await using version = await released(RELEASED_VERSION_5);
+    const old = await library(version);
+    for (const start of [old.startNode, startNode]) {
+      await using node = await start(NODE);
+      await node.ready();
+      await using newClient = await connect(node.address, PATIENT);
+      await using oldClient = await old.connect(node.address, PATIENT);
+      t.true((await burst([newClient], 'alone')) <= 3 * 40);
+      await burst([newClient, oldClient], 'mixed');
+      t.deepEqual(await oldClient.getMany(['alone', 'mixed']), ['40', '80']);
+      // This is the gate that a participant leaves behind when it withdraws before any group has passed.
+      await newClient.put('mixed/barrier{mixed}/gate/.keep', '0');
+      const waits = [newClient, oldClient, oldClient, newClient, newClient, oldClient].map((client) =>
+        client.barrier('mixed', 3).wait(),
+      );
+      await t.notThrowsAsync(Promise.all(waits));
+    }
+  },
+);

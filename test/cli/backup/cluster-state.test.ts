@@ -4,7 +4,7 @@ import { type ClusterState, clusterStateOf, DataLossWatch } from '../../../src/c
 import type { BytesClient } from '../../../src/cli/shared/connection.ts';
 import { startNode } from '../../../src/index.ts';
 
-test('S26: the data loss check passes only if one replica of each partition was not restarted', async (t) => {
+test('S26: a backup assumes data loss unless a replica of each partition stayed up throughout', async (t) => {
   const node = await startNode({ port: 0, logLevel: 'silent', partitions: 2 });
   t.teardown(() => node.close());
   await node.ready();
@@ -46,6 +46,6 @@ test('S26: a rolling restart during a backup or restore does not count as data l
   await t.notThrowsAsync(checkAfter([2, 1], [2, 2], [3, 2]));
 });
 
-test('S26: a simultaneous restart of all replicas counts as data loss, whatever follows it', async (t) => {
+test('S26: a simultaneous restart of all replicas counts as data loss, even after they have recovered', async (t) => {
   await t.throwsAsync(checkAfter([2, 1], [3, 2], [3, 2], [3, 3]), { code: 'KV_RESTARTED' });
 });

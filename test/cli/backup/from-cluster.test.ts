@@ -24,7 +24,7 @@ async function writeWithFailover(output: Output): Promise<void> {
   await output.complete();
 }
 
-test('S26: a backup file omits the rows of a partition read that was rolled back', async (t) => {
+test('S26: when a backup rereads a partition after a failover, the file omits the first attempt', async (t) => {
   const path = join(folderFor(t), 'all.kvb');
   await using output = await BackupFile.open(path, false);
   await writeWithFailover(output);
@@ -32,7 +32,7 @@ test('S26: a backup file omits the rows of a partition read that was rolled back
   t.like((await partitionsIn(readFileSync(path)))[1], { partition: 1, epoch: 2, operation: 3 });
 });
 
-test('S26: a piped backup can roll back a partition unless it was too large to buffer', async (t) => {
+test('S26: a piped backup can discard a half-read partition only while its rows are still buffered', async (t) => {
   const written: Uint8Array[] = [];
   const output = new StreamOutput(async (bytes) => void written.push(bytes));
   await writeWithFailover(output);

@@ -71,7 +71,7 @@ test('S34: backing up a store whose journal is missing fails, even with --skip-d
     await t.throwsAsync(backUp(truncated, skipsDamaged), { code: 'KV_STORE', message });
 });
 
-test('S26: --skip-damaged backs up the unexpired keys of intact partitions and reports the rest', async (t) => {
+test('S26: backup --skip-damaged saves the intact partitions and reports the damaged ones', async (t) => {
   const notes: string[] = [];
   t.deepEqual(await backUp(store, true, notes), [saved(0, [row('a:lasting', 'v'), row('a:living', 'v', 500)])]);
   t.regex(notes.join('\n'), /^partition 1 .* skipping it\nthe store holds only 1 of 4 partitions/);

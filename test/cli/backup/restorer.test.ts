@@ -38,7 +38,7 @@ function numbered(count: number, value: string | Uint8Array, prefix = 'key'): Ro
   return Array.from({ length: count }, (_, index) => [`${prefix}${index}`, value]);
 }
 
-test('a restore takes one log entry per batch, and one per value that is too large for a batch', async (t) => {
+test('a restore writes small rows as one batch, and a large value separately', async (t) => {
   const client = await clientOf(t);
   const before = await client.put('marker', Buffer.alloc(0));
   const large = Buffer.alloc(100_000, 1);
@@ -48,7 +48,7 @@ test('a restore takes one log entry per batch, and one per value that is too lar
   t.true(large.equals((await client.get('large')) as Uint8Array));
 });
 
-test('S26: a restore never overwrites existing keys, and lists the first 100 whose values differ', async (t) => {
+test('S26: a restore does not overwrite existing keys, and lists at most 100 conflicts', async (t) => {
   const client = await clientOf(t, { partitions: 4 });
   await restore(client, [...numbered(300, 'old'), ...numbered(20, 'new', 'same')]);
   const { counts, notes } = await restore(client, [...numbered(400, 'new'), ...numbered(20, 'new', 'same')]);
@@ -78,7 +78,7 @@ test('S26: the TTLs in a batch are reduced by the age of the backup', async (t) 
   t.deepEqual((await restore(client, WITH_TTLS.slice(2))).counts, { ...NONE, expired: 3 });
 });
 
-test('S26: --keep-expired counts only the expired keys that it writes', async (t) => {
+test('S26: restore --keep-expired writes expired keys, and counts only those that were missing', async (t) => {
   const client = await clientOf(t);
   await client.put('expired1', Buffer.from('v'));
   t.deepEqual((await restore(client, WITH_TTLS, true)).counts, { ...NONE, restored: 4, same: 1, keptExpired: 2 });
@@ -94,7 +94,7 @@ test('a user who may only write can restore new keys', async (t) => {
   await t.throwsAsync(restore(client, numbered(10, 'v', 'other')), { code: 'KV_FORBIDDEN', message: /'write'/ });
 });
 
-test('a restore into a full node compares the keys that exist and fails only for a new key', async (t) => {
+test('a restore into a node that is out of memory fails only if it must add a key', async (t) => {
   const client = await clientOf(t, { maxMemoryBytes: 16 * 1024 * 1024 });
   const value = Buffer.alloc(20_000, 1);
   const fill = async (): Promise<never> => {

@@ -37,7 +37,7 @@ function guarded({ clusterVersion = 5, isForbidden = false, acceptsLowerRevision
   return { restore, requests, notes };
 }
 
-test("S26: restoring another cluster's backup raises epochs once, and again only for a higher epoch", async (t) => {
+test("S26: restoring another cluster's backup does not raise the cluster's epochs again unless needed", async (t) => {
   const { restore, requests } = guarded();
   for (const epoch of [7, 60, CLOCK, CLOCK + 1]) await restore('other', epoch);
   t.deepEqual(requests, [7, CLOCK + 1]);
@@ -49,7 +49,7 @@ test("S26: restoring a cluster's own backup raises epochs only if they are below
   t.deepEqual(requests, [51]);
 });
 
-test('S26: a restore into a version 4 cluster checks the epochs but does not raise them', async (t) => {
+test('S26: a restore into a protocol version 4 cluster fails if its epochs would have to be raised', async (t) => {
   const { restore, requests, notes } = guarded({ clusterVersion: 4 });
   await restore('other', 49);
   await t.throwsAsync(restore('other', 50), { code: 'KV_STORE', message: /epoch 50.*requires cluster version 5/ });
@@ -57,7 +57,7 @@ test('S26: a restore into a version 4 cluster checks the epochs but does not rai
   await t.notThrowsAsync(guarded({ clusterVersion: 4, acceptsLowerRevisions: true }).restore('other', 50));
 });
 
-test('S26: a restore without the admin right warns once, and fails if revisions would be too low', async (t) => {
+test('S26: a restore without admin permission fails if revisions would fall below those of the backup', async (t) => {
   const { restore, notes } = guarded({ isForbidden: true });
   for (const epoch of [48, 49]) await restore('other', epoch);
   t.is(notes.length, 1);

@@ -101,7 +101,7 @@ test('the loader fails without retrying if a row is rejected with KV_RESTARTED',
   await t.throwsAsync(loader.load(chunkOf(rowsOf(1))), { code: 'KV_RESTARTED', message: /stop all nodes/ });
 });
 
-test('the loader shortens timeouts and sends at most 3 requests when --retry-for is running out', async (t) => {
+test('the loader gives up within 3 short requests if --retry-for is almost used up', async (t) => {
   const times: number[] = [];
   const away = {
     load: (text: string | Uint8Array, options?: { readonly timeoutMs?: number }): Promise<LoadResult> => {

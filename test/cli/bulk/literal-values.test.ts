@@ -31,7 +31,7 @@ test('quoteLiteralValues does not change string values that contain JSON', (t) =
   );
 });
 
-test('a line is marked as long if the added quotes push it over the request size limit', (t) => {
+test('quoteLiteralValues sets `long` if the added quotes push a line over the request size limit', (t) => {
   const row = '{"key":"a","value":1}'.padEnd(LOAD_BYTES_MAX);
   t.like(quoteLiteralValues(chunkOf(row)), { long: true, firstLine: 3, end: 99 });
 });

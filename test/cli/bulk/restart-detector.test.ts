@@ -62,7 +62,7 @@ test('a node restart aborts the command with KV_RESTARTED and the reason that th
   t.is(cluster.listenerCount('status'), 0);
 });
 
-test('a restart is detected during the final check, and for a node that was initially unreachable', async (t) => {
+test('a node restart is detected even at the last moment, or if the node was unreachable at the start', async (t) => {
   const late = new Cluster();
   const life = await lifeOf(late);
   late.pinged = () => late.incarnations.set('a:1', 'a2');
@@ -81,7 +81,7 @@ test('a restart is detected during the final check, and for a node that was init
   await t.throwsAsync(resumed.during(work, new Interruption(), WHY, 0), { message: /^b:1 was restarted/ });
 });
 
-test('a node that is unreachable at the end fails the command, unless the final check is off', async (t) => {
+test('a bulk command fails if a node is unreachable at the end, unless that check is disabled', async (t) => {
   const cluster = new Cluster();
   cluster.away.add('b:1');
   const life = await lifeOf(cluster);
@@ -95,7 +95,7 @@ test('a node that is unreachable at the end fails the command, unless the final 
   await t.throwsAsync(life.during(failed, new Interruption(), WHY, 0), { code: 'KV_NO_QUORUM' });
 });
 
-test('the command continues while fewer nodes have failed than the minimum replica count', async (t) => {
+test('a bulk command survives one node failure but not two if every write has at least two replicas', async (t) => {
   const run = async (fail: (cluster: Cluster) => void): Promise<boolean> => {
     const cluster = new Cluster();
     cluster.min = 2;

@@ -85,7 +85,7 @@ for (const [name, write] of Object.entries(forms)) {
   });
 }
 
-test('RowLines passes on 3 MB of leading white space or garbage without hanging', async (t) => {
+test('RowLines does not hang on input that starts with 3 MB of white space or garbage', async (t) => {
   const row = '{"key":"a","value":"b"}';
   for (const start of [' ', '\n', 'x', '{ ', '{\n', '\r'].map((unit) => unit.padEnd(3_000_000, unit.at(-1)))) {
     const pieces = cut(

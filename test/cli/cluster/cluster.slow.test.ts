@@ -66,7 +66,7 @@ test.serial(
   },
 );
 
-test('cluster status without a commander suggests a recovery and omits the fault tolerance', async (t) => {
+test('cluster status suggests `keyval cluster recover` if the cluster has no commander', async (t) => {
   const addresses = hosts(21_911);
   await nodes(t, addresses, mapOf({ addresses }));
   const views = await (await adminOf(t, addresses)).views();
@@ -100,7 +100,7 @@ test('cluster status of a healthy cluster prints a summary and one row per node'
   t.is(rest, undefined);
 });
 
-test('cluster status lists down nodes and degraded partitions, and any commander that a node knows', async (t) => {
+test('cluster status of a degraded cluster lists the down nodes and under-replicated partitions', async (t) => {
   const addresses = hosts(21_902);
   let clusterMap = withMember(mapOf({ addresses }), 2, { health: 'down' });
   clusterMap = withPartition(clusterMap, 0, { primary: NO_MEMBER });
@@ -234,7 +234,7 @@ test('forced recovery picks the node with the longest log, and a dry run changes
   t.throws(() => longestLog([]), { message: /^no reachable node has cluster state on disk/ });
 });
 
-test('cluster settings shows and changes settings case-insensitively, and warns about a lower min', async (t) => {
+test('cluster settings shows and changes settings, and accepts their names in any letter case', async (t) => {
   const addresses = hosts(21_913);
   const clusterMap = mapOf({ addresses, min: 0 });
   await nodes(t, addresses.slice(0, 1), clusterMap);

@@ -46,7 +46,7 @@ test('R17: no write fails while a primary is transferred to another node', async
   t.true((await writes) > 0);
 });
 
-test('changing on-loss from stop to empty warns about deleted keys only in a cluster with a store', async (t) => {
+test('setting on-loss=empty warns that keys will be deleted only if the cluster has a store', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-on-loss-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const stored = await readyNode(t, { store: `sqlite:${join(folder, 'keys.db')}`, data: join(folder, 'state') });

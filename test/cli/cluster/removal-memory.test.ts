@@ -27,7 +27,7 @@ test('a removal predicts no memory shortage if the replicas fit, or if no node r
   t.deepEqual(shortagesAfterRemoval(clusterOf('abc', ['abc'], 1000), 'c'), []);
 });
 
-test('when a node is replaced, only the memory limit of its successor is checked', (t) => {
+test('the memory check for replacing a node considers only the limit of the new node', (t) => {
   const facts = clusterOf('abcde', FOUR_NODES, 300);
   t.deepEqual(shortagesAfterRemoval(facts, 'd', 'e'), []);
   const memory = new Map([...facts.memory, ['e', { usedBytes: 0, maxBytes: 800 }]]);
@@ -40,7 +40,7 @@ test('a memory shortage counts as temporary if rebalancing or eviction resolves 
   t.like(shortagesAfterRemoval(clusterOf('abcd', FOUR_NODES, 300, 'lru'), 'd'), [{ isLasting: false }]);
 });
 
-test('pending replicas of a lost node count towards the memory that their new node needs', (t) => {
+test('the memory check for removing a lost node includes the replicas that are still to be copied', (t) => {
   const facts = clusterOf('abcd', ['abc', 'ab', 'ac', 'bc'], 300);
   const partitions = facts.partitions.map(({ inSync }) => ({ inSync, target: [...'abc'] }));
   t.like(shortagesAfterRemoval({ ...facts, partitions }, 'd'), [{ neededBytes: 1200, isLasting: true }]);

@@ -14,7 +14,7 @@ function partition(index: number, primary: string | null, inSync: readonly strin
   return { ...rest, partition: index, primary, inSync };
 }
 
-test('each partition goes to the in-sync member with the fewest primaries, counting planned moves', (t) => {
+test('planTransfers moves each primary to the in-sync replica that would have the fewest primaries', (t) => {
   const members = [member('a', 4), member('b', 1), member('c', 0)];
   const partitions = [0, 1, 2, 3].map((index) => partition(index, 'a', ['a', 'b', 'c']));
   const { moves, stuck } = planTransfers(members, [...partitions, partition(4, 'b', ['b', 'c'])], 'a');
@@ -25,7 +25,7 @@ test('each partition goes to the in-sync member with the fewest primaries, count
   t.deepEqual(stuck, []);
 });
 
-test('a partition is reported as stuck if its other replicas are down, leaving or out of sync', (t) => {
+test('planTransfers reports a partition as stuck if its other replicas are down, leaving or out of sync', (t) => {
   const members = [member('a', 3), member('b', 0, 'down'), member('c', 9), member('d', 0, 'leaving')];
   const partitions = [
     partition(0, 'a', ['a', 'b', 'd']),
@@ -60,7 +60,7 @@ test('planTransfers rejects unknown addresses and a target that equals the sourc
   t.throws(() => planTransfers(members, [], 'a', 'a'), { message: '--to is the same node as --all-from' });
 });
 
-test('each partition of the source node is either moved to an in-sync replica or reported as stuck', (t) => {
+test('planTransfers either moves each primary to an in-sync replica or reports its partition as stuck', (t) => {
   const addresses = ['a', 'b', 'c', 'd'];
   const cases = fc.array(fc.subarray(addresses, { minLength: 1 }), { maxLength: 40 });
   fc.assert(

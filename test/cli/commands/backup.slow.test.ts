@@ -137,7 +137,7 @@ test.serial('a backup and an export replace the target of a symbolic link, and r
   }
 });
 
-test.serial('S26: a backup of a stopped store does not rewind TTLs, however long the partition was idle', async (t) => {
+test.serial('S26: a backup of a stopped store does not extend TTLs, however long the partition was idle', async (t) => {
   const folder = folderFor(t);
   const path = join(folder, 'keys.db');
   const node = await nodeFor(t, { store: `sqlite:${path}`, data: join(folder, 'state') });

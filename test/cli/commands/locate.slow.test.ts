@@ -56,7 +56,7 @@ test.serial('locate exits with 5 if the partition has no primary', async (t) => 
   t.like(JSON.parse(stdout), { partition: 6, state: 'no-primary', primary: null });
 });
 
-test.serial('a restricted user can locate any key over TLS, but deleteMany deletes only its own', async (t) => {
+test.serial('a user with limited permissions can locate any key, but cannot delete a forbidden one', async (t) => {
   using certificates = new Certificates();
   const users = join(certificates.folder, 'users.json');
   writeFileSync(users, usersText([{ name: 'anna', read: ['own/'], write: ['own/'] }]), { mode: 0o600 });

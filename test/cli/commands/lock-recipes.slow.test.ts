@@ -24,7 +24,7 @@ function firstLine(job: Run): Promise<string> {
   return job.until(() => /^(.*)\n/.exec(job.stdout)?.[1]);
 }
 
-test.serial('lock --limit gives a job a free semaphore slot, and stops the job if its permit is lost', async (t) => {
+test.serial('lock --limit 2 admits two holders at a time, and stops a job that loses its permit', async (t) => {
   const { address } = await server.node();
   await using kv = await connect(address, { timeoutMs: 60_000 });
   await using _first = await kv.semaphore('gpu', 2).acquire();

@@ -67,21 +67,18 @@ test.serial('lock exits with the code of the command, or 128 + n after signal n,
   t.true(freed.held);
 });
 
-test.serial(
-  'lock --at-least holds the lock after a short command ends, until the time is up or a signal',
-  async (t) => {
-    const first = start(t, ['cron', '--at-least', '5m'], 'echo done; exit 3');
-    await first.until(() => first.stdout.includes('done') || undefined);
-    const second = await keyval(t, node.address, ['lock', 'cron', '--wait', '0', '--', 'echo', 'ran twice']);
-    t.deepEqual([second.code, second.stdout], [6, '']);
-    first.child.kill('SIGTERM');
-    t.is((await first.ended).code, 3, 'the exit code of the command');
-    await using freed = await client.lock('cron', { waitMs: 0 });
-    t.true(freed.held);
-    await freed.release();
-    t.is((await start(t, ['cron', '--at-least', '10ms'], 'exit 4').ended).code, 4);
-  },
-);
+test.serial('lock --at-least keeps holding the lock after a short command has ended', async (t) => {
+  const first = start(t, ['cron', '--at-least', '5m'], 'echo done; exit 3');
+  await first.until(() => first.stdout.includes('done') || undefined);
+  const second = await keyval(t, node.address, ['lock', 'cron', '--wait', '0', '--', 'echo', 'ran twice']);
+  t.deepEqual([second.code, second.stdout], [6, '']);
+  first.child.kill('SIGTERM');
+  t.is((await first.ended).code, 3, 'the exit code of the command');
+  await using freed = await client.lock('cron', { waitMs: 0 });
+  t.true(freed.held);
+  await freed.release();
+  t.is((await start(t, ['cron', '--at-least', '10ms'], 'exit 4').ended).code, 4);
+});
 
 test.serial('lock exits with 127 for a missing command and 126 for one that is not executable', async (t) => {
   const [missing, folder, file] = await Promise.all([
@@ -189,7 +186,7 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGU
   });
 }
 
-test.serial('an uncaught signal terminates the command and its children, and the lock is released', async (t) => {
+test.serial('a signal that the command does not handle ends it and its children, and frees the lock', async (t) => {
   const jobs = (['SIGUSR1', 'SIGUSR2'] as const).map((signal) => {
     const job = start(t, [`uncaught ${signal}`], `echo ready; ${forever}`);
     return { signal, job };
@@ -270,23 +267,20 @@ async function untilStopped(job: Run): Promise<void> {
     while (!(await execute('ps', ['-o', 'stat=', '-p', stopped])).stdout.startsWith('T')) await delay(10);
 }
 
-needs('ps').serial(
-  'Ctrl-Z suspends the command too, and it is terminated on resume if the lease has expired',
-  async (t) => {
-    const job = start(t, ['suspended', '--lease', '2s'], ticking);
-    await job.printed(/tick/);
-    job.child.kill('SIGTSTP');
-    await untilStopped(job);
-    await using next = await client.lock('suspended');
-    const stopped = ticks(job);
-    job.child.kill('SIGCONT');
-    const { code, stderr } = await job.ended;
-    t.is(code, 6);
-    t.regex(stderr, /^keyval: KV_LOCK_LOST: .*\n$/);
-    t.true(ticks(job) <= stopped + 1, 'the command is terminated as soon as it resumes');
-    t.true(next.held);
-  },
-);
+needs('ps').serial('a command suspended by Ctrl-Z is terminated on resume if its lease has expired', async (t) => {
+  const job = start(t, ['suspended', '--lease', '2s'], ticking);
+  await job.printed(/tick/);
+  job.child.kill('SIGTSTP');
+  await untilStopped(job);
+  await using next = await client.lock('suspended');
+  const stopped = ticks(job);
+  job.child.kill('SIGCONT');
+  const { code, stderr } = await job.ended;
+  t.is(code, 6);
+  t.regex(stderr, /^keyval: KV_LOCK_LOST: .*\n$/);
+  t.true(ticks(job) <= stopped + 1, 'the command is terminated as soon as it resumes');
+  t.true(next.held);
+});
 
 needs('ps').serial('a command suspended by Ctrl-Z continues if it is resumed before the lease expires', async (t) => {
   const job = start(t, ['suspended for a moment', '--lease', '60s'], ticking);

@@ -32,7 +32,7 @@ test.serial('subscribe prints what publish sends, resumes from a cursor and ends
   t.is((await keyval(t, address, ['publish', 'news/b', 'v', '--fence', '1'])).code, 6);
 });
 
-test.serial('a --prefix that contains * prints a warning, and subscribe rejects a second --prefix', async (t) => {
+test.serial('a * in --prefix matches literally and causes a warning', async (t) => {
   const { address } = await readyNode(t);
   const stderr = 'keyval: --prefix is not a pattern, so its * matches only a literal *\n';
   for (const command of [['scan'], ['range'], ['watch', '--once']])

@@ -10,7 +10,7 @@ function noted(run: Run, text: string): Promise<boolean> {
   return run.until(() => run.stderr.includes(text) || undefined);
 }
 
-test.serial('register recreates its key after losing the lock on it, and deletes it before exiting', async (t) => {
+test.serial('`keyval register` recreates its key after an operator breaks the lock on that key', async (t) => {
   const { address } = await readyNode(t);
   await using kv = await connect(address, { timeoutMs: 60_000 });
   const run = startKeyval(t, address, ['register', 'svc', 'one', '--lease', '60s']);

@@ -42,7 +42,7 @@ test.serial('S26: restore writes only missing keys and lists existing keys whose
   t.like(await client.getEntry('a:same'), { revision });
 });
 
-test.serial('S26: restore writes nothing from a truncated file, but retains the rows read from a pipe', async (t) => {
+test.serial('S26: a truncated backup restores nothing from a file, but its complete rows from a pipe', async (t) => {
   const input = fileOf([saved(0, [row('cut', 'v')])]).subarray(0, -1);
   t.regex((await restore(t, input)).stderr, /^keyval: KV_STORE: \S+ is truncated/);
   t.is(await client.get('cut'), null);
@@ -63,7 +63,7 @@ test.serial('S26: a restore from a file or a pipe raises revisions above those o
   t.deepEqual([await epochOf('piped'), await epochOf('later')], [epoch + 11, epoch + 21]);
 });
 
-test.serial('S26: a backup with an absurd epoch is rejected before anything is written', async (t) => {
+test.serial('S26: restore rejects a backup with an implausibly high epoch before it writes anything', async (t) => {
   const file = fileOf([saved(0, [row('early', 'v')]), saved(1, [], 2 ** 32 - 1)]);
   t.regex((await restore(t, file)).stderr, /KV_STORE: the revisions of this cluster are not above/);
   t.is((await restore(t, file, '--under', 'x/')).code, 0);

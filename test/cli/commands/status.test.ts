@@ -13,7 +13,7 @@ const ADDRESSES = [
   `${'rack-17.'.repeat(30)}example.com`,
 ];
 
-test('the status fits the width and retains every figure, address and message', async (t) => {
+test('the status output fits a narrow terminal without losing any number, address or message', async (t) => {
   await using client = await (await readyNode(t)).client({ timeoutMs: 60_000 });
   const real = await client.status();
   const figures = { heldKeys: 123_456_789, keys: 98_765_432, locks: 54_321, waiters: 4321, connections: 19_876 };

@@ -42,7 +42,7 @@ test('tls init and tls issue create certificates that let a client connect to a 
   t.regex((await nodeConfiguration(raw, {}, { tryAddress: false })).problems.join(), /is not the key of/);
 });
 
-test("a certificate renewal preserves the key's file mode, and warns of dropped hosts and CA expiry", async (t) => {
+test('a certificate renewal warns if it drops a host name or outlives the CA', async (t) => {
   const folder = emptyFolder(t);
   const key = join(folder, 'node-a.key');
   const make = (action: string, ...args: string[]) => keyval(t, '', ['tls', action, folder, '--nodes', 'a', ...args]);

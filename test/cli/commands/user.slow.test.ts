@@ -56,7 +56,7 @@ test.serial('a failed user command leaves the file unchanged and does not print 
   t.is(readFileSync(users, 'utf8'), text);
 });
 
-test('a user that is given a certificate and a password file gets both', async (t) => {
+test('user add stores both credentials if it is given --certificate and --password-file', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(`${users}.password`, 'swordfish');
   await keyval(t, '', [

@@ -55,8 +55,8 @@ test('format detection sees a JSON field that follows a very long first value', 
 });
 
 for (const [kind, size, chunksExpected] of [
-  ['file is rejected after its first chunk', CONVERTED_BYTES_MAX + 1, 1],
-  ['pipe is closed at the limit', null, 129],
+  ['input file is rejected after its first chunk is read', CONVERTED_BYTES_MAX + 1, 1],
+  ['piped input is rejected when it exceeds 128 MiB', null, 129],
 ] as const) {
   test(`an oversized ${kind}`, async (t) => {
     const chunk = Buffer.alloc(1024 * 1024, 'A=1\n');

@@ -125,7 +125,7 @@ linux('--kill-after kills a job that does not exit, and keyval does not exit 0',
   );
 });
 
-linux('children get SIGTERM and time to clean up when the command alone is killed', async (t) => {
+linux('if only the command is killed, its children get SIGTERM and time to clean up', async (t) => {
   const job = `(trap 'sleep 0.5; echo cleaned; exit' TERM; touch ready; sleep 60 & wait) & until [ -e ready ]; do :; done; kill -9 $$`;
   t.is(await bash(t, `${LOCK} k -- sh job.sh; echo $?`, { 'job.sh': job }), 'cleaned\n137\n');
 });
@@ -163,14 +163,14 @@ terminal('keyval does not undo terminal settings that were changed while it ran'
   t.is(await bash(t, `${LOCK} k -- stty -icanon; stty -a | grep -o -e '-\\?icanon'`, {}, true), '-icanon\n');
 });
 
-terminal('nohup is recognized in a background command of sh', async (t) => {
+terminal('the command ignores SIGHUP if sh starts keyval in the background with nohup', async (t) => {
   const script = `sh background.sh 2>/dev/null; grep -x alive nohup.out`;
   const background = `nohup ${LOCK} k -- sh -c 'kill -HUP $$; echo alive' & wait`;
   t.is(await bash(t, script, { 'background.sh': background }, true), 'alive\n');
 });
 
 for (const inTerminal of [false, true]) {
-  const title = `signals reach the job in a PID namespace with a foreign /proc, ${inTerminal ? 'in' : 'without'} a terminal`;
+  const title = `signals reach the job even if /proc belongs to another PID namespace, ${inTerminal ? 'in' : 'without'} a terminal`;
   needs('bash', 'script', 'root-namespaces').serial(title, async (t) => {
     const job = `(setsid sh -c "trap 'sleep 0.3; echo cleaned; exit' TERM; touch ready; sleep 60 & wait" &); exec sleep 60`;
     const inner = `${LOCK} k -- sh job.sh & until [ -e ready ]; do sleep 0.05; done; sleep 0.1; kill -TERM $!; wait $!; echo $?`;

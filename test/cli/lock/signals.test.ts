@@ -21,7 +21,7 @@ test('SIGCONT during the handling of SIGTSTP leaves keyval and the job running',
   t.deepEqual(events, ['suspend job', 'resume job']);
 });
 
-test('SIGTSTP, SIGCONT and SIGTSTP in quick succession stop keyval once, after the job', async (t) => {
+test('SIGTSTP, SIGCONT and SIGTSTP in quick succession suspend the job, then stop keyval only once', async (t) => {
   const { catcher, events } = supervised();
   const first = catcher.onStop();
   catcher.onContinue();
@@ -30,7 +30,7 @@ test('SIGTSTP, SIGCONT and SIGTSTP in quick succession stop keyval once, after t
   t.deepEqual(events, ['suspend job', 'suspend job', 'stop keyval', 'resume job']);
 });
 
-test('SIGTSTP stops keyval again if the kernel has discarded the SIGCONT before it', async (t) => {
+test('a second SIGTSTP suspends the job and keyval again, even if no SIGCONT arrived in between', async (t) => {
   const { catcher, events } = supervised();
   await catcher.onStop();
   await catcher.onStop();

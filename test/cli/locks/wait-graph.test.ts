@@ -52,7 +52,7 @@ function cycles(locks: readonly LockInfo[]): string[] {
 
 const [a, b, c, d]: Who[] = [{ name: 'a' }, { name: 'b' }, { name: 'c' }, { name: 'd' }] as [Who, Who, Who, Who];
 
-test('a waiter has edges to holders with incompatible modes and to the waiter ahead of it', (t) => {
+test('the graph shows a waiter as blocked by incompatible holders and by the waiter ahead of it', (t) => {
   const readers = [holds({ name: 'a', mode: 'protected-read' }), holds({ name: 'b', mode: 'null' })];
   t.deepEqual(edges([lock('k', readers, [waits(c as Who), waits({ name: 'd', mode: 'protected-read' })])]), [
     'c k a protected-read',
@@ -68,7 +68,7 @@ test('a lock mode conversion waits for the other holders, not for itself', (t) =
   t.deepEqual(cycles([lock('k', readers, converting)]), ['a b']);
 });
 
-test('a conversion from null mode also waits for the waiters queued ahead of it', (t) => {
+test('a holder that upgrades from the `null` lock mode waits behind the clients already queued', (t) => {
   const holders = [holds({ name: 'a' }, 5n), holds({ name: 'b', mode: 'null' }, 6n)];
   t.deepEqual(edges([lock('k', holders, [waits(c as Who), waits(b as Who, 6n)])]), [
     'c k a exclusive',
@@ -77,7 +77,7 @@ test('a conversion from null mode also waits for the waiters queued ahead of it'
   ]);
 });
 
-test('a cycle over two locks is found, and excludes a client that merely waits behind it', (t) => {
+test('a deadlock cycle over two locks does not include a client that only waits in their queues', (t) => {
   const locks = [
     lock('x', [holds(a as Who)], [waits(b as Who), waits(c as Who)]),
     lock('y', [holds(b as Who)], [waits(a as Who)]),
@@ -92,7 +92,7 @@ test('a cycle over two locks is found, and excludes a client that merely waits b
   t.regex(text, /\n\ncycle 1: b flow 1 → x → a flow 1 → y → b flow 1$/);
 });
 
-test('separate cycles are listed separately, and two flows of one session form no cycle', (t) => {
+test('two independent deadlocks are listed as two cycles, and waiting for another task is no cycle', (t) => {
   const two = [
     lock('1', [holds(a as Who)], [waits(b as Who)]),
     lock('2', [holds(b as Who)], [waits(a as Who)]),
@@ -105,7 +105,7 @@ test('separate cycles are listed separately, and two flows of one session form n
   t.deepEqual(cycles([lock('k', [holds(a as Who)], [waits(a as Who)])]), ['a'], 'a flow that waits for itself');
 });
 
-test('a cycle between sessions that use no flows is marked as unconfirmed', (t) => {
+test('a cycle is marked as unconfirmed if its clients do not say which task (flow) holds each lock', (t) => {
   const [e, f] = [
     { name: 'e', flow: 0 },
     { name: 'f', flow: 0 },
@@ -145,7 +145,7 @@ test('5,000 waiters on one lock give a linear number of edges, and cycles are st
   t.is(stuck.cycles.length, 1);
 });
 
-test('many readers and many writers give a linear number of edges, and a cycle through the last of both is listed', (t) => {
+test('a deadlock among 5,000 readers and 5,000 writers is found with a linear number of edges', (t) => {
   const count = 5000;
   const readers = Array.from({ length: count }, (_, at) => holds({ name: `r${at}`, mode: 'protected-read' }));
   const writers = Array.from({ length: count }, (_, at) => waits({ name: `w${at}` }));
@@ -160,7 +160,7 @@ test('many readers and many writers give a linear number of edges, and a cycle t
   t.regex(text, /\ncycle 1: w4999 flow 1 → k → r4999 flow 1 → l → w4999 flow 1$/);
 });
 
-test('the wait graph prefers a cycle between flows to one through a session without flows', (t) => {
+test('of two overlapping cycles, the graph reports the one in which every task (flow) is known', (t) => {
   const plain = { name: 'plain', flow: 0 };
   const locks = [
     lock('x', [holds(a as Who)], [waits(plain), waits(b as Who)]),
@@ -186,7 +186,7 @@ test('a lock with a truncated waiter list marks the graph as incomplete in every
   t.regex(graphText(waitGraph([]), false), /incomplete/);
 });
 
-test('a semaphore waiter has edges to all permit holders, but one blocked holder is no deadlock', (t) => {
+test('waiting for a semaphore is no deadlock if only one of its two holders is blocked', (t) => {
   const mode = 'concurrent-write';
   const holders = ['a', 'b'].map((name) => ({ ...holds({ name, mode }), permits: 1 }));
   const locks = [

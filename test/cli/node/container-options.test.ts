@@ -25,7 +25,7 @@ test('--witness with an explicit --store is a usage error, even if the store var
   t.regex(problems.join('\n'), /^--witness cannot be combined with --store/);
 });
 
-test('a node on a wildcard advertises loopback, and its default state directory is named after the wildcard', async (t) => {
+test('a node that listens on 0.0.0.0 advertises 127.0.0.1 but names its state directory after 0.0.0.0', async (t) => {
   const { found } = await configure({ listen: '0.0.0.0', insecure: true });
   const value = (name: string): unknown => found.find(({ option }) => option.name === name)?.value;
   t.is(value('advertise'), '127.0.0.1:6234');

@@ -233,7 +233,7 @@ test('the variables that Kubernetes sets for services are not read as configurat
   t.deepEqual(configuration.options, {});
 });
 
-test("no option's variable can collide with a variable that Kubernetes sets for a service", (t) => {
+test("keyval's environment variables cannot collide with those that Kubernetes sets for services", (t) => {
   for (const { environment } of nodeOptionTable)
     t.notRegex(environment, /_SERVICE_HOST$|_SERVICE_PORT(_|$)|_PORT$|_PORT_\d+_/, environment);
 });
@@ -388,7 +388,7 @@ test('--check-config reports a --listen address that does not belong to this mac
   t.deepEqual((await nodeConfiguration({ _: [] }, {}, { tryAddress: true })).problems, []);
 });
 
-test('the summary of a node with only --join does not state a number of nodes', async (t) => {
+test('the configuration summary omits the cluster size if a node has only --join', async (t) => {
   const { summary, problems } = await configured({ join: 'dns:kv', listen: '127.0.0.1' });
   t.deepEqual(problems, []);
   t.is(summary, 'cluster keyval, nodes discovered through --join, this node listens on 127.0.0.1:6234, no secret');

@@ -109,7 +109,7 @@ for (const [origin, statement] of [
   });
 }
 
-test('a node reports readiness to its parent, and stops when the parent disconnects only with KEYVAL_EXIT_WITH_PARENT=1', async (t) => {
+test('a node stops when its parent process disconnects only if KEYVAL_EXIT_WITH_PARENT=1 is set', async (t) => {
   const asked = startKeyvalNode(t, ['--port', '0'], { ipc: true, env: { KEYVAL_EXIT_WITH_PARENT: '1' } });
   const independent = startKeyvalNode(t, ['--port', '0'], { ipc: true });
   const [first, second] = await Promise.all([asked.logged('serving'), independent.logged('serving')]);

@@ -15,7 +15,7 @@ test('v8Flags sets no flags on other V8 versions, and skips flags that were pass
 
 const whereSet = v8Flags(process.versions.v8, []).length > 0 ? test : test.skip;
 
-whereSet('the flags change when a node starts to load keys, and again when it is ready', (t) => {
+whereSet('the V8 flags change when a node starts to load keys, and again when it is ready', (t) => {
   // The version tag of cached code includes a hash of all flags.
   const program = `
     import { setTimeout } from 'node:timers/promises';
@@ -33,7 +33,7 @@ whereSet('the flags change when a node starts to load keys, and again when it is
   t.is(spawnSync(process.execPath, ['--input-type=module', '--eval', program], { encoding: 'utf8' }).stdout, '3\n');
 });
 
-whereSet('V8 accepts the tuned flags and then frees short-lived buffers in more scavenges', (t) => {
+whereSet('the tuned V8 flags make the garbage collector free short-lived buffers more often', (t) => {
   const scavengesAfter = (setUp: string): number => {
     const program = `${setUp}; for (let i = 0; i < 512; i += 1) globalThis.last = new Uint8Array(2 ** 20);`;
     const args = ['--trace-gc', '--single-threaded-gc', '--input-type=module', '--eval', program];

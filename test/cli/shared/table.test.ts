@@ -48,7 +48,7 @@ test('a split table repeats the first column, and puts long names on their own l
   t.is(splitTable(rows('db.example.com:1'), 21), 'NODE\n  KEYS  AGE  STATE\ndb.example.com:1\n  7     14s  up');
 });
 
-test('wrapping breaks lines at spaces, splits only overlong words, and counts escapes', (t) => {
+test('wrapLines breaks at spaces, and splits a word only if it is longer than a line', (t) => {
   t.is(wrapLines('one two three\n\nfour', 7), 'one two\n  three\n\nfour');
   t.is(wrapLines('a 0123456789', 6), 'a 0123\n  4567\n  89');
   t.is(wrapLines('abc \x1b', 7), 'abc\n  \\x1b');

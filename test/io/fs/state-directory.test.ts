@@ -156,7 +156,7 @@ test('a directory that is locked by another thread of this process is rejected',
   await disk.close();
 });
 
-test('the PID file excludes nodes in both directions between this release and older ones without the kernel lock', async (t) => {
+test("the state directory's PID file stays compatible with older releases that use no kernel lock", async (t) => {
   if (process.platform !== 'linux') return t.pass('only Linux tells when a process began');
   const path = folder(t);
   const stat = readFileSync(`/proc/${process.ppid}/stat`, 'utf8');
@@ -176,7 +176,7 @@ test('the PID file excludes nodes in both directions between this release and ol
   await disk.close();
 });
 
-test('if kernel locks are unavailable, the PID file excludes other processes and the reason is reported', async (t) => {
+test('without kernel file locks, the PID file still keeps a second process out of the directory', async (t) => {
   // SQLite cannot open a path of this length.
   const path = join(folder(t), ...Array.from({ length: 3 }, () => 'x'.repeat(200)));
   const { pid, kill } = await holderOf(t, path);
@@ -304,7 +304,7 @@ async function opensAsCopy(path: string): Promise<boolean> {
   return disk.wasCopied;
 }
 
-test('L15: a directory that is reopened or renamed is not a copy', async (t) => {
+test('L15: a reopened or renamed state directory is not mistaken for a copy', async (t) => {
   const path = join(folder(t), 'data');
   t.false(await opensAsCopy(path));
   t.false(await opensAsCopy(path));
@@ -312,7 +312,7 @@ test('L15: a directory that is reopened or renamed is not a copy', async (t) => 
   t.false(await opensAsCopy(`${path}-moved`));
 });
 
-test('L15: a copy is detected, also at the next start and when it overwrites the original', async (t) => {
+test('L15: a copied state directory is detected as a copy every time it is opened', async (t) => {
   const [path, copy] = [join(folder(t), 'data'), join(folder(t), 'copy')];
   await opensAsCopy(path);
   cpSync(path, copy, { recursive: true, preserveTimestamps: true });

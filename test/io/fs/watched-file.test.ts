@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Watch, WatchedFiles } from '../../../src/io/fs/watched-file.ts';
 
-test('a file is reloaded after a write, a rename or a swapped link, and an invalid one is reported once and ignored', async (t) => {
+test('a watched file is reloaded after any kind of change, unless its new content is invalid', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-watched-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const [path, other, link] = [join(folder, 'file'), join(folder, 'other'), join(folder, 'link')];
@@ -77,7 +77,7 @@ test('an invalid file is parsed once until it changes', async (t) => {
   t.is(watched.current, 2n);
 });
 
-test.serial('a rejected file is parsed again when the clock crosses a retry time, in either direction', async (t) => {
+test.serial('a rejected file is parsed again when the clock passes a time at which it may become valid', async (t) => {
   const { now } = Date;
   t.teardown(() => Object.assign(Date, { now }));
   const parsedAt: number[] = [];

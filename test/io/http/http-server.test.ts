@@ -56,7 +56,7 @@ test('the server closes a connection that is idle or does not read its response'
   deaf.destroy();
 });
 
-test('a closing server serves one more request on an idle connection and on a new one', async (t) => {
+test('during shutdown, the server still serves one request per idle or new connection', async (t) => {
   const { http, send } = await echo(t, {});
   const [idle, unused] = [send(GET), send(GET)];
   await until(() => idle.heard !== '' && unused.heard !== '');
@@ -68,7 +68,7 @@ test('a closing server serves one more request on an idle connection and on a ne
   t.is(await send(GET).closed, '');
 });
 
-test('large bodies share a memory budget that an aborted request releases, and small bodies are exempt', async (t) => {
+test('a large request body gets a 429 while other uploads use up the memory budget', async (t) => {
   const { send, reserved } = await echo(t, { bodyBytesMax: 200_000 });
   const hog = send(put(200_000, 199_999));
   await until(() => reserved() === 200_000);
@@ -80,7 +80,7 @@ test('large bodies share a memory budget that an aborted request releases, and s
   await until(() => reserved() === 0);
 });
 
-test('at the connection limits, unauthenticated and idle connections are evicted, but busy ones are not', async (t) => {
+test('at its connection limit, the server evicts idle or unauthenticated connections, not busy ones', async (t) => {
   const { send, seen } = await echo(t, { connectionsMax: 1, unauthenticatedMax: 1 });
   const idle = send(GET);
   await until(() => idle.heard !== '');
@@ -120,7 +120,7 @@ test('R24: an error with an unknown outcome has status 504, regardless of its co
   t.is(statusOf(new KeyvalError('KV_AMBIGUOUS', '')), 504);
 });
 
-test('a user that keeps its share of the connections busy leaves room for another user', async (t) => {
+test('one user cannot occupy all connections and lock out another user', async (t) => {
   const { send, seen } = await echo(t, { connectionsMax: 8 });
   for (let count = 0; count < 7; count += 1) send(put(9, 1, 1));
   await until(() => seen.length === 7);
@@ -128,7 +128,7 @@ test('a user that keeps its share of the connections busy leaves room for anothe
   t.regex(await send(put(1, 1, 2)).closed, / 200 /);
 });
 
-test('a user that holds its share of the budget for large bodies leaves room for another user', async (t) => {
+test('one user cannot use up the memory for large request bodies and lock out another user', async (t) => {
   const { send, reserved } = await echo(t, { bodyBytesMax: 800_000 });
   send(put(700_000, 699_999, 1));
   await until(() => reserved() === 700_000);

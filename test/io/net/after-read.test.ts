@@ -7,7 +7,7 @@ function deliver(received: () => void): void {
   deliverChunk({ received, drained: () => undefined, ended: () => undefined }, new Uint8Array(1));
 }
 
-test('the first afterRead callback runs as soon as the chunk has been handled, and later ones in the next tick', async (t) => {
+test('the first afterRead callback runs right after the read handler, and later ones in the next tick', async (t) => {
   const events: string[] = [];
   deliver(() => {
     afterRead(() => {
@@ -23,7 +23,7 @@ test('the first afterRead callback runs as soon as the chunk has been handled, a
   t.deepEqual(events, ['handled', 'first', 'second', 'nested', 'outside']);
 });
 
-test('if the handler throws, the callback runs only after the error has been reported', async (t) => {
+test('if a read handler throws, its afterRead callback is deferred to the next tick', async (t) => {
   let runs = 0;
   const failing = (): void => {
     afterRead(() => (runs += 1));

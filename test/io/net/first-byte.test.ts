@@ -46,7 +46,7 @@ async function port(t: ExecutionContext, trusted: { ca?: string } = { ca }): Pro
   return { address: acceptor.address, open, facts };
 }
 
-test('the HTTP handler receives every byte in order, and a certificate name only if the certificate was verified', async (t) => {
+test('HTTP on the shared port receives the intact request, and only verified certificate names', async (t) => {
   using foreign = new Certificates();
   const { address, open, facts } = await port(t);
   const body = Array.from({ length: 50_000 }, (_, index) => index).join();
@@ -71,7 +71,7 @@ test('the HTTP handler receives every byte in order, and a certificate name only
   t.is(open.size, 0);
 });
 
-test("a channel has the name in the client's certificate, unless the server has no CA and requests none", async (t) => {
+test("a connection exposes the name in the client's certificate only if the server has a CA", async (t) => {
   for (const [trusted, answer] of [
     [{ ca }, 'alice null'],
     [{}, 'null null'],

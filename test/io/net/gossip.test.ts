@@ -19,7 +19,7 @@ test('a datagram sent just before the close arrives, and no send throws', async 
   t.deepEqual(await promise, [Uint8Array.of(1), formatAddress(sender.address)]);
 });
 
-test('the gossip cipher decrypts only an intact message, with the same key and counter', (t) => {
+test('the gossip cipher rejects a message that is corrupt or has a different key or counter', (t) => {
   const key = new Uint8Array(32).fill(1);
   const counter = 2 ** 40 + 1;
   const sealed = systemCipher.seal(key, counter, Uint8Array.of(1, 2, 3));
@@ -32,7 +32,7 @@ test('the gossip cipher decrypts only an intact message, with the same key and c
   }
 });
 
-test('a member on a wildcard address advertises IPv4 first, then IPv6, container bridges and loopback', (t) => {
+test('a member on a wildcard address advertises its addresses in the order IPv4, IPv6, bridge, loopback', (t) => {
   const interfaces = {
     lo: [{ address: '::1', internal: true }],
     docker0: [{ address: '172.17.0.1', internal: false }],

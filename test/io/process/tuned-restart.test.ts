@@ -24,7 +24,7 @@ function run(args: string[], env: NodeJS.ProcessEnv = {}, stdio: StdioOptions = 
   return { isSameProcess: ownPid === pid, threshold, args: ownArgs, flags, stderr };
 }
 
-onLinux('the process restarts silently with a tuned allocator, and keeps its ID and arguments', (t) => {
+onLinux('the process re-executes itself with tuned malloc settings, and keeps its PID and arguments', (t) => {
   t.deepEqual(run(['a b', '']), {
     isSameProcess: true,
     threshold: '131072',
@@ -34,13 +34,13 @@ onLinux('the process restarts silently with a tuned allocator, and keeps its ID 
   });
 });
 
-test('V8 gets one thread less than a small machine has cores, unless the operator has chosen a number', (t) => {
+test("on a small machine, V8's thread pool defaults to the number of cores minus one", (t) => {
   const flags = [1, 2, 4, 5, 64].map((cores) => threadPoolFlags('', cores).join());
   t.deepEqual(flags, ['--v8-pool-size=1', '--v8-pool-size=1', '--v8-pool-size=3', '', '']);
   t.deepEqual(threadPoolFlags('--no-warnings --v8_pool_size=8', 2), []);
 });
 
-onLinux("the process does not restart if it would lose a descriptor or the operator's own setting", (t) => {
+onLinux("the restart that tunes malloc is skipped if it would lose a file descriptor or a user's setting", (t) => {
   t.is(run([], { MALLOC_MMAP_THRESHOLD_: '1' }).threshold, '1');
   t.is(run(['--secret-file', '/dev/fd/63']).threshold, null);
   const fd = openSync(program, 'r');

@@ -82,7 +82,7 @@ function changeJournal({ path }: SqliteSite, change: (bytes: Buffer) => unknown)
   writeFileSync(`${path}.journal`, bytes);
 }
 
-test('S34: journaled batches are read before they are in the tables, by the node and by a reader', async (t) => {
+test('S34: reads return writes that are still in the journal and not yet in the SQLite tables', async (t) => {
   const { site, store } = await withRecords(t);
   t.deepEqual(await keysInTables(site), ['a']);
   t.deepEqual(await marksOf(store), [3]);
@@ -94,7 +94,7 @@ test('S34: journaled batches are read before they are in the tables, by the node
   t.is(statSync(`${site.path}.journal`).mode & 0o777, 0o600);
 });
 
-test('S34: a store has format 2 only while it has a journal', async (t) => {
+test("S34: a store's format version is 2 while it has a journal file, and 1 otherwise", async (t) => {
   const { site, store } = await withRecords(t);
   t.is(await formatOf(site), '2');
   await store.write(batchOf(step(3, [A], { keys: 3 })));
@@ -106,7 +106,7 @@ test('S34: a store has format 2 only while it has a journal', async (t) => {
   t.deepEqual(await keysInTables(site), ['a', 'c']);
 });
 
-test('S34: after a crash the journal is read without writing, and merged before the next batch', async (t) => {
+test("S34: after a crash, the journal's writes are readable and reach the tables with the next write", async (t) => {
   const image = crashImage(t, (await withRecords(t)).site);
   const store = await opened(t, image);
   await holds(t, store, [B, C]);
@@ -128,7 +128,7 @@ test('S1: a torn last record of the journal is ignored entirely', async (t) => {
   }
 });
 
-test('S24: a journal that is missing, foreign, zeroed or damaged before its last record makes the store damaged', async (t) => {
+test('S24: a store is reported as damaged if its journal is missing, corrupt or from another store', async (t) => {
   const { site } = await withRecords(t);
   const other = await withRecords(t);
   const harms: ((image: SqliteSite) => void)[] = [
@@ -159,20 +159,20 @@ test('S24: a journal that is missing, foreign, zeroed or damaged before its last
   }
 });
 
-test('S6: a part that starts from another watermark is not journaled', async (t) => {
+test("S6: the journal skips a write that does not continue from the partition's stored revision", async (t) => {
   const { store } = await withRecords(t);
   t.deepEqual((await store.write(journaled(step(2, [A])))).leftOut, [0]);
   await holds(t, store, [B, C]);
 });
 
-test('S19: a dropped copy does not return from the journal', async (t) => {
+test('S19: the journaled rows of a dropped partition do not reappear after a crash', async (t) => {
   const { site, store } = await withRecords(t);
   t.like(await store.drop(0, markOf(1, 1)), [{ partition: 0, rows: 1 }]);
   await store.write(journaled(step(0, [A])));
   await holds(t, await opened(t, crashImage(t, site)), [A]);
 });
 
-test('S34: the journal is merged in the background', async (t) => {
+test('S34: the journal is merged into the SQLite tables in the background', async (t) => {
   t.timeout(60_000);
   const site = sqliteSiteOf(t);
   const store = await opened(t, site, { limits: { mergeMs: 10 } });
@@ -183,14 +183,14 @@ test('S34: the journal is merged in the background', async (t) => {
   await holds(t, store, [A, B]);
 });
 
-test('S8: a merge detects that the tables were modified, and fails the next call', async (t) => {
+test('S8: a write fails if another program has modified the tables before the journal is merged', async (t) => {
   const { site, store } = await withRecords(t);
   await site.sql('UPDATE keyval_partitions SET operation = 9');
   await fails(t, store.write(journaled(step(3, [A], { isWhole: true }))), 'transient', /modified by another program/);
   t.deepEqual(await marksOf(store), [9]);
 });
 
-test('S34: records survive a merge that fails', async (t) => {
+test('S34: journaled writes are not lost if merging them into the tables fails', async (t) => {
   const { site, store } = await withRecords(t);
   await site.sql("CREATE TRIGGER failing AFTER INSERT ON keyval_keys BEGIN SELECT RAISE(ABORT, 'no room'); END");
   for (const _ of [1, 2]) await fails(t, store.write(batchOf(step(3, [A], { keys: 3 }))), 'transient', /no room/);
@@ -200,7 +200,7 @@ test('S34: records survive a merge that fails', async (t) => {
   await holds(t, store, [A, B, C]);
 });
 
-test('S34: a crash while one half is being merged loses neither half', async (t) => {
+test('S34: a crash while the journal is being merged into the tables loses no write', async (t) => {
   const site = sqliteSiteOf(t);
   const store = await opened(t, site, { limits: { mergeMs: 3_600_000 } });
   await store.write(batchOf(step(0, [])));
@@ -216,7 +216,7 @@ test('S34: a crash while one half is being merged loses neither half', async (t)
   t.regex(String((await copyIn(restarted)).damage), /journal, which holds the latest writes, is damaged/);
 });
 
-test('S1: random batches of all sizes agree with a model while the halves are reused', async (t) => {
+test('S1: the store agrees with a Map after enough random writes to wrap around the journal', async (t) => {
   t.timeout(120_000);
   const random = new Prng(1);
   const site = sqliteSiteOf(t);
@@ -255,25 +255,28 @@ test('S1: random batches of all sizes agree with a model while the halves are re
   );
 });
 
-test.serial('S22: a record whose sync failed counts only once it is in the tables', async (t) => {
-  const { site, store } = await withRecords(t);
-  const { write } = fs;
-  const restore = (): void => {
-    fs.write = write;
+test.serial(
+  'S22: after a failed journal write, the store moves that write to the tables before reporting it',
+  async (t) => {
+    const { site, store } = await withRecords(t);
+    const { write } = fs;
+    const restore = (): void => {
+      fs.write = write;
+      syncBuiltinESMExports();
+    };
+    t.teardown(restore);
+    fs.write = ((...[descriptor, bytes, offset, length, position, done]: WriteArguments) => {
+      restore();
+      write(descriptor, bytes, offset, length, position, () => done(new Error('EIO: i/o error, write')));
+    }) as typeof write;
     syncBuiltinESMExports();
-  };
-  t.teardown(restore);
-  fs.write = ((...[descriptor, bytes, offset, length, position, done]: WriteArguments) => {
-    restore();
-    write(descriptor, bytes, offset, length, position, () => done(new Error('EIO: i/o error, write')));
-  }) as typeof write;
-  syncBuiltinESMExports();
-  await fails(t, store.write(journaled(step(3, [A], { keys: 3 }))), 'transient', /EIO/);
-  t.deepEqual(await marksOf(store), [4]);
-  t.deepEqual(await keysInTables(site), ['a', 'b', 'c']);
-});
+    await fails(t, store.write(journaled(step(3, [A], { keys: 3 }))), 'transient', /EIO/);
+    t.deepEqual(await marksOf(store), [4]);
+    t.deepEqual(await keysInTables(site), ['a', 'b', 'c']);
+  },
+);
 
-test('S8: reading the watermarks detects that an empty journal was deleted', async (t) => {
+test('S8: the store reports damage if its journal file is deleted, even if the journal was empty', async (t) => {
   const { site, store } = await withRecords(t);
   await store.drop(1, null);
   rmSync(`${site.path}.journal`);
@@ -292,7 +295,7 @@ test('S34: a journal whose database was moved away is renamed, not deleted', asy
   );
 });
 
-test('S34: an online copy of the tables is an older store once it is detached from its journal', async (t) => {
+test('S34: a live copy of the database is usable without its journal after the documented SQL steps', async (t) => {
   const { site } = await withRecords(t);
   const copy = sqliteSiteOf(t);
   await site.sql(`VACUUM INTO '${copy.path}'`);

@@ -16,7 +16,7 @@ const store = 'sqlite:keys.db';
 const configured = (environment: Record<string, string>) =>
   nodeConfiguration({ _: [] }, environment, { tryAddress: false });
 
-test('a single node with a store gets a state directory, and --on-loss load sets no explicit policy', (t) => {
+test('a single node with --store defaults to write-behind mode and gets a state directory', (t) => {
   t.like(checkNodeOptions({ store, onLoss: 'load' }, ''), {
     data: './keyval-data/127.0.0.1-6234',
     store: { location: { kind: 'local', path: 'keys.db' }, adopt: null },
@@ -75,7 +75,7 @@ test('startNode rejects a SQLite path that is a folder or whose folder does not 
   await t.throwsAsync(start(data), { code: 'KV_USAGE', message: /is a folder, not a file/ });
 });
 
-test('S21: the progress file holds the last write, and does not make the state directory look used', async (t) => {
+test('S21: the progress file returns the bytes that were last written to it after it is reopened', async (t) => {
   const directory = StateDirectory.open(folderOf(t));
   t.teardown(() => directory.close());
   const file = new DiskProgressFile(directory.path);

@@ -75,7 +75,7 @@ test('S9: if nodes of two clusters create the tables concurrently, exactly one c
   t.regex((await all).join(), /^(open,open,unfit,unfit|unfit,unfit,open,open)$/);
 });
 
-test('S6: only the node that first claimed a partition in the highest epoch can write it', async (t) => {
+test('S6: a partition can be written only by the node that claimed it first in the newest epoch', async (t) => {
   const site = await siteOf(t);
   const one = await opened(t, site);
   const two = await opened(t, site, { incarnation: 'two' });
@@ -88,7 +88,7 @@ test('S6: only the node that first claimed a partition in the highest epoch can 
   await holds(t, one, [B]);
 });
 
-test('S7: a blocked batch delays a claim but not heartbeats, and only a few of its pages are encoded ahead', async (t) => {
+test("S7: a write that is blocked by a table lock does not delay the node's heartbeats", async (t) => {
   const site = await siteOf(t);
   const [one, again] = [await opened(t, site), await opened(t, site)];
   const gate = await holding(t, site, 'LOCK keyval_keys');
@@ -120,7 +120,7 @@ test("S7, S23: a batch uses its own timeouts and a synchronous commit, regardles
   t.deepEqual(await site.sql('SELECT seen FROM keyval_keys'), ['on 30s 50s 30000']);
 });
 
-test('S13: rows that the database rejects are reported and their previous versions deleted, and all others are written', async (t) => {
+test('S13: if PostgreSQL rejects some rows of a batch, they are reported and the rest is written', async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, site);
   await store.write(batchOf(step(0, [A, B, C])));
@@ -206,7 +206,7 @@ const tablesOf = (site: Site, schema: string): Promise<string[]> =>
   site.sql(`SELECT tablename FROM pg_tables WHERE schemaname = '${schema}'`);
 
 for (const grant of [null, 'SELECT'])
-  test(`S23: a role with its own schema and ${grant ?? 'no'} access to a later store gets its own store`, async (t) => {
+  test(`S23: a role with ${grant ?? 'no'} access to another cluster's tables creates new ones in its own schema`, async (t) => {
     const site = await siteOf(t);
     const other = await opened(t, site, { cluster: 'bb' });
     await other.write(batchOf(step(0, [A])));
@@ -222,7 +222,7 @@ for (const grant of [null, 'SELECT'])
     await holds(t, other, [A]);
   });
 
-test('S23: existing tables further down the search path stay in use, also while access is revoked', async (t) => {
+test('S23: a node uses existing tables in a later schema of search_path instead of creating new ones', async (t) => {
   const site = await siteOf(t);
   await (await opened(t, site)).write(batchOf(step(0, [A])));
   const later = await roleAfter(site, 'ALL');
@@ -254,7 +254,7 @@ for (const [lost, object] of [
     await holds(t, store, [A]);
   });
 
-test('S23: an existing cluster creates its tables if the later store is known to be of another cluster', async (t) => {
+test('S23: a node creates its own tables if those in a later schema belong to another cluster', async (t) => {
   const site = await siteOf(t);
   await opened(t, site, { cluster: 'bb' });
   const own = await roleAfter(site, 'SELECT');
@@ -265,7 +265,7 @@ test('S23: an existing cluster creates its tables if the later store is known to
   t.is((await tablesOf(site, own.role)).length, 5);
 });
 
-test('S23: a backup finds tables further down the search path with SELECT alone, and reports warnings', async (t) => {
+test('S23: a backup needs only SELECT to read tables in a later schema of search_path', async (t) => {
   const site = await siteOf(t);
   await opened(t, site);
   const warnings: string[] = [];

@@ -30,7 +30,7 @@ async function backUpReadOnly(t: ExecutionContext, folder: string): Promise<stri
   return stdout + stderr;
 }
 
-test('a cleanly closed file is backed up from a read-only mount', async (t) => {
+test('a backup reads a cleanly closed SQLite file from a read-only mount', async (t) => {
   const { store, folder } = await storeWithKeys(t);
   await store.close();
   t.regex(await backUpReadOnly(t, folder), /\b2 keys/);

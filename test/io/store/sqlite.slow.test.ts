@@ -61,7 +61,7 @@ test('S22: a batch fails with a transient error while another program writes to 
   await holds(t, store, [B]);
 });
 
-test('S9: a second node cannot open a locked file, even through a link, and the error is transient at first', async (t) => {
+test('S9: a second node cannot open a SQLite file that is in use, even through a symbolic link', async (t) => {
   const site = siteOf(t);
   const holder = await opened(t, site);
   symlinkSync(site.path, `${site.path}2`);
@@ -106,7 +106,7 @@ test('S24: a file with a corrupt page yields the rows before that page, and can 
   t.deepEqual(await marksOf(store), []);
 });
 
-test('S24: a corrupt key that misdirects lookups hides no other row', async (t) => {
+test('S24: one corrupt key in the SQLite file does not make other rows unreadable', async (t) => {
   const site = siteOf(t);
   const first = await opened(t, site);
   await first.write(batchOf(step(0, manyRows(1000, 20))));
@@ -136,7 +136,7 @@ test('S24: a write fails if the file was deleted while the node was running, and
   t.deepEqual(await site.sql('SELECT CAST(key AS text) FROM keyval_keys'), ['b']);
 });
 
-test('S19: dropping a stored partition first rescues its newer rows, then deletes its rows and watermark', async (t) => {
+test('S19: dropping a partition saves the rows above a given revision before it deletes all rows', async (t) => {
   const site = siteOf(t);
   const store = await opened(t, site);
   await store.write(batchOf(step(0, [A, C]), step(0, [B], { partition: 1 })));

@@ -15,7 +15,7 @@ function run(forMs: number, lastTickMs: (nowMs: number) => number): { reports: n
 
 const every = (periodMs: number) => (nowMs: number) => nowMs - (nowMs % periodMs);
 
-test('a main thread that ticks at least every 250 ms is never reported', (t) => {
+test('no stall is reported if the main thread ticks at least every 250 ms', (t) => {
   for (let periodMs = 50; periodMs <= 250; periodMs += 1) t.deepEqual(run(5000, every(periodMs)).reports, []);
 });
 

@@ -50,7 +50,7 @@ function check(chain: readonly [Pair, ...Pair[]], ca: Pair | null, place = IN_CL
   return nodeCertificate({ cert: 'chain.pem', key: 'key.pem', ca: ca?.cert, isRequired: true }, texts, place);
 }
 
-withOpenssl('every link of the chain is verified', async (t) => {
+withOpenssl('a certificate chain is rejected if any certificate in it is invalid', async (t) => {
   const root = issue('root', null, CA);
   const under = (issuer: Pair): [Pair, Pair] => [issue('node', issuer, HOST), issuer];
   const good = issue('issuing', root, CA);
@@ -68,44 +68,44 @@ withOpenssl('every link of the chain is verified', async (t) => {
   for (const [chain, message] of broken) await t.throwsAsync(check(chain, root), { code: 'KV_USAGE', message });
 });
 
-withOpenssl('a single node that does not know its authority still rejects a renewal with a broken chain', async (t) => {
-  const root = issue('root', null, CA);
-  const [first, second] = [issue('first', root, CA), issue('second', root, CA)];
-  const current = await check([issue('node', first, HOST), first], null, ALONE);
-  t.regex(`${current.rejectionReason}`, /is not signed by an authority in --tls-ca/);
-  const leaf = issue('node', second, HOST);
-  const [mixed, renewed] = [await check([leaf, first], null, ALONE), await check([leaf, second], null, ALONE)];
-  t.throws(() => checkRenewal(current, mixed), { code: 'KV_USAGE', message: /intermediate certificate/ });
-  t.notThrows(() => checkRenewal(current, renewed));
-});
-
 withOpenssl(
-  'an intermediate authority is enough to verify nodes and clients, and its siblings are not trusted',
+  'a renewed certificate with a broken chain is rejected even on a single node without --tls-ca',
   async (t) => {
     const root = issue('root', null, CA);
-    const [issuing, sibling] = [issue('issuing', root, CA), issue('sibling', root, CA)];
-    const { cert, key } = issue('node', issuing, HOST);
-    const users = join(folder, 'users.json');
-    writeFileSync(users, JSON.stringify({ users: [{ name: 'alice', certificate: 'alice', read: [''] }] }));
-    const node = await readyNode(t, {
-      tlsCert: cert,
-      tlsKey: key,
-      tlsCa: issuing.cert,
-      secret: 'for the nodes',
-      users,
-    });
-    const logIn = (ca: Pair, own: Pair): ReturnType<typeof connect> =>
-      connect(node.address, { tls: { caFile: ca.cert, certFile: own.cert, keyFile: own.key } });
-    const alice = issue('alice', issuing, 'extendedKeyUsage=clientAuth');
-    await using client = await logIn(issuing, alice);
-    t.is(await client.get('absent'), null);
-    await t.throwsAsync(logIn(sibling, alice), { code: 'KV_TLS', message: /node's certificate is not signed/ });
-    const impostor = issue('alice', sibling, 'extendedKeyUsage=clientAuth');
-    await t.throwsAsync(logIn(issuing, impostor), { code: 'KV_TLS', message: /client's certificate is not signed/ });
+    const [first, second] = [issue('first', root, CA), issue('second', root, CA)];
+    const current = await check([issue('node', first, HOST), first], null, ALONE);
+    t.regex(`${current.rejectionReason}`, /is not signed by an authority in --tls-ca/);
+    const leaf = issue('node', second, HOST);
+    const [mixed, renewed] = [await check([leaf, first], null, ALONE), await check([leaf, second], null, ALONE)];
+    t.throws(() => checkRenewal(current, mixed), { code: 'KV_USAGE', message: /intermediate certificate/ });
+    t.notThrows(() => checkRenewal(current, renewed));
   },
 );
 
-withOpenssl('a node trusts the store that --use-openssl-ca selects', async (t) => {
+withOpenssl('with an intermediate CA as --tls-ca, certificates from a sibling CA are rejected', async (t) => {
+  const root = issue('root', null, CA);
+  const [issuing, sibling] = [issue('issuing', root, CA), issue('sibling', root, CA)];
+  const { cert, key } = issue('node', issuing, HOST);
+  const users = join(folder, 'users.json');
+  writeFileSync(users, JSON.stringify({ users: [{ name: 'alice', certificate: 'alice', read: [''] }] }));
+  const node = await readyNode(t, {
+    tlsCert: cert,
+    tlsKey: key,
+    tlsCa: issuing.cert,
+    secret: 'for the nodes',
+    users,
+  });
+  const logIn = (ca: Pair, own: Pair): ReturnType<typeof connect> =>
+    connect(node.address, { tls: { caFile: ca.cert, certFile: own.cert, keyFile: own.key } });
+  const alice = issue('alice', issuing, 'extendedKeyUsage=clientAuth');
+  await using client = await logIn(issuing, alice);
+  t.is(await client.get('absent'), null);
+  await t.throwsAsync(logIn(sibling, alice), { code: 'KV_TLS', message: /node's certificate is not signed/ });
+  const impostor = issue('alice', sibling, 'extendedKeyUsage=clientAuth');
+  await t.throwsAsync(logIn(issuing, impostor), { code: 'KV_TLS', message: /client's certificate is not signed/ });
+});
+
+withOpenssl('with --use-openssl-ca, a node trusts the CA certificates of OpenSSL', async (t) => {
   const root = issue('root', null, CA);
   const { cert, key } = issue('node', root, HOST);
   const place = ['--peers', '127.0.0.1,127.0.0.2', '--listen', '127.0.0.1'];

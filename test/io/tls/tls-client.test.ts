@@ -50,7 +50,7 @@ test('a client rejects a certificate that has expired or is signed by another CA
 });
 
 needs('openssl')(
-  "a client's certificate is rejected as a node's, even if it has a host name and no key usage",
+  'a server that presents a client certificate is rejected, even if the host name matches',
   async (t) => {
     const host = 'localhost';
     const issued = authority.client(host, 1);

@@ -67,7 +67,7 @@ test('handshakes above the limit evict the oldest pending handshake, but no esta
 });
 
 for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
-  test(`${maxVersion} sessions are resumed only if the server requests no client certificates, also after a renewal`, async (t) => {
+  test(`${maxVersion} session resumption is disabled if the server requests client certificates`, async (t) => {
     const resumes = async (server: TlsServer): Promise<boolean> => {
       const options = { ...(await echoing(t, server)), maxVersion };
       const first = connect(options).resume();

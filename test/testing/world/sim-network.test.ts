@@ -159,7 +159,7 @@ test('a one-way network partition delays the bytes in that direction until it he
   t.deepEqual(pair.far.bytes, [7]);
 });
 
-test('during a long partition the sender times out, and the peer gets ECONNRESET when it next sends', async (t) => {
+test('a long network partition ends a connection with ETIMEDOUT on one side and ECONNRESET on the other', async (t) => {
   const pair = await Pair.connected();
   pair.network.cut('a', 'b');
   pair.near.channel?.write(new Uint8Array([7]));
@@ -203,7 +203,7 @@ test('a connection to a paused process succeeds, and its data is delivered when 
   t.deepEqual(pair.far.bytes, [5]);
 });
 
-test('a simulated connect fails without a listener, times out in a partition, and succeeds if that heals', async (t) => {
+test('a simulated connect succeeds only if there is a listener and it becomes reachable in time', async (t) => {
   const refused = new Pair(1);
   refused.connect();
   await refused.world.run(100);
@@ -245,7 +245,7 @@ test('destroying a simulated socket still delivers the bytes in its send buffer'
   t.deepEqual(pair.near.ends, [null]);
 });
 
-test('with delayBytes the sender sees a reset immediately, and its last bytes arrive later', async (t) => {
+test("delayBytes() resets the sender's connection but still delivers its last bytes later", async (t) => {
   const pair = await Pair.connected();
   pair.network.delayBytes(5000);
   let sent = 0;

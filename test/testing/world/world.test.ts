@@ -26,7 +26,7 @@ test('the simulator runs events in time order, and simultaneous events in the or
   t.deepEqual(seen, ['a', 'b', 'c', 'd']);
 });
 
-test("the simulator runs promise callbacks first, then 'soon' callbacks, then the next event", async (t) => {
+test('the simulator runs promise callbacks first, then timers.soon() callbacks, then the next event', async (t) => {
   const world = new World(1);
   const process = processIn(world);
   const seen: string[] = [];

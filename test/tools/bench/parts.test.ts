@@ -4,14 +4,14 @@ import { cases, frameBytes, KeySpace, lockKeys, type Store } from '../../../tool
 import type { Measurement } from '../../../tools/bench/measure.ts';
 import { toMarkdown } from '../../../tools/bench/report.ts';
 
-test('the echo baseline transfers as many bytes as the real requests and replies', (t) => {
+test("the echo server used as a baseline transfers as many bytes as keyval's requests and replies", (t) => {
   t.is(frameBytes('get') * 2, 12 + 7 + 16 + (12 + 15 + 64));
   t.is(frameBytes('put') * 2, 12 + 37 + 16 + 64 + (12 + 9));
   t.is(frameBytes('mix') * 2, frameBytes('get') + frameBytes('put'));
   t.is(frameBytes('lock'), Math.round((2 * (12 + 37 + 16) + (12 + 8 + 15) + (12 + 9)) / 4));
 });
 
-test('benchmark loops lock distinct keys, except in the case that shares 16 keys', (t) => {
+test('benchmark loops lock distinct keys, except in the `lock-16-keys` case', (t) => {
   const keysOf = (operation: 'lock' | 'lock-16-keys'): string[] =>
     [0, 1, 2].flatMap((loop) => lockKeys(operation, loop));
   t.is(new Set(keysOf('lock')).size, 3 * 64);
@@ -53,7 +53,7 @@ test('the benchmark fails if two loops hold the same lock', async (t) => {
   await t.throwsAsync(Promise.all(loops.map((loop) => loop.ask())), { message: /two loops held the lock lock0/ });
 });
 
-test('the benchmark report computes the ratio to keyval for each pair of runs', (t) => {
+test("the benchmark report shows keyval's throughput relative to each alternative", (t) => {
   const slice = (perSecond: number, micros: number): Measurement => {
     return {
       perSecond,

@@ -14,7 +14,7 @@ const profile: Profile = {
   timeDeltas: [1000, 300, 100, 500],
 };
 
-test('selfTimes counts each sample until the next one and merges the entries of one function', (t) => {
+test('selfTimes sums the sampled CPU time of each function in a profile', (t) => {
   t.deepEqual(selfTimes([profile]), [
     { name: '(idle)', micros: 500 },
     { name: 'next src/protocol/frame-decoder.ts:54', micros: 300 },

@@ -12,7 +12,7 @@ function rewrite(code: string): string {
   return bindConstants(code, parseAst(code), 'chunk.js');
 }
 
-test('a rewritten chunk declares only constants and has the same behaviour, names and exports', async (t) => {
+test('bindConstants turns the declarations of a bundle into constants without changing its behaviour', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const chunk = rewrite(`

@@ -86,7 +86,7 @@ test('the bank audit rejects a watch that repeats, skips or splits a transfer', 
   t.regex(watchFailures(changes(2, { [FROM]: '900' }), changes(2, { [TO]: '1100' })), /has the balances 900,1000/);
 });
 
-test('a watch may skip changes after a reset, but must list all keys again and report no data loss', (t) => {
+test('the bank audit accepts a watch reset only if all keys are listed again and no data was lost', (t) => {
   const listing = [changes(9, { [COUNTER]: '7' }), changes(9, balancesOf([0])), SYNCED];
   t.is(watchFailures({ type: 'reset', reason: 'lagged', cursor: '' }, ...listing), '');
   t.regex(watchFailures({ type: 'reset', reason: 'lagged', cursor: '' }, SYNCED), /has the balances NaN/);

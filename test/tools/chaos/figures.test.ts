@@ -50,7 +50,7 @@ test('the longest gap between successes is measured from mark() and includes an 
   t.deepEqual(sightings.longestGap(1, 2000), { ns: 1050, endNs: 1500 });
 });
 
-test('two Sightings on the same shared buffer see the same counters', (t) => {
+test('request counts recorded in one Sightings object are visible in another that shares its buffer', (t) => {
   const main = Sightings.forPartitions(8);
   const thread = new Sightings(main.buffer);
   t.is(thread.partitions, 8);

@@ -22,7 +22,7 @@ needs('postgres').serial(
 );
 
 needs('git-history').serial(
-  'a store filled to the memory limit by the previous release loads with the same options',
+  'a store that an older release filled to the memory limit still loads with the same limit',
   async (t) => {
     await using filledBy = await released(RELEASED_VERSION_4);
     await recover(t, { store: 'sqlite', filledBy });

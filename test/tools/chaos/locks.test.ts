@@ -146,7 +146,7 @@ test('the journal classifies errors as definite failures, unknown outcomes or bu
   );
 });
 
-test('a fenced write accepted after a newer grant is reported, even if the new holder never wrote', (t) => {
+test('the judge reports a write that was accepted with an outdated fencing token', (t) => {
   const lives = new Lives(t);
   const [one, other] = [lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '7', [0, 10], 50);
@@ -185,7 +185,7 @@ test('the final fencing token must be greater than all earlier tokens', (t) => {
 
 const pause: Harmed = { kind: 'pause', name: 'p1.1', leaseMs: 1000, fromNs: 50 * MS, untilNs: 2550 * MS };
 
-test('lockFigures counts waits, expiries, late writes of paused holders and grants after a kill', (t) => {
+test('lockFigures computes the wait, expiry and late write statistics of a lock history', (t) => {
   const lives = new Lives(t);
   const [one, two, three] = [lives.begin(), lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '1', [0, 10]);
@@ -224,7 +224,7 @@ test('the history records injected client faults as notes, which the judge ignor
   );
 });
 
-test('a lock chaos run passes only if late writes were rejected and no check failed', (t) => {
+test("a lock chaos run passes only if no check failed and a paused holder's late write was rejected", (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   grant(lives, journal, 'p1.1/1', '1', [0, 10]);

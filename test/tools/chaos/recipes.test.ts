@@ -92,7 +92,7 @@ for (const [fault, [lines, expected]] of Object.entries(FAULTS)) {
   });
 }
 
-test('the judge counts a barrier participant until it is killed, and accepts a reported message gap', (t) => {
+test('the judge accepts a barrier with a later-killed participant, and a reported gap in messages', (t) => {
   const barrier = [killedWaiter, ...wait('a', 101, 120, true), ...wait('b', 104, 120, true)];
   const messages = [message('published', 3), at(60, { t: 'gap', reason: 'lagged' }), message('received', 4)];
   t.deepEqual(failuresOf([...CORRECT, ...barrier, ...messages]), []);

@@ -74,7 +74,7 @@ test('the service judge requires a process to exit with 0 within 6 s of SIGTERM'
   t.regex(problemsOf({ exits: [exit(0, 60_000, 'SIGKILL')] }), /^failure: a ended with SIGKILL/);
 });
 
-test('the judge reports two leaders if a token decreases or two service instances share one', (t) => {
+test("the judge reports two leaders if the leader's fencing token decreases or is shared", (t) => {
   const overlapping = [claim('a', 1n, 0), claim('b', 2n, 100), claim('a', 1n, 200)];
   t.is(problemsOf({ claims: overlapping }), 'failure: two leaders: a led with token 1 after b with 2');
   t.regex(problemsOf({ claims: [claim('a', 1n, 0), claim('b', 1n, 100)] }), /^failure: two leaders/);
@@ -91,7 +91,7 @@ test('a service run fails if it saw no leader, or sent no request during a failo
   t.regex(problemsOf({ rounds: [{ ...round('kill-node'), visits: [] }] }), /^failure: .* no request was sent$/);
 });
 
-test('a request may fail in a full outage, but not when one node fails or the nodes or services restart in turn', (t) => {
+test('the judge tolerates failed requests only while the entire cluster is down', (t) => {
   const failed = [visit('/orders', 5000, 5, '503')];
   for (const fault of ['kill-node', 'rolling-restart', 'deployment'] as const) {
     t.regex(problemsOf({ rounds: [round(fault, failed)] }), /^failure: .* 1 request failed, such as \/orders of a/);
@@ -99,7 +99,7 @@ test('a request may fail in a full outage, but not when one node fails or the no
   t.is(problemsOf({ rounds: [round('kill-all', failed)] }), '');
 });
 
-test('after 3 s of a full outage, a page that does not need keyval must slow down by less than 100 ms', (t) => {
+test('the judge fails a run if a page that does not use keyval is 100 ms slower 3 s into an outage', (t) => {
   const problemsWith = (late: Visit, fault: Fault = 'kill-all'): string =>
     problemsOf({ rounds: [round(fault, [late])] });
   for (const fault of FAULTS.filter((name) => /-all|black-hole/.test(name))) {
@@ -113,7 +113,7 @@ test('after 3 s of a full outage, a page that does not need keyval must slow dow
   t.is(problemsWith(visit('/orders', FAULT_MS + 3000, 5000)), '');
 });
 
-test('the outage of a service instance is measured from its last successful transaction', (t) => {
+test('the judge measures an outage from the last successful transaction of each service instance', (t) => {
   const served = [probe('transaction', FAULT_MS + 990)];
   t.is(problemsOf({ rounds: [round('stop-all', [visit('/products', FAULT_MS + 3999, 500)], served)] }), '');
   t.regex(problemsOf({ rounds: [round('stop-all', [visit('/products', FAULT_MS + 4000, 500)], served)] }), /^delay/);
@@ -136,12 +136,12 @@ for (const feature of FEATURES) {
   });
 }
 
-test('a success before the cluster has recovered does not count as a resumed feature', (t) => {
+test('the judge counts a feature as resumed only if it succeeds after the cluster has recovered', (t) => {
   const probes = FEATURES.map((feature) => probe(feature, feature === 'cache' ? 0 : SERVES_MS + 1));
   t.regex(problemsOf({ rounds: [{ ...round('kill-all'), probes }] }), /^failure: .*'cache' of a did not resume$/);
 });
 
-test('only features that need a lock get extra recovery time for old leases to expire', (t) => {
+test('the judge allows extra recovery time only for features that must wait for a lease to expire', (t) => {
   const allowed = (fault: Fault, tookMs: number): Feature[] =>
     FEATURES.filter((feature) => problemsOf({ rounds: [resumingAfter(fault, feature, tookMs)] }) === '');
   t.deepEqual(allowed('kill-all', 17_000), ['leader', 'semaphore']);
@@ -154,7 +154,7 @@ async function parse(...args: string[]): Promise<{ values: ChaosOptions; operand
   return (await parseOptions(chaosTool, args)) as { values: ChaosOptions; operands: readonly string[] };
 }
 
-test('the default plan has 30 rounds, every fault, outages from 1 to 60 s, and is deterministic', async (t) => {
+test('the default fault plan covers every kind of fault in 30 rounds and is deterministic', async (t) => {
   const { values } = await parse();
   const planOf = (seed: number): Round[] => planRounds(values, new Prng(seed));
   for (let seed = 0; seed < 50; seed += 1) {

@@ -21,23 +21,20 @@ async function prepare(t: ExecutionContext, behaviour?: string, settings: NodeSe
   return clusterFor(t, { entry, addresses, ...settings });
 }
 
-test.serial(
-  'all nodes start with the same peers and a share of the memory, and disposal frees their ports',
-  async (t) => {
-    const cluster = await prepare(t);
-    await cluster.start();
-    const { endpoints } = cluster;
-    const maxMemory = `${defaultMemoryLimit(machineMemoryBytes(), NODES)}`;
-    const common = { msg: 'starting', peers: endpoints.join(), data: 'none', maxMemory, isNew: true };
-    t.deepEqual(
-      cluster.logged('starting'),
-      endpoints.map((listen) => ({ ...common, listen })),
-    );
-    await cluster[Symbol.asyncDispose]();
-    t.deepEqual(await freeAddresses(NODES, Number(endpoints[0]?.split(':')[1])), endpoints);
-    t.false(existsSync(cluster.folder));
-  },
-);
+test.serial('the launcher starts every node with the same peer list and an equal share of the memory', async (t) => {
+  const cluster = await prepare(t);
+  await cluster.start();
+  const { endpoints } = cluster;
+  const maxMemory = `${defaultMemoryLimit(machineMemoryBytes(), NODES)}`;
+  const common = { msg: 'starting', peers: endpoints.join(), data: 'none', maxMemory, isNew: true };
+  t.deepEqual(
+    cluster.logged('starting'),
+    endpoints.map((listen) => ({ ...common, listen })),
+  );
+  await cluster[Symbol.asyncDispose]();
+  t.deepEqual(await freeAddresses(NODES, Number(endpoints[0]?.split(':')[1])), endpoints);
+  t.false(existsSync(cluster.folder));
+});
 
 test.serial('a restart preserves the state directory unless `forget` is set, and appends to the log', async (t) => {
   const node = (await prepare(t, undefined, { hasState: true, isNew: false })).node(0);
@@ -82,16 +79,13 @@ test.serial('stop kills a node that ignores SIGTERM', async (t) => {
   t.deepEqual(await cluster.node(1).process.ended, { code: null, signal: 'SIGKILL', failure: null });
 });
 
-test.serial(
-  'cluster.complaints includes a KV_INTERNAL that a node logged before it was restarted and lost',
-  async (t) => {
-    const cluster = await prepare(t);
-    const node = cluster.node(0);
-    await node.start({ args: ['--data', 'KV_INTERNAL'] }); // The fake node logs its options.
-    await node.kill();
-    await node.start();
-    await cluster.lose(node);
-    t.is(cluster.complaints.length, 1);
-    t.regex(cluster.complaints.join(), /^log of 127.*KV_INTERNAL/);
-  },
-);
+test.serial('cluster.complaints retains a KV_INTERNAL from the log of a node that was later restarted', async (t) => {
+  const cluster = await prepare(t);
+  const node = cluster.node(0);
+  await node.start({ args: ['--data', 'KV_INTERNAL'] }); // The fake node logs its options.
+  await node.kill();
+  await node.start();
+  await cluster.lose(node);
+  t.is(cluster.complaints.length, 1);
+  t.regex(cluster.complaints.join(), /^log of 127.*KV_INTERNAL/);
+});

@@ -21,7 +21,7 @@ test('counters are correct whether or not increments with an unknown outcome wer
   t.deepEqual(compareCounters(values, counted()), { ...acknowledged, lost: 0, surplus: 0, unread: 0 });
 });
 
-test('a surplus on one counter does not cancel out lost increments on another', (t) => {
+test('extra increments on one counter do not hide lost increments on another', (t) => {
   const values: number[] = new Array(COUNTER_COUNT).fill(10);
   values[0] = 7;
   values[COUNTER_COUNT - 1] = 14;

@@ -57,7 +57,7 @@ test('a late request starts immediately, and its latency is measured from its sc
   t.deepEqual(await Promise.all([pacer.turn(), pacer.turn(), pacer.turn()]), [10 * MS, 20 * MS, 30 * MS]);
 });
 
-test('latency excludes up to 2 ms of timer lateness, but includes a longer stall of the thread', async (t) => {
+test('the measured latency includes a stall of the load generator, but not 2 ms of timer jitter', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(10 * MS, 10 * MS);
   const first = pacer.turn();

@@ -112,7 +112,7 @@ for (const [name, act, ends, call, ret] of requests) {
   });
 }
 
-test('leave() records that the session is closed', async (t) => {
+test("leave() records in the history that the client's session is closed", async (t) => {
   const lines = await linesOf(
     () => null,
     async (all) => all.leave(),

@@ -15,13 +15,13 @@ async function tryOut(mutant: Mutant): Promise<Hunted> {
 
 const find = (name: string): Mutant => mutants.find(({ breaks }) => breaks === name) as Mutant;
 
-test('a simulated cluster detects a mutant', async (t) => {
+test('the cluster simulation detects an injected bug (mutant)', async (t) => {
   const { detectedBy, seeds } = await tryOut(find('a held lock is granted to the next client that requests it'));
   t.regex(detectedBy ?? '', /two holders|L2|L7|crash/);
   t.true(seeds >= 1 && seeds <= LIMITS.seedsMax);
 });
 
-test('the Raft simulation detects a mutant', async (t) => {
+test('the Raft simulation detects an injected bug (mutant)', async (t) => {
   t.regex((await tryOut(find('a node votes for a candidate with any log'))).detectedBy ?? '', /leader completeness/);
 });
 
@@ -32,12 +32,12 @@ test('a test file detects a mutant, and the result names the failed test', async
   t.is(seeds, 0);
 });
 
-test('a mutant without changes is not detected', async (t) => {
+test('a mutant that changes no code is not reported as detected', async (t) => {
   const mutant = { ...find('half of the voters count as a majority'), seedsMax: 1, edits: [] };
   t.is((await tryOut(mutant)).detectedBy, null);
 });
 
-test('a mutant that does not load is an error instead of a detection', async (t) => {
+test('a mutant whose code fails to load causes an error and does not count as detected', async (t) => {
   const mutant = find('half of the voters count as a majority');
   const [edit] = mutant.edits as [Mutant['edits'][number]];
   await t.throwsAsync(tryOut({ ...mutant, edits: [{ ...edit, replace: 'return (;' }] }), {

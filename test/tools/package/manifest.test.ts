@@ -7,7 +7,7 @@ import * as versions from '../../../tools/upgrade/versions.ts';
 const read = (path: string): string => readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8');
 const manifest = JSON.parse(read('package.json'));
 
-test('the version is above that of every release, and the lock file and the manual agree with it', (t) => {
+test('the package version is newer than every release and matches the lock file and the manual', (t) => {
   t.notThrows(() => checkVersion(manifest.version, read('CHANGELOG.md')));
   t.is(JSON.parse(read('package-lock.json')).version, manifest.version);
   for (const page of ['README.md', 'docs/reference/cli.md'])

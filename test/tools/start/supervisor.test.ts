@@ -54,7 +54,7 @@ test.serial('a node that cannot start stays down after three attempts, and the o
   t.is(await Promise.race([done, delay(50, 'still supervising')]), 'still supervising');
 });
 
-test.serial('repeated crashes count as failures, and supervision ends when no node is left', async (t) => {
+test.serial('the supervisor gives up on a node that keeps crashing, and ends when no node is left', async (t) => {
   const { done, kill } = await startSupervised(t, 1);
   await kill('SIGUSR2', 2);
   await kill('SIGUSR2', 2);

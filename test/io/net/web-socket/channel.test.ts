@@ -72,7 +72,7 @@ for (const [from, to] of [
   ['client', 'node'],
   ['node', 'client'],
 ] as const) {
-  test(`a paused ${to} holds back the ${from}, whose bytes then arrive intact`, async (t) => {
+  test(`a paused ${to} applies backpressure to the ${from}, and no bytes are lost`, async (t) => {
     const { [from]: sender, [to]: receiver } = await pair(t);
     const bytes = randomBytes(24 * 1024 * 1024 + 1);
     const original = Buffer.from(bytes);

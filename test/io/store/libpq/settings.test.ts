@@ -9,7 +9,7 @@ import { folderOf } from '../support/stores.ts';
 
 const BASE = 'postgres://u@db.test/d?';
 
-test('settings that protect less than in released versions cause a warning, and others do not', (t) => {
+test('a TLS setting causes a warning if it is now less secure than in earlier keyval releases', (t) => {
   const HOME = folderOf(t);
   const root = `sslrootcert=${join(HOME, 'ca.crt')}`;
   writeFileSync(join(HOME, 'ca.crt'), '');
@@ -60,7 +60,7 @@ test('a parameter that cannot be honoured causes a warning, or an error if it is
   t.throws(() => warningsOf('connect_timeout=5s'), { message: 'connect_timeout must be an integer, got 5s' });
 });
 
-test('hosts have their own ports, and an omitted host means the socket, then localhost', (t) => {
+test('a URL may list several hosts with ports, and defaults to the Unix socket, then localhost', (t) => {
   const serversOf = (url: string) =>
     resolveSettings(url, { HOME: folderOf(t), PGPORT: '7' }).servers.map(({ address, port }) => `${address} ${port}`);
   t.deepEqual(serversOf('postgresql://u@a:1,[::1]:2,b/d'), ['a 1', '::1 2', 'b 5432']);

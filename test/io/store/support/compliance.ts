@@ -65,7 +65,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.deepEqual(await site.sql('SELECT checksum FROM keyval_keys WHERE partition = 2'), [String(checksum)]);
   });
 
-  test('S18: a batch without rows updates the times of a watermark and retains its revision', async (t, site) => {
+  test("S18: an empty batch updates a partition's stored timestamps but not its revision", async (t, site) => {
     const store = await opened(t, site);
     await store.write(batchOf(step(0, [A])));
     const to = { ...markOf(1, 1), logMs: 11_000, unixMs: 1.8e12 + 10_000 };
@@ -97,7 +97,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await holds(t, store, rows);
   });
 
-  test('S6: a batch skips only the partitions whose stored watermark differs from the expected one', async (t, site) => {
+  test('S6: a batch skips a partition whose stored revision is unexpected, and writes the others', async (t, site) => {
     const store = await opened(t, site);
     await store.write(batchOf(step(0, [A])));
     const { leftOut } = await store.write(
@@ -138,7 +138,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.deepEqual(await site.sql('SELECT count(*) FROM keyval_pieces'), ['0']);
   });
 
-  test('S3: a comparison rewrites rows that differ in any field, deletes stale rows and does not touch equal ones', async (t, site) => {
+  test('S3: a full sync of a partition writes only changed rows and deletes obsolete ones', async (t, site) => {
     const store = await opened(t, site);
     await store.write(batchOf(step(0, [A, B, C, ['d', 'v', 1], ...manyRows(6000, 1)])));
     await site.sql('CREATE TABLE written (length integer)');
@@ -155,7 +155,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.deepEqual(await site.sql('SELECT length FROM written ORDER BY length'), ['1', '3', '5']);
   });
 
-  test('S24: corrupt and missing rows are detected, and a comparison repairs them', async (t, site) => {
+  test('S24: corrupt and missing rows are detected, and a full sync of the partition repairs them', async (t, site) => {
     const store = await opened(t, site);
     const rows: Row[] = [A, C, ['large', noise(MIB + 1), 1]];
     await store.write(batchOf(step(0, rows)));
@@ -177,7 +177,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     }
   });
 
-  test('S24: among many packed rows, long keys and large values are read, and each damaged row is found', async (t, site) => {
+  test('S24: a read of 9,000 rows of mixed sizes detects exactly the damaged ones', async (t, site) => {
     const store = await opened(t, site);
     const rows = manyRows(9000, 20);
     rows[100] = [`${rows[100]?.[0]}${'k'.repeat(2000)}`, 'long key', 1];
@@ -193,7 +193,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.is(copy.rows.length, 8998);
   });
 
-  test('S19: newer rows are saved to a backup file before they are overwritten, and the batch fails if they cannot be', async (t, site) => {
+  test('S19: a batch overwrites newer rows only after it has saved them to a backup file', async (t, site) => {
     const unable = await opened(t, { ...site, folder: join(site.folder, 'gone') });
     await unable.write(batchOf(step(0, [A, ['c', 'late', 2, 1500]])));
     const rescuing = { isWhole: true, rescueAbove: revision(1) };
@@ -225,7 +225,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     );
   });
 
-  test('S9: a store opens only for its own cluster, a later recovery of it, or a cluster that adopts it', async (t, site) => {
+  test('S9: a store rejects another cluster unless that cluster adopts it or is a recovery of its owner', async (t, site) => {
     const store = await opened(t, site, { adopt: 'cc' });
     await store.write(batchOf(step(0, [A])));
     await fails(t, store.open({ ...USER, cluster: 'bb' }), 'unfit', /belongs to cluster aa.*--store-adopt aa$/);
@@ -257,7 +257,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.deepEqual(await marksOf(store), []);
   });
 
-  test('S8: tables that are dropped while a node runs are recreated, and the watermarks of lost rows are cleared', async (t, site) => {
+  test('S8: tables that are dropped while a node runs are recreated, and their partitions count as empty', async (t, site) => {
     const store = await opened(t, site);
     for (const tables of [['keys'], ['pieces'], ['store', 'partitions', 'keys', 'pieces', 'nodes']]) {
       await store.write(batchOf(step(0, manyRows(1, MIB + 1), { isWhole: true })));
@@ -281,7 +281,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await holds(t, reader, [A]);
   });
 
-  test("S9: if the owner's row is missing, the watermarks identify the cluster that owns the store", async (t, site) => {
+  test('S9: a store still rejects another cluster if the row that names its owner was deleted', async (t, site) => {
     const store = await opened(t, site);
     await store.write(batchOf(step(0, [A])));
     await store.close();

@@ -50,7 +50,7 @@ test('an operation with no reply or an unknown outcome may take effect at any la
   }
 });
 
-test("the 'late' setting bounds when an unknown operation takes effect, and 'skew' widens every interval", (t) => {
+test('readHistory widens the time interval of an operation by the `late` and `skew` settings', (t) => {
   const lines = linesOf(
     [
       { f: 'put', a: { v: 'x' }, call: 100 },

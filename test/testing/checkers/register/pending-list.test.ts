@@ -22,7 +22,7 @@ const written: readonly Written[] = [
   { f: 'put', a: { v: 'u' }, call: 1 },
 ];
 
-test('PendingList enables only the operations that no pending operation must precede', (t) => {
+test('PendingList offers an operation only when all operations that must precede it are removed', (t) => {
   const list = new PendingList(operationsOf(written), false);
   t.deepEqual(ids(list), [1, 4, 2]);
   t.is(list.barrier, 10);

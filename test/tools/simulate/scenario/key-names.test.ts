@@ -9,7 +9,7 @@ function partitionOf(key: string): number {
   return partitionOfSlot(hashSlot(bytes, 0, bytes.length), PARTITIONS);
 }
 
-test('KeyNames.begin renames only the keys of the given partition, and they stay in that partition', (t) => {
+test('KeyNames.begin() gives the keys of one partition new names in the same partition', (t) => {
   const names = new KeyNames(PARTITIONS);
   const bases = Array.from({ length: 40 }, (_, key) => `k${key}`);
   const before = bases.map((base) => names.of(base));
@@ -25,7 +25,7 @@ test('KeyNames.begin renames only the keys of the given partition, and they stay
   t.true(bases.every((base, index) => !names.isCurrent(before[index] as string) && names.isCurrent(names.of(base))));
 });
 
-test('a name derived from a key becomes outdated together with that key', (t) => {
+test('KeyNames treats a derived name as outdated once the key that it contains is renamed', (t) => {
   const names = new KeyNames(PARTITIONS);
   const told = `guarded by ${names.of('lock0')}`;
   t.true(names.isCurrent(told));

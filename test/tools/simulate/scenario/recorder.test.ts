@@ -5,7 +5,7 @@ import { World } from '../../../../src/testing/world/world.ts';
 import { KeyNames } from '../../../../tools/simulate/scenario/key-names.ts';
 import { Recorder } from '../../../../tools/simulate/scenario/recorder.ts';
 
-test('after forget(), the recorder omits late replies and new calls for outdated keys', (t) => {
+test('after forget(), the history recorder ignores operations on keys that have been renamed', (t) => {
   const names = new KeyNames(1);
   const recorder = new Recorder(new World(1), new Counters(), names);
   const old = names.of('k0');

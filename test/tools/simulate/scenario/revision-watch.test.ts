@@ -10,7 +10,7 @@ function setUp(): { world: World; names: KeyNames; recorder: Recorder } {
   return { world, names, recorder: new Recorder(world, new Counters(), names) };
 }
 
-test('a simulation fails if a token is not above an earlier revision, even after partition loss', async (t) => {
+test('a simulation fails if a fencing token repeats an earlier revision, even after data loss', async (t) => {
   const { world, names, recorder } = setUp();
   recorder.answered(recorder.call('c1', 'put', names.of('k0'), { v: 'one' }), { ver: '7' });
   names.begin('all');

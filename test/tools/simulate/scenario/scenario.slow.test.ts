@@ -65,7 +65,7 @@ test('shrinking a failing simulation leaves only the faults that cause the failu
   ]);
 });
 
-test('R24: a large put that is rejected and retried is never staged twice (seed 64)', async (t) => {
+test('R24: a large put that is rejected and retried violates no invariant (regression, seed 64)', async (t) => {
   const { breach } = await runScenario({ seed: 64, seconds: 6, faults: [] });
   t.is(breach, null);
 });
