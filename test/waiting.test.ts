@@ -98,7 +98,7 @@ test('an abort ends a delay and cancels its timer, and an aborted signal starts 
   t.is(timers.pending.size, 0);
 });
 
-test('withTimeout ends with the result, undefined, the timeout error or KV_ABORTED, and leaves no timer', async (t) => {
+test('withTimeout() settles on a result, a timeout or an abort, and leaves no timer behind', async (t) => {
   const [timers, controller] = [new ManualTimers(), new AbortController()];
   const endless = new Promise<never>(() => undefined);
   const timeoutError = (): KeyvalError => new KeyvalError('KV_DEADLINE', 'no reply');

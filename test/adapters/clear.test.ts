@@ -60,7 +60,7 @@ for (const isIndexed of [false, true]) {
   });
 }
 
-test('clearing a long prefix deletes only the matching over-long keys, and preserves a later write', async (t) => {
+test('clear with a prefix also works on keys above the length limit, and preserves a later write', async (t) => {
   const { text } = await server.client();
   const keys = new KeySpace('long/');
   const start = `${'x'.repeat(300)}a`;

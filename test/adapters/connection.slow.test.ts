@@ -72,7 +72,7 @@ for (const [name, create] of Object.entries(adapters)) {
   });
 }
 
-test('a user restricted to one prefix can use every adapter, and a rejected first login is retried', async (t) => {
+test('every adapter works for a user with access to only one prefix, even after a failed first login', async (t) => {
   const secret = 'the secret of this test, 32 bytes';
   const app = { name: 'app', read: ['app/'], write: ['app/'] };
   const port = await reservePort();

@@ -25,7 +25,7 @@ test('an Express session expires with its cookie, or after ttlMs if the cookie h
   t.throws(() => new KeyvalSessionStore(kv, { ttlMs: 0 }), { code: 'KV_USAGE' });
 });
 
-test("the session store's touch neither overwrites a session nor restores a destroyed one", async (t) => {
+test("the session store's touch() neither overwrites a session nor restores a destroyed one", async (t) => {
   const store = new KeyvalSessionStore(await server.client(), { prefix: 'touch' });
   await store.set('a', sessionOf('new'));
   await store.touch('a', sessionOf('old', HOUR));
@@ -35,7 +35,7 @@ test("the session store's touch neither overwrites a session nor restores a dest
   t.is(await store.get('a'), null);
 });
 
-test("the session store's all, length and get ignore values that are not sessions", async (t) => {
+test("the session store's all(), length() and get() ignore values that are not sessions", async (t) => {
   const kv = await server.client();
   const store = new KeyvalSessionStore(kv, { prefix: 'all' });
   await store.set('a/b', sessionOf('ada'));
@@ -52,7 +52,7 @@ test('saving a session that cannot be serialized as JSON fails with KV_USAGE', a
   await t.throwsAsync(store.set('a', sessionOf(1n as never)), { code: 'KV_USAGE' });
 });
 
-test('a session that touch has renewed is loaded with its new expiry, so saving it does not delete it', async (t) => {
+test('loading and saving a session does not delete it if touch() has extended its original expiry', async (t) => {
   const kv = await server.client();
   const store = new KeyvalSessionStore(kv, { prefix: 'renewed' });
   await kv.put('renewed/a', JSON.stringify(sessionOf('ada', -HOUR)), { ttlMs: HOUR });
@@ -60,7 +60,7 @@ test('a session that touch has renewed is loaded with its new expiry, so saving 
   t.is(Math.round(Number((await kv.getEntry('renewed/a'))?.ttlMs) / HOUR), 1);
 });
 
-test('touch does not rewrite a loaded session whose cookie has the same settings', async (t) => {
+test('touch() does not rewrite a loaded session if its cookie settings are unchanged', async (t) => {
   const kv = await server.client();
   const store = new KeyvalSessionStore(kv, { prefix: 'unchanged', userOf: ({ user }) => user });
   await store.set('a', sessionOf('ada'));

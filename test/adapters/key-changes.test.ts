@@ -21,7 +21,7 @@ function reported(...updates: WatchUpdate<string>[]): string[] {
   return all.flatMap((update) => changes.apply(update)).map((change) => change.join(' '));
 }
 
-test('a watch reports later changes, but not the initial keys or a temporary loss of sync', (t) => {
+test('KeyChanges reports updates and removals, but not the keys that existed at the start', (t) => {
   t.deepEqual(reported({ type: 'stale', cursor: '' }, synced, changed({ a: 4n, b: null })), ['update a', 'remove b']);
 });
 
@@ -34,7 +34,7 @@ test('after a watch is reset, exactly the missed changes are reported', (t) => {
   ]);
 });
 
-test('after a data loss, a watch reports every key, even if a second reset interrupts the listing', (t) => {
+test('after a data loss, KeyChanges reports every key, even if the new listing is interrupted', (t) => {
   const updates = [reset('data-loss'), changed({ c: 3n }), reset('lagged'), changed({ a: 1n, b: 2n }), synced];
   const unchanged = [reset('lagged'), changed({ a: 1n, b: 2n }), synced];
   t.deepEqual(reported(...updates, ...unchanged), ['remove c', 'update a', 'update b']);

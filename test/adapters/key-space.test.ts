@@ -7,7 +7,7 @@ import fc from '../helpers/fast-check.ts';
 const parts = ['a', ':', '/', '%', '%2F', '%uD800', '{', '}', '.', '.keep', '\ud83d', '\ude00', '\ufffd', 'é'];
 const names = fc.array(fc.constantFrom(...parts), { maxLength: 6 }).map((list) => list.join(''));
 
-test('every adapter key maps reversibly to a valid keyval key that has no hash tag and can be evicted', (t) => {
+test('KeySpace converts any adapter key to a valid keyval key and back', (t) => {
   const space = new KeySpace('app/');
   fc.assert(
     fc.property(names, (name) => {
@@ -20,7 +20,7 @@ test('every adapter key maps reversibly to a valid keyval key that has no hash t
   );
 });
 
-test('a key belongs to exactly one adapter key space, even if their prefixes are nested', (t) => {
+test('two adapters never share a key, even if one prefix contains the other', (t) => {
   const spaces = ['app/', 'app/a/', 'app2/'].flatMap((prefix) => [
     new KeySpace(prefix),
     new KeySpace(prefix, KEEP_SUFFIX),

@@ -85,7 +85,7 @@ test('a failed read rejects in Keyv 5 with throwOnErrors, and when the store is 
   await t.throwsAsync(new KeyvalStore(kv).getMany(['a']), { code: 'KV_UNREACHABLE' });
 });
 
-test("Keyv 5's has returns false during an outage only if the store has throwOnErrors: false", async (t) => {
+test("Keyv 5's has() returns false during an outage only if the store has throwOnErrors: false", async (t) => {
   await using kv = await connect(`127.0.0.1:${await reservePort()}`, { startOffline: true });
   await t.throwsAsync(new Keyv5(new KeyvalStore(kv), { throwOnErrors: true }).has('a'), { code: 'KV_UNREACHABLE' });
   const cache = new Keyv5(new KeyvalStore(kv, { throwOnErrors: false }));

@@ -88,7 +88,7 @@ test("Keyv: iteration returns the same long and unusual keys as with Keyv's memo
   });
 });
 
-test('spreading the Keyv store into an options object, as Keyv 3 and 4 do, sets options.store to it', async (t) => {
+test('`{ ...store }` has a `store` property with the Keyv store, which Keyv 3 and 4 rely on', async (t) => {
   const store = new KeyvalStore(await server.client());
   const options: Record<string, unknown> = { namespace: 'keyv', ...(store as object) };
   t.true(options.store === store);

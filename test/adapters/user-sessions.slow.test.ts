@@ -58,7 +58,7 @@ for (const [size, padding] of [
   ['small', ''],
   ['large', 'x'.repeat(100_000)],
 ] as const) {
-  test(`a ${size} session that has ended is not restored by a request that loaded or created it`, async (t) => {
+  test(`saving an old copy of a destroyed ${size} session does not restore the session`, async (t) => {
     const [store, other] = [indexed(await server.client(), size), indexed(await server.client(), size)];
     const created = { ...sessionOf('ada'), padding };
     await store.set('a', created);
@@ -84,7 +84,7 @@ for (const [size, padding] of [
   });
 }
 
-test('the per-user session index follows a change of user, and a stale save cannot undo it', async (t) => {
+test('a session that changes its user is listed under the new user, even after a stale save', async (t) => {
   const kv = await server.client();
   const store = indexed(kv, 'change');
   await store.set('a', sessionOf('ada'));
@@ -98,7 +98,7 @@ test('the per-user session index follows a change of user, and a stale save cann
   t.deepEqual(await keysUnder(kv, 'change/'), ['change/.revoked/ada/.keep', 'change/a']);
 });
 
-test('sessions of a store without userOf are indexed by their next request or by reindex', async (t) => {
+test('sessions saved without the userOf option are listed by user after their next save or reindex()', async (t) => {
   const kv = await server.client();
   const [plain, store] = [new KeyvalSessionStore(kv, { prefix: 'mixed' }), indexed(kv, 'mixed')];
   for (const id of ['idle', 'saved', 'touched']) await plain.set(id, sessionOf('ada'));
@@ -159,7 +159,7 @@ test('a request that regenerates its session does not undo destroySessionsOf', a
   }
 });
 
-test('after destroySessionsOf, a session can be regenerated if it was excepted, is newer or changes its user', async (t) => {
+test("destroySessionsOf does not block regenerating an exempt session, a later one or another user's", async (t) => {
   const store = indexed(await server.client(), 'spare');
   for (const id of ['own', 'shared']) await store.set(id, sessionOf('ada'));
   const [own, shared] = [await startRotation(store, 'own'), await startRotation(store, 'shared')];

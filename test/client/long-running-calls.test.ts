@@ -142,33 +142,29 @@ scenario('with startOffline, long-running calls fail if the nodes reject the cli
   t.deepEqual(Object.values(ended), new Array(6).fill('KV_WRONG_CLUSTER'));
 });
 
-scenario(
-  'lead campaigns again after a wrapped outage error, warns once, and rethrows other errors',
-  {},
-  async (t, c) => {
-    const outage = new KeyvalError('KV_NO_QUORUM', 'no replicas');
-    const errors = [
-      outage,
-      new Error('job failed', { cause: outage }),
-      new AggregateError([outage]),
-      new KeyvalError('KV_CONFLICT', 'bug', { cause: outage }),
-    ];
-    const warnings: string[] = [];
-    const signals: AbortSignal[] = [];
-    c.client.on('warning', ({ code }) => warnings.push(code));
-    const leading = c.client.lead('job', { value: 'me' }, ({ signal }) => {
-      throw errors[signals.push(signal) - 1];
-    });
-    await t.throwsAsync(leading, { code: 'KV_CONFLICT' });
-    t.deepEqual(
-      signals.map(({ aborted }) => aborted),
-      [true, true, true, false],
-    );
-    t.deepEqual(warnings, ['KV_NO_QUORUM']);
-  },
-);
+scenario('lead() campaigns again if its callback throws an error caused by an outage', {}, async (t, c) => {
+  const outage = new KeyvalError('KV_NO_QUORUM', 'no replicas');
+  const errors = [
+    outage,
+    new Error('job failed', { cause: outage }),
+    new AggregateError([outage]),
+    new KeyvalError('KV_CONFLICT', 'bug', { cause: outage }),
+  ];
+  const warnings: string[] = [];
+  const signals: AbortSignal[] = [];
+  c.client.on('warning', ({ code }) => warnings.push(code));
+  const leading = c.client.lead('job', { value: 'me' }, ({ signal }) => {
+    throw errors[signals.push(signal) - 1];
+  });
+  await t.throwsAsync(leading, { code: 'KV_CONFLICT' });
+  t.deepEqual(
+    signals.map(({ aborted }) => aborted),
+    [true, true, true, false],
+  );
+  t.deepEqual(warnings, ['KV_NO_QUORUM']);
+});
 
-scenario('an aborted mirror emits stale and close, and warns if its signal timed out', {}, async (t, c) => {
+scenario('aborting a mirror emits its `stale` and `close` events', {}, async (t, c) => {
   const events: string[] = [];
   c.client.on('warning', ({ message }) => events.push(/pass timeoutMs/.test(message) ? 'warning' : message));
   for (const reason of [new Error('shutdown'), new DOMException('too late', 'TimeoutError')]) {
@@ -181,7 +177,7 @@ scenario('an aborted mirror emits stale and close, and warns if its signal timed
   t.deepEqual(events, ['stale', 'close', 'stale', 'warning', 'close']);
 });
 
-scenario('after an outage, closing a registration again waits until its key is deleted', STORED, async (t, c) => {
+scenario('after an outage, registration.close() still waits until the key is deleted', STORED, async (t, c) => {
   const added = c.sim.addClient();
   const kv = added.client;
   const first = await kv.register('first', '');
@@ -195,7 +191,7 @@ scenario('after an outage, closing a registration again waits until its key is d
 });
 
 for (const [name, begin] of Object.entries(OUTAGES)) {
-  scenario(`a leader that updates a registration leads again after ${name}`, STORED, async (t, c) => {
+  scenario(`lead() resumes a callback that updates a registration after ${name}`, STORED, async (t, c) => {
     const added = c.sim.addClient();
     const kv = added.client.on('warning', () => undefined);
     const registration = await kv.register('member', 'starting');

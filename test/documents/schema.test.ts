@@ -8,7 +8,7 @@ const SHAPES = {
   Group: { members: 'Member[]' },
 } as const;
 
-test('componentsOf refers to capitalized shapes, inlines the others and requires the fields without a question mark', (t) => {
+test('componentsOf() converts type descriptions to JSON Schema, with a component per capitalized name', (t) => {
   const { text } = PRIMITIVES;
   const state = { oneOf: [{ enum: ['up', 'down'] }, { type: 'null' }] };
   const members = { type: 'array', items: { $ref: '#/components/schemas/Member' } };
@@ -18,7 +18,7 @@ test('componentsOf refers to capitalized shapes, inlines the others and requires
   });
 });
 
-test('schemaOf throws if a shape names a shape that is not in the table', (t) => {
+test('schemaOf() throws on a reference to an unknown type name', (t) => {
   t.throws(() => schemaOf({ members: 'Membre[]' }, SHAPES), { message: 'the table has no shape named Membre' });
 });
 

@@ -78,7 +78,7 @@ test('a put with ifAbsent and a TTL makes a second such put fail with KV_CONFLIC
   await t.throwsAsync(other.put('mark', 'w', { ifAbsent: true, ttlMs: 10_000 }), refused('KV_CONFLICT'));
 });
 
-test('a lock creates no key, a value written under it outlives it, and only fenced writes check it', async (t) => {
+test('a lock and the key of the same name are independent, except for fenced writes', async (t) => {
   const lock = await kv.lock('leader');
   t.is(await other.get('leader'), null);
   for await (const { key } of other.scan({ prefix: 'leader' })) t.fail(key);

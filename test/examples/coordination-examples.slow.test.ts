@@ -98,7 +98,7 @@ test('service discovery example: the caller reaches every instance, and drops th
   t.is(await caller.ended, 0, caller.output);
 });
 
-test('service discovery example: an instance writes nothing while its lock is busy, and fails if it stays busy', async (t) => {
+test('service discovery example: an instance exits without registering if its name stays locked', async (t) => {
   const port = await reservePort();
   const { kv } = await start(t, port);
   await kv.lock(ADA);
@@ -109,7 +109,7 @@ test('service discovery example: an instance writes nothing while its lock is bu
   t.is(await kv.get(ADA), null);
 });
 
-test('service discovery example: an instance waits for a busy lock, and exits if it cannot restore its key', async (t) => {
+test('service discovery example: an instance exits if it loses its registration and cannot restore it', async (t) => {
   const port = await reservePort();
   const { kv } = await start(t, port);
   const untilQueued = (): Promise<unknown> => until(async () => (await kv.admin().lock(ADA)).lock?.waiterCount === 1);

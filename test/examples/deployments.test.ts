@@ -15,7 +15,7 @@ test('every deployment example configures a durable store', (t) => {
     t.regex(`${variables.KEYVAL_STORE}`, /^sqlite:\/data\//);
 });
 
-test('the StatefulSet starts all pods together, and spreads them only over machines that can run them', (t) => {
+test('the StatefulSet starts its pods in parallel and honours node taints when it spreads them', (t) => {
   t.like(statefulSet().spec, {
     podManagementPolicy: 'Parallel',
     template: { spec: { topologySpreadConstraints: [{ nodeTaintsPolicy: 'Honor' }] } },

@@ -149,7 +149,7 @@ test.serial('the metrics count rejected logins and permission errors, over HTTP 
   t.regex((await anna('GET /metrics')).text, /^keyval_logins_refused_total 1$/m, 'no credentials, no login');
 });
 
-test('a node without authentication accepts only loopback callers, and caches a login per connection', async (t) => {
+test('a node without authentication accepts only callers from a loopback address', async (t) => {
   const logins = new Logins({ isOpen: true } as Access);
   const from = (remoteHost: string) =>
     ({

@@ -114,7 +114,7 @@ test('an ephemeral key is deleted when its lease expires', async (t) => {
   t.like(await ask('PUT /kv/a'), { status: 200 });
 });
 
-test('an ephemeral put needs its own lock, a small value, no TTL and no persistent key', async (t) => {
+test("PUT ?ephemeral is rejected without the key's lock, with a TTL or large value, or on a persistent key", async (t) => {
   const { ask } = await setUp(t);
   const fence = { 'fencing-token': (await ask('POST /lock/a?lease=1m')).json.token };
   t.like(await ask('PUT /kv/a?ephemeral'), { status: 400 });

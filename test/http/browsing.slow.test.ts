@@ -84,7 +84,7 @@ test('a listing with delimiters returns the same rows as a model, for any bytes 
   await fc.assert(property, { numRuns: 40 });
 });
 
-test('a listing with folders reads only a few keys of each folder, and ends its page early if the reads are slow', async (t) => {
+test('a listing with a delimiter reads only a few keys of each folder', async (t) => {
   const keys = Array.from(
     { length: 20_000 },
     (_, index) => `${10 + Math.floor(index / 1000)}/${1000 + (index % 1000)}`,
@@ -156,7 +156,7 @@ test('a user sees only the folders, details and hot keys that it may read', asyn
   t.is((await httpOf(address)('GET /hot-keys')).status, 401);
 });
 
-test('hot keys are summed over the nodes, and one that an older node reports inexactly is omitted', (t) => {
+test('the hot-key report adds up the reads of a key over all nodes', (t) => {
   const row = { role: 'primary', readsPerSecond: 10, nodes: 1, clients: 2 };
   const copy = { key: 'shop/b', role: 'copy', readsPerSecond: 5, nodes: 0, clients: 0 };
   const nodes = [
@@ -179,7 +179,7 @@ test('hot keys are summed over the nodes, and one that an older node reports ine
   });
 });
 
-test('folders and details are complete after a failover, and hot keys name the lost node', async (t) => {
+test('a listing with folders and details is complete after a failover', async (t) => {
   t.timeout(120_000);
   const nodes = await servingCluster(t, 24_710);
   await using client = await nodes.connect({ timeoutMs: 30_000 });

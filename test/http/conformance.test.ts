@@ -9,7 +9,7 @@ async function send(head: string): Promise<string> {
   return new RawHttp((await shared.node()).address, `${head}\r\nConnection: close\r\n\r\n`).closed;
 }
 
-test('If-Match compares strongly, If-None-Match weakly, and a 304 repeats Cache-Control', async (t) => {
+test('a weak ETag satisfies If-None-Match but not If-Match', async (t) => {
   const ask = httpOf((await shared.node()).address);
   const { etag = '' } = (await ask('PUT /kv/tagged', 'v')).headers;
   t.is((await ask('GET /kv/tagged', '', { 'if-match': `W/${etag}` })).status, 412);
@@ -23,7 +23,7 @@ test('every response has a Date header, even if the request cannot be parsed', a
     t.regex(await send(head), /\r\nDate: \w{3}, \d\d \w{3} \d{4} [\d:]{8} GMT\r\n/);
 });
 
-test('a target in absolute form is not normalized, and its host replaces the Host header', async (t) => {
+test('the host of an absolute URL in the request line overrides the Host header', async (t) => {
   await (await shared.client()).put('a/../b', 'dots');
   t.regex(await send('GET HTTP://localhost:1/kv/a/../b HTTP/1.1\r\nHost: other.example'), /^HTTP\/1.1 200 .*dots$/s);
   t.regex(await send('GET http://localhost/kv?key=a/../b HTTP/1.1\r\nHost: localhost'), /dots$/);

@@ -73,7 +73,7 @@ test('requests under /ui/ are rejected for an unknown file, an unsupported metho
   t.is((await ask('GET /ui/', '', { host: 'other.example' })).status, 403);
 });
 
-test('a link from another site opens the dashboard, and a secure origin is isolated from its opener', async (t) => {
+test('a link from another site can open the dashboard, but not the API', async (t) => {
   const ask = httpOf((await shared.node()).address);
   const link = { ...BROWSER, 'sec-fetch-site': 'cross-site' };
   t.is((await ask('GET /', '', link)).status, 302);
@@ -82,7 +82,7 @@ test('a link from another site opens the dashboard, and a secure origin is isola
   t.is((await ask('GET /whoami', '', link)).status, 403);
 });
 
-test('with ui off, /ui/ reports why it is missing, and pages of the same origin have no access', async (t) => {
+test('with --ui off, /ui/ responds with 404 and names the option', async (t) => {
   const { address } = await startedNode(t, { ui: 'off', secret: SECRET });
   const ask = httpOf(address);
   for (const path of ['/ui', '/ui/', '/ui/app.js']) {
@@ -161,7 +161,7 @@ test('no preflight response allows X-Requested-With, even for an origin in httpO
   t.notRegex(`${headers['access-control-allow-headers']}`, /x-requested-with|\*/i);
 });
 
-test("the dashboard's header does not admit a WebSocket from an unlisted origin", async (t) => {
+test("a WebSocket from an unlisted origin gets 403 even with the dashboard's X-Requested-With header", async (t) => {
   const { address } = await shared.node();
   const head = [
     'GET / HTTP/1.1',

@@ -111,7 +111,7 @@ test('a blocked stream is disconnected when its permission is revoked', async (t
   t.is(stream.signal.reason.code, 'KV_FORBIDDEN');
 });
 
-test('event streams may use half of the connections, and the other connections are still kept alive', async (t) => {
+test('event streams may use at most half of the connections, and a further stream gets 429', async (t) => {
   const { request, open } = await setUp(t, { connectionsMax: 4, keptAliveMax: 2 });
   await open();
   await open();

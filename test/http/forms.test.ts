@@ -63,7 +63,7 @@ test('a malformed or truncated multipart form is rejected with the reason', (t) 
   t.throws(() => parsedValue(`${KEY}${value}${END}`, 'multipart/form-data'), { message: /no boundary/ });
 });
 
-test('a form replaces a value only with the parameter overwrite, and then honours conditions', async (t) => {
+test('a form POST replaces an existing value only with ?overwrite', async (t) => {
   const ask = httpOf((await readyNode(t)).address);
   const { etag = '' } = (await ask('POST /kv?overwrite', 'key=k&value=1', FORM)).headers;
   for (const query of ['', '?overwrite=false'])

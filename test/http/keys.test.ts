@@ -206,7 +206,7 @@ test('a node that has not joined a cluster responds with 503 and the outcome not
     t.like(await httpOf(listen)(line), { status: 503, headers: { 'retry-after': '1' }, json: { outcome: 'not-done' } });
 });
 
-test('/openapi.json is the document against which the tests check responses, and each of its operations is served', async (t) => {
+test('the node serves every operation that /openapi.json describes', async (t) => {
   const ask = httpOf((await readyNode(t)).address);
   const { paths, components } = (await ask('GET /openapi.json')).json;
   t.deepEqual([paths, components], [description.paths, description.components]);

@@ -92,7 +92,7 @@ test.serial('locks are listed, searched, shown and broken within the permissions
   t.like(await read(ops, '/locks?key=shop/order'), { losses: { length: 1 } });
 });
 
-test.serial('the graph lists cycles first, and listings survive a frozen and a dead primary', async (t) => {
+test.serial('/locks/graph lists deadlock cycles first, and /locks still responds when a primary fails', async (t) => {
   const { nodes, named, ops } = await start(t, PORT + 1);
   const [alice, bob] = await Promise.all([named('Alice'), named('Bob')]);
   const carol = await named('Carol');

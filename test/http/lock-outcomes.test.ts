@@ -49,7 +49,7 @@ async function inLine() {
   return { world, node, request, told, grant, stop };
 }
 
-test('L4: waitedMs counts until the first renewal was sent, and is reduced by the maximum clock drift', async (t) => {
+test('L4: the waitedMs of a lock response never overstates the time before the lease started', async (t) => {
   const { world, node, told, grant } = await inLine();
   await world.pass(12_000);
   await grant();

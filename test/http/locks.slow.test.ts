@@ -108,7 +108,7 @@ test.serial('a node grants more locks over HTTP than the session limit of one co
 
 for (const first of [0, 1, 2]) {
   test.serial(
-    `a lock and its queue survive when node ${first + 1}, which served the request, stops, and other nodes renew and release it`,
+    `a lock acquired through node ${first + 1} can be renewed and released elsewhere after that node stops`,
     async (t) => {
       const { nodes, asks } = await three(t, 26_906);
       const [one, two, other] = [...asks, ...asks].slice(first) as typeof asks;

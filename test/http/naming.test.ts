@@ -12,7 +12,7 @@ const FORM = { 'content-type': 'application/x-www-form-urlencoded' };
 const encode = (key: string): string => percentEncoded(Buffer.from(key));
 const nextOf = ({ headers }: Answer): string | undefined => /<(.*)>/.exec(`${headers.link}`)?.[1];
 
-test('the parameter key addresses keys that a path cannot express, and the Location header points to them', async (t) => {
+test('?key= addresses keys that a path cannot express, and the Location header points to them', async (t) => {
   const { ask, client } = await started;
   for (const key of ['.', '..', 'a/', '/a', 'a//b', 'a/../b', 'a/.', 'nul\0/', 'a b+&=?#%/']) {
     const target = `/kv?key=${encode(key)}`;
@@ -47,7 +47,7 @@ test('a DELETE with an empty, repeated or conflicting key or prefix is rejected 
   t.is(await client.get('safe/1'), 'v');
 });
 
-test('the parameter prefix lists and deletes any prefix, and Link retains it', async (t) => {
+test('?prefix lists and deletes keys by a prefix that does not end in a slash', async (t) => {
   const { ask, client } = await started;
   for (const key of ['user:1', 'user:2', 'users']) await client.put(key, 'v');
   const first = await ask('GET /kv?prefix=user:&limit=1');
@@ -57,7 +57,7 @@ test('the parameter prefix lists and deletes any prefix, and Link retains it', a
   t.is(await client.get('users'), 'v');
 });
 
-test('with httpPrefixDelete explicit, a trailing slash alone deletes nothing', async (t) => {
+test("with httpPrefixDelete: 'explicit', a DELETE of a path with a trailing slash deletes nothing", async (t) => {
   const ask = httpOf((await readyNode(t, { httpPrefixDelete: 'explicit' })).address);
   for (const key of ['a/1', 'b/1']) await ask(`PUT /kv/${key}`, 'v');
   for (const target of ['/kv/a/', '/kv/a/?all=false', '/kv/a/?strict'])
@@ -87,7 +87,7 @@ test('a listing returns each of the longest keys once and in order, even if they
   }
 });
 
-test('a listing can be bounded and reversed, and Link retains both', async (t) => {
+test('?from, ?to and ?reverse apply to every page of a listing', async (t) => {
   const { ask, client } = await started;
   const long = 'x'.repeat(2000);
   const keys = ['1', '2', `3${long}a`, `3${long}b`, '4', '5'].map((end) => `span/${end}`);
@@ -109,7 +109,7 @@ test('a listing can be bounded and reversed, and Link retains both', async (t) =
   t.deepEqual((await ask(`GET /kv/span/${nextOf(first)}`)).json, [keys[2]], 'a deleted long key skips nothing');
 });
 
-test('a local listing continues across event-loop turns', async (t) => {
+test('a ?local listing of 2,500 keys is complete and sorted', async (t) => {
   const { ask, client } = await started;
   const keys = Array.from({ length: 2500 }, (_, number) => `turns/${number}`).sort();
   await client.load(keys.map((key) => JSON.stringify({ key, value: '' })).join('\n'), { timeoutMs: 30_000 });

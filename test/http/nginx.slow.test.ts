@@ -64,7 +64,7 @@ test('a write whose reply is lost on a reused connection is not repeated', async
   t.is(writes, 1);
 });
 
-test('a frozen node fails a write after the short timeout, which does not apply to lock waits and prefixes', async (t) => {
+test('nginx times out writes to a frozen node, but lets lock waits and prefix deletions run longer', async (t) => {
   const held: ServerResponse[] = [];
   const frozen = await listening(
     t,
@@ -117,7 +117,7 @@ test('requests get 503 while all nodes are down, and succeed as soon as a node i
   for (const line of lines) t.is((await ask(line)).status, 200, line);
 });
 
-test('only a watch of an EventSource gets an error event instead of 503 while all nodes are down', async (t) => {
+test('while all nodes are down, nginx sends an EventSource watch an error event and other requests 503', async (t) => {
   const ask = httpOf((await startNginx(t, { upstreams: [`127.0.0.1:${await reservePort()}`] })).address);
   const accept = { accept: 'text/event-stream' };
   for (const path of ['/kv/a.html?watch', '/kv?prefix=a&watch=true&values=0']) {
@@ -169,7 +169,7 @@ test('the node applies its rules for Host and Origin to the headers of the origi
   t.is((await ask('GET /kv/k', '', { host: 'kv.example.com', origin: 'https://other.example' })).status, 403);
 });
 
-test('keys in the query survive a proxy that rewrites paths, and with httpPrefixDelete explicit no prefix is deleted by accident', async (t) => {
+test('a key passed as ?key= is unchanged by a proxy that rewrites paths', async (t) => {
   const { address } = await readyNode(t, { httpPrefixDelete: 'explicit' });
   const rewriting = 'location /keyval/ { proxy_pass http://keyval/; }\nlocation / {';
   const proxy = await startNginx(t, { upstreams: [address], edits: [['location / {', rewriting]] });
@@ -186,7 +186,7 @@ test('keys in the query survive a proxy that rewrites paths, and with httpPrefix
   t.deepEqual((await ask('GET /kv/')).json, keys.toSpliced(1, 1));
 });
 
-test('keys close to the limit for a request head pass, and so do long Location and Link headers', async (t) => {
+test('very long keys pass through nginx in URLs and in Location and Link headers', async (t) => {
   const { address } = await readyNode(t);
   const ask = httpOf((await startNginx(t, { upstreams: [address] })).address);
   const [long, longer] = ['a'.repeat(7990), '%ff'.repeat(5300)];

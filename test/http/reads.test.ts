@@ -16,7 +16,7 @@ for (const [method, headers, omit, status] of [
   ['HEAD', {}, OmitFlag.any, 200],
   ['GET', { 'if-none-match': '"7"' }, OmitFlag.large, 304],
 ] as const) {
-  test(`${method} with ${status} fetches no large value, and does not wait for one that an older node sends`, async (t) => {
+  test(`a ${method} request that results in ${status} does not fetch a large value`, async (t) => {
     t.plan(4);
     const world = await ClientWorld.connected({ version: 1, primaries: [0] });
     const node = { context: { primaries: [], partitionCount: 1 } };

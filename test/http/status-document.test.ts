@@ -111,12 +111,12 @@ for (const [level, codes, changes] of CASES)
     t.true(fits(status, description.components.schemas.Status));
   });
 
-test('a failure that the cluster map does not show yet already lowers the fault tolerance', (t) => {
+test('the reported fault tolerance drops as soon as a node is unreachable', (t) => {
   const status = statusOf({ member: { state: 'unreachable', isReachable: false, facts: null } });
   t.like(status, { health: { canLoseAndStayAvailable: 0, canLoseWithoutDataLoss: 1 }, partitions: { writable: 2 } });
 });
 
-test('a primary that rejects writes for lack of memory is reported once, as full', (t) => {
+test('a node that is out of memory causes exactly one warning, `memory-full`', (t) => {
   const obstacle = 'partition 0: this node has reached --max-memory; delete keys or raise the limit';
   const partitions = { total: 3, primary: 1, backup: 2, serving: 0 };
   const { health, warnings } = statusOf({ facts: { obstacle, partitions, memory: { ...MEMORY, state: 'full' } } });
@@ -150,7 +150,7 @@ test('the summary says why the cluster tolerates no failure', (t) => {
   );
 });
 
-test('a node that restarts alone counts as up, and waits for a majority to rejoin', (t) => {
+test("a restarted node that cannot reach a majority is reported as 'joining'", (t) => {
   const { health, warnings, nodes } = statusOf({ isRestartedAlone: true });
   t.is(nodes[2]?.state, 'joining');
   t.is(statusOf({ member: { state: 'joining' } }).nodesUp, 3);
@@ -170,7 +170,7 @@ test('the status reveals neither hot keys nor the keys that the store rejects', 
   t.false(JSON.stringify(status).includes('payroll'));
 });
 
-test('a report counts the keys of backups too, or has null if an older node does not count them', (t) => {
+test('heldKeys in the status includes backup replicas, and is null if an older node does not report it', (t) => {
   const heldKeysOf = (facts: Partial<UpNode>): unknown => statusOf({ facts }).nodes[2]?.report?.heldKeys;
   t.is(heldKeysOf({ keys: 0, heldKeys: 137 }), 137);
   t.is(heldKeysOf({ keys: 5 }), null);

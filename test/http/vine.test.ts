@@ -65,7 +65,7 @@ test('/vine rejects requests that the gossiped map does not support, and stores 
   t.deepEqual(vine.keys(), []);
 });
 
-test('permissions apply to the gossiped map, to keys in the query and to forms that overwrite', async (t) => {
+test('key permissions also apply to /vine, to ?key= and to form posts', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText([{ name: 'anna', read: ['app/', 'ro/'], write: ['app/'] }]));
   const { address } = await readyNode(t, { secret: 'swordfish', users });

@@ -47,7 +47,7 @@ test('a watch streams the existing keys and then the changes, for every form of 
   t.deepEqual(bare.changes[0], { type: 'put', key: 'a/1', revision, cause: 'list' });
 });
 
-test('a stream resumes from Last-Event-ID, which overrides the parameter after', async (t) => {
+test('a stream resumes from Last-Event-ID, which overrides ?after', async (t) => {
   const { ask, watch } = await setUp(t);
   const { lastId } = await watch('/kv/a/?watch');
   await ask('PUT /kv/a/1');
@@ -69,7 +69,7 @@ test('an invalid watch gets an ordinary error, and HEAD gets only the headers', 
   t.like(await ask('HEAD /kv/a?watch'), { status: 200, headers: { 'content-type': 'text/event-stream' } });
 });
 
-test('with more than 256 partitions, a reconnected watch starts with a reset unless it covers only one partition', async (t) => {
+test('a watch over more than 256 partitions starts with a reset when it reconnects', async (t) => {
   const { watch } = await setUp(t, { partitions: 512 });
   for (const [path, names] of Object.entries({ '/kv/a/': ['reset', 'synced'], '/kv/a': ['synced'] })) {
     const { lastId } = await watch(`${path}?watch`);
@@ -97,7 +97,7 @@ test('an idle stream ends when its permission is revoked or its user is removed'
   await until(() => permitted.changes.length === 1);
 });
 
-test("a stream counts against the same share of the limits as its user's other watches", async (t) => {
+test("an HTTP watch counts against the same per-user memory limit as the user's other watches", async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText(['anna', 'ben'].map((name) => ({ name, read: [''] }))));
   // The polls of one user may use 1 MiB, which 16 of these prefixes fill.

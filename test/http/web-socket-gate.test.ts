@@ -25,7 +25,7 @@ function logIn(url: string, options: ClientOptions = {}): Promise<string> {
   }).finally(() => webSocket.terminate());
 }
 
-test('a web page can open a WebSocket only from an allowed origin, and only under a name of the node', async (t) => {
+test('a WebSocket handshake gets 403 unless both its Origin and its Host are allowed', async (t) => {
   const { address } = await readyNode(t, { httpHosts: ['kv.example'], httpOrigins: ['https://app.example'] });
   const url = `ws://${address}/`;
   t.is(await logIn(url), 'WLCM');

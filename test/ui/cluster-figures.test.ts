@@ -40,7 +40,7 @@ function samplesOf(...polls: [atMs: number, ...nodes: NodeDocument[]][]): readon
     .samples;
 }
 
-test('the charts compute rates and percentiles from the counter differences of all nodes, each by its own clock', (t) => {
+test('the charts compute cluster-wide rates and latency percentiles from the counters of all nodes', (t) => {
   const samples = samplesOf(
     [0, node('a', 1000, 500, [900, 0, 0]), node('b', 7000, 0)],
     [1000, node('a', 2000, 600, [925, 0, 0]), node('b', 9000, 100, [0, 50, 25])],
@@ -49,7 +49,7 @@ test('the charts compute rates and percentiles from the counter differences of a
   t.like(samples[1], { reads: 150, latencyP50: 15, latencyP99: 20 });
 });
 
-test('a node that disappears or restarts causes no spike in the charts, and its locks do not look released', (t) => {
+test('a node that disappears or restarts causes no false spike or drop in the charts', (t) => {
   const samples = samplesOf(
     [0, node('a', 0, 0), node('b', 0, 9000)],
     [1000, node('a', 1000, 10), { ...node('b', 0, 0), report: null }],

@@ -47,7 +47,7 @@ async function verdictsOf(kv: Client): Promise<string[]> {
   return verdicts;
 }
 
-test('locate names the nodes that hold the key, and status counts it on each of them', async (t) => {
+test('locate() returns the nodes that store a key, and status() agrees with it', async (t) => {
   const { kv, settle, pass } = await start(t, 5);
   await settle(kv.put('123456789', 'v'));
   await pass(1000);
@@ -70,7 +70,7 @@ test('locate names the nodes that hold the key, and status counts it on each of 
 
 for (const index of [0, 1, 2]) {
   for (const fault of ['frozen', 'killed']) {
-    test(`locate replies throughout a failover while node ${index} is ${fault}`, async (t) => {
+    test(`locate() keeps responding during a failover while node ${index} is ${fault}`, async (t) => {
       const { cluster, kv, settle, pass } = await start(t, 3);
       const [seat, address] = [cluster.seats[index] as Seat, cluster.addresses[index] as string];
       const before = await settle(kv.locate('k'));
@@ -87,7 +87,7 @@ for (const index of [0, 1, 2]) {
   }
 }
 
-test('check fails for exactly the partitions of a lost node, and passes once it is replaced', async (t) => {
+test("the replica check reports 'unknown' for the partitions of a crashed node until it is replaced", async (t) => {
   const { cluster, kv, settle, pass, seatAt } = await start(t, 5);
   await settle(Promise.all(Array.from({ length: 40 }, (_, index) => kv.put(`k${index}`, 'v'))));
   const partitions = await settle(kv.admin().partitions());
@@ -128,7 +128,7 @@ test('every node reports the current commander in its login reply', async (t) =>
   t.deepEqual(await named(), ['']);
 });
 
-test('without a majority, locate is marked as stale and status counts no partition as writable', async (t) => {
+test('without a majority, locate() marks its result as stale', async (t) => {
   const { cluster, kv, settle, pass, seatAt } = await start(t, 3);
   await settle(kv.put('k', 'v'));
   const before = await settle(kv.locate('k'));
@@ -144,7 +144,7 @@ test('without a majority, locate is marked as stale and status counts no partiti
   await t.throwsAsync(settle(kv.put('k', 'w')));
 });
 
-test('a wait that expires is reported as busy, also with a timeout shorter than the tick of the node', async (t) => {
+test('a lock wait that expires fails with KV_LOCK_BUSY, even with a very short timeoutMs', async (t) => {
   const { kv, settle, pass } = await start(t, 3);
   await settle(kv.lock('k'));
   for (let round = 0; round < 10; round += 1) {

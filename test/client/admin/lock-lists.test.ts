@@ -44,7 +44,7 @@ test('merged lock listings count each partition once, even if two nodes report i
   t.deepEqual(partitionsOf([[piece([[0, 3]])], [piece([[2, 1]])]]), [[0, 2], 4, 2]);
 });
 
-test('merged listings from nodes of the first release count a partition with locks once', (t) => {
+test('a partition is counted once if two nodes of the oldest release both list its locks', (t) => {
   const first = released(
     piece([
       [0, 1],

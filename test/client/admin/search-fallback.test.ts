@@ -26,7 +26,7 @@ const page: LocksAnswer = {
   next: null,
 };
 
-test('the client searches an unfiltered lock page itself and counts the locks that it cannot search', (t) => {
+test('the client filters a lock listing itself if the node did not apply the search', (t) => {
   t.deepEqual(searchPage(page, 'report'), {
     ...page,
     locks: locks.slice(0, 2),
@@ -39,6 +39,6 @@ test('the client searches an unfiltered lock page itself and counts the locks th
   });
 });
 
-test('a page that the node has searched is not filtered again, because it does not list the matching waiters', (t) => {
+test('the client does not filter a lock listing again if the node has applied the search', (t) => {
   t.deepEqual(searchPage({ ...page, searched: true }, 'report'), { ...page, searched: true });
 });

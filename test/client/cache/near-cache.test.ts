@@ -61,7 +61,7 @@ scenario('P2: a cached value is not served after the TTL of its key', {}, async 
   t.true(await c.waits(client.get('a')));
 });
 
-scenario('P3: a primary that has lost its lease grants no cached copies', {}, async (t, c) => {
+scenario('P3: a primary without a valid lease does not let clients cache its values', {}, async (t, c) => {
   const { client } = await nearClient(c);
   const { lender } = hotKeysAt(c.primary);
   for (const { process } of c.backups) process?.pause();

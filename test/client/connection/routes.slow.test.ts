@@ -97,7 +97,7 @@ test('without direct routing a client never dials an advertised address', async 
 });
 
 for (const earlier of [0, 1, 2]) {
-  test(`behind a balancer a client finds a connection to the primary that needs no relay (rotation ${earlier})`, async (t) => {
+  test(`behind a load balancer, a client ends up connected to the primary (after ${earlier} other clients)`, async (t) => {
     const { add, pass, settle, primary } = await start(t);
     for (let turn = 0; turn < earlier; turn += 1) await add([BALANCER]).client.close();
     const { client: kv } = add([BALANCER], { directRouting: false });
@@ -109,7 +109,7 @@ for (const earlier of [0, 1, 2]) {
   });
 }
 
-test('a client stops dialling an address that always leads to the same node', async (t) => {
+test('a client stops opening extra connections to an address that always reaches the same node', async (t) => {
   const { add, pass, settle, backups } = await start(t);
   const { client: kv } = add([backups[0].address], { directRouting: false });
   await settle(kv.put('k', 'v'));
@@ -152,7 +152,7 @@ for (const index of [0, 1, 2]) {
   });
 }
 
-test('clients do not log in at other nodes to reach a primary that has died', async (t) => {
+test('when the primary dies, clients open no extra connections to the other nodes', async (t) => {
   const { cluster, add, pass, settle, primary, backups } = await start(t);
   const { client: kv } = add(cluster.addresses);
   await settle(kv.put('k', 'before'));

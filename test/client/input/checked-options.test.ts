@@ -74,7 +74,7 @@ test('an option set to undefined is treated as absent', async (t) => {
   t.is(await kv.get('absent', { reads: undefined, signal: undefined } as Untyped), null);
 });
 
-test('connect rejects unknown options and arguments of the wrong type', async (t) => {
+test('connect() rejects unknown options and arguments of the wrong type', async (t) => {
   const from = connect as Untyped;
   t.is(
     await refusal(() => from(node.address, { leaseMz: 5 })),
@@ -162,7 +162,7 @@ test('batch validates each operation separately', async (t) => {
   t.is(await refusal(() => kv.batch({ get: 'b' } as Untyped)), 'batch expects an array of operations, got an object');
 });
 
-test('flow and withLock reject a missing or misplaced callback', async (t) => {
+test('flow() and withLock() reject a missing or misplaced callback', async (t) => {
   const client = kv as Untyped;
   t.is(await refusal(() => client.flow()), 'flow requires a function, got undefined');
   const needed = 'withLock requires a function as its last argument';

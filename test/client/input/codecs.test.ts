@@ -109,7 +109,7 @@ test('TextReader decodes correctly when its input buffer is replaced or modified
   t.is(reader.read(one, 0, 5), 'fiery');
 });
 
-test('encoded strings stay intact while the shared buffer fills up, wherever their non-ASCII characters are', (t) => {
+test('the string codec encodes 40,000 mixed ASCII and non-ASCII strings without corrupting earlier ones', (t) => {
   const texts = Array.from({ length: 40_000 }, (_, index) => {
     const ascii = String(index).padEnd(index % 61, 'x');
     return [ascii, `${ascii}é`, `😀${ascii}`, `${ascii}😀`, `${ascii}€€`][index % 5] as string;

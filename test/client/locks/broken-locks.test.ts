@@ -100,7 +100,7 @@ test('breakLock with a token breaks only that holder of a shared lock', async (t
   await first.release();
 });
 
-test('the admin API reports locks lost through a closed session or a client-side lease expiry', async (t) => {
+test('the admin API reports why a lock was lost: its client closed or its lease expired', async (t) => {
   const { holder, other } = await pair(t);
   await holder.lock('closed');
   await other.lock('not renewed', { renew: false, leaseMs: 1000 });
@@ -126,7 +126,7 @@ function isAsked(t: ExecutionContext, world: ClientWorld, sequence: number): Ask
   return asked;
 }
 
-test('after a LOST notification the client verifies its locks and drops those no longer held', async (t) => {
+test('a LOST notification makes the client ask the node which of its locks are still held', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: 3000 });
   await world.attach(A, 'job');
   const taking = world.client.lock('job');
@@ -216,7 +216,7 @@ test('the client detects a lock that is broken during a failing release with a v
   }
 });
 
-test('breaking a lock during a mode conversion fails the conversion and emits lost', async (t) => {
+test('breaking a lock during a mode conversion fails the conversion and emits `lost`', async (t) => {
   const { holder, other } = await pair(t);
   const lock = await holder.lock('converted', { mode: 'read' });
   const reader = await other.lock('converted', { mode: 'read' });

@@ -185,7 +185,7 @@ test('a new conversion is not sent until the node replies to a timed-out one', a
   t.is(lock.mode, 'null');
 });
 
-test('release is sent immediately and aborts a conversion queued behind a timed-out one', async (t) => {
+test('release() cancels a lock conversion that is waiting for an earlier, timed-out conversion', async (t) => {
   const { world, lock } = await holder();
   const asked = await inDoubt(world, lock);
   const waiting = codeOf(lock.convert('protected-write'));
@@ -206,7 +206,7 @@ test('a downgrade fails with KV_LOCK_LOST and is not resent once the lease expir
   t.false((await comesBack(world)).some(({ opcode }) => opcode === 'LCKK'));
 });
 
-test('a release refers to the original grant request after failed and successful downgrades', async (t) => {
+test('after downgrades, a release still identifies the lock by the request that acquired it', async (t) => {
   const { world, lock } = await holder();
   const failed = codeOf(lock.convert('read'));
   await world.rest();
@@ -278,7 +278,7 @@ test('a waiting upgrade fails with KV_LOCK_LOST when the lease expires', async (
   t.is(await converting, 'KV_LOCK_LOST');
 });
 
-test('a wanted listener is registered again after the node acknowledges a cancelled upgrade', async (t) => {
+test('the client subscribes to `wanted` events again after an upgrade is cancelled', async (t) => {
   const { world, lock } = await reader();
   lock.on('wanted', () => undefined);
   const stop = new AbortController();
@@ -335,7 +335,7 @@ test('a pending downgrade rejects further conversions but does not delay a relea
   await again;
 });
 
-test('L6: a release between the two steps of a conversion prevents the upgrade step', async (t) => {
+test('L6: a release in the middle of a two-step mode conversion aborts the conversion', async (t) => {
   const { world, lock } = await reader();
   const converting = codeOf(lock.convert('concurrent-write'));
   await world.rest();
@@ -382,7 +382,7 @@ test('an upgrade fails with KV_ABORTED if the lock is released while its value i
   await converting;
 });
 
-test('release waits at most one lease for a cancelled upgrade, and is repeated after the cancellation', async (t) => {
+test('release() waits at most one lease for the node to cancel a pending upgrade', async (t) => {
   const leaseMs = 2000;
   const { world, lock } = await holder({ leaseMs });
   await Promise.all([lock.convert('read'), world.rest().then(() => granted(world, TOKEN))]);

@@ -12,25 +12,28 @@ test.before(async () => {
 });
 const ephemeral = { ephemeral: true } as const;
 
-test.serial('an ephemeral key ends with a release, a downgrade, a break or its session', async (t) => {
-  await using reader = new WatchReader(other.watch({ key: 'end' }));
-  await reader.untilSynced();
-  const leaving = await connect((await file.node()).address);
-  const ends: [Client, (lock: Lock) => Promise<unknown>][] = [
-    [kv, (lock) => lock.release()],
-    [kv, (lock) => lock.convert('protected-write').then(() => lock.release())],
-    [kv, (lock) => other.admin().breakLock('end', { token: lock.token })],
-    [leaving, () => leaving.close()],
-  ];
-  for (const [client, end] of ends) {
-    const lock = await client.lock('end');
-    t.is(lock.value, null);
-    await lock.put('here', ephemeral);
-    t.like(await other.getEntry('end'), { value: 'here', ttlMs: null });
-    await end(lock);
-    t.deepEqual((await reader.events(2)).map(lineOf), ['write end=here', 'release end']);
-  }
-});
+test.serial(
+  'an ephemeral key is deleted when its lock is released, downgraded or broken, or its client closes',
+  async (t) => {
+    await using reader = new WatchReader(other.watch({ key: 'end' }));
+    await reader.untilSynced();
+    const leaving = await connect((await file.node()).address);
+    const ends: [Client, (lock: Lock) => Promise<unknown>][] = [
+      [kv, (lock) => lock.release()],
+      [kv, (lock) => lock.convert('protected-write').then(() => lock.release())],
+      [kv, (lock) => other.admin().breakLock('end', { token: lock.token })],
+      [leaving, () => leaving.close()],
+    ];
+    for (const [client, end] of ends) {
+      const lock = await client.lock('end');
+      t.is(lock.value, null);
+      await lock.put('here', ephemeral);
+      t.like(await other.getEntry('end'), { value: 'here', ttlMs: null });
+      await end(lock);
+      t.deepEqual((await reader.events(2)).map(lineOf), ['write end=here', 'release end']);
+    }
+  },
+);
 
 test.serial('only the holder can change an ephemeral key, and it stays ephemeral', async (t) => {
   await using lock = await kv.lock('{own}/key');
@@ -89,38 +92,30 @@ test.serial('an ephemeral key requires the exclusive mode, and is not exported',
   t.is((await Array.fromAsync(kv.scan({ prefix: 'export/' }))).length, 2);
 });
 
-test.serial(
-  'a registration is updated, restored with its latest value after a loss, and deleted on close',
-  async (t) => {
-    const me = await kv.register('svc/a', 'starting');
-    await Promise.all([me.update('warm'), me.update('ready')]);
-    t.deepEqual([me.registered, await other.get('svc/a')], [true, 'ready']);
-    await t.throwsAsync(other.register('svc/a', 'rival', { waitMs: 0 }), { code: 'KV_LOCK_BUSY' });
-    const restored = once(me, 'restored');
-    const update = new Promise((resolve) =>
-      me.once('lost', () => me.update('again').catch(({ code }) => resolve(code))),
-    );
-    await other.admin().breakLock('svc/a');
-    t.is(await update, 'KV_LOCK_LOST');
-    await restored;
-    t.is(await other.get('svc/a'), 'again');
-    await me.close();
-    t.deepEqual([me.registered, await other.get('svc/a')], [false, null]);
-    await t.throwsAsync(me.update('late'), { code: 'KV_CLOSED' });
-  },
-);
+test.serial('a registered key is restored with its latest value after its lock is broken', async (t) => {
+  const me = await kv.register('svc/a', 'starting');
+  await Promise.all([me.update('warm'), me.update('ready')]);
+  t.deepEqual([me.registered, await other.get('svc/a')], [true, 'ready']);
+  await t.throwsAsync(other.register('svc/a', 'rival', { waitMs: 0 }), { code: 'KV_LOCK_BUSY' });
+  const restored = once(me, 'restored');
+  const update = new Promise((resolve) => me.once('lost', () => me.update('again').catch(({ code }) => resolve(code))));
+  await other.admin().breakLock('svc/a');
+  t.is(await update, 'KV_LOCK_LOST');
+  await restored;
+  t.is(await other.get('svc/a'), 'again');
+  await me.close();
+  t.deepEqual([me.registered, await other.get('svc/a')], [false, null]);
+  await t.throwsAsync(me.update('late'), { code: 'KV_CLOSED' });
+});
 
-test.serial(
-  'a registration queues behind the previous one, and does not re-enter the lock of its caller',
-  async (t) => {
-    const first = await other.register('svc/b', 'first');
-    const second = kv.register('svc/b', 'second', { leaseMs: 30_000 });
-    await first.close();
-    await using _ = await second;
-    t.is(await other.get('svc/b'), 'second');
-    await kv.withLock('svc/c', () => t.throwsAsync(kv.register('svc/c', '', { waitMs: 0 }), { code: 'KV_LOCK_BUSY' }));
-  },
-);
+test.serial('register() waits while another client has registered the key', async (t) => {
+  const first = await other.register('svc/b', 'first');
+  const second = kv.register('svc/b', 'second', { leaseMs: 30_000 });
+  await first.close();
+  await using _ = await second;
+  t.is(await other.get('svc/b'), 'second');
+  await kv.withLock('svc/c', () => t.throwsAsync(kv.register('svc/c', '', { waitMs: 0 }), { code: 'KV_LOCK_BUSY' }));
+});
 
 test.serial('a rejected registration leaves no lock behind', async (t) => {
   await kv.put('svc/d', 'persistent');
@@ -131,7 +126,7 @@ test.serial('a rejected registration leaves no lock behind', async (t) => {
   t.is(lock.value, 'persistent');
 });
 
-test.serial('closing the client ends its registrations without a lost event', async (t) => {
+test.serial('closing the client ends its registrations without a `lost` event', async (t) => {
   const own = await connect((await file.node()).address);
   const me = await own.register('svc/e', '1');
   me.on('lost', () => t.fail());
@@ -152,7 +147,7 @@ test.serial('a client can have only one registration of a key', async (t) => {
   t.is(await kv.get('svc/f'), '3');
 });
 
-test.serial('a rejected update is neither restored nor written by a concurrent update', async (t) => {
+test.serial('the value of a failed registration update is never written later', async (t) => {
   await using me = await kv.register('svc/g', 'old');
   const rejected = (): Promise<unknown> =>
     t.throwsAsync(me.update('rejected', { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });

@@ -101,14 +101,14 @@ class Holder {
   }
 }
 
-test('L6: a release rejected with KV_NOT_HELD emits lost with the cause broken', async (t) => {
+test("L6: a release rejected with KV_NOT_HELD emits `lost` with the cause 'broken'", async (t) => {
   const holder = await Holder.of(t, 'taken');
   await holder.fails(await holder.release(), 'KV_NOT_HELD');
   holder.isTold(t, 'broken', /releasing the lock on 'taken' failed: an operator broke it before the release/);
   t.like(holder.told[0]?.error.cause, { code: 'KV_NOT_HELD' });
 });
 
-test('L6: a failed release with confirm throws and emits no lost event', async (t) => {
+test('L6: a failed release({ confirm: true }) throws and emits no `lost` event', async (t) => {
   const holder = await Holder.of(t, 'confirmed');
   const releasing = t.throwsAsync(holder.lock.release({ confirm: true }), { code: 'KV_NOT_HELD' });
   await holder.world.rest();
@@ -117,7 +117,7 @@ test('L6: a failed release with confirm throws and emits no lost event', async (
   holder.isNotTold(t);
 });
 
-test('L6: a release emits lost if the session ends before it is acknowledged', async (t) => {
+test('L6: a release emits `lost` if the session ends before it is acknowledged', async (t) => {
   const holder = await Holder.of(t, 'unanswered');
   await holder.release();
   await holder.comesBack();
@@ -125,7 +125,7 @@ test('L6: a release emits lost if the session ends before it is acknowledged', a
   holder.isTold(t, 'session', /the session ended before a node acknowledged the release/);
 });
 
-test('L6: a release emits lost if the session ends before it can be sent', async (t) => {
+test('L6: a release emits `lost` if the session ends before it can be sent', async (t) => {
   const holder = await Holder.of(t, 'unsent');
   await holder.world.end(A).break();
   await holder.lock.release();
@@ -151,7 +151,7 @@ test('L6, R22: a release whose reply was lost is resent with the same sequence n
   holder.isNotTold(t);
 });
 
-test('L6: a release with an ambiguous result is retried once before it emits lost', async (t) => {
+test('L6: a release with an ambiguous result is retried once before it emits `lost`', async (t) => {
   const holder = await Holder.of(t, 'in doubt');
   await holder.fails(await holder.release(), 'KV_AMBIGUOUS');
   await holder.world.rest();
@@ -168,7 +168,7 @@ test('L6: a release with an ambiguous result is retried once before it emits los
   );
 });
 
-test('L6: a release that fails with a permanent error emits lost', async (t) => {
+test('L6: a release that fails with a permanent error emits `lost`', async (t) => {
   const holder = await Holder.of(t, 'refused');
   await holder.fails(await holder.release(), 'KV_INTERNAL');
   holder.isTold(t, 'release', /the node returned an error \(KV_INTERNAL: /);
@@ -198,7 +198,7 @@ async function givenUp(t: ExecutionContext, key: string): Promise<[holder: Holde
   return [holder, cancel, asked[0] as Asked];
 }
 
-test('L6: a release rejected because an upgrade was granted is repeated and emits no lost event', async (t) => {
+test('L6: a release is retried without a `lost` event if a concurrent upgrade made it fail', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'converted');
   await holder.fails(release, 'KV_NOT_HELD');
   t.deepEqual(await holder.asked(), [], 'the client waits until the upgrade has been undone');
@@ -207,7 +207,7 @@ test('L6: a release rejected because an upgrade was granted is repeated and emit
   holder.isNotTold(t);
 });
 
-test('L6: a release that succeeds during an unresolved upgrade is not repeated', async (t) => {
+test('L6: a successful release is not sent again when a pending upgrade is cancelled', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'not converted');
   await holder.world.end(A).done(release, TOKEN + 1n);
   await holder.world.end(A).done(cancel, TOKEN + 2n);
@@ -215,7 +215,7 @@ test('L6: a release that succeeds during an unresolved upgrade is not repeated',
   holder.isNotTold(t);
 });
 
-test('L6: an ambiguous, then rejected release is repeated after the upgrade is undone, without a lost event', async (t) => {
+test('L6: a release with an unknown outcome emits no `lost` event if it raced with an upgrade', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'converted in doubt');
   await holder.fails(release, 'KV_AMBIGUOUS');
   await holder.world.rest();
@@ -226,7 +226,7 @@ test('L6: an ambiguous, then rejected release is repeated after the upgrade is u
   holder.isNotTold(t);
 });
 
-test('L6: a release emits lost if it is rejected again after the upgrade is undone', async (t) => {
+test('L6: a release that raced with an upgrade emits `lost` if its retry is rejected too', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'converted and taken');
   await holder.fails(release, 'KV_NOT_HELD');
   await holder.world.end(A).done(cancel, TOKEN + 1n);
@@ -234,21 +234,21 @@ test('L6: a release emits lost if it is rejected again after the upgrade is undo
   holder.isTold(t, 'broken', /an operator broke it before the release/);
 });
 
-test('L6: an unacknowledged release emits no lost event if the node acknowledges close', async (t) => {
+test('L6: an unacknowledged release emits no `lost` event if the node acknowledges close()', async (t) => {
   const holder = await Holder.of(t, 'good-bye');
   await holder.release();
   await holder.close(true);
   holder.isNotTold(t);
 });
 
-test('L6: a release emits lost if neither it nor close is acknowledged', async (t) => {
+test('L6: a release emits `lost` if the node acknowledges neither the release nor close()', async (t) => {
   const holder = await Holder.of(t, 'no good-bye');
   await holder.release();
   await holder.close(false);
   holder.isTold(t, 'closed', /the client was closed before a node acknowledged the release/);
 });
 
-test('L6: an expired lock emits lost only once, even if its automatic release fails', async (t) => {
+test('L6: an expired lock emits `lost` only once, even if its automatic release fails', async (t) => {
   const holder = await Holder.of(t, 'lost');
   const { world } = holder;
   await world.pass(LEASE_MS + 1);
@@ -264,7 +264,7 @@ test('L6: an expired lock emits lost only once, even if its automatic release fa
   );
 });
 
-test('L6: a failed release of a re-entered lock notifies only the handle that was released last', async (t) => {
+test('L6: if the release of a re-entered lock fails, only the outermost handle emits `lost`', async (t) => {
   const holder = await Holder.of(t, 'handles');
   const { world } = holder;
   await holder.release().then((asked) => world.end(A).done(asked, TOKEN + 1n));

@@ -30,7 +30,7 @@ async function section<T>(flows: Flows, body: (turn: FlowClaim) => Promise<T>, .
 
 const numberOf = (turn: FlowClaim | null): number | undefined => turn?.flow.number;
 
-test('sequential and nested lock sections share a flow, and concurrent ones get separate flows', async (t) => {
+test('nested and sequential lock sections have the same owner, but concurrent ones do not', async (t) => {
   const flows = new Flows(random);
   await section(flows, async ({ flow }) => {
     await section(flows, async (second) => t.is(second.flow, flow));
@@ -44,7 +44,7 @@ test('sequential and nested lock sections share a flow, and concurrent ones get 
   });
 });
 
-test('async work that outlives its lock section or flow belongs to no flow', async (t) => {
+test('async work has no lock owner once the section that started it has ended', async (t) => {
   const flows = new Flows(random);
   const begin = Promise.withResolvers<void>();
   const later = (): Promise<number | undefined>[] => [begin.promise.then(() => numberOf(flows.claim()))];
@@ -79,7 +79,7 @@ test('Flows.run passes on the result or rejection of its callback without awaiti
   );
 });
 
-test('an unawaited lock section retains its flow, and its caller continues in a new flow', async (t) => {
+test('a lock section that is not awaited keeps its owner, and its caller gets a new one', async (t) => {
   const flows = new Flows(random);
   const end = Promise.withResolvers<void>();
   await section(flows, async ({ flow }) => {
@@ -103,7 +103,7 @@ test('an unawaited lock section retains its flow, and its caller continues in a 
   });
 });
 
-test('lost and abort listeners run outside the async context that triggered them', async (t) => {
+test('`lost` and `abort` listeners run outside the async context that triggered them', async (t) => {
   const flows = new Flows(random);
   const [leader, lost] = [heldBy(flows, 'leader'), heldBy(flows, 'lost')];
   const seen: unknown[] = [];

@@ -107,7 +107,7 @@ test('re-entry with a different leaseMs shares the existing lock', async (t) => 
   t.truthy(await other.tryLock('leases'));
 });
 
-test('L4: a lock held with renew: false cannot be re-entered with renewal, and the error names the option', async (t) => {
+test('L4: re-entering a lock held with renew: false fails unless the inner call also passes renew: false', async (t) => {
   await kv.withLock('not renewed', { renew: false }, async (outer) => {
     for (const options of [{}, { renew: true }, { waitMs: 0, fetch: false }])
       await t.throwsAsync(
@@ -208,7 +208,7 @@ test('a withLock callback cannot re-enter after it has released its own handle',
   });
 });
 
-test('a lost lock emits lost on every unreleased handle', async (t) => {
+test('a lost lock emits `lost` on every unreleased handle', async (t) => {
   const holder = await connect(node.address);
   const losses: string[] = [];
   const lost = holder.withLock('lost in a flow', async (first) => {

@@ -57,7 +57,7 @@ scenario(
 );
 
 scenario(
-  'many concurrent leases are rounded up to less than twice the requested length',
+  'with many different leases in use, each is rounded up to less than twice its length',
   withLimit(60_000),
   async (t, c) => {
     const client = newClient(c);
@@ -78,7 +78,7 @@ scenario(
 );
 
 scenario(
-  'without renewal, a lock in a shared session ends after the requested lease',
+  'a lock with renew: false expires after the requested lease, even if its session has a longer one',
   withLimit(60_000),
   async (t, c) => {
     const client = newClient(c);
@@ -110,12 +110,16 @@ scenario(
   },
 );
 
-scenario('closing an idle session does not cut a lock-delay short', withLimit(60_000), async (t, c) => {
-  await newClient(c).lock('job', { leaseMs: 1000, renew: false, delayMs: 40_000 });
-  await c.sleep(IDLE_MS + 5000);
-  t.is(sessions(c), 0);
-  t.is(await newClient(c).tryLock('job'), null);
-});
+scenario(
+  'a lock stays unavailable for its full delayMs even if its idle session is closed',
+  withLimit(60_000),
+  async (t, c) => {
+    await newClient(c).lock('job', { leaseMs: 1000, renew: false, delayMs: 40_000 });
+    await c.sleep(IDLE_MS + 5000);
+    t.is(sessions(c), 0);
+    t.is(await newClient(c).tryLock('job'), null);
+  },
+);
 
 scenario("the default lease adapts to the cluster's limit", withLimit(1000), async (t, c) => {
   const { client, process } = c.sim.addClient();

@@ -92,7 +92,7 @@ test('the lease of a lock with renew: false starts at the grant, not at the requ
   t.false(lock.held);
 });
 
-test('L18: many leases use a bounded number of connections, in the renewal thread and over HTTP too', async (t) => {
+test('L18: locks with 50 different lease lengths need only a few connections', async (t) => {
   await using node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
   await using client = await connect(node.address);

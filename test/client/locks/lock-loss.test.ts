@@ -76,7 +76,7 @@ test("a lock is lost with the cause 'closed' if the client is closed", async (t)
   isTold(t, held, 'closed', /the client was closed/);
 });
 
-test('a released lock emits no lost event when its lease would have expired', async (t) => {
+test('a released lock emits no `lost` event when its lease would have expired', async (t) => {
   const held = await holder(t, 'released');
   await held.lock.release();
   await held.world.pass(LEASE_MS + 1);
@@ -109,7 +109,7 @@ test('the signal of a lock group is aborted on expiry even before the expiry tim
   t.true(group.signal.aborted);
 });
 
-test('a release request flags whether the client had already lost the lock', async (t) => {
+test('a release request tells the node whether the lease had already expired on the client', async (t) => {
   const saysLost = ({ world }: Holder): boolean[] =>
     world
       .end(A)
@@ -125,7 +125,7 @@ test('a release request flags whether the client had already lost the lock', asy
   t.deepEqual(saysLost(kept), [false]);
 });
 
-test('L3: a grant from an ended session is lost even if it arrives together with the new attachment', async (t) => {
+test('L3: lock() fails with KV_LOCK_LOST if the grant belongs to a session that has ended', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: LEASE_MS });
   await world.attach(A, 'job');
   const taking = world.client.lock('job');

@@ -159,7 +159,7 @@ test('L7: a conversion from concurrent-write to read passes through concurrent-r
   await lock.release();
 });
 
-test('L7: a holder gets a wanted event with the mode that each waiter requests', async (t) => {
+test('L7: a holder gets a `wanted` event with the mode that each waiter requests', async (t) => {
   const lock = await kv.lock('wanted', { mode: 'read' });
   const heard = new Promise<string>((resolve) => {
     lock.on('wanted', ({ key, mode }) => resolve(`${String(key)} ${mode}`));
@@ -177,7 +177,7 @@ test('L7: a holder gets a wanted event with the mode that each waiter requests',
   await (await second).release();
 });
 
-test('L7: a wanted listener added while a client already waits is notified', async (t) => {
+test('L7: a `wanted` listener is notified of a client that was already waiting', async (t) => {
   const lock = await kv.lock('wanted before');
   const waiting = other.lock('wanted before');
   await other.get('wanted before');
@@ -189,7 +189,7 @@ test('L7: a wanted listener added while a client already waits is notified', asy
   await (await waiting).release();
 });
 
-test('L7: of two grants that share a token, only the one that blocks a waiter gets its wanted event', async (t) => {
+test('L7: of two locks granted together, only the one that blocks a waiter gets a `wanted` event', async (t) => {
   const writer = await other.lock('batch wanted');
   const waiting = (['read', 'concurrent-read'] as const).map((mode) => kv.lock('batch wanted', { mode }));
   await kv.get('batch wanted');

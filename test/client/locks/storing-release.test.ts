@@ -64,7 +64,7 @@ test('L8: a granted lock is released if fetching its value is aborted', async (t
   t.is(released.body.readBigUInt64BE(27), TOKEN);
 });
 
-test('L8, R24: a plain release follows a release with a value that is ambiguous after a reconnect', async (t) => {
+test('L8, R24: the lock is still released if release({ value }) has an unknown outcome after a reconnect', async (t) => {
   const { world, lock } = await holder();
   const storing = t.throwsAsync(lock.release({ value: 'v' }), { code: 'KV_AMBIGUOUS' });
   await world.rest();
@@ -89,7 +89,7 @@ test('L8, R24: a plain release follows a release with a value that is ambiguous 
   t.is(given?.body.readBigUInt64BE(27), TOKEN);
 });
 
-test('L8, R24: a plain release follows a release with a value that timed out and was rejected later', async (t) => {
+test('L8, R24: the lock is still released if release({ value }) times out and is rejected later', async (t) => {
   const { world, lock } = await holder({ leaseMs: 1000, timeoutMs: 3000 });
   const storing = t.throwsAsync(lock.release({ value: 'v' }), { code: 'KV_AMBIGUOUS' });
   await world.rest();

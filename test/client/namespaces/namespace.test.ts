@@ -147,7 +147,7 @@ scenario('watches and subscriptions of a namespace continue through a failover',
   }
 });
 
-scenario('cached reads use the codec of the view that reads', {}, async (t, cluster) => {
+scenario('a namespace and its client each decode a cached value with their own codec', {}, async (t, cluster) => {
   const kv = cluster.sim.addClient({ nearCache: true }).client;
   const view = kv.namespace<number[]>('p/', { codec: 'json' });
   await view.put('a', [1]);
@@ -169,10 +169,14 @@ scenario('tx.in rejects a namespace of another client, and nothing is written', 
   t.deepEqual(await cluster.content(), {});
 });
 
-scenario('a namespace writes through the session of a lock that has its own lease', {}, async (t, cluster) => {
-  const { client } = cluster.sim.addClient();
-  // The main session is not attached yet, so a write through it would arrive after the release.
-  const [writing] = await client.namespace('p/').withLock('a', { leaseMs: 3000 }, (lock) => [lock.put('value')]);
-  await writing;
-  t.is(await client.get('p/a'), 'value');
-});
+scenario(
+  'an unawaited lock.put() in a namespace is applied before the release, even with a custom leaseMs',
+  {},
+  async (t, cluster) => {
+    const { client } = cluster.sim.addClient();
+    // The main session is not attached yet, so a write through it would arrive after the release.
+    const [writing] = await client.namespace('p/').withLock('a', { leaseMs: 3000 }, (lock) => [lock.put('value')]);
+    await writing;
+    t.is(await client.get('p/a'), 'value');
+  },
+);

@@ -136,24 +136,20 @@ scenario('a validator that never returns does not stall the holder of a lock', {
   t.not(await client.tryLock('p/a'), null);
 });
 
-scenario(
-  'a schema transformation applies once, and a value that the codec would change is rejected',
-  {},
-  async (t, cluster) => {
-    const kv = cluster.client;
-    const doubled = kv.namespace('p/', { codec: 'json', schema: z.number().transform((n) => 2 * n) });
-    await doubled.put('a', 2);
-    t.deepEqual([await doubled.get('a'), await kv.get('p/a')], [4, '2']);
-    await t.throwsAsync(doubled.put('a', undefined as never), { message: /does not match the schema: .*number/ });
+scenario("a schema's transform is applied only once when a value is written and read back", {}, async (t, cluster) => {
+  const kv = cluster.client;
+  const doubled = kv.namespace('p/', { codec: 'json', schema: z.number().transform((n) => 2 * n) });
+  await doubled.put('a', 2);
+  t.deepEqual([await doubled.get('a'), await kv.get('p/a')], [4, '2']);
+  await t.throwsAsync(doubled.put('a', undefined as never), { message: /does not match the schema: .*number/ });
 
-    const date = new Date(0);
-    const strict = kv.namespace('p/', { codec: 'json', schema: z.date() });
-    await t.throwsAsync(strict.put('b', date), { message: /'p\/b' is changed by the codec/ });
-    const coerced = kv.namespace('p/', { codec: 'json', schema: z.coerce.date() });
-    await coerced.put('b', date);
-    t.deepEqual(await coerced.get('b'), date);
-  },
-);
+  const date = new Date(0);
+  const strict = kv.namespace('p/', { codec: 'json', schema: z.date() });
+  await t.throwsAsync(strict.put('b', date), { message: /'p\/b' is changed by the codec/ });
+  const coerced = kv.namespace('p/', { codec: 'json', schema: z.coerce.date() });
+  await coerced.put('b', date);
+  t.deepEqual(await coerced.get('b'), date);
+});
 
 scenario('an exception from a validator counts as a rejection of the value', {}, async (t, cluster) => {
   const schema = z.string().transform((text) => new URL(text));
@@ -167,7 +163,7 @@ scenario('an exception from a validator counts as a rejection of the value', {},
 
 for (const isAsync of [false, true]) {
   const kind = isAsync ? 'an asynchronous' : 'a synchronous';
-  scenario(`a value check compares with the output of ${kind} schema`, {}, async (t, cluster) => {
+  scenario(`an atomic value check compares with the value as transformed by ${kind} schema`, {}, async (t, cluster) => {
     const plain = z.object({ n: z.number().transform((n) => 2 * n), at: z.coerce.date().default(new Date(0)) });
     const schema = isAsync ? plain.refine(() => cluster.sleep(5).then(() => true)) : plain;
     const items = cluster.client.namespace('p/', { codec: 'json', schema });
@@ -205,32 +201,36 @@ scenario('concurrent compare-and-set loops through a schema with defaults lose n
   t.is(await cluster.client.get('p/a'), '{"n":8}');
 });
 
-scenario('a value check is rejected if the output of the schema cannot be compared', {}, async (t, cluster) => {
-  class Secret {
-    readonly #text: string;
-    constructor(text: string) {
-      this.#text = text;
+scenario(
+  'an atomic value check fails with KV_USAGE if the schema returns values that cannot be compared',
+  {},
+  async (t, cluster) => {
+    class Secret {
+      readonly #text: string;
+      constructor(text: string) {
+        this.#text = text;
+      }
+      toString(): string {
+        return this.#text;
+      }
     }
-    toString(): string {
-      return this.#text;
+    let reads = 0;
+    const outputs: [(text: string) => unknown, RegExp][] = [
+      [
+        (text) => ({ list: new Set([new Secret(text)]) }),
+        /^operation 0: .*'p\/a'.*instance of Secret; check the revision/,
+      ],
+      [(text) => `${text} ${reads++}`, /^operation 0: .*'p\/a'.*another value on each read; check the revision/],
+    ];
+    await cluster.client.put('p/a', 'text');
+    for (const [transform, message] of outputs) {
+      const items = cluster.client.namespace('p/', { schema: z.string().transform(transform) });
+      const operations = [{ check: 'a', value: await items.get('a') }, { delete: 'a' }];
+      await t.throwsAsync(items.atomic(operations), { code: 'KV_USAGE', message });
     }
-  }
-  let reads = 0;
-  const outputs: [(text: string) => unknown, RegExp][] = [
-    [
-      (text) => ({ list: new Set([new Secret(text)]) }),
-      /^operation 0: .*'p\/a'.*instance of Secret; check the revision/,
-    ],
-    [(text) => `${text} ${reads++}`, /^operation 0: .*'p\/a'.*another value on each read; check the revision/],
-  ];
-  await cluster.client.put('p/a', 'text');
-  for (const [transform, message] of outputs) {
-    const items = cluster.client.namespace('p/', { schema: z.string().transform(transform) });
-    const operations = [{ check: 'a', value: await items.get('a') }, { delete: 'a' }];
-    await t.throwsAsync(items.atomic(operations), { code: 'KV_USAGE', message });
-  }
-  t.is(await cluster.client.get('p/a'), 'text');
-});
+    t.is(await cluster.client.get('p/a'), 'text');
+  },
+);
 
 scenario("a read of JSON that fails the schema as a string suggests codec 'json'", {}, async (t, cluster) => {
   const kv = cluster.client;

@@ -47,7 +47,7 @@ scenario('calls take effect in order if the primary fails at any point', { store
   }
 });
 
-scenario('pipelined increments return consecutive sums although the primary rejects some of them', {}, async (t, c) => {
+scenario('pipelined increments return consecutive sums even if the primary is cut off meanwhile', {}, async (t, c) => {
   await c.client.put('n', '0');
   const heal = c.cutOff(c.primary);
   const sums: Promise<bigint>[] = [];
@@ -79,7 +79,7 @@ scenario('a release does not overtake a fenced write that waits for a read', {},
   t.not(again, null);
 });
 
-scenario('a release does not overtake a blocked write although the process pauses', {}, async (t, c) => {
+scenario('a release does not overtake a queued write, even if the process pauses', {}, async (t, c) => {
   const { client, process } = c.sim.addClient();
   const lock = await client.lock('{t}');
   const readAndWrite = (): Promise<unknown>[] => [client.get('{t}a'), client.put('{t}a', 'value', { fence: lock })];
@@ -90,7 +90,7 @@ scenario('a release does not overtake a blocked write although the process pause
   await t.notThrowsAsync(Promise.all(calls));
 });
 
-scenario('neither a release nor close overtakes a write that follows a failed condition', {}, async (t, c) => {
+scenario('release() and close() wait for a write that is queued behind a failed cas()', {}, async (t, c) => {
   const { client } = c.sim.addClient();
   const lock = await client.lock('{t}');
   await client.put('{t}a', '1');
@@ -137,12 +137,16 @@ scenario('a blocked request is not affected when the caller reuses its key and v
   t.deepEqual(await c.client.getMany(['a', 'b']), ['1', null]);
 });
 
-scenario('a read sees the value of a release in a session with another lease', {}, async (t, c) => {
-  const lock = await c.client.lock('key', { leaseMs: 2000 });
-  const released = lock.release({ value: 'stored' });
-  t.is(await c.client.get('key'), 'stored');
-  await released;
-});
+scenario(
+  'a get sees the value of an unawaited release({ value }), even if the lock has a custom leaseMs',
+  {},
+  async (t, c) => {
+    const lock = await c.client.lock('key', { leaseMs: 2000 });
+    const released = lock.release({ value: 'stored' });
+    t.is(await c.client.get('key'), 'stored');
+    await released;
+  },
+);
 
 scenario('the near cache does not serve a key that the client is writing', {}, async (t, c) => {
   const { client } = c.sim.addClient({ nearCache: {}, reads: 'cached' });
@@ -180,7 +184,7 @@ scenario(
 );
 
 scenario(
-  'a fence that shares the partition of the key only by chance succeeds, with one warning',
+  'a fenced write warns once if the key and the lock share a partition but no hash tag',
   { partitions: 2 },
   async (t, c) => {
     const warnings: KeyvalError[] = [];

@@ -37,7 +37,7 @@ const distanceOf = ({ body }: Asked): number =>
 const reply = (world: ClientWorld, read: Asked | undefined, value: string): Promise<void> =>
   world.end(A).say(op.GOTK, (read as Asked).messageId, 1, number(8, 1n), number(6, 0), value);
 
-test('writes to one key are pipelined, and each names the previous write of that key', async (t) => {
+test('writes to one key are sent without waiting, and each refers to the previous one', async (t) => {
   const world = await attached();
   for (const key of ['key', 'other', 'key', Buffer.from('key')]) ignore(world.client.put(key, 'value'));
   t.deepEqual((await sent(world)).map(distanceOf), [0, 0, 2, 1]);
@@ -68,7 +68,7 @@ test('a read waits for a write of its key, but stale reads and reads of other ke
   t.is(order.allUnblocked(), null);
 });
 
-test('a write that overtook its predecessor is sent again behind the retry of that predecessor', async (t) => {
+test('two writes to one key are resent in order if the first is rejected as overloaded', async (t) => {
   const world = await attached();
   const commit = (): Promise<bigint> =>
     world.client.atomic([{ put: 'key', value: '2' }]).then(({ revision }) => revision);
@@ -146,7 +146,7 @@ test('a release waits behind queued writes with the same hash tag as long as the
   t.deepEqual(opcodesOf(await sent(world)), ['PUTK', 'ULKK']);
 });
 
-test('a blocked request does not report an error from which its predecessor has recovered', async (t) => {
+test('a queued write times out with KV_DEADLINE, not with the error of an earlier write', async (t) => {
   const world = await attached(5);
   for (const value of ['1', '2']) ignore(world.client.put('key', value));
   const last = t.throwsAsync(world.client.put('key', '3', { timeoutMs: 1000 }), { code: 'KV_DEADLINE' });
@@ -170,7 +170,7 @@ for (const version of [5, 6])
     t.true(requests[1]?.body.includes('first'));
   });
 
-test('the client that serves HTTP callers sends their requests for one key without waiting', async (t) => {
+test("the node's internal client for HTTP requests sends calls for one key without queueing them", async (t) => {
   const world = await attached();
   const context = { settings: { address: A }, clusterMap: {}, ports: { timers: world.time } } as unknown as NodeContext;
   const { keys } = new Clients(context, () => world.client as unknown as Client<Buffer>);

@@ -20,17 +20,21 @@ const limiters: Readonly<Record<string, (kv: Client) => Promise<unknown>>> = {
 };
 
 for (const [name, call] of Object.entries(limiters)) {
-  scenario(`${name} answers a flood from one ID within a few round trips`, { network }, async (t, cluster) => {
-    const { world } = cluster.sim;
-    await call(cluster.client);
-    const calls: Promise<number>[] = [];
-    for (let count = 0; count < 600; count += 1) {
-      const startMs = world.nowMs;
-      calls.push(call(cluster.client).then(() => world.nowMs - startMs));
-      await cluster.sleep(0.5);
-    }
-    // The time is simulated. A call needs six one-way trips.
-    const longestMs = (await Promise.all(calls)).reduce((a, b) => Math.max(a, b));
-    t.true(longestMs < 20 * DELAY_MS, `${longestMs} ms`);
-  });
+  scenario(
+    `${name} completes each of 600 rapid calls for one ID within a few round trips`,
+    { network },
+    async (t, cluster) => {
+      const { world } = cluster.sim;
+      await call(cluster.client);
+      const calls: Promise<number>[] = [];
+      for (let count = 0; count < 600; count += 1) {
+        const startMs = world.nowMs;
+        calls.push(call(cluster.client).then(() => world.nowMs - startMs));
+        await cluster.sleep(0.5);
+      }
+      // The time is simulated. A call needs six one-way trips.
+      const longestMs = (await Promise.all(calls)).reduce((a, b) => Math.max(a, b));
+      t.true(longestMs < 20 * DELAY_MS, `${longestMs} ms`);
+    },
+  );
 }

@@ -289,7 +289,7 @@ for (const isDownFirst of [true, false]) {
 
 for (const leaseMs of [LEASE_MS, 10_000]) {
   scenario(
-    `waitMs limits a campaign whose nodes fail after the grant, with a lease of ${leaseMs} ms`,
+    `lead() gives up after waitMs if all nodes fail just after the lock is granted (lease ${leaseMs} ms)`,
     {},
     async (t, c) => {
       const candidate = await connected(c, leaseMs);
@@ -304,7 +304,7 @@ for (const leaseMs of [LEASE_MS, 10_000]) {
   );
 }
 
-scenario('lead does not restart waitMs if its lease expires before it becomes leader', {}, async (t, c) => {
+scenario('lead() gives up after the original waitMs if its lease expires during the campaign', {}, async (t, c) => {
   const candidate = await connected(c);
   beforeSending(c, candidate, 'ATOM', 1, () => c.sim.world.schedule(null, 0, () => candidate.process.pause()));
   const ended = t.throwsAsync(
@@ -400,14 +400,18 @@ scenario(
   },
 );
 
-scenario('with an old member, every recipe but oncePer fails with KV_VERSION', { isUpgraded: true }, async (t, c) => {
-  const { client } = c.sim.addClient();
-  const [old] = c.backups;
-  await c.roll(
-    null,
-    c.seats.filter((seat) => seat !== old),
-  );
-  const { oncePer: _, ...calls } = callsOf(client, 'old', () => t.fail());
-  for (const [name, call] of Object.entries(calls)) await t.throwsAsync(call, { code: 'KV_VERSION' }, name);
-  t.true(await client.oncePer('old', YEAR, () => undefined));
-});
+scenario(
+  'while one node runs an old version, every recipe except oncePer() fails with KV_VERSION',
+  { isUpgraded: true },
+  async (t, c) => {
+    const { client } = c.sim.addClient();
+    const [old] = c.backups;
+    await c.roll(
+      null,
+      c.seats.filter((seat) => seat !== old),
+    );
+    const { oncePer: _, ...calls } = callsOf(client, 'old', () => t.fail());
+    for (const [name, call] of Object.entries(calls)) await t.throwsAsync(call, { code: 'KV_VERSION' }, name);
+    t.true(await client.oncePer('old', YEAR, () => undefined));
+  },
+);

@@ -32,7 +32,7 @@ for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
     t.like(await limiter.consume('a'), { allowed: true, remaining: 0 });
   });
 
-  test(`${algorithm}: block denies one ID until reset, and never shortens an existing wait`, async (t) => {
+  test(`${algorithm}: block() denies one ID until reset(), and never shortens an existing wait`, async (t) => {
     await using kv = await open();
     const limiter = kv.rateLimiter('block', options);
     await limiter.block('a', 100 * DAY_MS);
@@ -46,7 +46,7 @@ for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
     t.like(await limiter.consume('b'), { allowed: true, remaining: 2 });
   });
 
-  test(`${algorithm}: a foreign value in the key is reported and not overwritten`, async (t) => {
+  test(`${algorithm}: calls fail with KV_NOT_INTEGER if the limiter's key holds unrelated data`, async (t) => {
     await using kv = await open();
     const key = (algorithm === 'token-bucket' ? bucketKey : counterKey)('foreign', 'a');
     const limiter = kv.rateLimiter('foreign', options);
@@ -59,7 +59,7 @@ for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
   });
 }
 
-test('a bucket allows a burst of its capacity, also with quantities above 32 bits', async (t) => {
+test('a token bucket allows its full capacity in one call, even if that exceeds 32 bits', async (t) => {
   await using kv = await open();
   const capacity = 2 ** 40;
   const bytes = kv.rateLimiter('bytes', { ...BUCKET, limit: 1000 * DAY_MS, windowMs: DAY_MS, capacity });

@@ -118,7 +118,7 @@ test('recipes reject invalid arguments with KV_USAGE', async (t) => {
   t.deepEqual(await keysUnder('bad'), []);
 });
 
-test("lead publishes its value in the client's codec, fences writes and returns the result", async (t) => {
+test("lead() publishes the leader's value, fences writes and returns the result of its callback", async (t) => {
   await using json = await connect<unknown>((await file.node()).address, { codec: 'json' });
   const seen = json.leaders('{codec}')[Symbol.asyncIterator]();
   t.is((await seen.next()).value, null);
@@ -142,7 +142,7 @@ test("lead publishes its value in the client's codec, fences writes and returns 
   for (const [name, use] of Object.entries(useAll(json as Client, 'json'))) await t.notThrowsAsync(use, name);
 });
 
-test('after losing leadership, lead awaits the callback, discards its outcome and campaigns again', async (t) => {
+test('lead() campaigns again after losing leadership, once its callback has finished', async (t) => {
   const tokens: bigint[] = [];
   const result = await kv.lead('lost', { value: 'me' }, async ({ token, signal }) => {
     if (tokens.push(token) === 3) return 'third';
@@ -157,7 +157,7 @@ test('after losing leadership, lead awaits the callback, discards its outcome an
   t.is(new Set(tokens).size, 3);
 });
 
-test('lead rethrows an error that its callback throws while leading, and frees the lock', async (t) => {
+test('lead() frees the lock and rethrows if its callback throws', async (t) => {
   const stale = { key: '{throws}/other', token: 1n };
   await t.throwsAsync(
     kv.lead('{throws}', { value: '' }, () => kv.put('{throws}/a', '', { fence: stale })),
@@ -266,7 +266,7 @@ test('oncePer runs the job for one of many callers, and for another if that run 
   t.is(await kv.get('{once}/period'), `${Math.floor(Date.now() / DECADE.periodMs)}`);
 });
 
-test('oncePer can run again in the same period after an aborted or lost run, unless atMostOnce is set', async (t) => {
+test('oncePer() reruns an interrupted job in the same period, unless atMostOnce is set', async (t) => {
   const stop = new AbortController();
   await t.throwsAsync(
     kv.oncePer('open', { ...DECADE, signal: stop.signal }, () => stop.abort()),

@@ -19,7 +19,7 @@ async function untilWaiting(kv: Client, name: string, count: number): Promise<vo
   while ((await kv.admin().lock(name)).lock?.waiterCount !== count) await kv.ping();
 }
 
-test('a request for several permits is not overtaken, and each grant takes the lowest free slots', async (t) => {
+test('a waiting request for several permits is not overtaken by smaller requests', async (t) => {
   await using kv = await open();
   const semaphore = kv.semaphore('order', 3);
   const first = await semaphore.acquire();

@@ -103,40 +103,40 @@ scenario('a bucket refills evenly, as retryAfterMs predicts, and its key expires
   t.like(await limiter.peek('a'), { remaining: 5 });
 });
 
-scenario('when a block ends, a token bucket retains its tokens and a fixed window restarts', {}, async (t, c) => {
-  const remaining: number[] = [];
-  for (const limiter of ALGORITHMS.map((algorithm) => hourly(c.client, algorithm))) {
-    await limiter.consume('a');
-    await limiter.block('a', 1000);
-    await c.sleep(900 / FASTEST);
-    t.false((await limiter.consume('a')).allowed);
-    await c.sleep(300);
-    remaining.push((await limiter.peek('a')).remaining);
-    t.true((await limiter.consume('a')).allowed);
-  }
-  t.deepEqual(remaining, [3, 2]);
-});
-
 scenario(
-  'a consume call whose reply is lost in a failover counts once, and a denial retains retryAfterMs',
+  'when a block() period ends, a token bucket has its previous tokens and a fixed window starts anew',
   {},
   async (t, c) => {
-    const caller = c.sim.addClient({ timeoutMs: 20_000 });
-    const limiter = hourly(caller.client);
-    const yearMs = 365 * 24 * HOUR_MS;
-    await limiter.block('blocked', yearMs);
-    const { primary } = c;
-    beforeSending(c, caller, 'RATE', 1, () => c.sim.network.cut(primary.host, caller.process.host));
-    const calls = Promise.all([limiter.consume('a'), limiter.consume('blocked')]);
-    await c.sleep(50);
-    t.like(await hourly(c.client).peek('a'), { remaining: 2 });
-    c.kill([primary]);
-    const [allowed, denied] = await calls;
-    t.deepEqual(allowed, { allowed: true, remaining: 2, retryAfterMs: 0 });
-    t.true(denied.retryAfterMs > yearMs - 50 && denied.retryAfterMs <= yearMs, `${denied.retryAfterMs}`);
-    t.like(await limiter.peek('a'), { remaining: 2 });
+    const remaining: number[] = [];
+    for (const limiter of ALGORITHMS.map((algorithm) => hourly(c.client, algorithm))) {
+      await limiter.consume('a');
+      await limiter.block('a', 1000);
+      await c.sleep(900 / FASTEST);
+      t.false((await limiter.consume('a')).allowed);
+      await c.sleep(300);
+      remaining.push((await limiter.peek('a')).remaining);
+      t.true((await limiter.consume('a')).allowed);
+    }
+    t.deepEqual(remaining, [3, 2]);
   },
 );
+
+scenario('a consume() call counts once even if its reply is lost in a failover', {}, async (t, c) => {
+  const caller = c.sim.addClient({ timeoutMs: 20_000 });
+  const limiter = hourly(caller.client);
+  const yearMs = 365 * 24 * HOUR_MS;
+  await limiter.block('blocked', yearMs);
+  const { primary } = c;
+  beforeSending(c, caller, 'RATE', 1, () => c.sim.network.cut(primary.host, caller.process.host));
+  const calls = Promise.all([limiter.consume('a'), limiter.consume('blocked')]);
+  await c.sleep(50);
+  t.like(await hourly(c.client).peek('a'), { remaining: 2 });
+  c.kill([primary]);
+  const [allowed, denied] = await calls;
+  t.deepEqual(allowed, { allowed: true, remaining: 2, retryAfterMs: 0 });
+  t.true(denied.retryAfterMs > yearMs - 50 && denied.retryAfterMs <= yearMs, `${denied.retryAfterMs}`);
+  t.like(await limiter.peek('a'), { remaining: 2 });
+});
 
 for (const [fault, disturb] of Object.entries(FAILOVERS)) {
   scenario(`the pipelined calls of one client keep their order when the primary ${fault}`, {}, async (t, c) => {
@@ -202,7 +202,7 @@ for (const [event, setup, cause] of RESTARTS) {
 }
 
 scenario(
-  'a node that is out of memory rejects consume and block, but serves peek and reset',
+  'a node that is out of memory rejects consume() and block(), but serves peek() and reset()',
   { memoryBytesMax: 2 ** 20 },
   async (t, c) => {
     const limiter = hourly(c.client);
@@ -223,7 +223,7 @@ scenario(
 );
 
 scenario(
-  'peek needs only read permission, while consume and block also need write permission',
+  'peek() needs only read permission, while consume() and block() also need write permission',
   { secret: Buffer.from('secret') },
   async (t, c) => {
     const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));

@@ -58,7 +58,7 @@ test("with renewal: 'main', a blocked main thread loses its lock after one lease
   t.is(cause, 'lease');
 });
 
-test('blocking beyond hangBudgetMs gives up the lock before its lease ends and fences late writes', async (t) => {
+test('a main thread blocked beyond hangBudgetMs loses its lock before the lease ends', async (t) => {
   const connect = { leaseMs: 60_000, hangBudgetMs: 500 };
   const holding = holder(t, { key: 'hung', blockMs: 2500, waits: true, connect });
   await holding.tells('granted');

@@ -54,7 +54,7 @@ test('L4: a renewed lease counts from when the request was sent, not from the re
   t.true(lost());
 });
 
-test('L3: an unacknowledged renewal is retried after 1/12 of the lease, and each counts from its send time', async (t) => {
+test('L3: a renewal that gets no reply is retried after one twelfth of the lease duration', async (t) => {
   const { world, lost } = await holder();
   const asked: Asked[] = [];
   for (const ms of [LEASE_MS / 3, LEASE_MS / 12, LEASE_MS / 12]) {

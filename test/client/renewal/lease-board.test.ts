@@ -38,7 +38,7 @@ test('a renewal with an earlier expiry never shortens a lease', (t) => {
   t.true(isAbout(main.untilMs(0), 5000));
 });
 
-test('a renewal reply for a previous attachment does not affect the current lease', (t) => {
+test('a late renewal reply does not extend a lease that has ended or been replaced', (t) => {
   const { main, thread } = shared();
   main.begin(1, 1000);
   const stamp = thread.stamp(1);
@@ -51,7 +51,7 @@ test('a renewal reply for a previous attachment does not affect the current leas
   t.true(isAbout(main.untilMs(1), 2000), 'a new attachment has replaced it');
 });
 
-test('a lease that the node forgot stays void until the main thread confirms it or attaches again', (t) => {
+test('a lease that the node no longer knows stays expired until the main thread restores it', (t) => {
   const { main, thread } = shared();
   main.begin(0, 1000);
   thread.forget(0, thread.stamp(0));

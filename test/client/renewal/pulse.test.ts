@@ -1,7 +1,7 @@
 import test from 'ava';
 import { Pulse } from '../../../src/client/renewal/pulse.ts';
 
-test('both threads measure a main-thread stall from when its next heartbeat was due', (t) => {
+test("both threads measure how long the main thread's heartbeat is overdue", (t) => {
   const main = Pulse.create(1000);
   const thread = new Pulse(main.cells, 1100);
   main.tick(350);
@@ -16,7 +16,7 @@ test('both threads measure a main-thread stall from when its next heartbeat was 
   t.is(thread.stalledMs, 0);
 });
 
-test('a stall excludes time during which the renewal thread did not run either', (t) => {
+test('time during which both threads were paused does not count as a main-thread stall', (t) => {
   const pulse = Pulse.create(0);
   pulse.tick(100);
   pulse.ran(50, 60_000);

@@ -139,7 +139,7 @@ test('a lock is lost when the renewal thread learns that the node no longer know
   t.is(losses[0]?.cause, 'session');
 });
 
-test('after a hang, a fenced write detects the loss and is sent after the release of the lock', async (t) => {
+test('after a main-thread hang, the lock is released before a write fenced by it is sent', async (t) => {
   const { world, thread, lock, losses } = await holder();
   thread.stall(BUDGET_MS);
   t.true(lock.held, 'a stall of exactly the budget is allowed');
@@ -162,7 +162,7 @@ test('after a hang, a fenced write detects the loss and is sent after the releas
   await t.throwsAsync(write);
 });
 
-test('a hang loses existing locks but not a lock that is granted right after it', async (t) => {
+test('a main-thread hang loses the locks held so far, but not one granted right afterwards', async (t) => {
   const { world, thread, lock, losses } = await holder();
   const taking = world.client.lock('other');
   await world.rest();
@@ -230,7 +230,7 @@ test('a renewal thread failure for a lock with its own lease emits a warning on 
   t.true(lock.held);
 });
 
-test('when a new cluster lowers the lease limit, renewals under the previous lease no longer count', async (t) => {
+test('a lock expires after the shorter lease if a new cluster lowers the maximum lease', async (t) => {
   const thread = new ScriptedThread();
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, {}, thread);
   const node = world.end(A);
@@ -295,7 +295,7 @@ const overrun: Readonly<Record<string, [run: (thread: ScriptedThread, world: Cli
 };
 
 for (const [cause, [run, text]] of Object.entries(overrun)) {
-  test(`L4, L9: a write fenced by another session's lock fails locally after a ${cause} loss`, async (t) => {
+  test(`L4, L9: a fenced write is not sent if its lock, with a custom lease, was lost (cause: ${cause})`, async (t) => {
     for (const fenceOf of [(lock: Lock) => lock, ({ key, token }: Lock) => ({ key, token })]) {
       const { world, thread, lock, main } = await apart();
       const fence = fenceOf(lock);
@@ -326,7 +326,7 @@ test('L9: a write fenced by a lock that another session has released fails witho
   t.deepEqual(main.asked(), []);
 });
 
-test('a lock with its own lease keeps an explicit hangBudgetMs that equals the default', async (t) => {
+test('an explicit hangBudgetMs also applies to a lock with a custom leaseMs', async (t) => {
   const thread = new ScriptedThread();
   const table = { version: 1, primaries: [0] };
   const world = await ClientWorld.connected(table, { hangBudgetMs: 5000 }, thread);
@@ -340,7 +340,7 @@ test('a lock with its own lease keeps an explicit hangBudgetMs that equals the d
   t.like(thread.work, { leaseMs: 1000, hangBudgetMs: 5000 });
 });
 
-test('a stall is measured to within one heartbeat and never overstated, for any budget and phase', async (t) => {
+test('the measured main-thread stall is at most one heartbeat too short, and never too long', async (t) => {
   for (const hangBudgetMs of [100, 730, 5000, 20_000])
     for (const phaseMs of [0, 7, 19, 130, 249, 499]) {
       const { world, thread } = await holder({ leaseMs: 60_000, hangBudgetMs });

@@ -74,7 +74,7 @@ test('the renewal thread sends nothing while the main thread renews on time', as
   for (const node of [A, B, C]) t.deepEqual(thread.world.end(node).asked(), []);
 });
 
-test('the renewal thread renews an overdue lease at its primary, counting from the send time', async (t) => {
+test('the renewal thread renews a lease that the main thread has not renewed on time', async (t) => {
   const thread = await Thread.on(t);
   thread.attach(0);
   thread.attach(1);
@@ -93,7 +93,7 @@ test('the renewal thread renews an overdue lease at its primary, counting from t
   t.true(thread.board.untilMs(1) < untilMs, 'only the partition in the reply is renewed');
 });
 
-test('L3: the renewal thread retries well before expiry, and each renewal counts from its own send time', async (t) => {
+test('L3: the renewal thread retries an unanswered renewal well before the lease expires', async (t) => {
   const thread = await Thread.on(t);
   thread.attach(0);
   await thread.pass(LATE_MS);
@@ -149,7 +149,7 @@ test('the renewal thread contacts a new primary as soon as the routing table nam
   );
 });
 
-test('the renewal thread drops a lease unknown to the current primary, but not to a previous one', async (t) => {
+test('the renewal thread drops a lease only if the current primary does not know it', async (t) => {
   const thread = await Thread.on(t);
   thread.attach(0);
   thread.attach(1);

@@ -149,20 +149,24 @@ scenario('without failFast, a call waits for its timeout, and its error names ev
   for (const { address } of c.seats) t.true(error.message.includes(address), error.message);
 });
 
-scenario("an adapter's view fails fast unless its client has a timeout or failFast is false", STORED, async (t, c) => {
-  const options = [{}, { timeoutMs: 4000, failFast: true }, { timeoutMs: 4000 }, { failFast: false }];
-  const views = options.map((one) => c.sim.addClient(one).client.adapterView());
-  await Promise.all(views.map((view) => view.put('key', '')));
-  c.kill();
-  await c.sleep(3000);
-  for (const call of [(view: Client) => view.put('key', ''), (view: Client) => Array.fromAsync(view.scan())]) {
-    const results = await Promise.all(views.map((view) => timed(c, () => call(view as never))));
-    t.deepEqual(
-      results.map(({ ms }) => Math.round(ms / 1000)),
-      [0, 0, 4, 5],
-    );
-  }
-});
+scenario(
+  'adapters fail fast in an outage unless the client sets timeoutMs or failFast: false',
+  STORED,
+  async (t, c) => {
+    const options = [{}, { timeoutMs: 4000, failFast: true }, { timeoutMs: 4000 }, { failFast: false }];
+    const views = options.map((one) => c.sim.addClient(one).client.adapterView());
+    await Promise.all(views.map((view) => view.put('key', '')));
+    c.kill();
+    await c.sleep(3000);
+    for (const call of [(view: Client) => view.put('key', ''), (view: Client) => Array.fromAsync(view.scan())]) {
+      const results = await Promise.all(views.map((view) => timed(c, () => call(view as never))));
+      t.deepEqual(
+        results.map(({ ms }) => Math.round(ms / 1000)),
+        [0, 0, 4, 5],
+      );
+    }
+  },
+);
 
 scenario(
   'R28: a caller that retries without a delay does not keep the client from reconnecting',
@@ -254,7 +258,7 @@ scenario(
 );
 
 scenario(
-  'R28: failFast counts a slow shutdown of the nodes as part of the outage',
+  'R28: with failFast, calls already fail immediately while the nodes are slowly shutting down',
   { store: SHARED_BEHIND },
   async (t, c) => {
     const kv = c.sim.addClient({ failFast: true }).client;
@@ -276,7 +280,7 @@ scenario(
   },
 );
 
-scenario('R28: a call succeeds as soon as a client that started offline emits connected', {}, async (t, c) => {
+scenario('R28: a call succeeds as soon as a client that started offline emits `connected`', {}, async (t, c) => {
   const kv = c.sim.addClient({ failFast: true, startOffline: true });
   const end = await FULL_OUTAGES['the network drops all packets']?.(c, kv);
   await c.sleep(6000);

@@ -74,7 +74,7 @@ test('a node listed twice in the routing table is pinged only once', async (t) =
   void ping.catch(() => undefined);
 });
 
-test('a seed address that is not a member is closed, and dialled again when no member is reachable', async (t) => {
+test('the client uses a seed address outside the cluster only while no member is reachable', async (t) => {
   const given = '10.0.0.1:6234';
   const world = new ClientWorld([given]);
   await world.rest();
@@ -128,7 +128,7 @@ test('the client ignores an older routing table at first, even from the only rea
   t.deepEqual(world.end(B).asked(), []);
 });
 
-test('the client follows an older table when the restored nodes keep reporting it', async (t) => {
+test('the client accepts an older routing table if the nodes keep reporting it after a restore', async (t) => {
   const world = await ClientWorld.connected({ version: 900, primaries: [0] });
   for (const endpoint of [A, B, C]) await world.end(endpoint).break();
   await world.pass(1000);
@@ -194,14 +194,14 @@ test('requests wait until the cluster is bootstrapped and are sent with its firs
   t.is(await get, null);
 });
 
-test("check reports 'unknown' for a partition without a primary", async (t) => {
+test("the replica check reports 'unknown' for a partition without a primary", async (t) => {
   const world = await ClientWorld.connected(table);
   await world.end(A).push({ version: 2, primaries: [0xffff] });
   const { first } = await world.startCheck();
   t.like((await first).value, { verdict: 'unknown', reason: 'the partition currently has no primary' });
 });
 
-test('check restarts at the new primary after a redirect', async (t) => {
+test('the replica check restarts at the new primary after a redirect', async (t) => {
   const world = await ClientWorld.connected(table);
   const { first: check } = await world.startCheck();
   await world.end(A).moved(world.end(A).only(), 1);

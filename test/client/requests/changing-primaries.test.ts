@@ -256,7 +256,7 @@ test('a reply from the previous primary is accepted while no new primary is know
   t.is(await get, 'value');
 });
 
-test('a pending request stays at a deposed primary when only another partition gets a new one', async (t) => {
+test('a pending request is not resent when only another partition gets a new primary', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0, 0] });
   const page = world.client.scan()[Symbol.asyncIterator]().next();
   await world.rest();
@@ -443,7 +443,7 @@ test('R24: a lock request fails after timeoutMs if no new primary confirms that 
   t.is(await wait, 'KV_AMBIGUOUS');
 });
 
-test('R24: a queued lock request fails after timeoutMs if its session ends and cannot attach again', async (t) => {
+test('R24: a queued lock request fails after timeoutMs if its session ends and cannot be reopened', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const wait = codeOf(world.client.lock('key', { timeoutMs: 1000 }));

@@ -47,7 +47,7 @@ const conditionalCalls: Record<string, (client: Client) => Promise<unknown>> = {
 };
 
 for (const [name, call] of Object.entries(conditionalCalls)) {
-  test(`${name} carries the onlyAttempt flag until an attempt gets no reply`, async (t) => {
+  test(`${name} is flagged \`onlyAttempt\` as long as every earlier attempt got a reply`, async (t) => {
     const world = await attachedWorld();
     call(world.client).catch(() => undefined);
     const first = await nextWrite(world);
@@ -79,7 +79,7 @@ for (const code of ['KV_OUT_OF_MEMORY', 'KV_FORBIDDEN', 'KV_DEADLINE', 'KV_VERSI
   });
 }
 
-test('after an attempt without a reply, only errors from the replicated log prove that a write failed', (t) => {
+test('after an unanswered attempt, only errors such as KV_CONFLICT prove that a write was not applied', (t) => {
   const ignore = (): void => undefined;
   const write = new Operation(op.PUTK, 'key', null, 0, ignore, ignore);
   const notDone = (Object.keys(codes) as Code[]).filter((code) => codes[code].outcome === 'not-done');

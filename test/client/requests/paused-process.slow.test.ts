@@ -31,36 +31,33 @@ for (const kind of ['frozen', 'asleep'] as const) {
     }
   }
 
-  test.serial(
-    `client ${kind}, connections dropped: every kind of call succeeds, and the lock is reported as lost`,
-    async (t) => {
-      const scene = await PausedClient.start(t, 100);
-      const { kv, other } = scene;
-      const revision = await scene.settle(kv.put('{a}swap', 'old'));
-      const lost = await scene.settle(kv.lock('{a}lost'));
-      scene.dropConnections();
-      await scene.pause(kind, EXPIRING_MS);
-      const large = 'x'.repeat(INLINE_VALUE_BYTES_MAX + 1);
-      const [read, swap, , batch, lock] = await scene.settle(
-        Promise.all([
-          kv.get('{a}absent'),
-          kv.cas('{a}swap', revision, 'new'),
-          kv.put('{a}large', large),
-          kv.batch([{ incr: '{a}n' }, { incr: 'elsewhere' }]),
-          kv.lock('{a}next'),
-        ]),
-      );
-      const one = { ok: true, value: 1n };
-      t.deepEqual([read, swap.ok, batch, lock.held], [null, true, [one, one], true]);
-      t.deepEqual([lost.held, lost.signal.reason.code], [false, 'KV_LOCK_LOST']);
-      t.true((await scene.settle(other.get('{a}large'))) === large);
-      t.not(await scene.settle(other.tryLock('{a}lost')), null);
-      t.is(await scene.settle(other.tryLock('{a}next')), null);
-    },
-  );
+  test.serial(`all calls work after the client was ${kind} beyond its lease and lost its connections`, async (t) => {
+    const scene = await PausedClient.start(t, 100);
+    const { kv, other } = scene;
+    const revision = await scene.settle(kv.put('{a}swap', 'old'));
+    const lost = await scene.settle(kv.lock('{a}lost'));
+    scene.dropConnections();
+    await scene.pause(kind, EXPIRING_MS);
+    const large = 'x'.repeat(INLINE_VALUE_BYTES_MAX + 1);
+    const [read, swap, , batch, lock] = await scene.settle(
+      Promise.all([
+        kv.get('{a}absent'),
+        kv.cas('{a}swap', revision, 'new'),
+        kv.put('{a}large', large),
+        kv.batch([{ incr: '{a}n' }, { incr: 'elsewhere' }]),
+        kv.lock('{a}next'),
+      ]),
+    );
+    const one = { ok: true, value: 1n };
+    t.deepEqual([read, swap.ok, batch, lock.held], [null, true, [one, one], true]);
+    t.deepEqual([lost.held, lost.signal.reason.code], [false, 'KV_LOCK_LOST']);
+    t.true((await scene.settle(other.get('{a}large'))) === large);
+    t.not(await scene.settle(other.tryLock('{a}lost')), null);
+    t.is(await scene.settle(other.tryLock('{a}next')), null);
+  });
 
   test.serial(
-    `client ${kind}, connections dropped: a lock outlives a pause within its lease, and its release stores a value`,
+    `a lock survives if the client is ${kind} for less than its lease and loses its connections`,
     async (t) => {
       const scene = await PausedClient.start(t, 101);
       const lock = await scene.settle(scene.kv.lock('k'));
@@ -72,7 +69,7 @@ for (const kind of ['frozen', 'asleep'] as const) {
   );
 }
 
-test.serial('replies that arrive during a pause count, although the deadlines have passed on the clock', async (t) => {
+test.serial('calls succeed if their replies arrived while the process was paused beyond their timeout', async (t) => {
   const scene = await PausedClient.start(t, 102);
   const { kv } = scene;
   await scene.settle(kv.incr('{a}n'));

@@ -131,7 +131,7 @@ test('a range with few matching keys takes one request per primary', async (t) =
   t.like(cluster, { requests: 3, entriesSent: 10 });
 });
 
-test('a page fetches little more than its size, even if every partition is read separately', async (t) => {
+test('a range with a limit of 1,000 fetches fewer than 2,000 entries from 32 partitions', async (t) => {
   for (const isMerged of [true, false]) {
     const cluster = new Cluster(32, 3, NUMBERED);
     cluster.canList = () => isMerged;
@@ -140,7 +140,7 @@ test('a page fetches little more than its size, even if every partition is read 
   }
 });
 
-test('a prefix or a pair of bounds with a complete hash tag queries one partition', async (t) => {
+test('a range queries only one partition if its prefix or bounds contain a complete hash tag', async (t) => {
   const cluster = new Cluster(32, 3, ['a{x}1', 'a{x}2', 'a{xy}1', 'a{}1']);
   t.deepEqual(await cluster.list({ prefix: 'a{x}' }), ['a{x}1', 'a{x}2']);
   t.deepEqual(await cluster.list({ from: 'a{x}2', to: 'a{x}3' }), ['a{x}2']);
@@ -157,7 +157,7 @@ test('a range fails if the number of partitions changes', async (t) => {
   await t.throwsAsync(cluster.list({}, shrink), { code: 'KV_RESTARTED' });
 });
 
-test('a reply that would keep a range from ending is rejected', async (t) => {
+test('a range fails with KV_BAD_FRAME on a reply that is truncated or makes no progress', async (t) => {
   const entry = [0, 1, ...new Array<number>(18).fill(0), 0x61];
   const replies = {
     'more without an entry': [1, 0, 0, 0, 0],

@@ -46,7 +46,7 @@ for (const isUpgraded of [false, true]) {
   );
 }
 
-scenario('a range has the entries of a scan, including large values', PARTITIONS, async (t, c) => {
+scenario('a range returns the same entries as a scan, including large values', PARTITIONS, async (t, c) => {
   const large = 'x'.repeat(100_000);
   const revision = await c.client.put('a', '1', { ttlMs: 60_000 });
   for (const key of ['b', 'c', 'd']) await c.client.put(key, large);
@@ -63,7 +63,7 @@ scenario('a range has the entries of a scan, including large values', PARTITIONS
   for await (const { value } of c.client.range({ values: false })) t.is(value, null);
 });
 
-scenario('a scan ends although greater keys are added as fast as it is read', PARTITIONS, async (t, c) => {
+scenario('a scan ends even if new keys are added as fast as it reads them', PARTITIONS, async (t, c) => {
   await fill(c.client);
   const keys: string[] = [];
   for await (const { key } of c.client.scan({ pageSize: 4 })) {
@@ -148,10 +148,14 @@ scenario(
   },
 );
 
-scenario('R10: a strict range confirms the primary of every partition', PARTITIONS, async (t, c) => {
-  const rounds = (): number => c.seats.reduce((sum, { node }) => sum + (node?.dataPlane.strictReads.rounds ?? 0), 0);
-  await fill(c.client);
-  const before = rounds();
-  await keysOf(c.client.range({ reads: 'strict' }));
-  t.is(rounds() - before, PARTITIONS.partitions);
-});
+scenario(
+  'R10: a range with strict reads verifies that the primary of each partition is current',
+  PARTITIONS,
+  async (t, c) => {
+    const rounds = (): number => c.seats.reduce((sum, { node }) => sum + (node?.dataPlane.strictReads.rounds ?? 0), 0);
+    await fill(c.client);
+    const before = rounds();
+    await keysOf(c.client.range({ reads: 'strict' }));
+    t.is(rounds() - before, PARTITIONS.partitions);
+  },
+);

@@ -159,7 +159,7 @@ test('a node rejects a scan cursor that it did not issue in its current epoch', 
   t.throws(() => partition.read(cursor, 10), { code: 'KV_NOT_FOUND' });
 });
 
-test('a scan fails with KV_MOVED if it must restart after more keys than it can remember', async (t) => {
+test('a scan fails with KV_MOVED after a failover if it has returned too many keys to deduplicate', async (t) => {
   const partition = new Partition([false, false, false]);
   for (let index = 0; index < 2000; index += 1) partition.put(`lasting-${index}`);
   const few = (): SeenKeys => new SeenKeys(new Prng(1), 1024);

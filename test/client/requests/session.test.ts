@@ -7,7 +7,7 @@ function pass(attachment: Attachment, count: number): void {
   for (let step = 0; step < count; step += 1) attachment.acknowledge(attachment.takeSequence());
 }
 
-test('R22: sequence numbers start at 1, and lowestUnacknowledged advances only past acknowledged ones', (t) => {
+test('R22: lowestUnacknowledged is the sequence number of the oldest write without a reply', (t) => {
   const attachment = new Attachment();
   t.deepEqual(
     [1, 2, 3].map(() => attachment.takeSequence()),
@@ -63,7 +63,7 @@ test('attaching a session again resets its sequence numbers to 1', (t) => {
   t.is(attachment.lowestUnacknowledged, 12);
 });
 
-test('an attachment is identified by the log entry that created it, until it is lost', (t) => {
+test('Attachment.is() matches only the log position at which the session was attached', (t) => {
   const attachment = new Attachment();
   t.false(attachment.is(0, 0));
   attachment.attaching = true;
@@ -78,7 +78,7 @@ test('an attachment is identified by the log entry that created it, until it is 
   t.is(attachment.leaseUntilMs, 0);
 });
 
-test('a session has an owner-prefixed random ID and a separate attachment per partition', (t) => {
+test('a session has a random ID and tracks the partitions to which it is attached', (t) => {
   const random = { u32: () => 0, fill: (target: Uint8Array) => target.fill(0xab) };
   const owner = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
   const session = new Session(10_000, random, owner);

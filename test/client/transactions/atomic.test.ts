@@ -10,7 +10,7 @@ test.before(async () => {
   kv = await file.client();
 });
 
-test.serial('atomic gives all writes one revision and returns the sum of the first increment', async (t) => {
+test.serial('atomic() applies all its writes under one revision', async (t) => {
   await kv.put('{all}/cart', 'full');
   await kv.put('{all}/second', '40');
   const { revision, sum, values } = await kv.atomic([
@@ -192,18 +192,21 @@ test.serial('atomic errors name the unknown fields or the exceeded bounds of an 
   });
 });
 
-test.serial('an atomic call whose get conflicts until the timeout advises removing the get', async (t) => {
-  await kv.put('contended', '0');
-  const decode = (): string => {
-    // This is sent between the read and the commit, and its timeout is too short for a guard to delay it.
-    client.incr('contended', 1, { timeoutMs: 700 }).catch(() => undefined);
-    return '';
-  };
-  const codec = { encode: (text: string) => Buffer.from(text), decode };
-  await using client: Client = await connect((await file.node()).address, { codec });
-  // This lets the increments overtake the call, like those of another client.
-  client.dispatcher.order.isEnabled = false;
-  const run = client.atomic([{ get: 'contended' }, { incr: 'contended' }], { timeoutMs: 1000 });
-  const error = await t.throwsAsync(run, { code: 'KV_CONFLICT', message: /remove the get/ });
-  t.false('index' in error);
-});
+test.serial(
+  'if atomic() times out because a key that it reads keeps changing, the error suggests removing the get',
+  async (t) => {
+    await kv.put('contended', '0');
+    const decode = (): string => {
+      // This is sent between the read and the commit, and its timeout is too short for a guard to delay it.
+      client.incr('contended', 1, { timeoutMs: 700 }).catch(() => undefined);
+      return '';
+    };
+    const codec = { encode: (text: string) => Buffer.from(text), decode };
+    await using client: Client = await connect((await file.node()).address, { codec });
+    // This lets the increments overtake the call, like those of another client.
+    client.dispatcher.order.isEnabled = false;
+    const run = client.atomic([{ get: 'contended' }, { incr: 'contended' }], { timeoutMs: 1000 });
+    const error = await t.throwsAsync(run, { code: 'KV_CONFLICT', message: /remove the get/ });
+    t.false('index' in error);
+  },
+);

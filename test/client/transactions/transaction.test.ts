@@ -42,7 +42,7 @@ test.serial('a transaction reads its own writes, and the last write of a key cou
   t.is(await kv.transaction(() => 7), 7);
 });
 
-test.serial('a change between two reads reruns the callback before the second read returns', async (t) => {
+test.serial('a transaction restarts its callback if the keys change between two of its reads', async (t) => {
   const seen: (string | null)[][] = [];
   let runs = 0;
   await kv.transaction(async (tx) => {

@@ -90,21 +90,29 @@ function turnBytes(c: StoredCluster): number {
 }
 
 for (const count of [1, 8]) {
-  scenario(`2,000 transactions on one pair from ${count} client(s) commit in about 2 runs each`, {}, async (t, c) => {
-    const runs = await burst(await clientsOf(c, count), 2000, (tx) => increment(tx));
-    t.deepEqual(await c.client.getMany(PAIR), ['2000', '2000']);
-    t.true(runs < 2.05, `${runs} runs per commit`);
-    await c.sleep(10);
-    t.is(turnBytes(c), 0);
-  });
+  scenario(
+    `2,000 transactions on the same keys from ${count} client(s) need about 2 attempts each`,
+    {},
+    async (t, c) => {
+      const runs = await burst(await clientsOf(c, count), 2000, (tx) => increment(tx));
+      t.deepEqual(await c.client.getMany(PAIR), ['2000', '2000']);
+      t.true(runs < 2.05, `${runs} runs per commit`);
+      await c.sleep(10);
+      t.is(turnBytes(c), 0);
+    },
+  );
 }
 
-scenario('a progressing transaction queue extends the default timeout, but not an explicit one', {}, async (t, c) => {
-  const body: Body = (tx) => increment(tx).then(() => c.sleep(100));
-  await burst(await clientsOf(c, 2), 120, body);
-  t.deepEqual(await c.client.getMany(PAIR), ['120', '120']);
-  await t.throwsAsync(burst([c.sim.addClient({ timeoutMs: 5000 }).client], 120, body), { code: 'KV_CONFLICT' });
-});
+scenario(
+  'queued transactions may exceed the default timeout while others commit, but not an explicit one',
+  {},
+  async (t, c) => {
+    const body: Body = (tx) => increment(tx).then(() => c.sleep(100));
+    await burst(await clientsOf(c, 2), 120, body);
+    t.deepEqual(await c.client.getMany(PAIR), ['120', '120']);
+    await t.throwsAsync(burst([c.sim.addClient({ timeoutMs: 5000 }).client], 120, body), { code: 'KV_CONFLICT' });
+  },
+);
 
 scenario('queued transactions end soon after all nodes have failed', {}, async (t, c) => {
   const [client] = (await clientsOf(c, 1)) as [Client];
@@ -138,20 +146,24 @@ scenario('transactions that share only a key that never changes do not wait for 
 });
 
 for (const workMs of [0, 5, 1.2 * TURN_MS]) {
-  scenario(`32 contending callers match the throughput of one if the callback takes ${workMs} ms`, {}, async (t, c) => {
-    const clients = await clientsOf(c, 4);
-    const commitsOf = async (loops: number): Promise<number> => {
-      const key = `{t}/${loops}`;
-      const body = (tx: Transaction) => increment(tx, [key]).then(() => (workMs > 0 ? c.sleep(workMs) : undefined));
-      const stop = repeat(loops, (loop) => (clients[loop % 4] as Client).transaction(body, PATIENT));
-      await c.sleep(40 * (workMs + 4));
-      const commits = Number(await c.client.get(key));
-      await stop();
-      return commits;
-    };
-    const [alone, together] = [await commitsOf(1), await commitsOf(32)];
-    t.true(together >= 0.9 * alone, `${together} commits of 32 callers, ${alone} of one`);
-  });
+  scenario(
+    `32 conflicting callers commit about as fast as a single one (callback takes ${workMs} ms)`,
+    {},
+    async (t, c) => {
+      const clients = await clientsOf(c, 4);
+      const commitsOf = async (loops: number): Promise<number> => {
+        const key = `{t}/${loops}`;
+        const body = (tx: Transaction) => increment(tx, [key]).then(() => (workMs > 0 ? c.sleep(workMs) : undefined));
+        const stop = repeat(loops, (loop) => (clients[loop % 4] as Client).transaction(body, PATIENT));
+        await c.sleep(40 * (workMs + 4));
+        const commits = Number(await c.client.get(key));
+        await stop();
+        return commits;
+      };
+      const [alone, together] = [await commitsOf(1), await commitsOf(32)];
+      t.true(together >= 0.9 * alone, `${together} commits of 32 callers, ${alone} of one`);
+    },
+  );
 }
 
 scenario('an uncontended transaction sends one read and one commit', {}, async (t, c) => {
@@ -184,7 +196,7 @@ scenario('a slow transaction that reads many keys finishes despite continuous wr
 for (const isSameClient of [false, true]) {
   const whose = isSameClient ? 'its own' : 'another';
   scenario(
-    `a transaction that follows a pointer finishes despite unconditional writes by ${whose} client`,
+    `a transaction with dependent reads finishes although ${whose} client keeps overwriting the keys`,
     {},
     async (t, c) => {
       const [reader, other] = (await clientsOf(c, 2)) as [Client, Client];
@@ -237,7 +249,7 @@ scenario(
   },
 );
 
-scenario('a transaction discards prefetched values when a later read sees a newer state', {}, async (t, c) => {
+scenario('a retried transaction never mixes older prefetched values with newer ones', {}, async (t, c) => {
   let runs = 0;
   const [c1, b] = await c.client.transaction(async (tx) => {
     runs += 1;
@@ -249,20 +261,24 @@ scenario('a transaction discards prefetched values when a later read sees a newe
   t.deepEqual([runs, c1, b], [2, '1', '1']);
 });
 
-scenario('a key that only an earlier run has read cannot fail a transaction', { partitions: 4 }, async (t, c) => {
-  const grow = async (tx: Transaction): Promise<void> => {
-    await c.client.put('{t}/b', 'x'.repeat(100_000));
-    await increment(tx, ['{t}/a']);
-  };
-  await c.client.transaction(afterConflicts(c, 1, grow));
-  await c.client.delete('{t}/b');
-  await c.client.transaction(afterConflicts(c, 1, (tx) => increment(tx, ['{other}/a'])));
-  t.deepEqual(await c.client.getMany(['{t}/a', '{other}/a']), ['3', '1']);
-});
+scenario(
+  'a retried transaction is not failed by a key that only its earlier attempt read',
+  { partitions: 4 },
+  async (t, c) => {
+    const grow = async (tx: Transaction): Promise<void> => {
+      await c.client.put('{t}/b', 'x'.repeat(100_000));
+      await increment(tx, ['{t}/a']);
+    };
+    await c.client.transaction(afterConflicts(c, 1, grow));
+    await c.client.delete('{t}/b');
+    await c.client.transaction(afterConflicts(c, 1, (tx) => increment(tx, ['{other}/a'])));
+    t.deepEqual(await c.client.getMany(['{t}/a', '{other}/a']), ['3', '1']);
+  },
+);
 
 for (const isSameClient of [false, true]) {
   scenario(
-    `a queued transaction proceeds after TURN_MS if a callback of ${isSameClient ? 'the same' : 'another'} client hangs`,
+    `a queued transaction waits only about 250 ms for a hung transaction of ${isSameClient ? 'the same' : 'another'} client`,
     {},
     async (t, c) => {
       const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
@@ -274,7 +290,7 @@ for (const isSameClient of [false, true]) {
 }
 
 scenario(
-  'a retrying transaction with priority delays no lock, plain read, plain write or first attempt',
+  'a transaction that hangs in its first retry delays neither plain calls nor new transactions',
   {},
   async (t, c) => {
     const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
@@ -289,36 +305,26 @@ scenario(
   },
 );
 
-scenario(
-  'a transaction that guards its keys delays writes to them for TURN_MS and preserves their order',
-  {},
-  async (t, c) => {
-    const [client, other, third] = (await clientsOf(c, 3)) as [Client, Client, Client];
-    await hangInTurn(c, other, 2);
-    const startMs = c.sim.world.nowMs;
-    const writes = Promise.all(
-      ['{t}/a', '{t}/free', '{t}/b'].map((key) => client.atomic([{ put: key, value: 'new' }])),
-    );
-    await third.put('{t}/unrelated', '');
-    t.true(c.sim.world.nowMs - startMs < TURN_MS / 5);
-    const [first, second, last] = (await writes).map(({ revision }) => revision) as [bigint, bigint, bigint];
-    const waitedMs = c.sim.world.nowMs - startMs;
-    t.true(first < second && second < last);
-    t.true(waitedMs > TURN_MS / 2 && waitedMs < 1.2 * TURN_MS, `${waitedMs} ms`);
-  },
-);
+scenario('a transaction that hangs after two conflicts delays writes to its keys by about 250 ms', {}, async (t, c) => {
+  const [client, other, third] = (await clientsOf(c, 3)) as [Client, Client, Client];
+  await hangInTurn(c, other, 2);
+  const startMs = c.sim.world.nowMs;
+  const writes = Promise.all(['{t}/a', '{t}/free', '{t}/b'].map((key) => client.atomic([{ put: key, value: 'new' }])));
+  await third.put('{t}/unrelated', '');
+  t.true(c.sim.world.nowMs - startMs < TURN_MS / 5);
+  const [first, second, last] = (await writes).map(({ revision }) => revision) as [bigint, bigint, bigint];
+  const waitedMs = c.sim.world.nowMs - startMs;
+  t.true(first < second && second < last);
+  t.true(waitedMs > TURN_MS / 2 && waitedMs < 1.2 * TURN_MS, `${waitedMs} ms`);
+});
 
-scenario(
-  "a write with a short timeout bypasses a transaction's guard, after the earlier writes of its client",
-  {},
-  async (t, c) => {
-    const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
-    await hangInTurn(c, other, 2);
-    const writes = () => Promise.all([client.put('{t}/a', 'first'), client.put('{t}/a', 'last', { timeoutMs: 100 })]);
-    t.true((await msOf(c, writes)) < TURN_MS / 5);
-    t.is(await client.get('{t}/a'), 'last');
-  },
-);
+scenario('a write with a short timeout does not wait for a hung transaction on the same key', {}, async (t, c) => {
+  const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
+  await hangInTurn(c, other, 2);
+  const writes = () => Promise.all([client.put('{t}/a', 'first'), client.put('{t}/a', 'last', { timeoutMs: 100 })]);
+  t.true((await msOf(c, writes)) < TURN_MS / 5);
+  t.is(await client.get('{t}/a'), 'last');
+});
 
 scenario(
   'the next queued transaction starts immediately if the current one throws or writes nothing',
@@ -452,31 +458,27 @@ scenario('a user who may only read cannot delay writers for long', { secret: Buf
   t.true(writes > 650 && reads > 0, `${writes} of about 1,000 writes, and ${reads} reads`);
 });
 
-scenario(
-  "a large write does not overtake an earlier write that a transaction's guard has delayed",
-  {},
-  async (t, c) => {
-    const [reader, disturber, writer] = (await clientsOf(c, 3)) as [Client, Client, Client];
-    const large = 'x'.repeat(1_500_000);
-    let runs = 0;
-    let writing: Promise<unknown> = Promise.resolve();
-    await reader.transaction(async (tx) => {
-      runs += 1;
-      if (runs <= 3) await tx.get('{t}/a');
-      if (runs < 3) await disturber.put('{t}/a', `${runs}`);
-      if (runs === 3) {
-        writing = Promise.all([writer.put('{t}/a', 'small'), writer.put('{t}/a', large)]);
-        await c.sleep(TURN_MS / 2);
-      }
-      tx.put('{t}/b', 'done');
-    });
-    await writing;
-    t.is((await writer.get('{t}/a'))?.length, large.length);
-  },
-);
+scenario('a large write does not overtake an earlier write that is waiting for a transaction', {}, async (t, c) => {
+  const [reader, disturber, writer] = (await clientsOf(c, 3)) as [Client, Client, Client];
+  const large = 'x'.repeat(1_500_000);
+  let runs = 0;
+  let writing: Promise<unknown> = Promise.resolve();
+  await reader.transaction(async (tx) => {
+    runs += 1;
+    if (runs <= 3) await tx.get('{t}/a');
+    if (runs < 3) await disturber.put('{t}/a', `${runs}`);
+    if (runs === 3) {
+      writing = Promise.all([writer.put('{t}/a', 'small'), writer.put('{t}/a', large)]);
+      await c.sleep(TURN_MS / 2);
+    }
+    tx.put('{t}/b', 'done');
+  });
+  await writing;
+  t.is((await writer.get('{t}/a'))?.length, large.length);
+});
 
 scenario(
-  'a transaction is not failed by an unpersisted key that only its earlier attempt read',
+  'a retried transaction does not wait for the store to persist a key that it no longer reads',
   { stores: THROUGH },
   async (t, c) => {
     const [reader, writer] = (await clientsOf(c, 2)) as [Client, Client];

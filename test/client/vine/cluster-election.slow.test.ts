@@ -51,7 +51,7 @@ function work({ process }: SimClient, ms: number): Promise<void> {
 }
 
 scenario(
-  'V23: an election counts one vote per name up to total, and its topic is reusable after expiry',
+  'V23: an election expires without a winner if the majority needs duplicate or surplus votes',
   {},
   async (t, cluster) => {
     const poll = new Poll(cluster, { expire: 2000 });
@@ -66,22 +66,18 @@ scenario(
   },
 );
 
-scenario(
-  'V24: only the deciding voter gets the quorum event, despite a slow listener and later votes',
-  {},
-  async (t, cluster) => {
-    const poll = new Poll(cluster);
-    poll.act = (voter) => work(voter, TAKE_OVER_MS);
-    await poll.inTurn('a=x b=y c=x d=y');
-    await cluster.until(() => poll.told[0]?.hasFinished === true);
-    await cluster.sleep(100);
-    await poll.inTurn('e=y f=y');
-    await cluster.sleep(15_000);
-    t.deepEqual(poll.events, ['c: x']);
-    await poll.inTurn('a=z b=z');
-    t.deepEqual(poll.events, ['c: x', 'b: z']);
-  },
-);
+scenario('V24: only the voter that completes the majority gets the `quorum` event', {}, async (t, cluster) => {
+  const poll = new Poll(cluster);
+  poll.act = (voter) => work(voter, TAKE_OVER_MS);
+  await poll.inTurn('a=x b=y c=x d=y');
+  await cluster.until(() => poll.told[0]?.hasFinished === true);
+  await cluster.sleep(100);
+  await poll.inTurn('e=y f=y');
+  await cluster.sleep(15_000);
+  t.deepEqual(poll.events, ['c: x']);
+  await poll.inTurn('a=z b=z');
+  t.deepEqual(poll.events, ['c: x', 'b: z']);
+});
 
 const losses: Record<string, (voter: SimClient) => unknown> = {
   killed: ({ process }) => process.crash(true),
@@ -90,7 +86,7 @@ const losses: Record<string, (voter: SimClient) => unknown> = {
 };
 for (const [how, lose] of Object.entries(losses)) {
   scenario(
-    `V24: another voter takes over if the deciding voter is ${how} in its listener, even after expiry`,
+    `V24: another voter gets the \`quorum\` event if the first is ${how} while handling it`,
     {},
     async (t, cluster) => {
       const poll = new Poll(cluster, { expire: 1000 });
@@ -138,19 +134,23 @@ scenario('V23: a slow voter overwrites no vote that was cast meanwhile', {}, asy
   t.deepEqual(poll.events, ['a: x']);
 });
 
-scenario('mismatched election rules or a foreign value in the election key emit KV_USAGE', {}, async (t, cluster) => {
-  await cluster.client.put('vine/elections/taken', 'null');
-  const polls = [{}, { total: 5 }, { topic: 'taken' }].map((options) => new Poll(cluster, options));
-  for (const poll of polls) await poll.inTurn('a=x');
-  await cluster.sleep(1000);
-  t.deepEqual(
-    polls.flatMap(({ events }) => events),
-    ['a KV_USAGE', 'a KV_USAGE'],
-  );
-});
+scenario(
+  'an election emits KV_USAGE if voters use different rules or its key holds unrelated data',
+  {},
+  async (t, cluster) => {
+    await cluster.client.put('vine/elections/taken', 'null');
+    const polls = [{}, { total: 5 }, { topic: 'taken' }].map((options) => new Poll(cluster, options));
+    for (const poll of polls) await poll.inTurn('a=x');
+    await cluster.sleep(1000);
+    t.deepEqual(
+      polls.flatMap(({ events }) => events),
+      ['a KV_USAGE', 'a KV_USAGE'],
+    );
+  },
+);
 
 scenario(
-  'V23, V24: one value wins and one survivor acts, whenever a primary and a voter die',
+  'V23, V24: a surviving voter handles the election result if a primary and a voter crash',
   {},
   async (t, cluster) => {
     const random = cluster.sim.world.random('elections');
@@ -190,7 +190,7 @@ scenario('V24: an unhandled quorum event is delivered to a client that votes lat
 });
 
 scenario(
-  'V24: a quorum listener that closes its client does not lose the quorum event of another topic',
+  'V24: closing the client in a `quorum` listener does not lose the result of another election',
   {},
   async (t, cluster) => {
     const topics = ['{mail}1', '{mail}2']; // These topics share a partition, so their replies arrive together.

@@ -5,7 +5,7 @@ import { changeWatch, memberWatch } from '../../../src/client/vine/watches.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { VineCommand } from '../../../src/protocol/vine-codec.ts';
 
-test('a listener on all keys resumes at another node after its user loses access to one key', async (t) => {
+test('a listener on all keys continues on another node even if access to one key has been revoked', async (t) => {
   const heard: string[] = [];
   const refused: string[] = [];
   const step = changeWatch('', ({ key }) => heard.push(key));
@@ -23,7 +23,7 @@ test('a listener on all keys resumes at another node after its user loses access
   t.deepEqual(refused, ['lost']);
 });
 
-test('a restarted member is announced again when its previous incarnation is found dead', async (t) => {
+test('a restarted member is reported as alive again after its old process is reported as dead', async (t) => {
   const events: string[] = [];
   const timers = {
     after(_ms: number, run: () => void) {

@@ -94,7 +94,7 @@ class SlowReader {
 }
 
 scenario(
-  'C14: a watch with a slow initial listing survives a small change buffer and a failover without a reset',
+  'C14: a watch needs no reset if the primary fails during a slow initial listing',
   { partitions: 4 },
   async (t, c) => {
     await putKeys(c, 6000);
@@ -136,7 +136,7 @@ scenario('C7: a watch and a subscription stay alive while their readers are busy
 });
 
 scenario(
-  'C14: a watch shrinks its listing pages if the changes during one page overflow the buffer',
+  'C14: a watch retries its initial listing with smaller pages if it falls behind the writes',
   SINGLE,
   async (t, c) => {
     await putKeys(c, 1200);
@@ -151,7 +151,7 @@ scenario(
 );
 
 scenario(
-  'C14: a watch shrinks its listing pages even if each partition is listed separately',
+  'C14: a watch with strict reads also retries its initial listing with smaller pages',
   { ...SINGLE, partitions: 16 },
   async (t, c) => {
     await putKeys(c, 1200);

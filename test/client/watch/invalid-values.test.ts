@@ -9,7 +9,7 @@ function jsonClient(cluster: StoredCluster): { kv: Client<unknown>; warnings: st
   return { kv, warnings };
 }
 
-scenario('a mirror keeps the last valid value or omits the key, and reports it', {}, async (t, cluster) => {
+scenario('a mirror reports an invalid value and keeps the last valid one, if there is any', {}, async (t, cluster) => {
   const { kv, warnings } = jsonClient(cluster);
   const operator = cluster.client;
   await operator.batch(
@@ -87,28 +87,32 @@ scenario('a mirror treats a large invalid value like a small one', {}, async (t,
   t.deepEqual([[...mirror.invalid.keys()], seen], [['c/b', 'c/a'], ['KV_USAGE c/a']]);
 });
 
-scenario('a mirror checks a large value against its schema, and skips one that is gone', {}, async (t, cluster) => {
-  let whileChecking = async (): Promise<unknown> => undefined;
-  const validate = async (value: unknown): Promise<{ value: unknown } | { issues: { message: string }[] }> => {
-    await whileChecking();
-    return value === LARGE ? { issues: [{ message: 'too long' }] } : { value };
-  };
-  const kv = cluster.client;
-  await kv.put('c/a', 'first');
-  const schema = { '~standard': { version: 1, vendor: 'test', validate } } as const;
-  await using mirror = await kv.namespace('c/', { schema }).mirror();
-  const seen: unknown[] = [];
-  mirror.on('change', (events) => seen.push(...events.map(({ value }) => value)));
-  mirror.on('invalid', (_, key) => seen.push(`invalid ${key}`));
-  // The slow check of the first key lets the second one change twice.
-  whileChecking = () => cluster.sleep(1000);
-  await kv.put('c/b', LARGE);
-  await kv.put('c/a', LARGE);
-  await kv.put('c/a', 'second');
-  await mirror.sync();
-  t.deepEqual([[...mirror], seen], [[['a', 'second']], ['invalid b', 'second']]);
-  t.regex(mirror.invalid.get('b')?.message ?? '', /too long/);
-});
+scenario(
+  'a mirror validates large values against its schema, unless they have been overwritten meanwhile',
+  {},
+  async (t, cluster) => {
+    let whileChecking = async (): Promise<unknown> => undefined;
+    const validate = async (value: unknown): Promise<{ value: unknown } | { issues: { message: string }[] }> => {
+      await whileChecking();
+      return value === LARGE ? { issues: [{ message: 'too long' }] } : { value };
+    };
+    const kv = cluster.client;
+    await kv.put('c/a', 'first');
+    const schema = { '~standard': { version: 1, vendor: 'test', validate } } as const;
+    await using mirror = await kv.namespace('c/', { schema }).mirror();
+    const seen: unknown[] = [];
+    mirror.on('change', (events) => seen.push(...events.map(({ value }) => value)));
+    mirror.on('invalid', (_, key) => seen.push(`invalid ${key}`));
+    // The slow check of the first key lets the second one change twice.
+    whileChecking = () => cluster.sleep(1000);
+    await kv.put('c/b', LARGE);
+    await kv.put('c/a', LARGE);
+    await kv.put('c/a', 'second');
+    await mirror.sync();
+    t.deepEqual([[...mirror], seen], [[['a', 'second']], ['invalid b', 'second']]);
+    t.regex(mirror.invalid.get('b')?.message ?? '', /too long/);
+  },
+);
 
 scenario('a mirror finishes checking large values after an outage', { stores: [LOCAL_THROUGH] }, async (t, cluster) => {
   const { kv } = jsonClient(cluster);

@@ -115,7 +115,7 @@ test('a commit reply with an unknown operation or outcome is rejected', async (t
   t.is(await outcome(failure(2, 0)), 'KV_BAD_FRAME');
 });
 
-test('a reply that is shorter than its fixed fields is rejected, and leaves the outcome of a commit unknown', async (t) => {
+test('a truncated reply fails a read with KV_BAD_FRAME and a commit with KV_AMBIGUOUS', async (t) => {
   const read = outcomeOf((client) => client.atomic([{ get: 'k' }]), [[op.MGOT, bytes(1)]]);
   const watch = outcomeOf((client) => client.mirror('k'), [[op.PLLD, bytes(1)]]);
   const commit = outcomeOf(

@@ -94,7 +94,7 @@ test.serial(
   },
 );
 
-test.serial('a garbled cursor, or that of a watch or another range, is rejected', async (t) => {
+test.serial('subscribe() rejects a cursor that is corrupt or comes from a watch or another channel', async (t) => {
   await using subscription = await kv.subscribe({ channel: 'own' });
   const { cursor } = subscription;
   let watchCursor = '';

@@ -44,7 +44,7 @@ test.serial('a watch of a key ignores longer keys, and nested prefixes each get 
   t.is((await outer.events(3)).length, 3);
 });
 
-test.serial('a cursor resumes exactly, also in another client, and a transaction arrives in one update', async (t) => {
+test.serial('another client can resume a watch from its cursor without missing or repeating events', async (t) => {
   const first = new WatchReader(kv.watch({ prefix: '{resume}/' }));
   await first.untilSynced();
   await kv.put('{resume}/a', '1');
@@ -56,24 +56,27 @@ test.serial('a cursor resumes exactly, also in another client, and a transaction
   t.deepEqual(await second.untilSynced(), []);
 });
 
-test.serial('an invalid cursor is an error, and one that cannot be resumed causes a reset', async (t) => {
-  await using reader = new WatchReader(kv.watch({ prefix: 'cursor/' }));
-  const { cursor: listing } = await reader.next();
-  await reader.untilSynced();
-  const { cursor } = reader;
-  const garbled = `${cursor.slice(0, 20)}${cursor[20] === 'A' ? 'B' : 'A'}${cursor.slice(21)}`;
-  for (const after of ['', 'x', garbled, cursor.slice(0, -11), 'A'.repeat(10_000_000)])
-    t.throws(() => kv.watch({ prefix: 'cursor/', after }), { code: 'KV_USAGE', message: /not a valid watch cursor/ });
-  t.throws(() => kv.watch({ prefix: 'cursor', after: cursor }), { message: /another key or prefix/ });
-  t.throws(() => kv.watch({ key: 'cursor/', after: cursor }), { message: /another key or prefix/ });
-  await using incomplete = new WatchReader(kv.watch({ prefix: 'cursor/', after: listing }));
-  t.deepEqual(await incomplete.untilSynced(), ['reset start']);
-  for (const partitions of [4, 32]) {
-    await using other = await (await readyNode(t, { partitions })).client();
-    await using foreign = new WatchReader(other.watch({ prefix: 'cursor/', after: cursor }));
-    t.deepEqual(await foreign.untilSynced(), ['reset data-loss']);
-  }
-});
+test.serial(
+  'a watch rejects a corrupt cursor, and starts with a reset if the cursor is from another cluster',
+  async (t) => {
+    await using reader = new WatchReader(kv.watch({ prefix: 'cursor/' }));
+    const { cursor: listing } = await reader.next();
+    await reader.untilSynced();
+    const { cursor } = reader;
+    const garbled = `${cursor.slice(0, 20)}${cursor[20] === 'A' ? 'B' : 'A'}${cursor.slice(21)}`;
+    for (const after of ['', 'x', garbled, cursor.slice(0, -11), 'A'.repeat(10_000_000)])
+      t.throws(() => kv.watch({ prefix: 'cursor/', after }), { code: 'KV_USAGE', message: /not a valid watch cursor/ });
+    t.throws(() => kv.watch({ prefix: 'cursor', after: cursor }), { message: /another key or prefix/ });
+    t.throws(() => kv.watch({ key: 'cursor/', after: cursor }), { message: /another key or prefix/ });
+    await using incomplete = new WatchReader(kv.watch({ prefix: 'cursor/', after: listing }));
+    t.deepEqual(await incomplete.untilSynced(), ['reset start']);
+    for (const partitions of [4, 32]) {
+      await using other = await (await readyNode(t, { partitions })).client();
+      await using foreign = new WatchReader(other.watch({ prefix: 'cursor/', after: cursor }));
+      t.deepEqual(await foreign.untilSynced(), ['reset data-loss']);
+    }
+  },
+);
 
 test.serial('invalid options are rejected when the watch is created', (t) => {
   for (const options of [undefined, {}, { key: 'a', prefix: 'a' }])
@@ -101,25 +104,28 @@ test.serial(
   },
 );
 
-test.serial('writes during the listing are delivered once, and no key goes backwards', async (t) => {
-  const keys = Array.from({ length: 2500 }, (_, index) => `race/${`${index}`.padStart(4, '0')}`);
-  await Promise.all(keys.map((key) => kv.put(key, 'old')));
-  await using reader = new WatchReader(kv.watch({ prefix: 'race/' }));
-  await reader.next();
-  const firstPage = await reader.events(1);
-  await Promise.all([
-    kv.put('race/0000', 'new'),
-    kv.put('race/2499', 'new'),
-    kv.delete('race/0001'),
-    kv.delete('race/2498'),
-  ]);
-  const lines = [...firstPage.map(lineOf), ...(await reader.untilSynced())];
-  const about = (key: string): string[] => lines.filter((line) => line.includes(key));
-  t.deepEqual(about('0000'), ['list race/0000=old', 'write race/0000=new']);
-  t.deepEqual(about('0001'), ['list race/0001=old', 'delete race/0001']);
-  t.deepEqual([about('2499'), about('2498')], [['write race/2499=new'], ['delete race/2498']]);
-  t.is(lines.length, 2502);
-});
+test.serial(
+  'a write during the initial listing of a watch is delivered once, and never before an older value',
+  async (t) => {
+    const keys = Array.from({ length: 2500 }, (_, index) => `race/${`${index}`.padStart(4, '0')}`);
+    await Promise.all(keys.map((key) => kv.put(key, 'old')));
+    await using reader = new WatchReader(kv.watch({ prefix: 'race/' }));
+    await reader.next();
+    const firstPage = await reader.events(1);
+    await Promise.all([
+      kv.put('race/0000', 'new'),
+      kv.put('race/2499', 'new'),
+      kv.delete('race/0001'),
+      kv.delete('race/2498'),
+    ]);
+    const lines = [...firstPage.map(lineOf), ...(await reader.untilSynced())];
+    const about = (key: string): string[] => lines.filter((line) => line.includes(key));
+    t.deepEqual(about('0000'), ['list race/0000=old', 'write race/0000=new']);
+    t.deepEqual(about('0001'), ['list race/0001=old', 'delete race/0001']);
+    t.deepEqual([about('2499'), about('2498')], [['write race/2499=new'], ['delete race/2498']]);
+    t.is(lines.length, 2502);
+  },
+);
 
 test.serial('a reader that stops reading gets a reset, and writers are not held back', async (t) => {
   await using small = await (await readyNode(t, { maxMemoryBytes: 16 * 1024 * 1024 })).client();
@@ -134,7 +140,7 @@ test.serial('a reader that stops reading gets a reset, and writers are not held 
   t.deepEqual((await quiet.events(2)).map(lineOf), ['write quiet=1', 'write quiet=2']);
 });
 
-test.serial('close ends a waiting loop, while an abort and a closed client throw', async (t) => {
+test.serial('a watch loop ends normally on close(), but throws on an abort or when the client closes', async (t) => {
   const own = await connect((await file.node()).address);
   const aborter = new AbortController();
   const watches = [

@@ -89,7 +89,7 @@ both('the name is converted to a string', async (t, locks) => {
   await t.throwsAsync(untyped(locks, Symbol('name'), t.fail), TYPE_ERROR);
 });
 
-both('an exception during a conversion becomes the rejection', async (t, locks, name) => {
+both('request() rejects with the exception thrown while converting an argument', async (t, locks, name) => {
   const error = new Error('conversion');
   const throwing = {
     toString: () => {
@@ -307,7 +307,7 @@ both('ifAvailable passes null for a busy lock and does not queue', async (t, loc
   await holder.release();
 });
 
-both('ifAvailable rejects if the callback throws for null', async (t, locks, name) => {
+both('with ifAvailable and a busy lock, request() rejects if the callback throws', async (t, locks, name) => {
   const holder = await held(locks, name);
   const error = new Error('busy');
   await t.throwsAsync(
@@ -331,7 +331,7 @@ both('ifAvailable respects the modes and the queue', async (t, locks, name) => {
   await Promise.all([reader.release(), writer.release()]);
 });
 
-both('ifAvailable is decided before a later release', async (t, locks, name) => {
+both('ifAvailable finds the lock busy even if it is released right after the call', async (t, locks, name) => {
   const holder = await held(locks, name);
   const attempts = numbers(3).map(() => isAvailable(locks, name));
   await holder.release();

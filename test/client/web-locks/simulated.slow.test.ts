@@ -90,7 +90,7 @@ scenario('an abort at any moment around the grant leaks no lock', {}, async (t, 
   t.deepEqual([...outcomes].sort(), ['AbortError', 'granted']);
 });
 
-scenario('in an outage, holders are aborted and the timeouts of waiting calls do not add up', {}, async (t, c) => {
+scenario('in an outage, 100 queued calls fail within a few timeouts instead of one timeout each', {}, async (t, c) => {
   const { locks } = c.sim.addClient({ timeoutMs: 1000, leaseMs: 2000 }).client;
   const holder = await held(locks, 'a');
   c.kill();
@@ -123,7 +123,7 @@ scenario(
 );
 
 scenario(
-  'the lock permission for the scope allows everything except steal',
+  'a user with the `lock` permission can use every Web Locks feature except `steal`',
   { secret: Buffer.from('secret') },
   async (t, c) => {
     const users = [
@@ -155,7 +155,7 @@ scenario(
 );
 
 for (const role of ['the primary', 'a backup']) {
-  scenario(`only steal fails with KV_VERSION until ${role} is upgraded`, { isUpgraded: true }, async (t, c) => {
+  scenario(`only \`steal\` fails with KV_VERSION until ${role} is upgraded`, { isUpgraded: true }, async (t, c) => {
     const [old] = c.backups;
     const others = c.seats.filter((seat) => seat !== old);
     await c.roll(null, others);

@@ -92,7 +92,7 @@ test('a stolen lock aborts its signal and no longer works as a fence', async (t)
   t.is(await one.get('{web-locks}/data'), 'first');
 });
 
-test("a client's own holder is aborted before the callback of its steal starts", async (t) => {
+test('when a client steals its own lock, the old holder is aborted before the new callback starts', async (t) => {
   const { locks } = await node.client();
   const lock = await hold(locks, 'own').granted;
   t.true(await locks.request('own', { steal: true }, () => lock.signal.aborted));

@@ -3,7 +3,7 @@ import test from 'ava';
 import { BOX_HEIGHT, BOX_WIDTH, layOut, type Point } from '../../../src/ui/locks/graph-layout.ts';
 import fc from '../../helpers/fast-check.ts';
 
-test('the layout puts a cycle in one row, and other waiters below it, to the left of their lock', (t) => {
+test('the wait graph draws a deadlock cycle in one row, with other waiters below it', (t) => {
   const { boxes } = layOut(
     ['ax', 'xb', 'by', 'ya', 'cy'].map(([from = '', to = '']) => ({ from, to })),
     1200,
@@ -37,7 +37,7 @@ test('in any graph, every vertex has a box inside the picture, and no boxes over
   );
 });
 
-test('a cycle lies within the window at a readable size, whatever its length and the waits that lead to it', (t) => {
+test('a deadlock cycle of up to 12 boxes fits the window width at a readable size', (t) => {
   const sizes = fc.record({
     length: fc.integer({ min: 2, max: 12 }),
     tail: fc.nat(8),

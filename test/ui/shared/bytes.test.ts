@@ -43,7 +43,7 @@ test('the node and the dashboard both decode a query to the original key', (t) =
   );
 });
 
-test('a query omits false and undefined, and writes true without a value', (t) => {
+test('withQuery() omits false and undefined parameters, and writes true as a bare name', (t) => {
   t.is(withQuery('kv', { a: undefined, b: false }), 'kv');
   t.is(withQuery('kv', { key: 'a b/c', limit: 0, prefix: '', strict: true }), 'kv?key=a%20b/c&limit=0&prefix=&strict');
 });
