@@ -82,7 +82,7 @@ test('R12: a primary serves no lease read without lease grants from all in-sync 
   t.regex(session.read().join(), /GOTK nothing/);
 });
 
-test('R12: a lease grant from a newer cluster map counts only after the primary has applied that map', (t) => {
+test('R12: a read lease granted under a newer cluster map is valid only once the primary has that map', (t) => {
   const { planes } = cluster();
   planes.decide(withMember(planes.clusterMap, 2, { zone: 'east' }), [1, 2]);
   planes.beat(6);

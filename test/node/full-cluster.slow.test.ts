@@ -214,7 +214,7 @@ scenario('status, log and metrics warn before the limit and report rejected writ
 });
 
 scenario(
-  'a node that gets no snapshot from a primary of an older release logs the fix',
+  'a node logs what to do when a primary of an older release sends it no snapshot',
   { ...FULL, isUpgraded: true },
   async (t, c) => {
     await fill(c, 0.92);

@@ -27,7 +27,7 @@ async function countExported(kv: Client): Promise<number> {
   return count;
 }
 
-test.serial('concurrent exports whose pages exceed the reserve wait for each other and all complete', async (t) => {
+test.serial('concurrent exports from a full node all complete', async (t) => {
   const { kv, keys } = await fullNode(t, 8 * MIB, 2);
   t.deepEqual(await Promise.all([1, 2, 3, 4].map(() => countExported(kv))), [keys, keys, keys, keys]);
 });

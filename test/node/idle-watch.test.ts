@@ -23,7 +23,7 @@ function countCalls<K extends string>(object: Record<K, () => void>, method: K):
   return counter;
 }
 
-scenario('an idle node runs its maintenance and store rounds on every tenth tick', setup, async (t, cluster) => {
+scenario('an idle node runs its background maintenance only on every tenth tick', setup, async (t, cluster) => {
   await cluster.client.put('key', 'value');
   await cluster.sleep(30_000);
   await untilIdle(cluster);
@@ -38,7 +38,7 @@ scenario('an idle node runs its maintenance and store rounds on every tenth tick
   }
 });
 
-scenario('a write ends idleness on every replica and reaches every store', setup, async (t, cluster) => {
+scenario('a write wakes every node of an idle cluster and is stored', setup, async (t, cluster) => {
   await untilIdle(cluster);
   await cluster.client.put('key', 'value');
   await cluster.sleep(120);

@@ -17,7 +17,7 @@ test('memory is measured on every tick at startup and near the limit, otherwise 
   t.is(measured(memory, 40), 40);
 });
 
-test('H9: the memory of the ordered index counts when admitting writes, but not partition loads', (t) => {
+test('H9: the ordered index counts toward the memory limit for writes, but not for partition recovery', (t) => {
   const arena = new Arena();
   const keys = new KeyTable(arena);
   for (let number = 0; number < 2000; number += 1) {

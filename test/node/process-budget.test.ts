@@ -58,7 +58,7 @@ test('garbage collection is forced only when the process is near its memory budg
   t.false(process.budget.isCrowded);
 });
 
-test('unaccounted buffers lower the limit for slow receivers, and cause no repeated garbage collection', (t) => {
+test('when untracked buffers use much memory, the node buffers less output for slow receivers', (t) => {
   const process = new Process(256);
   process.runAt(300);
   t.is(process.memory.bufferBytesMax, Number.POSITIVE_INFINITY);
@@ -72,7 +72,7 @@ test('unaccounted buffers lower the limit for slow receivers, and cause no repea
   t.is(process.memory.bufferBytesMax, 64 * MIB);
 });
 
-test('a cache gives up to three quarters of its limit back near the process budget, and regains it', (t) => {
+test('a cache shrinks by up to 75% while the process is near its memory budget, and grows back later', (t) => {
   const process = new Process(256);
   const { memory } = process;
   const withheld = [436, 468, 500, 600, 400].map((resident) => {
@@ -85,7 +85,7 @@ test('a cache gives up to three quarters of its limit back near the process budg
   t.deepEqual(withheld, [0, 96, 192, 192, 0]);
 });
 
-test('memory that is withheld near the process budget blocks writes, but not partition recovery', (t) => {
+test('near the process memory budget, writes are rejected but partition recovery is allowed', (t) => {
   const process = new Process(256);
   const { memory } = process;
   memory.pinnedBytes = 0;
@@ -94,7 +94,7 @@ test('memory that is withheld near the process budget blocks writes, but not par
   t.true(memory.admit(300 * MIB, memory.limits.recovery));
 });
 
-test('no memory is withheld from keys that cannot be evicted while the machine has room', (t) => {
+test('a node does not lower its memory limit if no keys can be evicted and the machine has free memory', (t) => {
   const [plain, pinned, contained] = [new Process(256), new Process(256), new Process(256, 512)];
   pinned.memory.pinnedBytes = 200 * MIB;
   for (const process of [plain, pinned]) process.runAt(600);
@@ -113,7 +113,7 @@ test('a small cache also shrinks when the process nears its memory budget', (t) 
   t.true(process.memory.withheldBytes >= 32 * MIB);
 });
 
-test('exports cannot use the memory that a cache withholds', (t) => {
+test('near the process memory budget, exports get only their reserved memory', (t) => {
   const process = new Process(256);
   const { memory, budget } = process;
   memory.pinnedBytes = 0;
@@ -124,7 +124,7 @@ test('exports cannot use the memory that a cache withholds', (t) => {
   t.true(memory.hasMemoryForCopy(memory.limits.copyReserve));
 });
 
-test('a process near its memory budget is sampled during an allocation burst, without waiting for a tick', (t) => {
+test('near the process memory budget, large allocations trigger an immediate memory check', (t) => {
   const process = new Process(256);
   process.runAt(400);
   process.resident = 505;

@@ -48,7 +48,7 @@ test('a stopped ticker ignores heartbeats', (t) => {
   t.deepEqual(ticksOf(500, [160, 260], 160), [100]);
 });
 
-test('after a tick that outlasts the interval, a node has 50 ms for its sockets', (t) => {
+test('after a slow tick, the next one waits 50 ms so that the node can handle I/O', (t) => {
   let nowMs = 0;
   const pending = new Set<{ atMs: number; run: () => void }>();
   const after = (afterMs: number, run: () => void): { cancel(): void } => {

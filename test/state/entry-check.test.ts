@@ -53,7 +53,7 @@ test('L7: an acquire entry is valid only if its lock options are absent or well-
   t.false(acquire(labelled('l'.repeat(256))), 'the label is too long');
 });
 
-test('L7: a lock conversion entry is valid only if it contains exactly a known mode and a grant', (t) => {
+test('L7: a lock conversion entry is valid only with a known target mode and a reference to a held lock', (t) => {
   const convert = (payload: Uint8Array): boolean => isTaken(entry(WriteKind.acquire, 0, payload, 9n));
   t.true(convert(bodies.conversionOf(3, 0)));
   t.true(convert(bodies.conversionOf(0, -1)));
@@ -89,7 +89,7 @@ test('L13: an entry that ends a lock delay is valid only with a complete, non-em
   t.false(isTaken(end(bodies.u8(0))));
 });
 
-test('C7: a change feed entry is valid only with a known action, and only a prefix may be empty', (t) => {
+test('C7: a change feed entry is rejected if its action is unknown or its key is empty or too long', (t) => {
   const feed = (...body: number[]): boolean => isTaken(Buffer.from([EntryKind.feed, ...bodies.u48(1000), ...body]));
   t.deepEqual([feed(1, 1), feed(2, 1, 97), feed(1, 0, 97)], [true, true, true]);
   t.deepEqual([feed(), feed(1), feed(1, 0), feed(0, 1, 97), feed(3, 1, 97)], [false, false, false, false, false]);

@@ -55,7 +55,7 @@ test('a valid password, certificate or secret authenticates; wrong credentials a
     t.is(await door.knock(wrong), 'KV_UNAUTHORIZED');
 });
 
-test('an unknown user name costs one hash and has a stable salt, like a known one', async (t) => {
+test('a login attempt does not reveal whether the user name exists', async (t) => {
   const { access, hashed } = new Door();
   const refusalOf = (name: string): Promise<Error> =>
     t.throwsAsync(access.authenticate({ name, password: 'x' }, 'a:1'));
@@ -120,7 +120,7 @@ test('the source of a login is its IPv4 address or its IPv6 /64 prefix', (t) => 
   t.deepEqual(sources, ['10.0.0.1', '10.0.0.1', '2001:db8:0:0', '2001:db8:0:0']);
 });
 
-test('option fingerprints depend on secret and incarnation; with different secrets only that is compared', (t) => {
+test('option fingerprints differ for each secret and for each run of a node', (t) => {
   const accessWith = (secret: string): Access => {
     const clock = { monotonicMs: () => 0, unixMs: () => 0 };
     const access = new Access(Buffer.from(secret), { crypto: simCrypto, clock }, { sessionKey: Buffer.from('key') });

@@ -28,7 +28,7 @@ function answersTo(one: (index: number) => string): string[] {
   return [...new Set(Array.from({ length: GUESSES_PER_SOURCE }, (_, index) => one(index)))];
 }
 
-test("only wrong secrets count toward an address's login limit; above it, even correct ones fail", (t) => {
+test('after too many wrong secrets from one address, even the correct secret is rejected for a while', (t) => {
   const node = guarded();
   t.deepEqual(
     answersTo(() => logIn(node, hello(), SECRET)),

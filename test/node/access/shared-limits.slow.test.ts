@@ -31,7 +31,7 @@ async function exhaust(call: (index: number) => Promise<unknown>): Promise<[coun
 }
 
 scenario(
-  'a user that fills a node with locks leaves the reserve to others, also on a replica restored from a snapshot',
+  "one user's locks cannot use up the memory for other users' locks, even after node restarts",
   { secret, memoryBytesMax: 4 * 2 ** 20 },
   async (t, cluster) => {
     setUsers(cluster, ['anna', 'ben']);
@@ -68,21 +68,29 @@ for (const names of [['anna', 'ben'], ['anna']]) {
   const expected = names.length === 1 ? 8 : 7;
   const setup = { secret, nodes: 1, replicas: 1, connectionsMax: 8 };
 
-  scenario(`with ${names.length} users, one user gets ${expected} of a node's 8 clients`, setup, async (t, cluster) => {
-    setUsers(cluster, names);
-    const [count] = await exhaust(() => logIn(cluster, 'anna').get('anna'));
-    t.is(count, expected);
-    if (names.length > 1) await t.notThrowsAsync(logIn(cluster, 'ben').get('ben'));
-  });
+  scenario(
+    `with ${names.length} users, one user can take ${expected} of a node's 8 client slots`,
+    setup,
+    async (t, cluster) => {
+      setUsers(cluster, names);
+      const [count] = await exhaust(() => logIn(cluster, 'anna').get('anna'));
+      t.is(count, expected);
+      if (names.length > 1) await t.notThrowsAsync(logIn(cluster, 'ben').get('ben'));
+    },
+  );
 
-  scenario(`with ${names.length} users, one user gets ${expected} of a node's 8 exports`, setup, async (t, cluster) => {
-    setUsers(cluster, names);
-    const startExport = (client: Client, prefix: string): Promise<unknown> =>
-      client.exportPartition(0, { prefix, pageRows: 1 })[Symbol.asyncIterator]().next();
-    const anna = logIn(cluster, 'anna');
-    for (let index = 0; index < 10; index += 1) await anna.put(`anna/${index}`, 'value');
-    const [count] = await exhaust(() => startExport(anna, 'anna'));
-    t.is(count, expected);
-    if (names.length > 1) await t.notThrowsAsync(startExport(logIn(cluster, 'ben'), 'ben'));
-  });
+  scenario(
+    `with ${names.length} users, one user can take ${expected} of a node's 8 export slots`,
+    setup,
+    async (t, cluster) => {
+      setUsers(cluster, names);
+      const startExport = (client: Client, prefix: string): Promise<unknown> =>
+        client.exportPartition(0, { prefix, pageRows: 1 })[Symbol.asyncIterator]().next();
+      const anna = logIn(cluster, 'anna');
+      for (let index = 0; index < 10; index += 1) await anna.put(`anna/${index}`, 'value');
+      const [count] = await exhaust(() => startExport(anna, 'anna'));
+      t.is(count, expected);
+      if (names.length > 1) await t.notThrowsAsync(startExport(logIn(cluster, 'ben'), 'ben'));
+    },
+  );
 }

@@ -69,11 +69,11 @@ const LIMITS = [
 ] as const;
 
 for (const [name, create, limit] of LIMITS) {
-  test(`the only user of a cluster gets all ${name} of a node`, (t) => {
+  test(`the only user of a cluster can use a node's entire limit of ${name}`, (t) => {
     t.is(exhaust(create(false), 1), limit);
   });
 
-  test(`one of several users gets seven eighths of a node's ${name}, and another user is still served`, (t) => {
+  test(`one of several users can use only 7/8 of a node's limit of ${name}`, (t) => {
     const take = create(true);
     const share = (limit * 7) / 8;
     t.is(exhaust(take, 1), share);

@@ -2,7 +2,7 @@
 import { LOCAL_THROUGH, SHARED_BEHIND, scenario } from '../support/stored-cluster.ts';
 
 scenario(
-  'S26: raiseEpochs moves epochs above the given value and the clock, retains locks, and is durable',
+  'S26: `raiseEpochs()` makes later revisions start above the given epoch, also after a restart',
   { stores: [LOCAL_THROUGH, SHARED_BEHIND], partitions: 4 },
   async (t, c) => {
     await c.client.put('a', '1');

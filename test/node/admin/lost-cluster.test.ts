@@ -6,7 +6,7 @@ const CURE = /run: keyval cluster settings on-loss=empty$/;
 const NOTICE = 'cluster has no store';
 
 scenario(
-  'after a full restart without a store, nodes are unready until the suggested command is run',
+  'after a full restart without a store, nodes are not ready until an operator allows empty partitions',
   { partitions: 4 },
   async (t, c) => {
     t.is(c.logged(NOTICE).length, 3);

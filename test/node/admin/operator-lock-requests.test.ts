@@ -131,7 +131,7 @@ test('inspecting a lock with 1000 waiters returns the first 100 and the total co
   );
 });
 
-test('L14: a concurrent-write lock is sorted by its oldest grant, whose holder is listed first', async (t) => {
+test('L14: the lock listing sorts a shared lock by its oldest holder', async (t) => {
   await using one = await kv.lock('shared: old', { mode: 'concurrent-write' });
   await sleep(20);
   await using _between = await kv.lock('shared: young');
@@ -164,7 +164,7 @@ test.serial('a multi-page lock listing counts every lock and puts locks with wai
   await wanted;
 });
 
-test.serial('waitedLocks lists every holder and waiter in order, and a stale cursor restarts its list', async (t) => {
+test.serial('`waitedLocks()` lists thousands of holders and waiters in order, across pages', async (t) => {
   await using many = await connect([node.address], { timeoutMs: 30_000, name: 'many' });
   const labels = Array.from({ length: 2000 }, (_, at) => `${at}`);
   const readers = await Promise.all(labels.map((label) => many.lock('paged', { mode: 'read', label })));

@@ -11,7 +11,7 @@ for (const [size, delayMs, next] of [
   [WINDOW_MAX, 0, WINDOW_MAX],
   [WINDOW_MIN, 1e9, WINDOW_MIN],
 ] as const) {
-  test(`a row window of ${size} becomes ${next} after a queueing delay of ${delayMs} ms`, (t) => {
+  test(`a limit of ${size} rows in flight becomes ${next} after a queueing delay of ${delayMs} ms`, (t) => {
     t.is(nextWindow(size, delayMs), next);
   });
 }
@@ -28,18 +28,18 @@ function settled(perMs: number, wayMs: number): number {
   return window.size;
 }
 
-test('the row window converges where the queueing delay is near its target', (t) => {
+test('the limit of rows in flight settles where the queueing delay is near its target', (t) => {
   const size = settled(20, 1);
   const delayMs = size / 20 - 1;
   t.true(delayMs > 0 && delayMs <= TARGET_MS * 1.5, `${size} rows, ${delayMs} ms`);
 });
 
-test('the row window grows to its maximum for a fast or distant server', (t) => {
+test('the limit of rows in flight grows to its maximum for a fast or distant server', (t) => {
   t.is(settled(1000, 1), WINDOW_MAX);
   t.is(settled(10, 50), WINDOW_MAX);
 });
 
-test('the row window shrinks to its minimum for a slow server', (t) => {
+test('the limit of rows in flight shrinks to its minimum for a slow server', (t) => {
   const size = settled(1, 0.5);
   t.true(size <= WINDOW_MIN + 2, `${size} rows`);
 });

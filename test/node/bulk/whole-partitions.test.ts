@@ -169,7 +169,7 @@ function hash(revision: bigint, timeLeftMs: number = PLENTY_MS): Buffer {
   return Buffer.concat([u32(timeLeftMs), u8(1), u16(0), u64(revision), u16(0)]);
 }
 
-test('HASH replies at the requested revision, waits for a future one, and reports a past one', (t) => {
+test("HASH returns a partition's hash at the requested revision, unless that revision has passed", (t) => {
   const { node, caller } = subject();
   caller.put('a', '1');
   const now = Buffer.from((caller.ask('HASH', hash(0n))[0] as DecodedFrame).body);

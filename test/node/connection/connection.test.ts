@@ -210,7 +210,7 @@ test('links between nodes are never paused by unsent output', (t) => {
   t.false(channel.paused);
 });
 
-test('a client that reads no replies for too long is overdue; each read resets the timer', (t) => {
+test('a client times out if it reads none of its pending replies for too long', (t) => {
   const { connection, channel, manual, clock } = bench();
   channel.holds = true;
   for (let times = 0; times < 3; times += 1) {
@@ -228,7 +228,7 @@ test('a client that reads no replies for too long is overdue; each read resets t
   t.is(connection.overdue, 'the client is not reading its replies');
 });
 
-test('a link that has fresh output at every check, and always sends it, is not overdue', (t) => {
+test('a link between nodes does not time out while its output keeps being sent', (t) => {
   const { connection, manual, clock } = bench();
   connection.peer = 0;
   for (let times = 0; times < 5; times += 1) {
@@ -239,7 +239,7 @@ test('a link that has fresh output at every check, and always sends it, is not o
   }
 });
 
-test('a connection is overdue immediately when its unsent output exceeds the hard limit', (t) => {
+test('a connection is marked for closing as soon as its unsent output exceeds the hard limit', (t) => {
   const { connection, recorder } = bench();
   connection.peer = 0;
   recorder.onFrame = () => pong(connection, 1024 * 1024);
@@ -265,7 +265,7 @@ test('a partly received frame must complete within a timeout that starts anew fo
   t.is(connection.overdue, null);
 });
 
-test('a client that does not close in time after the node has ended the connection is overdue', async (t) => {
+test('a client times out if it does not close a connection that the node has ended', async (t) => {
   const { connection, clock } = bench();
   connection.endSoon();
   await turnOfLoop();
@@ -327,7 +327,7 @@ test('a connection with few frames is handled immediately while a busy one waits
   t.is(light.recorder.events.length, 3 + IMMEDIATE_UNITS, 'only a small allowance is handled immediately');
 });
 
-test('reply bytes count toward the budget of a turn, as frames do', (t) => {
+test('large replies reduce how many requests a connection may run per event-loop turn', (t) => {
   const { share } = manualShare();
   const { connection, recorder } = bench(share);
   recorder.onFrame = () => pong(connection, 256 * (TURN_UNITS / 4));

@@ -34,7 +34,7 @@ test('a frame costs one work unit, plus one for every 256 bytes', (t) => {
   t.deepEqual([0, 255, 256, 65_536].map(unitsOf), [1, 1, 2, 257]);
 });
 
-test('when no connection waits, one connection may use the entire budget of a turn', (t) => {
+test('a connection may use the entire work budget of an event-loop turn if no other one waits', (t) => {
   const { share, turns } = bench();
   t.is(share.allowance, TURN_UNITS);
   share.charge(10);
@@ -45,7 +45,7 @@ test('when no connection waits, one connection may use the entire budget of a tu
   t.is(turns.length, 1);
 });
 
-test('the budget is restored at the end of each turn', (t) => {
+test('the work budget is restored at the end of each event-loop turn', (t) => {
   const { share, endTurn } = bench();
   share.charge(TURN_UNITS);
   endTurn();
@@ -62,7 +62,7 @@ test('a waiting connection is served in every turn until its work is done', (t) 
   t.is(turns.length, 0, 'then nothing is scheduled any more');
 });
 
-test('waiting connections split the budget of a turn equally', (t) => {
+test('waiting connections split the work budget of an event-loop turn equally', (t) => {
   const { share, endTurn } = bench();
   const eaters = Array.from({ length: 4 }, () => new Eater(Number.POSITIVE_INFINITY));
   for (const eater of eaters) share.wait(eater);
@@ -73,7 +73,7 @@ test('waiting connections split the budget of a turn equally', (t) => {
   );
 });
 
-test('with 3000 waiting connections, a turn stays within its budget and none starves', (t) => {
+test('3000 waiting connections are all served without exceeding the work budget per event-loop turn', (t) => {
   const { share, endTurn } = bench();
   const eaters = Array.from({ length: 3000 }, () => new Eater(Number.POSITIVE_INFINITY));
   for (const eater of eaters) share.wait(eater);
@@ -115,7 +115,7 @@ test('waiting connections are throttled while the node is congested, and resume 
   t.is(later.served.length, 1);
 });
 
-test('the work budget of a round shrinks while work is slow and grows back, and each round flushes output', (t) => {
+test('the work budget per event-loop turn shrinks while requests are slow, and grows back afterwards', (t) => {
   const turns: (() => void)[] = [];
   const served: number[] = [];
   let [nowMs, msPerUnit, hurries] = [0, 1, 0];

@@ -17,19 +17,19 @@ function bypassed(forbidden: readonly Buffer[], ...admitted: Buffer[]): Buffer |
   return admitted.at(-1);
 }
 
-test('a pipelined write skips forbidden predecessors and follows the last pending write before them', (t) => {
+test('a pipelined write does not wait for earlier writes that were denied permission', (t) => {
   t.deepEqual(bypassed([encode(2, 1), encode(3, 2)], encode(4, 3)), encode(4, 1));
   t.deepEqual(bypassed([encode(2, null)], encode(3, 2)), encode(3, null));
   const later = { lowestUnanswered: 2 };
   t.deepEqual(bypassed([encode(2, 1)], encode(3, 2, later)), encode(3, null, later));
 });
 
-test('a forbidden write does not affect the same sequence number in another attachment or partition', (t) => {
+test('a denied write does not affect the write order in another session or partition', (t) => {
   for (const other of [{ attachment: 2n }, { attachment: 2n ** 32n + 1n }, { key: 'b' }])
     t.deepEqual(bypassed([encode(2, null, other)], encode(3, 2)), encode(3, 2));
 });
 
-test('a forbidden write is forgotten when its retry is admitted, or after 256 later ones', (t) => {
+test('a denied write is forgotten once its retry is allowed, or after 256 more denied writes', (t) => {
   t.deepEqual(bypassed([encode(2, null)], encode(2, null), encode(3, 2)), encode(3, 2));
   const many = Array.from({ length: 257 }, (_, index) => encode(index + 1, null));
   t.deepEqual(bypassed(many, encode(300, 1)), encode(300, 1));

@@ -46,7 +46,7 @@ test('a PING is served while another connection requests many digests of a large
   light.destroy();
 });
 
-test('a SCAN page comes from the index if all matches fit, and otherwise visits a bounded number of slots', async (t) => {
+test('SCAN limits how many keys it examines for one page', async (t) => {
   const node = await readyNode(t, { partitions: 1 });
   await using client = await connect([node.address]);
   const count = SCAN_PAGE_SLOTS_MAX + 1000;

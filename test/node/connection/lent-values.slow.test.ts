@@ -7,7 +7,7 @@ import { until } from '../../../tools/until.ts';
 import { frame, getk } from '../../helpers/bodies.ts';
 import { readyNode } from '../../helpers/node.ts';
 
-test('replaced values that slow readers retain are limited; shared ones count once, stored ones never', (t) => {
+test('a slow reader is disconnected when replies hold too much memory for overwritten values', (t) => {
   const time = new ManualTime();
   const lent = new LentValues(time, { bufferBytesMax: 10, budget: null });
   const [old, shared] = [new Uint8Array(8), new Uint8Array(8)];

@@ -48,7 +48,7 @@ function decidedBy(seed: number): Set<string> {
   return decided;
 }
 
-test('H17: at most one bootstrap set is decided when votes are lost or delayed', (t) => {
+test('H17: nodes never agree on two different sets of initial members, even if votes are lost or delayed', (t) => {
   let decisions = 0;
   for (let seed = 1; seed <= 3000; seed += 1) {
     const decided = decidedBy(seed);

@@ -154,7 +154,7 @@ test('a node that waits to bootstrap names the missing peer', (t) => {
   settled(world);
 });
 
-test('a node that promised to bootstrap with one proposer rejects another and reports the fix', (t) => {
+test('a node that has agreed to bootstrap with one node does not bootstrap with another', (t) => {
   const world = new World();
   world.add('a:1', { founders: ABC });
   world.add('b:1', { founders: ABC });
@@ -213,7 +213,7 @@ function withBoundPromise(isWiped: boolean): World {
   return world;
 }
 
-test('a bootstrap promise is void once one of its nodes is in another cluster, which all then join', (t) => {
+test('a bootstrap is abandoned when one of its nodes is already in another cluster', (t) => {
   const world = withBoundPromise(false);
   const { clusterId } = world.node('c:1');
   world.until('b has joined', () => world.node('b:1').clusterId !== '');
@@ -222,7 +222,7 @@ test('a bootstrap promise is void once one of its nodes is in another cluster, w
   t.deepEqual(world.clusters, [clusterId]);
 });
 
-test('a node with a bootstrap promise joins no other cluster until the proposer is reachable again', (t) => {
+test('a node that has agreed to a bootstrap joins no other cluster while the proposer is unreachable', (t) => {
   const world = withBoundPromise(true);
   const b = world.node('b:1');
   world.run(5000);

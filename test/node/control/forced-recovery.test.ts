@@ -105,7 +105,7 @@ test('R9: forced recovery is rejected while other members are connected or may s
   t.is(recover(world, node), null);
 });
 
-test('R9: a node without a commander stops serving before a forced recovery can start, despite clock drift', (t) => {
+test('R9: the forced-recovery delay is longer than an isolated node can continue to serve', (t) => {
   const noticedLateMs = 1000;
   t.true(grantorWaitMs(NO_COMMANDER_MS + noticedLateMs) < ALL_STOPPED_MS);
 });

@@ -48,7 +48,7 @@ const clusterMap = bootstrapMap({
   members: founders,
 });
 
-test('the join of a restarted node is proposed once, and again after a second', (t) => {
+test('repeated join requests of a restarted node cause at most one Raft proposal per second', (t) => {
   const { requests, proposed, passMs } = setUp();
   const incarnation = peer(2, { incarnation: 'ab'.repeat(8) });
   requests.onRequest(incarnation, clusterMap);

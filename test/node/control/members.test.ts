@@ -78,7 +78,7 @@ test('a member that was down receives the missed map changes when it returns', (
   t.is(textOf(node.plane?.clusterMap ?? null), textOf(commanderOf(world).plane?.clusterMap ?? null));
 });
 
-test('the host receives each version of the cluster map once, in order', (t) => {
+test('a node is notified of each version of the cluster map once, in order', (t) => {
   const world = founded();
   const node = commanderOf(world);
   node.plane?.propose(touch(node));

@@ -103,7 +103,7 @@ test('a learner that is down or unresponsive is not promoted', (t) => {
   t.is(changeOf({ voters: [1, 2], learners: [3], clusterMap: [1, 2, 3], askingForVotes: [3], silent: [3] }), 'none');
 });
 
-test('a witness is promoted even to an even number of voters, but not beyond seven', (t) => {
+test('a witness becomes a voter even if that makes the voter count even, up to seven voters', (t) => {
   t.is(
     changeOf({ voters: [1, 2, 3], learners: [100], clusterMap: [1, 2, 3, 100], askingForVotes: [100] }),
     'add-voter 100',

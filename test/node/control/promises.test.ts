@@ -60,7 +60,7 @@ test('a restarted node repeats its promise for the same bootstrap proposal', (t)
   t.deepEqual(next.answers('n1:1'), ['promised']);
 });
 
-test('a new proposal is rejected if the proposer has wiped its directory since the promise', (t) => {
+test('a node rejects a second bootstrap proposal from a proposer that has wiped its state directory', (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, plane.self, C], X));
   plane.answers('n1:1');
@@ -156,7 +156,7 @@ test('a restarted proposer repeats its stored proposal', (t) => {
   t.deepEqual(next.asked('n2:1'), [former]);
 });
 
-test('L2: the proposer bootstraps only in the next second, so two bootstraps never share an epoch', (t) => {
+test('L2: a bootstrap waits for the next clock second, so that its epoch is unique', (t) => {
   const plane = asker();
   const [set] = plane.asked('n2:1');
   for (const address of ['n2:1', 'n3:1']) plane.answer(address, set?.clusterId ?? '');

@@ -80,7 +80,7 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
     },
   );
 
-  scenario(`L2: a clock 70 years ahead does not use up the epochs of ${shape}`, setup, async (t, c) => {
+  scenario(`L2: epochs do not follow a clock that jumps 70 years ahead (${shape})`, setup, async (t, c) => {
     const before = epochOf(c);
     c.kill();
     for (const { machine } of c.seats) machine.jump(70 * YEAR_MS);
@@ -124,7 +124,7 @@ scenario(
   },
 );
 
-scenario('L2: a single restored node rejoins under the same commander', IN_MEMORY, async (t, c) => {
+scenario('L2: restoring one node from a backup does not change the commander', IN_MEMORY, async (t, c) => {
   const commander = (): Seat | undefined => c.seats.find(({ node }) => node?.context.control.isCommander);
   const first = commander();
   const restored = c.seats.find((seat) => seat !== first) as Seat;

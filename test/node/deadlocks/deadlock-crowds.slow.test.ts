@@ -61,7 +61,7 @@ for (const [shape, waits] of [
   ['chain', 20_000],
 ] as const) {
   scenario(
-    `deadlocks are resolved within two periods among ${waits} other waits (${shape})`,
+    `deadlocks are resolved within two detection periods among ${waits} other lock waits (${shape})`,
     SETUP,
     async (t, cluster) => {
       const crowd = await crowdIn(cluster, shape, waits);
@@ -94,7 +94,7 @@ for (const [role, seatOf] of [
   ['primary', primaryOfCrowd],
 ] as const) {
   scenario(
-    `only the youngest wait of a deadlock is aborted if the ${role} crashes during its confirmation`,
+    `a deadlock aborts only its newest lock request, even if the ${role} crashes during detection`,
     SETUP,
     async (t, cluster) => {
       const crowd = await crowdIn(cluster, 'chain', 10_000);
@@ -225,7 +225,7 @@ scenario(
 );
 
 scenario(
-  'L19: a deadlock of a session with few locks is resolved while the full search is stuck',
+  'L19: a small deadlock is resolved while the search through thousands of other waits is stuck',
   SETUP,
   async (t, cluster) => {
     const crowd = await crowdIn(cluster, 'chain', 6000);

@@ -105,7 +105,7 @@ class Scene implements Inquiry {
 const mine = held(1, 1, 2, 900);
 const theirs = held(2, 2, 1, 600);
 
-test('a cycle that a second round confirms is sent to the node that reported its youngest wait', (t) => {
+test('a deadlock is sent to the node of its newest waiter once a second round has confirmed it', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.start(theirs).answer(theirs);
@@ -192,7 +192,7 @@ test('a single-node cluster detects a local deadlock within one tick', (t) => {
   t.is(scene.condemned.length, 1);
 });
 
-test('after a pause, the commander continues its search only when a majority has confirmed it again', (t) => {
+test('a paused commander aborts no deadlocked request until a majority confirms that it still leads', (t) => {
   for (const remainsLeader of [true, false]) {
     const scene = new Scene();
     scene.own = [mine];
@@ -208,7 +208,7 @@ test('after a pause, the commander continues its search only when a majority has
   }
 });
 
-test('a node that is not the commander, or has detection turned off, starts no search and drops its current one', (t) => {
+test('only the commander searches for deadlocks, and only while detection is enabled', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.after(100);

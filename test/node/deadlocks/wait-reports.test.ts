@@ -146,7 +146,7 @@ test('holders without a flow ID or in null mode are not reported', (t) => {
   );
 });
 
-test('irrelevant waiters ahead of a reported one are merged by mode, and those after it are omitted', (t) => {
+test('a wait report merges the waiters that cannot be deadlocked into one entry per lock mode', (t) => {
   const scene = new Scene();
   scene.ask('k', 0, 2);
   for (const mode of [exclusive, protectedRead, exclusive]) scene.ask('k', 2, 6, mode);
@@ -165,7 +165,7 @@ test('irrelevant waiters ahead of a reported one are merged by mode, and those a
   );
 });
 
-test('conversions are reported first, except those from null mode, which queue like new requests', (t) => {
+test('a wait report lists lock conversions before new requests, except conversions from null mode', (t) => {
   const scene = new Scene();
   const nothing = scene.ask('k', 0, 2, nullMode);
   const reader = scene.ask('k', 1, 4, protectedRead);
@@ -267,7 +267,7 @@ test('a wait report is marked partial if the epoch ends between pages or the rea
   t.like([...waitsReport(scene.primaries(), 500, ownersOf(1, flows))], [{ isLast: true, isPartial: true, locks: [] }]);
 });
 
-test('the single report for an older commander skips a lock that does not fit, and is marked as cut', (t) => {
+test('a wait report for an older commander is marked as incomplete if a lock does not fit', (t) => {
   const { scene } = crowded(5000);
   scene.ask('short', 0, 2);
   scene.ask('short', 1, 3);

@@ -72,7 +72,7 @@ for (const nodes of [1, 3]) {
     ['no', FLOOR_MS],
   ] as const) {
     for (const hasRosters of [true, false]) {
-      const title = `adoption by ${nodes} nodes with ${copies} copies waits for the files of later members`;
+      const title = `adopting a store waits for the files of members that joined later (${nodes} nodes, ${copies} copies)`;
       scenario(
         `S29: ${title}${hasRosters ? '' : ' (no member lists stored)'}`,
         { ...SETUP, nodes, replicas: nodes },
@@ -120,7 +120,7 @@ scenario(
 );
 
 scenario(
-  'S29: adoption without stored member lists needs keyval cluster load for idle partitions',
+  'S29: adopting a store without member lists waits for an operator if a partition looks outdated',
   { ...SETUP, nodes: 1 },
   async (t, c) => {
     await putAll(c, 'old');
@@ -158,7 +158,7 @@ scenario(
 const ON_LOSS_EMPTY = { ...defaultSettings, own: { ...defaultSettings.own, onLoss: 'empty' } } as const;
 
 scenario(
-  'S29: --store-adopt on an empty store opens nothing, even with on-loss empty',
+  'S29: `--store-adopt` with an empty store serves no partition, even with on-loss=empty',
   { stores: THROUGH, nodes: 1 },
   async (t, c) => {
     const heir = c.another({ clusterMap: ON_LOSS_EMPTY });

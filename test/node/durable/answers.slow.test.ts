@@ -88,7 +88,7 @@ scenario(
 );
 
 scenario(
-  'S12: a member with a full disk leaves the durable set before a write is acknowledged, and returns',
+  "S12: writes stop waiting for a backup's store while its disk is full",
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [full] = c.backups;
@@ -102,7 +102,7 @@ scenario(
 );
 
 scenario(
-  'S12: a member does not enter the durable set while it lacks an acknowledged write',
+  'S12: a backup does not count as durable while its store lacks an acknowledged write',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [full] = c.backups;
@@ -116,7 +116,7 @@ scenario(
 );
 
 scenario(
-  'S12: with fewer than min working store files, writes are rejected and stored keys are readable',
+  'S12: writes are rejected while too few replicas can write to their store files',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     await c.client.put('old', '1');

@@ -21,7 +21,7 @@ async function batchOfPut(c: StoredCluster): Promise<Batch> {
 }
 
 scenario(
-  'S34: only write-through batches may be journaled',
+  "S34: a batch may use the store's journal only in write-through mode",
   { stores: [LOCAL_BEHIND, LOCAL_THROUGH] },
   async (t, c) => {
     t.is((await batchOfPut(c)).mayJournal, c.map.store?.mode === 'through');

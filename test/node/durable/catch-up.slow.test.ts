@@ -43,7 +43,7 @@ function positions(c: StoredCluster): number[] {
 }
 
 scenario(
-  'S4: each partition is compared once after a store outage, although change tracking overflows',
+  'S4: after a long store outage, each partition is compared with the store at most once',
   SETUP,
   async (t, c) => {
     await fill(c, MEMORY_BYTES / 8);

@@ -31,7 +31,7 @@ scenario(
 );
 
 scenario(
-  'S3: a new primary that once found the stored copy damaged does not roll it back',
+  'S3: a failover loses no stored write after a damaged copy has been repaired',
   { store: SHARED_THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -107,7 +107,7 @@ scenario(
 );
 
 scenario(
-  'S19: stored rows that the survivor of a forced recovery lacks are set aside, not deleted',
+  'S19: a forced recovery sets aside the stored rows that the surviving node lacks',
   { stores: THROUGH, isObserved: false },
   async (t, c) => {
     const { primary } = c;

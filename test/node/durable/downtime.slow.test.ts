@@ -53,7 +53,7 @@ async function restartWithWrongClock(c: StoredCluster, errorMs: number): Promise
 }
 
 scenario(
-  'S18: downtime counts once, however often the cluster restarts',
+  'S18: downtime is subtracted from TTLs only once, however often the cluster restarts',
   { ...ONE_NODE, stores: BEHIND },
   async (t, c) => {
     const excessMs = await putLongKey(c);
@@ -68,7 +68,7 @@ scenario(
 );
 
 scenario(
-  'S18: downtime counts once if the node dies right after the load',
+  'S18: downtime is subtracted from TTLs only once if the node crashes right after loading its store',
   { ...ONE_NODE, store: LOCAL_BEHIND },
   async (t, c) => {
     const excessMs = await putLongKey(c);
@@ -162,7 +162,7 @@ scenario(
 );
 
 scenario(
-  'S18: an adopted store does not rewind the TTLs of an idle partition',
+  'S18: adopting a store does not extend the TTLs in an idle partition',
   { ...ONE_NODE, stores: BEHIND },
   async (t, c) => {
     const excessMs = await putLongKey(c);
@@ -256,7 +256,7 @@ for (const acceptsLoss of [false, true]) {
 }
 
 scenario(
-  'S18: ttl-downtime=pause keeps the keys of a load that waits for the clock',
+  'S18: setting ttl-downtime=pause lets a node with a wrong clock load its store without expiring keys',
   { ...ONE_NODE, store: LOCAL_BEHIND },
   async (t, c) => {
     await putLongKey(c);

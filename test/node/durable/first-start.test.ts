@@ -18,7 +18,7 @@ function readyNodes({ seats }: StoredCluster): number {
 
 for (const nodes of [1, 3]) {
   scenario(
-    `S25: a new cluster of ${nodes} is not ready, acknowledges nothing and logs no error while a store opens slowly`,
+    `S25: a new ${nodes}-node cluster holds requests until a slow store has opened`,
     { stores: THROUGH, nodes },
     async (t, c) => {
       const fresh = unstarted(c);
@@ -73,7 +73,7 @@ for (const index of [0, 1, 2]) {
 }
 
 scenario(
-  'S25: a new cluster serves once its only member with a store drops it',
+  'S25: a new cluster becomes ready once the only node with a store restarts without it',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const fresh = unstarted(c);

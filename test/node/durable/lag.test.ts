@@ -18,7 +18,7 @@ async function moveTo(c: StoredCluster, seat: Seat): Promise<void> {
 
 for (const failure of ['down', 'stalled'] as const) {
   scenario(
-    `S20: a hand-over neither ends nor overstates the lag of a store that is ${failure}`,
+    `S20: the reported store lag stays accurate across a primary change while the store is ${failure}`,
     { stores: BEHIND },
     async (t, c) => {
       await storeAndIdle(c);

@@ -149,7 +149,7 @@ scenario(
 );
 
 scenario(
-  'S16: a copy is not loaded while all members of the durable set lack their store',
+  'S16: a partition is not loaded while every up-to-date store is unavailable',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [late, other] = c.backups;
@@ -169,7 +169,7 @@ scenario(
 );
 
 scenario(
-  'S16: a copy that has lost its journal cannot confirm that another copy is current',
+  'S16: a store file that has lost its journal does not count as up to date when loading',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [late, truncated] = c.backups;
@@ -217,7 +217,7 @@ scenario('S17: a store on a full disk can still be loaded', { stores: BEHIND, no
 });
 
 scenario(
-  'S17, S19: a copy that a load skipped is never loaded later, and its newer rows are set aside',
+  'S17, S19: a stored copy that was unavailable at one restart is not loaded at a later restart',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const late = c.primary;

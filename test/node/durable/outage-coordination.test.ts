@@ -82,7 +82,7 @@ for (const [what, other] of [
   ['writes', { put: '{t}/data', value: 'new' }],
   ['checks', { check: '{t}/data', value: 'changed' }],
 ] as const) {
-  const title = `the ephemeral key and the message of a transaction that ${what} a persistent key wait for the store`;
+  const title = `a transaction that ${what} a persistent key shows none of its effects while the store is stalled`;
   scenario(title, { store: LOCAL_THROUGH }, async (t, c) => {
     const { client } = c;
     const lock = await client.lock('{t}/owner');
@@ -107,7 +107,7 @@ for (const [what, other] of [
 }
 
 scenario(
-  'S37: a node that restarts during the outage knows which ranges have changed',
+  'S37: a node that restarts during a store outage rejects only range reads that cover unstored changes',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('data/removed', 'x');
@@ -123,7 +123,7 @@ scenario(
 );
 
 scenario(
-  'a mirror opens after the keys of another prefix have expired in an outage',
+  'a mirror can be opened during a store outage although many unrelated keys have expired',
   { store: SHARED_THROUGH, memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     const { client } = c;

@@ -44,7 +44,7 @@ scenario(
 );
 
 scenario(
-  'S11: a lock on a key that is not stored is granted, converted, renewed and released without its value',
+  'S11: a key with an unstored write can be locked during a store outage, but its value cannot be read',
   { stores: THROUGH },
   async (t, c) => {
     const mend = await changeDuringOutage(c, 'a');
@@ -81,7 +81,7 @@ scenario(
 );
 
 scenario(
-  'S11: a release with a value fails during an outage, and leaves the lock to be released without one',
+  'S11: a release that writes a value fails during a store outage, and the lock stays held',
   { store: SHARED_THROUGH, nodes: 1 },
   async (t, c) => {
     const mend = await changeDuringOutage(c, 'unrelated');

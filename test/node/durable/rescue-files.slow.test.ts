@@ -222,7 +222,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
 }
 
 scenario(
-  'S32: changes are not applied to a database that was restored to an earlier state',
+  'S32: a rescue file is not applied to a database that was restored to an earlier state',
   { store: SHARED_BEHIND, nodes: 1 },
   async (t, c) => {
     const restore = c.sim.database.backUp();

@@ -82,7 +82,7 @@ scenario(
 );
 
 scenario(
-  'S36: a write after a load reaches a restarted backup although their loaded copies were equal',
+  'S36: a restarted backup receives a write that it missed just after the cluster loaded its store',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);
@@ -135,7 +135,7 @@ scenario(
 );
 
 scenario(
-  'S36: a stored copy with a current watermark but different rows is corrected',
+  "S36: a backup's store file that was edited offline is corrected at restart",
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);
@@ -167,7 +167,7 @@ scenario(
 );
 
 scenario(
-  'S19, S36: a node whose copy is newer than the loaded one sets its extra rows aside',
+  'S19, S36: a rejoining node sets aside stored rows that the restarted cluster did not load',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);

@@ -115,7 +115,7 @@ scenario(
 );
 
 scenario(
-  'S28: a copy is not loaded as complete after replicas without the store acknowledged writes',
+  'S28: an outdated store is not loaded after nodes without a store have acknowledged newer writes',
   { stores: BEHIND },
   async (t, c) => {
     const [holder, ...others] = c.seats as [Seat, Seat, Seat];

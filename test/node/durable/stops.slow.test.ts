@@ -130,7 +130,7 @@ scenario('S30: keys that expire continuously do not delay a shutdown', { stores:
 });
 
 scenario(
-  'S30: through mode needs no rescue file, because nothing unstored was acknowledged',
+  'S30: stopping during a store outage writes no rescue file in write-through mode',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -141,28 +141,36 @@ scenario(
   },
 );
 
-scenario('S30: writes from before a change to through mode are still saved', { store: SHARED_BEHIND }, async (t, c) => {
-  await c.client.put('a', '1');
-  const mend = c.suffer('full');
-  await c.client.put('a', '2');
-  await c.roll({ kind: 'shared', mode: 'through' });
-  t.is(c.map.store?.mode, 'through');
-  for (const { store } of c.seats) store.rescueFolder.files.clear();
-  await c.stop();
-  mend();
-  await c.start();
-  t.is(await c.client.get('a'), '2');
-});
+scenario(
+  'S30: writes that were unstored before a switch to write-through mode survive a shutdown',
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    const mend = c.suffer('full');
+    await c.client.put('a', '2');
+    await c.roll({ kind: 'shared', mode: 'through' });
+    t.is(c.map.store?.mode, 'through');
+    for (const { store } of c.seats) store.rescueFolder.files.clear();
+    await c.stop();
+    mend();
+    await c.start();
+    t.is(await c.client.get('a'), '2');
+  },
+);
 
-scenario('S33: after a crash in behind mode the loss is unknown, not 0', { stores: BEHIND }, async (t, c) => {
-  await c.client.put('a', '1');
-  await c.stop();
-  t.like(await restart(c), [{ loss: 'none', operationsLostAtLeast: 0 }]);
-  // The record of the earlier orderly stop is still in the progress files.
-  await c.client.put('b', '1');
-  c.kill();
-  t.like(await restart(c), [{ loss: 'unknown', operationsLostAtLeast: null }]);
-});
+scenario(
+  'S33: after a crash in write-behind mode, the loss is reported as unknown, not 0',
+  { stores: BEHIND },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    await c.stop();
+    t.like(await restart(c), [{ loss: 'none', operationsLostAtLeast: 0 }]);
+    // The record of the earlier orderly stop is still in the progress files.
+    await c.client.put('b', '1');
+    c.kill();
+    t.like(await restart(c), [{ loss: 'unknown', operationsLostAtLeast: null }]);
+  },
+);
 
 scenario(
   'S33: the loss is reported as unknown if one node stopped cleanly before the others crashed',
@@ -175,7 +183,7 @@ scenario(
   },
 );
 
-scenario('S33: after a crash in through mode nothing is lost', { stores: THROUGH }, async (t, c) => {
+scenario('S33: after a crash in write-through mode, nothing is lost', { stores: THROUGH }, async (t, c) => {
   await c.client.put('a', '1');
   c.kill();
   t.like(await restart(c), [{ loss: 'none', operationsLostAtLeast: 0 }]);

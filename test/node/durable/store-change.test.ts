@@ -3,7 +3,7 @@ import { BEHIND, scenario } from '../support/stored-cluster.ts';
 
 for (const choice of BEHIND) {
   scenario(
-    `S25: keys survive a stop as soon as the last node of a rolling change is ready (${choice.kind})`,
+    `S25: keys survive a shutdown right after a rolling restart has enabled a ${choice.kind} store`,
     {},
     async (t, c) => {
       await c.client.put('a', 'kept');

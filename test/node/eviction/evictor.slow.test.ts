@@ -11,7 +11,7 @@ import { cacheScenario, cacheWith, evictedKeys, flood, fullest, HOUR_MS, keysOf,
 const OUT_OF_MEMORY = { code: 'KV_OUT_OF_MEMORY' };
 
 cacheScenario(
-  'ten times the limit is written without an error, and protected keys and locks survive',
+  'writing ten times the memory limit succeeds and evicts no protected key or lock',
   {},
   async (t, c, eviction) => {
     const kv = c.client;
@@ -101,7 +101,7 @@ cacheScenario('a watch reports an eviction with its own cause', {}, async (t, c)
   t.is(causes.at(-1), 'delete evict');
 });
 
-cacheScenario('writers of large values are delayed, and one that can never fit evicts nothing', {}, async (t, c) => {
+cacheScenario('a large write waits for eviction, unless its value can never fit', {}, async (t, c) => {
   await flood(c, 5 * LIMIT, { valueBytes: 600_000, loops: 8 });
   await flood(c, LIMIT, { prefix: 'small/' });
   await c.sleep(500);
@@ -130,24 +130,20 @@ cacheScenario('when nothing evictable is left, a write fails without being retri
 
 const ROOMY = { partitions: 1, memoryBytesMax: 8 * MIB };
 
-cacheScenario(
-  'changing value sizes neither empties the cache nor retains the chunks of earlier sizes',
-  ROOMY,
-  async (t, c) => {
-    let survivors = 0;
-    for (const valueBytes of [6000, 9000, 13_000, 17_000, 22_000]) {
-      // One surviving key in every chunk would retain all of them.
-      for (let part = 0; part < 40; part += 1) {
-        await flood(c, 200_000, { prefix: `cache/${valueBytes}/${part}/`, valueBytes });
-        await c.client.put(`safe/${survivors++}`, 's'.repeat(valueBytes));
-      }
-      await c.sleep(200);
-      const { arena } = nodeOf(c.primary).context;
-      t.true(fullest(c) > 0.8);
-      t.true(arena.reservedBytes - arena.spareBytes < 12 * MIB, `${arena.reservedBytes} bytes are reserved`);
+cacheScenario('the cache reuses its memory when the size of the written values changes', ROOMY, async (t, c) => {
+  let survivors = 0;
+  for (const valueBytes of [6000, 9000, 13_000, 17_000, 22_000]) {
+    // One surviving key in every chunk would retain all of them.
+    for (let part = 0; part < 40; part += 1) {
+      await flood(c, 200_000, { prefix: `cache/${valueBytes}/${part}/`, valueBytes });
+      await c.client.put(`safe/${survivors++}`, 's'.repeat(valueBytes));
     }
-    const safe = Object.entries(await c.content()).filter(([key]) => key.startsWith('safe/'));
-    t.is(safe.filter(([, value]) => /^s+$/.test(value as string)).length, survivors);
-    t.true(stateOf(c.primary).keys.evictableBytes > 3 * MIB);
-  },
-);
+    await c.sleep(200);
+    const { arena } = nodeOf(c.primary).context;
+    t.true(fullest(c) > 0.8);
+    t.true(arena.reservedBytes - arena.spareBytes < 12 * MIB, `${arena.reservedBytes} bytes are reserved`);
+  }
+  const safe = Object.entries(await c.content()).filter(([key]) => key.startsWith('safe/'));
+  t.is(safe.filter(([, value]) => /^s+$/.test(value as string)).length, survivors);
+  t.true(stateOf(c.primary).keys.evictableBytes > 3 * MIB);
+});

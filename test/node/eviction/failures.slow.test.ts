@@ -4,7 +4,7 @@ import { nodeOf } from '../support/coordination.ts';
 import { LOCAL_BEHIND, SHARED_THROUGH } from '../support/stored-cluster.ts';
 import { cacheScenario, evictedKeys, flood, fullest, HOUR_MS, keysOf, LIMIT, withoutLimits } from './support.ts';
 
-cacheScenario('a primary fails during eviction, and receives its partitions again at the limit', {}, async (t, c) => {
+cacheScenario('a primary that crashes during eviction rejoins although the cache is full', {}, async (t, c) => {
   const lock = await c.client.lock('lock');
   await c.client.put('safe', 'x');
   const failed = c.primary;
@@ -47,7 +47,7 @@ cacheScenario('evicted keys leave the store, and the setting survives a restart'
 });
 
 cacheScenario(
-  'a backup with less memory than its primary decides what is evicted',
+  'keys are evicted to fit a backup that has less memory than its primary',
   { prepare: withoutLimits },
   async (t, c) => {
     const small = c.seats.find((seat) => nodeOf(seat).context.primaries.every((one) => one === null)) as Seat;

@@ -92,7 +92,7 @@ test('the LRU index sorts keys of earlier epochs first, and yields no victim unt
   t.deepEqual(table.victims(), ['oldest', 'older', 'newest']);
 });
 
-test('LRU victims stop at the first key that is not idle long enough, even when the timestamp wraps', (t) => {
+test('LRU eviction skips recently used keys, even when the timestamp wraps around', (t) => {
   for (const startMs of [0, 10 * 2 ** 31 - 1000, 10 * 2 ** 32 - 1000]) {
     const table = new Table();
     table.nowMs = startMs;
@@ -106,7 +106,7 @@ test('LRU victims stop at the first key that is not idle long enough, even when 
   }
 });
 
-test('a backup treats the keys that look older than the oldest key of its primary as recently read', (t) => {
+test('a backup corrects its LRU order when the primary reports the age of its least recently used key', (t) => {
   const table = new Table();
   const order = table.track();
   for (const name of 'abcd') {
@@ -139,7 +139,7 @@ function sharesOf(bytes: number, ...sources: [idleMs: number, count: number, key
   return [...planLruEviction(all, bytes).shares];
 }
 
-test('LRU eviction is split by size among equally idle partitions, and spares recently used ones', (t) => {
+test('LRU eviction takes from equally idle partitions in proportion to their size', (t) => {
   t.deepEqual(sharesOf(4000, [950, 400, 100], [1000, 240, 100], [500, 9000, 100]), [
     [1, 1500],
     [0, 2500],

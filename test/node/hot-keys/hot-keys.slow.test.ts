@@ -32,7 +32,7 @@ function deafen(c: StoredCluster): Seat {
 }
 
 scenario(
-  'P5: the nodes that cache a hot key double each second, share its reads, and drop it when idle',
+  'P5: the number of nodes that cache a hot key doubles each second while it is read',
   { ...HOT, nodes: 6 },
   async (t, c) => {
     const { client } = c.sim.addClient({ reads: 'cached' });

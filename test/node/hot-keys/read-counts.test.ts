@@ -1,7 +1,7 @@
 import test from 'ava';
 import { ReadCounts } from '../../../src/node/hot-keys/read-counts.ts';
 
-test('P4: a hot key is detected among many others at any sampling phase, and counts reset each period', (t) => {
+test('P4: sampling of reads finds one hot key among many rarely read keys', (t) => {
   for (const phase of [0, 5, 15]) {
     const counts = new ReadCounts(1000, phase);
     for (let read = 0; read < 128_000; read += 1) {

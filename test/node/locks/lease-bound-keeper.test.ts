@@ -86,7 +86,7 @@ function withBound(leaseMs: number): { scene: Scene; session: TestSession } {
   return { scene, session };
 }
 
-test('a lock is granted only after the cluster map records a lease bound that covers its lease', (t) => {
+test('a lock is granted only after the cluster map records an upper bound for its lease', (t) => {
   const scene = new Scene();
   const session = scene.session(10_000);
   t.false(scene.admitsLock(session));
@@ -99,7 +99,7 @@ test('a lock is granted only after the cluster map records a lease bound that co
   t.deepEqual(decodeMap(encodeMap(scene.map))?.leases, scene.map.leases);
 });
 
-test('a lower lease bound applies once it is proposed, and a delayed duplicate has no effect', (t) => {
+test('a delayed duplicate proposal cannot lower the upper bound on leases again', (t) => {
   const { scene, session } = withBound(10_000);
   scene.idle();
   const lowering = scene.proposed.splice(0);
@@ -110,7 +110,7 @@ test('a lower lease bound applies once it is proposed, and a delayed duplicate h
   t.is(scene.boundMs, 10_000);
 });
 
-test('a previous primary cannot lower the lease bound', (t) => {
+test('a previous primary cannot lower the upper bound on leases', (t) => {
   const { scene } = withBound(10_000);
   scene.idle();
   t.not(scene.proposed.length, 0);
@@ -119,7 +119,7 @@ test('a previous primary cannot lower the lease bound', (t) => {
   t.is(scene.boundMs, 10_000);
 });
 
-test('an uncommitted lock request prevents the lease bound from being lowered', (t) => {
+test('the upper bound on leases is not lowered while a lock request is uncommitted', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsLock(session));
   session.lock('job', 0);
@@ -127,7 +127,7 @@ test('an uncommitted lock request prevents the lease bound from being lowered', 
   t.deepEqual(scene.proposed, []);
 });
 
-test('a session can extend its lease only after the higher lease bound is committed', (t) => {
+test('a session can extend its lease only after the upper bound on leases has been raised', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsAttach(session.id, 10_000));
   t.false(scene.admitsAttach(session.id, 30_000));
@@ -136,20 +136,20 @@ test('a session can extend its lease only after the higher lease bound is commit
   t.is(scene.boundMs, 30_000);
 });
 
-test('a longer lease in an unapplied attach entry delays locks until the bound covers it', (t) => {
+test("new locks wait while a session's request for a longer lease is pending", (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsAttach(new Uint8Array(16).fill(1), 30_000));
   t.false(scene.admitsLock(session));
 });
 
-test('below cluster version 5, locks need no lease bound in the cluster map', (t) => {
+test('below cluster version 5, locks are granted without recording an upper bound on leases', (t) => {
   const scene = new Scene(STORE_VERSION);
   t.true(scene.admitsLock(scene.session(60_000)));
   scene.idle();
   t.deepEqual(scene.proposed, []);
 });
 
-test('adopting a store resets the lease bounds to the maximum lease', (t) => {
+test('adopting a store resets the upper bound on leases to the maximum lease', (t) => {
   const { scene } = withBound(10_000);
   scene.commit([
     { kind: 'use-store', choice: { kind: 'local', mode: 'behind' }, adopts: true, onLoss: 'auto', nowMs: 1 },

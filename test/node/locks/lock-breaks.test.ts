@@ -116,7 +116,7 @@ function shown(told: readonly (readonly Loss[] | null)[]): unknown {
   return told.map((losses) => losses?.map(({ operation, mode, label }) => [`9.${operation}`, mode, label]));
 }
 
-test('a break still applies if a conversion changes the token first, and reports the requested token', (t) => {
+test("a forced release succeeds even if a concurrent conversion changes the lock's token", (t) => {
   const { world, anna, bert, token } = converting();
   const told = broken(world, [token]);
   world.settle();
@@ -179,7 +179,7 @@ test('a break still applies if the lock is converted to a weaker mode first', (t
   }
 });
 
-test('L14: a break is recorded under the requested token, even after two conversions', (t) => {
+test('L14: a forced release is recorded under the token that it named, even after two conversions', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a') as [TestSession];
   const token = take(world, anna, 'job', { payload: lockPayload(1, 0, 0, '') });
@@ -228,7 +228,7 @@ test('breaking a lock ends its lock-delay', (t) => {
   t.is([...world.primary.state.losses.from(0)][0]?.delayMs, 600_000);
 });
 
-test('a lost lock is recorded as closed, given back or expired; a release is not recorded', (t) => {
+test('each lost lock is recorded with its cause, and a normal release is not recorded', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert, carl, dora] = sessions(world, 'a', 'b', 'c', 'd') as [
     TestSession,
@@ -311,7 +311,7 @@ test('malformed lost-lock records in a snapshot are rejected', (t) => {
   }
 });
 
-test('a cancel entry is valid at its lengths with and without the lowest unanswered sequence', (t) => {
+test('a cancel log entry is valid in its short and long formats, but not at lengths in between', (t) => {
   const cancel = (length: number): boolean => {
     const bytes = new Uint8Array(length + 100);
     bytes[0] = 10;

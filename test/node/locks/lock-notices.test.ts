@@ -145,7 +145,7 @@ test('a subscription to waiter notices ends when the lock is released', (t) => {
   t.deepEqual(heard(listener), []);
 });
 
-test('a forwarded or non-routing subscription is acknowledged but receives no waiter notices', (t) => {
+test('a client that subscribes through a forwarding node or does not route gets no waiter notices', (t) => {
   const [anna, bert, , world] = three();
   anna.lock('l', 0);
   const own = want(world, anna, FIRST);
@@ -157,7 +157,7 @@ test('a forwarded or non-routing subscription is acknowledged but receives no wa
   t.deepEqual(heard(own), [`9.5 in ${exclusive}`], 'they have not taken its place');
 });
 
-test('L12: subscribing to a lock with 4096 waiters sends one notice and costs no work units', (t) => {
+test('L12: subscribing to a lock with 4096 waiters sends only one notice', (t) => {
   const [anna, bert, , world] = three();
   anna.lock('l', 0);
   for (let wait = 0; wait < 4096; wait += 1) bert.lock('l', 1000);
@@ -166,7 +166,7 @@ test('L12: subscribing to a lock with 4096 waiters sends one notice and costs no
   t.is(listener.units, 0);
 });
 
-test('L12: cancelling, retrying and subscribing cost no work units among thousands of lock requests', (t) => {
+test('L12: a cancel, retry or subscription is not charged extra work on a lock with thousands of requests', (t) => {
   const [anna, bert, , world] = three();
   const { locks } = world.primary.state;
   anna.lock('l', 0);

@@ -65,7 +65,7 @@ class Scene extends LockTable {
 const COUNT = 2000;
 const VISITS_MAX = 10 * COUNT;
 
-test('writers that queue behind listening readers notify each reader once per mode', (t) => {
+test('each subscribed reader is notified once per lock mode, however many writers queue', (t) => {
   const scene = new Scene();
   for (const reader of scene.askMany(COUNT, protectedRead)) scene.notices.watch(reader, scene.listener);
   const writers = [...scene.askMany(COUNT, exclusive), ...scene.askMany(2, protectedWrite)];

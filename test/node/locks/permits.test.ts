@@ -32,7 +32,7 @@ async function queue(c: StoredCluster, count: number): Promise<Promise<Permit>[]
   return waits;
 }
 
-scenario('the slots of a killed holder pass on after its lease and its lock-delay', {}, async (t, c) => {
+scenario("a crashed holder's permits go to waiters after its lease and lock-delay have passed", {}, async (t, c) => {
   const holder = c.sim.addClient({ leaseMs: 2000 });
   const dead = await gpus(holder).acquire({ permits: LIMIT, delayMs: 10_000 });
   const all = Promise.all(await queue(c, LIMIT));
@@ -185,7 +185,7 @@ scenario(
 
 for (const version of [VERSION_5, VERSION_6]) {
   for (const mixesLimits of [false, true]) {
-    test(`permit limits may differ only from cluster version 6 (version ${version}, request flag: ${mixesLimits})`, (t) => {
+    test(`semaphore requests may use different limits only from cluster version 6 (version ${version}, flag: ${mixesLimits})`, (t) => {
       const own = { ...defaultSettings.own, protocolVersion: version };
       const node = new ScriptedNode({ partitions: 1, own });
       const connection = node.connect();

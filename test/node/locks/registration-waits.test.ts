@@ -5,13 +5,17 @@ import { LOCAL_BEHIND, scenario } from '../support/stored-cluster.ts';
 const LEASE_MS = 30_000;
 const SETUP = { clusterMap: { ...defaultSettings, maxLeaseMs: LEASE_MS }, store: LOCAL_BEHIND };
 
-scenario('C22: a service registration does not end the wait for old leases at a new primary', SETUP, async (t, c) => {
-  await c.sim.addClient().client.lock('job', { leaseMs: LEASE_MS, renew: false });
-  await c.stop();
-  await c.start();
-  await c.client.register('service', 'up');
-  await c.until(() => c.map.partitions[0]?.isr.length === 3);
-  await c.stop([c.primary]);
-  await c.client.put('after', 'the hand-over');
-  await t.throwsAsync(c.client.lock('job', { waitMs: 0 }), { message: /^no lock is granted for another/ });
-});
+scenario(
+  'C22: after a restart, registering a service does not let locks be granted before old leases expire',
+  SETUP,
+  async (t, c) => {
+    await c.sim.addClient().client.lock('job', { leaseMs: LEASE_MS, renew: false });
+    await c.stop();
+    await c.start();
+    await c.client.register('service', 'up');
+    await c.until(() => c.map.partitions[0]?.isr.length === 3);
+    await c.stop([c.primary]);
+    await c.client.put('after', 'the hand-over');
+    await t.throwsAsync(c.client.lock('job', { waitMs: 0 }), { message: /^no lock is granted for another/ });
+  },
+);

@@ -136,7 +136,7 @@ scenario(
 );
 
 scenario(
-  'L15: the lease bound falls to the longest lease that is still in use',
+  'L15: the recorded upper bound on leases falls to the longest lease that is still in use',
   { ...STORED, nodes: 1 },
   async (t, c) => {
     await c.client.lock('short', { leaseMs: 5000 });
@@ -150,7 +150,7 @@ scenario(
 );
 
 scenario(
-  'L15: the lease bound covers waiting requests, because a release can grant them',
+  'L15: the recorded upper bound on leases includes the leases of waiting clients',
   { ...STORED, nodes: 1 },
   async (t, c) => {
     await c.client.lock('job', { leaseMs: 5000 });
@@ -163,7 +163,7 @@ scenario(
 );
 
 scenario(
-  'L15: only the first lock on each primary changes the lease bound in the cluster map',
+  'L15: only the first lock on each primary causes a cluster map update',
   { ...IN_MEMORY, partitions: 8 },
   async (t, c) => {
     await c.sleep(5000);
@@ -173,7 +173,7 @@ scenario(
   },
 );
 
-scenario('L15: no lock is granted before its lease bound is committed', IN_MEMORY, async (t, c) => {
+scenario('L15: no lock is granted before an upper bound for its lease is committed', IN_MEMORY, async (t, c) => {
   await c.client.put('a', '1');
   const ends = c.seats.map(({ disk }) => disk.slowDown(200));
   await c.client.lock('job');
@@ -182,7 +182,7 @@ scenario('L15: no lock is granted before its lease bound is committed', IN_MEMOR
 });
 
 scenario(
-  'L15: the lease bound can be raised during a store outage',
+  'L15: the first lock is granted without delay during a store outage',
   { ...STORED, store: LOCAL_THROUGH },
   async (t, c) => {
     c.suffer('down');

@@ -34,7 +34,7 @@ function waitMs(world: PartitionWorld, { agoMs, isLoaded = false, isReplayed = t
   return Math.max(0, waits.locksFromMs(world.primary, entry) - world.nowMs);
 }
 
-test('a replayed empty start from long ago does not delay locks', (t) => {
+test('locks are not delayed when a node replays an hour-old partition reset from its Raft log', (t) => {
   t.is(waitMs(new PartitionWorld(), { agoMs: 3_600_000 }), 0);
 });
 
@@ -43,7 +43,7 @@ test('a wall clock that is ahead does not shorten the wait for old leases', (t) 
   t.is(waitMs(new PartitionWorld(), { agoMs: 3_600_000, isReplayed: false }), grantorWaitMs(MAX_LEASE_MS));
 });
 
-test('the log time since a load counts toward the wait for old leases', (t) => {
+test('the wait for old leases is shortened by the time that has passed since the store was loaded', (t) => {
   const world = new PartitionWorld();
   world.pass(30_000);
   t.is(waitMs(world, { agoMs: 30_000, isLoaded: true }), grantorWaitMs(MAX_LEASE_MS) - 30_000);
@@ -57,7 +57,7 @@ test('a new primary does not wait for old leases if a lock has already been gran
   t.is(waitMs(world, { agoMs: 80_000 }), 0);
 });
 
-test('the wait for old leases does not restart when the list of lost locks wraps around', (t) => {
+test('the wait for old leases does not restart when the history of lost locks overflows', (t) => {
   const world = new PartitionWorld();
   world.pass(80_000);
   const loss = { atMs: world.primary.logTimeMs(), key: new Uint8Array(1), name: '', label: '', by: '' } as Loss;

@@ -84,7 +84,7 @@ for (const how of ['broken', 'stolen']) {
   });
 }
 
-scenario('a steal ends a lock-delay, whose expiry then does not affect the thief', {}, async (t, c) => {
+scenario('a lock that is stolen during its lock-delay stays held when the delay would have ended', {}, async (t, c) => {
   await newClient(c).lock('k', { delayMs: 3000, renew: false, leaseMs: 200 });
   await c.sleep(500);
   const { order } = await queue(c, 'exclusive');
@@ -129,7 +129,7 @@ scenario('a steal takes all permits of a semaphore, and its waiter continues aft
   t.is((await waiter).slots.length, 2);
 });
 
-scenario('a steal that is retried after a later steal leaves the later holder', {}, async (t, c) => {
+scenario('a retried steal does not take the lock back from a client that stole it later', {}, async (t, c) => {
   const slow = c.sim.addClient({ timeoutMs: 20_000 });
   await slow.client.put('attach', '');
   await c.client.lock('k');
@@ -146,25 +146,29 @@ scenario('a steal that is retried after a later steal leaves the later holder', 
   t.deepEqual(await holderTokens(c), [later.token]);
 });
 
-scenario('a waiter whose grant is stolen before it arrives is aborted', {}, async (t, c) => {
-  const slow = c.sim.addClient({ timeoutMs: 20_000 });
-  const scope = '{s}';
-  const holder = await c.client.lock(`${scope}/a`);
-  const request = slow.client
-    .lockManager(scope)
-    .request('a', () => 'ran')
-    .catch(({ name }) => name);
-  await c.sleep(100);
-  const { primary } = c;
-  c.sim.network.cut(primary.host, slow.process.host);
-  await holder.release({ confirm: true });
-  await c.client.lockManager(scope).request('a', { steal: true }, async () => {
-    c.kill([primary]);
-    t.is(await request, 'AbortError');
-  });
-});
+scenario(
+  'a lock request fails with AbortError if the lock is stolen before the grant reaches the client',
+  {},
+  async (t, c) => {
+    const slow = c.sim.addClient({ timeoutMs: 20_000 });
+    const scope = '{s}';
+    const holder = await c.client.lock(`${scope}/a`);
+    const request = slow.client
+      .lockManager(scope)
+      .request('a', () => 'ran')
+      .catch(({ name }) => name);
+    await c.sleep(100);
+    const { primary } = c;
+    c.sim.network.cut(primary.host, slow.process.host);
+    await holder.release({ confirm: true });
+    await c.client.lockManager(scope).request('a', { steal: true }, async () => {
+      c.kill([primary]);
+      t.is(await request, 'AbortError');
+    });
+  },
+);
 
-scenario('an abort that races the steal leaves either the previous holder or the waiter', {}, async (t, c) => {
+scenario('aborting a steal at any moment never leaves the lock with the aborted client', {}, async (t, c) => {
   const [thief, waiter] = [newClient(c), newClient(c)];
   const outcomes = new Set<string>();
   for (let step = 0; step < 20; step += 1) {

@@ -61,7 +61,7 @@ test('a login without a common protocol version fails with KV_VERSION and shows 
   t.is(codeIn(await refusal(open.address, hello({ versionOldest: 0, version: 0 }))), 'KV_VERSION');
 });
 
-test('a newer client that also supports the protocol version of the node is accepted with it', async (t) => {
+test("a newer client logs in with the node's protocol version if it supports that version", async (t) => {
   const client = await RawClient.connect(open.address);
   client.send('HELO', 0, Buffer.concat([hello({ version: 7 }), Buffer.from('what version 7 appends')]));
   const welcome = await client.next();

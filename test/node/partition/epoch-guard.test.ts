@@ -26,7 +26,7 @@ function nextToken(c: StoredCluster): Promise<bigint> {
 
 for (const [name, setup] of Object.entries(SETUPS))
   scenario(
-    `L2: tokens of ${name} increase across two restores while the epochs are ahead`,
+    `L2: tokens still increase after two restores of a backup taken with fast clocks (${name})`,
     { ...setup, isObserved: false },
     async (t, c) => {
       await runWithClocksAhead(c);
@@ -66,9 +66,13 @@ scenario(
   },
 );
 
-scenario('L2: each node whose clock is behind the epochs logs that once', { store: LOCAL_THROUGH }, async (t, c) => {
-  await runWithClocksAhead(c);
-  await c.start();
-  await c.sleep(30_000);
-  t.is(c.logged('wall clock does not match the epochs').length, 3);
-});
+scenario(
+  'L2: each node logs one warning when its clock is corrected backwards across a restart',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    await runWithClocksAhead(c);
+    await c.start();
+    await c.sleep(30_000);
+    t.is(c.logged('wall clock does not match the epochs').length, 3);
+  },
+);

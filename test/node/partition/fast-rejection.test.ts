@@ -46,7 +46,7 @@ const scenarios: Record<string, Scenario> = {
 
 for (const [name, { block, unblock, send, rejection }] of Object.entries(scenarios)) {
   for (const failover of [false, true]) {
-    test(`R24: ${name} stays rejected when its first attempt arrives late${failover ? ' at a new primary' : ''}`, (t) => {
+    test(`R24: ${name} whose retry was rejected is rejected again when the delayed original arrives${failover ? ' at a new primary' : ''}`, (t) => {
       const world = new PartitionWorld({ backups: 2 });
       const [session, other] = [new TestSession(world, 'a'), new TestSession(world, 'b')];
       const replyTo = (options: WriteOptions): string => {

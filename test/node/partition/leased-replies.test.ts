@@ -58,7 +58,7 @@ test('R12: if the lease expires during a turn, connections with pending read rep
   t.is(world.logged.length, 1, 'the next turn is another');
 });
 
-test('R12: the shortest lease that a turn used decides whether its replies are sent', (t) => {
+test('R12: read replies are not sent if any read lease that they relied on has expired', (t) => {
   const world = new World();
   const longer = new EpochLease(contextOf({ members: { leaseUntilMs: () => 2000 } }));
   longer.setGrantors([1]);
@@ -85,7 +85,7 @@ test('R12: a clock jump discards the read replies of the current turn only', (t)
   t.false(next.closed);
 });
 
-test('R12: near the end of a lease, each read checks the clock and its reply is final', (t) => {
+test('R12: near the end of a read lease, the clock is checked for each read', (t) => {
   const world = new World();
   world.context.nowMs = 500;
   world.clockMs = 590;

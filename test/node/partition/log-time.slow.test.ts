@@ -37,7 +37,7 @@ async function measureLifetime(c: StoredCluster, meanwhile: () => Promise<void>)
 }
 
 scenario(
-  'R23: the time of a truncated entry does not shorten a TTL after the next hand-over',
+  'R23: a discarded log entry from a primary with a fast clock does not shorten later TTLs',
   EXACT_CLOCKS,
   async (t, c) => {
     const { members, partitions } = c.map;
@@ -67,7 +67,7 @@ for (const [when, waitMs] of [
   ['after', 11_000],
 ] as const) {
   scenario(
-    `R23, S18: a load ignores the fast clock of a previous primary, ${when} the next store checkpoint`,
+    `R23, S18: a previous primary's fast clock does not shorten TTLs on a restart ${when} the next checkpoint`,
     { ...EXACT_CLOCKS, store: SHARED_BEHIND },
     async (t, c) => {
       await c.client.admin().changeSettings({ ttlDowntime: 'pause' });

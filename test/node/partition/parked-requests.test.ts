@@ -24,7 +24,7 @@ class ElectedNode {
   }
 }
 
-test('L6: a parked forwarded request resumes under its own session owner, not the latest on the link', (t) => {
+test('L6: a forwarded request that had to wait still runs on behalf of its original client', (t) => {
   const node = new ElectedNode();
   const link = new Caller();
   for (const [messageId, owner] of [
@@ -44,7 +44,7 @@ test('L6: a parked forwarded request resumes under its own session owner, not th
   t.is(link.owner, 'cc');
 });
 
-test('resumed reads stop filling a connection that has too many unsent replies, while writes continue', (t) => {
+test('deferred reads fail with KV_OVERLOADED if their connection has too many unsent replies', (t) => {
   const context = contextOf({ primaries: [null] });
   const caller = new Caller();
   const served: number[] = [];
@@ -57,7 +57,7 @@ test('resumed reads stop filling a connection that has too many unsent replies, 
   t.deepEqual(caller.read(), ['3 FAIL KV_OVERLOADED']);
 });
 
-test('a request without a deadline still has none when it is resumed in the same turn, at any clock reading', (t) => {
+test('a deferred request without a deadline does not gain one through a rounding error', (t) => {
   // For about a quarter of these readings, (nowMs + 0xffffffff) - nowMs is slightly more than 0xffffffff.
   for (let step = 1; step <= 100; step += 1) {
     const context = contextOf({ primaries: [null], nowMs: 1000 + step / 7 });

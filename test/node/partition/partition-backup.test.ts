@@ -76,7 +76,7 @@ function newKept(): PartitionReplica {
   return new PartitionReplica(7, (takeUpload) => new PartitionState(new Arena(), takeUpload));
 }
 
-test('a backup acknowledges log entries, but not commit-only records', (t) => {
+test('a backup acknowledges log entries, but not messages that only advance the commit point', (t) => {
   const partition = newBackup();
   t.false(partition.heard);
   t.deepEqual(take(partition, [barrier(), attached]), [true, true]);
@@ -176,7 +176,7 @@ test('a backup claims an uploaded value when its entry arrives, and stores it on
   t.is(replica.namedBytes, 0);
 });
 
-test('a backup rejects an entry whose uploaded value is missing, unless it is a duplicate or follows a gap', (t) => {
+test("a backup rejects the next log entry if it has not received the entry's large value", (t) => {
   const partition = newBackup();
   take(partition, [barrier(), attached]);
   t.false(canTake(partition, uploadedPut(3, 6)));
@@ -187,7 +187,7 @@ test('a backup rejects an entry whose uploaded value is missing, unless it is a 
   t.true(canTake(partition, entry));
 });
 
-test('R15: an entry that truncates a divergent log also claims its uploaded value', (t) => {
+test('R15: a backup stores the large value of an entry that replaces divergent log entries', (t) => {
   const partition = newBackup();
   const { replica } = partition;
   take(partition, [barrier(), attached, barrier(6, 5, 2)]);
@@ -250,7 +250,7 @@ test('reading the state of a backup first applies its deferred committed entries
   t.is(keys.size, 2);
 });
 
-test('a backup applies immediately in write-through mode, for a waiting digest or a large value (R27)', (t) => {
+test('a backup applies entries without batching for write-through, hash requests and large values (R27)', (t) => {
   for (const prepare of [
     (replica: PartitionReplica) => Object.assign(replica, { gate: {} as DurablePartition }),
     (replica: PartitionReplica) => Object.assign(replica.state, { onApplied: () => undefined }),

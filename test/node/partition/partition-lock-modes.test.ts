@@ -250,7 +250,7 @@ test('L5, L7: cancelling an upgrade has no effect after a later downgrade', (t) 
   t.regex(anna.unlockGrant('l', granted).join(), /^7 DONE applied/);
 });
 
-test('L5, L7: cancelling a conversion from null mode while the next one waits preserves other waiters', (t) => {
+test('L5, L7: cancelling two successive conversions of a null-mode lock does not affect other waiters', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', NULL, 0);
   t.deepEqual(anna.convert('l', FIRST, protectedRead, 0), ['3 LKDK 9.6']);
@@ -358,7 +358,7 @@ test('L9: after an upgrade, a fenced write needs the new token, not the read tok
   t.deepEqual(under('9.5'), ['5 FAIL KV_FENCED']);
 });
 
-test('L9: the token from before an upgrade stays valid if its mode allowed writes, until a downgrade', (t) => {
+test('L9: a concurrent-write token still passes the fence after an upgrade, but not after a downgrade', (t) => {
   const { anna } = three();
   anna.share('l', concurrentWrite, 0);
   anna.convert('l', FIRST, exclusive, 0);

@@ -198,7 +198,7 @@ test('at the memory limit, writes and locks are rejected while reads, deletes an
   t.deepEqual(session.read(), ['9 DONE applied 9.5', '10 DONE applied 9.6']);
 });
 
-test('R22: retry records for far-ahead sequence numbers count as memory, and are rejected without it', (t) => {
+test('R22: a request with a far-ahead sequence number is rejected if there is no memory to track it', (t) => {
   const { world, session } = cluster();
   const other = new TestSession(world, 'b');
   const { bytes } = world.primary.state;

@@ -72,7 +72,7 @@ test('R15: a new primary commits the uncommitted entries that it inherited', (t)
   t.deepEqual(session.get('k'), ["3 GOTK 'one' 9.3"]);
 });
 
-test('R11: a new primary serves nothing before its barrier is committed', (t) => {
+test('R11: a new primary rejects reads and writes until its first log entry is committed', (t) => {
   const { world, session } = withSession(2);
   world.elect(1, 12);
   world.send(0);

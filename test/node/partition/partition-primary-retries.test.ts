@@ -57,7 +57,7 @@ test('R22: a retry on a new connection gets its reply on that connection', (t) =
   t.deepEqual(broken.read(), []);
 });
 
-test('R22: a delayed attempt on an older connection makes the newer connection retry a write or a lock wait', (t) => {
+test('R22: when a delayed duplicate arrives on an old connection, the new connection is told to retry', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [holder, session] = [new TestSession(world, 'a'), new TestSession(world, 'b')];
   holder.lock('l', 0);
@@ -88,7 +88,7 @@ test('R22: a retry whose outcome has been discarded fails with KV_AMBIGUOUS', (t
   t.deepEqual(session.get('n'), ["5 GOTK '2' 9.4"]);
 });
 
-test('R22: a write whose sequence is discarded while it is in flight fails with KV_AMBIGUOUS', (t) => {
+test('R22: a write fails with KV_AMBIGUOUS if an earlier log entry has marked it as already answered', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'v', { sequence: 2, lowestUnanswered: 2 });
@@ -98,7 +98,7 @@ test('R22: a write whose sequence is discarded while it is in flight fails with 
   t.deepEqual(session.get('n'), ['4 GOTK nothing']);
 });
 
-test('R22, L5: a cancelled lock request that arrives late is rejected after its record is discarded', (t) => {
+test('R22, L5: a cancelled lock request is not granted even if it arrives after later writes', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.cancel('l', 1);
@@ -109,7 +109,7 @@ test('R22, L5: a cancelled lock request that arrives late is rejected after its 
   t.is(world.primary.state.locks.size, 0);
 });
 
-test('R22, L5: a cancelled lock request stays rejected after a full window of failed tryLock calls', (t) => {
+test('R22, L5: a cancelled lock request is not granted even after many failed `tryLock()` calls', (t) => {
   const world = new PartitionWorld();
   const [holder, session] = [new TestSession(world, 'a'), new TestSession(world, 'b')];
   holder.lock('l', 0);
@@ -180,7 +180,7 @@ test('R22: the retry of a queued lock request joins the existing wait', (t) => {
   t.deepEqual(bert.read(), ['3 LKDK 9.6']);
 });
 
-test('R22: a queued or granted lock request can be retried after the retry window has passed it', (t) => {
+test('R22: retrying a lock request returns its current status even after later requests have completed', (t) => {
   const [anna, bert] = sessions(new PartitionWorld(), 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
   bert.lock('l', 1000);
@@ -213,7 +213,7 @@ test('R22: the retry of a large write succeeds without its uploaded value', (t) 
   t.deepEqual(session.putUploaded('k', 6, { sequence: 1 }), ['3 DONE applied 9.3']);
 });
 
-test('an invalid lowest unanswered sequence does not affect other sessions', (t) => {
+test('a session that acknowledges invalid sequence numbers does not affect other sessions', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   const far = RECORDS_MAX + 904;

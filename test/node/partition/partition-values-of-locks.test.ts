@@ -96,7 +96,7 @@ test('L8, R22: a retried grant returns the current value, and a retried release 
   );
 });
 
-test('L8, L5: the fetch flag of the latest retry of a lock wait applies', (t) => {
+test('L8, L5: a grant includes the value if the latest retry of the lock request asked for it', (t) => {
   const { anna, bert } = two();
   anna.lock('l', 0);
   bert.lock('l', 60_000, { sequence: 5, lowestUnanswered: 5 });

@@ -104,7 +104,7 @@ test('L5: the locks of a closed session go to other waiters in order, never to t
   t.is(world.primary.state.locks.waiting, 1);
 });
 
-test('L12: a session that holds many locks and has many waits ends without a pass over its waits for each lock', (t) => {
+test('L12: ending a session with many locks and many waits takes linear work', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [session, other] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   holdMany(world, session);

@@ -50,7 +50,7 @@ for (const [names, share] of [
   });
 }
 
-test('lost locks with a lock-delay neither fill the reserve for locks nor let it grow without bound', (t) => {
+test('expired locks in their lock-delay count against the memory limit, but leave room for other users', (t) => {
   const context = contextOf({ settings: { memoryBytesMax: 2 ** 20 } });
   context.access.replace({ users: ['anna', 'ben'].map((name) => ({ name, certificate: name })) });
   const state = new PartitionState(context.arena, () => KEY, context.feedBudget);

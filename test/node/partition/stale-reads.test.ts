@@ -109,7 +109,7 @@ test('R13: a primary with an expired lease reports the time since the expiry as 
   t.is(member.get('k')?.ageMs, 2000);
 });
 
-test('R9, R11, R13: a primary that is starting or has no commander reports an unknown age', (t) => {
+test('R9, R11, R13: a stale read has an unknown age if the primary is starting or has no commander', (t) => {
   const world = worldWith(['k', 'one']);
   world.primary.lacksCommander = true;
   t.deepEqual(new Member(world, 0).get('k'), { value: 'one', ttlMs: 0, ageMs: AGE_UNKNOWN });
@@ -137,7 +137,7 @@ test('R5, R13: a stale read never returns an uncommitted write', (t) => {
   t.is(new Member(world, 2).get('k')?.value, 'one');
 });
 
-test('R13: a freshness confirmation does not carry over to a changed in-sync set, but a known age does', (t) => {
+test("R13: after the in-sync set changes, a stale read's age is based only on what was known before", (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 1);
   member.vouchedFor();
@@ -152,7 +152,7 @@ test('R13: a freshness confirmation does not carry over to a changed in-sync set
   t.is(fresh.get('k')?.ageMs, AGE_UNKNOWN);
 });
 
-test('R8, R13: an out-of-sync replica serves stale reads only if it was in sync when commits stopped', (t) => {
+test('R8, R13: an out-of-sync replica serves stale reads only if it has every committed write', (t) => {
   const member = new Member(worldWith(['k', 'one']), 1);
   member.context.clusterMap = withPartition(founded, PARTITION, { primary: 0, isr: [0, 2], eligible: [] });
   t.is(member.get('k'), null);
@@ -219,7 +219,7 @@ function vouches(member: Member): boolean[] {
   return member.context.peers.map((peer) => peer.vouches);
 }
 
-test('R13: a primary confirms freshness only under its lease, and only to backups that follow it', (t) => {
+test('R13: a primary tells a backup that it is up to date only while the read lease is valid', (t) => {
   const world = worldWith();
   const member = new Member(world, 0);
   t.deepEqual(vouches(member), [true, true]);

@@ -23,7 +23,7 @@ function hear(time: ClosedTimestamp, beat: Beat, applied = VERSION): void {
   time.onHeartbeat(vouches, sent * 1000, asked, version, applied);
 }
 
-test('R13: two confirming heartbeats set the closed timestamp to the first, allowing for clock drift', (t) => {
+test('R13: two heartbeats from the primary prove that a backup was up to date at the first one', (t) => {
   const time = heard([
     { sent: 70_000, asked: 400 },
     { sent: 70_100, asked: 500 },
@@ -32,7 +32,7 @@ test('R13: two confirming heartbeats set the closed timestamp to the first, allo
   t.is(time.version, VERSION);
 });
 
-test('R13: a single heartbeat sets no closed timestamp', (t) => {
+test('R13: a single heartbeat does not prove that a backup is up to date', (t) => {
   t.is(heard([{ sent: 70_000, asked: 400 }]).untilMs, Number.NEGATIVE_INFINITY);
 });
 
@@ -43,17 +43,17 @@ for (const [title, first, second] of [
   ['the peer has a newer cluster map than this node', { sent: 1 }, { sent: 2, asked: 500, version: VERSION + 1 }],
   ['the clock of the peer went back', { sent: 9 }, { sent: 2, asked: 500 }],
 ] as const) {
-  test(`R13: no closed timestamp is set when ${title}`, (t) => {
+  test(`R13: two heartbeats do not prove that a backup is up to date when ${title}`, (t) => {
     t.is(heard([first, second]).untilMs, Number.NEGATIVE_INFINITY);
   });
 }
 
-test('R13: the closed timestamp does not advance over a pause of the primary', (t) => {
+test('R13: a backup does not count as up to date for the time that its primary was paused', (t) => {
   const time = heard([{ sent: 0 }, { sent: 100, asked: 1000 }, { sent: 60_100, asked: 61_000 }]);
   t.is(time.untilMs, 1000 - 120, 'what was committed before it slept may not have been told');
 });
 
-test('R13: the closed timestamp has the cluster map version of the first of its two heartbeats', (t) => {
+test('R13: the proof that a backup is up to date uses the cluster map version of the earlier heartbeat', (t) => {
   const time = heard([
     { sent: 0, version: 1 },
     { sent: 100, asked: 1000, version: 2 },
@@ -61,7 +61,7 @@ test('R13: the closed timestamp has the cluster map version of the first of its 
   t.is(time.version, 1);
 });
 
-test('R13: after a reconnect, the closed timestamp stays and needs two new heartbeats to advance', (t) => {
+test('R13: after a reconnect, a backup needs two new heartbeats to prove again that it is up to date', (t) => {
   const time = heard([{ sent: 0 }, { sent: 100, asked: 1000 }]);
   time.linkChanged();
   hear(time, { sent: 200, asked: 1100 });
@@ -70,7 +70,7 @@ test('R13: after a reconnect, the closed timestamp stays and needs two new heart
   t.is(time.untilMs, 1200 - 120);
 });
 
-test('R12, R13: after a clock jump, echoes of earlier heartbeats set no closed timestamp', (t) => {
+test('R12, R13: after a clock jump, replies to earlier heartbeats do not prove that a backup is up to date', (t) => {
   const time = heard([{ sent: 0 }, { sent: 100, asked: 1000 }]);
   time.void(1500);
   t.is(time.untilMs, Number.NEGATIVE_INFINITY);

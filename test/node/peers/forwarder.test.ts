@@ -187,7 +187,7 @@ test('forwarded requests are limited per connection, without affecting other con
   t.true(forwarding.forward(1, op.GETK, put), 'an answer makes room');
 });
 
-test('each forwarded request is preceded by the session owner of its client', (t) => {
+test('each forwarded request identifies the client that sent it', (t) => {
   const forwarding = new Forwarding();
   const [one, nobody] = [new Caller(), new Caller()];
   one.owner = '00112233445566ff';

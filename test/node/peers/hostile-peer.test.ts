@@ -87,7 +87,7 @@ for (const [title, kind, make] of [
   });
 }
 
-test('an uploaded value survives a DROP once a log entry refers to it', (t) => {
+test('DROP does not discard an uploaded value that a log entry already refers to', (t) => {
   const links = new Links().begin();
   links.send('bulk', 1, frame(op.STGE, 9, number(4, 9), number(4, 4), number(4, 0), 'abcd'));
   t.true(links.entry(WriteKind.put, links.put({ flags: 2, payload: bytes(number(4, 9), number(4, 4)) })));

@@ -13,7 +13,7 @@ test('R12: a read lease expires at its holder before it expires at its grantor',
   t.true(grantor.grantedUntilMs > holder.untilMs);
 });
 
-test('R12: a lease grant counts only once the holder has applied the cluster map version of the grantor', (t) => {
+test('R12: a read lease is valid only once its holder has the same cluster map version as the granting node', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 8, 7, 1000);
   t.is(lease.untilMs, Number.NEGATIVE_INFINITY);
@@ -34,7 +34,7 @@ test('neither a pending grant nor a delayed older one shortens the current read 
   t.is(lease.untilMs, 1100 + LEASE_MS);
 });
 
-test('R12: voiding a read lease also discards pending grants, until a new grant arrives', (t) => {
+test('R12: an invalidated read lease becomes valid again only with a new grant', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 7, 7, 1000);
   lease.received(1100, 8, 7, 1100);
@@ -45,7 +45,7 @@ test('R12: voiding a read lease also discards pending grants, until a new grant 
   t.is(lease.untilMs, 1200 + LEASE_MS);
 });
 
-test('R3, R12: a peer restart resets its grant, but the lease granted to it is still waited out', (t) => {
+test('R3, R12: a peer restart cancels the read lease from that peer, but not the one granted to it', (t) => {
   const lease = new PeerLease();
   lease.heardSent = 5;
   lease.granted(1000);

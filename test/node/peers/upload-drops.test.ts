@@ -76,7 +76,7 @@ test('an upload that is sent again is not dropped when the link reconnects', (t)
   t.deepEqual([...peer], [7]);
 });
 
-test('the drop of an upload is resent on each new link until a later heartbeat is acknowledged', (t) => {
+test('a message that cancels an upload is resent after each reconnect until the peer confirms it', (t) => {
   const peer = new Set([7]);
   const drops = new EntryDrops();
   drops.add(7);

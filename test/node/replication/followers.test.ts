@@ -33,12 +33,12 @@ test('C35: with eviction, a nearly full node retains no log for a disconnected f
   t.false(isKept(0.2, peer, { pinnedBytes: 0, chargedBytes: 91, limits: { spare: 90 } }));
 });
 
-test('H9: large values count towards what is retained for an absent follower', (t) => {
+test('H9: the primary does not retain log entries with large values for an unreachable follower', (t) => {
   t.false(isKept(0, { control: {}, state: 'silent' }, undefined, 1));
   t.false(isKept(0, { control: null, state: 'connecting', lostAtMs: 40_000 }, undefined, 1));
 });
 
-test('H9: the large values that all partitions retain for slow followers share one reserve', (t) => {
+test('H9: one memory limit covers the large values retained for slow followers in all partitions', (t) => {
   const peer = { control: {}, state: 'up' };
   const memoryWith = (mib: number): object => ({
     retained: { bytes: mib * MIB },

@@ -71,7 +71,7 @@ test('R17: a hand-over is complete when the epoch ends', (t) => {
   t.deepEqual([handOvers.size, handOvers.done], [0, 1]);
 });
 
-test('R17: an undecided hand-over is retried, then revoked, and writes resume once the map has changed', (t) => {
+test('R17: a hand-over that does not commit is retried and then cancelled, so that writes resume', (t) => {
   const { primaryEpoch, handOvers } = subject();
   handOvers.begin(PARTITION, 1);
   const [first] = primaryEpoch.takeProposed();
@@ -112,7 +112,7 @@ test('R17: a hand-over is rejected with a reason if the primary or the target is
   t.regex(handOvers.begin(PARTITION, 2) ?? '', /already/);
 });
 
-test('a primary whose operation numbers run out hands over to itself', (t) => {
+test('a primary can hand a partition over to itself to start a new epoch', (t) => {
   const { primaryEpoch, handOvers } = subject();
   t.is(handOvers.begin(PARTITION, 0), null);
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 0)]);

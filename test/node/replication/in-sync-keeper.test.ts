@@ -26,7 +26,7 @@ test('no in-sync set change is proposed while all members are up', (t) => {
   t.false(keeper.isProposing(PARTITION));
 });
 
-test('R18: an unresponsive backup is proposed for removal, and still counts until the map changes', (t) => {
+test('R18: the primary proposes to remove an unresponsive backup, and waits for it until that is decided', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   keeper.tick();
@@ -62,7 +62,7 @@ test('R18: the removal of a backup that reports a stall is delayed for a limited
   t.is(primaryEpoch.takeProposed().length, 1);
 });
 
-test('R3: a restarted backup is proposed for removal if the map lacks its incarnation for too long', (t) => {
+test('R3: the primary proposes to remove a restarted backup that does not rejoin in time', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.peer(2).isNamed = false;
   primaryEpoch.peer(2).lostAtMs = primaryEpoch.nowMs;
@@ -148,7 +148,7 @@ function withCandidate(): { primaryEpoch: EpochSubject; keeper: InSyncKeeper } {
   return { primaryEpoch, keeper };
 }
 
-test('R19: a caught-up backup is proposed for the in-sync set, and counts for writes and leases from then', (t) => {
+test('R19: the primary proposes to add a backup to the in-sync set once it has caught up', (t) => {
   const { primaryEpoch, keeper } = withCandidate();
   primaryEpoch.primary.lease.setGrantors([1]);
   keeper.tick();

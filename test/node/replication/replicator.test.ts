@@ -4,7 +4,7 @@ import { type Follower, FollowerState } from '../../../src/replication/follower.
 import { Planes } from '../support/planes.ts';
 import { TestSession } from '../support/session.ts';
 
-test('R13: a follower applies the last write even if it acknowledges after the commit point was sent', (t) => {
+test('R13: a follower that acknowledges late still applies the last write', (t) => {
   const planes = new Planes(3, 2);
   const session = new TestSession(planes, 'a', 600_000);
   const late = planes.node(2);

@@ -24,7 +24,7 @@ test('a follower is too slow after a second above the backlog limit, and recover
   t.false(slow.isTooSlow(follower, log, 1200), 'it counts anew');
 });
 
-test('the penalty of a slow follower doubles up to a minute, and resets after five minutes', (t) => {
+test("a slow follower's wait before rejoining doubles each time, up to a minute", (t) => {
   const slow = new SlowFollowers();
   const waits: number[] = [];
   let now = 0;

@@ -97,7 +97,7 @@ test('a request that was rejected before it was logged is executed when it is re
   t.is((await client.request('INCR', nextMessageId(), bodies.write(parts))).opcode, 'DONE');
 });
 
-test('a retry below the lowest unanswered sequence fails with KV_AMBIGUOUS and has no effect', async (t) => {
+test('a retry of a request whose reply the client has acknowledged fails with KV_AMBIGUOUS', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('forgotten');
   const increment = (sequence: number, lowestUnanswered: number): Promise<RawFrame> => {
@@ -110,7 +110,7 @@ test('a retry below the lowest unanswered sequence fails with KV_AMBIGUOUS and h
   t.is(await storedAt('forgotten'), '2');
 });
 
-test('the lowest unanswered sequence of a session never decreases', async (t) => {
+test('a client cannot take back its acknowledgement of earlier replies', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('back');
   const put = (sequence: number, lowestUnanswered: number): Promise<RawFrame> =>
@@ -196,7 +196,7 @@ test('attaching twice returns the same attachment, and attaching after a close r
   t.true(revisionIn(await client.request('ATCH', nextMessageId(), attach)) > first);
 });
 
-test('KEEP returns the partitions where the session is attached, and CLOS those that it has left', async (t) => {
+test('KEEP and CLOS reply with the partitions in which the session is renewed or closed', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const partition = partitionOf('kept', PARTITIONS);
   await session.attachment('kept');

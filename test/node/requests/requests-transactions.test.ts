@@ -112,7 +112,7 @@ for (const [what, operations] of Object.entries(malformed)) {
   });
 }
 
-test('a transaction accepts no flag except fenced and follows', (t) => {
+test('a transaction with a flag other than `fenced` or `follows` fails with KV_BAD_REQUEST', (t) => {
   for (const flags of [1, 2, 16, 32, 64, 128]) t.is(atomic([put('{k}x')], { flags }).kind, 'KV_BAD_REQUEST');
 });
 
@@ -160,7 +160,7 @@ function readInTurn(id: number, key: string): Uint8Array {
   return withTurn(bodies.multiGet([get(key)], TurnFlag.named), id, [0]);
 }
 
-test('a truncated multi-get that requests a transaction turn is rejected', (t) => {
+test('a truncated multi-get from a contending transaction fails with KV_BAD_REQUEST', (t) => {
   const body = readInTurn(1, '{k}cut');
   for (let length = 0; length < body.length; length += 1)
     t.is(client.request('MGET', body.subarray(0, length)).kind, 'KV_BAD_REQUEST');

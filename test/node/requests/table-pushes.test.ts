@@ -128,7 +128,7 @@ test('a few routing clients receive the new table in the same turn in which a pr
   t.deepEqual(scene.told(), { '': 3 });
 });
 
-test('a map change that moves no primary is pushed once, only to redirected or rejected clients', (t) => {
+test('if no primary has moved, a new routing table goes only to clients that were redirected or rejected', (t) => {
   const scene = new Scene(4);
   replyMoved(scene.one(0).connection, 1, 0, 1);
   replyFail(scene.one(1).connection, 1, 'KV_NO_QUORUM', 'too few copies');

@@ -114,7 +114,7 @@ for (const right of RIGHTS) {
   );
 }
 
-test.serial('a range needs the right to read its prefix, or the common prefix of its bounds', async (t) => {
+test.serial('a range read is allowed only if the user may read every possible key in the range', async (t) => {
   await root.put('own/range/1', 'v');
   await using kv = await connect(addresses, { password: PASSWORD, user: 'tenant', connectTimeoutMs: 30_000 });
   const list = (options: RangeOptions): Promise<string[]> => keysOf(kv.range(options));

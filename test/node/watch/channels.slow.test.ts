@@ -111,7 +111,7 @@ scenario(
 );
 
 scenario(
-  'C31: a message waits for the store only if a write up to its log entry is unstored',
+  'C31: a message that is published together with a write is delivered only once the write is stored',
   { stores: THROUGH },
   async (t, c) => {
     const subscription = await newClient(c).subscribe({ channel });

@@ -124,18 +124,22 @@ scenario('C13: a watcher whose packets are all dropped reports stale within five
   t.deepEqual(await watch.through('synced'), ['write app/a=1', 'synced']);
 });
 
-scenario('C13: with strict reads, sync needs a round of confirmations, although the lease holds', {}, async (t, c) => {
-  const strict = await c.sim.addClient({ reads: 'strict' }).client.mirror(prefix);
-  const leased = await c.client.mirror(prefix);
-  await c.client.put('app/a', '1');
-  const { strictReads } = nodeOf(c.primary).dataPlane;
-  const { rounds } = strictReads;
-  const heal = c.cutOff(c.primary);
-  const syncing = strict.sync().then(() => 'synced');
-  await leased.sync();
-  t.is(await Promise.race([syncing, c.sleep(100)]), undefined);
-  heal();
-  await syncing;
-  t.true(strictReads.rounds > rounds);
-  t.is(strict.get('app/a'), '1');
-});
+scenario(
+  "C13: with strict reads, a mirror's `sync()` waits until the backups confirm the primary",
+  {},
+  async (t, c) => {
+    const strict = await c.sim.addClient({ reads: 'strict' }).client.mirror(prefix);
+    const leased = await c.client.mirror(prefix);
+    await c.client.put('app/a', '1');
+    const { strictReads } = nodeOf(c.primary).dataPlane;
+    const { rounds } = strictReads;
+    const heal = c.cutOff(c.primary);
+    const syncing = strict.sync().then(() => 'synced');
+    await leased.sync();
+    t.is(await Promise.race([syncing, c.sleep(100)]), undefined);
+    heal();
+    await syncing;
+    t.true(strictReads.rounds > rounds);
+    t.is(strict.get('app/a'), '1');
+  },
+);

@@ -88,40 +88,48 @@ scenario(
   },
 );
 
-scenario("C32: a user at a partition's limit leaves room for others, also under a new primary", {}, async (t, c) => {
-  const { client } = c.sim.addClient();
-  const { watches, code } = await openAll(client, GREEDY, 65_535);
-  t.deepEqual([watches.length, code], [LONG_RANGES, 'KV_OVERLOADED']);
-  const message = /could not start within 200 ms: partition 0 already has 4194240 bytes of watched keys and prefixes/;
-  await t.throwsAsync(
-    client
-      .watchFor(GREEDY, { prefix: 'x'.repeat(100), timeoutMs: 200 })
-      [Symbol.asyncIterator]()
-      .next(),
-    { message },
-  );
-  const [backup] = c.backups;
-  await rebuild(c, backup);
-  await handOver(c, backup);
-  t.is(stateOf(backup).feeds.counts.heldBy(GREEDY), LONG_RANGES);
-  t.is(await open(client, GREEDY, 'more/'.padEnd(65_535)), 'KV_OVERLOADED');
-  t.is(typeof (await open(client, OTHER, 'other/'.padEnd(65_535))), 'object');
-  t.deepEqual(await replicaVerdicts(c), ['same']);
-});
-
-scenario("C32: a user with all of a node's polls leaves room for others", { memoryBytesMax: MIB }, async (t, c) => {
-  const { client } = c.sim.addClient();
-  const { polls } = nodeOf(c.primary).dataPlane;
-  let count = 0;
-  while (typeof (await open(client, GREEDY, 'same/')) === 'object' && count < 200) count += 1;
-  t.true(polls.size >= 100 && polls.size < 110, `${polls.size} polls`);
-  const watch = (await open(client, OTHER, 'other/')) as Watch;
-  await c.sleep(3000);
-  t.true(watch.isSynced);
-});
+scenario(
+  "C32: one user at a partition's watch limit does not block other users, even after a hand-over",
+  {},
+  async (t, c) => {
+    const { client } = c.sim.addClient();
+    const { watches, code } = await openAll(client, GREEDY, 65_535);
+    t.deepEqual([watches.length, code], [LONG_RANGES, 'KV_OVERLOADED']);
+    const message = /could not start within 200 ms: partition 0 already has 4194240 bytes of watched keys and prefixes/;
+    await t.throwsAsync(
+      client
+        .watchFor(GREEDY, { prefix: 'x'.repeat(100), timeoutMs: 200 })
+        [Symbol.asyncIterator]()
+        .next(),
+      { message },
+    );
+    const [backup] = c.backups;
+    await rebuild(c, backup);
+    await handOver(c, backup);
+    t.is(stateOf(backup).feeds.counts.heldBy(GREEDY), LONG_RANGES);
+    t.is(await open(client, GREEDY, 'more/'.padEnd(65_535)), 'KV_OVERLOADED');
+    t.is(typeof (await open(client, OTHER, 'other/'.padEnd(65_535))), 'object');
+    t.deepEqual(await replicaVerdicts(c), ['same']);
+  },
+);
 
 scenario(
-  "C7: at the watch limit, the feeds of a user's closed watches are dropped before open ones",
+  "C32: one user at a node's limit of watch polls does not block other users' watches",
+  { memoryBytesMax: MIB },
+  async (t, c) => {
+    const { client } = c.sim.addClient();
+    const { polls } = nodeOf(c.primary).dataPlane;
+    let count = 0;
+    while (typeof (await open(client, GREEDY, 'same/')) === 'object' && count < 200) count += 1;
+    t.true(polls.size >= 100 && polls.size < 110, `${polls.size} polls`);
+    const watch = (await open(client, OTHER, 'other/')) as Watch;
+    await c.sleep(3000);
+    t.true(watch.isSynced);
+  },
+);
+
+scenario(
+  "C7: at the watch limit, a user's closed watches are evicted to make room for new ones",
   { nodes: 1 },
   async (t, c) => {
     const { client } = c.sim.addClient();

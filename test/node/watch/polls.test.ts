@@ -83,7 +83,7 @@ test('a malformed poll is rejected and registers nothing', (t) => {
   t.deepEqual([polls.size, node.node.context.primaries[0]?.state.feeds.size], [0, 0]);
 });
 
-test('a poll from a position that cannot be resumed gets the documented status', (t) => {
+test('a watch poll that cannot resume from its position gets a status code for the reason', (t) => {
   const world = new World();
   const parts = world.start('p');
   const head = parts.positions[0]?.[1] as bigint;
@@ -167,7 +167,7 @@ test("waiting polls use at most a sixteenth of the node's memory", (t) => {
   t.deepEqual(other.send(many(1, parts)), []);
 });
 
-test('feeds leave most of the memory to writes, and idle ones make room for new watches', (t) => {
+test("watches may use only a quarter of the node's memory, and idle ones are evicted for new ones", (t) => {
   const world = new World({ memoryBytesMax: 16 * MIB });
   const register = (number: number): string =>
     world.writer.request('POLL', bodies.firstPoll(`${number}`.padEnd(60_000), [0, 1, 2, 3])).kind;
@@ -192,7 +192,7 @@ test('a write reaches the polls of hundreds of nested prefixes', (t) => {
   t.true(sections.every(({ status, batches }) => status === 0 && batches.length === 1));
 });
 
-test('a large value is buffered for the 64 shortest nested prefixes, and the other watchers must list again', (t) => {
+test('a large write is delivered to at most 64 nested prefix watches, and the others must resync', (t) => {
   const world = new World({ partitions: 1 });
   const polls = Array.from({ length: 70 }, (_, length) => world.start('p'.repeat(length)));
   world.put('p'.repeat(70), Buffer.alloc(60_000));
@@ -202,7 +202,7 @@ test('a large value is buffered for the 64 shortest nested prefixes, and the oth
   );
 });
 
-test('a long prefix is registered in a few partitions per event-loop turn', (t) => {
+test('starting a watch on a very long prefix is spread over several event-loop turns', (t) => {
   const partitions = [...Array(64).keys()];
   const world = new World({ partitions: partitions.length });
   const { context } = world.node.node;

@@ -5,7 +5,7 @@ import { BEHIND, scenario } from '../support/stored-cluster.ts';
 const prefix = 'app/';
 
 scenario(
-  'C9: a watch resumes from the last change that left its buffer, and resets from an earlier one',
+  'C9: a watch resumes only if all changes after its cursor are still buffered, and otherwise resets',
   {},
   async (t, c) => {
     const watch = await synced(c, { prefix });

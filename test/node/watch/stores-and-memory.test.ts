@@ -36,7 +36,7 @@ scenario('C13: a stalled store holds back changes, and makes the watch stale', {
   t.deepEqual(lines, ['write app/a=1', 'release app/service', 'synced']);
 });
 
-scenario('C13: in behind mode, a stalled store does not delay changes', { stores: BEHIND }, async (t, c) => {
+scenario('C13: in write-behind mode, a stalled store does not delay watch events', { stores: BEHIND }, async (t, c) => {
   const watch = await synced(c, { prefix });
   c.suffer('stalled');
   await c.client.put('app/a', '1');

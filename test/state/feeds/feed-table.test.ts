@@ -19,7 +19,7 @@ const RANGES = [...KEYS.map((key) => [false, key] as const), ...['', ...KEYS].ma
 type Range = (typeof RANGES)[number];
 const anyRange = fc.nat(RANGES.length - 1).map((index) => RANGES[index] as Range);
 
-test('a RangeMap finds each key or prefix under a stable ID, and frees all its memory when discarded', (t) => {
+test('a RangeMap finds each key or prefix under a stable ID', (t) => {
   const property = fc.property(fc.array(anyRange, { maxLength: 40, size: 'max' }), (toggled) => {
     const arena = new Arena();
     const map = new RangeMap<number>(arena);

@@ -69,7 +69,7 @@ test('when change feeds exceed their memory budget, the largest feed loses its e
   t.true(busy.floorOperation > 3000 && busy.floorOperation < 4000, `${busy.floorOperation}`);
 });
 
-test('a recent large batch of events evicts old batches of smaller feeds, until it is old itself', (t) => {
+test('a full change feed buffer evicts old events of other feeds before a recent large batch', (t) => {
   const budget = new FeedBudget(1_000_000);
   const feeds = Array.from({ length: 1000 }, (_, id) => new Feed(id, EPOCH, 1));
   for (const feed of feeds) append(budget, feed, 2, 1000, 0);
@@ -95,7 +95,7 @@ test("one user's many small change feeds do not evict the backlog of another use
   t.true(budget.bytes > 900_000 && budget.bytes <= 1_000_000);
 });
 
-test("one user's recent large batch of events evicts the old batches of many other users", (t) => {
+test("a full change feed buffer evicts other users' old events before one user's recent large batch", (t) => {
   const budget = new FeedBudget(1_000_000);
   const feeds = Array.from({ length: 1000 }, (_, id) => new Feed(id, EPOCH, 1, id));
   for (const feed of feeds) append(budget, feed, 2, 1000, 0);

@@ -3,7 +3,7 @@ import { NO_USER, SHARE_MAX } from '../../../src/base/shares.ts';
 import { WatchShares } from '../../../src/state/feeds/watch-shares.ts';
 import fc from '../../helpers/fast-check.ts';
 
-test('the first user can take the entire watch quota, and each further user an eighth of the previous one', (t) => {
+test("after one user has filled the watch quota, each further user gets 1/8 of the previous user's share", (t) => {
   const shares = new WatchShares();
   for (const owner of [NO_USER, 2, 3]) while (shares.admits(owner, 1, 1024)) shares.add(owner, 1);
   t.deepEqual([shares.heldBy(NO_USER), shares.heldBy(2), shares.heldBy(3)], [1024, 128, 16]);
@@ -11,7 +11,7 @@ test('the first user can take the entire watch quota, and each further user an e
   t.deepEqual([shares.used, shares.usedUpTo(100)], [144, 16]);
 });
 
-test('watch quotas admit every request within the limit, and the total exceeds it only by a bounded margin', (t) => {
+test('all users together exceed the watch quota by at most a fixed margin', (t) => {
   const requests = fc.array(fc.tuple(fc.nat(5), fc.integer({ min: 1, max: 300 })), { maxLength: 50, size: 'max' });
   const property = fc.property(requests, (steps) => {
     const shares = new WatchShares();

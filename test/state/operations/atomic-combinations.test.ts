@@ -34,7 +34,7 @@ scenario('C1: concurrent transfers commit exactly once while the primary is kill
 });
 
 scenario(
-  'S13: a transaction is ambiguous if the store rejects any of its rows',
+  'S13: a transaction fails with KV_AMBIGUOUS if the store rejects any of its rows',
   { store: SHARED_THROUGH },
   async (t, c) => {
     c.sim.database.refuses = (key) => key === 'bad';

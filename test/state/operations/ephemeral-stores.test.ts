@@ -7,7 +7,7 @@ import { BEHIND, LOCAL_BEHIND, scenario } from '../../node/support/stored-cluste
 const LARGE = 'x'.repeat(20_000);
 
 scenario(
-  "C21: an ephemeral key is not stored if it reuses a deleted key's slot and ends during a store write",
+  'C21: an ephemeral key never reaches the store, even if it is deleted during a store write',
   { stores: BEHIND },
   async (t, c) => {
     const { client, primary } = c;

@@ -106,7 +106,7 @@ test("a differential snapshot turns any outdated copy into the primary's state, 
   fc.assert(property, { seed: 1, numRuns: 100 });
 });
 
-test('a differential snapshot for one changed key among 20,000 is little larger than its bucket bitmap', (t) => {
+test('a differential snapshot stays small when one of 20,000 keys has changed', (t) => {
   const before = manyKeys(20_000);
   const slices = slicesOf(stateOf(changed(before, [['k7', null]])), offerOf(baseOf(new Arena(), before)));
   t.true(Buffer.concat(slices).length < bucketCountFor(20_000) / 8 + 1000);
@@ -130,7 +130,7 @@ test('a full snapshot is sent instead of a differential one if too many keys wou
   t.deepEqual([state.keys.size, state.storedDifference], [3, null]);
 });
 
-test('the bucket digest has a fixed known value, and a digest of an invalid length is rejected', (t) => {
+test('`BucketDigest` computes a known value for a fixed key, and rejects input of an invalid length', (t) => {
   const digest = new BucketDigest(8);
   put(digest, 'key', ['value', 7, 2 ** 40]);
   t.deepEqual([digest.lastBucket, ...digest.total()], [0, 976_015_331, 1_591_322_024]);

@@ -88,7 +88,7 @@ function look({ state: { locks, keys, feeds, lockEntries } }: History, seen: See
   }
 }
 
-test('R21: a snapshot taken during writes restores the state at its start, and later entries apply identically', (t) => {
+test('R21: a snapshot captures the state at its start, even while writes continue', (t) => {
   const seen: Seen = {
     waiters: 0,
     free: 0,
