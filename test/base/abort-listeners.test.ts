@@ -22,7 +22,7 @@ test('onAbort runs callbacks once and in order, and skips the cancelled ones', (
   t.deepEqual([called, listenersOf(stop.signal)], [['first', 'last'], 0]);
 });
 
-test('reads, batches and lock waits share one abort listener, and aborting rejects every wait', async (t) => {
+test('concurrent client calls with the same AbortSignal add only one listener to it', async (t) => {
   await using node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
   await using kv = await connect(node.address);

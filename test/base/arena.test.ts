@@ -14,7 +14,7 @@ function isFilledWith(arena: Arena, ref: number, byte: number): boolean {
   return block.every((found) => found === byte);
 }
 
-test('a size class fits the requested size and wastes at most a fifth of the block, or 16 bytes', (t) => {
+test('rounding a size up to a block size wastes at most 20% of the block or 16 bytes', (t) => {
   let before = 16;
   for (let bytes = 0; bytes <= BLOCK_BYTES_MAX; bytes++) {
     const size = blockBytes(bytes);

@@ -4,14 +4,14 @@ import { grantorWaitMs, holderLeaseMs } from '../../src/base/clock-drift.ts';
 /** The default maximum rate at which chrony slews a clock. */
 const SLEWED = 1 / 12;
 
-test('the grantor of a lease outwaits its holder even if their clocks drift in opposite directions', (t) => {
+test('a lease expires for its holder before it does for its grantor, even if their clocks drift apart', (t) => {
   for (const leaseMs of [100, 458, 10_000, 60_000]) {
     const realMs = leaseMs / (1 - SLEWED);
     t.true(grantorWaitMs(leaseMs) / (1 + SLEWED) > realMs);
   }
 });
 
-test('holderLeaseMs returns the longest lease that the given wait of the grantor covers', (t) => {
+test("holderLeaseMs returns the longest lease that is sure to expire within the grantor's wait", (t) => {
   for (const waitMs of [170, 600, 32_000]) {
     t.true(grantorWaitMs(holderLeaseMs(waitMs)) <= waitMs);
     t.true(grantorWaitMs(holderLeaseMs(waitMs) + 1) > waitMs);

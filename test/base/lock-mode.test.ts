@@ -31,7 +31,7 @@ test('L7: the compatibility of lock modes is symmetric', (t) => {
   eachPair((one, other) => t.is(isCompatible(one, other), isCompatible(other, one), `${one} with ${other}`));
 });
 
-test('L7: a conversion is a downgrade exactly if the new mode allows every mode that the old one does', (t) => {
+test('L7: a conversion is a downgrade if the new mode conflicts with no mode that the old one allowed', (t) => {
   eachPair((from, to) => {
     const gives = MODES.every((mode) => !isCompatible(from, mode) || isCompatible(to, mode));
     t.is(isDownward(from, to), gives, `${from} to ${to}`);

@@ -6,7 +6,7 @@ function murmur3(words: number[], seed: number): number {
   return finish(words.reduce(absorb, seed) ^ (words.length * 4));
 }
 
-test('absorb and finish reproduce known MurmurHash3 values', (t) => {
+test('absorb() and finish() reproduce known MurmurHash3 values', (t) => {
   t.is(murmur3([], 0), 0);
   t.is(murmur3([], 1), 0x514e28b7);
   t.is(murmur3([], 0xffffffff), 0x81f16f39);
@@ -16,7 +16,7 @@ test('absorb and finish reproduce known MurmurHash3 values', (t) => {
   t.is(murmur3([0], 0), 0x2362f9de);
 });
 
-test('absorbText hashes the same characters differently if they are split into different strings', (t) => {
+test("absorbText hashes 'ab', 'c' differently from 'a', 'bc'", (t) => {
   const hash = (...texts: string[]) => finish(texts.reduce(absorbText, 1));
   t.not(hash('ab', 'c'), hash('a', 'bc'));
   t.not(hash('', 'a'), hash('a', ''));

@@ -13,14 +13,14 @@ const UNSAFE = [
   ...range(0xd800, 0xdfff),
 ];
 
-test('printable escapes only control characters, separators, direction marks and lone surrogates', (t) => {
+test('printable() escapes only control characters, separators, direction marks and lone surrogates', (t) => {
   const changed = range(0, 0xffff).filter((code) => printable(String.fromCharCode(code)) !== String.fromCharCode(code));
   t.deepEqual(changed, UNSAFE);
   t.regex(UNSAFE.map((code) => printable(String.fromCharCode(code))).join(''), /^[ -~]+$/);
   t.is(printable('שלום 👩‍🔧 \ufffd'), 'שלום 👩‍🔧 \ufffd');
 });
 
-test('the modes of printable differ in how they escape line feeds, tabs and backslashes', (t) => {
+test('the modes of printable() differ in how they escape line feeds, tabs and backslashes', (t) => {
   const text = '\\\n\t\r\x1b\x9b\u202e\udcfc';
   t.is(printable(text), String.raw`\\n\t\r\x1b\u009b\u202e\xfc`);
   t.is(printable(printable(text)), printable(text));
@@ -28,7 +28,7 @@ test('the modes of printable differ in how they escape line feeds, tabs and back
   t.is(printable(text, 'exact'), String.raw`\\\n\t\r\x1b\x9b\u202e\xfc`);
 });
 
-test('JSON text still parses to the same value after printable escapes it', (t) => {
+test('JSON text still parses to the same value after printable() escapes it', (t) => {
   const value = UNSAFE.map((code) => `\\${String.fromCharCode(code)}`);
   const escaped = printable(JSON.stringify(value, null, 2), 'lines');
   t.regex(escaped, /^[ -~\n]+$/);

@@ -13,7 +13,7 @@ function chiSquared(counts: number[]): number {
   return counts.reduce((sum, count) => sum + (count - expected) ** 2 / expected, 0);
 }
 
-test('a seed produces a pinned sequence, because a change would invalidate all recorded seeds', (t) => {
+test('a seed always produces the same recorded sequence, so that saved seeds stay reproducible', (t) => {
   t.deepEqual(draws(new Prng(0), 4), [4_216_505_632, 947_923_937, 2_491_578_854, 3_964_400_089]);
   t.deepEqual(draws(new Prng(Number.MAX_SAFE_INTEGER), 4), [182_731_693, 1_903_088_272, 1_586_958_750, 1_240_279_877]);
 });
@@ -84,7 +84,7 @@ test('below(n) throws an AssertionError unless n is an integer from 1 to 2^32', 
     t.throws(() => new Prng(5).below(n), { instanceOf: AssertionError });
 });
 
-test('float is uniform in [0, 1) and uses all 53 bits', (t) => {
+test('float() is uniform in [0, 1) and uses all 53 bits', (t) => {
   const prng = new Prng(6);
   const tenths = new Array<number>(10).fill(0);
   let odd = 0;
@@ -99,7 +99,7 @@ test('float is uniform in [0, 1) and uses all 53 bits', (t) => {
   t.true(odd > 24_000 && odd < 26_000, String(odd));
 });
 
-test('fork derives a sequence from the seed and the name, regardless of earlier draws', (t) => {
+test('fork() derives a sequence from the seed and the name, regardless of earlier draws', (t) => {
   const parent = new Prng(8);
   const before = draws(parent.fork('network'), 8);
   draws(parent, 1_000);

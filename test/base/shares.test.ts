@@ -8,7 +8,7 @@ function takeAll(shares: Shares, user: number, limit: number): number {
   return taken;
 }
 
-test('each user can take seven eighths of the shared limit that the previous users have left', (t) => {
+test('a user can take at most 7/8 of the capacity that other users have left free', (t) => {
   const shares = new Shares();
   t.deepEqual(
     [1, 2, 3, 4, 5].map((user) => takeAll(shares, user, 512)),
@@ -18,12 +18,12 @@ test('each user can take seven eighths of the shared limit that the previous use
   t.is(takeAll(shares, 5, 512), 392);
 });
 
-test('a caller without a user, and the only user of a cluster, can take the entire limit', (t) => {
+test("the entire capacity is available to an anonymous caller or to a cluster's only user", (t) => {
   t.is(takeAll(new Shares(), NO_USER, 512), 512);
   t.is(takeAll(new Shares({ isShared: false }), 1, 512), 512);
 });
 
-test('admitsAnother keeps the last of eight items for another user', (t) => {
+test('a user that holds seven of eight available items cannot take the last, but another user can', (t) => {
   const users = new Array<number>(7).fill(1);
   t.false(admitsAnother({ isShared: true }, 1, users, 8));
   t.true(admitsAnother({ isShared: true }, 2, users, 8));

@@ -4,7 +4,7 @@ import { ManualTurn } from '../helpers/manual-turn.ts';
 
 const nothing = (): void => undefined;
 
-test('a marked item is flushed once, at the end of the event loop turn', (t) => {
+test('an item passed to mark() is flushed once, at the end of the event loop turn', (t) => {
   const manual = new ManualTurn();
   let flushes = 0;
   manual.turn.mark({ flush: () => (flushes += 1) });
@@ -34,7 +34,7 @@ test('the end of a turn is scheduled only once, however many items are marked', 
   t.is(scheduled, 2);
 });
 
-test('end-of-turn hooks run before the flushes, and items that they mark are flushed in the same turn', (t) => {
+test('onEnd() hooks run before the flushes at the end of an event loop turn', (t) => {
   const manual = new ManualTurn();
   const order: string[] = [];
   let closed = false;
@@ -49,7 +49,7 @@ test('end-of-turn hooks run before the flushes, and items that they mark are flu
   t.deepEqual(order, ['hook', 'reply', 'batch', 'hook']);
 });
 
-test('wake runs the end-of-turn hooks even if nothing is marked', (t) => {
+test('wake() runs the end-of-turn hooks even if there is nothing to flush', (t) => {
   const manual = new ManualTurn();
   let runs = 0;
   manual.turn.onEnd(() => (runs += 1));
@@ -87,7 +87,7 @@ test('an item that is marked during a flush is flushed in the same turn', (t) =>
   t.false(manual.isAwaited);
 });
 
-test('an item that marks itself on every flush is deferred to the next turn instead of blocking', (t) => {
+test('an item that requests another flush on every flush does not block the event loop', (t) => {
   const manual = new ManualTurn();
   let flushes = 0;
   const endless = {
@@ -105,7 +105,7 @@ test('an item that marks itself on every flush is deferred to the next turn inst
   t.true(flushes > before);
 });
 
-test('a busy turn delays its flush once, to batch it with the work that follows', (t) => {
+test('a busy event loop turn delays its flush once, to batch it with the work that follows', (t) => {
   const scheduled: (() => void)[] = [];
   const turn = new Turn((run) => scheduled.push(run), { busyAt: 3 });
   let flushes = 0;
@@ -135,7 +135,7 @@ test('a turn with less work than the busy threshold flushes immediately', (t) =>
   t.is(scheduled.length, 0);
 });
 
-test('a quiet turn flushes at the first opportunity, but a busy or held turn waits for more work', (t) => {
+test('a flush waits for more work only if the event loop turn is busy or hold() was called', (t) => {
   const soon: (() => void)[] = [];
   const later: (() => void)[] = [];
   const turn = new Turn((run) => later.push(run), { soon: (run) => soon.push(run), busyAt: 3, lingers: 2 });
@@ -159,7 +159,7 @@ test('a quiet turn flushes at the first opportunity, but a busy or held turn wai
   t.is(flushes, 3);
 });
 
-test('hold is mostly ignored while waiting yields no extra work, and applies again once it does', (t) => {
+test('hold() is mostly ignored while delaying the flush gathers no additional work', (t) => {
   const soon: (() => void)[] = [];
   const later: (() => void)[] = [];
   const turn = new Turn((run) => later.push(run), { soon: (run) => soon.push(run) });
@@ -182,7 +182,7 @@ test('hold is mostly ignored while waiting yields no extra work, and applies aga
   t.is(flushes, FUTILE_HOLDS_MAX + 5 * HOLD_RETRY_PERIOD + 100);
 });
 
-test('hurry makes a busy turn flush without waiting for more work', (t) => {
+test('hurry() makes a busy event loop turn flush without waiting for more work', (t) => {
   const scheduled: (() => void)[] = [];
   const turn = new Turn((run) => scheduled.push(run), { busyAt: 3, lingers: 2 });
   let flushes = 0;

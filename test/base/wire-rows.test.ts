@@ -44,7 +44,7 @@ test('WireRowReader returns the rows that WireRowWriter wrote', (t) => {
   );
 });
 
-test('WireRowWriter is empty after take returns its rows', (t) => {
+test('WireRowWriter is empty after take() returns its rows', (t) => {
   const writer = new WireRowWriter();
   pack([ROW, ROW], writer);
   t.like(writer, { length: 0, rows: 0 });

@@ -33,7 +33,7 @@ test('a partition gets its next choice of primary if the first one is at capacit
   );
 });
 
-test('if all candidates of a partition are at capacity, an earlier partition is moved to free one', (t) => {
+test('if all candidates for primary are full, another partition moves to make space on one', (t) => {
   t.deepEqual(balancePrimaries([[0, 1], [0]], [1, 1]), [1, 0]);
 });
 
@@ -41,7 +41,7 @@ test('freeing capacity for a primary can move a chain of several partitions', (t
   t.deepEqual(balancePrimaries([[0, 1], [1, 2], [2, 3], [0]], [1, 1, 1, 1]), [1, 2, 3, 0]);
 });
 
-test('if no assignment fits the capacities, the first choice is overloaded and the others are not', (t) => {
+test("if capacity is insufficient, only the partition's first choice of primary is overloaded", (t) => {
   t.deepEqual(balancePrimaries([[0], [0], [1, 0]], [1, 1]), [0, 0, 1]);
 });
 
@@ -63,7 +63,7 @@ function mostWithinCaps(candidates: readonly (readonly number[])[], caps: readon
   return Math.max(without, ...withEach);
 }
 
-test('balancePrimaries exceeds the capacities no more than the best assignment found by brute force', (t) => {
+test('balancePrimaries overloads members no more than the best solution found by brute force', (t) => {
   const MEMBERS = 4;
   const partition = fc.shuffledSubarray([...Array(MEMBERS).keys()], { minLength: 1, maxLength: 3 });
   const caps = fc.array(fc.nat(3), { minLength: MEMBERS, maxLength: MEMBERS });

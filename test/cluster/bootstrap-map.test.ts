@@ -6,7 +6,7 @@ import { KeyvalError } from '../../src/errors.ts';
 import { addressOf, FOUNDED_AT_SECONDS, founderOf, mapOf } from './support/cluster-maps.ts';
 import { wrongState } from './support/model.ts';
 
-test('the initial members get slots in the given order, are up and have the same join version', (t) => {
+test('the initial members are numbered in the given order and start as up', (t) => {
   const clusterMap = mapOf(3);
   t.is(clusterMap.version, 1);
   t.deepEqual(
@@ -44,7 +44,7 @@ test('the first epoch is the bootstrap time in seconds, so that tokens increase 
   t.true(partitions.every(({ epoch, firstEpoch }) => epoch === FOUNDED_AT_SECONDS && firstEpoch === epoch));
 });
 
-test('after a bootstrap, locks are withheld for the maximum lease unless the cluster is declared new', (t) => {
+test('a bootstrapped cluster grants no locks for one maximum lease, unless it is declared new', (t) => {
   t.is(mapOf(1).partitions[0]?.locksFromMs, 0);
   t.is(mapOf(1, { isNew: false }).partitions[0]?.locksFromMs, FOUNDED_AT_SECONDS * 1_000 + 60_000);
 });

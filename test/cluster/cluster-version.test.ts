@@ -73,7 +73,7 @@ test('replaying the golden version 1 commands produces the golden cluster map, b
   t.is(new TextDecoder().decode(encodeMap(last)), golden.last);
 });
 
-test('H18, H20: commands and cluster maps up to version 2 match the golden bytes after every entry', (t) => {
+test('H18, H20: replaying recorded version 2 commands produces the recorded cluster maps, byte for byte', (t) => {
   const url = new URL('./golden/version-2.json', import.meta.url);
   const logs = JSON.parse(readFileSync(url, 'utf8')) as { bootstrap: Bootstrap; log: string; sha256: string }[];
   for (const { bootstrap, log, sha256 } of logs) {
@@ -140,7 +140,7 @@ test('the cluster map is written in a newer format only after the upgrade to tha
   t.deepEqual(decodeMap(encodeMap(upgraded(clusterMap))), upgraded(clusterMap));
 });
 
-test('an upgrade keeps explicit min and onLoss settings and makes the default ones automatic', (t) => {
+test('an upgrade keeps the `min` and `onLoss` settings only if they were set explicitly', (t) => {
   const settingsOf = (clusterMap: ClusterMap, own?: OwnOptions): unknown[] => {
     const { min, onLoss } = upgraded(clusterMap, own).settings;
     return [min, onLoss];
@@ -170,7 +170,7 @@ test('R8: the in-sync minimum of a partition rises only once that many replicas 
   t.regex(applyCommand(risen, shrink(1)(risen)).refused ?? '', /fewer than 2 in-sync members/);
 });
 
-test('an upgrade regroups primaries only if no data must be copied, and otherwise waits for an operator', (t) => {
+test('an upgrade changes the placement automatically only if no data must be copied', (t) => {
   const setsOf = ({ partitions }: ClusterMap): number =>
     new Set(partitions.map(({ target }) => target.toSorted().join())).size;
   const three = placed(upgraded(formerMap(3, { partitions: 64 })));
@@ -183,7 +183,7 @@ test('an upgrade regroups primaries only if no data must be copied, and otherwis
   t.is(setsOf(asked), 2);
 });
 
-test('the settings command changes min and onLoss, and rejects a min above the replica count', (t) => {
+test('the settings command changes `min` and `onLoss`, but rejects a `min` above the replica count', (t) => {
   const change = { kind: 'settings', min: null, onLoss: null, primaries: null } as const;
   const clusterMap = mapOf(3, { min: 0, onLoss: 'auto' });
   t.is(applyCommand(clusterMap, change).clusterMap, clusterMap);
@@ -197,13 +197,13 @@ test('the settings command changes min and onLoss, and rejects a min above the r
   t.regex(applyCommand(clusterMap, { ...change, min: 4 }).refused ?? '', /min must not exceed replicas \(3\), got 4/);
 });
 
-test('R8: lowering min so that writes resume revokes the eligibility of out-of-sync replicas', (t) => {
+test('R8: out-of-sync replicas can no longer become primary once writes resume with a lower `min`', (t) => {
   const clusterMap = mapWith(3, { isr: [0], eligible: [1, 2], min: 2 });
   const lower = after(clusterMap, { kind: 'settings', min: 1, onLoss: null, primaries: null });
   t.deepEqual([partitionOf(lower).min, partitionOf(lower).eligible], [1, []]);
 });
 
-test('R8: lowering min keeps the replicas of a leaderless partition eligible to become primary', (t) => {
+test('R8: lowering `min` while a partition has no primary keeps its candidates for primary', (t) => {
   const away = after(mapWith(5, { min: 2 }, { replicas: 2 }), down(0), down(1));
   const { isr, eligible } = partitionOf(away);
   t.deepEqual([isr, eligible], [[1], [0]]);
@@ -213,7 +213,7 @@ test('R8: lowering min keeps the replicas of a leaderless partition eligible to 
   t.deepEqual([back.primary, back.isr, back.eligible], [0, [0], []], 'entries now commit without the other replica');
 });
 
-test('H18: a replica waits for its unavailable replacement only from the cluster version with healing on', (t) => {
+test('H18: from cluster version 3 on, a replica stays in sync while its replacement is down', (t) => {
   const inSyncAt = (clusterVersion: number): readonly number[] =>
     partitionOf(after(mapWith(4, {}, { clusterVersion }), down(3), retarget(0, 1, 3))).isr;
   t.deepEqual(inSyncAt(SETTINGS_VERSION), [0, 1]);

@@ -129,7 +129,7 @@ test('a disconnected member is marked down 600 ms after its last heartbeat', (t)
   t.deepEqual(told(post.decide(clusterMap)), [['down', 1]]);
 });
 
-test('the commander marks no member down after its own pause, once the heartbeat times are reset', (t) => {
+test('the commander does not mark members down because of its own pause', (t) => {
   const clusterMap = mapOf(3);
   const post = new Post();
   post.hear(clusterMap, 1, 2);
@@ -140,7 +140,7 @@ test('the commander marks no member down after its own pause, once the heartbeat
   t.deepEqual(told(post.decide(clusterMap)), []);
 });
 
-test('a heartbeat from a restarted node does not keep its previous incarnation up', (t) => {
+test('a member is marked down if its heartbeats come from a new process that has not rejoined', (t) => {
   const clusterMap = mapOf(2);
   const post = new Post();
   post.hear(clusterMap, 1);
@@ -152,7 +152,7 @@ test('a heartbeat from a restarted node does not keep its previous incarnation u
   t.deepEqual(told(post.decide(joined)), []);
 });
 
-test('a down member is marked up on a heartbeat from the same incarnation, but not from a new one', (t) => {
+test('a heartbeat marks a down member up again only if the member has not restarted', (t) => {
   const clusterMap = after(mapOf(2), down(1));
   const post = new Post();
   t.deepEqual(told(post.decide(clusterMap)), []);
@@ -191,7 +191,7 @@ test('the commander repeats a proposal only after the cluster map changes or a s
   t.deepEqual(told(post.decide(changed)), [['down', 1]]);
 });
 
-test('R18: the commander replaces an isolated primary with an eligible replica that reaches enough others', (t) => {
+test('R18: the commander replaces a primary that cannot reach its backups', (t) => {
   const clusterMap = mapWith(3, {});
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -199,7 +199,7 @@ test('R18: the commander replaces an isolated primary with an eligible replica t
   t.deepEqual(post.decide(clusterMap).commands, [handOver(1, NO_MEMBER)(clusterMap)]);
 });
 
-test('R18: a primary that still reaches enough members gets two seconds to recover before it is replaced', (t) => {
+test('R18: a primary that can still reach some members is replaced only after two seconds', (t) => {
   const clusterMap = mapWith(3, { isr: [0, 1] });
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -251,7 +251,7 @@ test('R18: the commander does not hand a partition to a member without a recent 
   t.deepEqual(told(post.decide(clusterMap)), [['hand-over']]);
 });
 
-test('R18: the commander remembers unreachable pairs, so a partition does not bounce between members', (t) => {
+test('R18: the commander does not move a partition back and forth between members that are both isolated', (t) => {
   const clusterMap = mapWith(3, {});
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -290,7 +290,7 @@ test('R18: the commander ignores unreachability reports that are stale or for an
   t.deepEqual(told(wild.decide(clusterMap)), []);
 });
 
-test('R9: with --on-loss empty, a lost partition restarts empty once no old replica can still serve', (t) => {
+test('R9: with --on-loss empty, a lost partition restarts empty after a wait of 32 seconds', (t) => {
   const clusterMap = placed(after(mapWith(2, { isr: [0] }, { onLoss: 'empty' }), down(0), remove(0)));
   t.not(partitionOf(clusterMap).lost, null);
   const post = new Post();
@@ -382,7 +382,7 @@ test('the commander requests no primary transfer to a member that is flapping, l
   }
 });
 
-test('R20: a primary that is flapping or no longer assigned is asked to transfer to an in-sync replica', (t) => {
+test('R20: the commander asks a primary to hand over if it fails often or its partition was reassigned', (t) => {
   const moved = after(mapWith(4, {}), retarget(3, 1, 2));
   const flapping = withHealth(mapWith(3, { primary: 1, isr: [1, 2], target: [0, 1, 2] }), 1, { failuresMs: FLAPPING });
   for (const [clusterMap, to] of [
@@ -420,7 +420,7 @@ test('the commander has at most eight primary transfers in flight', (t) => {
   t.true(next.every((requestTransfer) => !done.has(requestTransfer.partition)));
 });
 
-test('for random heartbeats, all commands of the commander are valid and all members end up healthy', (t) => {
+test('after random heartbeat losses, the commander returns the cluster to a healthy state', (t) => {
   const moments = fc.array(fc.record({ slots: fc.subarray([1, 2, 3, 4]), ms: fc.integer({ min: 1, max: 900 }) }), {
     maxLength: 40,
   });
@@ -460,7 +460,7 @@ function upgradesAfter(clusterMap: ClusterMap, ...times: number[]): Decision['co
   });
 }
 
-test('H19: a down member delays an upgrade by replace-after, and cannot return with its old version', (t) => {
+test('H19: an upgrade proceeds without a member that has been down for the --replace-after time', (t) => {
   const before = after(mapOf(3, { clusterVersion: 1 }), down(2));
   const [, early, commands = []] = upgradesAfter(before, 0, 59_999, 1);
   t.deepEqual(early, []);

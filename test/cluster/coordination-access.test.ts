@@ -86,7 +86,7 @@ scenario('C6: every operation of a transaction needs its own permission', WITH_S
 });
 
 scenario(
-  'C13: a watch needs read permission on its entire prefix, and fails when that is revoked',
+  'C13: a watch fails with KV_FORBIDDEN unless the user may read its entire prefix',
   WITH_SECRET,
   async (t, c) => {
     const anna = logIn(c);

@@ -10,7 +10,7 @@ import { keyval } from '../helpers/processes.ts';
 
 const PATIENT = { timeoutMs: 30_000, leaseMs: 60_000 };
 
-test('a backup omits ephemeral keys, and a mirror sees the keys that a restore writes', async (t) => {
+test('backup and restore copy persistent keys but not ephemeral keys', async (t) => {
   t.timeout(120_000);
   const file = join(folderFor(t), 'all.kvb');
   const [source, target] = [await readyNode(t, { partitions: 4 }), await readyNode(t, { partitions: 4 })];

@@ -7,7 +7,7 @@ const LEASE_MS = 30_000;
 const LONG_LEASES = { clusterMap: { ...defaultSettings, maxLeaseMs: LEASE_MS } };
 
 scenario(
-  'a full cluster restart keeps transactions atomic, drops ephemeral keys and resets watches',
+  'a transaction is never partially applied after a full cluster restart',
   { stores: EVERY_STORE },
   async (t, c) => {
     const { client, process } = c.sim.addClient();
@@ -59,7 +59,7 @@ for (const [index, [name, happen]] of Object.entries(EVENTS).entries()) {
   } as const;
   for (const setup of [withStores, empty]) {
     scenario(
-      `C22: after a restart, registrations skip the grace period and locks do not when ${name}`,
+      `C22: after a restart, register() works without waiting for old lock leases to expire, if ${name}`,
       setup,
       async (t, c) => {
         const { world } = c.sim;

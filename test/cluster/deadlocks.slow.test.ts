@@ -114,7 +114,7 @@ test('a deadlock between two async flows of one client is detected', async (t) =
   t.not(deadlockIn(t, second).cycle?.[0]?.flow, deadlockIn(t, second).cycle?.[1]?.flow);
 });
 
-test('a deadlock is detected when a flow holds and requests locks under different leases', async (t) => {
+test('a deadlock is detected even if the held and the requested lock have different lease times', async (t) => {
   const node = await readyNode(t, FAST);
   const [one, two] = [await client(t, node.address), await client(t, node.address)];
   const [first, second] = await meet(
@@ -162,7 +162,7 @@ test('a deadlock through a lock upgrade that waits for another reader is detecte
   ]);
 });
 
-test('a deadlock through the order of a lock queue is detected if all its locks belong to flows', async (t) => {
+test('a deadlock is detected if it involves a reader queued behind a waiting writer', async (t) => {
   const node = await readyNode(t, FAST);
   const names = ['one', 'two', 'three'] as const;
   const [one, two, three] = (await Promise.all(names.map((name) => client(t, node.address, { name })))) as [

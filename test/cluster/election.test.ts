@@ -12,19 +12,19 @@ test('R14: the in-sync replica that comes first in the placement order is electe
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 2);
 });
 
-test('R14: an in-sync replica is elected primary in preference to one that is only eligible', (t) => {
+test('R14: an in-sync replica is preferred as primary to an out-of-sync one with all committed data', (t) => {
   const clusterMap = mapWith(3, { isr: [2], eligible: [0], target: [0, 1, 2] });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 2);
   const silent = withHealth(clusterMap, 2, { health: 'down' });
   t.is(choosePrimary(partitionOf(silent), silent, NOW_MS), 0);
 });
 
-test('R14: among in-sync replicas that placement does not assign, the oldest member is elected', (t) => {
+test('R14: if no assigned replica is in sync, the oldest in-sync member is elected primary', (t) => {
   const clusterMap = withHealth(mapWith(4, { isr: [2, 3], target: [0, 1] }), 2, { joinedAt: 7 });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 3);
 });
 
-test('R14: a member that is neither in sync nor eligible is never elected primary', (t) => {
+test('R14: a member that may lack committed data is never elected primary', (t) => {
   const clusterMap = withHealth(mapWith(3, { isr: [2], target: [0, 1, 2] }), 2, { health: 'down' });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), NO_MEMBER);
 });
@@ -51,7 +51,7 @@ test('a witness is never elected primary', (t) => {
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 1);
 });
 
-test('R14: an elected eligible replica becomes in sync, and the others stay eligible below min', (t) => {
+test('R14: an out-of-sync replica with all committed data can be elected, and then counts as in sync', (t) => {
   const clusterMap = withHealth(mapWith(3, { isr: [0], eligible: [1, 2] }), 0, { health: 'down' });
   const entry = settle(elect(partitionOf(clusterMap), clusterMap, NOW_MS), clusterMap);
   t.like(entry, { primary: 1, isr: [1], eligible: [0, 2], epoch: FOUNDED_AT_SECONDS + 1 });
@@ -66,7 +66,7 @@ test('R14: electing a primary also removes the members that are down from the in
   });
 });
 
-test('R14: with no live candidate, a partition loses its primary but keeps its epoch and replica sets', (t) => {
+test('R14: a partition has no primary while all of its candidates are down', (t) => {
   const clusterMap = withHealth(mapWith(3, { isr: [0] }), 0, { health: 'down' });
   t.deepEqual(elect(partitionOf(clusterMap), clusterMap, NOW_MS), { ...partitionOf(clusterMap), primary: NO_MEMBER });
 });

@@ -41,11 +41,11 @@ test('R8: the in-sync minimum is at least 1 and at most the number of replicas a
   t.is(wantedMin(after(mapOf(1), down(0), remove(0))), 1);
 });
 
-test('R14: the candidates for primary are the in-sync replicas followed by the eligible ones', (t) => {
+test('R14: the candidates for primary list in-sync replicas before other replicas with all committed data', (t) => {
   t.deepEqual(electorateOf(partitionOf(mapWith(3, { isr: [2], eligible: [0, 1] }))), [2, 0, 1]);
 });
 
-test('learnersOf returns the assigned or eligible members that are up but not in sync', (t) => {
+test('learnersOf returns the live members that need to catch up with a partition', (t) => {
   const learners = (clusterMap: ReturnType<typeof mapOf>): number[] => learnersOf(clusterMap, partitionOf(clusterMap));
   t.deepEqual(learners(mapWith(4, {})), []);
   t.deepEqual(learners(mapWith(4, { isr: [0] })), [1, 2]);
@@ -53,7 +53,7 @@ test('learnersOf returns the assigned or eligible members that are up but not in
   t.deepEqual(learners(after(mapWith(4, { isr: [0] }), down(1), leaving(2))), []);
 });
 
-test('canLose is the number of nodes that can fail while one with all committed data remains', (t) => {
+test('canLose returns how many nodes can fail without losing committed data', (t) => {
   t.is(canLose(mapOf(1)), 0);
   t.is(canLose(mapOf(3)), 2);
   t.is(canLose(after(mapOf(3), down(0))), 1);

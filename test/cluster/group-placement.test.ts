@@ -33,7 +33,7 @@ function copied(before: ClusterMap, clusterMap: ClusterMap): number {
 
 const sizes = fc.integer({ min: 1, max: 40 });
 
-test('H24: placement uses at most one replica set per member and gives each member an equal share', (t) => {
+test('H24: placement gives each member an equal share of the replicas', (t) => {
   fc.assert(
     fc.property(
       sizes,
@@ -61,7 +61,7 @@ test('H24: a member shares replicas with at most four others, regardless of the 
   }
 });
 
-test('H23: the bootstrap placement is pinned, so that every initial member computes the same map', (t) => {
+test('H23: the bootstrap placement matches recorded values, so that all initial members compute the same map', (t) => {
   const targets = (count: number): string =>
     targetsOf(mapOf(count, { partitions: 8 }))
       .map((one) => one.join(''))
@@ -72,7 +72,7 @@ test('H23: the bootstrap placement is pinned, so that every initial member compu
   t.is(targets(6), '420 420 420 420 531 531 531 531');
 });
 
-test("primaries 'together' gives each replica group one primary, and 'spread' balances them evenly", (t) => {
+test("the setting primaries: 'together' uses one primary per replica group, and 'spread' uses all members", (t) => {
   const primariesOf = (count: number, primaries: 'together' | 'spread'): number[] => {
     const clusterMap = founded(count, { primaries });
     return countsOf(
@@ -90,7 +90,7 @@ test("primaries 'together' gives each replica group one primary, and 'spread' ba
   for (const count of primariesOf(7, 'spread')) t.true(count === 9 || count === 10);
 });
 
-test("the partitions of a failed primary go to one member with 'together' and to both with 'spread'", (t) => {
+test("one member takes over from a failed primary with primaries: 'together', and two with 'spread'", (t) => {
   const heirs = (primaries: 'together' | 'spread'): number => {
     const clusterMap = founded(3, { primaries });
     const gone = clusterMap.partitions[0]?.primary as number;
@@ -109,7 +109,7 @@ test('H15: a cluster that is bootstrapped in three zones has one replica of each
   t.true(targetsOf(clusterMap).every((target) => new Set(target.map((slot) => zones[slot])).size === 3));
 });
 
-test('H23: a new member gets partitions only when the commander rebalances, with few extra copies', (t) => {
+test("H23: rebalancing after a join copies at most about twice the new member's share of replicas", (t) => {
   for (let count = 3; count < 12; count += 1) {
     const before = founded(count, { partitions: 128 });
     const joined = after(before, join(count + 1));
@@ -123,7 +123,7 @@ test('H23: a new member gets partitions only when the commander rebalances, with
   }
 });
 
-test('H23: the replicas of a removed member are reassigned, and a new member restores the grouping', (t) => {
+test('H23: the replicas of a removed member are reassigned to the remaining members', (t) => {
   const before = founded(6);
   const gone = after(before, down(1), remove(1));
   t.false(targetsOf(gone).flat().includes(1));
@@ -141,7 +141,7 @@ test('H24: a new node at the address of a failed member takes over its replicas 
   t.true(copied(before, clusterMap) <= places + 3, 'rounding may add one partition');
 });
 
-test('changing the primaries setting moves primaries without copying any replica', (t) => {
+test('changing the `primaries` setting moves primaries without copying any replica', (t) => {
   for (const count of [3, 5, 8]) {
     const before = founded(count);
     const asked = after(before, { kind: 'settings', min: null, onLoss: null, primaries: 'spread' });
@@ -157,7 +157,7 @@ test('changing the primaries setting moves primaries without copying any replica
   }
 });
 
-test('a placement skips partitions that changed after it was computed, and is rejected after a join', (t) => {
+test('an outdated placement is not applied to partitions that changed after it was computed', (t) => {
   const joined = after(founded(3), join(4));
   const [command] = placingOf(joined);
   const [first] = command?.targets ?? [];
@@ -201,7 +201,7 @@ test('H15: replicas span as many zones as possible after bootstrap and each join
   );
 });
 
-test('H15: a member that returns or changes its zone triggers a placement that restores zone diversity', (t) => {
+test('H15: replicas are spread across zones again after a member returns or changes its zone', (t) => {
   const members = [...'aabc'].map((zone, slot) => ({ ...founderOf(slot + 1), zone }));
   const first = founded(4, { members });
   const back = placed(after(first, down(3), retarget(0, 1, 2), up(3)));

@@ -33,45 +33,42 @@ async function copies(kv: Client, count: number): Promise<void> {
   }
 }
 
-test.serial(
-  'R8, R9: a cluster grows from one node to three without errors, and reports data loss if all are killed',
-  async (t) => {
-    const directories = folder(t);
-    const one = clusterOf(t, PORT, [1], directories);
-    const three = clusterOf(t, PORT, [1, 2, 3], directories);
-    await one.node(0).start();
-    const kv = await three.connect({ timeoutMs: 20_000, leaseMs: 1000 });
-    t.teardown(() => kv.close());
-    await kv.put('answer', '42');
-    const errors: unknown[] = [];
-    let isGrowing = true;
-    const steady = (async () => {
-      for (let count = 0; isGrowing; count += 1) {
-        await kv.put('counter', `${count}`, { timeoutMs: 5000 }).catch((error: unknown) => errors.push(error));
-        await sleep(10);
-      }
-    })();
-    await Promise.all([three.node(1).start(), three.node(2).start()]);
-    await copies(kv, 3);
-    isGrowing = false;
-    await steady;
-    t.deepEqual(errors, []);
-    t.is((await kv.admin().partitions()).length, 8);
+test.serial('R8, R9: a cluster grows from one node to three without failing any write', async (t) => {
+  const directories = folder(t);
+  const one = clusterOf(t, PORT, [1], directories);
+  const three = clusterOf(t, PORT, [1, 2, 3], directories);
+  await one.node(0).start();
+  const kv = await three.connect({ timeoutMs: 20_000, leaseMs: 1000 });
+  t.teardown(() => kv.close());
+  await kv.put('answer', '42');
+  const errors: unknown[] = [];
+  let isGrowing = true;
+  const steady = (async () => {
+    for (let count = 0; isGrowing; count += 1) {
+      await kv.put('counter', `${count}`, { timeoutMs: 5000 }).catch((error: unknown) => errors.push(error));
+      await sleep(10);
+    }
+  })();
+  await Promise.all([three.node(1).start(), three.node(2).start()]);
+  await copies(kv, 3);
+  isGrowing = false;
+  await steady;
+  t.deepEqual(errors, []);
+  t.is((await kv.admin().partitions()).length, 8);
 
-    await Promise.all([one.node(0).kill(), three.node(1).kill(), three.node(2).kill()]);
-    one.node(0).launch();
-    three.node(1).launch();
-    three.node(2).launch();
-    await untilLogged(three, 'partitions lost');
-    const said = await kv.get('answer', { timeoutMs: 3000 }).then(
-      (value) => `value ${value}`,
-      ({ code }) => code,
-    );
-    t.is(said, 'KV_NO_QUORUM');
-    await kv.admin({ timeoutMs: 20_000 }).changeSettings({ onLoss: 'empty' });
-    t.is(await kv.get('answer', { timeoutMs: 40_000 }), null, 'the operator has accepted the loss');
-  },
-);
+  await Promise.all([one.node(0).kill(), three.node(1).kill(), three.node(2).kill()]);
+  one.node(0).launch();
+  three.node(1).launch();
+  three.node(2).launch();
+  await untilLogged(three, 'partitions lost');
+  const said = await kv.get('answer', { timeoutMs: 3000 }).then(
+    (value) => `value ${value}`,
+    ({ code }) => code,
+  );
+  t.is(said, 'KV_NO_QUORUM');
+  await kv.admin({ timeoutMs: 20_000 }).changeSettings({ onLoss: 'empty' });
+  t.is(await kv.get('answer', { timeoutMs: 40_000 }), null, 'the operator has accepted the loss');
+});
 
 test.serial(
   'R8: a cluster of two data nodes and a witness stays available when either data node is killed',
@@ -95,28 +92,25 @@ test.serial(
   },
 );
 
-test.serial(
-  'H10, H12: data survives replica count changes and removing the commander, which then cannot rejoin',
-  async (t) => {
-    const cluster = clusterOf(t, PORT + 2, [1, 2, 3], folder(t));
-    await Promise.all([0, 1, 2].map((index) => cluster.node(index).start()));
-    const kv = await cluster.connect({ timeoutMs: 20_000, leaseMs: 1000 });
-    t.teardown(() => kv.close());
-    await kv.put('key', 'kept');
-    const admin = kv.admin({ timeoutMs: 20_000 });
-    for (const replicas of [2, 3]) {
-      await admin.changeSettings({ replicas });
-      await copies(kv, replicas);
-    }
-    const { members } = await admin.members();
-    const { address, slot } = (members.find(({ isCommander }) => isCommander) ?? members[0]) as MemberFacts;
-    await using near = await connect([address], { leaseMs: 1000 });
-    await near.admin({ timeoutMs: 20_000 }).removeMember(address);
-    while ((await near.admin().members()).members.length > 2) await sleep(50);
-    t.is(await near.get('key', { timeoutMs: 20_000 }), 'kept');
-    await cluster.node(slot).kill();
-    cluster.node(slot).launch();
-    t.regex(`${(await untilLogged(cluster, 'this node cannot go on')).message}`, /an operator has removed this node/);
-    await kv.put('key', 'written by two');
-  },
-);
+test.serial('H10, H12: data survives changing the replica count and removing the commander node', async (t) => {
+  const cluster = clusterOf(t, PORT + 2, [1, 2, 3], folder(t));
+  await Promise.all([0, 1, 2].map((index) => cluster.node(index).start()));
+  const kv = await cluster.connect({ timeoutMs: 20_000, leaseMs: 1000 });
+  t.teardown(() => kv.close());
+  await kv.put('key', 'kept');
+  const admin = kv.admin({ timeoutMs: 20_000 });
+  for (const replicas of [2, 3]) {
+    await admin.changeSettings({ replicas });
+    await copies(kv, replicas);
+  }
+  const { members } = await admin.members();
+  const { address, slot } = (members.find(({ isCommander }) => isCommander) ?? members[0]) as MemberFacts;
+  await using near = await connect([address], { leaseMs: 1000 });
+  await near.admin({ timeoutMs: 20_000 }).removeMember(address);
+  while ((await near.admin().members()).members.length > 2) await sleep(50);
+  t.is(await near.get('key', { timeoutMs: 20_000 }), 'kept');
+  await cluster.node(slot).kill();
+  cluster.node(slot).launch();
+  t.regex(`${(await untilLogged(cluster, 'this node cannot go on')).message}`, /an operator has removed this node/);
+  await kv.put('key', 'written by two');
+});

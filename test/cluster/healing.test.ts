@@ -88,7 +88,7 @@ function ward(members: number, zones: readonly string[] = []): Ward {
   return new Ward(mapOf(members, { partitions: PARTITIONS, members: founders }));
 }
 
-test('H1, H2: the replicas of a down member move to others only after replace-after has passed', (t) => {
+test('H1, H2: the replicas of a down member move to others only after the --replace-after time', (t) => {
   const five = ward(5);
   five.do(down(4, five.unixMs));
   five.run(REPLACE_AFTER_MS - SECOND);
@@ -102,7 +102,7 @@ test('H1, H2: the replicas of a down member move to others only after replace-af
   t.is(five.moved, moved, 'nothing moves after the healing is complete');
 });
 
-test('H4: healing runs at most two copies out of a member and four into one, and stops if it returns', (t) => {
+test('H4: replacing a down member runs at most two copies from each member and four to each member', (t) => {
   const five = ward(5);
   five.do(down(4, five.unixMs));
   five.run(REPLACE_AFTER_MS + 2 * SECOND, 100 * SECOND);
@@ -115,7 +115,7 @@ test('H4: healing runs at most two copies out of a member and four into one, and
   t.is(five.moved, moved, 'nothing moves after the member has returned');
 });
 
-test('H2: a partition that cannot accept writes is healed after a sixth of replace-after', (t) => {
+test('H2: a partition that cannot accept writes gets a new replica after 1/6 of the --replace-after time', (t) => {
   const five = ward(5);
   five.do(down(3, five.unixMs), down(4, five.unixMs));
   t.is(five.replicas, 1);
@@ -127,7 +127,7 @@ test('H2: a partition that cannot accept writes is healed after a sixth of repla
   t.is(five.replicas, 3);
 });
 
-test('H2: healing waits ten times as long when an entire zone is down', (t) => {
+test('H2: replacing down members waits ten times as long if their entire zone is down', (t) => {
   const six = ward(6, ['a', 'a', 'b', 'b', 'c', 'c']);
   six.do(down(4, six.unixMs), down(5, six.unixMs));
   six.run(9 * REPLACE_AFTER_MS);
@@ -136,7 +136,7 @@ test('H2: healing waits ten times as long when an entire zone is down', (t) => {
   t.is(six.replicas, 3);
 });
 
-test('H3: the downtime of a member accumulates across outages and decays at a tenth of the rate', (t) => {
+test('H3: a member is replaced if several short outages add up to the --replace-after time', (t) => {
   const five = ward(5);
   for (let round = 0; round < 3; round += 1) {
     five.do(down(4, five.unixMs));
@@ -169,7 +169,7 @@ test('H5: the in-sync set is unchanged when a replacement replica fails while it
   t.deepEqual(isr, before.isr);
 });
 
-test('H5: a reassigned replica stays in sync when its successor fails before it has caught up', (t) => {
+test('H5: a replica that is being replaced stays in sync if its replacement fails before catching up', (t) => {
   const four = ward(4);
   const { version, target, isr } = partitionOf(four.clusterMap, 0);
   const successor = [0, 1, 2, 3].find((slot) => !target.includes(slot)) as number;
@@ -224,7 +224,7 @@ test('under random failures, healing never drops below two in-sync replicas and 
   );
 });
 
-test('H15: reassigning a replica just after its member has returned triggers a new placement', (t) => {
+test('H15: the cluster rebalances if a replica is moved off a member that has just returned', (t) => {
   const founded = mapOf(4, { partitions: PARTITIONS, clusterVersion: PROTOCOL_VERSION });
   const slot = partitionOf(founded).target[2] as number;
   const back = placed(after(founded, down(slot), up(slot, NOW_MS + REPLACE_AFTER_MS)));

@@ -81,7 +81,7 @@ test.serial(
 );
 
 test.serial(
-  'R9, L2: with --on-loss empty, lost partitions restart empty, log it, and use higher revisions',
+  'R9, L2: with --on-loss empty, lost partitions restart empty and their revisions keep increasing',
   async (t) => {
     const cluster = await servingCluster(t, PORT + 2, {
       hasState: true,

@@ -9,7 +9,7 @@ function isRestored({ map }: StoredCluster): boolean {
 }
 
 scenario(
-  `with ${PARTITIONS} partitions, a graceful stop and the return of the primary take few versions of the cluster map`,
+  `with ${PARTITIONS} partitions, restarting the primary takes fewer than ${VERSIONS_MAX} cluster map updates`,
   { partitions: PARTITIONS, isObserved: false },
   async (t, cluster) => {
     await cluster.client.put('key', 'value');

@@ -59,7 +59,7 @@ test('placement does not depend on the order in which the members are listed', (
   );
 });
 
-test('the placement is pinned, because nodes of different versions must agree on it', (t) => {
+test('the placement matches recorded values, because nodes of different versions must agree on it', (t) => {
   const members = [1, 2, 3, 4, 5].map((host) => `127.0.0.${host}:6234`);
   t.deepEqual(place(members, 8, 3).replicas, [
     [1, 0, 4],

@@ -56,7 +56,7 @@ test('a batch is decoded only if it consists of commands for single partitions',
     t.is(decodeCommand(Buffer.from(`["batch",[${inner}]]`)), null, inner);
 });
 
-test('CommandQueue keeps the first command for the newest version of each partition, in bounded batches', (t) => {
+test('CommandQueue retains one command per partition and returns batches of at most 1,024', (t) => {
   const queue = new CommandQueue();
   const revive: PartitionCommand = { kind: 'revive', partition: 0, version: 2, nowMs: 0 };
   queue.add({ kind: 'touch', partition: 0, version: 1 });

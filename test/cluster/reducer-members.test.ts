@@ -66,7 +66,7 @@ test('replica assignments change when a member is removed, but not when it is do
   t.false(gone.partitions.some((partition) => partition.target.includes(2)));
 });
 
-test('R3, R4: a restarted member leaves every in-sync set, and its primaries fail over in a new epoch', (t) => {
+test('R3, R4: a restarted member is no longer in sync or primary for any partition', (t) => {
   const before = mapOf(3, { partitions: 16 });
   const clusterMap = after(before, restart(1));
   const member = memberOfSlot(clusterMap, 0);
@@ -132,7 +132,7 @@ test('R14: when the primary is marked down, an in-sync replica takes over in a n
   t.like(memberOfSlot(clusterMap, 0), { health: 'down', failuresMs: [NOW_MS] });
 });
 
-test('R8: a replica that is marked down is not eligible for primary if min replicas stay in sync', (t) => {
+test('R8: a down replica cannot become primary if enough others stay in sync to accept writes', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2))), {
     primary: 0,
     isr: [0, 1],
@@ -141,25 +141,25 @@ test('R8: a replica that is marked down is not eligible for primary if min repli
   });
 });
 
-test('R8: only the replica whose failure takes the in-sync set below min stays eligible for primary', (t) => {
+test("R8: a down replica can still become primary if its failure stopped the partition's writes", (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2), down(1))), { primary: 0, isr: [0], eligible: [1] });
 });
 
-test('R8: a primary whose failure takes the in-sync set below min stays eligible', (t) => {
+test("R8: a down primary can become primary again if its failure stopped the partition's writes", (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2), down(0))), { primary: 1, isr: [1], eligible: [0] });
 });
 
-test('R8: the eligible set is cleared once min replicas are in sync again', (t) => {
+test('R8: out-of-sync replicas can no longer become primary once enough replicas are in sync again', (t) => {
   const frozen = after(mapWith(3, {}), down(2), down(1));
   t.like(partitionOf(after(frozen, up(2), expand(2))), { isr: [0, 2], eligible: [] });
 });
 
-test('R8: below min, a replica that rejoins the in-sync set leaves the eligible set, and the others stay', (t) => {
+test('R8: while too few replicas are in sync, one catching up does not disqualify the others as primary', (t) => {
   const frozen = mapWith(3, { isr: [0], eligible: [1, 2] }, { min: 3 });
   t.like(partitionOf(after(frozen, expand(1))), { isr: [0, 1], eligible: [2] });
 });
 
-test('R8: removing one of two data members lowers min, so that the other can commit alone', (t) => {
+test('R8: removing one of two data members lowers the in-sync minimum, so that the other can commit alone', (t) => {
   const frozen = after(mapOf(2), down(1));
   t.like(partitionOf(frozen), { isr: [0], eligible: [1] });
   t.like(partitionOf(after(frozen, remove(1))), { isr: [0], eligible: [], lost: null });
@@ -176,7 +176,7 @@ test('the last in-sync replica stays in the in-sync set when it is marked down',
   });
 });
 
-test('R14: an eligible replica that returns becomes the primary of a partition that has none', (t) => {
+test('R14: a partition without a primary gets one when a replica with all committed data returns', (t) => {
   const dark = after(mapWith(3, {}), down(0), down(1), down(2));
   const clusterMap = after(dark, up(1));
   t.like(partitionOf(clusterMap), { primary: 1, isr: [1], eligible: [2], epoch: FOUNDED_AT_SECONDS + 3 });
@@ -222,13 +222,13 @@ test('an undetected crash and restart counts as a failure, but a graceful stop d
   t.deepEqual(memberOfSlot(after(mapOf(3), down(0), restart(1)), 0).failuresMs, [NOW_MS]);
 });
 
-test('R17: a leaving member is removed from in-sync sets, unless it is primary or needed for min', (t) => {
+test('R17: a leaving member stays in the in-sync set only if it is primary or too few others are in sync', (t) => {
   t.deepEqual(partitionOf(after(mapWith(3, {}), leaving(1))).isr, [0, 2]);
   t.deepEqual(partitionOf(after(mapWith(3, { isr: [0, 1] }), leaving(1))).isr, [0, 1]);
   t.like(partitionOf(after(mapWith(3, {}), leaving(0))), { primary: 0, isr: [0, 1, 2] });
 });
 
-test('R17: a leaving primary exits the in-sync set after its handover, once min allows it', (t) => {
+test('R17: a leaving primary exits the in-sync set after its handover, once enough others are in sync', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), leaving(0), handOver(1))), { primary: 1, isr: [1, 2] });
   t.like(partitionOf(after(mapWith(3, { isr: [0, 1] }), leaving(0), handOver(1))), { primary: 1, isr: [1, 0] });
   const waited = after(mapWith(3, { isr: [0, 1] }), leaving(0), handOver(1), expand(2));
@@ -248,7 +248,7 @@ test('R9: a member can be removed only if it hosts no partitions or is down', (t
   t.is(after(clusterMap, down(1), remove(1)).members[1], null);
 });
 
-test('R9: a partition is lost when its last in-sync or eligible replica is removed', (t) => {
+test('R9: a partition is lost when its last replica with all committed data is removed', (t) => {
   const dark = after(mapWith(3, {}), down(2), down(0), down(1), remove(0));
   t.is(partitionOf(dark).lost, null);
   t.like(partitionOf(after(dark, remove(1))), {
@@ -259,7 +259,7 @@ test('R9: a partition is lost when its last in-sync or eligible replica is remov
   });
 });
 
-test('R9: a partition is lost when its last in-sync or eligible replica restarts', (t) => {
+test('R9: a partition is lost when its last replica with all committed data restarts', (t) => {
   const clusterMap = after(mapWith(3, { isr: [0], eligible: [1] }), restart(1));
   t.like(partitionOf(clusterMap), { primary: 1, isr: [1], eligible: [], lost: null });
   const lost = after(clusterMap, restart(2));
@@ -279,7 +279,7 @@ test('R20: an unassigned replica leaves the in-sync set once its replacement has
   t.deepEqual(partitionOf(after(moved, expand(3))).isr, [0, 1, 3]);
 });
 
-test('R20: an unassigned replica stays in the in-sync set while it is needed for min', (t) => {
+test('R20: an unassigned replica stays in the in-sync set while too few others are in sync', (t) => {
   const before = mapWith(4, { isr: [0, 2], target: [0, 1, 2] });
   const silent = after(before, down(1), down(3), retarget(0, 1, 3));
   t.deepEqual(partitionOf(silent).isr, [0, 2]);

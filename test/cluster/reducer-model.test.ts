@@ -222,7 +222,7 @@ test('R3, R4, R5, R8, R14, R18, R19: under random faults, every candidate for pr
   t.true(lost > 10, `only ${lost} runs lost a partition`);
 });
 
-test('R8: with three replicas and min 2, one restart loses no partition, even if others are marked down', (t) => {
+test('R8: with three replicas and a minimum of two in sync, one restart never loses a partition', (t) => {
   fc.assert(
     fc.property(stepsOf(gentle), fc.nat(), fc.nat({ max: 2 }), (steps, at, victim) => {
       const model = new Model(mapOf(3, { partitions: PARTITIONS, min: 2 }), NODES);

@@ -56,7 +56,7 @@ test('R1: a command for a partition that does not exist is rejected', (t) => {
   t.is(applyCommand(clusterMap, { kind: 'touch', partition: 5, version: 1 }).refused, 'there is no partition 5');
 });
 
-test('R17: a touch command increments the partition version and so invalidates pending proposals', (t) => {
+test('R17: a `touch` command makes earlier proposals for the partition fail as outdated', (t) => {
   const clusterMap = mapWith(3, {});
   const { clusterMap: touched, refused } = applyCommand(clusterMap, { kind: 'touch', partition: 0, version: 1 });
   t.is(refused, null);
@@ -68,7 +68,7 @@ test('R18: a primary can remove a backup from the in-sync set without starting a
   t.like(partitionOf(after(mapWith(3, {}), shrink(2))), { isr: [0, 1], eligible: [], epoch: FOUNDED_AT_SECONDS });
 });
 
-test('R18: a primary cannot shrink the in-sync set below min, or remove itself or a non-member', (t) => {
+test('R18: a primary cannot shrink the in-sync set below the minimum or remove itself from it', (t) => {
   refuses(t, mapWith(3, {}), shrink(1, 2), /fewer than 2/);
   refuses(t, mapWith(3, {}), shrink(0), /itself/);
   refuses(t, mapWith(3, { isr: [0, 1] }), shrink(2), /not in sync/);
@@ -113,7 +113,7 @@ test('R19: only a live data member that is assigned the partition can join its i
   refuses(t, mapWith(3, {}), nobody, /no member has slot 9/);
 });
 
-test('R19: an eligible replica can rejoin the in-sync set even if it is no longer assigned', (t) => {
+test('R19: a replica with all committed data can rejoin the in-sync set even if it is no longer assigned', (t) => {
   const clusterMap = mapWith(4, { isr: [0], eligible: [3], target: [0, 1, 2] });
   t.deepEqual(partitionOf(after(clusterMap, expand(3))).isr, [0, 3]);
 });
@@ -142,14 +142,14 @@ test('a primary can start a new epoch for itself, even while it is leaving', (t)
   t.is(partitionOf(after(mapWith(3, {}), leaving(0), handOver(0))).epoch, FOUNDED_AT_SECONDS + 1);
 });
 
-test('R18: the commander can promote an in-sync or eligible replica, and below min the old primary stays eligible', (t) => {
+test('R18: the commander can replace a primary with any replica that has all committed data', (t) => {
   const entry = partitionOf(after(mapWith(3, { isr: [0, 1] }), handOver(1, NO_MEMBER)));
   t.like(entry, { primary: 1, isr: [1], eligible: [0], epoch: FOUNDED_AT_SECONDS + 1 });
   const eligible = partitionOf(after(mapWith(3, { isr: [0], eligible: [2] }), handOver(2, NO_MEMBER)));
   t.like(eligible, { primary: 2, isr: [2], eligible: [0] });
 });
 
-test('R18: a primary that the commander replaces is not eligible if min replicas stay in sync', (t) => {
+test('R18: a replaced primary cannot be elected again if enough other replicas stay in sync', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), handOver(1, NO_MEMBER))), { primary: 1, isr: [1, 2], eligible: [] });
 });
 
@@ -164,7 +164,7 @@ test('R18: the commander cannot promote a replica that lacks entries or is leavi
   );
 });
 
-test('R20: a partition must be assigned to at least min distinct data members', (t) => {
+test('R20: a partition cannot be assigned to fewer data members than its in-sync minimum', (t) => {
   t.deepEqual(partitionOf(after(mapWith(4, {}), retarget(3, 0))).target, [3, 0]);
   refuses(t, mapWith(4, {}), retarget(0, 0, 1), /twice/);
   refuses(t, mapWith(4, {}), retarget(0, 9), /has no data member/);
@@ -172,7 +172,7 @@ test('R20: a partition must be assigned to at least min distinct data members', 
   refuses(t, mapWith(4, {}), retarget(1), /at least 2/);
 });
 
-test('R9: a lost partition restarts empty in a new epoch and grants no locks for the maximum lease', (t) => {
+test('R9: a lost partition that restarts empty grants no locks until all old leases have expired', (t) => {
   const lost = after(mapWith(3, { isr: [0] }), restart(1));
   t.not(partitionOf(lost).lost, null);
   const entry = partitionOf(after(lost, revive));

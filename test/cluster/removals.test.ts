@@ -75,7 +75,7 @@ test('the replicas of a draining member go to the successor that the operator na
   t.like(decided(after(mapWith(6, { target: [0, 1, 2] }), drain(2, 5)))[0], { target: [0, 1, 5] });
 });
 
-test('H10: a removal that stalls at an overloaded successor rebalances the partitions', (t) => {
+test("H10: partitions are rebalanced if a member's removal stalls because its successor is overloaded", (t) => {
   const start = after(mapOf(5, { partitions: 4 }), drain(3, 4));
   // Member 4 is assigned all four partitions and has not received the second one, which the leaving member still holds.
   const targets = [
@@ -136,7 +136,7 @@ test('a second drain is rejected if both together would leave too few members', 
   t.regex(refusal(after(four, drain(1)), drain(2)), /add a node first/);
 });
 
-test('a down member is dropped immediately, but needs mayLose if it has the only copy of a partition', (t) => {
+test('removing a down member that has the only copy of a partition requires the `mayLose` option', (t) => {
   t.regex(refusal(mapOf(3), drop(2)), /is up; only a member that is down can be removed with --lost/);
   const clusterMap = after(mapWith(3, {}), down(2), drop(2));
   t.is(clusterMap.members[2], null);

@@ -13,7 +13,7 @@ function withStore(clusterVersion: number, adopts = false): ClusterMap {
   return applyCommand(mapOf(3, { clusterVersion }), command).clusterMap;
 }
 
-test('S27: with a store, a node joins as a standby member, and admitting it triggers a new placement', (t) => {
+test('S27: with a persistent store, a new node is a standby member until it is admitted', (t) => {
   const joined = applyCommand(withStore(5), join(4)).clusterMap;
   const { role, incarnation } = memberOfSlot(joined, 3);
   t.deepEqual([role, joined.unplacedSince], ['standby', 0]);
@@ -24,7 +24,7 @@ test('S27: with a store, a node joins as a standby member, and admitting it trig
   t.deepEqual([memberOfSlot(admitted, 3).role, admitted.unplacedSince], ['data', admitted.version]);
 });
 
-test('S27, S29: cluster version 4 has neither standby members nor the adoption marker', (t) => {
+test("S27, S29: standby members and adopting another cluster's store require cluster version 5", (t) => {
   t.is(memberOfSlot(applyCommand(withStore(4), join(4)).clusterMap, 3).role, 'data');
   const isMarked = (version: number): unknown => withStore(version, true).store?.partitions.every(isAdopting);
   t.deepEqual([isMarked(4), isMarked(5)], [false, true]);

@@ -123,7 +123,7 @@ test('a node whose state directory belongs to another cluster is rejected with K
   t.regex(await reasonOf(stranger, /WRONG_CLUSTER/), /belongs to the cluster [0-9a-f]{16}.*cannot be merged/);
 });
 
-test('bootstrap waits for all --peers, but a later restart with different --peers rejoins', async (t) => {
+test('the --peers list matters only for the bootstrap, not for later restarts', async (t) => {
   const path = temporary(t);
   const peers = hosts(PORT + 3, 1, 2);
   const one = await started(t, { peers, listen: peers[0] as string, data: join(path, 'one') });

@@ -27,7 +27,7 @@ test('store commands re-encode to the same bytes, and are rejected with a missin
   }
 });
 
-test('replaying store commands produces a pinned cluster map that survives an encoding round trip', (t) => {
+test('replaying store commands produces the recorded cluster map', (t) => {
   let clusterMap = mapOf(3, { partitions: 1, clusterVersion: STORE_VERSION });
   for (const text of log) {
     const { version } = clusterMap;

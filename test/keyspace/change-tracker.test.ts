@@ -65,7 +65,7 @@ class Subject {
   }
 }
 
-test('S1, S3: an incremental batch updates a copy to the state at its start, despite concurrent writes', (t) => {
+test('S1, S3: a copy that receives only the changed keys ends up equal to the table, despite concurrent writes', (t) => {
   const rounds = fc.array(fc.tuple(changes, changes, fc.boolean()), { minLength: 2, maxLength: 4 });
   const property = fc.property(rounds, (all) => {
     const subject = new Subject();
@@ -106,7 +106,7 @@ test('S1, S3: an incremental batch updates a copy to the state at its start, des
   t.notThrows(() => fc.assert(property, { seed: 18, numRuns: 100 }));
 });
 
-test('S4: the tracker has one record per changed key, and reports all keys as changed once it is reset', (t) => {
+test('S4: a key that is written 1,000 times is recorded as one change', (t) => {
   const subject = new Subject();
   subject.apply([{ kind: 'put', key: 1, bytes: 1 }, ...new Array(1000).fill({ kind: 'put', key: 2, bytes: 1 })]);
   t.is(subject.notes.slotsAfter(0).length, 2);
@@ -122,7 +122,7 @@ test('S4: the tracker has one record per changed key, and reports all keys as ch
   );
 });
 
-test('S11: the tracker identifies changed keys after thousands of removals, even without their names', (t) => {
+test('S11: the tracker still reports removed keys as changed after it has discarded their names', (t) => {
   const subject = new Subject();
   const keys = Array.from({ length: 3000 }, (_, key) => key);
   const apply = (kind: Change['kind'], some: readonly number[]): void =>
@@ -199,7 +199,7 @@ test('S11: with few changes, a key range is reported as changed exactly if one o
   t.notThrows(() => fc.assert(property, { numRuns: 100 }));
 });
 
-test('S11: after 20,000 removals, a summary below 64 KiB still tells changed prefixes from unchanged', (t) => {
+test('S11: a summary of 20,000 removals is under 64 KiB and still shows which key prefixes changed', (t) => {
   const subject = new Subject();
   const names = Array.from({ length: 20_000 }, (_, index) => `app/${index % 2 ? 'rate' : 'session'}/${index * 7919}`);
   for (const name of names) putAndRemove(subject, name);
@@ -216,7 +216,7 @@ test('S11: after 20,000 removals, a summary below 64 KiB still tells changed pre
   t.false(isPrefixChanged(subject, subject.notes.lastChange, ''));
 });
 
-test('C21: the tracker ignores an ephemeral key, even if it reuses the slot of a removed key', (t) => {
+test('C21: writing or removing an ephemeral key is not recorded as a change', (t) => {
   const subject = new Subject();
   putAndRemove(subject, 'data/a');
   const key = Buffer.from('service/a');

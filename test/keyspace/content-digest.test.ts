@@ -30,7 +30,7 @@ test('the digest is 0 for an empty table and a non-zero 64-bit number for a tabl
   t.true(digestOf([BASE]) < 2n ** 64n);
 });
 
-test('the digest depends on the key, value, epoch, operation and deadline of an entry', (t) => {
+test('the digest changes if the key, value, revision or expiry time of an entry changes', (t) => {
   const changed: Entry[] = [
     ['kez', 'value', 1, 2, 3000],
     ['key', 'valuf', 1, 2, 3000],

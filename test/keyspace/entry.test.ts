@@ -21,13 +21,13 @@ test('an entry header reads back as written, including the largest field values'
   t.deepEqual([...bytes.subarray(0, 5), ...bytes.subarray(5 + ENTRY_HEADER_BYTES)], [0, 0, 0, 0, 0, 0, 0, 0]);
 });
 
-test('valueFitsBlock allows the key, header and value to fill a block exactly', (t) => {
+test('valueFitsBlock is true until the key, header and value exceed the largest memory block', (t) => {
   const room = BLOCK_BYTES_MAX - KEY_LENGTH_BYTES - ENTRY_HEADER_BYTES;
   t.true(valueFitsBlock(16, room - 16));
   t.false(valueFitsBlock(16, room - 15));
 });
 
-test('a key over 16 KiB is stored outside the block and leaves all of its space to the value', (t) => {
+test('a key over 16 KiB does not reduce the space for its value in a memory block', (t) => {
   const room = BLOCK_BYTES_MAX - KEY_LENGTH_BYTES - ENTRY_HEADER_BYTES;
   t.true(valueFitsBlock(16_384, room - 16_384));
   t.false(valueFitsBlock(16_384, room - 16_383));

@@ -54,7 +54,7 @@ test('a key is ephemeral exactly if its last put was ephemeral, and then it has 
   fc.assert(property);
 });
 
-test('a snapshot includes or omits ephemeral keys as of its creation, regardless of later changes', (t) => {
+test('a snapshot treats a key as ephemeral only if it was ephemeral when the snapshot was taken', (t) => {
   const property = fc.property(changes, changes, fc.boolean(), (before, after, omits) => {
     const subject = new Subject().apply(before);
     const expected = omits ? persistentOf(subject.model) : new Map(subject.model);

@@ -17,7 +17,7 @@ test('a key is due to expire exactly at its deadline, not a millisecond earlier'
   t.is(expiration.dueSlot(2000), 3);
 });
 
-test('R23: querying the expired slots does not remove them', (t) => {
+test('R23: listing the expired keys does not remove them', (t) => {
   const expiration = new Expiration();
   expiration.set(3, 1000, CAPACITY);
   expiration.set(4, 1001, CAPACITY);
@@ -52,7 +52,7 @@ test('the old deadline no longer applies after it is changed or removed', (t) =>
   t.is(expiration.dueSlot(50), 1);
 });
 
-test('a slot whose deadline was changed and changed back is reported as due only once', (t) => {
+test('a key is reported as expired only once, even if its deadline was changed and changed back', (t) => {
   const expiration = new Expiration();
   expiration.set(1, 100, CAPACITY);
   expiration.set(1, 200, CAPACITY);
@@ -63,7 +63,7 @@ test('a slot whose deadline was changed and changed back is reported as due only
   t.deepEqual(dueSlots(expiration, 500), [2]);
 });
 
-test('dueSlots returns the earliest deadlines if the output array is too small for all', (t) => {
+test('dueSlots returns the keys that expired first if not all fit into the output array', (t) => {
   const expiration = new Expiration();
   for (let slot = 0; slot < 10; slot++) expiration.set(slot, 1000 - slot, CAPACITY);
   t.deepEqual(dueSlots(expiration, 995, 3), [9, 8, 7]);

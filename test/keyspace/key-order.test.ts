@@ -132,7 +132,7 @@ function filledWith(keys: readonly string[]): Subject {
   return subject;
 }
 
-test('inserting keys in ascending order packs the leaves to under 8.7 bytes per key', (t) => {
+test('the index needs under 8.7 bytes per key if keys are inserted in ascending order', (t) => {
   t.true(filledWith(NUMBERED).bytesPerKey < 8.7);
 });
 

@@ -216,7 +216,7 @@ test('put copies a large value, so the caller can modify its buffer afterwards',
   t.true(readValue(table, slot).every((byte) => byte === 1));
 });
 
-test('a value is stored inline in its block exactly if valueFitsBlock is true', (t) => {
+test('a value is stored in the same memory block as its key exactly if valueFitsBlock is true', (t) => {
   const table = new KeyTable(new Arena());
   for (const keyLength of [1, 16_384, 16_385, KEY_BYTES_MAX]) {
     const key = new Uint8Array(keyLength);
@@ -265,7 +265,7 @@ test('a key that reuses the slot of a removed key does not inherit its deadline'
   t.is(table.earliestDeadlineMs(), Number.POSITIVE_INFINITY);
 });
 
-test('the memory of the table grows by at most bytesNeeded per key and shrinks after removals', (t) => {
+test('adding a key uses no more memory than bytesNeeded predicts, and removing it frees memory', (t) => {
   const size = fc.record({ length: anyLength, count: fc.integer({ min: 1, max: 40 }), deadlines: fc.boolean() });
   fc.assert(
     fc.property(size, ({ length, count, deadlines }) => {

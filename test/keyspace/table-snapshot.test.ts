@@ -240,7 +240,7 @@ test('clearing a table ends its snapshots, and ended or closed snapshots use no 
   t.is(one.bytes + other.bytes, 0);
 });
 
-test('a digest computed in slices during writes equals the digest of the table at the snapshot', (t) => {
+test('the digest of a snapshot is not affected by writes made while it is being computed', (t) => {
   const subject = new Subject();
   for (let index = 0; index < 3000; index += 1) subject.put(`key-${index}`, index % 300, index % 7);
   subject.put('large', 700_000, 0);

@@ -54,7 +54,7 @@ function flowsOf(deadlocks: readonly Deadlock[]): number[][] {
   return deadlocks.map((deadlock) => deadlock.map((step) => step.wait.flow));
 }
 
-test('two owners that wait for each other are a deadlock, listed with the younger wait first', (t) => {
+test('two lock owners that wait for each other are reported as a deadlock', (t) => {
   const locks = [lock(1, [grant(1, 5)], [wait(2, 900)]), lock(2, [grant(2, 6)], [wait(1, 600)])];
   t.deepEqual(flowsOf(deadlocksIn(locks, AFTER_MS)), [[1, 2]]);
 });
@@ -74,7 +74,7 @@ test('a cycle of 2,000 waits is reported as one deadlock', (t) => {
   t.is(found[0]?.[0]?.wait.waitsMs, 600);
 });
 
-test('one search finds both of two cycles that share a wait', (t) => {
+test('the search finds both deadlocks if one waiting request is part of two', (t) => {
   const locks = [
     lock(1, [grant(1, 5, protectedRead), grant(2, 5, protectedRead)], [wait(3, 900)]),
     lock(2, [grant(3, 6)], [wait(1, 800), wait(2, 700)]),
@@ -85,7 +85,7 @@ test('one search finds both of two cycles that share a wait', (t) => {
   ]);
 });
 
-test('a lock upgrade is not deadlocked by its own grant, but can be part of a cycle with another owner', (t) => {
+test('a lock upgrade can deadlock with another owner, but not with the lock that it upgrades', (t) => {
   const own = grant(1, 5, protectedRead);
   const converting = wait(1, 700, { converts: { epoch: 1, operation: 5 } });
   t.deepEqual(deadlocksIn([lock(1, [own], [converting])], AFTER_MS), []);
@@ -94,7 +94,7 @@ test('a lock upgrade is not deadlocked by its own grant, but can be part of a cy
   t.deepEqual(flowsOf(deadlocksIn([lock(1, [own, other], [converting]), third], AFTER_MS)), [[1, 2]]);
 });
 
-test('a cycle can pass through a lock conversion that waits behind an earlier conversion', (t) => {
+test('a deadlock is found if it involves a lock conversion queued behind another conversion', (t) => {
   const grants = [1, 2, 3].map((flow) => grant(flow, 5, concurrentRead));
   const first = wait(1, 900, { mode: protectedRead, converts: { epoch: 1, operation: 5 } });
   const second = wait(2, 800, { mode: concurrentWrite, converts: { epoch: 1, operation: 5 } });
@@ -117,7 +117,7 @@ test('deadlock detection treats different leases of the same client as one owner
   t.is(deadlocksIn(locks, AFTER_MS).length, 1);
 });
 
-test('intersectReports keeps only the waits and grants that appear in both reports', (t) => {
+test('intersectReports keeps only the waiters and holders that appear in both lock reports', (t) => {
   const first = [lock(1, [grant(1, 5), grant(3, 5)], [wait(2, 900), wait(4, 800)])];
   const [both] = agreed(first, [lock(1, [grant(1, 5), grant(3, 7)], [wait(2, 950), wait(5, 600)])]);
   t.deepEqual(both?.grants, [grant(1, 5)]);
@@ -125,7 +125,7 @@ test('intersectReports keeps only the waits and grants that appear in both repor
   t.deepEqual(agreed(first, [lock(2, [grant(1, 5)], [wait(2, 950)])]), []);
 });
 
-test('a lock that was released and reacquired between two reports is not part of a deadlock', (t) => {
+test('a lock that is released and reacquired during deadlock detection causes no false deadlock', (t) => {
   const round = (operation: number): ReportedLock[] => [
     lock(1, [grant(1, operation)], [wait(2, 900)]),
     lock(2, [grant(2, 6)], [wait(1, 600)]),
@@ -183,7 +183,7 @@ for (const [name, crowd] of Object.entries(crowds)) {
   });
 }
 
-test('a cycle through the end of a long lock queue has one victim, which is part of the cycle', (t) => {
+test('a deadlock that involves the last of 20,000 waiters fails only one request, not the queue', (t) => {
   const queue = range(20_000, (flow) => wait(flow, 600), 2);
   const locks = [lock(1, [grant(1, 5)], queue), lock(2, [grant(20_001, 6)], [wait(1, 900)])];
   t.deepEqual(flowsOf(deadlocksIn(locks, AFTER_MS)), [[20_001, 1]]);
@@ -203,7 +203,7 @@ test('one deadlock search finds all of 300 overlapping cycles', (t) => {
   t.deepEqual([deadlocks.length, isComplete], [300, true]);
 });
 
-test('a deadlock search that reaches its limit of victims reports that it is incomplete', (t) => {
+test('a deadlock search reports that it is incomplete if it stops at the maximum number of deadlocks', (t) => {
   const locks = range(search.VICTIMS_MAX + 1, (flow) => lock(flow, [grant(flow, 5)], [wait(flow, 900)]));
   const { deadlocks, isComplete } = finish(search.findDeadlocks(locks, AFTER_MS));
   t.deepEqual([deadlocks.length, isComplete], [search.VICTIMS_MAX, false]);
@@ -299,7 +299,7 @@ const someLocks = fc.array(someLock, { maxLength: 5 }).map((drawn) => {
   });
 });
 
-test('for random locks, each reported cycle is real, its youngest wait is the victim, and none remains', (t) => {
+test('for random locks, the search finds only real deadlocks and resolves all of them', (t) => {
   fc.assert(
     fc.property(someLocks, (locks) => {
       const found = deadlocksIn(locks, AFTER_MS);
@@ -323,7 +323,7 @@ test('for random locks, each reported cycle is real, its youngest wait is the vi
   );
 });
 
-test('a deadlock found in the intersection of two random reports exists in each of them', (t) => {
+test('a deadlock is reported only if it exists in both of two successive lock reports', (t) => {
   fc.assert(
     fc.property(someLocks, fc.func(fc.boolean()), (locks, stays) => {
       const second = locks.map((one) => ({

@@ -133,7 +133,7 @@ test('L5, L7: a conversion that is compatible with the holders still waits behin
   t.deepEqual(locks.news, ['carl read']);
 });
 
-test('L7: a conversion overtakes a waiting one that is already blocked by its held mode', (t) => {
+test("L7: a holder's upgrade skips ahead of a waiting upgrade that the holder blocks anyway", (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl']) locks.acquire('a', who, 'concurrent read');
   t.is(locks.convert('a', 'anna', 'write'), 'queued');
@@ -143,7 +143,7 @@ test('L7: a conversion overtakes a waiting one that is already blocked by its he
   t.deepEqual(locks.waiters('a'), ['bert concurrent write']);
 });
 
-test('L5, L7: a conversion queues behind the conversions that its held mode does not block', (t) => {
+test("L5, L7: a holder's upgrade queues behind the waiting upgrades that the holder does not block", (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl', 'dora']) locks.acquire('a', who, 'concurrent read');
   locks.convert('a', 'dora', 'concurrent write');
@@ -178,7 +178,7 @@ test('L7: a downgrade is immediate, keeps the fencing token and admits compatibl
   t.deepEqual(locks.holders('a'), ['anna read 1', 'bert read 4', 'carl read 4']);
 });
 
-test('L7: converting between concurrent write and protected read requires an intermediate mode', (t) => {
+test("L7: a lock cannot be converted directly between the modes 'concurrent write' and 'protected read'", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent write');
   locks.acquire('a', 'bert', 'read');
@@ -233,7 +233,7 @@ test('L7: a conversion from null mode that conflicts with no holder is granted i
   t.deepEqual(locks.holders('a'), ['anna read 3', 'bert read 2']);
 });
 
-test('L7: a conversion from a non-null mode has priority over the queue and over conversions from null', (t) => {
+test("L7: a holder's upgrade has priority over queued requests, unless the lock is held in null mode", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent read');
   locks.acquire('a', 'bert', 'read');
@@ -354,7 +354,7 @@ test('L9: checking a fencing token or finding the exclusive holder does not scan
   t.true(looks < 10, `${looks}`);
 });
 
-test('L7: holders are listed writers first, each group in the order in which its members joined it', (t) => {
+test("L7: the list of a lock's holders has the writers first, then the others", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent read');
   locks.acquire('a', 'bert', 'concurrent write');
@@ -460,7 +460,7 @@ test('L13: the lock-delay of an abandoned read lock blocks writers but not reade
   t.deepEqual(locks.news, ['carl write']);
 });
 
-test('L13: abandoned grants that share a token each end at their own lock-delay deadline', (t) => {
+test('L13: readers that abandon a shared lock each block it until their own lock-delay ends', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   for (const who of ['bert', 'carl', 'dora']) locks.acquire('a', who, 'read');

@@ -131,7 +131,7 @@ test('L1, L6: the lock table agrees with its model for exclusive locks', (t) => 
   t.pass();
 });
 
-test('L2: a session can hold one lock several times, each with a distinct token or sequence number', (t) => {
+test('L2: a session that holds one lock several times gets a distinguishable grant each time', (t) => {
   const locks = new CheckedLocks(KEYS, SESSIONS);
   for (const mode of [protectedRead, protectedRead, concurrentRead]) locks.acquire('a', 0, mode, 0, true);
   const grants = locks.model.requests.map(({ grant }) => grant as Grant);

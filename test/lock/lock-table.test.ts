@@ -22,7 +22,7 @@ test('L1: an exclusive lock has one holder at a time, and further requests are q
   t.is(locks.table.waiting, 2);
 });
 
-test('L2: the fencing token of a waiter is the number of the operation that granted it the lock', (t) => {
+test("L2: a waiter's fencing token is the number of the log entry that handed the lock to it", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna');
   locks.acquire('a', 'bert');
@@ -197,7 +197,7 @@ test('iterating over the lock table yields every held lock with its key', (t) =>
   t.true(table.bytes > 0);
 });
 
-test('L12: a session whose grants share a sequence number is charged the cost of a full scan', (t) => {
+test('L12: scanCost counts all locks of a session if two of them have the same sequence number', (t) => {
   const { table } = new NamedLocks();
   const key = Buffer.from('l');
   for (let held = 0; held < 4096; held += 1) {

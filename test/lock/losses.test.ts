@@ -33,7 +33,7 @@ test('the history of lost locks returns the records of a key, newest first', (t)
   t.deepEqual(times(losses.of(Buffer.from('c'))), []);
 });
 
-test('the history retains the last LOSSES_MAX lost locks and reports since when it is complete', (t) => {
+test('the history retains only the 64 most recently lost locks', (t) => {
   const losses = new Losses();
   losses.sinceMs = 1;
   for (let at = 1; at <= LOSSES_MAX + 10; at += 1) losses.add(loss('k', at * 100));
@@ -44,7 +44,7 @@ test('the history retains the last LOSSES_MAX lost locks and reports since when 
   t.is(losses.of(Buffer.from('k')).length, LOSSES_MAX);
 });
 
-test('long keys and texts of a lost lock are truncated without splitting a character', (t) => {
+test('the history truncates long keys, names and labels without splitting a character', (t) => {
   const losses = new Losses();
   const long = `${'x'.repeat(LOSS_TEXT_MAX - 1)}😀`;
   const key = 'k'.repeat(1000);
@@ -57,7 +57,7 @@ test('long keys and texts of a lost lock are truncated without splitting a chara
   t.is(losses.of(Buffer.from('k'.repeat(999))).length, 0, 'a key of a different length does not match');
 });
 
-test('restore reproduces the history of lost locks from another replica', (t) => {
+test('restore() copies the history of lost locks from another replica', (t) => {
   for (const count of [0, 3, LOSSES_MAX, LOSSES_MAX + 5]) {
     const losses = new Losses();
     for (let at = 1; at <= count; at += 1) losses.add(loss('k', at));

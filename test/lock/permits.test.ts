@@ -237,7 +237,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   steps(1, fc.constant(0), (model) => model.failOver()),
 );
 
-test('C24: semaphore permits respect their limit and FIFO order, have unique slots and tokens, and never leak', (t) => {
+test('C24: a semaphore grants permits in FIFO order and within its limit, for random requests', (t) => {
   const seen = new Set<string>();
   fc.assert(
     fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (history) => {

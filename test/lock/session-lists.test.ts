@@ -50,7 +50,7 @@ test('no index is built for a session with few requests', (t) => {
   t.is(counted.chains.bytes, 0);
 });
 
-test('lookups agree with an array with and without an index, even for duplicate sequence numbers', (t) => {
+test("finding a session's requests by sequence number agrees with a search of a plain array", (t) => {
   const SESSIONS = 2;
   const step = fc.record({
     act: fc.constantFrom('append', 'append', 'append', 'remove', 'renumber'),

@@ -69,7 +69,7 @@ test('every STGE frame of an upload carries the upload ID and the total size', a
   t.is(Buffer.compare(together(frames, 2, bytes), numbered(bytes)), 0);
 });
 
-test('a steady stream of small frames is interleaved with the chunks of a large value and does not starve it', async (t) => {
+test('a large value and a steady stream of small frames share a connection without blocking each other', async (t) => {
   const { queue, channel, manual } = bench();
   channel.holds = true;
   let isSent = false;

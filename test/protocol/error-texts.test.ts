@@ -38,7 +38,7 @@ for (const [code, message, reason] of cases) {
   });
 }
 
-test('parsing the status of a replica that is out of memory yields the problem without the advice', (t) => {
+test('parseObstacle extracts the problem from the status message of a replica that is out of memory', (t) => {
   t.deepEqual(texts.parseObstacle(texts.fullReplicaText(0, 'this node')), { kind: 'full-replica', problem: FULL });
   t.is(texts.parseObstacle(null), undefined);
 });
@@ -47,7 +47,7 @@ test('an error retains its reason when the key is added to its message', (t) => 
   t.is(reasonOf(withKeyInMessage(decode('KV_NO_QUORUM', TOO_EARLY), 'job'))?.kind, 'too-early');
 });
 
-test('a key that looks like a store stall message does not make an error count as a store stall', (t) => {
+test('an error is not misclassified if its key contains the text of another error message', (t) => {
   const error = withKeyInMessage(decode('KV_NO_QUORUM', 'no primary'), ' s behind (--store-mode through): ');
   t.is(reasonOf(error), undefined);
 });

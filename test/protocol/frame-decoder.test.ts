@@ -96,7 +96,7 @@ test('a partially received frame stays intact when the buffer of its chunk is ov
   t.deepEqual(decodeChunks([bytes.subarray(30)], decoder), [decoded('PING', 1, numbered(50))]);
 });
 
-test('retainRest preserves the undecoded rest of a chunk when its buffer is overwritten', (t) => {
+test('after retainRest(), the caller can overwrite its buffer without corrupting undecoded frames', (t) => {
   const frames = [1, 2, 3].map((id) => decoded('PING', id, numbered(50)));
   const bytes = encode(frames);
   for (let cut = 1; cut <= bytes.length; cut += 1) {
@@ -150,7 +150,7 @@ test('the decoder accepts the minimum and the maximum frame length', (t) => {
   t.true(shown(frames).join() === shown([smallest, largest]).join());
 });
 
-test('the low frame length limit of the login is enforced, and can be raised between two frames of a chunk', (t) => {
+test('the decoder enforces the 4 KiB frame limit for logins until the limit is raised', (t) => {
   const small = encode([decoded('HELO', 0, numbered(LOGIN_FRAME_LENGTH_MAX - 8))]);
   const large = encode([decoded('PUTK', 1, numbered(LOGIN_FRAME_LENGTH_MAX - 7))]);
   const decoder = new FrameDecoder(LOGIN_FRAME_LENGTH_MAX);

@@ -157,7 +157,7 @@ const welcomeBody = encodedBody((writer) => codec.encodeWelcome(writer, welcome)
 const helloEnds = [helloBody.length - 9, helloBody.length - 3];
 const welcomeEnds = [welcomeBody.length - 13, welcomeBody.length - 7, welcomeBody.length - 4];
 
-test('a truncated HELO or WLCM fails with KV_BAD_REQUEST, unless it ends where an older version did', (t) => {
+test('a HELO or WLCM frame that is truncated inside a field fails with KV_BAD_REQUEST', (t) => {
   for (let end = 0; end < helloBody.length; end += 1)
     if (!helloEnds.includes(end)) cutShort(t, () => codec.decodeHello(helloBody.subarray(0, end)));
   for (let end = 0; end < welcomeBody.length; end += 1)
@@ -232,7 +232,7 @@ test("WLCM carries the cluster's maximum lease after the commander's address", (
   t.is(codec.decodeWelcome(body).maxLeaseMs, 5000);
 });
 
-test('HELO carries a relay target or a relayed user from version 5 on, and version 4 ignores those flags', (t) => {
+test('the HELO fields for relayed connections are decoded in version 5 and ignored in version 4', (t) => {
   fc.assert(
     fc.property(anyHello, text, text, (fields, target, onBehalfOf) => {
       const client = { ...fields, version: 5, role: codec.Role.client, peer: null, owner: new Uint8Array(8) };

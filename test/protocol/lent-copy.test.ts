@@ -10,7 +10,7 @@ function body(stamp: number, lentMs = 1000): Uint8Array {
   return bytes;
 }
 
-test('P2: a cached copy of a hot key ages from the time of its request, and updates do not extend its life', (t) => {
+test('P2: an update does not extend the lifetime of a cached copy of a hot key', (t) => {
   const copy = new LentCopy(body(5), { askedMs: 0, askedUnixMs: 0 }, 300);
   t.is(copy.ageMs(500, 0), 600);
   copy.update(body(7, 9000), 700);

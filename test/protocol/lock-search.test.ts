@@ -30,7 +30,7 @@ test('a search finds a key by the text that the CLI or the dashboard shows for i
   t.false(finds('\\xff', '\u{1f4ff}'));
 });
 
-test('a search finds the literal text, and ignores escapes unless it contains a backslash', (t) => {
+test('a search matches literal text, and matches escape sequences only if it contains a backslash', (t) => {
   t.true(finds('a\\b', 'a\\b'));
   t.true(finds('x\ny', 'x\ny'));
   t.false(finds('xff', Uint8Array.of(0xff)));

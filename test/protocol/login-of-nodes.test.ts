@@ -153,7 +153,7 @@ function plain({ opcode, body }: DecodedFrame): Pick<DecodedFrame, 'opcode' | 'b
   return { opcode, body: body.subarray(0, 16) };
 }
 
-test('in a version 1 cluster, a caller answers a downgraded challenge, but a newer node rejects that proof', (t) => {
+test('a node rejects a login that was downgraded in transit, even in a version 1 cluster', (t) => {
   const [caller, called] = [calling(BERTA, { clusterVersion: 1 }), new Called(CARLA)];
   const proof = hear(caller, plain(called.hello(started(caller)) as DecodedFrame)) as DecodedFrame;
   t.is(

@@ -117,7 +117,7 @@ test("a login proof is HMAC-SHA256 over the side's label, the HELO body and the 
   t.deepEqual(proofIn(welcomeOf(to)), expected('callee'));
 });
 
-test("if the caller's secret has a BOM and a line ending, both sides compute their proofs with that form", (t) => {
+test("a login succeeds if the caller's secret has an extra byte order mark and line ending", (t) => {
   const given = Buffer.from(`\ufeff${SECRET}\r\n`);
   const { hello, challenge, proof, welcome } = login(caller(given), callee(SECRET));
   const expected = (side: string): Uint8Array => {

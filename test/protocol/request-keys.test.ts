@@ -135,7 +135,7 @@ test('every multi-key request has a test case, with a writing variant if the req
   for (const { name, writesKey } of multiKeyRows) t.is(CASES[name]?.writing === null, writesKey === 'never', name);
 });
 
-test('a write operation defines a key list if and only if its payload consists of keys', (t) => {
+test('the operation table defines how to list the keys of exactly the multi-key write operations', (t) => {
   for (const { name, payload, keys } of operations)
     if (payload !== null) t.is(keys !== null, payload === Payload.keys, name);
 });
@@ -202,7 +202,7 @@ for (const row of multiKeyRows) {
     t.deepEqual([ephemeral.stored(FIRST), ephemeral.stored(SECOND)], ['first', 'old']);
   });
 
-  test(`${name} includes its second key in the memory check and in the keys that a store may reject`, (t) => {
+  test(`${name} counts its second key in the memory estimate and in the list of written keys`, (t) => {
     const long = SECOND.padEnd(2000, 'x');
     const [short, body] = [bodyOf(row, writing(SECOND)), bodyOf(row, writing(long))];
     t.true(bytesAddedBy(row, body, 0, body.length) > bytesAddedBy(row, short, 0, short.length) + 1900);

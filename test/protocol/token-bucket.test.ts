@@ -65,7 +65,7 @@ test('a stored value is rejected as a token bucket unless it consists of three n
     t.false(isBucket(text), text);
 });
 
-test('a RATE payload is rejected if its action, span or numbers are out of range', (t) => {
+test('a rate limit request is rejected if any of its fields is out of range', (t) => {
   const isValid = (payload: Buffer, span = 0): boolean => isRatePayload(payload, 0, payload.length, span);
   t.true(isValid(rateOf(0)) && isValid(rateOf(1), 1) && isValid(rateOf(2), 2 ** 40));
   t.false(isValid(rateOf(0), 1) || isValid(rateOf(1)) || isValid(rateOf(3), 1) || isValid(rateOf(1), 2 ** 40 + 1));

@@ -72,7 +72,7 @@ test('the queue of messages that wait for a disk write is bounded', (t) => {
   t.is(node.turn().length, 5);
 });
 
-test('ready() returns null until advance() is called, and messages queued meanwhile are not lost', (t) => {
+test('ready() returns the next batch of messages only after advance() is called', (t) => {
   const node = new Single();
   node.raft.step(heartbeat(2, 1), 0);
   t.not(node.raft.ready(), null);

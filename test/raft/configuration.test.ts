@@ -39,7 +39,7 @@ test('applyChange adds a learner, promotes a learner or removes a member', (t) =
   }
 });
 
-test('applyChange rejects no-op changes, skipping the learner stage, no voters and too many members', (t) => {
+test('applyChange returns null for a membership change that is invalid or has no effect', (t) => {
   const before = { voters: [1], learners: [3] };
   for (const [kind, id] of [
     ['add-learner', 1],

@@ -80,7 +80,7 @@ test('persisting an empty update succeeds immediately without a disk write', (t)
   t.is(disk.writes, writes);
 });
 
-test('a local snapshot starts a new log segment with the later entries and deletes the old segment', (t) => {
+test('saving a snapshot replaces the old log file with one that has only the later entries', (t) => {
   const disk = written();
   const { log } = DurableLog.open(disk, identity);
   const snapshot = { ...start, index: 2, term: 1, data: Uint8Array.of(9) };
@@ -196,7 +196,7 @@ test('opening fails with KV_STATE if a segment refers to a next segment that is 
   });
 });
 
-test('a log whose first record is missing or lacks the term and vote is reported as corrupt', (t) => {
+test('opening a log fails if its first record is missing or lacks the term and vote', (t) => {
   const disk = founded();
   const header = encodeSegmentHeader({ format: 1, segment: 1, cluster: 'test', node: 1 });
   disk.files.set('log-00000001', header);
@@ -232,7 +232,7 @@ test('a log segment with the wrong cluster, node, segment number or format is re
   }
 });
 
-test('a crash during bootstrap leaves either a usable log or a directory that names no cluster', (t) => {
+test('after a crash during bootstrap, the directory either has a usable log or belongs to no cluster', (t) => {
   const random = new Prng(1);
   const seen = new Set<string>();
   for (let round = 0; round < 100; round += 1) {

@@ -4,7 +4,7 @@ import { ElectionClock, electionTimeoutMs, seniorityRank } from '../../src/raft/
 import { defaultRaftSettings } from '../../src/raft/settings.ts';
 import { noDice } from './support/messages.ts';
 
-test('seniorityRank ranks a voter by age among the voters, excluding the failed leader', (t) => {
+test('seniorityRank counts the voters older than a node, excluding the failed leader', (t) => {
   for (const [seniority, voters, self, leader, rank] of [
     [[1, 2, 3], [1, 2, 3], 1, 0, 0],
     [[1, 2, 3], [1, 2, 3], 3, 0, 2],

@@ -5,7 +5,7 @@ import { entry } from './support/messages.ts';
 
 const settings = { ...defaultRaftSettings, inFlightMessagesMax: 2 };
 
-test('in the probe state, one append pauses sending until a later heartbeat is acknowledged', (t) => {
+test('while probing a follower, the leader sends one append and waits for the next heartbeat reply', (t) => {
   const progress = new Progress(2, 5, settings, 0);
   progress.roundSent = 3;
   progress.sent([entry(5, 1)]);
@@ -48,7 +48,7 @@ test('a rejected append returns the follower to the probe state, never below its
   t.is(progress.next, 4);
 });
 
-test('in the snapshot state, sending pauses until the follower can catch up from the log', (t) => {
+test('after sending a snapshot, the leader pauses appends until the follower can catch up from the log', (t) => {
   const progress = new Progress(2, 1, settings, 0);
   progress.sentSnapshot(50, 7);
   t.true(progress.isPaused);

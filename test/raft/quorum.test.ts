@@ -22,7 +22,7 @@ test('reachedByMajority returns the largest value that more than half of the vot
   );
 });
 
-test('an empty set of voters reaches no value and wins no election', (t) => {
+test('with no voters, nothing reaches a majority and no election is won', (t) => {
   t.is(
     reachedByMajority([], () => 5),
     Number.NEGATIVE_INFINITY,

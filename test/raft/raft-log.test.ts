@@ -68,7 +68,7 @@ test('an entry that was replaced while it was being written is not marked as per
   t.is(log.stable, 2);
 });
 
-test('from returns entries up to a byte limit, but at least one if any exists', (t) => {
+test('from() returns entries up to a byte limit, but at least one if any exists', (t) => {
   const log = logOf([1, 1, 1, 1]);
   t.deepEqual(
     log.from(2, 0).map(({ index }) => index),

@@ -313,7 +313,7 @@ test('paper 5.4.2: entries of previous terms are not committed by counting repli
   }
 });
 
-test('paper 5.6, 9.3: younger voters have longer election timeouts, not counting the current leader', (t) => {
+test('paper 5.6, 9.3: the oldest follower starts an election first, and the next oldest 100 ms later', (t) => {
   // Node 1 is the oldest, node 3 is the youngest, and node 2 is the leader.
   const first = new Single({ term: 1 });
   const second = new Single({ id: 3, term: 1 });
@@ -388,7 +388,7 @@ test('paper 8: a leader starts its term by appending a no-op entry', (t) => {
   t.like(last, { index: 3, term: 2, kind: EntryKind.nothing });
 });
 
-test('thesis 3.10: a leadership transfer blocks proposals, catches the target up and sends TimeoutNow', (t) => {
+test('thesis 3.10: a leadership transfer sends TimeoutNow once the target has caught up', (t) => {
   const node = new Single();
   node.elect();
   node.acknowledge(3);
@@ -449,7 +449,7 @@ test('2015 erratum: a leader rejects membership changes until it has committed a
   t.is(node.change('remove', 3), '3/2');
 });
 
-test('thesis 4.2.1: a learner does not count toward a majority and is promoted only once caught up', (t) => {
+test('thesis 4.2.1: a learner counts toward a majority only after it has caught up and been promoted', (t) => {
   const node = new Single({ members: { voters: [1, 2, 3], learners: [4] } });
   node.elect();
   node.acknowledge(4);
@@ -512,7 +512,7 @@ test('thesis 6.2: a leader steps down after an election timeout without contact 
   t.is(node.status.term, 1);
 });
 
-test('the reserved ReadIndex messages get no reply, but their term is adopted', (t) => {
+test('the unused ReadIndex messages get no reply, but a higher term in them deposes the leader', (t) => {
   const node = new Single();
   node.elect();
   node.acknowledge(2);

@@ -43,7 +43,7 @@ test('R22: a session that was attached in an epoch above 2³¹ is found', (t) =>
   t.is(attachments.epoch(slot), 2 ** 32 - 1);
 });
 
-test('R22: a session that attaches again inherits no state from its previous attachment', (t) => {
+test('R22: a session that is removed and attached again inherits none of its earlier state', (t) => {
   const attachments = new Attachments();
   const former = add(attachments, 'ab', 9, 2);
   record(attachments, former, 1);
@@ -77,7 +77,7 @@ test('L6: hasSessionPrefix matches a session ID by a lowercase hex prefix of com
     t.false(attachments.hasSessionPrefix(slot, digits), digits);
 });
 
-test('R22: stored request outcomes count toward memory use until the client acknowledges them', (t) => {
+test('R22: stored request results count toward memory use until the client acknowledges them', (t) => {
   const attachments = new Attachments();
   const { outcomes } = attachments;
   const [one, other] = [add(attachments, 'ab', 9, 2), add(attachments, 'cd', 9, 3)];
@@ -111,7 +111,7 @@ test('a session with at most one stored request outcome uses less than 200 bytes
   t.is(arena.usedBytes, 0);
 });
 
-test('discard frees all arena blocks of the attached sessions', (t) => {
+test('discard() frees all memory of the attached sessions', (t) => {
   const arena = new Arena();
   const attachments = new Attachments(arena);
   for (const sequence of [0, 100, 4000]) record(attachments, add(attachments, `${sequence}`, 9, sequence), sequence);

@@ -56,7 +56,7 @@ test('R6: a backup rejects an entry after a gap and reports where the primary sh
   t.is(accept(backup, plain(5, 4)), held);
 });
 
-test('R6: an empty backup rejects entries whose predecessor it lacks and requests the log from the start', (t) => {
+test('R6: an empty backup rejects an entry from the middle of the log and requests the log from the start', (t) => {
   const backup = new Backup(new Replica());
   for (const sent of [plain(5, 7), barrier(6, 5, 7)]) {
     t.is(accept(backup, sent), mismatch);
@@ -87,7 +87,7 @@ test('R15: entries keep their original epoch when a later primary replicates the
   t.deepEqual(describeLog(backup.replica.log), log);
 });
 
-test('R15: the first entry of a new epoch is appended without truncation if it follows the last entry', (t) => {
+test("R15: a backup truncates nothing if a new primary's first entry directly follows its log", (t) => {
   const backup = backupAt(3);
   t.is(accept(backup, barrier(6, 5, 3)), held);
   t.is(accept(backup, plain(6, 2)), held);
@@ -95,7 +95,7 @@ test('R15: the first entry of a new epoch is appended without truncation if it f
   t.is(backup.truncated, 0);
 });
 
-test('R15: a backup truncates a divergent log back to the predecessor of the new epoch', (t) => {
+test('R15: a backup truncates the entries that a new primary does not have', (t) => {
   const backup = backupAt(4);
   t.is(accept(backup, barrier(6, 5, 2)), held);
   t.deepEqual(describeLog(backup.replica.log), ['5.1 barrier 0.0', '5.2 entry 2', '6.1 barrier 5.2']);
@@ -113,7 +113,7 @@ test('R15: a backup truncates entire epochs that the primary does not have', (t)
   );
 });
 
-test('R15: a backup that lacks the predecessor of a new epoch reports the last possibly common entry', (t) => {
+test("R15: a backup that cannot append a new primary's entry reports the last entry that they may share", (t) => {
   for (const [sent, epoch, operation] of [
     [barrier(7, 5, 3), 5, 2],
     [barrier(7, 6, 2), 5, 2],
@@ -150,7 +150,7 @@ test('R15: a backup throws instead of truncating committed entries', (t) => {
   t.throws(() => accept(backup, barrier(6, 5, 2)), { name: 'AssertionError', message: /R15/ });
 });
 
-test('R15: wouldTruncateCommitted detects an old-epoch entry that diverges below the commit point', (t) => {
+test('R15: wouldTruncateCommitted is true for an entry that conflicts with a committed entry', (t) => {
   const backup = new Backup(fill(fill(new Replica(), 3, 2), 5, 2));
   backup.committed(5, 1);
   t.true(backup.wouldTruncateCommitted(backup.appendPositionOf(3, 3, plainEntry(3), 0)));
@@ -191,7 +191,7 @@ test('a backup acknowledges resent entries that it has already committed and com
   t.is(backup.replica.log.next, 6);
 });
 
-test('R15: a backup does not mistake an entry of an epoch that it skipped for one that it stores', (t) => {
+test('R15: a backup rejects an entry from an epoch that is missing from its log', (t) => {
   const backup = new Backup(fill(fill(new Replica(), 3, 2), 6, 2));
   t.is(accept(backup, { ...plain(4, 2), configuration: 8 }), mismatch);
   t.is(accept(backup, { ...plain(3, 3), configuration: 8 }), held);
@@ -277,13 +277,13 @@ function backupWithFastReading(): Backup {
   return backup;
 }
 
-test('R23: the first entry of a new epoch replaces a clock reading that the new primary never received', (t) => {
+test('R23: a backup adopts the clock of a new primary, even if that sets its own log time back', (t) => {
   const backup = backupWithFastReading();
   accept(backup, { ...barrier(6, 5, 3), nowMs: 400 });
   t.is(backup.replica.logTimeAt(450), 1050);
 });
 
-test('R23: an entry that replaces truncated entries also resets the log clock to its own time', (t) => {
+test('R23: a backup that truncates its log resets its log time to that of the replacing entry', (t) => {
   const backup = backupAt(3);
   accept(backup, barrier(6, 5, 3));
   backup.replica.observeTime(60_000, 100);
@@ -292,13 +292,13 @@ test('R23: an entry that replaces truncated entries also resets the log clock to
   t.is(backup.replica.logTimeAt(450), 1050);
 });
 
-test('R23: a late entry of the same primary does not set the clock back', (t) => {
+test("R23: a delayed entry from the same primary does not set the backup's log time back", (t) => {
   const backup = backupWithFastReading();
   accept(backup, { ...plain(5, 4), nowMs: 400 });
   t.is(backup.replica.logTimeAt(450), 60_350);
 });
 
-test('R23: a clock reading that was delayed by a pause is corrected using the previous reading', (t) => {
+test("R23: a timestamp that arrives late after a pause does not make the replica's log time fall behind", (t) => {
   const { replica } = backupWithFastReading();
   replica.observeTime(62_000, 10_100);
   t.is(replica.logTimeAt(10_100), 69_500, 'the 2,000 ms between the readings count as 2,500 ms, for clock drift');
@@ -306,7 +306,7 @@ test('R23: a clock reading that was delayed by a pause is corrected using the pr
   t.is(replica.logTimeAt(10_200), 70_100);
 });
 
-test('R23: a snapshot replaces the clock reading of a replica, and resetting the replica clears it', (t) => {
+test("R23: installing a snapshot sets the replica's log time to that of the snapshot", (t) => {
   const { replica } = backupWithFastReading();
   replica.restart(20, [{ epoch: 6, start: 0 }], 3000, 400);
   t.is(replica.logTimeAt(450), 3050);

@@ -10,7 +10,7 @@ import { ENTRY_HEAD_BYTES, ReplicationLog } from '../../src/replication/replicat
 import { ApplyStatus } from '../../src/state/partition-state.ts';
 import * as bodies from '../helpers/bodies.ts';
 
-test('the numeric codes of log entry kinds are pinned', (t) => {
+test('the numeric codes of log entry kinds do not change', (t) => {
   t.deepEqual(
     Object.entries({ ...EntryKind, ...WriteKind }).sort(([, one], [, other]) => one - other),
     [
@@ -50,7 +50,7 @@ test('a log entry and a replication record have the same header layout and statu
   t.deepEqual({ ...AckStatus }, { ...AcceptStatus });
 });
 
-test('stored request outcomes use the same status codes as the results of applying an entry', (t) => {
+test('a stored request result has the same status code as the original result', (t) => {
   const { none: _, pending: __, ...kept } = RecordStatus;
   t.like(ApplyStatus, kept);
 });

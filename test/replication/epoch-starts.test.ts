@@ -52,7 +52,7 @@ function build(epochs: readonly (readonly [gap: number, entries: number])[]): Su
 const epochs = fc.array(fc.tuple(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 4 })), { maxLength: 6 });
 const name = fc.record({ epoch: fc.nat(20), operation: fc.nat(6) });
 
-test('EpochStarts maps the revision of each entry to its position, and finds no other revision', (t) => {
+test('EpochStarts finds the log position of a revision only if the log contains that revision', (t) => {
   const found = fc.property(epochs, name, (sizes, { epoch, operation }) => {
     const { starts, list } = build(sizes);
     const { length: next } = list.names;
@@ -65,7 +65,7 @@ test('EpochStarts maps the revision of each entry to its position, and finds no 
   fc.assert(found);
 });
 
-test('EpochStarts returns the revision before any position, and the last revision of the log', (t) => {
+test('EpochStarts returns the revision of the entry that precedes a given log position', (t) => {
   const named = fc.property(epochs, (sizes) => {
     const { starts, list } = build(sizes);
     const { length: next } = list.names;
@@ -86,7 +86,7 @@ test('R15: lastNotAbove returns the last entry whose revision does not exceed th
   fc.assert(walked);
 });
 
-test('R15: backtracking over two divergent logs terminates at a position up to which they agree', (t) => {
+test('R15: searching backwards through two divergent logs ends at a prefix that they share', (t) => {
   // The logs share a prefix and then continue in different epochs, because each epoch has only one primary.
   const common = fc.property(epochs, epochs, fc.nat(20), (first, rest, cut) => {
     const one = build(first);
@@ -130,7 +130,7 @@ test('truncate removes the epochs that start at or after the given position', (t
   fc.assert(cut);
 });
 
-test('forgetBefore marks compacted epochs as forgotten and leaves the later entries addressable', (t) => {
+test('EpochStarts still finds the remaining entries after the start of the log is compacted', (t) => {
   const forgotten = fc.property(epochs, fc.nat(30), name, (sizes, at, { epoch, operation }) => {
     const { starts, list } = build(sizes);
     const { length: next } = list.names;

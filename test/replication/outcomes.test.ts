@@ -56,7 +56,7 @@ test('R22: a request is pending from its log append until its outcome is recorde
   t.is(outcomes.status(SLOT, 5), granted);
 });
 
-test("R22: requests below the client's watermark count as answered, and later outcomes are retained", (t) => {
+test('R22: acknowledging replies up to a sequence number keeps the results of later requests', (t) => {
   const outcomes = newOutcomes();
   for (let sequence = 0; sequence < 6; sequence += 1) record(outcomes, sequence, 0);
   outcomes.advance(SLOT, 4);
@@ -69,7 +69,7 @@ test("R22: requests below the client's watermark count as answered, and later ou
   t.true(isKept(outcomes, 5));
 });
 
-test('R22: a ring buffer slot that the watermark has passed shows no stale outcome when it is reused', (t) => {
+test('R22: a new request never gets the stored result of an older, acknowledged request', (t) => {
   const outcomes = newOutcomes();
   for (let sequence = 0; sequence < 8; sequence += 1) record(outcomes, sequence, 0);
   outcomes.advance(SLOT, 8);
@@ -79,7 +79,7 @@ test('R22: a ring buffer slot that the watermark has passed shows no stale outco
   for (let sequence = 20_000; sequence < 20_016; sequence += 1) t.is(outcomes.status(SLOT, sequence), none);
 });
 
-test('R22: the watermark of the lowest unanswered request never decreases', (t) => {
+test('R22: an outdated acknowledgement from a client does not undo a newer one', (t) => {
   const outcomes = newOutcomes(10);
   outcomes.advance(SLOT, 9);
   record(outcomes, 12, 3);
@@ -87,7 +87,7 @@ test('R22: the watermark of the lowest unanswered request never decreases', (t) 
   t.true(isKept(outcomes, 12));
 });
 
-test('R22: recording an outcome advances the watermark first, and stores nothing below it', (t) => {
+test('R22: the result of a request is not stored if the client has already acknowledged the reply', (t) => {
   const outcomes = newOutcomes();
   record(outcomes, 2, 0);
   record(outcomes, 4, 5);
@@ -96,7 +96,7 @@ test('R22: recording an outcome advances the watermark first, and stores nothing
   for (let sequence = 5; sequence < 13; sequence += 1) t.is(outcomes.status(SLOT, sequence), none);
 });
 
-test('R22: the deduplication window stores the outcomes of RECORDS_MAX requests', (t) => {
+test('R22: a session stores the results of up to 4,096 requests to detect retries', (t) => {
   const outcomes = newOutcomes(100);
   t.false(isBeyondWindow(100 + RECORDS_MAX - 1, outcomes.lowestUnanswered(SLOT)));
   t.true(isBeyondWindow(100 + RECORDS_MAX, outcomes.lowestUnanswered(SLOT)));
@@ -105,7 +105,7 @@ test('R22: the deduplication window stores the outcomes of RECORDS_MAX requests'
   for (let ahead = 0; ahead < RECORDS_MAX; ahead += 1) t.true(isKept(outcomes, 100 + ahead));
 });
 
-test('R22: outcomes outside the deduplication window are not stored, whatever sequence a client sends', (t) => {
+test("R22: no result is stored for a sequence number outside the session's window of 4,096 requests", (t) => {
   const outcomes = newOutcomes(100);
   outcomes.markPending(SLOT, 99, 1);
   outcomes.markPending(SLOT, 100 + RECORDS_MAX, 1);
@@ -136,7 +136,7 @@ for (const [name, start] of [
   });
 }
 
-test('R22: the stored outcomes agree with a Set of the sequence numbers at or above the watermark', (t) => {
+test('R22: the results of all unacknowledged requests stay stored, for random requests and acknowledgements', (t) => {
   const start = fc.constantFrom(0, 2 ** 31 - 3000, 2 ** 31 - 3, 2 ** 32 - 3000, 2 ** 32 - 3);
   const steps = fc.array(
     fc.record({ ahead: fc.oneof(fc.nat(20), fc.nat(RECORDS_MAX - 1)), advance: fc.oneof(fc.constant(0), fc.nat(40)) }),

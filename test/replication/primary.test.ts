@@ -174,7 +174,7 @@ test('R11, R5: entries of previous epochs are committed only with the first entr
   t.is(primary.commit, 5);
 });
 
-test('R11, R15: a new primary keeps its log and appends a barrier entry that names its predecessor', (t) => {
+test('R11, R15: a new primary keeps its log and appends an entry that marks the start of its epoch', (t) => {
   const replica = fill(new Replica(), 3, 2);
   new Primary(replica, 9, 1000);
   t.deepEqual(describeLog(replica.log), ['3.1 barrier 0.0', '3.2 entry 2', '9.1 barrier 3.2']);
@@ -302,7 +302,7 @@ test('adding a follower twice throws, and removing one twice is harmless', (t) =
   t.deepEqual(primary.followers, [one]);
 });
 
-test('a primary requests a new epoch before its operation numbers run out, and cannot append after that', (t) => {
+test('a primary requests a new epoch before it runs out of operation numbers', (t) => {
   const { primary } = serving(0, 6);
   const tiring: boolean[] = [];
   while (!primary.exhausted) {

@@ -4,7 +4,7 @@ import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { cores, layerOf } from '../../../tools/architecture/layers.ts';
 import { gossiping } from './support/gossiping-cluster.ts';
 
-test('V1: the layer table forbids node/ and the cores to import gossip', (t) => {
+test('V1: the architecture rules forbid the server node and its core modules to import gossip code', (t) => {
   for (const folder of ['node', ...cores]) {
     const layer = layerOf(`${folder}/any.ts`);
     t.notRegex([layer?.may, layer?.mayTypes].join(), /gossip|vine/);

@@ -11,7 +11,7 @@ test('quorumOf defaults to a majority of three replicas and rejects invalid opti
     t.throws(() => quorumOf(options as never, 'r'), { code: 'KV_USAGE' });
 });
 
-test('the election option expire accepts a date or a duration and rejects other values', (t) => {
+test('the election option `expire` accepts a date or a duration and rejects other values', (t) => {
   const date = new Date(NOW_MS + 5000);
   for (const expire of [date, `${date}`, date.toISOString(), +date, `${+date}`, 5000, '5s'])
     t.is(electionRulesOf({ topic: 't', total: 1, expire }, NOW_MS).leftMs, 5000, `${expire}`);
@@ -20,7 +20,7 @@ test('the election option expire accepts a date or a duration and rejects other 
     t.throws(() => electionRulesOf({ topic: 't', total: 1, expire }, NOW_MS), { message: /expire must be/ });
 });
 
-test('V23: the election option min defaults to the smallest majority and must be from that to total', (t) => {
+test('V23: the election option `min` must be a majority of `total`, and defaults to the smallest one', (t) => {
   t.deepEqual(electionRulesOf({ topic: 't', total: 4 }, NOW_MS), { topic: 't', total: 4, min: 3, leftMs: 60_000 });
   for (const min of [2, 5])
     t.throws(() => electionRulesOf({ topic: 't', total: 4, min }, NOW_MS), { message: /from 3 to 4/ });

@@ -56,7 +56,7 @@ test('a vine rejects invalid keys, values and event names', async (t) => {
   t.deepEqual(vine.keys(), []);
 });
 
-test('V18: all writes that a vine accepts before it listens fit into the map afterwards', async (t) => {
+test('V18: writes made before listen() are subject to the memory limit, and no accepted write is lost', async (t) => {
   const vine = idle(t);
   const value = new Uint8Array(64 * 1024);
   let count = 0;
@@ -67,7 +67,7 @@ test('V18: all writes that a vine accepts before it listens fit into the map aft
   t.is((await vine.listen('127.0.0.1').ready()).keys().length, count);
 });
 
-test('V19: a data listener gets the current value asynchronously, then newer values, and never the same value twice in a row', async (t) => {
+test('V19: a data listener gets the current value first and is then called only when the value changes', async (t) => {
   const vine = await listening(t, { name: 'a' });
   const heard: unknown[] = [];
   const all: string[] = [];
@@ -108,7 +108,7 @@ test('V19: a slow iterator gets only the newest value, and finishes when the vin
   t.throws(() => vine.get('k'), { code: 'KV_CLOSED' });
 });
 
-test('a once listener is called once, and off also cancels pending notifications', async (t) => {
+test('a once() listener is called once, and off() also cancels pending notifications', async (t) => {
   const vine = await listening(t);
   const heard: unknown[] = [];
   const hear = (value: unknown): number => heard.push(value);
@@ -141,7 +141,7 @@ test('an error thrown by a listener or logger becomes an error event and does no
   t.deepEqual(heard, ['log', 'thrown', 'rejected', 1, 'thrown', 'rejected', 2]);
 });
 
-test('V23: vote throws without an election or with a changed value, and is ignored after the election has ended', async (t) => {
+test('V23: vote() throws if the topic has no election or the member has already voted differently', async (t) => {
   const vine = await listening(t);
   t.throws(() => vine.vote('t', 1), { message: /no election 't'/ });
   vine

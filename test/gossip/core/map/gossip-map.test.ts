@@ -52,7 +52,7 @@ function reconcile(maps: readonly GossipMap[]): void {
   for (const from of [...maps, ...maps]) for (const to of maps) if (from !== to) Array.from(transfer(from, to));
 }
 
-test('V5, V14, V15: despite lost or repeated writes and aborted syncs, the replicas converge on the latest values and no deleted one', (t) => {
+test('V5, V14, V15: replicas converge on the latest writes and deletions despite lost messages and aborted syncs', (t) => {
   const kinds = fc.constantFrom('set', 'set', 'delete', 'news', 'news', 'begin', 'step', 'step', 'step', 'days');
   const steps = fc.array(fc.tuple(kinds, fc.nat(2), fc.nat(99)), { maxLength: 80, size: 'max' });
   const holds = fc.property(steps, (script) => {
@@ -96,7 +96,7 @@ test('V15: a tombstone is dropped an hour after the deletion, even by a member t
   t.deepEqual([a.get('k'), b.get('k'), a.bytes, b.bytes], [null, null, 0, 0]);
 });
 
-test('V15: a replica that has missed a write retains tombstones for a day, and that of a later value until it has caught up', (t) => {
+test('V15: a replica that has missed a write retains tombstones for longer than the default hour', (t) => {
   const { a, b, pass } = replicas();
   const missed = a.write('k', VALUE);
   b.applyRemote(a.write('k', VALUE));
@@ -112,7 +112,7 @@ test('V15: a replica that has missed a write retains tombstones for a day, and t
   t.deepEqual([a.get('k'), b.get('k')], [null, null]);
 });
 
-test('V15: a new member learns from a tombstone which value it deleted, and ignores that value when it arrives late', (t) => {
+test('V15: a new member ignores a deleted value that arrives long after its tombstone', (t) => {
   const { a, b, c, pass } = replicas();
   a.write('k', VALUE);
   const second = a.write('k', VALUE);
@@ -147,7 +147,7 @@ test('V15: a deleted key whose timestamp was a year ahead can be written again',
   t.deepEqual([a.get('k'), b.get('k')], [again, again]);
 });
 
-test('V15: the version vector drops the oldest writers that have no entries, and never a writer that has one', (t) => {
+test('V15: the version vector drops old writers only if the map has none of their entries', (t) => {
   const { a, b } = replicas();
   const entry = { ...b.write('k', VALUE), timeMs: 0 };
   a.applyRemote(entry);
@@ -158,7 +158,7 @@ test('V15: the version vector drops the oldest writers that have no entries, and
   );
 });
 
-test('V14: a member takes a new writer ID when a peer reports a sequence number that the member never used', (t) => {
+test('V14: a member takes a new writer ID if a peer has seen writes under its ID that it never made', (t) => {
   const { a } = replicas();
   const { writer } = a.write('k', VALUE);
   a.mergeVector([{ writer, upTo: 1, lastMs: 0 }]);

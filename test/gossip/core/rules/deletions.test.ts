@@ -18,7 +18,7 @@ test('V14: a datagram that is delayed for hours does not restore a deleted key',
   t.deepEqual(valuesOf(all, 'k'), [undefined]);
 });
 
-test('V14: a member that receives a later write of a writer still syncs the earlier write that it missed', async (t) => {
+test('V14: a missed write is still synced after a later write from the same member has arrived', async (t) => {
   const { sim, all, a, b } = await scene(3);
   const heal = sim.cut([b]);
   a.set('skipped', '1');
@@ -101,7 +101,7 @@ test('V15: a deletion overrides an older write that an unreachable member delive
   t.deepEqual(valuesOf(all, 'k'), [undefined]);
 });
 
-test('V15: members, including new ones, retain a tombstone for days while they lack an earlier write of the writer of the deleted value', async (t) => {
+test('V15: a deleted key does not reappear when an isolated member reconnects days later through a new member', async (t) => {
   const { sim, a, b, c } = await scene(3);
   c.set('k', 'never news');
   c.set('k', 'doomed');

@@ -29,7 +29,7 @@ test('V6: if a member advertises several addresses, its peers use the one at whi
   t.deepEqual(told(/suspected|dead/), []);
 });
 
-test('V6: if two members have the same name, both are notified, the older stays the replica, and the writes of both spread', async (t) => {
+test('V6: if two members have the same name, the older one keeps it and both log the conflict', async (t) => {
   const { sim, a, b, told } = await scene(3);
   const twin = sim.start({ name: b.name, clockOffsetMs: -DAY });
   b.set('older', '1');
@@ -82,7 +82,7 @@ test('V7: a suspected member that refutes the suspicion in time stays alive', as
   t.deepEqual(told(/dead/), []);
 });
 
-test('V7: an isolated member that considers all others dead causes no death when it reconnects', async (t) => {
+test('V7: an isolated member that reconnects does not get healthy members declared dead', async (t) => {
   const { sim, a, e, told } = await scene(5);
   const heal = sim.cut([e]);
   await sim.run(2 * MINUTE);
@@ -93,7 +93,7 @@ test('V7: an isolated member that considers all others dead causes no death when
   t.deepEqual(told(/m[1-4]: m[1-4] dead/), []);
 });
 
-test('V7: members that the majority has retired do not declare each other dead when they reconnect', async (t) => {
+test('V7: two members that were cut off for over 10 minutes do not declare each other dead on reconnecting', async (t) => {
   const { sim, d, e, told } = await scene(5);
   const heal = sim.cut([d, e]);
   await sim.run(MINUTE);
@@ -103,7 +103,7 @@ test('V7: members that the majority has retired do not declare each other dead w
   t.deepEqual(told(/m[45]: m[45] dead/), []);
 });
 
-test('V7: a network partition that heals just as a suspicion times out causes no death on the other side', async (t) => {
+test('V7: no healthy member is declared dead if a network partition heals just as a suspicion times out', async (t) => {
   const { sim, e, told } = await scene(6);
   const heal = sim.cut([e]);
   t.true(await sim.run(MINUTE, () => told(/m5: .* dead/).length > 0));
@@ -145,7 +145,7 @@ test('V8: slow members do not suspect healthy members', async (t) => {
   t.deepEqual(healthy, { suspicions: 0, deaths: 0 });
 });
 
-test('V8: a member with a slow network extends its probe timeout, so it raises few suspicions and causes no death', async (t) => {
+test('V8: a member with a slow network suspects few others and declares none dead', async (t) => {
   const { sim, a, told } = await scene(6);
   sim.network.lagsMs.set(a.host, 800);
   await sim.run(MINUTE);
@@ -260,7 +260,7 @@ test('V11: members that shut down concurrently hand their writes to the remainin
   }
 });
 
-test('V11: an isolated member shuts down anyway, logs that its writes are unconfirmed, and sends nothing afterwards', async (t) => {
+test('V11: an isolated member still shuts down, and logs that no peer has confirmed its writes', async (t) => {
   const { sim, b } = await scene(3);
   const heal = sim.cut([b]);
   b.set('k', 'v');
@@ -272,7 +272,7 @@ test('V11: an isolated member shuts down anyway, logs that its writes are unconf
   t.is(b.gossip.counts.bytesSent, bytesSent);
 });
 
-test('V11: only three failures of a flapping member are reported, and its return once it has been stable for 30 s', async (t) => {
+test('V11: after three failures, a flapping member is reported alive only once it has been stable for 30 s', async (t) => {
   const { sim, a, c, told } = await scene(3);
   for (let flap = 0; flap < 8; flap += 1) {
     c.pause(12_000);

@@ -14,7 +14,7 @@ function stopNews(sim: SimGossip): void {
   sim.network.block((_from, _to, protocol) => protocol === 'udp');
 }
 
-test('V20: in a network partition, quorum writes succeed only on the side with most replicas, and reach the other side after healing', async (t) => {
+test('V20: during a network partition, quorum writes succeed only on the side with most replicas', async (t) => {
   const { sim, all, a } = await scene(6);
   const two = all.filter(({ name }) => placesOf(a).slice(1).includes(name));
   const heal = sim.cut(two);
@@ -28,7 +28,7 @@ test('V20: in a network partition, quorum writes succeed only on the side with m
   t.deepEqual(valuesOf(all, 'k'), ['yes']);
 });
 
-test('V20: dead members stop being replicas after 10 minutes on the majority side, and a member that leaves stops immediately', async (t) => {
+test('V20: a dead member stops being a replica after 10 minutes, but only on the majority side', async (t) => {
   const { sim, a, c, d, e } = await scene(5);
   const places = (): number[] => [a, e].map(({ gossip }) => gossip.replicasOf('k', 5).length);
   sim.cut([d, e]);
@@ -56,7 +56,7 @@ test('V20: a new member does not report a key as missing to a quorum read before
 });
 
 for (const isCut of [false, true]) {
-  test(`V20: quorum reads on new members that find each other first ${isCut ? 'fail if the group is unreachable' : 'return the value of the group'}`, async (t) => {
+  test(`V20: quorum reads on several new members ${isCut ? 'fail if the older members are unreachable' : 'return the value that the older members have'}`, async (t) => {
     for (const seed of [1, 2, 3, 4, 5]) {
       const { sim, all, a } = await scene(3, { seed });
       await sim.finish(a.quorumSet('k', 'v', 3, 3));
@@ -136,7 +136,7 @@ test('V21: read repair does not restore a deleted key if one replica has dropped
   t.is(await sim.finish(read), undefined);
 });
 
-test('V22: quorum calls fail without effect, after 1 s if too few replicas reply and immediately if too few are alive', async (t) => {
+test('V22: a quorum read or write fails with KV_NO_QUORUM and has no effect if too few replicas are reachable', async (t) => {
   const { sim, a } = await scene(3);
   const heal = sim.cut([a]);
   for (const withinMs of [1010, 0]) {

@@ -5,7 +5,7 @@ import { carrying, MINUTE, scene, tapped } from './scene.ts';
 
 const LARGEST = new Uint8Array(64 * 1024);
 
-test('V16: a writer sends only the newest write of a key, to three members within 20 ms and in eight datagrams in total', async (t) => {
+test('V16: a member that writes a key twice in a row gossips only the newer value', async (t) => {
   const { sim, a } = await scene(6);
   await sim.run(10_000);
   const sent = tapped(sim);
@@ -22,7 +22,7 @@ test('V16: a writer sends only the newest write of a key, to three members withi
   t.deepEqual(carrying(sent, 'overwritten'), []);
 });
 
-test('V16: with 10 % packet loss a change reaches 32 members within 2·log₂ N hops, and an idle member sends under 1 kB/s', async (t) => {
+test('V16: with 10 % packet loss, a change reaches 32 members within one second and ten hops', async (t) => {
   const { sim, all } = await scene(32, { loss: 0.1 });
   for (const writer of all.slice(0, 5)) {
     const { ms, hops } = await spread(sim, writer, writer.name, 'v');
@@ -32,7 +32,7 @@ test('V16: with 10 % packet loss a change reaches 32 members within 2·log₂ N 
   t.true((await bytesPerSecond(sim, () => sim.run(10_000))) < 1000);
 });
 
-test('V16: every member has one peer that retransmits each change to it, so random choice cannot skip a member', async (t) => {
+test('V16: every member has a fixed peer that sends it each change at least twice', async (t) => {
   const { sim, all, a } = await scene(12);
   const sent = tapped(sim);
   const values = ['first', 'second', 'third', 'fourth'];
@@ -100,7 +100,7 @@ test('V18: a member with 100,000 keys rejects a new key but still overwrites exi
   t.notThrows(() => gossip.set('k0', LARGEST));
 });
 
-test('V18: a full member rejects local writes, but accepts the writes from the other side of a healed network partition', async (t) => {
+test('V18: a member with a full map rejects local writes, but still accepts writes from its peers', async (t) => {
   const { sim, a, b } = await scene(2);
   const heal = sim.cut([b]);
   for (let key = 0; key < 1023; key += 1) a.gossip.set(`a${key}`, LARGEST);

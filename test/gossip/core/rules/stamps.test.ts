@@ -39,7 +39,7 @@ for (const [clock, clockOffsetMs] of [
   ['a year ahead', YEAR],
   ['fifty years behind', -50 * YEAR],
 ] as const) {
-  test(`V13: a member whose clock is ${clock} logs a warning, and its writes win only if they were really made last`, async (t) => {
+  test(`V13: the later write wins even if one writer's clock is ${clock}`, async (t) => {
     const { sim, a } = await scene(3);
     const wrong = sim.start({ join: [], clockOffsetMs });
     for (const [key, writers] of [

@@ -62,7 +62,7 @@ test.serial('V24: exactly one voter gets the quorum event when all vote concurre
 });
 
 test.serial(
-  'V24: no other voter gets the quorum event while the first is still acting, even after the election expires',
+  "V24: no second voter gets the quorum event while the first voter's listener is still running",
   async (t) => {
     for (let seed = 1; seed <= 8; seed += 1) {
       const sim = new Voters({ seed });
@@ -77,25 +77,22 @@ test.serial(
   },
 );
 
-test.serial(
-  'V24: a late voter gets no quorum event even if it sees a quorum before the ballot of the acting voter',
-  async (t) => {
-    const sim = new Voters();
-    sim.act = forEver;
-    const inOrder = (await sim.grow(3)).sort((one, other) => (one.incarnation < other.incarnation ? -1 : 1));
-    const [late, acting, between] = inOrder as Three;
-    sim.isLate = (at, origin) => at === late && origin === acting.name;
-    sim.vineOf(late);
-    for (const member of [acting, between, late]) {
-      sim.vote(member, 'yes');
-      await sim.run(2000);
-    }
-    t.deepEqual(
-      sim.told.map(({ member }) => member.name),
-      [acting.name],
-    );
-  },
-);
+test.serial('V24: only one voter gets the quorum event, even if its ballot reaches another voter late', async (t) => {
+  const sim = new Voters();
+  sim.act = forEver;
+  const inOrder = (await sim.grow(3)).sort((one, other) => (one.incarnation < other.incarnation ? -1 : 1));
+  const [late, acting, between] = inOrder as Three;
+  sim.isLate = (at, origin) => at === late && origin === acting.name;
+  sim.vineOf(late);
+  for (const member of [acting, between, late]) {
+    sim.vote(member, 'yes');
+    await sim.run(2000);
+  }
+  t.deepEqual(
+    sim.told.map(({ member }) => member.name),
+    [acting.name],
+  );
+});
 
 for (const [title, act, count] of [
   ['another voter gets the quorum event if the first dies while it is acting', forEver, 2],
@@ -112,24 +109,21 @@ for (const [title, act, count] of [
   });
 }
 
-test.serial(
-  'V24: a vote still counts after its voter has left, and a voter that shuts down in its listener counts as having acted',
-  async (t) => {
-    const sim = new Voters();
-    const end = (member: SimMember): Promise<void> =>
-      sim
-        .vineOf(member)
-        .end()
-        .then(() => member.end());
-    sim.act = end;
-    const [a, ...others] = (await sim.grow(3)) as Three;
-    sim.vote(a, 'yes', 5);
-    await sim.finish(end(a));
-    for (const member of others) sim.vote(member, 'yes', 5);
-    await sim.run(70_000);
-    t.deepEqual([sim.values, sim.expired], [['yes'], []]);
-  },
-);
+test.serial('V24: a vote still counts after its voter has shut down', async (t) => {
+  const sim = new Voters();
+  const end = (member: SimMember): Promise<void> =>
+    sim
+      .vineOf(member)
+      .end()
+      .then(() => member.end());
+  sim.act = end;
+  const [a, ...others] = (await sim.grow(3)) as Three;
+  sim.vote(a, 'yes', 5);
+  await sim.finish(end(a));
+  for (const member of others) sim.vote(member, 'yes', 5);
+  await sim.run(70_000);
+  t.deepEqual([sim.values, sim.expired], [['yes'], []]);
+});
 
 test.serial('V23: an isolated minority gets the expire event while the majority decides the election', async (t) => {
   const sim = new Voters();

@@ -106,7 +106,7 @@ test('an election emits one quorum event, and its ballots are hidden from keys()
   t.deepEqual(a.keys(), []);
 });
 
-test('a port in use fails ready(), iterators and later calls and emits an error, and ends the program if that is unhandled', async (t) => {
+test('a vine whose port is in use reports KV_ADDRESS_IN_USE from its calls and as an error event', async (t) => {
   const inUse = { code: 'KV_ADDRESS_IN_USE' };
   const port = portOf(await listening(t));
   const second = (): Vine => idle(t).listen(port, '127.0.0.1', () => t.fail());

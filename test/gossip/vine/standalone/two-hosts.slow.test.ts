@@ -31,7 +31,7 @@ test('the two programs in the vine guide exchange a value even if the reader sta
   t.is(reader.stdout, 'hello, world\n');
 });
 
-test('default member names differ between hosts with the same host name and port, and are stable across a restart', async (t) => {
+test('two hosts with the same host name and port get different default member names', async (t) => {
   const [first, second] = await twoHosts(t, installed(t, files), ...PRIVATE);
   first(`${IMPORT} Vine().listen(8000);`);
   for (const run of ['first', 'second']) {
