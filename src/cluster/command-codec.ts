@@ -10,7 +10,7 @@ import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
 import { HEALING_VERSION } from '../base/versions.ts';
 import { NO_MEMBER } from './cluster-map.ts';
 import type { Command, InSyncCommand, PartitionCommand, PlaceCommand } from './commands.ts';
-import { isPartitionCommand, versionNeededBy } from './commands.ts';
+import { isPartitionCommand, type MemberIncarnation, type PartitionVersion, versionNeededBy } from './commands.ts';
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
 import { itemsOfLeaseBoundsCommand, readLeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand } from './map-store.ts';
@@ -181,7 +181,7 @@ function readCommand(fields: JsonFields): Command | null {
   }
 }
 
-function readVersion(fields: JsonFields): { readonly partition: number; readonly version: number } {
+function readVersion(fields: JsonFields): PartitionVersion {
   const partition = fields.integer(PARTITIONS_MAX - 1);
   return { partition, version: fields.integer() };
 }
@@ -205,6 +205,6 @@ function readIncarnation(value: unknown): string | null {
   return typeof value === 'string' && INCARNATION.test(value) ? value : null;
 }
 
-function readMember(fields: JsonFields): InSyncCommand['members'][number] {
+function readMember(fields: JsonFields): MemberIncarnation {
   return { slot: fields.integer(SLOT_MAX), incarnation: fields.text(INCARNATION) };
 }

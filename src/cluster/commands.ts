@@ -10,6 +10,18 @@ import type { MapSettings, NodeId } from './cluster-map.ts';
 import type { LeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand, type StoreCommand } from './map-store.ts';
 
+/** Names one incarnation of a member. */
+export interface MemberIncarnation {
+  readonly slot: number;
+  readonly incarnation: string;
+}
+
+/** Names a partition at the version that the proposer saw. */
+export interface PartitionVersion {
+  readonly partition: number;
+  readonly version: number;
+}
+
 /**
  * Adds a node to the cluster, or registers the new incarnation of a restarted member and fences off the previous one
  * (R3, R4).
@@ -30,10 +42,8 @@ export interface JoinCommand {
  * Marks a member down after a heartbeat timeout (R8, R14), or up when its heartbeats resume. It applies only to the
  * named incarnation.
  */
-export interface HealthCommand {
+export interface HealthCommand extends MemberIncarnation {
   readonly kind: 'down' | 'up';
-  readonly slot: number;
-  readonly incarnation: string;
   readonly nowMs: number;
 }
 
@@ -41,28 +51,22 @@ export interface HealthCommand {
  * `leaving` marks a member that is shutting down, so that it gets no new primaries. `remove` deletes a member from the
  * cluster map, provided that it is down or holds no partitions.
  */
-export interface LeaveCommand {
+export interface LeaveCommand extends MemberIncarnation {
   readonly kind: 'leaving' | 'remove';
-  readonly slot: number;
-  readonly incarnation: string;
   readonly nowMs: number;
 }
 
 /** Promotes a standby member to a data member after it has reported that it has the cluster's kind of store (S27). */
-export interface AdmitCommand {
+export interface AdmitCommand extends MemberIncarnation {
   readonly kind: 'admit';
-  readonly slot: number;
-  readonly incarnation: string;
 }
 
 /**
  * Starts or cancels an operator's removal of a member. The member's replicas move to other members before it is
  * removed.
  */
-export interface DrainCommand {
+export interface DrainCommand extends MemberIncarnation {
   readonly kind: 'drain';
-  readonly slot: number;
-  readonly incarnation: string;
   /** The slot of the preferred successor, NO_MEMBER for no preference, or null to cancel the removal. */
   readonly to: number | null;
 }
@@ -71,10 +75,8 @@ export interface DrainCommand {
  * Immediately removes a member that is down, at an operator's request. If the member holds the only replica of any
  * partition, the command is rejected unless `mayLose` is set, in which case those partitions are lost (R9).
  */
-export interface DropCommand {
+export interface DropCommand extends MemberIncarnation {
   readonly kind: 'drop';
-  readonly slot: number;
-  readonly incarnation: string;
   readonly nowMs: number;
   readonly mayLose: boolean;
 }
@@ -83,15 +85,13 @@ export interface DropCommand {
  * A primary's request to remove unreachable replicas from the in-sync set (R18), or to add replicas that have caught up
  * (R19).
  */
-export interface InSyncCommand {
+export interface InSyncCommand extends PartitionVersion {
   readonly kind: 'shrink' | 'expand';
-  readonly partition: number;
-  readonly version: number;
   /** The epoch of the proposing primary, whose slot is `by`. */
   readonly epoch: number;
   readonly by: number;
   /** The replicas to add or remove, each with the incarnation whose progress the primary observed. */
-  readonly members: readonly { readonly slot: number; readonly incarnation: string }[];
+  readonly members: readonly MemberIncarnation[];
 }
 
 /**
@@ -100,20 +100,16 @@ export interface InSyncCommand {
  * `by` is NO_MEMBER (R18). A primary can also hand over to itself to get a new epoch before its operation numbers
  * overflow.
  */
-export interface HandOverCommand {
+export interface HandOverCommand extends PartitionVersion {
   readonly kind: 'hand-over';
-  readonly partition: number;
-  readonly version: number;
   readonly epoch: number;
   readonly by: number;
   readonly to: number;
 }
 
 /** Changes the members that are assigned to host a partition (R20). */
-export interface RetargetCommand {
+export interface RetargetCommand extends PartitionVersion {
   readonly kind: 'retarget';
-  readonly partition: number;
-  readonly version: number;
   readonly target: readonly number[];
 }
 
@@ -129,10 +125,8 @@ export interface PlaceCommand {
 }
 
 /** Restarts a lost partition without data, at an operator's request or because of `--on-loss empty` (R9). */
-export interface ReviveCommand {
+export interface ReviveCommand extends PartitionVersion {
   readonly kind: 'revive';
-  readonly partition: number;
-  readonly version: number;
   readonly nowMs: number;
 }
 
@@ -140,10 +134,8 @@ export interface ReviveCommand {
  * Advances the partition's version and changes nothing else, which invalidates all pending proposals based on that
  * version (R17).
  */
-export interface TouchCommand {
+export interface TouchCommand extends PartitionVersion {
   readonly kind: 'touch';
-  readonly partition: number;
-  readonly version: number;
 }
 
 /** A command that changes one partition, provided that the partition still has the given version (R1). */
@@ -167,11 +159,7 @@ export interface UpgradeCommand {
   readonly kind: 'upgrade';
   readonly clusterVersion: number;
   /** The members and the protocol version that each incarnation advertised. Members listed in `without` are omitted. */
-  readonly members: readonly {
-    readonly slot: number;
-    readonly incarnation: string;
-    readonly protocolVersion: number;
-  }[];
+  readonly members: readonly (MemberIncarnation & { readonly protocolVersion: number })[];
   /**
    * The values of the `min` and `onLoss` settings after an upgrade from version 1, which did not distinguish configured
    * values from defaults. Other upgrades ignore both fields.

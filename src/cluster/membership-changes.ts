@@ -10,7 +10,7 @@ import { HEALING_VERSION } from '../base/versions.ts';
 import { NEVER_ABSENT, withHealthAt } from './absence.ts';
 import { type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
-import type { AdmitCommand, HealthCommand, JoinCommand, LeaveCommand } from './commands.ts';
+import type { AdmitCommand, HealthCommand, JoinCommand, LeaveCommand, MemberIncarnation } from './commands.ts';
 import { elect } from './election.ts';
 import { electorateOf, FLAPPING_MS, memberAt, memberIn, memberOf } from './electorate.ts';
 import { REMOVED_MAX } from './record-fields.ts';
@@ -141,7 +141,7 @@ export function changeHealth(draft: MapDraft, command: HealthCommand): string | 
 }
 
 /** Returns the member that has the command's slot and incarnation, or an error message if there is none. */
-export function findMember(draft: MapDraft, command: Pick<LeaveCommand, 'slot' | 'incarnation'>): MapMember | string {
+export function findMember(draft: MapDraft, command: MemberIncarnation): MapMember | string {
   const member = memberIn(draft, command.slot);
   if (member === null) return `no member has slot ${command.slot}`;
   if (member.incarnation !== command.incarnation) return `${member.address} has restarted in the meantime`;

@@ -6,11 +6,13 @@
  *
  * A store never has an ephemeral key, so writing or removing one is normally not a change (C21).
  */
+
 import { copyInto } from '../base/arrays.ts';
 import { copyBytes, hashBytes, readU16, readU48, writeU16, writeU48 } from '../base/bytes.ts';
 import { ChangedHashes } from './changed-hashes.ts';
 import { ChangedPrefixes } from './changed-prefixes.ts';
 import type { KeyRange } from './key-range.ts';
+import type { KeyTable } from './key-table.ts';
 
 /** The offset of the key in a removal record, whose layout is: position u48 | key length u16 | key. */
 export const REMOVAL_KEY = 8;
@@ -31,15 +33,6 @@ export interface ChangeSummary {
   readonly positions: number[];
   /** Covers the names of the same keys. */
   readonly prefixes: ChangedPrefixes;
-}
-
-/** The part of `KeyTable` that provides the key in a slot. */
-interface SlotKeys {
-  next(slot: number, end: number): number;
-  keyChunk(slot: number): Uint8Array;
-  keyOffset(slot: number): number;
-  keyLength(slot: number): number;
-  isEphemeral(slot: number): boolean;
 }
 
 const never = (): boolean => false;
@@ -94,7 +87,7 @@ export class ChangeTracker {
   }
 
   /** Lists the keys of `table` that changed after log position `position`, as far as this tracker knows them. */
-  summarize(position: number, table: SlotKeys): ChangeSummary {
+  summarize(position: number, table: KeyTable): ChangeSummary {
     const { lastChange } = this;
     const hashes: number[] = [];
     const positions: number[] = [];
@@ -212,7 +205,7 @@ export class ChangeTracker {
   }
 
   /** Returns true if a key of `table` within `range` may have been written or removed after log position `position`. */
-  isRangeChangedAfter(position: number, range: KeyRange, table: SlotKeys): boolean {
+  isRangeChangedAfter(position: number, range: KeyRange, table: KeyTable): boolean {
     if (position < this.#knownSince || this.#hashes === null) return true;
     if (this.#removalsEnd - this.#summarizedEnd > SEARCHED_BYTES_MAX) this.#summarizeRemovals(this.#removalsEnd);
     if (this.#prefixes.overlaps(range, position)) return true;
@@ -315,6 +308,6 @@ export function removalEnd(removals: Uint8Array, at: number): number {
 }
 
 /** Returns false if the key that was written to `slot` has been removed since. It then has a removal record. */
-function hasPersistentKey(table: SlotKeys, slot: number): boolean {
+function hasPersistentKey(table: KeyTable, slot: number): boolean {
   return table.next(slot, slot + 1) === slot && !table.isEphemeral(slot);
 }

@@ -3,21 +3,14 @@
  * is simply scanned. A long queue gets per-mode counters when it is first queried, and the lock table updates them
  * until the queue is empty.
  */
+
 import { isCompatible, LOCK_MODES } from '../base/lock-mode.ts';
+import type { LockTable } from './lock-table.ts';
 
 const NONE = -1;
 /** A lock with more waiters than this gets counters. */
 const UNCOUNTED_MAX = 64;
 const ALL_MODES = (1 << LOCK_MODES) - 1;
-
-interface Waiters {
-  firstConverting(slot: number): number;
-  convertingAfter(request: number): number;
-  firstWaiter(slot: number): number;
-  waiterAfter(request: number): number;
-  wantedMode(request: number): number;
-  isAheadOfQueue(request: number): boolean;
-}
 
 /** Returns true if any lock mode in the bit set `modes` is incompatible with the mode `held`. */
 export function anyConflicts(modes: number, held: number): boolean {
@@ -27,7 +20,7 @@ export function anyConflicts(modes: number, held: number): boolean {
 }
 
 export class WantedModes {
-  readonly #locks: Waiters;
+  readonly #locks: LockTable;
   /**
    * For each lock slot, the number of queued requests per mode, followed by the number of priority conversions per
    * mode.
@@ -35,7 +28,7 @@ export class WantedModes {
   readonly #counts: Map<number, Uint32Array> = new Map();
   readonly #scratch: Uint32Array = new Uint32Array(2 * LOCK_MODES);
 
-  constructor(locks: Waiters) {
+  constructor(locks: LockTable) {
     this.#locks = locks;
   }
 

@@ -37,7 +37,7 @@ import type { Peer } from './peers/peer.ts';
 import type { NodePorts } from './ports.ts';
 import type { GossipService } from './requests/gossip-service.ts';
 import { PeerHandler, type PeerHost } from './requests/peer-handler.ts';
-import { RequestHandler, type RequestHost } from './requests/request-handler.ts';
+import { RequestHandler } from './requests/request-handler.ts';
 import { TablePushes } from './requests/table-pushes.ts';
 import { UserGate } from './requests/user-gate.ts';
 import type { NodeSettings } from './settings.ts';
@@ -49,7 +49,7 @@ import { Ticker } from './ticker.ts';
  */
 const DRAIN_MS = 200;
 
-export class Node implements ControlHost, PeerHost, RequestHost {
+export class Node implements ControlHost, PeerHost {
   readonly context: NodeContext;
   readonly connections: Connections;
   readonly uploads: ClientUploads;

@@ -24,16 +24,9 @@
 import { ByteReader } from '../base/byte-reader.ts';
 import { KeyvalError } from '../errors.ts';
 import type { Append, Entry, EntryKind, Message, Snapshot } from '../raft/messages.ts';
+import type { Fields } from './control-codec.ts';
 
 export type RaftMessageType = Message['type'];
-
-/** The output of the encoder: either a frame that is being written or a plain byte buffer. */
-export interface Fields {
-  u8(value: number): void;
-  u32(value: number): void;
-  u48(value: number): void;
-  bytes(source: Uint8Array, start: number, end: number): void;
-}
 
 const TRANSFER_FLAG = 1;
 const ENTRY_KIND_MAX = 2;

@@ -9,17 +9,9 @@ import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import type { PeerHello } from '../../protocol/hello-codec.ts';
 import { checkPeerVersion } from '../../protocol/login.ts';
 
-export interface PeerIdentity {
-  readonly address: string;
-  /** The node's 48-bit ID (see raft/identity.ts). */
-  readonly nodeId: number;
-  /** The ID of the node's cluster, or '' if the node has not joined one yet. */
-  readonly clusterId: string;
+export interface PeerIdentity extends Omit<PeerHello, 'incarnation'> {
   /** The protocol version that every member of the cluster supports, or 1 if there is no cluster yet. */
   readonly clusterVersion: number;
-  readonly partitions: number;
-  readonly replicas: number;
-  readonly members: readonly string[];
 }
 
 /**

@@ -10,8 +10,8 @@ import type { BootstrapSet } from '../../protocol/control-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import { type Ballot, encodeVote, encodeVoteMessage, type Vote, type VoteMessage } from '../../protocol/vote-codec.ts';
 import { decidedSet, mergeVote, nextBallot, noVote, proposal, type Votes } from './ballots.ts';
-import type { BootstrapHost } from './bootstrap.ts';
 import { differingSettings, founderOf, randomClusterId, settingsOf } from './bootstrap-set.ts';
+import type { ControlPlane } from './control-plane.ts';
 
 const RESEND_MS = 500;
 /**
@@ -21,7 +21,7 @@ const RESEND_MS = 500;
 const BALLOT_RETRY_MS = 1000;
 
 export class BootstrapVote {
-  readonly #host: BootstrapHost;
+  readonly #host: ControlPlane;
   readonly #found: (set: BootstrapSet) => void;
   #vote: Vote;
   /** The latest vote message from each peer that has no cluster yet, by address. */
@@ -35,7 +35,7 @@ export class BootstrapVote {
    * @param vote the vote saved in the state directory, or null if there is none
    * @param found called with the agreed bootstrap set to create the cluster
    */
-  constructor(host: BootstrapHost, vote: Vote | null, found: (set: BootstrapSet) => void) {
+  constructor(host: ControlPlane, vote: Vote | null, found: (set: BootstrapSet) => void) {
     this.#host = host;
     this.#vote = vote ?? noVote;
     this.#found = found;

@@ -15,11 +15,11 @@
  * As long as the proposer has not created the cluster, no node has. That is why the proposer, and only the proposer,
  * may replace its proposal.
  */
+
 import { ByteWriter } from '../../base/byte-writer.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { usage } from '../../errors.ts';
 import * as codec from '../../protocol/control-codec.ts';
-import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import * as op from '../../protocol/opcode.ts';
 import { decodeVote, type VoteMessage } from '../../protocol/vote-codec.ts';
 import { IDENTITY_FILE } from '../../raft/identity.ts';
@@ -35,36 +35,16 @@ import {
   settingsOf,
 } from './bootstrap-set.ts';
 import { BootstrapVote } from './bootstrap-vote.ts';
-import type { ControlIdentity, ControlPorts } from './host.ts';
-import type { LinkedPeer, LinkedPeers } from './linked-peers.ts';
-import type { StateKeeper } from './state-keeper.ts';
-import type { Waiting } from './waiting.ts';
+import type { ControlPlane } from './control-plane.ts';
+import type { LinkedPeer } from './linked-peers.ts';
 
 type BootstrapSet = codec.BootstrapSet;
 
 const RESEND_MS = 500;
 const MS_PER_SECOND = 1000;
 
-export interface BootstrapHost {
-  readonly ports: ControlPorts;
-  readonly identity: ControlIdentity;
-  readonly keeper: StateKeeper;
-  readonly peers: LinkedPeers;
-  readonly waiting: Waiting;
-  /** A description of what prevents the discovery of other nodes, or '' if nothing does. */
-  readonly searchReport: string;
-  send(address: string, opcode: number, encode: (frames: FrameWriter) => void): boolean;
-  /**
-   * Creates the cluster. Called once all initial members have accepted the proposal, or another node has created the
-   * cluster.
-   */
-  found(set: BootstrapSet): void;
-  /** Requests to join an existing cluster. Called when this node is connected to one of its members. */
-  join(clusterId: string): void;
-}
-
 export class Bootstrap {
-  readonly #host: BootstrapHost;
+  readonly #host: ControlPlane;
   #promise: BootstrapSet | null;
   /** The Paxos vote for `--expect`. Null if the node bootstraps from a `--peers` list or only joins. */
   readonly #vote: BootstrapVote | null;
@@ -83,7 +63,7 @@ export class Bootstrap {
    * @throws KeyvalError if the bootstrap promise in the state directory is damaged or conflicts with the node's
    *   options.
    */
-  constructor(host: BootstrapHost) {
+  constructor(host: ControlPlane) {
     this.#host = host;
     const { promise, path } = host.keeper;
     const { founders, expect } = host.identity;

@@ -1,17 +1,10 @@
-/**
- * The control plane's interface to the state machine that Raft replicates: the cluster map and the commands that change
- * it (src/cluster).
- */
+/** Derives the first cluster map from the proposal that the initial members have agreed on. */
 
 import { smallestOf } from '../../base/arrays.ts';
 import { SETTINGS_VERSION } from '../../base/versions.ts';
 import { bootstrapMap } from '../../cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
-import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../cluster/cluster-map-codec.ts';
-import { applyCommand } from '../../cluster/reducer.ts';
 import type { BootstrapSet } from '../../protocol/control-codec.ts';
-
-export { applyCommand, decodeCommand, decodeMap, encodeCommand, encodeMap };
 
 /** Builds the first cluster map from the agreed bootstrap proposal. Every initial member computes the same map. */
 export function firstMap({ clusterId, foundedAtSeconds, settings, founders }: BootstrapSet): ClusterMap {

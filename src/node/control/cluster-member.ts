@@ -7,47 +7,34 @@ import { assert } from '../../base/assert.ts';
 import { VERSION_6 } from '../../base/versions.ts';
 import { Absences } from '../../cluster/absence.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../cluster/cluster-map-codec.ts';
 import type { Command, PartitionCommand } from '../../cluster/commands.ts';
 import { isPartitionCommand } from '../../cluster/commands.ts';
 import { isAwayFor, URGENT_FRACTION } from '../../cluster/healing.ts';
+import { applyCommand } from '../../cluster/reducer.ts';
 import { KeyvalError } from '../../errors.ts';
 import { encodeFounder, type Founder, raftOpcodes } from '../../protocol/control-codec.ts';
-import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import * as op from '../../protocol/opcode.ts';
 import { encodeRaftMessage } from '../../protocol/raft-codec.ts';
 import { type Entry, EntryKind, type Message, NO_NODE, type NodeId, type Snapshot } from '../../raft/messages.ts';
 import type { RaftStatus } from '../../raft/raft.ts';
 import { defaultRaftSettings } from '../../raft/settings.ts';
-import { applyCommand, decodeCommand, decodeMap, encodeCommand, encodeMap } from './cluster-map-machine.ts';
+import type { ControlPlane } from './control-plane.ts';
 import type { ControlPorts } from './host.ts';
 import { JoinRequests } from './join-requests.ts';
 import { Joining } from './joining.ts';
 import { Leadership } from './leadership.ts';
-import type { LinkedPeers } from './linked-peers.ts';
 import { nextChange } from './membership.ts';
 import { type DriverHost, RaftDriver } from './raft-driver.ts';
 import { RemovalNotices, removalError, removalText } from './removal-notices.ts';
-import { type Opened, type StateKeeper, stateError } from './state-keeper.ts';
-import type { Waiting } from './waiting.ts';
+import { type Opened, stateError } from './state-keeper.ts';
 
 /** The maximum number of commands in one entry. It bounds the entry's size and the time that a member takes to apply it. */
 const BATCH_COMMANDS_MAX = 1024;
 
-export interface MemberHost {
-  readonly ports: ControlPorts;
-  readonly keeper: StateKeeper;
-  readonly peers: LinkedPeers;
-  readonly waiting: Waiting;
-  /** This node's identity, as sent in its join requests. */
-  readonly self: Founder;
-  send(address: string, opcode: number, encode: (frames: FrameWriter) => void): boolean;
-  clusterMapChanged(clusterMap: ClusterMap, before: ClusterMap | null): void;
-  failed(error: KeyvalError): void;
-}
-
 export class ClusterMember implements DriverHost {
   readonly ports: ControlPorts;
-  readonly #host: MemberHost;
+  readonly #host: ControlPlane;
   readonly #driver: RaftDriver;
   readonly #joining: Joining;
   readonly #absences: Absences = new Absences();
@@ -68,7 +55,7 @@ export class ClusterMember implements DriverHost {
   clusterMap: ClusterMap | null = null;
 
   /** @throws KeyvalError KV_VERSION if the cluster map in the state directory was written by a newer version. */
-  constructor(host: MemberHost, opened: Opened) {
+  constructor(host: ControlPlane, opened: Opened) {
     const { ports, keeper, peers, self } = host;
     this.ports = ports;
     this.#host = host;

@@ -12,6 +12,7 @@ import { versionOfEviction } from '../../base/eviction-policy.ts';
 import type { Disk } from '../../base/ports.ts';
 import { SETTINGS_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { decodeMap, encodeMap } from '../../cluster/cluster-map-codec.ts';
 import type { Command } from '../../cluster/commands.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/control-codec.ts';
@@ -21,9 +22,9 @@ import { decodeRaftMessage, type RaftMessageType } from '../../protocol/raft-cod
 import { decodeVoteMessage } from '../../protocol/vote-codec.ts';
 import { noMembers } from '../../raft/configuration.ts';
 import type { Message, Snapshot } from '../../raft/messages.ts';
-import { Bootstrap, type BootstrapHost } from './bootstrap.ts';
+import { Bootstrap } from './bootstrap.ts';
 import { firstConfiguration, founderOf } from './bootstrap-set.ts';
-import { decodeMap, encodeMap, firstMap } from './cluster-map-machine.ts';
+import { firstMap } from './cluster-map-machine.ts';
 import { ClusterMember } from './cluster-member.ts';
 import { nextClusterId, obstacleToRecovery, readyOf, recoveredMap, recoveredState } from './forced-recovery.ts';
 import type { ControlHost, ControlIdentity, ControlPorts, ControlStatus, PeerFacts } from './host.ts';
@@ -41,12 +42,13 @@ const COPY_EFFECT = 'if all nodes have restarted, locks wait for 1.2 times --max
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 
-export class ControlPlane implements BootstrapHost {
+export class ControlPlane {
   readonly ports: ControlPorts;
   readonly identity: ControlIdentity;
   readonly keeper: StateKeeper;
   readonly peers: LinkedPeers = new LinkedPeers();
   readonly waiting: Waiting;
+  /** This node's identity, as sent in its join requests. */
   readonly self: codec.Founder;
   /**
    * A message for operators about what prevents the discovery of other nodes, or '' if nothing does. Peer discovery
@@ -279,11 +281,16 @@ export class ControlPlane implements BootstrapHost {
     this.#bootstrap.consider();
   }
 
+  /** Requests to join an existing cluster. Called when this node is connected to one of its members. */
   join(clusterId: string): void {
     this.#joiningClusterId = clusterId;
     this.waiting.for(`the commander of cluster ${clusterId} to admit this node`);
   }
 
+  /**
+   * Creates the cluster. Called once all initial members have accepted the proposal, or another node has created the
+   * cluster.
+   */
   found(set: codec.BootstrapSet): void {
     const { clusterId } = set;
     const configuration = firstConfiguration(set);

@@ -5,16 +5,18 @@
  * leader would. The recovered cluster gets a new cluster ID, so nodes that still have the old ID are rejected at login
  * and cannot outvote it, however many of them return.
  */
+
 import { hexOf } from '../../base/bytes.ts';
 import type { Random } from '../../base/ports.ts';
 import { epochAfterRestore, epochAtClock } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { decodeCommand, encodeMap } from '../../cluster/cluster-map-codec.ts';
 import { withLongestLeases } from '../../cluster/lease-bounds.ts';
 import { ALL_STOPPED_MS } from '../../cluster/membership-changes.ts';
+import { applyCommand } from '../../cluster/reducer.ts';
 import { RECOVERY_SEPARATOR } from '../../protocol/cluster-id.ts';
 import { type DurableState, type Entry, EntryKind, NO_NODE, type NodeId, type Ready } from '../../raft/messages.ts';
 import type { RaftStatus } from '../../raft/raft.ts';
-import { applyCommand, decodeCommand, encodeMap } from './cluster-map-machine.ts';
 
 /** The length of the random suffix that distinguishes two independent forced recoveries of one cluster. */
 const RANDOM_BYTES = 4;

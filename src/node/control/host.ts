@@ -2,22 +2,21 @@
  * The interfaces between the control plane and the rest of the node, and the status that the control plane reports to
  * operators.
  */
+
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
-import type { OwnOptions } from '../../cluster/failure-detector.ts';
 import type { KeyvalError } from '../../errors.ts';
+import type { NodeInCluster } from '../../protocol/cluster-facts.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import type { RoleName } from '../../raft/core.ts';
 import type { NodePorts } from '../ports.ts';
+import type { NodeSettings } from '../settings.ts';
 
 export type ControlPorts = Pick<NodePorts, 'clock' | 'timers' | 'random' | 'log'>;
 
+type CopiedSetting = 'cluster' | 'address' | 'zone' | 'partitions' | 'replicas' | 'maxLeaseMs' | 'onLoss' | 'isNew';
+
 /** The identity and options with which this node was started. */
-export interface ControlIdentity {
-  /** The name of the cluster. */
-  readonly cluster: string;
-  /** The address that this node advertises to its peers. */
-  readonly address: string;
-  readonly zone: string;
+export interface ControlIdentity extends Pick<NodeSettings, CopiedSetting | 'own'> {
   readonly role: 'data' | 'witness';
   readonly incarnation: Uint8Array;
   /** The sorted addresses of all initial members (`--peers`), including this node. */
@@ -27,13 +26,7 @@ export interface ControlIdentity {
    * joins existing clusters.
    */
   readonly expect: number;
-  readonly partitions: number;
-  readonly replicas: number;
   readonly min: number;
-  readonly maxLeaseMs: number;
-  readonly onLoss: 'stop' | 'empty';
-  readonly isNew: boolean;
-  readonly own: OwnOptions;
 }
 
 /** The callbacks through which the control plane sends frames and notifies its node. */
@@ -56,20 +49,10 @@ export interface PeerFacts {
   readonly protocolVersion: number;
 }
 
-export interface ControlStatus {
+export interface ControlStatus extends Omit<NodeInCluster, 'address' | 'commander' | 'protocolVersion'> {
   readonly nodeId: number;
   readonly clusterId: string;
-  /**
-   * `founding` means that the node has no cluster yet. `joining` means that the cluster map does not list the node's
-   * current incarnation yet.
-   */
-  readonly state: 'founding' | 'joining' | 'member' | 'failed';
-  /** What a bootstrapping or joining node is waiting for, or '' if it is not waiting. */
-  readonly waitsFor: string;
-  /** The path of the state directory, or '' if the node has none. */
-  readonly directory: string;
   readonly role: RoleName | 'none';
-  readonly term: number;
   /**
    * The address of the Raft leader, or '' if it is unknown. `voters` and `learners` are addresses too, or node IDs
    * where the address is unknown.
@@ -77,11 +60,7 @@ export interface ControlStatus {
   readonly leader: string;
   readonly voters: readonly string[];
   readonly learners: readonly string[];
-  readonly bookVersion: number;
-  readonly commit: number;
   readonly applied: number;
-  readonly lastIndex: number;
-  readonly lastTerm: number;
   readonly logBytes: number;
   /**
    * The number of leader changes since this process started. `withoutLeaderMs` is the total time without a leader,

@@ -4,9 +4,9 @@ import type { Clock, Log } from '../../base/ports.ts';
 import { SETTINGS_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
+import { applyCommand } from '../../cluster/reducer.ts';
 import type { Founder } from '../../protocol/control-codec.ts';
 import type { NodeId } from '../../raft/messages.ts';
-import { applyCommand } from './cluster-map-machine.ts';
 import type { ControlPorts } from './host.ts';
 import type { LinkedPeers } from './linked-peers.ts';
 

@@ -5,14 +5,11 @@
 import { hexOf } from '../../base/bytes.ts';
 import type { PeerFacts } from './host.ts';
 
-export interface LinkedPeer {
+export interface LinkedPeer extends Pick<PeerFacts, 'nodeId' | 'protocolVersion'> {
   readonly address: string;
-  readonly nodeId: number;
   /** The ID of the peer's cluster, or '' if it has none yet. It can change while the peer is connected. */
   clusterId: string;
   readonly incarnation: string;
-  /** The newest protocol version that both nodes support. */
-  readonly protocolVersion: number;
 }
 
 export class LinkedPeers {

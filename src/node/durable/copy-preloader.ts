@@ -10,7 +10,7 @@ import { memberOf } from '../../cluster/electorate.ts';
 import type { Watermark } from '../../durable/store-port.ts';
 import type { BucketDigest } from '../../keyspace/bucket-digest.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
-import { type BaseCopies, BaseCopy } from '../../state/snapshot/base-copy.ts';
+import { BaseCopy } from '../../state/snapshot/base-copy.ts';
 import type { NodeContext } from '../context.ts';
 import type { LoadProgress } from './load-progress.ts';
 import type { StoreSession } from './store-session.ts';
@@ -30,7 +30,8 @@ export function isSameCopy(one: Watermark, other: Watermark | null): boolean {
   return one.cluster === other?.cluster && compareRevisions(one, other) === 0 && one.keys === other.keys;
 }
 
-export class CopyPreloader implements BaseCopies {
+export class CopyPreloader {
+  /** Called when a partition's copy has been read, or will no longer be read. */
   onFinished: (partition: number) => void = () => undefined;
   readonly #context: NodeContext;
   readonly #session: StoreSession;
@@ -65,6 +66,7 @@ export class CopyPreloader implements BaseCopies {
     return this.#unread ?? [];
   }
 
+  /** Returns true if the partition's copy is still to be read and the store works. It is then read soon. */
   isExpected(partition: number): boolean {
     const { nowMs } = this.#context;
     this.#readAtMs ??= nowMs;
@@ -78,6 +80,7 @@ export class CopyPreloader implements BaseCopies {
     return this.#copies.get(partition) ?? null;
   }
 
+  /** Returns the partition's copy and passes its ownership to the caller. */
   take(partition: number): BaseCopy | null {
     const copy = this.get(partition);
     this.#copies.delete(partition);
@@ -90,12 +93,14 @@ export class CopyPreloader implements BaseCopies {
     this.#served.set(partition, { copy, position });
   }
 
+  /** Returns the digest of a primary's `keys` if they are a base copy that has not changed since it was loaded. */
   digestOf(partition: number, keys: KeyTable): BucketDigest | null {
     const served = this.#served.get(partition);
     if (served?.copy.keys !== keys || keys.ephemeralCount > 0) return null;
     return keys.notes?.lastChange === served.position ? served.copy.digest : null;
   }
 
+  /** Frees the partition's copy, or cancels reading it. */
   discard(partition: number): void {
     this.take(partition)?.keys.clear();
     if (this.#unread?.delete(partition)) this.onFinished(partition);

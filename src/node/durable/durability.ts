@@ -20,18 +20,18 @@ import { choiceText, isSameChoice, type StoreChoice } from '../../cluster/map-st
 import { canStore } from '../../cluster/standby.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import type { StoreFacts } from '../../protocol/node-facts.ts';
-import type { BaseCopies } from '../../state/snapshot/base-copy.ts';
 import type { NodeContext } from '../context.ts';
 import type { Partitions } from '../partition/partitions.ts';
 import type { StaleReads } from '../partition/stale-reads.ts';
 import type { Peer } from '../peers/peer.ts';
 import type { Replicator } from '../replication/replicator.ts';
 import { awaitedSource } from './copy-loader.ts';
+import type { CopyPreloader } from './copy-preloader.ts';
 import { DurablePartition } from './durable-partition.ts';
 import { decodeMessage, type MarkRow, type Send, type StoreMessage, sendMessage } from './messages.ts';
 import { trimNotes } from './notes-budget.ts';
 import { OrderlyStop } from './orderly-stop.ts';
-import { OwnStore, type OwnStoreHost } from './own-store.ts';
+import { OwnStore } from './own-store.ts';
 import { Settling, STALL_MS } from './settling.ts';
 import { REPORT_TTL_MS, StoreDuties } from './store-duties.ts';
 import { StoreLog } from './store-log.ts';
@@ -45,7 +45,7 @@ const KEYS_SHOWN_MAX = 10;
 /** Permanently moves the primary role of a partition to the member in slot `to`. */
 export type Transfer = (partition: number, to: number) => void;
 
-export class Durability implements OwnStoreHost {
+export class Durability {
   isThrough = false;
   readonly orderlyStop: OrderlyStop;
   readonly #context: NodeContext;
@@ -96,6 +96,7 @@ export class Durability implements OwnStoreHost {
     this.orderlyStop = new OrderlyStop(context, this.#own, this, replicator, this.#send);
   }
 
+  /** The partitions that this node hosts, in ascending order of ID. */
   get durablePartitions(): readonly DurablePartition[] {
     this.#sorted ??= [...this.#partitions.values()].sort((one, other) => one.id - other.id);
     return this.#sorted;
@@ -107,7 +108,7 @@ export class Durability implements OwnStoreHost {
   }
 
   /** The copies that this node has read from its local store at startup, or null if it has no local store (S35). */
-  get baseCopies(): BaseCopies | null {
+  get baseCopies(): CopyPreloader | null {
     return this.#own?.preloader ?? null;
   }
 

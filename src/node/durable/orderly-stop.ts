@@ -13,9 +13,9 @@ import { EPOCH_MAX } from '../../cluster/record-fields.ts';
 import type { LogEnd, StopReport } from '../../cluster/stop-reports.ts';
 import { StoreError } from '../../durable/store-port.ts';
 import { KeyvalError } from '../../errors.ts';
-import type { StoreFacts } from '../../protocol/node-facts.ts';
 import type { NodeContext } from '../context.ts';
 import type { Replicator } from '../replication/replicator.ts';
+import type { Durability } from './durability.ts';
 import type { DurablePartition } from './durable-partition.ts';
 import { FinalFlush } from './final-flush.ts';
 import type { FinalCommitRow, Send } from './messages.ts';
@@ -28,11 +28,6 @@ import { type WrittenRescue, writeRescueFile } from './rescue-writer.ts';
  */
 const AFTER_EVERY_WRITE: LogEnd = { epoch: EPOCH_MAX, operation: 0, firstEpoch: EPOCH_MAX, lastChange: 0 };
 
-export interface OrderlyStopHost {
-  readonly durablePartitions: readonly DurablePartition[];
-  status(): StoreFacts | null;
-}
-
 /** A stopping node calls `flush.wait`, `seal` and `finish`, in this order. */
 export class OrderlyStop {
   readonly flush: FinalFlush;
@@ -40,11 +35,11 @@ export class OrderlyStop {
   isFinishing = false;
   readonly #context: NodeContext;
   readonly #own: OwnStore | null;
-  readonly #host: OrderlyStopHost;
+  readonly #host: Durability;
   readonly #replicator: Replicator;
   readonly #send: Send;
 
-  constructor(context: NodeContext, own: OwnStore | null, host: OrderlyStopHost, replicator: Replicator, send: Send) {
+  constructor(context: NodeContext, own: OwnStore | null, host: Durability, replicator: Replicator, send: Send) {
     this.#context = context;
     this.#own = own;
     this.#host = host;

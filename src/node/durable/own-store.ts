@@ -2,6 +2,7 @@
  * Drives the durable store that this node was started with. It schedules one job at a time (open, claim, load, write or
  * delete), and reports the store's contents and health.
  */
+
 import { largestOf } from '../../base/arrays.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { memberOf } from '../../cluster/electorate.ts';
@@ -14,6 +15,7 @@ import type { Partitions } from '../partition/partitions.ts';
 import { CopyLoader } from './copy-loader.ts';
 import { CopyPreloader } from './copy-preloader.ts';
 import { CopyWriter } from './copy-writer.ts';
+import type { Durability } from './durability.ts';
 import type { DurablePartition } from './durable-partition.ts';
 import { LoadProgress } from './load-progress.ts';
 import { Progress } from './progress.ts';
@@ -43,13 +45,6 @@ const RECENT_WRITE_MS = 2500;
 
 type Job = () => Promise<void>;
 
-export interface OwnStoreHost {
-  /** The partitions that this node hosts, in ascending order of ID. */
-  readonly durablePartitions: readonly DurablePartition[];
-  /** Called after each store job with the partitions whose stored watermarks may have changed. */
-  reportWatermarks(partitions: readonly DurablePartition[]): void;
-}
-
 export class OwnStore {
   readonly session: StoreSession;
   readonly writer: CopyWriter;
@@ -63,7 +58,7 @@ export class OwnStore {
   readonly rosters: Rosters | null;
   isStopped = false;
   readonly #context: NodeContext;
-  readonly #host: OwnStoreHost;
+  readonly #host: Durability;
   readonly #loadProgress: LoadProgress;
   readonly #cleanup: RescueCleanup | null;
   readonly #watch: SharedWatch | null;
@@ -79,7 +74,7 @@ export class OwnStore {
   /** True if there may be other work than the latest changes, so that `startNextJob` must choose the next job. */
   #mayHaveOtherWork = true;
 
-  constructor(context: NodeContext, store: Store, partitions: Partitions, host: OwnStoreHost) {
+  constructor(context: NodeContext, store: Store, partitions: Partitions, host: Durability) {
     this.#context = context;
     this.#host = host;
     this.session = new StoreSession(context, store, () => this.#onJobEnded());

@@ -20,7 +20,7 @@ import {
 } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { selfContainedKey } from '../../state/operations/ephemeral.ts';
-import type { PartitionState } from '../../state/partition-state.ts';
+import type { PartitionPrimary } from './partition-primary.ts';
 import type { SessionShares } from './session-shares.ts';
 
 /** The maximum number of uncommitted log entries per partition. Further writes are rejected with KV_OVERLOADED. */
@@ -55,24 +55,16 @@ export function exceedsBatchBacklog(kind: number, bytes: number, log: Replicatio
   return isBatch && log.bytesFrom(applied) > PENDING_ROWS_BYTES_MAX;
 }
 
-interface Appending {
-  readonly writable: boolean;
-  readonly applied: number;
-  /** The number of uncommitted log entries that expire keys. */
-  readonly expiring: number;
-  readonly log: ReplicationLog;
-}
-
 /**
  * Returns whether the node's primaries have too many uncommitted client writes in total. Unwritable partitions are
  * ignored, because they may wait a long time for a backup. Entries that expire keys are not counted, so that expiry
  * does not slow down clients.
  */
-export function isCongested(partitions: readonly (Appending | null)[]): boolean {
+export function isCongested(partitions: readonly (PartitionPrimary | null)[]): boolean {
   let entries = 0;
   let bytes = 0;
   for (let id = 0; id < partitions.length; id += 1) {
-    const partition = partitions[id] as Appending | null;
+    const partition = partitions[id] as PartitionPrimary | null;
     if (partition === null || partition.log.next === partition.applied || !partition.writable) continue;
     entries += partition.log.next - partition.applied - partition.expiring;
     bytes += partition.log.bytesFrom(partition.applied);
@@ -86,7 +78,7 @@ export function hasTooManyWaits(locks: LockTable, attachment: number): boolean {
 
 /** Returns whether a partition can queue another lock request of the session in slot `attachment` (L12). */
 export function mayWait(
-  partition: Appending & { readonly state: PartitionState },
+  partition: PartitionPrimary,
   attachment: number,
   shares: Pick<SessionShares, 'admitWait'>,
 ): boolean {

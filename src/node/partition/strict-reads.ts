@@ -10,6 +10,7 @@ import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
 import {
   type HandleAgain,
+  type ParkedRequest,
   rejectIfCongested,
   timeLeftOf,
   WAITING_BYTES,
@@ -22,13 +23,7 @@ const READS_MAX = 100_000;
 /** The time after which an incomplete confirmation round is restarted, because its messages may have been lost. */
 const ROUND_TIMEOUT_MS = 200;
 
-interface Read {
-  readonly to: ReplyTarget;
-  readonly messageId: number;
-  readonly opcode: number;
-  readonly body: Uint8Array;
-  readonly untilMs: number;
-}
+type Read = Pick<ParkedRequest, 'to' | 'messageId' | 'opcode' | 'body' | 'untilMs'>;
 
 interface Round {
   readonly number: number;

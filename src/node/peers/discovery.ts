@@ -7,6 +7,7 @@
  * Discovery only supplies addresses. A node's identity comes from its login, and the connection is made to the address
  * that the node advertises. Discovery results never remove a member or bootstrap a cluster by themselves.
  */
+
 import { isLoopback, parseAddress } from '../../base/address.ts';
 import type { JoinSource } from '../../base/join-source.ts';
 import type { Address } from '../../base/ports.ts';
@@ -14,8 +15,8 @@ import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { Connections } from '../connection/connections.ts';
 import type { NodeContext } from '../context.ts';
 import { CANDIDATES_MAX, type Candidate, Candidates } from './candidates.ts';
+import type { Links } from './links.ts';
 import { MulticastSearch } from './multicast-search.ts';
-import type { Peer } from './peer.ts';
 import { type ProbeReply, probeAddress } from './probe.ts';
 
 /** The pause after the first discovery round. It doubles after each round, up to `LAST_PAUSE_MS`. */
@@ -30,15 +31,6 @@ const GIVEN_UP_MS = 30_000;
 /** The maximum number of problems listed in the discovery report. */
 const PROBLEMS_REPORTED_MAX = 5;
 
-/** The operations on peer connections that discovery needs. */
-export interface FoundLinks {
-  get(address: string): Peer | null;
-  to(address: string): Peer;
-  /** Connects to a node that does not know this node and would therefore never dial it. */
-  toUnaware(address: string): void;
-  forget(address: string): void;
-}
-
 interface Found extends ProbeReply {
   /** The candidate address at which the node was probed. */
   readonly at: Candidate;
@@ -47,7 +39,7 @@ interface Found extends ProbeReply {
 export class Discovery {
   readonly #context: NodeContext;
   readonly #connections: Connections;
-  readonly #links: FoundLinks;
+  readonly #links: Links;
   readonly #probeAddress: typeof probeAddress;
   readonly #sources: readonly JoinSource[];
   /** The multicast search for each multicast `--join` source. */
@@ -64,12 +56,7 @@ export class Discovery {
   #listenAtMs = Number.NEGATIVE_INFINITY;
   #isStopped = false;
 
-  constructor(
-    context: NodeContext,
-    connections: Connections,
-    links: FoundLinks,
-    ask: typeof probeAddress = probeAddress,
-  ) {
+  constructor(context: NodeContext, connections: Connections, links: Links, ask: typeof probeAddress = probeAddress) {
     this.#probeAddress = ask;
     this.#context = context;
     this.#connections = connections;

@@ -371,12 +371,7 @@ export class Links {
   }
 }
 
-interface OtherNode {
-  readonly version: number;
-  readonly incarnation: Uint8Array;
-  readonly nodeId: number;
-  readonly clusterId: string;
-}
+type OtherNode = Pick<Welcome, 'version' | 'incarnation' | 'nodeId' | 'clusterId'>;
 
 function linkOf(peer: Peer, role: number): Connection | null {
   return role === Role.bulk ? peer.bulk : peer.control;

@@ -2,6 +2,7 @@
  * Exchanges with the other nodes the options that must agree, and reports the differences in the log and in the node's
  * status (H25). A difference is not rejected, because a rolling restart is how these options are changed.
  */
+
 import { hexOf } from '../../base/bytes.ts';
 import { VERSION_6 } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
@@ -10,6 +11,7 @@ import type { OptionMismatch } from '../../protocol/node-facts.ts';
 import { OPTS } from '../../protocol/opcode.ts';
 import { type AnnouncedOptions, decodeOptions, encodeOptions } from '../../protocol/options-codec.ts';
 import type { NodeContext } from '../context.ts';
+import type { SharedWatch } from '../durable/shared-watch.ts';
 import { COMPARED_OPTIONS, type ComparedOption, NO_STORE, OTHER_DATABASE, plainOptionsOf } from './compared-options.ts';
 import type { Peer } from './peer.ts';
 
@@ -17,14 +19,6 @@ import type { Peer } from './peer.ts';
 const SETTLE_MS = 5000;
 /** How long an initial member waits for the options of another one that it cannot reach. */
 const FIRST_OPTIONS_MS = 5000;
-
-/** The heartbeat rows in a shared store (S9). */
-export interface StoreHeartbeats {
-  /** True if this node has recently written its own heartbeat. */
-  readonly isBeating: boolean;
-  /** Returns true if the heartbeats were read after `sinceMs`, and none was from this incarnation. */
-  lacks(incarnation: string, sinceMs: number): boolean;
-}
 
 /** What one incarnation of a peer has announced. */
 interface Announcement {
@@ -38,7 +32,7 @@ interface Announcement {
 
 export class OptionAgreement {
   /** Null unless this node has a shared store. */
-  heartbeats: StoreHeartbeats | null = null;
+  heartbeats: SharedWatch | null = null;
   readonly #context: NodeContext;
   readonly #announcements: WeakMap<Peer, Announcement> = new WeakMap();
   /** The two inputs of this node's announcement that change while it runs, as they were last announced. */

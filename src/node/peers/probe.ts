@@ -3,10 +3,11 @@
  * requires the caller to know that address (login-proofs.ts). The probe therefore logs in as a client, reads the
  * welcome message, and disconnects.
  */
+
 import { formatAddress } from '../../base/address.ts';
 import type { Address, Channel } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
-import { Role } from '../../protocol/hello-codec.ts';
+import { Role, type Welcome } from '../../protocol/hello-codec.ts';
 import { CLIENT_FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import { Caller } from '../../protocol/login.ts';
 import { Connection, type FrameHandler } from '../connection/connection.ts';
@@ -17,12 +18,7 @@ import type { NodeContext } from '../context.ts';
 const PROBE_MS = 2000;
 
 /** The identity that a probed node reports. */
-export interface ProbeReply {
-  readonly address: string;
-  readonly nodeId: number;
-  /** The ID of the node's cluster, or '' if it has none yet. */
-  readonly clusterId: string;
-}
+export type ProbeReply = Pick<Welcome, 'address' | 'nodeId' | 'clusterId'>;
 
 /** Returns the identity of the node at `address`. Rejects if the connection or the login fails. */
 export async function probeAddress(

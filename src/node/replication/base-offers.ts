@@ -3,6 +3,7 @@
  * (S36). The primary asks with a SNAP frame that has no slice. The follower replies once it has finished reading, with
  * the digest of its copy if it has one.
  */
+
 import { readU16, readU32 } from '../../base/bytes.ts';
 import { VERSION_5 } from '../../base/versions.ts';
 import { BucketDigest } from '../../keyspace/bucket-digest.ts';
@@ -10,9 +11,9 @@ import { SNAP, SNPD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { BaseOffer } from '../../state/snapshot/base-comparison.ts';
-import type { BaseCopies } from '../../state/snapshot/base-copy.ts';
 import type { Connection } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
+import type { CopyPreloader } from '../durable/copy-preloader.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 
@@ -93,11 +94,11 @@ export class BaseQuestions {
 
 /** The follower's side: replies to each question as soon as it is known whether there is a base copy. */
 export class BaseReplies {
-  readonly #copies: BaseCopies | null;
+  readonly #copies: CopyPreloader | null;
   /** The unanswered questions, by partition. */
   readonly #waiting: Map<number, { readonly peer: Peer; readonly epoch: number }> = new Map();
 
-  constructor(copies: BaseCopies | null) {
+  constructor(copies: CopyPreloader | null) {
     this.#copies = copies;
     if (copies !== null) copies.onFinished = (partition): void => this.#reply(partition);
   }

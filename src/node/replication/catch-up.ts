@@ -14,9 +14,9 @@ import { scaledLimit } from '../../cluster/cluster-map.ts';
 import { SNAP } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
-import type { BaseCopies } from '../../state/snapshot/base-copy.ts';
 import { StateSnapshot } from '../../state/snapshot/state-snapshot.ts';
 import type { NodeContext } from '../context.ts';
+import type { CopyPreloader } from '../durable/copy-preloader.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 import { BaseQuestions, QUESTION } from './base-offers.ts';
@@ -72,7 +72,7 @@ export class CatchUp {
   sentBytes = 0;
   readonly #context: NodeContext;
   readonly #receiver: SnapshotReceiver;
-  readonly #bases: BaseCopies | null;
+  readonly #bases: CopyPreloader | null;
   readonly #questions: BaseQuestions;
   readonly #sending: Set<Transfer> = new Set();
   readonly #windows: WeakMap<Peer, SliceWindow> = new WeakMap();
@@ -81,7 +81,7 @@ export class CatchUp {
   /** The partition at which the next scan for lagging followers starts. It rotates so that no partition is starved. */
   #nextPartition = 0;
 
-  constructor(context: NodeContext, replicator: Replicator, bases: BaseCopies | null) {
+  constructor(context: NodeContext, replicator: Replicator, bases: CopyPreloader | null) {
     this.#context = context;
     this.#receiver = new SnapshotReceiver(context, replicator, bases);
     this.#bases = bases;

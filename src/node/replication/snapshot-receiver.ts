@@ -10,10 +10,10 @@ import { scaledLimit } from '../../cluster/cluster-map.ts';
 import { KeyvalError } from '../../errors.ts';
 import { SNPD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
-import type { BaseCopies } from '../../state/snapshot/base-copy.ts';
 import { isLaterSlice, StateLoader } from '../../state/snapshot/state-loader.ts';
 import type { SnapshotHead } from '../../state/snapshot/state-snapshot.ts';
 import type { NodeContext } from '../context.ts';
+import type { CopyPreloader } from '../durable/copy-preloader.ts';
 import type { PartitionBackup } from '../partition/partition-backup.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { Peer } from '../peers/peer.ts';
@@ -49,13 +49,13 @@ export class SnapshotReceiver {
   /** The snapshots being received, by partition ID. */
   readonly #loading: Map<number, Loading> = new Map();
   readonly #allowance: CopyAllowance;
-  readonly #bases: BaseCopies | null;
+  readonly #bases: CopyPreloader | null;
   readonly #baseReplies: BaseReplies;
   /** The partitions whose last snapshot did not fit in memory. */
   readonly #withoutMemory: Set<number> = new Set();
   #warnedAtMs: number = Number.NEGATIVE_INFINITY;
 
-  constructor(context: NodeContext, replicator: Replicator, bases: BaseCopies | null) {
+  constructor(context: NodeContext, replicator: Replicator, bases: CopyPreloader | null) {
     this.#bases = bases;
     this.#baseReplies = new BaseReplies(bases);
     this.#context = context;

@@ -2,9 +2,11 @@
  * The interface from a node to its gossip service. The node only reads statistics from gossip, and never depends on it
  * for cluster decisions (V1).
  */
+
 import type { GossipFacts } from '../../protocol/node-facts.ts';
 import type { Connection } from '../connection/connection.ts';
 import { replyFail } from '../connection/reply.ts';
+import type { Node } from '../node.ts';
 
 export interface GossipService {
   /** Handles a client's request (VINE) for the gossiped map. */
@@ -15,17 +17,7 @@ export interface GossipService {
   facts(): GossipFacts | null;
 }
 
-export interface GossipHost {
-  readonly address: string;
-  readonly gossip: GossipService | null;
-}
-
-export function handleVine(
-  { address, gossip }: GossipHost,
-  from: Connection,
-  messageId: number,
-  body: Uint8Array,
-): void {
+export function handleVine({ address, gossip }: Node, from: Connection, messageId: number, body: Uint8Array): void {
   if (gossip !== null) gossip.request(from, messageId, body);
   else
     replyFail(

@@ -25,14 +25,13 @@ import { isPoll } from '../../protocol/poll-codec.ts';
 import { checkRange } from '../../protocol/range-codec.ts';
 import { operationsEndOf } from '../../protocol/turn-codec.ts';
 import { hasFlag, keyEndOf, uploadIn, WRITE_FLAGS, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
-import { type ClusterHost, handleClusterFrame } from '../admin/cluster-requests.ts';
+import { handleClusterFrame } from '../admin/cluster-requests.ts';
 import { OperatorLockRequests } from '../admin/operator-lock-requests.ts';
 import { BulkRequests } from '../bulk/bulk-requests.ts';
 import { poolWork } from '../bulk/bulk-work.ts';
 import { ExportRequests } from '../bulk/export-requests.ts';
 import type { ClientUploads } from '../connection/client-uploads.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
-import type { Connections } from '../connection/connections.ts';
 import {
   emptyKey,
   malformed,
@@ -43,29 +42,18 @@ import {
 } from '../connection/rejections.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import { replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
-import type { RequestStats } from '../connection/request-stats.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import type { NodeContext } from '../context.ts';
-import type { DataPlane } from '../data-plane.ts';
+import type { Node } from '../node.ts';
 import { multiGetOperationsAt } from '../partition/multi-get.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { Until } from '../partition/primary-host.ts';
 import { checkScan } from '../partition/scan-page.ts';
-import { downgradeRequest, type Forwarder } from '../peers/forwarder.ts';
+import { downgradeRequest } from '../peers/forwarder.ts';
 import type { Turns } from '../turns/turns.ts';
-import { type GossipHost, handleVine } from './gossip-service.ts';
+import { handleVine } from './gossip-service.ts';
 import { keepAlive, leave, rejectIfSessionDenied, withUser } from './session-requests.ts';
 import { checkWrite, rejectIfKeysElsewhere } from './write-check.ts';
-
-export interface RequestHost extends ClusterHost, GossipHost {
-  readonly context: NodeContext;
-  readonly dataPlane: DataPlane;
-  readonly forwarder: Forwarder;
-  readonly connections: Connections;
-  readonly uploads: ClientUploads;
-  readonly requestStats: RequestStats;
-  status(user: Connection['user']): string;
-}
 
 /**
  * The extra cost of a write and of a status request, in the work units that fair-share.ts uses to schedule connections.
@@ -76,7 +64,7 @@ const STATUS_UNITS = 128;
 const utf8 = new TextEncoder();
 
 export class RequestHandler implements FrameHandler {
-  readonly #host: RequestHost;
+  readonly #host: Node;
   readonly #context: NodeContext;
   #shift: number;
   readonly #uploads: ClientUploads;
@@ -85,7 +73,7 @@ export class RequestHandler implements FrameHandler {
   readonly #bulk: BulkRequests;
   readonly #operatorLocks: OperatorLockRequests;
 
-  constructor(host: RequestHost) {
+  constructor(host: Node) {
     const { context } = host;
     this.#host = host;
     this.#context = context;

@@ -4,6 +4,7 @@
  *
  * Turns are advisory. They exist only in this node's memory, and a read that gets no turn is served without one.
  */
+
 import { readU32 } from '../../base/bytes.ts';
 import { KeyQueues } from '../../base/key-queues.ts';
 import type { TimerHandle } from '../../base/ports.ts';
@@ -18,7 +19,12 @@ import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import { keyHashOf } from '../durable/held-replies.ts';
 import { multiGetOperationsAt } from '../partition/multi-get.ts';
-import { type HandleAgain, type ParkedRequests, WAITING_BYTES } from '../partition/parked-requests.ts';
+import {
+  type HandleAgain,
+  type ParkedRequest,
+  type ParkedRequests,
+  WAITING_BYTES,
+} from '../partition/parked-requests.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { accountOf, TurnBudget } from './turn-budget.ts';
 import { laneOf, WriteGuards } from './write-guards.ts';
@@ -29,11 +35,7 @@ const WAIT_MS_MAX = 1000;
 const TURN_STATE_BYTES: number = 2 * WAITING_BYTES;
 const KEY_STATE_BYTES = 250;
 
-interface Read {
-  readonly to: ReplyTarget;
-  readonly messageId: number;
-  readonly body: Uint8Array;
-}
+type Read = Pick<ParkedRequest, 'to' | 'messageId' | 'body'>;
 
 interface Turn {
   readonly id: number;

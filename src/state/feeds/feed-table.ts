@@ -3,15 +3,15 @@
  * failover loses no event (C7, C8). Keys and channels have separate feeds (C31). A table without feeds of keys does
  * not listen to changes, so it costs writes nothing.
  */
+
 import type { Arena } from '../../base/arena.ts';
 import { copyBytes, readU32, writeU16, writeU32 } from '../../base/bytes.ts';
 import { NO_USER } from '../../base/shares.ts';
-import type { KeyTable } from '../../keyspace/key-table.ts';
 import * as codec from '../../protocol/poll-codec.ts';
 import { RangeKind } from '../../protocol/poll-codec.ts';
 import { FEED_HAS_OWNER, FEED_KIND, FEED_RANGE, FeedAction, feedOwnerBytes } from '../../replication/entry-layout.ts';
-import type { EntryView } from '../entry-view.ts';
-import { KeyChange, type KeyListener, type KeyListeners } from '../operations/key-listeners.ts';
+import { KeyChange, type KeyListener } from '../operations/key-listeners.ts';
+import type { PartitionState } from '../partition-state.ts';
 import { type Chunk, Feed } from './feed.ts';
 import type { FeedBudget } from './feed-budget.ts';
 import { PrefixIndex } from './prefix-index.ts';
@@ -37,25 +37,19 @@ const CAUSES: Readonly<Record<number, number>> = {
 /** Receives the range `bytes[start, end)` of a feed, which is valid only during the call. */
 export type FeedListener = (kind: number, bytes: Uint8Array, start: number, end: number) => void;
 
-interface FeedState {
-  readonly keys: KeyTable;
-  readonly entry: EntryView;
-  readonly keyListeners: KeyListeners;
-}
-
 export class FeedTable {
   /** Called when a feed is registered or dropped, or gets a batch while it is awaited. Only a primary sets it. */
   listener: FeedListener | null = null;
   readonly #arena: Arena;
   readonly #budget: FeedBudget;
-  readonly #state: FeedState;
+  readonly #state: PartitionState;
   readonly #onChange: KeyListener = (change, bytes, start, end) => this.#record(change, bytes, start, end);
   /** Null while there are no feeds, so that a partition without watches has no memory for them. */
   #feeds: Feeds | null = null;
   /** The log position that must be settled before the current event may be delivered (S11). */
   #position = 0;
 
-  constructor(arena: Arena, budget: FeedBudget, state: FeedState) {
+  constructor(arena: Arena, budget: FeedBudget, state: PartitionState) {
     this.#arena = arena;
     this.#budget = budget;
     this.#state = state;

@@ -7,7 +7,7 @@ import { readI32, readU16, readU32 } from '../../base/bytes.ts';
 import { isDownward, LockMode } from '../../base/lock-mode.ts';
 import type { Conversion } from '../../lock/conversions.ts';
 import { AcquireOutcome, type LockTable } from '../../lock/lock-table.ts';
-import { LossCause, type Losses } from '../../lock/losses.ts';
+import { LossCause } from '../../lock/losses.ts';
 import {
   grantSequence,
   grantSequenceStart,
@@ -26,21 +26,14 @@ import {
   requestedMode,
   WriteFlag,
 } from '../../protocol/write.ts';
-import type { Attachment, Attachments } from '../../replication/attachments.ts';
+import type { Attachment } from '../../replication/attachments.ts';
 import * as layout from '../../replication/entry-layout.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { EntryView } from '../entry-view.ts';
+import type { PartitionState } from '../partition-state.ts';
 
 const NONE = -1;
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
-
-/** Receives the result of applying a log entry. */
-interface Outcome {
-  readonly losses: Losses;
-  readonly attachments: Pick<Attachments, 'atSlot'>;
-  queuedRequest: number;
-  setOutcome(status: number, epoch: number, operation: number): void;
-}
 
 export class LockEntries {
   /**
@@ -50,9 +43,9 @@ export class LockEntries {
   hasOnlyEarlyLocks = false;
   readonly #locks: LockTable;
   readonly #entry: EntryView;
-  readonly #outcome: Outcome;
+  readonly #outcome: PartitionState;
 
-  constructor(locks: LockTable, entry: EntryView, outcome: Outcome) {
+  constructor(locks: LockTable, entry: EntryView, outcome: PartitionState) {
     this.#locks = locks;
     this.#entry = entry;
     this.#outcome = outcome;

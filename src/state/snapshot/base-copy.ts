@@ -59,22 +59,6 @@ export class BaseCopy {
   }
 }
 
-/** The base copies of a node, as the sender and the receiver of snapshots see them. */
-export interface BaseCopies {
-  /** Called when a partition's copy has been read, or will no longer be read. */
-  onFinished: (partition: number) => void;
-  /** Returns true if the partition's copy is still to be read and the store works. It is then read soon. */
-  isExpected(partition: number): boolean;
-  get(partition: number): BaseCopy | null;
-  /** Returns the partition's copy and passes its ownership to the caller. */
-  take(partition: number): BaseCopy | null;
-  /** Returns the digest of a primary's `keys` if they are a base copy that has not changed since it was loaded. */
-  digestOf(partition: number, keys: KeyTable): BucketDigest | null;
-  /** Frees the partition's copy, or cancels reading it. */
-  discard(partition: number): void;
-  discardAll(): void;
-}
-
 /** Turns a base copy into the state of a snapshot, by replacing the keys of some buckets with the snapshot's entries. */
 export class BasePatch {
   readonly #base: BaseCopy;
