@@ -35,3 +35,8 @@ export function compareRanks(one: readonly number[], other: readonly number[]): 
   const at = one.findIndex((number, i) => number !== other[i]);
   return at === -1 ? 0 : (one[at] as number) - (other[at] as number);
 }
+
+/** Returns true if both arrays have identical elements in the same order. */
+export function haveSameItems<T>(one: readonly T[], other: readonly T[]): boolean {
+  return one.length === other.length && one.every((item, at) => item === other[at]);
+}

@@ -29,28 +29,29 @@ export class ByteReader {
   }
 
   u8(): number {
-    return this.#has(1) ? (this.#bytes[this.#at++] as number) : 0;
+    return this.has(1) ? (this.#bytes[this.#at++] as number) : 0;
   }
 
   u16(): number {
-    return this.#has(2) ? readU16(this.#bytes, this.#skip(2)) : 0;
+    return this.has(2) ? readU16(this.#bytes, this.#skip(2)) : 0;
   }
 
   u32(): number {
-    return this.#has(4) ? readU32(this.#bytes, this.#skip(4)) : 0;
+    return this.has(4) ? readU32(this.#bytes, this.#skip(4)) : 0;
   }
 
   u48(): number {
-    return this.#has(6) ? readU48(this.#bytes, this.#skip(6)) : 0;
+    return this.has(6) ? readU48(this.#bytes, this.#skip(6)) : 0;
   }
 
   bytes(count: number): Uint8Array {
-    if (!this.#has(count)) return EMPTY;
+    if (!this.has(count)) return EMPTY;
     const at = this.#skip(count);
     return this.#bytes.slice(at, at + count);
   }
 
-  #has(count: number): boolean {
+  /** Returns whether `count` more bytes can be read, and sets `isTruncated` if not. */
+  protected has(count: number): boolean {
     if (this.#at + count <= this.#end && !this.isTruncated) return true;
     this.isTruncated = true;
     return false;

@@ -17,6 +17,7 @@ import {
   type MapSettings,
   NO_MEMBER,
 } from './cluster-map.ts';
+import { allMembers } from './electorate.ts';
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
 import { itemOfLeaseBounds, readLeaseBounds } from './lease-bounds.ts';
 import {
@@ -184,7 +185,7 @@ function readLost(value: unknown): LostPartition | null {
 }
 
 function isConsistent(clusterMap: ClusterMap): boolean {
-  const present = clusterMap.members.filter((member) => member !== null);
+  const present = allMembers(clusterMap);
   return (
     clusterMap.partitions.length === clusterMap.settings.partitions &&
     (clusterMap.store ?? clusterMap).partitions.length === clusterMap.settings.partitions &&

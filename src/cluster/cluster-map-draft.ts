@@ -2,6 +2,7 @@
  * A mutable draft of the next cluster map, used while a single command is applied. `finish` turns the draft into an
  * immutable map, which shares its unchanged partitions with the previous map.
  */
+import { haveSameItems } from '../base/arrays.ts';
 import { HEALING_VERSION } from '../base/versions.ts';
 import type { ClusterMap, MapMember, MapPartition, MapSettings } from './cluster-map.ts';
 import { placeTargets, withTarget } from './placement.ts';
@@ -46,8 +47,8 @@ export class MapDraft {
     const isSame =
       this.settings === this.before.settings &&
       this.unplacedSince === this.before.unplacedSince &&
-      isShared(this.members, this.before.members) &&
-      isShared(partitions, this.before.partitions);
+      haveSameItems(this.members, this.before.members) &&
+      haveSameItems(partitions, this.before.partitions);
     if (isSame) return this.before;
     const { version, settings, members, unplacedSince, removed } = this;
     return { ...this.before, version, settings, members, partitions, unplacedSince, removed };
@@ -79,8 +80,4 @@ export class MapDraft {
     const isThere = (slot: number): boolean => this.members[slot]?.role === 'data';
     this.changePartitions((partition) => withTarget(partition, partition.target.filter(isThere)));
   }
-}
-
-function isShared<T>(one: readonly T[], other: readonly T[]): boolean {
-  return one.length === other.length && one.every((item, i) => item === other[i]);
 }

@@ -13,7 +13,7 @@ import { Absences } from './absence.ts';
 import { type ClusterMap, type LossPolicy, type MapMember, NO_MEMBER } from './cluster-map.ts';
 import type { Command } from './commands.ts';
 import { type CutOffReport, CutOffs } from './cut-offs.ts';
-import { lossPolicyOf } from './electorate.ts';
+import { allMembers, lossPolicyOf } from './electorate.ts';
 import { type Observation, SILENT_MS, Silence } from './failure-detector.ts';
 import { Healing } from './healing.ts';
 import { placingOf } from './placing.ts';
@@ -99,9 +99,9 @@ export class Commander {
   }
 
   #healthCommands(clusterMap: ClusterMap, observation: Observation): Command[] {
-    return clusterMap.members.flatMap((member) => {
-      const kind = member === null ? null : this.#healthChange(member, observation.self);
-      if (member === null || kind === null) return [];
+    return allMembers(clusterMap).flatMap((member) => {
+      const kind = this.#healthChange(member, observation.self);
+      if (kind === null) return [];
       // The cluster was upgraded without this member, which still has an old connection, so it must stay down (H19).
       if (kind === 'up' && versionOf(member, observation) < clusterMap.settings.clusterVersion) return [];
       return [{ kind, slot: member.slot, incarnation: member.incarnation, nowMs: observation.unixMs }];

@@ -2,8 +2,10 @@
  * Common queries on the cluster map: member lookups, the replicas that hold all committed entries of a partition (its
  * *electorate*), and the number of replicas that a commit requires.
  */
+
 import { SETTINGS_VERSION } from '../base/versions.ts';
 import type { ClusterMap, LossPolicy, MapMember, MapPartition, NodeId } from './cluster-map.ts';
+import { NO_MEMBER } from './cluster-map.ts';
 
 /** The members and settings of a cluster map, without the partitions. */
 export type Membership = Pick<ClusterMap, 'members' | 'settings'>;
@@ -25,6 +27,11 @@ export function memberOf(clusterMap: Pick<ClusterMap, 'members'>, id: NodeId): M
 
 export function memberAt(clusterMap: Pick<ClusterMap, 'members'>, address: string): MapMember | null {
   return clusterMap.members.find((member) => member?.address === address) ?? null;
+}
+
+/** Returns all members, without the free slots. */
+export function allMembers({ members }: Pick<ClusterMap, 'members'>): MapMember[] {
+  return members.filter((member) => member !== null);
 }
 
 export function dataMembers(membership: Pick<ClusterMap, 'members'>): MapMember[] {
@@ -59,14 +66,11 @@ export function minOf(membership: Membership, partition: MapPartition): number {
  * store loads them and a single node restarts them empty. Any other cluster waits for an operator, because another node
  * may still have the data.
  */
-export function lossPolicyOf({
-  members,
-  settings,
-  store,
-}: Membership & Pick<ClusterMap, 'store'>): LossPolicy | 'load' {
+export function lossPolicyOf(clusterMap: Membership & Pick<ClusterMap, 'store'>): LossPolicy | 'load' {
+  const { settings, store } = clusterMap;
   if (settings.onLoss !== 'auto') return settings.onLoss;
   if (store !== undefined) return 'load';
-  return members.filter((member) => member !== null).length > 1 ? 'stop' : 'empty';
+  return allMembers(clusterMap).length > 1 ? 'stop' : 'empty';
 }
 
 /**
@@ -146,4 +150,13 @@ export function routingOf(clusterMap: ClusterMap): Routing {
     addresses: clusterMap.members.map((member) => member?.address ?? ''),
     primaries,
   };
+}
+
+/**
+ * Returns the in-sync replica that should become primary in a planned hand-over, or NO_MEMBER if no other one is up.
+ * Replicas that are assigned to the partition are preferred.
+ */
+export function successorOf(clusterMap: ClusterMap, { primary, isr, target }: MapPartition): number {
+  const preferred = [...target.filter((slot) => isr.includes(slot)), ...isr];
+  return preferred.find((slot) => slot !== primary && isUpDataMember(clusterMap, slot)) ?? NO_MEMBER;
 }

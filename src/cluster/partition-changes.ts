@@ -152,8 +152,8 @@ function revive(clusterMap: ClusterMap, partition: MapPartition, command: Revive
   if (partition.lost === null) return 'the partition is not lost';
   if (clusterMap.store !== undefined && clusterMap.settings.onLoss !== 'empty')
     return 'the partition must be loaded from the store';
-  const primary = partition.target.find((slot) => isUpDataMember(clusterMap, slot)) ?? anyUpDataMember(clusterMap);
-  if (primary === NO_MEMBER) return 'no data member is up';
+  const primary = [...partition.target, ...clusterMap.members.keys()].find((slot) => isUpDataMember(clusterMap, slot));
+  if (primary === undefined) return 'no data member is up';
   // The cluster map may have been restored from a backup, in which case higher epochs than it records were already used
   // (L2).
   const usedEpoch = clusterMap.settings.clusterVersion < VERSION_5 ? 0 : epochAtClock(clusterMap, command.nowMs);
@@ -169,10 +169,4 @@ export function restarted(
   const locksFromMs = nowMs + clusterMap.settings.maxLeaseMs;
   const epoch = partition.epoch + 1;
   return { ...partition, epoch, firstEpoch: epoch, primary, isr: [primary], eligible: [], lost: null, locksFromMs };
-}
-
-function anyUpDataMember(clusterMap: ClusterMap): number {
-  return (
-    clusterMap.members.find((member) => member !== null && isUpDataMember(clusterMap, member.slot))?.slot ?? NO_MEMBER
-  );
 }

@@ -13,6 +13,7 @@
  * At most `slack` = Σ min(capacity, left) − k · left of the latter may therefore be chosen. There are always enough of the
  * former, because the condition held for `left + 1`.
  */
+import { haveSameItems } from '../base/arrays.ts';
 import { assert } from '../base/assert.ts';
 import { Rendezvous } from '../base/rendezvous.ts';
 import { balancePrimaries } from './balance.ts';
@@ -114,6 +115,5 @@ export function placeTargets(membership: Membership): readonly (readonly number[
 }
 
 export function withTarget(partition: MapPartition, target: readonly number[]): MapPartition {
-  const isSame = target.length === partition.target.length && target.every((slot, i) => slot === partition.target[i]);
-  return isSame ? partition : { ...partition, target };
+  return haveSameItems(target, partition.target) ? partition : { ...partition, target };
 }

@@ -10,18 +10,7 @@
 import { STORE_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { MapDraft } from './cluster-map-draft.ts';
-import {
-  type AdmitCommand,
-  type Command,
-  type DrainCommand,
-  type DropCommand,
-  type HealthCommand,
-  type JoinCommand,
-  type LeaveCommand,
-  type PartitionCommand,
-  type RaiseEpochsCommand,
-  versionNeededBy,
-} from './commands.ts';
+import { type Command, type PartitionCommand, type RaiseEpochsCommand, versionNeededBy } from './commands.ts';
 import { primaryEpoch } from './election.ts';
 import { changeLeaseBounds, withLongestLeases, withPreviousLeases } from './lease-bounds.ts';
 import { isStoreCommand } from './map-store.ts';
@@ -46,14 +35,19 @@ function change(clusterMap: ClusterMap, command: Command): Applied {
   if (isStoreCommand(command)) return changeStore(clusterMap, command);
   switch (command.kind) {
     case 'join':
+      return applyToDraft(clusterMap, (draft) => join(draft, command));
     case 'down':
     case 'up':
+      return applyToDraft(clusterMap, (draft) => changeHealth(draft, command));
     case 'leaving':
     case 'remove':
+      return applyToDraft(clusterMap, (draft) => leave(draft, command));
     case 'admit':
+      return applyToDraft(clusterMap, (draft) => admit(draft, command));
     case 'drain':
+      return applyToDraft(clusterMap, (draft) => drain(draft, command));
     case 'drop':
-      return applyToDraft(clusterMap, (draft) => changeMember(draft, command));
+      return applyToDraft(clusterMap, (draft) => drop(draft, command));
     case 'upgrade':
       return upgrade(clusterMap, command);
     case 'settings':
@@ -71,31 +65,11 @@ function change(clusterMap: ClusterMap, command: Command): Applied {
   }
 }
 
-type MemberCommand = JoinCommand | HealthCommand | LeaveCommand | AdmitCommand | DrainCommand | DropCommand;
-
 /** Runs `edit` on a draft of the map, and discards the draft if `edit` returns a reason for rejecting the command. */
 function applyToDraft(clusterMap: ClusterMap, edit: (draft: MapDraft) => string | null): Applied {
   const draft = new MapDraft(clusterMap);
   const refused = edit(draft);
   return { clusterMap: refused === null ? draft.finish() : clusterMap, refused };
-}
-
-function changeMember(draft: MapDraft, command: MemberCommand): string | null {
-  switch (command.kind) {
-    case 'join':
-      return join(draft, command);
-    case 'down':
-    case 'up':
-      return changeHealth(draft, command);
-    case 'admit':
-      return admit(draft, command);
-    case 'drain':
-      return drain(draft, command);
-    case 'drop':
-      return drop(draft, command);
-    default:
-      return leave(draft, command);
-  }
 }
 
 /** Applies `commands` in a single new version of the cluster map. `refused` explains the last rejection, if any. */

@@ -33,13 +33,11 @@ const LEVELS_MAX = 8;
  * Iterates over a table's keys in byte order. Every method returns a slot, or -1 if there is no such key.
  *
  * A table has only one cursor. Its position is lost when a key is added or removed, and when a method returns -1. To
- * resume later, remember the last key and call `seekAfter`. A search key may be empty or of any length.
+ * resume later, remember the last key and seek it again. A search key may be empty or of any length.
  */
 export interface KeyCursor {
   /** Moves to the first key that is greater than or equal to `key[start, end)`. */
   seek(key: Uint8Array, start: number, end: number): number;
-  /** Moves to the first key that is greater than `key[start, end)`. */
-  seekAfter(key: Uint8Array, start: number, end: number): number;
   /** Moves to the last key that is less than `key[start, end)`. */
   seekBefore(key: Uint8Array, start: number, end: number): number;
   /** Moves to the greatest key. */
@@ -127,12 +125,6 @@ export class KeyOrder implements KeyCursor {
     if (this.#root === NONE) return NONE;
     this.#descend(key, start, end);
     return this.#isAt(key, start, end) ? this.#current() : this.next();
-  }
-
-  seekAfter(key: Uint8Array, start: number, end: number): number {
-    if (this.#root === NONE) return NONE;
-    this.#descend(key, start, end);
-    return this.next();
   }
 
   seekBefore(key: Uint8Array, start: number, end: number): number {

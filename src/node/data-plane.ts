@@ -4,14 +4,15 @@
  * these components and does no socket I/O itself.
  */
 
-import type { Log } from '../base/ports.ts';
 import { type ClusterMap, NO_MEMBER } from '../cluster/cluster-map.ts';
 import { CNFD, LRLS } from '../protocol/opcode.ts';
+import { beginNamed } from '../protocol/peer-codec.ts';
 import type { Connection } from './connection/connection.ts';
 import type { Connections } from './connection/connections.ts';
 import type { NodeContext } from './context.ts';
 import { Deadlocks } from './deadlocks/deadlocks.ts';
 import { Durability, type Transfer } from './durable/durability.ts';
+import { listPartitions } from './duties/member-log.ts';
 import { Compactor } from './eviction/compactor.ts';
 import { Evictor } from './eviction/evictor.ts';
 import { HotKeys } from './hot-keys/hot-keys.ts';
@@ -41,8 +42,6 @@ import { Polls } from './watch/polls.ts';
  * announcement from an incarnation that it does not know yet.
  */
 const ANNOUNCE_AGAIN_MS = 500;
-/** The maximum number of partitions listed in one log line. */
-const PARTITIONS_SHOWN = 16;
 
 /** Callbacks from the data plane into components that are constructed after it. */
 export interface DataPlaneHost {
@@ -78,13 +77,17 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly leaseBounds: LeaseBoundKeeper;
   /** Persists the keys to the durable store. */
   readonly durability: Durability;
-  /** The number of epochs that this node has started as primary, and the number of those that have ended. */
+  /** The number of epochs that this node has started as primary. */
   epochsBegun = 0;
-  epochsEnded = 0;
   readonly #context: NodeContext;
   readonly #inSync: InSyncKeeper;
   readonly #compactor: Compactor;
-  readonly #roles: RoleLog = new RoleLog();
+  /**
+   * The partitions for which this node became or stopped being primary in this event-loop turn. They share a log line,
+   * because one node failure moves many partitions.
+   */
+  readonly #begun: number[] = [];
+  readonly #ended: number[] = [];
 
   constructor(context: NodeContext, connections: Pick<Connections, 'of'>, host: DataPlaneHost) {
     this.#context = context;
@@ -150,7 +153,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.epochsBegun += 1;
     this.leaseBounds.onEpochStarted(partition);
     this.polls.onEpochStarted(partition);
-    this.#roles.began(partition.id);
+    this.#begun.push(partition.id);
   }
 
   /**
@@ -158,7 +161,6 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
    * does not have to wait for them to expire (R17).
    */
   epochEnded(partition: PartitionPrimary): void {
-    this.epochsEnded += 1;
     this.leaseBounds.epochEnded(partition.id);
     this.largeWrites.epochEnded(partition);
     this.durability.epochEnded(partition.id);
@@ -166,11 +168,9 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.turns.epochEnded(partition);
     const { id, epoch } = partition;
     const frames = this.#context.members.peerOf(this.#context.primaryOf(id))?.control?.frames;
-    this.#roles.ended(id);
+    this.#ended.push(id);
     if (frames === undefined) return;
-    frames.begin(LRLS, 0);
-    frames.u16(id);
-    frames.u32(epoch);
+    beginNamed(frames, LRLS, 0, id, epoch);
     frames.end();
   }
 
@@ -233,9 +233,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     const entry = clusterMap?.partitions[partition];
     if (entry === undefined || entry.epoch > epoch || !peer.isNamed || members.self === NO_MEMBER) return;
     if ((replicas[partition]?.core.promised ?? 0) > epoch) return;
-    connection.frames.begin(CNFD, round);
-    connection.frames.u16(partition);
-    connection.frames.u32(epoch);
+    beginNamed(connection.frames, CNFD, round, partition, epoch);
     connection.frames.end();
   }
 
@@ -264,8 +262,8 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   // ---- time
 
   endOfTurn(): void {
-    const { log, clusterMap } = this.#context;
-    this.#roles.write(log, clusterMap?.version ?? 0);
+    if (this.#begun.length > 0) this.#logRoles('primary of partitions', this.#begun.splice(0));
+    if (this.#ended.length > 0) this.#logRoles('no longer primary of partitions', this.#ended.splice(0));
     this.losses.endOfTurn();
     this.leaseBounds.endOfTurn();
     this.turns.endOfTurn();
@@ -309,6 +307,11 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     if (this.parked.size > 0 || this.replicator.pending || this.evictor.isOn) ports.turn.wake();
   }
 
+  #logRoles(event: string, ids: readonly number[]): void {
+    const { log, clusterMap } = this.#context;
+    log.write('info', event, { count: ids.length, partitions: listPartitions(ids), book: clusterMap?.version ?? 0 });
+  }
+
   #announceAgain(): void {
     const { nowMs, backups, idle } = this.#context;
     const end = Math.min(backups.length, idle.sweepFrom + idle.sweepLength);
@@ -319,36 +322,4 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
       this.replicator.acknowledge(backup);
     }
   }
-}
-
-/**
- * Logs the partitions for which this node became or stopped being primary. Changes within one event-loop turn share a
- * log line, because one node failure moves many partitions.
- */
-class RoleLog {
-  readonly #begun: number[] = [];
-  readonly #ended: number[] = [];
-
-  began(partition: number): void {
-    this.#begun.push(partition);
-  }
-
-  ended(partition: number): void {
-    this.#ended.push(partition);
-  }
-
-  /**
-   * Logs the role changes collected in this event-loop turn. `clusterMap` is the version of the cluster map that caused
-   * them.
-   */
-  write(log: Log, clusterMap: number): void {
-    if (this.#begun.length > 0) writeLine(log, 'primary of partitions', this.#begun.splice(0), clusterMap);
-    if (this.#ended.length > 0) writeLine(log, 'no longer primary of partitions', this.#ended.splice(0), clusterMap);
-  }
-}
-
-function writeLine(log: Log, event: string, all: readonly number[], book: number): void {
-  const shown = all.slice(0, PARTITIONS_SHOWN).join(' ');
-  const partitions = all.length > PARTITIONS_SHOWN ? `${shown} …` : shown;
-  log.write('info', event, { count: all.length, partitions, book });
 }

@@ -8,7 +8,7 @@ import type { Channel, ChannelHandler } from '../base/ports.ts';
 import { FIRST_VERSION } from '../cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import type { Command } from '../cluster/commands.ts';
-import { codes, type KeyvalError } from '../errors.ts';
+import type { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from '../protocol/frame-writer.ts';
 import { INCARNATION_BYTES } from '../protocol/hello-codec.ts';
 import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
@@ -105,8 +105,7 @@ export class Node implements ControlHost, PeerHost {
       context.memory.transferBytes = uploadedBytes - exportBytes + this.dataPlane.transferBytes;
       context.memory.measure(context.replicas, uploadedBytes + this.dataPlane.inFlightBytes, exportBytes);
     };
-    const countRejected = (): number => this.requestStats.errors[codes.KV_OUT_OF_MEMORY.wire] as number;
-    this.memoryReport = new MemoryReport(context, this.dataPlane.catchUp, countRejected);
+    this.memoryReport = new MemoryReport(context, this.dataPlane.catchUp.receiver, this.requestStats);
     const peerHandler = new PeerHandler(context, this.dataPlane, this.forwarder, this);
     this.#links = new Links(context, this.connections, this.dataPlane, this.forwarder, peerHandler);
     const handlers = {

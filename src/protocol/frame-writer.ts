@@ -67,6 +67,13 @@ export class FrameWriter {
     writeU32(this.buffer, this.#frameAt, this.length - this.#frameAt - 4);
   }
 
+  /** Writes a complete frame whose body is `body[start, end)`. */
+  write(opcode: number, messageId: number, body: Uint8Array = NONE, start = 0, end: number = body.length): void {
+    this.begin(opcode, messageId);
+    this.bytes(body, start, end);
+    this.end();
+  }
+
   /** Discards the most recently started frame. */
   abandon(): void {
     this.length = this.#frameAt;

@@ -25,7 +25,7 @@
  * In the table, an empty address is an unused member slot, and 0xffff as `self` or `primary` means no member.
  */
 
-import { readU16, readU32, readU48 } from '../base/bytes.ts';
+import { ByteReader } from '../base/byte-reader.ts';
 import { VERSION_5 } from '../base/versions.ts';
 import { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from './frame-writer.ts';
@@ -333,64 +333,34 @@ function writeTexts(writer: FrameWriter, texts: readonly string[]): void {
  * Reads the fields of a frame body in order, and throws KV_BAD_REQUEST if the body is truncated. It allocates, so do
  * not use it on hot paths.
  */
-export class BodyReader {
-  readonly #bytes: Uint8Array;
+class BodyReader extends ByteReader {
   readonly #what: string;
-  #at = 0;
 
   constructor(bytes: Uint8Array, what: string) {
-    this.#bytes = bytes;
+    super(bytes);
     this.#what = what;
   }
 
-  #take(count: number): number {
-    const at = this.#at;
-    if (at + count > this.#bytes.length)
-      throw new KeyvalError('KV_BAD_REQUEST', `malformed ${this.#what} frame: the body is truncated`);
-    this.#at = at + count;
-    return at;
+  protected override has(count: number): true {
+    if (super.has(count)) return true;
+    throw new KeyvalError('KV_BAD_REQUEST', `malformed ${this.#what} frame: the body is truncated`);
   }
 
   /** True if the entire body has been read. Decoders use this to detect optional fields that older versions omit. */
   get isAtEnd(): boolean {
-    return this.#at === this.#bytes.length;
-  }
-
-  u8(): number {
-    return this.#bytes[this.#take(1)] as number;
-  }
-
-  u16(): number {
-    return readU16(this.#bytes, this.#take(2));
-  }
-
-  u32(): number {
-    return readU32(this.#bytes, this.#take(4));
-  }
-
-  u48(): number {
-    return readU48(this.#bytes, this.#take(6));
-  }
-
-  bytes(count: number): Uint8Array {
-    const at = this.#take(count);
-    return this.#bytes.slice(at, at + count);
+    return this.remaining === 0;
   }
 
   text(): string {
-    const length = this.u8();
+    const bytes = this.bytes(this.u8());
     try {
-      return decoder.decode(this.bytes(length));
+      return decoder.decode(bytes);
     } catch (cause) {
-      if (cause instanceof KeyvalError) throw cause;
       throw new KeyvalError('KV_BAD_REQUEST', `malformed ${this.#what} frame: a string is not valid UTF-8`, { cause });
     }
   }
 
   texts(): string[] {
-    const count = this.u16();
-    const texts: string[] = [];
-    for (let index = 0; index < count; index += 1) texts.push(this.text());
-    return texts;
+    return Array.from({ length: this.u16() }, () => this.text());
   }
 }

@@ -107,6 +107,19 @@ export const NAMED_PARTITION = 0;
 export const NAMED_EPOCH = 2;
 export const NAMED_REST = 6;
 
+/** Starts a frame whose first fields are a partition and an epoch. The caller adds any other fields and ends it. */
+export function beginNamed(
+  writer: FrameWriter,
+  opcode: number,
+  messageId: number,
+  partition: number,
+  epoch: number,
+): void {
+  writer.begin(opcode, messageId);
+  writer.u16(partition);
+  writer.u32(epoch);
+}
+
 export const SNAP_PARTITION = 0;
 export const SNAP_CONFIGURATION = 2;
 export const SNAP_NUMBER = 6;

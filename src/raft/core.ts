@@ -70,7 +70,6 @@ export class Core {
   isSnapshotNew = false;
   isSnapshotInstalled = false;
   outbox: Message[] = [];
-  droppedMessages = 0;
 
   constructor(
     id: NodeId,
@@ -136,7 +135,6 @@ export class Core {
   send(message: Message): void {
     assert(message.to !== this.id, 'a Raft node must not send a message to itself');
     if (this.outbox.length < this.settings.outboxMax) this.outbox.push(message);
-    else this.droppedMessages += 1;
   }
 
   /** Appends an entry that this node created as leader. */

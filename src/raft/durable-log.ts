@@ -13,6 +13,7 @@
 import { crc32 } from 'node:zlib';
 import { pushAll } from '../base/arrays.ts';
 import { assert } from '../base/assert.ts';
+import { concatBytes } from '../base/bytes.ts';
 import type { Disk, DiskStep } from '../base/ports.ts';
 import { type Identity, identityStep } from './identity.ts';
 import { noItems, type SnapshotReference } from './items.ts';
@@ -165,9 +166,5 @@ function encodeFirst(
 ): Uint8Array {
   const { cluster, node } = identity;
   const header = encodeSegmentHeader({ format: DISK_FORMAT, segment, cluster, node });
-  const record = encodeRecord(1, { ...noItems, hardState, snapshot, entries });
-  const bytes = new Uint8Array(header.length + record.length);
-  bytes.set(header);
-  bytes.set(record, header.length);
-  return bytes;
+  return concatBytes(header, encodeRecord(1, { ...noItems, hardState, snapshot, entries }));
 }

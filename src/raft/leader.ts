@@ -44,10 +44,6 @@ export class Leader implements Role {
     return this.#progress;
   }
 
-  get uncommittedBytes(): number {
-    return this.#uncommittedBytes;
-  }
-
   /**
    * True if a majority has confirmed this leader since its last process pause and an entry of its term is committed.
    */
@@ -236,7 +232,7 @@ export class Leader implements Role {
     if (this.#transfer !== null) return 'transferring';
     const progress = this.#progress.get(target);
     if (progress === undefined || !core.configurations.newest.voters.includes(target)) return 'not-a-voter';
-    this.#transfer = new Transfer(target, core.nowMs + core.settings.electionMs);
+    this.#transfer = { target, deadlineMs: core.nowMs + core.settings.electionMs, isTargetNotified: false };
     this.#continueTransfer(progress);
     return null;
   }
@@ -244,14 +240,15 @@ export class Leader implements Role {
   #continueTransfer(progress: Progress): void {
     const { id, term, log } = this.#core;
     if (this.#transfer?.target !== progress.id) return;
-    if (!this.#transfer.isReady(progress.match, log.lastIndex)) return;
+    if (this.#transfer.isTargetNotified || progress.match < log.lastIndex) return;
+    this.#transfer.isTargetNotified = true;
     this.#core.send({ type: 'time-out-now', from: id, to: progress.id, term });
   }
 
   // ── timers ──
 
   get dueMs(): number {
-    return Math.min(this.#heartbeatDueMs, this.#transfer?.dueMs ?? Number.POSITIVE_INFINITY);
+    return Math.min(this.#heartbeatDueMs, this.#transfer?.deadlineMs ?? Number.POSITIVE_INFINITY);
   }
 
   /** Makes the next heartbeat due immediately. */
@@ -261,7 +258,7 @@ export class Leader implements Role {
 
   tick(): void {
     const { nowMs, settings, term, transitions } = this.#core;
-    if (this.#transfer?.isOver(nowMs)) this.#transfer = null;
+    if (this.#transfer !== null && nowMs >= this.#transfer.deadlineMs) this.#transfer = null;
     if (nowMs < this.#heartbeatDueMs) return;
     if (nowMs - this.#lastQuorumContactMs() >= settings.electionMs) return transitions.follow(term, NO_NODE);
     this.#heartbeat();
@@ -345,28 +342,8 @@ function sendSnapshot(core: Core, progress: Progress): void {
  * has its entire log, and then asks the target to start an election immediately. If the transfer has not completed
  * within one election timeout, the leader aborts it and continues to lead.
  */
-class Transfer {
+interface Transfer {
   readonly target: NodeId;
-  readonly #deadlineMs: number;
-  #isTargetNotified = false;
-
-  constructor(target: NodeId, deadlineMs: number) {
-    this.target = target;
-    this.#deadlineMs = deadlineMs;
-  }
-
-  get dueMs(): number {
-    return this.#deadlineMs;
-  }
-
-  isOver(nowMs: number): boolean {
-    return nowMs >= this.#deadlineMs;
-  }
-
-  /** Returns true the first time the target has the leader's entire log. The caller must then send `time-out-now`. */
-  isReady(match: number, lastIndex: number): boolean {
-    if (this.#isTargetNotified || match < lastIndex) return false;
-    this.#isTargetNotified = true;
-    return true;
-  }
+  readonly deadlineMs: number;
+  isTargetNotified: boolean;
 }

@@ -56,7 +56,6 @@ class Subject {
       const less = keys.findLastIndex((key) => key < probe) + 1;
       expect(order.seek(...rangeOf(probe)), less);
       if (less < keys.length) expect(order.previous(), less - 1);
-      expect(order.seekAfter(...rangeOf(probe)), keys[less] === probe ? less + 1 : less);
       expect(order.seekBefore(...rangeOf(probe)), less - 1);
       if (less > 0) expect(order.next(), less);
     }

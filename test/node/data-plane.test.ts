@@ -130,7 +130,7 @@ test('R4, R21: an empty member receives a snapshot, and later writes from the lo
   planes.settle();
   session.put('late', 'y');
   planes.beat(3);
-  t.is(planes.node(2).dataPlane.catchUp.installed, 1);
+  t.is(planes.node(2).dataPlane.catchUp.receiver.installed, 1);
   t.is(planes.node(0).dataPlane.catchUp.sent, 1);
   t.deepEqual(planes.decideProposed(), [null]);
   planes.beat();
@@ -144,14 +144,14 @@ test('R21: a snapshot transfer is aborted when its link breaks, and restarted af
   planes.holdsBulk = true;
   planes.link(0, 2);
   planes.beat(2);
-  t.is(planes.node(2).dataPlane.catchUp.installed, 0);
+  t.is(planes.node(2).dataPlane.catchUp.receiver.installed, 0);
   planes.cut(2);
   planes.beat(2);
   t.is(planes.node(0).dataPlane.catchUp.bytes, 0);
   planes.holdsBulk = false;
   planes.link(0, 2);
   planes.beat(8);
-  t.is(planes.node(2).dataPlane.catchUp.installed, 1);
+  t.is(planes.node(2).dataPlane.catchUp.receiver.installed, 1);
   t.is(planes.node(2).replica?.state.keys.size, 300);
 });
 

@@ -120,10 +120,10 @@ scenario(
       c.seats.every(({ node }) => node?.context.primaries.every((one) => !one?.log.usedBytes) || node === stale.node),
     );
     const { catchUp } = nodeOf(stale).dataPlane;
-    const { installed } = catchUp;
+    const { installed } = catchUp.receiver;
     heal();
     await c.until(() => c.map.partitions.every(({ isr }) => isr.length === 3));
-    t.is(catchUp.installed, installed + 2);
+    t.is(catchUp.receiver.installed, installed + 2);
     await expectKeys(t, c, keys - 10);
   },
 );
@@ -137,7 +137,8 @@ scenario(
     await c.sleep(20_000);
     await fill(c, 0.85);
     c.sim.removeSeat(c.backups[0]);
-    const lacking = (): Seat | undefined => c.seats.find(({ node }) => node?.dataPlane.catchUp.partitionsWithoutMemory);
+    const lacking = (): Seat | undefined =>
+      c.seats.find(({ node }) => node?.dataPlane.catchUp.receiver.partitionsWithoutMemory);
     await c.until(() => lacking() !== undefined);
     await c.sleep(120_000);
     const node = nodeOf(lacking() as Seat);
@@ -146,9 +147,12 @@ scenario(
     const attempts = new Set<string>();
     for (let tick = 0; tick < 600; tick += 1) {
       await c.sleep(100);
-      attempts.add(`${node.dataPlane.catchUp.lastSliceMs}`);
+      attempts.add(`${node.dataPlane.catchUp.receiver.lastSliceMs}`);
     }
-    t.true(attempts.size <= 2 * node.dataPlane.catchUp.partitionsWithoutMemory + 1, `${attempts.size} attempts`);
+    t.true(
+      attempts.size <= 2 * node.dataPlane.catchUp.receiver.partitionsWithoutMemory + 1,
+      `${attempts.size} attempts`,
+    );
     t.true(c.seats.every((seat) => usageOf(seat) < 0.96));
     for (let key = 0; key < 32; key += 1) t.true(await isAccepted(c.client.put(`key ${key}`, VALUE)));
   },

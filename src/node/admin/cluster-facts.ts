@@ -2,9 +2,11 @@
  * Converts the cluster map and the control plane status into the JSON documents that operators see, with member
  * addresses instead of slots.
  */
+
 import { smallestOf } from '../../base/arrays.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import {
+  allMembers,
   canLose,
   dataMembers,
   isUpDataMember,
@@ -48,7 +50,7 @@ export function nodeInCluster(address: string, control: ControlStatus, protocolV
 
 export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus): ClusterSummary {
   const { settings, version, partitions } = clusterMap;
-  const members = membersOf(clusterMap);
+  const members = allMembers(clusterMap);
   const states = partitions.map((partition) => stateOf(clusterMap, partition));
   const inState = (state: PartitionState): number => states.filter((one) => one === state).length;
   const inHealth = (health: MapMember['health']): number => members.filter((one) => one.health === health).length;
@@ -112,7 +114,7 @@ function criticalZones(members: readonly MapMember[], voters: readonly string[])
  */
 function goesOnWithout(clusterMap: ClusterMap, voters: readonly string[]): number {
   const isUp = (address: string): boolean =>
-    membersOf(clusterMap).some((one) => one.address === address && one.health === 'up');
+    allMembers(clusterMap).some((one) => one.address === address && one.health === 'up');
   const spareVotes = voters.filter(isUp).length - (Math.floor(voters.length / 2) + 1);
   const spares = clusterMap.partitions.map((partition) => {
     if (partition.primary === NO_MEMBER) return 0;
@@ -131,7 +133,7 @@ export function stateOf(clusterMap: ClusterMap, partition: MapPartition): Partit
 
 export function memberFacts(clusterMap: ClusterMap, { voters, leader }: ControlStatus): MemberFacts[] {
   const learners = clusterMap.partitions.map((partition) => learnersOf(clusterMap, partition));
-  return membersOf(clusterMap)
+  return allMembers(clusterMap)
     .sort((one, other) => one.joinedAt - other.joinedAt || one.slot - other.slot)
     .map(({ slot, address, zone, role, health, incarnation, joinedAt, drainTo }) => ({
       slot,
@@ -161,7 +163,7 @@ export function isReplicaOf({ isr, eligible, target }: MapPartition, slot: numbe
 export function slotAt(clusterMap: ClusterMap, address: string): number {
   const member = memberAt(clusterMap, address);
   if (member !== null) return member.slot;
-  const known = clusterMap.members.flatMap((one) => (one === null ? [] : [one.address]));
+  const known = allMembers(clusterMap).map((one) => one.address);
   throw usage(`${address} is not a member of the cluster; the members are ${known.join(', ')}`);
 }
 
@@ -184,8 +186,4 @@ export function partitionFacts(clusterMap: ClusterMap, partition: number): Parti
 
 export function addressOf(clusterMap: ClusterMap, slot: number): string {
   return memberIn(clusterMap, slot)?.address ?? `slot ${slot} (unused)`;
-}
-
-function membersOf(clusterMap: ClusterMap): MapMember[] {
-  return clusterMap.members.filter((member) => member !== null);
 }

@@ -12,7 +12,7 @@ import { epochAtClock } from '../../cluster/clock-epochs.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { Command, DrainCommand, DropCommand, RaiseEpochsCommand } from '../../cluster/commands.ts';
 import { versionNeededBy } from '../../cluster/commands.ts';
-import { isUpDataMember, memberAt } from '../../cluster/electorate.ts';
+import { isUpDataMember, memberAt, successorOf } from '../../cluster/electorate.ts';
 import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { askLoadCommand } from '../../cluster/store-changes.ts';
@@ -98,7 +98,7 @@ export function handleClusterFrame(
   to.units += REPLY_UNITS;
   try {
     const document = parsed(bytes.subarray(start, end), LOCK_REQUEST_BYTES_MAX);
-    const ofLocks = locks === null || document === null ? null : parseLockRequest(document);
+    const ofLocks = locks === null ? null : parseLockRequest(document);
     if (locks !== null && ofLocks !== null) return locks.reply(authorize(to.user, ofLocks), to, messageId);
     const request = authorize(to.user, requestOf(bytes.subarray(start, end)));
     replyDocument(to, messageId, handleClusterRequest(host, request));
@@ -159,11 +159,10 @@ export function requestOf(body: Uint8Array): ClusterRequest {
   return result.output;
 }
 
-function parsed(body: Uint8Array, bytesMax: number): Readonly<Record<string, unknown>> | null {
+function parsed(body: Uint8Array, bytesMax: number): unknown {
   if (body.length > bytesMax) throw malformed();
   try {
-    const document: unknown = JSON.parse(decoder.decode(body));
-    return typeof document === 'object' ? (document as Readonly<Record<string, unknown>> | null) : null;
+    return JSON.parse(decoder.decode(body));
   } catch {
     throw malformed();
   }
@@ -254,7 +253,8 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
     throw usage(`there is no partition ${index}; valid partitions are 0 to ${last}`);
   }
   if (partition.primary === NO_MEMBER) throw handOverError(index, 'it currently has no primary');
-  const to = address === undefined ? successorOf(clusterMap, partition, index) : slotAt(clusterMap, address);
+  const to = address === undefined ? successorOf(clusterMap, partition) : slotAt(clusterMap, address);
+  if (to === NO_MEMBER) throw handOverError(index, 'no other in-sync replica is up');
   const reply = { partition: index, from: addressOf(clusterMap, partition.primary), to: addressOf(clusterMap, to) };
   if (to === partition.primary) throw usage(`${reply.to} is already primary of partition ${index}`);
   if (!partition.isr.includes(to)) throw handOverError(index, `${reply.to} is not in sync`);
@@ -262,17 +262,6 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
   const blockingReason = host.requestTransfer(index, to);
   if (blockingReason !== null) throw handOverError(index, blockingReason);
   return reply;
-}
-
-/**
- * Returns the slot of the default new primary for a hand-over: the first other in-sync replica that is up, in placement
- * order.
- */
-function successorOf(clusterMap: ClusterMap, { primary, isr, target }: MapPartition, index: number): number {
-  const preferred = [...target.filter((slot) => isr.includes(slot)), ...isr];
-  const to = preferred.find((slot) => slot !== primary && isUpDataMember(clusterMap, slot));
-  if (to === undefined) throw handOverError(index, 'no other in-sync replica is up');
-  return to;
 }
 
 function settings(

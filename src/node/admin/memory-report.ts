@@ -2,13 +2,15 @@
 
 import { counted } from '../../base/counted.ts';
 import { VERSION_5 } from '../../base/versions.ts';
+import { codes } from '../../errors.ts';
 import { fullReplicaText } from '../../protocol/error-texts.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { MemoryState } from '../../protocol/node-facts.ts';
+import type { RequestStats } from '../connection/request-stats.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import type { CatchUp } from '../replication/catch-up.ts';
 import { fullFollowerOf } from '../replication/followers.ts';
+import type { SnapshotReceiver } from '../replication/snapshot-receiver.ts';
 
 /** The interval at which a persistent condition is logged again. */
 const REPEAT_MS = 60_000;
@@ -21,8 +23,8 @@ const NO_SNAPSHOT_MS = 10_000;
 
 export class MemoryReport {
   readonly #context: NodeContext;
-  readonly #catchUp: Pick<CatchUp, 'lastSliceMs' | 'partitionsWithoutMemory'>;
-  readonly #countRejected: () => number;
+  readonly #receiver: SnapshotReceiver;
+  readonly #stats: RequestStats;
   #hasWarned = false;
   #isWithholding = false;
   #loggedRejected = 0;
@@ -36,14 +38,10 @@ export class MemoryReport {
   #olderPrimary = '';
 
   /** @param countRejected returns the number of requests that this node has rejected with KV_OUT_OF_MEMORY */
-  constructor(
-    context: NodeContext,
-    catchUp: Pick<CatchUp, 'lastSliceMs' | 'partitionsWithoutMemory'>,
-    countRejected: () => number,
-  ) {
+  constructor(context: NodeContext, receiver: SnapshotReceiver, stats: RequestStats) {
     this.#context = context;
-    this.#catchUp = catchUp;
-    this.#countRejected = countRejected;
+    this.#receiver = receiver;
+    this.#stats = stats;
   }
 
   get state(): MemoryState {
@@ -58,8 +56,9 @@ export class MemoryReport {
     return full && (pinnedBytes === null || capacityBytes < INLINE_VALUE_BYTES_MAX);
   }
 
+  /** The number of requests that this node has rejected with KV_OUT_OF_MEMORY. */
   get rejectedRequests(): number {
-    return this.#countRejected();
+    return this.#stats.errors[codes.KV_OUT_OF_MEMORY.wire] as number;
   }
 
   /** Returns why a partition rejects writes for lack of memory, or null if it accepts them. */
@@ -76,7 +75,7 @@ export class MemoryReport {
   /** Returns the memory-related reasons why this node is not receiving partitions that are assigned to it. */
   copyObstacles(): string[] {
     const reasons: string[] = [];
-    const count = this.#catchUp.partitionsWithoutMemory;
+    const count = this.#receiver.partitionsWithoutMemory;
     if (count > 0)
       reasons.push(
         `${counted(count, 'partition does', 'partitions do')} not fit into this node's memory; raise --max-memory, add a node or delete keys`,
@@ -121,7 +120,7 @@ export class MemoryReport {
 
   #logRejections(): void {
     const { memory, log, settings, nowMs, peers } = this.#context;
-    const count = this.#countRejected() - this.#loggedRejected;
+    const count = this.rejectedRequests - this.#loggedRejected;
     if (count === 0 || nowMs - this.#rejectedLoggedAtMs < REPEAT_MS) return;
     this.#loggedRejected += count;
     this.#rejectedLoggedAtMs = nowMs;
@@ -136,7 +135,7 @@ export class MemoryReport {
 
   get #isStarved(): boolean {
     if (this.#awaitingSnapshotSinceMs === null) return false;
-    return this.#context.nowMs - Math.max(this.#awaitingSnapshotSinceMs, this.#catchUp.lastSliceMs) > NO_SNAPSHOT_MS;
+    return this.#context.nowMs - Math.max(this.#awaitingSnapshotSinceMs, this.#receiver.lastSliceMs) > NO_SNAPSHOT_MS;
   }
 
   #watchOlderPrimaries(): void {

@@ -83,7 +83,7 @@ function writeProcessMetrics(out: Exposition, node: Node): void {
   out.gauge(
     'keyval_partitions_without_memory',
     'Partitions that are assigned to this node but do not fit in its memory.',
-    node.dataPlane.catchUp.partitionsWithoutMemory,
+    node.dataPlane.catchUp.receiver.partitionsWithoutMemory,
   );
   out.gauge('keyval_clients', 'Clients connected over the binary protocol.', node.connections.clients);
   out.gauge('keyval_connection_memory_bytes', 'Memory used by connection buffers.', node.connections.memoryBytes);
@@ -234,7 +234,7 @@ function writeReplicationMetrics(out: Exposition, node: Node): void {
   );
   out.counter('keyval_snapshots_total', 'Partition snapshots sent to or received from other nodes.', [
     'direction',
-    { sent: dataPlane.catchUp.sent, received: dataPlane.catchUp.installed },
+    { sent: dataPlane.catchUp.sent, received: dataPlane.catchUp.receiver.installed },
   ]);
   out.counter(
     'keyval_epochs_begun_total',

@@ -2,6 +2,7 @@
  * Handles the operator requests about locks in CLUS frames: listing locks and their holders, explaining why a lock was
  * lost, and breaking a lock (L14).
  */
+import * as v from 'valibot';
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
 import { KeyvalError } from '../../errors.ts';
 import { type Loss, LossCause } from '../../lock/losses.ts';
@@ -38,66 +39,35 @@ const SURVEY_UNITS = 512;
 const KEY_SHOWN_BYTES_MAX = 100;
 const NOTHING: Uint8Array = new Uint8Array(0);
 
+const index = v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(2 ** 31 - 1));
+const optionalFlag = v.exactOptional(v.boolean());
+const keyName = (bytesMin: number) =>
+  v.custom<KeyName>((name) => {
+    const key = keyBytesOf(name);
+    return key !== null && key.length >= bytesMin && key.length <= KEY_BYTES_MAX;
+  });
+const page = v.object({ list: v.picklist(['holders', 'waiters']), from: v.exactOptional(v.string()) });
+const tokens = v.pipe(v.array(v.pipe(v.string(), v.regex(/^\d{1,20}$/))), v.nonEmpty(), v.maxLength(BROKEN_TOKENS_MAX));
+
+const requestSchema = v.variant('command', [
+  v.object({
+    command: v.literal('locks'),
+    // A cursor without an epoch matches no partition's epoch.
+    from: v.object({ partition: index, slot: index, epoch: v.fallback(v.number(), -1) }),
+    limit: v.pipe(index, v.maxValue(LOCKS_LISTED_MAX)),
+    prefix: v.exactOptional(keyName(0)),
+    search: v.exactOptional(v.pipe(v.string(), v.maxLength(SEARCH_LENGTH_MAX))),
+    waited: optionalFlag,
+    detailed: optionalFlag,
+  }),
+  v.object({ command: v.literal('lock'), name: keyName(1), page: v.exactOptional(page) }),
+  v.object({ command: v.literal('break-lock'), name: keyName(1), tokens }),
+]);
+
 /** Parses a JSON document as a lock request. Returns null if it is not a valid lock request. */
-export function parseLockRequest(document: Readonly<Record<string, unknown>>): LockRequest | null {
-  switch (document.command) {
-    case 'locks':
-      return parseLockListing(document);
-    case 'lock':
-    case 'break-lock': {
-      const key = keyBytesOf(document.name);
-      if (key === null || key.length === 0 || key.length > KEY_BYTES_MAX) return null;
-      const name = keyNameOf(key);
-      if (document.command === 'lock') return parseLockQuery(name, document.page);
-      const { tokens } = document;
-      return areTokens(tokens) ? { command: 'break-lock', name, tokens } : null;
-    }
-    default:
-      return null;
-  }
-}
-
-function parseLockQuery(name: KeyName, page: unknown): LockRequest | null {
-  if (page === undefined) return { command: 'lock', name };
-  const { list, from } = (page ?? {}) as Readonly<Record<string, unknown>>;
-  if (list !== 'holders' && list !== 'waiters') return null;
-  if (from === undefined) return { command: 'lock', name, page: { list } };
-  return typeof from === 'string' ? { command: 'lock', name, page: { list, from } } : null;
-}
-
-function parseLockListing({
-  from,
-  limit,
-  prefix,
-  search,
-  waited,
-  detailed,
-}: Readonly<Record<string, unknown>>): LockRequest | null {
-  const { partition, slot, epoch } = (from ?? {}) as Readonly<Record<string, unknown>>;
-  if (!isIndex(partition) || !isIndex(slot) || !isIndex(limit) || limit > LOCKS_LISTED_MAX) return null;
-  if (waited !== undefined && typeof waited !== 'boolean') return null;
-  if (detailed !== undefined && typeof detailed !== 'boolean') return null;
-  if (search !== undefined && (typeof search !== 'string' || search.length > SEARCH_LENGTH_MAX)) return null;
-  const start = prefix === undefined ? NOTHING : keyBytesOf(prefix);
-  if (start === null || start.length > KEY_BYTES_MAX) return null;
-  return {
-    command: 'locks',
-    from: typeof epoch === 'number' ? { partition, slot, epoch } : { partition, slot },
-    limit,
-    ...(start.length === 0 ? {} : { prefix: keyNameOf(start) }),
-    ...(search ? { search } : {}),
-    ...(waited === true ? { waited } : {}),
-    ...(detailed === true ? { detailed } : {}),
-  };
-}
-
-function isIndex(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0 && (value as number) < 2 ** 31;
-}
-
-function areTokens(value: unknown): value is string[] {
-  if (!Array.isArray(value) || value.length === 0 || value.length > BROKEN_TOKENS_MAX) return false;
-  return value.every((token) => typeof token === 'string' && /^\d{1,20}$/.test(token));
+export function parseLockRequest(document: unknown): LockRequest | null {
+  const result = v.safeParse(requestSchema, document, { abortEarly: true });
+  return result.success ? result.output : null;
 }
 
 export class OperatorLockRequests {
@@ -129,7 +99,7 @@ export class OperatorLockRequests {
   #survey(request: Extract<LockRequest, { command: 'locks' }>, to: Asker, messageId: number): void {
     const { from, limit, waited = false, detailed = false } = request;
     const prefix = request.prefix === undefined ? NOTHING : (keyBytesOf(request.prefix) as Uint8Array);
-    const search = request.search === undefined ? undefined : new LockSearch(request.search);
+    const search = request.search ? new LockSearch(request.search) : undefined;
     const survey = { from, limit, prefix, search, waited, detailed };
     to.units += SURVEY_UNITS;
     replyDocument(to, messageId, surveyLocks(this.#context.primaries, survey));

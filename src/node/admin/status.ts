@@ -73,7 +73,7 @@ function memoryStatus({ context, memoryReport, dataPlane }: Node, residentBytes:
     rejectedRequests: memoryReport.rejectedRequests,
     eviction: context.clusterMap?.settings.eviction ?? 'none',
     evictedKeys: dataPlane.evictor.evictedKeys,
-    partitionsWithoutMemory: dataPlane.catchUp.partitionsWithoutMemory,
+    partitionsWithoutMemory: dataPlane.catchUp.receiver.partitionsWithoutMemory,
   };
 }
 

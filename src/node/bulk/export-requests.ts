@@ -15,19 +15,13 @@ import { Exports } from './exports.ts';
 
 export class ExportRequests {
   readonly #context: NodeContext;
-  #shift: number;
   readonly #exports: Exports;
   readonly #digests: Digests;
 
   constructor(context: NodeContext, work: BulkWork) {
     this.#context = context;
-    this.#shift = partitionShift(context.partitionCount);
     this.#exports = new Exports(context, work);
     this.#digests = new Digests(context, work);
-  }
-
-  resize(partitions: number): void {
-    this.#shift = partitionShift(partitions);
   }
 
   /** The memory in bytes held by export pages in flight. */
@@ -47,13 +41,14 @@ export class ExportRequests {
     const isPacked = flags === codec.ExportFlag.packed;
     if (partition >= partitionCount || (flags > codec.ExportFlag.keep && !isPacked))
       return void malformed(from, messageId, 'XPRT');
-    if (this.#rejectIfLate(from, messageId, bytes, start)) return;
+    if (rejectIfLate(this.#context.stopping, from, messageId, bytes, start)) return;
     const primary = primaries[partition] ?? null;
     if (primary === null) return this.#redirect(from, messageId, partition);
     const snapshot = readU32(bytes, start + codec.EXPORT_SNAPSHOT);
     const rowsMax = readU32(bytes, start + codec.EXPORT_ROWS_MAX) || Number.POSITIVE_INFINITY;
     if (flags !== 0 && isPacked !== (snapshot === 0)) return void malformed(from, messageId, 'XPRT');
-    if (!primary.serving || !primary.lease.holds) return replyNotServing(from, messageId, primary.blockingReason());
+    if (!primary.serving || !primary.lease.holds)
+      return replyFail(from, messageId, 'KV_NO_QUORUM', primary.blockingReason());
     if (snapshot === 0)
       return this.#exports.begin(primary, from, messageId, rowsMax, bytes.slice(prefixStart, end), isPacked);
     this.#exports.next(partition, snapshot, from, messageId, rowsMax, flags);
@@ -73,13 +68,14 @@ export class ExportRequests {
     }
     if (ofKey && keyLength === 0) return void emptyKey(from, messageId);
     if (named >= partitionCount) return void malformed(from, messageId, 'HASH');
-    if (this.#rejectIfLate(from, messageId, bytes, start)) return;
-    const partition = ofKey ? hashSlot(bytes, keyStart, end) >>> this.#shift : named;
+    if (rejectIfLate(this.#context.stopping, from, messageId, bytes, start)) return;
+    const partition = ofKey ? hashSlot(bytes, keyStart, end) >>> partitionShift(partitionCount) : named;
     const primary = primaries[partition] ?? null;
     const replica = (primary ?? (ofKey ? null : (backups[partition] ?? null)))?.replica ?? null;
     if (replica === null) return this.#redirect(from, messageId, partition);
     if (!ofKey) {
-      if (primary !== null && !primary.serving) return replyNotServing(from, messageId, primary.blockingReason());
+      if (primary !== null && !primary.serving)
+        return replyFail(from, messageId, 'KV_NO_QUORUM', primary.blockingReason());
       this.#digests.partition(replica.state, from, messageId, bytes, start);
     } else if (primary !== null) this.#digests.value(primary, from, messageId, bytes, start);
   }
@@ -92,12 +88,4 @@ export class ExportRequests {
   #redirect(from: Connection, messageId: number, partition: number): void {
     replyMoved(from, messageId, partition, this.#context.primaryOf(partition));
   }
-
-  #rejectIfLate(from: Connection, messageId: number, bytes: Uint8Array, start: number): boolean {
-    return rejectIfLate(this.#context.stopping, from, messageId, bytes, start);
-  }
-}
-
-function replyNotServing(to: Connection, messageId: number, reason: string): void {
-  replyFail(to, messageId, 'KV_NO_QUORUM', reason);
 }

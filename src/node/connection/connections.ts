@@ -75,6 +75,13 @@ export class Connections {
     return this.#lastId;
   }
 
+  /** Creates the connection for a channel that this node has dialled. The connection is not tracked yet. */
+  dialled(channel: Channel, handler: FrameHandler, lengthMax: number): Connection {
+    const connection = new Connection(this.nextId(), channel, this.#context.ports.turn, handler, this.#touch);
+    connection.decoder.lengthMax = lengthMax;
+    return connection;
+  }
+
   of(id: number): Connection | null {
     return this.#all.get(id) ?? null;
   }

@@ -202,8 +202,5 @@ export function replyEarly(to: ReplyTarget, messageId: number): false {
 /** Writes a CLUD reply, whose body is a JSON document. */
 export function replyDocument(to: ReplyTarget, messageId: number, document: object): void {
   if (to.closed) return;
-  const body = encoder.encode(JSON.stringify(document));
-  to.frames.begin(CLUD, messageId);
-  to.frames.bytes(body, 0, body.length);
-  to.frames.end();
+  to.frames.write(CLUD, messageId, encoder.encode(JSON.stringify(document)));
 }

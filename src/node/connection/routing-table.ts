@@ -1,4 +1,5 @@
 /** Builds the routing table, from which clients learn the primary of each partition. */
+import { haveSameItems } from '../../base/arrays.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { routingOf } from '../../cluster/electorate.ts';
 import type { RoutingTable } from '../../protocol/hello-codec.ts';
@@ -25,9 +26,8 @@ export function tableOf(
 export function haveSameRoutes(one: RoutingTable, other: RoutingTable): boolean {
   return (
     one.self === other.self &&
-    one.members.length === other.members.length &&
     one.partitions === other.partitions &&
-    one.members.every((address, index) => address === other.members[index]) &&
+    haveSameItems(one.members, other.members) &&
     one.primaries.every((primary, partition) => primary === other.primaries[partition])
   );
 }

@@ -3,6 +3,7 @@
  * node promises at most one set at a time. The functions here build a set, compare it with the node's own options, and
  * decide when a promise is no longer binding.
  */
+import { haveSameItems } from '../../base/arrays.ts';
 import { hexOf } from '../../base/bytes.ts';
 import type { Random } from '../../base/ports.ts';
 import {
@@ -43,10 +44,6 @@ export function randomClusterId(random: Random): string {
   return hexOf(bytes);
 }
 
-export function isEqualList(one: readonly string[], other: readonly string[]): boolean {
-  return one.length === other.length && one.every((address, place) => address === other[place]);
-}
-
 function addressesOf({ founders }: BootstrapSet): string[] {
   return founders.map(({ address }) => address);
 }
@@ -76,7 +73,7 @@ export function differingSettings({ settings }: Pick<BootstrapSet, 'settings'>, 
  */
 export function isCurrent(set: BootstrapSet, own: Own, peers: LinkedPeers): boolean {
   const { identity } = own;
-  if (!isEqualList(addressesOf(set), identity.founders)) return false;
+  if (!haveSameItems(addressesOf(set), identity.founders)) return false;
   if (differingSettings(set, identity) !== '' || set.settings.isNew !== identity.isNew) return false;
   return set.founders.every(
     ({ address, nodeId, protocolVersion }) =>
@@ -94,7 +91,7 @@ export function rejectionReason(set: BootstrapSet, proposer: LinkedPeer, own: Ow
   const { identity, nodeId } = own;
   if (!founderOf(own).mayVote) return 'it has no state directory and was not started with --new';
   const list = addressesOf(set);
-  if (!isEqualList(list, identity.founders)) {
+  if (!haveSameItems(list, identity.founders)) {
     return `its --peers list is ${identity.founders.join(',')}, but the list of ${proposer.address} is ${list.join(',')}`;
   }
   const [first] = set.founders;

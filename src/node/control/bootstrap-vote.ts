@@ -10,7 +10,7 @@ import type { BootstrapSet } from '../../protocol/control-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import { type Ballot, encodeVote, encodeVoteMessage, type Vote, type VoteMessage } from '../../protocol/vote-codec.ts';
 import { decidedSet, mergeVote, nextBallot, noVote, proposal, type Votes } from './ballots.ts';
-import { differingSettings, founderOf, randomClusterId, settingsOf } from './bootstrap-set.ts';
+import { differingSettings, randomClusterId, settingsOf } from './bootstrap-set.ts';
 import type { ControlPlane } from './control-plane.ts';
 
 const RESEND_MS = 500;
@@ -149,8 +149,7 @@ export class BootstrapVote {
   }
 
   #newSet({ round }: Ballot, nodes: readonly number[], others: readonly VoteMessage[]): BootstrapSet {
-    const { keeper, identity, ports } = this.#host;
-    const self = founderOf({ identity, nodeId: keeper.nodeId, isVolatile: keeper.isVolatile });
+    const { self, identity, ports } = this.#host;
     const founders = [self, ...others.map((message) => message.self)].filter(({ nodeId }) => nodes.includes(nodeId));
     return {
       clusterId: randomClusterId(ports.random),
@@ -173,11 +172,10 @@ export class BootstrapVote {
   }
 
   #broadcast(): void {
-    const { keeper, peers, identity, ports } = this.#host;
+    const { keeper, peers, identity, ports, self } = this.#host;
     const nowMs = ports.clock.monotonicMs();
     if (keeper.clusterId !== '' || keeper.isBusy || nowMs - this.#sentMs < RESEND_MS) return;
     this.#sentMs = nowMs;
-    const self = founderOf({ identity, nodeId: keeper.nodeId, isVolatile: keeper.isVolatile });
     const settings = settingsOf(identity);
     const isDecided = this.#vote.accepted?.set.clusterId === this.#decidedId;
     const message = { expected: identity.expect, isDecided, self, settings, vote: this.#vote };

@@ -26,7 +26,6 @@ import { IDENTITY_FILE } from '../../raft/identity.ts';
 import { damaged } from '../../raft/state-errors.ts';
 import {
   canSupersede,
-  founderOf,
   isCurrent,
   isVoid,
   type Own,
@@ -125,7 +124,7 @@ export class Bootstrap {
       if (this.#promise !== null) return waiting.for(otherPromiseText(this.#promise));
       return this.#vote === null ? waiting.for(this.#searchText()) : this.#vote.consider();
     }
-    if (!this.#self.mayVote) {
+    if (!this.#host.self.mayVote) {
       return waiting.for(
         'a member of an existing cluster, because a node without a state directory (--data) bootstraps a cluster only with --new',
       );
@@ -140,7 +139,7 @@ export class Bootstrap {
     if (asker !== identity.address) return waiting.for(this.#proposerText(asker));
     const silent = others.filter((address) => !this.#candidates.has(address));
     if (silent.length > 0) return waiting.for(`${silent.join(', ')} to report startup options`);
-    const areAllWitnesses = [...this.#candidates.values(), this.#self].every(({ role }) => role === 'witness');
+    const areAllWitnesses = [...this.#candidates.values(), this.#host.self].every(({ role }) => role === 'witness');
     if (areAllWitnesses)
       return waiting.for('a node in --peers that is started without --witness, because witnesses store no keys');
     this.#requestPromises();
@@ -155,10 +154,6 @@ export class Bootstrap {
     const found = peers.all.map(({ address }) => address).join(', ');
     const text = found === '' ? 'a member of an existing cluster' : `${found} to belong to a cluster`;
     return searchReport === '' ? text : `${text}; ${searchReport}`;
-  }
-
-  get #self(): codec.Founder {
-    return founderOf(this.#own);
   }
 
   #proposerText(asker: string): string {
@@ -206,7 +201,7 @@ export class Bootstrap {
   /** Creates a new bootstrap proposal, which takes effect once it has been persisted. */
   #propose(attempt: number): void {
     const { identity, ports } = this.#host;
-    const founders = identity.founders.map((address) => this.#candidates.get(address) ?? this.#self);
+    const founders = identity.founders.map((address) => this.#candidates.get(address) ?? this.#host.self);
     const foundedAtSeconds = Math.floor(ports.clock.unixMs() / MS_PER_SECOND) + 1;
     const clusterId = randomClusterId(ports.random);
     const set = { clusterId, attempt, foundedAtSeconds, settings: settingsOf(identity), founders };

@@ -9,16 +9,14 @@ import type { BootstrapSet } from '../../protocol/control-codec.ts';
 /** Builds the first cluster map from the agreed bootstrap proposal. Every initial member computes the same map. */
 export function firstMap({ clusterId, foundedAtSeconds, settings, founders }: BootstrapSet): ClusterMap {
   const clusterVersion = smallestOf(founders.map(({ protocolVersion }) => protocolVersion));
-  const members = founders.map(({ nodeId: id, incarnation, address, zone, role, protocolVersion }) => {
-    return {
-      id,
-      incarnation,
-      address,
-      zone,
-      role,
-      protocolVersion: clusterVersion < SETTINGS_VERSION ? 1 : protocolVersion,
-    };
-  });
+  const members = founders.map(({ nodeId: id, incarnation, address, zone, role, protocolVersion }) => ({
+    id,
+    incarnation,
+    address,
+    zone,
+    role,
+    protocolVersion: clusterVersion < SETTINGS_VERSION ? 1 : protocolVersion,
+  }));
   // Cluster version 1 does not distinguish configured values from defaults.
   const { isOnLossAsked, ...chosen } = settings;
   const min = clusterVersion < SETTINGS_VERSION || founders.some(({ isMinAsked }) => isMinAsked) ? settings.min : 0;

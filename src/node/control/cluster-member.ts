@@ -3,6 +3,7 @@
  * also admits joining nodes and maintains the set of Raft voters and learners.
  */
 
+import { haveSameItems } from '../../base/arrays.ts';
 import { assert } from '../../base/assert.ts';
 import { VERSION_6 } from '../../base/versions.ts';
 import { Absences } from '../../cluster/absence.ts';
@@ -10,6 +11,7 @@ import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../cluster/cluster-map-codec.ts';
 import type { Command, PartitionCommand } from '../../cluster/commands.ts';
 import { isPartitionCommand } from '../../cluster/commands.ts';
+import { allMembers } from '../../cluster/electorate.ts';
 import { isAwayFor, URGENT_FRACTION } from '../../cluster/healing.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -25,14 +27,14 @@ import { JoinRequests } from './join-requests.ts';
 import { Joining } from './joining.ts';
 import { Leadership } from './leadership.ts';
 import { nextChange } from './membership.ts';
-import { type DriverHost, RaftDriver } from './raft-driver.ts';
+import { RaftDriver } from './raft-driver.ts';
 import { RemovalNotices, removalError, removalText } from './removal-notices.ts';
 import { type Opened, stateError } from './state-keeper.ts';
 
 /** The maximum number of commands in one entry. It bounds the entry's size and the time that a member takes to apply it. */
 const BATCH_COMMANDS_MAX = 1024;
 
-export class ClusterMember implements DriverHost {
+export class ClusterMember {
   readonly ports: ControlPorts;
   readonly #host: ControlPlane;
   readonly #driver: RaftDriver;
@@ -327,6 +329,7 @@ export class ClusterMember implements DriverHost {
     if (peer !== null) this.#host.send(peer.address, opcode, (frames) => encodeRaftMessage(frames, message));
   }
 
+  /** Replaces the replicated state with a snapshot from the leader. */
   load({ data }: Snapshot): void {
     this.isReplaying = false;
     const clusterMap = decodeMap(data);
@@ -352,11 +355,13 @@ export class ClusterMember implements DriverHost {
     this.ports.log.write(isNotable ? 'info' : 'debug', 'command refused', { ...command, why });
   }
 
+  /** Returns a snapshot of the state that includes all applied entries. */
   save(): Uint8Array {
     assert(this.clusterMap !== null, 'control: cannot take a snapshot without a cluster map');
     return encodeMap(this.clusterMap);
   }
 
+  /** Called after each processing step, when all of Raft's output has been handled or is waiting for the disk. */
   turned(): void {
     const { raft } = this;
     if (raft.mayAct) this.#actedMs = this.ports.clock.monotonicMs();
@@ -384,12 +389,10 @@ export class ClusterMember implements DriverHost {
    * Gives Raft the members that are up, longest uptime first, as the order in which they start elections. Members that
    * are down are omitted so that no node waits for their turn.
    */
-  #followSeniority({ members }: ClusterMap): void {
-    const up = members
-      .filter((member) => member !== null && member.health === 'up')
-      .filter((member) => member !== null);
+  #followSeniority(clusterMap: ClusterMap): void {
+    const up = allMembers(clusterMap).filter(({ health }) => health === 'up');
     const ids = up.sort((one, other) => one.joinedAt - other.joinedAt || one.slot - other.slot).map(({ id }) => id);
-    if (ids.length === this.#seniority.length && ids.every((id, rankOf) => id === this.#seniority[rankOf])) return;
+    if (haveSameItems(ids, this.#seniority)) return;
     this.#seniority = ids;
     this.#driver.raft.setSeniority(ids);
   }

@@ -412,10 +412,8 @@ export class ControlPlane {
       ['--replace-after', settings.replaceAfterMs === 0 ? null : (own.replaceAfterMs ?? null), settings.replaceAfterMs],
       ['--eviction', settings.eviction === undefined ? null : (own.eviction ?? null), settings.eviction],
     ] as const;
-    for (const [option, ifPresent, kept] of options) {
-      const isIgnored = ifPresent !== null && ifPresent !== kept;
-      if (isIgnored) this.ports.log.write('warn', 'option ignored', { option, given: ifPresent, kept });
-    }
+    for (const [option, given, kept] of options)
+      if (given !== null && given !== kept) this.ports.log.write('warn', 'option ignored', { option, given, kept });
     const needed = own.eviction === undefined ? 0 : versionOfEviction(own.eviction);
     if (settings.eviction === undefined && settings.clusterVersion < needed) {
       const reason = `it requires cluster version ${needed}, but the cluster is at version ${settings.clusterVersion}; upgrade all nodes`;
@@ -496,7 +494,31 @@ export class ControlPlane {
   }
 
   get status(): ControlStatus {
-    return controlStatus(this, this.#member, this.#hasFailed);
+    const { keeper, waiting } = this;
+    const member = this.#member;
+    const raft = member?.raft;
+    const names = (ids: readonly number[] = []): string[] => ids.map((id) => member?.nameOf(id) ?? '');
+    const stateOfMember = member?.hasJoined ? 'member' : 'joining';
+    return {
+      nodeId: keeper.nodeId,
+      clusterId: keeper.clusterId,
+      state: this.#hasFailed ? 'failed' : member === null ? 'founding' : stateOfMember,
+      waitsFor: waiting.cause,
+      directory: keeper.path,
+      role: raft?.role ?? 'none',
+      term: raft?.term ?? 0,
+      leader: member?.leaderAddress ?? '',
+      voters: names(member?.configuration.voters),
+      learners: names(member?.configuration.learners),
+      bookVersion: member?.clusterMap?.version ?? 0,
+      commit: raft?.commit ?? 0,
+      applied: raft?.applied ?? 0,
+      lastIndex: raft?.lastIndex ?? 0,
+      lastTerm: member?.lastTerm ?? 0,
+      logBytes: raft?.logBytes ?? 0,
+      leaderChanges: member?.leadership.changes ?? 0,
+      withoutLeaderMs: member?.leadership.withoutLeaderMs ?? 0,
+    };
   }
 
   /** Stops the control plane. Resolves when no disk write is in progress. */
@@ -513,34 +535,4 @@ function ifPresent<T>(value: T | null, take: (value: T) => void): boolean {
   if (value === null) return false;
   take(value);
   return true;
-}
-
-export function controlStatus(
-  { keeper, waiting }: { readonly keeper: StateKeeper; readonly waiting: Waiting },
-  member: ClusterMember | null,
-  hasFailed: boolean,
-): ControlStatus {
-  const raft = member?.raft;
-  const names = (ids: readonly number[] = []): string[] => ids.map((id) => member?.nameOf(id) ?? '');
-  const stateOfMember = member?.hasJoined ? 'member' : 'joining';
-  return {
-    nodeId: keeper.nodeId,
-    clusterId: keeper.clusterId,
-    state: hasFailed ? 'failed' : member === null ? 'founding' : stateOfMember,
-    waitsFor: waiting.cause,
-    directory: keeper.path,
-    role: raft?.role ?? 'none',
-    term: raft?.term ?? 0,
-    leader: member?.leaderAddress ?? '',
-    voters: names(member?.configuration.voters),
-    learners: names(member?.configuration.learners),
-    bookVersion: member?.clusterMap?.version ?? 0,
-    commit: raft?.commit ?? 0,
-    applied: raft?.applied ?? 0,
-    lastIndex: raft?.lastIndex ?? 0,
-    lastTerm: member?.lastTerm ?? 0,
-    logBytes: raft?.logBytes ?? 0,
-    leaderChanges: member?.leadership.changes ?? 0,
-    withoutLeaderMs: member?.leadership.withoutLeaderMs ?? 0,
-  };
 }

@@ -11,6 +11,7 @@ import type { Random } from '../../base/ports.ts';
 import { epochAfterRestore, epochAtClock } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { decodeCommand, encodeMap } from '../../cluster/cluster-map-codec.ts';
+import { allMembers } from '../../cluster/electorate.ts';
 import { withLongestLeases } from '../../cluster/lease-bounds.ts';
 import { ALL_STOPPED_MS } from '../../cluster/membership-changes.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
@@ -94,7 +95,7 @@ export function recoveredMap(
  * consider them up and could assign them partitions.
  */
 function withoutOthers(clusterMap: ClusterMap, { self, unixMs }: RecoveredCluster): ClusterMap {
-  const others = clusterMap.members.filter((member) => member !== null).filter(({ id }) => id !== self);
+  const others = allMembers(clusterMap).filter(({ id }) => id !== self);
   const nowMs = Math.floor(unixMs);
   return others.reduce(
     (last, { slot, incarnation }) => applyCommand(last, { kind: 'down', slot, incarnation, nowMs }).clusterMap,

@@ -12,8 +12,10 @@
  * The target number of voters is always odd. An even number tolerates no more failures than the odd number below it,
  * and a cluster with two voters would stop when either of them fails.
  */
+
 import { compareRanks } from '../../base/arrays.ts';
 import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
+import { allMembers } from '../../cluster/electorate.ts';
 import { zoneOf } from '../../cluster/zones.ts';
 import { type Change, isMember, MEMBERS_MAX } from '../../raft/configuration.ts';
 import type { Configuration, NodeId } from '../../raft/messages.ts';
@@ -103,7 +105,7 @@ function promotion(view: MembershipView): Change | null {
   const { voters } = configuration;
   if (voters.length >= VOTERS_MAX) return null;
   const candidates = candidatesOf(view);
-  const members = clusterMap.members.filter((member) => member !== null);
+  const members = allMembers(clusterMap);
   const witness = members.find(({ id, role }) => role === 'witness' && candidates.includes(id));
   if (witness !== undefined) return { kind: 'add-voter', id: witness.id };
   const up = members.filter(({ health, role }) => health === 'up' && role === 'data');
@@ -119,15 +121,12 @@ function promotion(view: MembershipView): Change | null {
  * With three or more zones, it picks fewer voters if one zone would otherwise have a majority.
  */
 function votersByZone(view: MembershipView): NodeId[] | null {
-  const {
-    self,
-    configuration: { voters },
-    clusterMap,
-  } = view;
+  const { self, clusterMap } = view;
+  const { voters } = view.configuration;
   const candidates = candidatesOf(view);
-  const able = clusterMap.members
-    .filter((member) => member !== null)
-    .filter(({ id, health }) => voters.includes(id) || (health === 'up' && candidates.includes(id)));
+  const able = allMembers(clusterMap).filter(
+    ({ id, health }) => voters.includes(id) || (health === 'up' && candidates.includes(id)),
+  );
   const zones = [...Map.groupBy(able, zoneOf).values()];
   if (zones.length < 2 || zones.length === able.length) return null;
   const rank = ({ id, role, joinedAt, slot }: MapMember): number[] => [

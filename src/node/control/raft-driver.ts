@@ -4,39 +4,19 @@
  * applies committed entries. Heartbeats are sent on the node's periodic tick, and a timer is set only for a
  * deadline that falls before the next tick.
  */
+
 import type { TimerHandle } from '../../base/ports.ts';
 import type { Change } from '../../raft/configuration.ts';
-import {
-  type Entry,
-  type Message,
-  NO_NODE,
-  type NodeId,
-  type RaftStorage,
-  type Ready,
-  type Snapshot,
-} from '../../raft/messages.ts';
+import { type Message, NO_NODE, type NodeId, type RaftStorage, type Ready } from '../../raft/messages.ts';
 import type { Proposed } from '../../raft/proposals.ts';
 import { Raft, type RaftStatus } from '../../raft/raft.ts';
 import { defaultRaftSettings } from '../../raft/settings.ts';
-import type { ControlPorts } from './host.ts';
+import type { ClusterMember } from './cluster-member.ts';
 import type { Opened } from './state-keeper.ts';
-
-export interface DriverHost {
-  readonly ports: ControlPorts;
-  send(message: Message): void;
-  /** Replaces the replicated state with a snapshot from the leader. */
-  load(snapshot: Snapshot): void;
-  apply(entry: Entry): void;
-  /** Returns a snapshot of the state that includes all applied entries. */
-  save(): Uint8Array;
-  /** Called after each processing step, when all of Raft's output has been handled or is waiting for the disk. */
-  turned(): void;
-  failed(error: Error): void;
-}
 
 export class RaftDriver {
   readonly raft: Raft;
-  readonly #host: DriverHost;
+  readonly #host: ClusterMember;
   readonly #storage: RaftStorage;
   #timer: TimerHandle | null = null;
   #timerDueMs = 0;
@@ -46,7 +26,7 @@ export class RaftDriver {
   #isStopped = false;
   #hasLoggedSnapshotTooLarge = false;
 
-  constructor(host: DriverHost, id: NodeId, { storage, state }: Opened) {
+  constructor(host: ClusterMember, id: NodeId, { storage, state }: Opened) {
     this.#host = host;
     this.#storage = storage;
     this.raft = new Raft({ id, restored: state, random: host.ports.random, nowMs: this.#nowMs });

@@ -8,10 +8,15 @@ import { KeyvalError } from '../../errors.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import { DurableLog } from '../../raft/durable-log.ts';
 import { type Identity, identityStep, readIdentity } from '../../raft/identity.ts';
-import type { RaftStorage, Ready } from '../../raft/messages.ts';
+import type { RaftStorage } from '../../raft/messages.ts';
 import { type DurableState, NO_NODE, type Snapshot } from '../../raft/messages.ts';
 
 const NOTHING: Uint8Array = new Uint8Array(0);
+/**
+ * The Raft storage of a node without a state directory. It persists nothing, which is safe because the node gets a new
+ * ID when it restarts.
+ */
+const NO_STORAGE: RaftStorage = { persist: (_ready, done) => done(null) };
 
 export interface Opened {
   readonly storage: RaftStorage;
@@ -113,7 +118,7 @@ export class StateKeeper {
     if (disk === null) {
       this.#identity = identity;
       const hardState = { term: snapshot.term, vote: NO_NODE, commit: snapshot.index };
-      return done({ storage: new MemoryStorage(), state: { hardState, snapshot, entries: [] }, tornBytes: 0 });
+      return done({ storage: NO_STORAGE, state: { hardState, snapshot, entries: [] }, tornBytes: 0 });
     }
     this.#isFresh = false;
     DurableLog.create(disk, identity, snapshot, (error) => {
@@ -164,16 +169,6 @@ function randomNodeId(random: Random): number {
   do random.fill(bytes);
   while (bytes.every((byte) => byte === 0));
   return bytes.reduce((id, byte) => id * 256 + byte, 0);
-}
-
-/**
- * The Raft storage of a node without a state directory. It persists nothing, which is safe because the node gets a new
- * ID when it restarts.
- */
-class MemoryStorage implements RaftStorage {
-  persist(_ready: Ready, done: (error: Error | null) => void): void {
-    done(null);
-  }
 }
 
 /**

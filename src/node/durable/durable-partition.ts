@@ -112,17 +112,10 @@ export class DurablePartition {
   }
 
   /**
-   * Returns a Unix time such that this replica has applied every write acknowledged before it (R13). A replica that has
-   * never been confirmed as up to date falls back on the time of its last entry, which may have been delayed in
-   * transit.
-   */
-  completeUntilUnixMs(): number {
-    return this.markTimes().unixMs;
-  }
-
-  /**
    * Returns the time up to which this replica is complete, as both log time and Unix time, so that a later load can
-   * convert between the two clocks (S18).
+   * convert between the two clocks (S18). The replica has applied every write acknowledged before that time (R13). If
+   * it has never been confirmed as up to date, the time is that of its last entry, which may have been delayed in
+   * transit.
    */
   markTimes(): Pick<Watermark, 'logMs' | 'unixMs'> {
     const ageMs = this.#ages.ageMs(this.id);

@@ -122,9 +122,13 @@ export class HeldReplies {
       if (rejection !== undefined) replyFail(to, messageId, 'KV_AMBIGUOUS', rejection);
       else if (send !== null) send();
       else {
-        to.frames.begin(readU32(this.#frames, this.#start + 4), messageId);
-        to.frames.bytes(this.#frames, this.#start + FRAME_HEADER_BYTES, this.#oldestEnd);
-        to.frames.end();
+        to.frames.write(
+          readU32(this.#frames, this.#start + 4),
+          messageId,
+          this.#frames,
+          this.#start + FRAME_HEADER_BYTES,
+          this.#oldestEnd,
+        );
       }
     }
   }

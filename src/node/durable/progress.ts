@@ -11,7 +11,7 @@ import { crc32 } from 'node:zlib';
 import * as v from 'valibot';
 import { ByteReader } from '../../base/byte-reader.ts';
 import { ByteWriter } from '../../base/byte-writer.ts';
-import { readU16, readU32, writeU32 } from '../../base/bytes.ts';
+import { concatBytes, readU16, readU32, writeU32 } from '../../base/bytes.ts';
 import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
 import type { Reached } from '../../cluster/load-choice.ts';
 import type { LogEnd } from '../../cluster/stop-reports.ts';
@@ -63,19 +63,14 @@ export class Progress {
         operation,
         position: one.notes.lastChange,
         logMs: one.logTimeMs(),
-        unixMs: one.completeUntilUnixMs(),
+        unixMs: one.markTimes().unixMs,
       });
     }
     this.#file?.write(this.#encode());
   }
 
   recordStop(record: StopRecord): void {
-    const rows = this.#encode();
-    const tail = encodeStopRecord(record);
-    const bytes = new Uint8Array(rows.length + tail.length);
-    bytes.set(rows);
-    bytes.set(tail, rows.length);
-    this.#file?.write(bytes);
+    this.#file?.write(concatBytes(this.#encode(), encodeStopRecord(record)));
   }
 
   #encode(): Uint8Array {

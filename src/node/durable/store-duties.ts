@@ -2,10 +2,11 @@
  * The commander's tasks for the durable store. It activates a store once all data members are configured with it (S25),
  * and chooses which member loads a partition that has no primary (S15).
  */
+
 import { VERSION_5 } from '../../base/versions.ts';
 import { type AdoptionEvidence, adoptionEvidence, type ReportedRoster } from '../../cluster/adoption.ts';
 import { type ClusterMap, type MapMember, type MapSettings, NO_MEMBER } from '../../cluster/cluster-map.ts';
-import { dataMembers } from '../../cluster/electorate.ts';
+import { allMembers, dataMembers } from '../../cluster/electorate.ts';
 import { type CopyReport, chooseLoad, type Obstacle } from '../../cluster/load-choice.ts';
 import { CHANGES_MAX, isSameChoice, type Load, type UseStoreCommand } from '../../cluster/map-store.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
@@ -86,7 +87,7 @@ export class StoreDuties {
    */
   #admit(clusterMap: ClusterMap): void {
     const withoutStore: number[] = [];
-    for (const { slot, incarnation, role } of clusterMap.members.filter((member) => member !== null)) {
+    for (const { slot, incarnation, role } of allMembers(clusterMap)) {
       const offer = this.#offers.get(incarnation)?.what;
       if (offer === undefined) continue;
       if (!canStore(clusterMap, offer.choice)) withoutStore.push(slot);

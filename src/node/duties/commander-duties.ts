@@ -3,11 +3,13 @@
  * to the policy (cluster/commander.ts), proposes the resulting commands, and sends hand-over requests to primaries.
  * Each term of leadership starts with a new policy object, which discards earlier observations.
  */
+
 import { hexOf } from '../../base/bytes.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { Commander, type ObservedMember } from '../../cluster/commander.ts';
 import { isDrained } from '../../cluster/removals.ts';
 import { REPT, WISH } from '../../protocol/opcode.ts';
+import { beginNamed } from '../../protocol/peer-codec.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
@@ -32,9 +34,7 @@ export class CommanderDuties {
     if (control.isCommander) return this.report(members.self, id, epoch, slots);
     const frames = peers.find(({ name }) => name === control.commanderAddress)?.control?.frames;
     if (frames === undefined) return;
-    frames.begin(REPT, 0);
-    frames.u16(id);
-    frames.u32(epoch);
+    beginNamed(frames, REPT, 0, id, epoch);
     frames.u8(slots.length);
     for (const slot of slots) frames.u16(slot);
     frames.end();
@@ -127,9 +127,7 @@ export class CommanderDuties {
     if (entry.primary === this.#context.members.self) return this.#handOvers.begin(partition, to);
     const frames = this.#context.members.peerOf(entry.primary)?.control?.frames;
     if (frames === undefined) return 'its primary cannot be reached';
-    frames.begin(WISH, 0);
-    frames.u16(partition);
-    frames.u32(entry.epoch);
+    beginNamed(frames, WISH, 0, partition, entry.epoch);
     frames.u16(to);
     frames.end();
     return null;

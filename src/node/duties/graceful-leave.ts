@@ -4,8 +4,8 @@
  * only see redirects. Partitions that cannot be handed over are left to normal failure detection.
  */
 
-import { type ClusterMap, type MapPartition, NO_MEMBER, scaledLimit } from '../../cluster/cluster-map.ts';
-import { isUpDataMember, minOf } from '../../cluster/electorate.ts';
+import { type ClusterMap, NO_MEMBER, scaledLimit } from '../../cluster/cluster-map.ts';
+import { minOf, successorOf } from '../../cluster/electorate.ts';
 import { delay } from '../../waiting.ts';
 import type { NodeContext } from '../context.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
@@ -63,7 +63,7 @@ export class Departure {
     const { self } = members;
     let canTransfer = false;
     for (const [partition, entry] of clusterMap.partitions.entries()) {
-      const successor = entry.primary === self ? successorOf(clusterMap, entry, self) : NO_MEMBER;
+      const successor = entry.primary === self ? successorOf(clusterMap, entry) : NO_MEMBER;
       if (successor === NO_MEMBER) continue;
       canTransfer = true;
       if (this.#handOvers.size >= scaledLimit(clusterMap, CONCURRENT_HAND_OVERS)) break;
@@ -100,13 +100,4 @@ export class Departure {
       (entry) => entry.isr.includes(self) && entry.isr.length > minOf(clusterMap, entry),
     );
   }
-}
-
-/**
- * Returns the slot of the member that should become primary: the first other in-sync replica that is up, in placement
- * order. Returns NO_MEMBER if there is none.
- */
-function successorOf(clusterMap: ClusterMap, { isr, target }: MapPartition, self: number): number {
-  const successors = [...target.filter((slot) => isr.includes(slot)), ...isr].filter((slot) => slot !== self);
-  return successors.find((slot) => isUpDataMember(clusterMap, slot)) ?? NO_MEMBER;
 }

@@ -2,9 +2,10 @@
  * Logs membership changes and lost partitions from the cluster map, so that operators can see why primaries and
  * replicas changed.
  */
+
 import type { Log } from '../../base/ports.ts';
 import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
-import { lossPolicyOf } from '../../cluster/electorate.ts';
+import { allMembers, lossPolicyOf } from '../../cluster/electorate.ts';
 import { RESTART_LOST_COMMAND } from '../connection/rejections.ts';
 import type { NodeContext } from '../context.ts';
 
@@ -54,7 +55,7 @@ export function logLost(log: Log, clusterMap: ClusterMap, before: ClusterMap | n
     const isStored = clusterMap.store !== undefined;
     log.write(isStored ? 'info' : 'error', isStored ? 'partitions are in no memory any more' : 'partitions lost', {
       count: lost.length,
-      partitions: shown(lost),
+      partitions: listPartitions(lost),
       keepers,
       book: clusterMap.version,
       ...(!isStored &&
@@ -64,7 +65,7 @@ export function logLost(log: Log, clusterMap: ClusterMap, before: ClusterMap | n
     });
   }
   if (begun.length > 0) {
-    const fields = { count: begun.length, partitions: shown(begun), book: clusterMap.version };
+    const fields = { count: begun.length, partitions: listPartitions(begun), book: clusterMap.version };
     log.write('warn', 'lost partitions begin anew, empty', fields);
   }
 }
@@ -76,17 +77,13 @@ export function hasGainedSecondMember(
   before: ClusterMap | null,
 ): boolean {
   if (before === null || control.isReplaying || clusterMap.members === before.members) return false;
-  return memberCount(before) === 1 && memberCount(clusterMap) > 1;
-}
-
-function memberCount({ members }: ClusterMap): number {
-  return members.filter((member) => member !== null).length;
+  return allMembers(before).length === 1 && allMembers(clusterMap).length > 1;
 }
 
 /** Logs what a restart of all nodes will do, if the cluster has several members and no store. */
 export function logFullRestart({ log, ports, settings, agreement }: NodeContext, clusterMap: ClusterMap): void {
   const hasStore = clusterMap.store !== undefined || ports.store !== undefined || agreement.memberWithStore() !== null;
-  if (hasStore || settings.isWitness || memberCount(clusterMap) < 2) return;
+  if (hasStore || settings.isWitness || allMembers(clusterMap).length < 2) return;
   // Nodes without state directories bootstrap a new cluster instead of resuming this one.
   const waitsForOperator = ports.disk !== null && lossPolicyOf(clusterMap) === 'stop';
   log.write(waitsForOperator ? 'warn' : 'info', 'cluster has no store', {
@@ -97,7 +94,8 @@ export function logFullRestart({ log, ports, settings, agreement }: NodeContext,
   });
 }
 
-function shown(partitions: readonly number[]): string {
+/** Lists the first partitions for a log line. */
+export function listPartitions(partitions: readonly number[]): string {
   const text = partitions.slice(0, SHOWN_MAX).join(' ');
   return partitions.length > SHOWN_MAX ? `${text} …` : text;
 }

@@ -10,6 +10,7 @@ import { readU32 } from '../../base/bytes.ts';
 import { evictsKeys } from '../../base/eviction-policy.ts';
 import type { Code } from '../../errors.ts';
 import { EVCT } from '../../protocol/opcode.ts';
+import { beginNamed } from '../../protocol/peer-codec.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import { evictionText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
@@ -224,9 +225,7 @@ export class Evictor {
     if (primary !== null) return void this.#evict(primary, appliedOperation >>> 0, bytes, idleMs);
     const frames = this.#reachablePrimaryOf(id)?.control?.frames;
     if (frames === undefined) return;
-    frames.begin(EVCT, 0);
-    frames.u16(id);
-    frames.u32(appliedEpoch);
+    beginNamed(frames, EVCT, 0, id, appliedEpoch);
     frames.u32(appliedOperation);
     frames.u32(Math.min(bytes, 2 ** 32 - 1));
     if (this.uses.isOn) frames.u32(idleMs);

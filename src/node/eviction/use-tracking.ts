@@ -8,6 +8,7 @@ import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { IDLE, USED } from '../../protocol/opcode.ts';
+import { beginNamed } from '../../protocol/peer-codec.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
@@ -103,9 +104,7 @@ export class UseTracking {
     for (const { member } of primary.followers) {
       const frames = this.#framesTo(member);
       if (frames === null) continue;
-      frames.begin(IDLE, 0);
-      frames.u16(id);
-      frames.u32(epoch);
+      beginNamed(frames, IDLE, 0, id, epoch);
       frames.u32(oldestIdleMs);
       frames.end();
     }
@@ -134,9 +133,7 @@ export class UseTracking {
     const frames = this.#framesTo(backup.primaryMember);
     if (frames === null) return;
     order.use(slot);
-    frames.begin(USED, 0);
-    frames.bytes(keys.keyChunk(slot), keys.keyOffset(slot), keys.keyOffset(slot) + keys.keyLength(slot));
-    frames.end();
+    frames.write(USED, 0, keys.keyChunk(slot), keys.keyOffset(slot), keys.keyOffset(slot) + keys.keyLength(slot));
   }
 
   /** Handles a backup's report that it has served a stale read of the key `bytes[start, end)` (USED). */

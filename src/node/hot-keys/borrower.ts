@@ -154,9 +154,7 @@ export class Borrower {
     borrowed.askedMs = context.nowMs;
     borrowed.askedUnixMs = this.#wallClock();
     const { frames } = peer.control;
-    frames.begin(BORW, borrowed.messageId);
-    frames.bytes(key, 0, key.length);
-    frames.end();
+    frames.write(BORW, borrowed.messageId, key);
   }
 
   tick(): void {

@@ -118,9 +118,7 @@ export class HotKeys {
     for (let left = Math.max(1, holders.length); left > 0 && others.length > 0; left -= 1) {
       const [peer] = others.splice(random.u32() % others.length, 1);
       const { frames } = (peer as Peer).control as Connection;
-      frames.begin(LEND, 0);
-      frames.bytes(key, 0, key.length);
-      frames.end();
+      frames.write(LEND, 0, key);
     }
   }
 

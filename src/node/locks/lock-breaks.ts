@@ -5,8 +5,10 @@
  * holder is notified (LOST) on the connection that its session used last, and again if it reconnects or moves to
  * another primary.
  */
-import { writeU16, writeU32 } from '../../base/bytes.ts';
+
+import { writeU32 } from '../../base/bytes.ts';
 import type { Conversion } from '../../lock/conversions.ts';
+import type { LockTable } from '../../lock/lock-table.ts';
 import { type Loss, LossCause } from '../../lock/losses.ts';
 import { LostCause } from '../../protocol/client-codec.ts';
 import { tokenText } from '../../protocol/lock-facts.ts';
@@ -16,6 +18,7 @@ import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
 import { Connection } from '../connection/connection.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import { endDelayBody } from './lock-delays.ts';
 
 /** The maximum length of the operator's name, in bytes. */
 const OPERATOR_NAME_BYTES_MAX = 255;
@@ -64,16 +67,10 @@ export class LockBreaks {
     }
     named.splice(GRANTS_MAX);
     if (named.length === 0) return false;
+    const name = utf8.encode(by).subarray(0, OPERATOR_NAME_BYTES_MAX);
     let last = NONE;
     for (const { held, grants } of named)
-      for (const { sequence } of grants)
-        last = this.#append(
-          held,
-          sequence,
-          grants[0] as Conversion,
-          key,
-          utf8.encode(by).subarray(0, OPERATOR_NAME_BYTES_MAX),
-        );
+      for (const { sequence } of grants) last = this.#append(held, sequence, grants[0] as Conversion, name);
     this.#pending.push({ until: last + 1, key, losses: [], done });
     this.#partition.changed();
     return true;
@@ -97,16 +94,12 @@ export class LockBreaks {
     return isNamed(present) ? grants : grants.reverse();
   }
 
-  #append(held: number, sequence: number, named: Conversion, key: Uint8Array, by: Uint8Array): number {
+  #append(held: number, sequence: number, named: Conversion, by: Uint8Array): number {
     const { state, primary } = this.#partition;
     const { requests } = state.locks;
     const attachment = state.attachments.atSlot(requests.attachment(held));
-    const body = attachment === null ? endOfDelay(key, by) : breakOf(attachment, sequence, named, by);
+    const body = attachment === null ? endOfDelay(state.locks, held, by) : breakOf(attachment, sequence, named, by);
     const kind = attachment === null ? EntryKind.endDelay : EntryKind.cancel;
-    if (attachment === null) {
-      writeU32(body, 0, requests.tokenEpoch(held));
-      writeU32(body, 4, requests.tokenOperation(held));
-    }
     return primary.append(kind, this.#partition.logTimeMs(), body, 0, body.length);
   }
 
@@ -178,19 +171,16 @@ function breakOf({ epoch, operation }: Attachment, sequence: number, named: Conv
   return body;
 }
 
-/**
- * Builds the body of an entry that ends a lock-delay early. The caller fills in the fencing token. The operator's name
- * after the key distinguishes this entry from a normal expiry, so the name must not be empty.
- */
-function endOfDelay(key: Uint8Array, by: Uint8Array): Uint8Array {
-  const name = by.length === 0 ? utf8.encode('?') : by;
-  const body = new Uint8Array(layout.EXPIRE_KEY + key.length + name.length);
-  writeU16(body, layout.EXPIRE_KEY_LENGTH, key.length);
-  body.set(key, layout.EXPIRE_KEY);
-  body.set(name, layout.EXPIRE_KEY + key.length);
-  return body;
-}
-
 function hasKey(key: Uint8Array, loss: Loss): boolean {
   return loss.keyLength === key.length && loss.key.every((byte, at) => byte === key[at]);
+}
+
+/**
+ * Builds the body of an entry that ends a lock-delay early. The operator's name after the key distinguishes this entry
+ * from a normal expiry, so the name must not be empty.
+ */
+function endOfDelay(locks: LockTable, held: number, by: Uint8Array): Uint8Array {
+  const { requests } = locks;
+  const name = by.length === 0 ? utf8.encode('?') : by;
+  return endDelayBody(locks, requests.lock(held), requests.tokenEpoch(held), requests.tokenOperation(held), name);
 }

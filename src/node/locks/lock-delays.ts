@@ -8,6 +8,8 @@ import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
 import type { Primary } from '../../replication/primary.ts';
 
+const NO_NAME: Uint8Array = new Uint8Array(0);
+
 export class LockDelays {
   readonly #locks: LockTable;
   readonly #primary: Primary;
@@ -51,13 +53,20 @@ export class LockDelays {
   }
 }
 
-/** Returns the body of an `endDelay` entry for the lock in `slot` and the token (epoch, operation). */
-export function endDelayBody(locks: LockTable, slot: number, epoch: number, operation: number): Uint8Array {
+/** Returns the body of an `endDelay` entry for the lock in `slot` and the token, with an operator's name `by`. */
+export function endDelayBody(
+  locks: LockTable,
+  slot: number,
+  epoch: number,
+  operation: number,
+  by: Uint8Array = NO_NAME,
+): Uint8Array {
   const length = locks.keyLength(slot);
-  const body = new Uint8Array(layout.EXPIRE_KEY + length);
+  const body = new Uint8Array(layout.EXPIRE_KEY + length + by.length);
   writeU32(body, 0, epoch);
   writeU32(body, 4, operation);
   writeU16(body, layout.EXPIRE_KEY_LENGTH, length);
   locks.copyKey(slot, body, layout.EXPIRE_KEY);
+  body.set(by, layout.EXPIRE_KEY + length);
   return body;
 }

@@ -16,7 +16,7 @@ import { type Hello, HelloFlag, Role, type Welcome } from '../../protocol/hello-
 import { CLIENT_FRAME_LENGTH_MAX, FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import { Caller } from '../../protocol/login.ts';
 import { FAIL } from '../../protocol/opcode.ts';
-import { Connection, type FrameHandler } from '../connection/connection.ts';
+import type { Connection, FrameHandler } from '../connection/connection.ts';
 import type { Connections } from '../connection/connections.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
@@ -84,13 +84,9 @@ export class Relay implements FrameHandler {
 
   #onConnected(channel: Channel): Connection {
     const { client } = this.#request;
-    const context = this.#context;
-    const upstream = new Connection(this.#connections.nextId(), channel, context.ports.turn, this, () =>
-      context.touch(),
-    );
+    const upstream = this.#connections.dialled(channel, this, FRAME_LENGTH_MAX);
     upstream.name = client.name;
     upstream.userId = client.userId;
-    upstream.decoder.lengthMax = FRAME_LENGTH_MAX;
     this.#upstream = upstream;
     this.#connections.addRelayed(upstream);
     if (client.closed || this.#hasFailed) upstream.endSoon();

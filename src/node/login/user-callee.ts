@@ -41,9 +41,7 @@ export class UserCallee {
     this.#random.fill(challenge.subarray(0, NONCE_BYTES));
     challenge.set(this.#access.saltOf(this.#name), NONCE_BYTES);
     this.#transcript = [body, challenge];
-    writer.begin(CHAL, 0);
-    writer.bytes(challenge, 0, challenge.length);
-    writer.end();
+    writer.write(CHAL, 0, challenge);
     return false;
   }
 

@@ -5,6 +5,7 @@
  */
 
 import { CONF } from '../../protocol/opcode.ts';
+import { beginNamed } from '../../protocol/peer-codec.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
@@ -105,9 +106,7 @@ export class StrictReads {
   #requestConfirmation(slot: number, partition: number, { number, epoch }: Round): void {
     const frames = this.#context.members.peerOf(slot)?.control?.frames;
     if (frames === undefined) return;
-    frames.begin(CONF, number);
-    frames.u16(partition);
-    frames.u32(epoch);
+    beginNamed(frames, CONF, number, partition, epoch);
     frames.end();
   }
 

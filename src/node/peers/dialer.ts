@@ -8,7 +8,7 @@ import type { Welcome } from '../../protocol/hello-codec.ts';
 import { FRAME_LENGTH_MAX, LOGIN_TIMEOUT_MS } from '../../protocol/limits.ts';
 import { Caller, type HelloFields } from '../../protocol/login.ts';
 import { Backoff } from '../../waiting.ts';
-import { Connection, type FrameHandler } from '../connection/connection.ts';
+import type { Connection, FrameHandler } from '../connection/connection.ts';
 import type { Connections } from '../connection/connections.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from './peer.ts';
@@ -67,9 +67,8 @@ export class Dialer implements FrameHandler {
 
   #open(channel: Connection['channel']): Connection {
     const context = this.#context;
-    const { turn, timers, crypto, random } = context.ports;
-    const connection = new Connection(this.#connections.nextId(), channel, turn, this, () => context.touch());
-    connection.decoder.lengthMax = FRAME_LENGTH_MAX;
+    const { timers, crypto, random } = context.ports;
+    const connection = this.#connections.dialled(channel, this, FRAME_LENGTH_MAX);
     this.#connection = connection;
     this.#caller = new Caller(this.#wanted.hello(), context.settings.secret, crypto, random, this.#peer.name);
     this.#caller.start(connection.frames);

@@ -6,11 +6,6 @@
 import { DROP } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
 
-function sendDrop({ frames }: Connection, upload: number): void {
-  frames.begin(DROP, upload);
-  frames.end();
-}
-
 const NONE = -1;
 
 /**
@@ -31,7 +26,7 @@ export class ChunkDrops {
   /** Requests that the peer discard an upload. If `bulk` is null, the DROP is sent once there is a connection. */
   add(upload: number, bulk: Connection | null): void {
     this.#uploads.push(upload);
-    if (bulk !== null) sendDrop(bulk, upload);
+    if (bulk !== null) bulk.frames.write(DROP, upload);
   }
 
   /**
@@ -44,7 +39,7 @@ export class ChunkDrops {
   }
 
   linked(bulk: Connection): void {
-    for (const upload of this.#uploads) if (upload !== NONE) sendDrop(bulk, upload);
+    for (const upload of this.#uploads) if (upload !== NONE) bulk.frames.write(DROP, upload);
   }
 
   /** Confirms the first `added` drops, because the peer has acknowledged chunks that were sent after them. */
@@ -86,7 +81,7 @@ export class EntryDrops {
     if (this.#sentAtMs.size === 0) return;
     for (const [upload, sentAtMs] of this.#sentAtMs) {
       if (sentAtMs !== NOT_SENT) continue;
-      sendDrop(control, upload);
+      control.frames.write(DROP, upload);
       this.#sentAtMs.set(upload, nowMs);
     }
   }

@@ -59,9 +59,7 @@ export class BaseQuestions {
     }
     if (known?.link === link && nowMs - known.askedAtMs < REPEAT_REQUEST_MS) return undefined;
     this.#questions.set(follower, { partition, link, askedAtMs: nowMs });
-    link.frames.begin(SNAP, 0);
-    link.frames.u16(partition.id);
-    link.frames.u32(partition.epoch);
+    codec.beginNamed(link.frames, SNAP, 0, partition.id, partition.epoch);
     link.frames.u32(QUESTION);
     link.frames.end();
     return undefined;
@@ -120,9 +118,7 @@ export class BaseReplies {
     const frames = question.peer.bulk?.frames;
     if (frames === undefined) return;
     const copy = this.#copies?.get(partition);
-    frames.begin(SNPD, 0);
-    frames.u16(partition);
-    frames.u32(question.epoch);
+    codec.beginNamed(frames, SNPD, 0, partition, question.epoch);
     frames.u32(QUESTION);
     frames.u8(codec.SnapStatus.more);
     if (copy?.digest) {

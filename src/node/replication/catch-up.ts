@@ -70,8 +70,9 @@ export class CatchUp {
   sent = 0;
   /** The total size of the slices that this node has sent. */
   sentBytes = 0;
+  /** Installs the snapshots that this node receives as a backup. */
+  readonly receiver: SnapshotReceiver;
   readonly #context: NodeContext;
-  readonly #receiver: SnapshotReceiver;
   readonly #bases: CopyPreloader | null;
   readonly #questions: BaseQuestions;
   readonly #sending: Set<Transfer> = new Set();
@@ -83,28 +84,13 @@ export class CatchUp {
 
   constructor(context: NodeContext, replicator: Replicator, bases: CopyPreloader | null) {
     this.#context = context;
-    this.#receiver = new SnapshotReceiver(context, replicator, bases);
+    this.receiver = new SnapshotReceiver(context, replicator, bases);
     this.#bases = bases;
     this.#questions = new BaseQuestions(context);
   }
 
-  /** The number of snapshots that this node has received and installed. */
-  get installed(): number {
-    return this.#receiver.installed;
-  }
-
-  /** When this node last received a slice of a snapshot, in monotonic milliseconds. */
-  get lastSliceMs(): number {
-    return this.#receiver.lastSliceMs;
-  }
-
-  /** The number of partitions assigned to this node whose last snapshot it rejected for lack of memory. */
-  get partitionsWithoutMemory(): number {
-    return this.#receiver.partitionsWithoutMemory;
-  }
-
   get bytes(): number {
-    let bytes = this.#receiver.bytes + this.#questions.bytes;
+    let bytes = this.receiver.bytes + this.#questions.bytes;
     for (const { snapshot } of this.#sending) bytes += snapshot.bytes;
     return bytes;
   }
@@ -116,7 +102,7 @@ export class CatchUp {
    * on every tick.
    */
   tick(): void {
-    this.#receiver.tick();
+    this.receiver.tick();
     this.#questions.tick();
     for (const transfer of [...this.#sending]) this.#checkTransfer(transfer);
     const { primaries } = this.#context;
@@ -261,9 +247,7 @@ export class CatchUp {
       this.sentBytes += slice.length;
       transfer.open.push(this.#context.nowMs);
       const { frames } = peer.bulk;
-      frames.begin(SNAP, 0);
-      frames.u16(partition.id);
-      frames.u32(partition.epoch);
+      codec.beginNamed(frames, SNAP, 0, partition.id, partition.epoch);
       frames.u32(number);
       frames.bytes(slice, 0, slice.length);
       frames.end();
@@ -344,17 +328,12 @@ export class CatchUp {
 
   // ---- at the follower
 
-  /** Handles an incoming snapshot slice (SNAP). Returns false if the frame is malformed. */
-  slice(peer: Peer, bytes: Uint8Array, start: number, end: number): boolean {
-    return this.#receiver.slice(peer, bytes, start, end);
-  }
-
   configured(partition: number): void {
-    this.#receiver.configured(partition);
+    this.receiver.configured(partition);
   }
 
   linkLost(peer: Peer): void {
-    this.#receiver.linkLost(peer);
+    this.receiver.linkLost(peer);
     this.#windows.delete(peer);
     for (const transfer of [...this.#sending]) if (transfer.peer === peer) this.#end(transfer);
   }

@@ -42,7 +42,9 @@ interface Loading {
 }
 
 export class SnapshotReceiver {
+  /** The number of snapshots that this node has received and installed. */
   installed = 0;
+  /** When this node last received a slice of a snapshot, in monotonic milliseconds. */
   lastSliceMs: number = Number.NEGATIVE_INFINITY;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
@@ -63,6 +65,7 @@ export class SnapshotReceiver {
     this.#allowance = new CopyAllowance(context);
   }
 
+  /** The number of partitions assigned to this node whose last snapshot it rejected for lack of memory. */
   get partitionsWithoutMemory(): number {
     return this.#withoutMemory.size;
   }
@@ -102,9 +105,7 @@ export class SnapshotReceiver {
   #replyStatus(peer: Peer, partition: number, configuration: number, number: number, status: number): true {
     const frames = peer.bulk?.frames;
     if (frames === undefined) return true;
-    frames.begin(SNPD, 0);
-    frames.u16(partition);
-    frames.u32(configuration);
+    codec.beginNamed(frames, SNPD, 0, partition, configuration);
     frames.u32(number);
     frames.u8(status);
     frames.end();

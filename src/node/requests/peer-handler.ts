@@ -8,6 +8,7 @@
 
 import { hexOf, readI32, readU16, readU32, readU48 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
+import { raftTypes } from '../../protocol/control-codec.ts';
 import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
@@ -82,7 +83,7 @@ export class PeerHandler implements FrameHandler {
     const dataPlane = this.#dataPlane;
     switch (opcode) {
       case op.SNAP:
-        return this.#check(dataPlane.catchUp.slice(peer, buffer, bodyStart, bodyEnd), connection);
+        return this.#check(dataPlane.catchUp.receiver.slice(peer, buffer, bodyStart, bodyEnd), connection);
       case op.SNPD:
         return this.#check(dataPlane.catchUp.received(peer, buffer, bodyStart, bodyEnd), connection);
       case op.STOR:
@@ -117,7 +118,7 @@ export class PeerHandler implements FrameHandler {
       case op.OWNR:
         return this.#onOwner(connection);
       default:
-        if (isClientRequest(opcode)) return this.#host.request(connection);
+        if (!CONTROL_OPCODES.has(opcode)) return this.#host.request(connection);
         return this.#check(this.#context.control.frame(peer.name, opcode, buffer, bodyStart, bodyEnd), connection);
     }
   }
@@ -260,8 +261,7 @@ export class PeerHandler implements FrameHandler {
     const { buffer, bodyStart, bodyEnd, messageId } = connection.decoder;
     try {
       if (!peer.uploads.receive(buffer, bodyStart, bodyEnd)) return;
-      connection.frames.begin(op.STGD, messageId);
-      connection.frames.end();
+      connection.frames.write(op.STGD, messageId);
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;
       connection.frames.begin(op.FAIL, messageId);
@@ -284,24 +284,8 @@ export class PeerHandler implements FrameHandler {
   }
 }
 
-/** Returns true if the opcode is not a control plane message, and is therefore handled as a client request. */
-function isClientRequest(opcode: number): boolean {
-  return !CONTROL_OPCODES.has(opcode);
-}
-
 const CONTROL_OPCODES: ReadonlySet<number> = new Set([
-  op.RPVQ,
-  op.RPVD,
-  op.RVOT,
-  op.RVTD,
-  op.RAPP,
-  op.RAPD,
-  op.RBEA,
-  op.RBED,
-  op.RSNP,
-  op.RTON,
-  op.RRDQ,
-  op.RRDA,
+  ...raftTypes.keys(),
   op.FNDQ,
   op.FNDA,
   op.FNDC,

@@ -88,7 +88,6 @@ export class RequestHandler implements FrameHandler {
   /** Sets the cluster's number of partitions. */
   resize(partitions: number): void {
     this.#shift = partitionShift(partitions);
-    this.#exports.resize(partitions);
   }
 
   frame(connection: Connection): void {
@@ -156,7 +155,7 @@ export class RequestHandler implements FrameHandler {
       case op.BTCH:
         return enterBatch(from, messageId, bytes, start, end);
       case op.PING:
-        return echo(from, messageId, bytes, start, end);
+        return from.frames.write(op.PONG, messageId, bytes, start, end);
       case op.STAT:
         return this.#status(from, messageId, bytes, start, end);
       case op.CLUS:
@@ -272,8 +271,7 @@ export class RequestHandler implements FrameHandler {
     const uploads = this.#uploads.of(from);
     try {
       if (!uploads.receive(bytes, start, end)) return;
-      from.frames.begin(op.STGD, messageId);
-      from.frames.end();
+      from.frames.write(op.STGD, messageId);
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;
       if (end - start >= codec.UPLOAD_BYTES) uploads.drop(readU32(bytes, start + codec.UPLOAD_NUMBER));
@@ -391,10 +389,7 @@ export class RequestHandler implements FrameHandler {
     from.units += STATUS_UNITS;
     const text =
       what === codec.StatusOf.node ? this.#host.status(from.user) : JSON.stringify(this.#host.connections.list());
-    from.frames.begin(op.STAD, messageId);
-    const body = utf8.encode(text);
-    from.frames.bytes(body, 0, body.length);
-    from.frames.end();
+    from.frames.write(op.STAD, messageId, utf8.encode(text));
   }
 
   /**
@@ -474,11 +469,4 @@ function enterBatch(from: Connection, messageId: number, bytes: Uint8Array, star
     if (opcode === op.BTCH || at > end || count >= BATCH_FRAMES_MAX) return void malformed(from, messageId, 'BTCH');
   }
   from.decoder.enter();
-}
-
-/** Replies to a PING with its own body. */
-function echo(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
-  to.frames.begin(op.PONG, messageId);
-  to.frames.bytes(bytes, start, end);
-  to.frames.end();
 }

@@ -45,8 +45,12 @@ const NO_PERMITS: LoadedPermits = { limit: 0, count: 0, slots: [] };
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 export class ControlLoader {
+  /** The contents of the snapshot's list parts, which `readList` appends. */
+  readonly freeSlots: number[] = [];
+  readonly held: number[] = [];
+  readonly waits: number[] = [];
+  readonly freeRequests: number[] = [];
   readonly #state: PartitionState;
-  readonly #freeSlots: number[] = [];
   /** The slot of the most recently loaded session, to which the following `record` parts belong. */
   #session: number = NONE;
   #lock: number = NONE;
@@ -59,16 +63,9 @@ export class ControlLoader {
   readonly #previousModes: Map<number, LoadedConversion> = new Map();
   /** Lock requests and mode conversions in snapshot order, which is also their order in the lock queues. */
   readonly #queueOrder: (LoadedRequest | LoadedConversion)[] = [];
-  readonly #held: number[] = [];
-  readonly #waits: number[] = [];
-  readonly #freeRequests: number[] = [];
 
   constructor(state: PartitionState) {
     this.#state = state;
-  }
-
-  freeSlots(bytes: Uint8Array, start: number, end: number): void {
-    readList(bytes, start, end, this.#freeSlots);
   }
 
   session(bytes: Uint8Array, start: number, end: number): void {
@@ -121,8 +118,8 @@ export class ControlLoader {
   /** Validates the session slots and restores their free list. Called after the last session part. */
   sessionsDone(): void {
     const slots = [...this.#state.attachments].map(({ slot }) => slot);
-    expect(isContiguous(slots, this.#freeSlots), 'session slots are not contiguous');
-    this.#state.attachments.restoreFreeSlots(this.#freeSlots);
+    expect(isContiguous(slots, this.freeSlots), 'session slots are not contiguous');
+    this.#state.attachments.restoreFreeSlots(this.freeSlots);
   }
 
   lock(bytes: Uint8Array, start: number, end: number): void {
@@ -206,18 +203,6 @@ export class ControlLoader {
     if (!isPrevious) this.#queueOrder.push(loaded);
   }
 
-  held(bytes: Uint8Array, start: number, end: number): void {
-    readList(bytes, start, end, this.#held);
-  }
-
-  waits(bytes: Uint8Array, start: number, end: number): void {
-    readList(bytes, start, end, this.#waits);
-  }
-
-  freeRequests(bytes: Uint8Array, start: number, end: number): void {
-    readList(bytes, start, end, this.#freeRequests);
-  }
-
   /**
    * Validates the buffered lock requests and adds them to the lock table. Called after the last part that describes
    * locks.
@@ -226,12 +211,12 @@ export class ControlLoader {
     const { locks } = this.#state;
     const all = [...this.#requests.values()];
     expect(this.#lock === NONE || this.#modes.length > 0, 'a lock has no holder');
-    expect(isContiguous([...this.#requests.keys()], this.#freeRequests), 'lock request numbers are not contiguous');
+    expect(isContiguous([...this.#requests.keys()], this.freeRequests), 'lock request numbers are not contiguous');
     const holding = all.filter(({ state }) => state === RequestState.granted).map(({ number }) => number);
     const waiting = all.filter(({ state }) => state === RequestState.waiting).map(({ number }) => number);
-    expect(hasSameNumbers(this.#held, holding), 'the locks listed for sessions do not match the granted requests');
+    expect(hasSameNumbers(this.held, holding), 'the locks listed for sessions do not match the granted requests');
     expect(
-      hasSameNumbers(this.#waits, [...waiting, ...this.#conversions.keys()]),
+      hasSameNumbers(this.waits, [...waiting, ...this.#conversions.keys()]),
       'the waits listed for sessions do not match the lock queues',
     );
     for (const one of this.#queueOrder) {
@@ -239,9 +224,9 @@ export class ControlLoader {
       else this.#restore(one);
     }
     for (const { number, conversion } of this.#previousModes.values()) locks.restorePreviousGrant(number, conversion);
-    for (const request of this.#held) locks.restoreHeld(request);
-    for (const request of this.#waits) locks.restoreWait(request);
-    locks.requests.restoreFreed(this.#freeRequests);
+    for (const request of this.held) locks.restoreHeld(request);
+    for (const request of this.waits) locks.restoreWait(request);
+    locks.requests.restoreFreed(this.freeRequests);
   }
 
   #restore({ number, lock, info, state, epoch, operation, sinceMs, delayMs, untilMs, label }: LoadedRequest): void {
@@ -266,7 +251,8 @@ function hasSameNumbers(listed: readonly number[], wanted: readonly number[]): b
   return listed.length === wanted.length && set.size === listed.length && wanted.every((number) => set.has(number));
 }
 
-function readList(bytes: Uint8Array, start: number, end: number, into: number[]): void {
+/** Appends the numbers of a list part to `into`. */
+export function readList(bytes: Uint8Array, start: number, end: number, into: number[]): void {
   const reader = new ByteReader(bytes, start, end);
   while (reader.remaining >= 4) into.push(reader.u32());
   expect(reader.isComplete, 'truncated list of numbers');

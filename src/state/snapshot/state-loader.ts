@@ -12,7 +12,7 @@ import { readU32 } from '../../base/bytes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { type BaseCopy, BasePatch } from './base-copy.ts';
 import { readChangedKeys, readChangedNames, readUnsettled, type UnsettledChanges } from './change-parts.ts';
-import { ControlLoader } from './control-loader.ts';
+import { ControlLoader, readList } from './control-loader.ts';
 import { restoreFeed } from './feed-parts.ts';
 import { KeyLoader } from './key-loader.ts';
 import * as layout from './layout.ts';
@@ -172,7 +172,7 @@ export class StateLoader {
       case Part.base:
         return this.#readBase(bytes, start, end);
       case Part.freeSlots:
-        return this.#control.freeSlots(bytes, start, end);
+        return readList(bytes, start, end, this.#control.freeSlots);
       case Part.session:
         return this.#control.session(bytes, start, end);
       case Part.user:
@@ -188,11 +188,11 @@ export class StateLoader {
       case Part.conversion:
         return this.#control.conversion(bytes, start, end);
       case Part.held:
-        return this.#control.held(bytes, start, end);
+        return readList(bytes, start, end, this.#control.held);
       case Part.waits:
-        return this.#control.waits(bytes, start, end);
+        return readList(bytes, start, end, this.#control.waits);
       case Part.freeRequests:
-        return this.#control.freeRequests(bytes, start, end);
+        return readList(bytes, start, end, this.#control.freeRequests);
       case Part.losses:
         return this.#losses.begin(bytes, start, end);
       case Part.loss:

@@ -67,9 +67,9 @@ class Fill {
   release(slowerMs = 0): void {
     const { planes } = this;
     const { catchUp } = planes.node(2).dataPlane;
-    const take = catchUp.slice.bind(catchUp);
+    const take = catchUp.receiver.slice.bind(catchUp.receiver);
     let slices = 0;
-    catchUp.slice = (...args) => {
+    catchUp.receiver.slice = (...args) => {
       planes.nowMs += slowerMs * Math.min(2, slices++);
       return take(...args);
     };
@@ -120,7 +120,7 @@ test('H7: writes that outrun a snapshot transfer are throttled, longer on each a
   fill.planes.beat(3);
   fill.planes.decideProposed();
   t.true(fill.planes.entry.isr.includes(2));
-  t.is(fill.planes.node(2).dataPlane.catchUp.installed, 1);
+  t.is(fill.planes.node(2).dataPlane.catchUp.receiver.installed, 1);
   t.regex(fill.put(), /applied/);
 });
 
@@ -162,12 +162,12 @@ test('H8: a joining member receives at most four snapshots at a time, and eventu
   place((primary) => ({ target: [primary, 3] }));
   planes.holdsBulk = false;
   const { catchUp } = planes.node(3).dataPlane;
-  const take = catchUp.slice.bind(catchUp);
+  const take = catchUp.receiver.slice.bind(catchUp.receiver);
   let most = 0;
-  catchUp.slice = (...args) => {
+  catchUp.receiver.slice = (...args) => {
     most = Math.max(most, Math.floor(catchUp.bytes / MIB));
     return take(...args);
   };
   planes.beat(10);
-  t.deepEqual([most, catchUp.installed], [4, 5]);
+  t.deepEqual([most, catchUp.receiver.installed], [4, 5]);
 });

@@ -110,7 +110,7 @@ export async function rebuild(c: StoredCluster, seat: Seat): Promise<void> {
   c.kill([seat]);
   await c.sleep(1000);
   await c.start([seat]);
-  await c.until(() => nodeOf(seat).dataPlane.catchUp.installed > 0);
+  await c.until(() => nodeOf(seat).dataPlane.catchUp.receiver.installed > 0);
 }
 
 /** Makes a node the primary of the first partition by a planned hand-over. */
