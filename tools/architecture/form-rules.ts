@@ -11,10 +11,10 @@ export function headerCommentRule(tree: SourceTree): Violation[] {
     .map((file) => at(file, 0, 'does not start with a header comment'));
 }
 
-/** Matches a spread among the arguments of these calls, up to the first argument that has brackets. */
+/** Matches a call such as `push(...items)` or `Math.max(...items)`, unless an earlier argument contains brackets. */
 const spreadCall = /(?:Math\.(?:min|max)|\.(?:push|unshift))\([^()[\]{}]*\.\.\./g;
 
-/** A spread passes each element on the stack, which overflows for a large array. */
+/** Reports calls such as `push(...items)`, which put every element on the stack and so overflow for a large array. */
 export function spreadRule(tree: SourceTree): Violation[] {
   return [...tree.values()].flatMap((file) =>
     [...file.text.matchAll(spreadCall)].map(({ index }) =>

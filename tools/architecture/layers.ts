@@ -172,7 +172,7 @@ export const layers: readonly Layer[] = [
     may: ['gossip/node/', 'gossip/core/', 'gossip/vine/member/', 'io/', 'base/'],
     mayTypes: ['node/context.ts'],
   },
-  // node/ does not import gossip, and gossip uses only the reply code of node/ at run time (V1).
+  // The gossip code is separate from node/: at run time it imports only the code that sends replies (V1).
   {
     files: 'gossip/node/',
     may: [

@@ -61,7 +61,7 @@ export function timerRule(tree: SourceTree): Violation[] {
 }
 
 const STRING_SEARCH = 'includes|startsWith|endsWith|indexOf|lastIndexOf|match|matchAll|search|replace|replaceAll|split';
-/** The names under which the source passes the text of an error. */
+/** Matches the names of variables and fields that hold the text of an error, such as `message` or `reason`. */
 const MESSAGE = String.raw`\b(?:\w*[mM]essage|obstacle|problem|reasons?)\b`;
 const messageSearch = new RegExp(
   [
@@ -72,7 +72,7 @@ const messageSearch = new RegExp(
   'g',
 );
 
-/** These files read the messages of other software, which has no codes for the errors that they need to recognize. */
+/** These files may inspect error texts, because the errors come from other software and have no codes. */
 const foreignMessageReaders: readonly string[] = [
   'cli/shared/command-line.ts', // yargs
   'cli/config/configuration.ts', // valibot, whose issues carry message templates

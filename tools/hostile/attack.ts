@@ -25,7 +25,7 @@ export interface AttackContext {
   readonly seconds: number;
   /** The number of connections for attacks that hold many open. */
   readonly connections: number;
-  /** The number of requests for attacks that send bursts. */
+  /** The number of requests per burst, for attacks that send many requests in a single socket write. */
   readonly requests: number;
   /** The fraction of cases to try, for attacks with a long list of cases. */
   readonly share: number;
@@ -51,7 +51,7 @@ export interface Attack {
 export const patience: { hangMs: number; lateMs: number } = {
   /** A node that takes longer than this to react counts as hanging. */
   hangMs: 5000,
-  /** A node may enforce one of its own timeouts this much too late. */
+  /** The tolerated delay when a node enforces one of its own timeouts, such as the login timeout. */
   lateMs: 1500,
 };
 

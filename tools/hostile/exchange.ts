@@ -28,7 +28,7 @@ export interface Exchange {
 
 /** The rate of new connections, which loads the node without exhausting the machine's ephemeral ports. */
 const PER_SECOND = 200;
-/** Lists with at least this many exchanges are sampled according to the attack's `share`. */
+/** If an attack has at least this many test cases, only a random fraction (`share`) of them is run. */
 const SHARED_FROM = 100;
 
 export interface ExchangeAttack extends Pick<Attack, 'name' | 'does'> {

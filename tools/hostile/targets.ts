@@ -23,7 +23,7 @@ const HONEST = { hosts: ['127.0.2.11', '127.0.2.12'], keys: 300, loops: 100 } as
 
 export interface TargetsOptions {
   readonly folder: string;
-  /** The port of the cluster. The next two ports are used as well. */
+  /** The cluster's port. The standalone node uses `port + 1`, and attacks that start a cluster use `port + 2`. */
   readonly port: number;
   /** The operations per second of the well-behaved clients. */
   readonly rate: number;
@@ -68,7 +68,7 @@ export async function startTargets({ folder, port, rate, seed, timeoutMs, tls }:
   const lone = await start('guarded', 1, port + 1, ['--secret-file', secretFile, '--users', usersFile]);
   const nodes = cluster.endpoints;
   const caFile = tls?.options.tlsCa;
-  // The primaries are spread over all nodes, because attacks need both local keys and keys that are forwarded.
+  // Spread the primaries over all nodes, so that the attacked node serves some keys itself and forwards others.
   await using operator = await connect(nodes, { connectTimeoutMs: START_MS_MAX, tls: caFile ? { caFile } : false });
   await spreadPrimaries(operator, nodes);
   const task = { ...HONEST, endpoints: nodes, rate, seed, history: join(folder, 'history'), timeoutMs, caFile };

@@ -20,7 +20,7 @@ export interface ReceivedFrame {
 const UNREAD_MAX = 1000;
 const CONNECT_TIMEOUT_MS = 10_000;
 const ANSWER_MS = 10_000;
-/** The prefix of all attackers' session IDs. Sharing it lets one connection use a session that another attached. */
+/** The common prefix of the attackers' session IDs, which lets any attacking connection use any of their sessions. */
 export const OWNER: Buffer = Buffer.from('attacker');
 
 /** Returns the body of a HELO frame, by default that of a client with the current protocol version. */

@@ -22,7 +22,7 @@ const DEFAULT_SECONDS: Readonly<Record<string, number>> = {
   coordination: DEFAULT_MIX.seconds,
   raft: 20,
 };
-/** This many seeds must pass on the unmodified source first. A later seed is verified only when it detects a mutant. */
+/** The number of seeds that must first pass without a mutant. A later seed is checked only if it detects one. */
 const BASELINE_SEEDS = 5;
 
 export interface Hunted {

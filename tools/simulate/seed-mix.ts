@@ -9,17 +9,17 @@ import { type Ingredient, ingredients } from './combined/plan.ts';
 import { DRILLS, type DrillKind } from './scenario/drills.ts';
 import type { RunOptions } from './scenario/scenario.ts';
 
-/** By default every fifth seed is a drill, and these drills alternate. */
+/** By default every fifth seed runs a membership scenario (a drill), taken in turn from `DEFAULT_DRILLS`. */
 const SEEDS_PER_DRILL = 5;
 const DEFAULT_DRILLS: readonly DrillKind[] = ['upgrade', 'replace', 'zones', 'replace', 'zones'];
 /** One seed in ten uses the hot-key workload. */
 const HOT_KEYS = { seed: 8, of: 10 } as const;
-/** By default the seeds that end in these digits are combined runs. */
+/** By default, seeds that end in these digits mix several conditions, such as full memory and store outages. */
 const COMBINED_DIGITS: readonly number[] = [1, 3, 6, 7];
 /** Longer runs are divided into stages (scenario.ts), which a combined run does not support. */
 const COMBINED_SECONDS_MAX = 600;
 
-/** By default every third seed has the coordination workload. Three is coprime to the periods of all kinds of runs. */
+/** By default every third seed adds the coordination workload. Being coprime to 10, this reaches all kinds of runs. */
 const SEEDS_PER_COORDINATION = 3;
 
 const STORES = {
@@ -64,7 +64,7 @@ export function runOptions(seed: number, mix: Mix): RunOptions {
   return hasCoordination(seed, mix) ? { ...run, coordination: true } : run;
 }
 
-/** The workload's checks retain every committed state, so long runs do not have it by default. */
+/** Returns whether a seed adds the coordination workload. Long runs omit it by default, to bound their memory. */
 function hasCoordination(seed: number, { coordination, drill, load, seconds }: Mix): boolean {
   if (coordination === 'all' && drill === 'size')
     throw usage(
@@ -100,7 +100,7 @@ export function replayCommand(seed: number, mix: Mix): string {
   return [`npm run simulate -- --replay ${seed}`, ...changed.map((name) => `--${name} ${mix[name]}`)].join(' ');
 }
 
-/** Returns the ingredients that the seed may choose from, or null if it is not a combined run. */
+/** Returns the conditions, such as full memory, that the seed may mix, or null for an ordinary run. */
 function ingredientsOf(seed: number, { combine, drill, load, seconds }: Mix): readonly Ingredient[] | null {
   if (combine === 'none') return null;
   const isDrill = drill !== 'some' && drill !== 'none';
@@ -117,7 +117,7 @@ function ingredientsOf(seed: number, { combine, drill, load, seconds }: Mix): re
   });
 }
 
-/** By default the seed before each drill has a store. Nodes of the oldest version do not support stores. */
+/** Returns the seed's durable store, or null. Upgrade runs have none, because the oldest version has no stores. */
 function storeOf(seed: number, mix: Mix): StoreName | null {
   const { store, load } = mix;
   const drill = drillOf(seed, mix);

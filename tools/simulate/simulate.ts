@@ -15,9 +15,7 @@ import { faultsAsText, faultsOfText, shrink } from './scenario/shrink.ts';
 import { DEFAULT_MIX, type Mix, replayCommand, runOptions, STORE_NAMES } from './seed-mix.ts';
 
 const ExitCode = { passed: 0, failed: 1, untried: 3 } as const;
-/**
- * The limits on the number of runs that minimize a failure. Long runs get fewer, within a total of simulated seconds.
- */
+/** The limits on the reruns that minimize a failure. The longer a run is, the fewer reruns it gets. */
 const SHRINK_RUNS_MAX = 60;
 const SHRINK_RUNS_MIN = 4;
 const SHRINK_SECONDS_MAX = 3600;

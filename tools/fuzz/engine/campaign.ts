@@ -19,14 +19,14 @@ const BATCH_MAX = 8192;
 /** The target duration of one batch. */
 const BATCH_MS = 200;
 const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
-/** At most this share of the time goes into searching for the inputs that reached something new. */
+/** The maximum share of the fuzzing time that is spent on finding out which input of a batch reached new code. */
 const SEARCH_SHARE_MAX = 0.4;
-/** The time limit of one search. Coverage that it has not attributed to an input by then still counts as new. */
+/** The time limit for finding out which inputs of a batch reached new code. Later batches can find the rest. */
 const SEARCH_MS_MAX = 500;
 const CORPUS_MAX = 4000;
 const SHRINK_TRIES = 8;
 const FINDING_TRIES = 2000;
-/** Shorter inputs are not minimized. */
+/** An input is minimized before it is added to the corpus only if it has at least this many bytes. */
 const SHRINK_FROM_BYTES = 160;
 
 export interface CampaignOptions {
@@ -81,7 +81,7 @@ export class Campaign {
     this.coverage.add(this.#take());
   }
 
-  /** Notifies the campaign that other targets have run, whose coverage it must discard. */
+  /** Notifies this campaign that other fuzz targets have run, so that it does not count their coverage as its own. */
   enter(): void {
     this.#hasUnreadCoverage = true;
   }
@@ -155,9 +155,7 @@ export class Campaign {
 
   // ---- new coverage
 
-  /**
-   * True if the time budget allows a search. Skipped coverage stays new, so a later batch is likely to find it again.
-   */
+  /** True if there is time left to search a batch for the inputs that reached new code. */
   get #maySearch(): boolean {
     return this.#searchedMs <= this.ranMs * SEARCH_SHARE_MAX;
   }
@@ -193,7 +191,7 @@ export class Campaign {
     return within - 1;
   }
 
-  /** Returns the index of the last reset before the input at `index`, or `stateless` if the target has no state. */
+  /** Returns where a replay up to `index` must start: the target's last reset, or `stateless` if it has no state. */
   #lifeFrom(index: number, stateless: number): number {
     const { inputsPerLife } = this.target;
     return inputsPerLife >= BATCH_MAX ? stateless : index - (index % inputsPerLife);
@@ -205,8 +203,8 @@ export class Campaign {
   }
 
   /**
-   * Adds the last of `life`, the inputs since a reset, to the corpus. Minimizes it if it also reaches the new code
-   * alone.
+   * Adds the last input of `life` (all inputs since the target's reset) to the corpus. The input is minimized first if
+   * it reaches the new code without the earlier inputs.
    */
   async #addToCorpus(life: readonly Uint8Array[]): Promise<void> {
     let input = (life.at(-1) as Uint8Array).slice();

@@ -24,7 +24,7 @@ class File {
   reached: Uint8Array = new Uint8Array(0);
   painted: Uint8Array = new Uint8Array(0);
   readonly edges: Set<number> = new Set();
-  /** The signatures of the function coverages that were already added, which therefore cannot be new. */
+  /** The `signatureOf` values seen so far. A function whose signature is in this set has covered no new code. */
   readonly signatures: Set<string> = new Set();
 
   grow(length: number): void {

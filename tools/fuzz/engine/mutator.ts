@@ -164,7 +164,7 @@ export class Mutator {
     this.#length -= possible;
   }
 
-  /** Adjusts the length field of the frame that contains `at` by `by` bytes, in three of four cases. */
+  /** Adds `by` to the length field of the frame that contains `at`. One call in four leaves the length wrong. */
   #adjustFrameLength(at: number, by: number): void {
     if (this.#framesFrom === null || this.#below(4) === 0) return;
     for (let start = this.#framesFrom; start + 12 <= at; ) {

@@ -43,7 +43,7 @@ const ROOT = new URL('../../../', import.meta.url);
 export const COMMITTED: URL = new URL('test/tools/fuzz/corpus/', ROOT);
 /** The time for which one target runs before the next one. */
 const TURN_MS = 2000;
-/** Memory growth beyond this, compared with the end of a target's first turn, is reported as a leak. */
+/** A leak is reported if memory use grows by more than this after the first time slice of a target. */
 const GROWTH_BYTES_MAX: number = 256 * 1024 * 1024;
 
 function send(message: WorkerMessage): void {

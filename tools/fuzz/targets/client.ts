@@ -37,7 +37,7 @@ export function clientTarget(seeds: readonly Uint8Array[]): Target {
   };
 }
 
-/** Returns a reply to a range for each of the first message IDs: one entry, more to follow and partition 1 skipped. */
+/** Returns a `range` reply for each of the first 12 message IDs. Each has one entry and reports more to follow. */
 function rangeReplies(): Uint8Array[] {
   const entry = bytes(number(2, 6), number(4, 1), number(8, 5n), number(2, 0), number(4, 0), 'user:2v');
   const body = bytes(1, number(2, 1), number(2, 1), number(2, 1), entry);

@@ -45,7 +45,7 @@ function counted(...parts: readonly (number | string | Uint8Array)[]): Uint8Arra
   return bytes(number(4, bytes(...parts).length), ...parts);
 }
 
-/** Returns a valid conversation for each call. */
+/** Returns one seed input per client call, with the replies that a correct node would send. */
 function seeds(): Uint8Array[] {
   const polled = (head: number, ...batches: Uint8Array[]): Uint8Array =>
     frame(op.PLLD, 0, number(4, 77), number(2, 0), 0, revision(head), counted(...batches));

@@ -18,7 +18,7 @@ import { SESSION } from './requests.ts';
 
 const EPOCH = 1;
 const TIME_MS = 1000;
-/** The revisions of the first and second entry of a seed. */
+/** Log entry 1 attaches the session and entry 2 grants the lock. Their revisions are the attachment ID and token. */
 const ATTACHMENT: bigint = (BigInt(EPOCH) << 32n) + 1n;
 const TOKEN: bigint = ATTACHMENT + 1n;
 const ATTACH: Uint8Array = frame(
@@ -49,7 +49,7 @@ function request(kind: number, sequence: number, parts: Partial<bodies.WritePart
   return frame(APND, 0, kind, bodies.write({ attachment: ATTACHMENT, key: 'e', sequence, ...parts }).subarray(4));
 }
 
-/** Returns a log that takes tokens from a bucket, blocks it and is denied, and then blocks a counter. */
+/** Returns a seed log of rate-limit requests: take tokens, block the bucket, take again, and block a counter. */
 function rateSeed(): Uint8Array {
   return bytes(
     ATTACH,
@@ -83,7 +83,7 @@ function semaphoreSeeds(): Uint8Array[] {
   ].map((end) => bytes(start, end, frame(APND, 0, EntryKind.endDelay, number(8, 0), number(2, 1), 'e')));
 }
 
-/** Returns logs that write an ephemeral key under a feed, and then end its lock in different ways. */
+/** Returns seed logs that write a watched ephemeral key, and then end the key's lock in different ways. */
 function seeds(): Uint8Array[] {
   const operations = bodies.operationsPayload([
     [1, 'e', number(8, 0)],

@@ -26,7 +26,7 @@ import { ATTACHMENT, HELO, SESSION } from './requests.ts';
 
 const SELF = MEMBERS[2] as string;
 const LIFE = 40;
-/** A time at which the fuzzed node has requested its read leases, on its own clock. */
+/** The time, on the fuzzed node's clock, of the read lease request that the fake peers' heartbeats grant. */
 const REQUESTED_MICROS = 700_000;
 /** The first byte of an input selects a member and its control (1) or bulk (2) connection. */
 const LINKS = [
@@ -102,7 +102,7 @@ class Cluster {
     this.node.endTurn();
   }
 
-  /** Raft applies the setting in a later event, so the constructor cannot do this. */
+  /** Turns eviction on. The constructor cannot do so, because Raft applies the setting asynchronously. */
   async enableEviction(policy: 'lru' | 'ttl'): Promise<void> {
     await this.send(0, enableEviction(this.node, policy));
     this.node.advance(0);
@@ -127,7 +127,7 @@ class Cluster {
   }
 }
 
-/** Returns, for each link, packed watermarks (STOR), and the request for a base copy's digest with its reply (S36). */
+/** Returns seed inputs for the durable store: watermarks (STOR), and a digest request with its reply (S36). */
 function storeSeeds(): Uint8Array[] {
   const epoch = number(4, FIRST_EPOCH);
   return LINKS.flatMap((_, link) =>

@@ -88,7 +88,7 @@ function checkEntries(name: string, view: DataView, start: number, count: number
   mustHold(at === view.byteLength, `${name}: the entries fill the body`);
 }
 
-/** Returns whether `[start, end)` consists of records whose header ends with the length (u32) of a valid content. */
+/** Returns whether `[start, end)` is filled exactly by valid records. Each header ends with a u32 content length. */
 function isFilled(
   view: DataView,
   start: number,

@@ -35,12 +35,12 @@ import { readReplies } from './reply-layout.ts';
 const EVENTS_MAX = 60;
 const LIFE = 40;
 
-/** The revision of the session's attachment, which is the second entry of each partition. */
+/** The ID of the session's attachment to a partition. It is the revision of the partition's second log entry. */
 export const ATTACHMENT: bigint = (BigInt(FIRST_EPOCH) << 32n) + 2n;
 export const HELO: Uint8Array = frame(op.HELO, 0, hello({ name: 'fuzz' }));
 /** The session ID that the committed corpus uses. */
 export const SESSION: Uint8Array = new Uint8Array(16).fill(0xc0);
-/** A connection may write under the session only after it has named it. */
+/** A keepalive for `SESSION`. A connection must identify its session like this before it can write under it. */
 const IDENTIFY: Uint8Array = frame(op.KEEP, 100, keep(SESSION, [0]));
 
 export function requestsTarget(seeds: readonly Uint8Array[]): Target {
@@ -110,8 +110,8 @@ function stolenSemaphore(): Uint8Array {
 }
 
 /**
- * Returns an input that holds and waits for a Web Lock, and one with the queries of `kv.locks.query()` (C29). They are
- * separate because a query does not see the lock requests of its own turn.
+ * Returns two seed inputs: one holds and waits for a Web Lock, and the other sends the queries of `kv.locks.query()`
+ * (C29). They are separate because a query does not see lock requests from the same event-loop turn.
  */
 function queriedLocks(): Uint8Array[] {
   const key = '{k}/w';
@@ -134,7 +134,7 @@ function queriedLocks(): Uint8Array[] {
   ];
 }
 
-/** Returns requests that watch and subscribe to a prefix while a transaction uses it under the session of `reset`. */
+/** Returns requests that watch and subscribe to a key prefix, and run a transaction on that prefix. */
 function watchedTransaction({ node }: FuzzedNode): Uint8Array {
   const key = '{k}e';
   const partition = partitionOf(key, PARTITIONS);

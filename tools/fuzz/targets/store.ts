@@ -26,7 +26,7 @@ interface Format {
 }
 
 const MARK = { cluster: 'c', epoch: 7, operation: 1, position: 1, logMs: 1, unixMs: 1, keys: 0, refused: 0 };
-/** An even generation starts at the beginning of the file. */
+/** The journal generation number is even, so that the records start at the beginning of the file. */
 const GENERATION = { id: 5, generation: 2, previousBytes: 0 };
 /** The size of a journal record's CRC, tag and length, which the target fills in. */
 const RECORD_PREFIX_BYTES = 18;
@@ -104,7 +104,7 @@ function journalSeeds(): Uint8Array[] {
   return [record.subarray(RECORD_PREFIX_BYTES)];
 }
 
-/** Makes `rest` the end of a record with a valid checksum, so that mutations reach the code after that check. */
+/** Decodes `rest` as a journal record. A valid header and checksum are added, so that the decoder gets past them. */
 async function checkJournalRecord(rest: Uint8Array): Promise<void> {
   const { id, generation } = GENERATION;
   const checked = bytes(number(6, id), number(4, generation), number(4, RECORD_PREFIX_BYTES + rest.length), rest);

@@ -1,7 +1,7 @@
 /** A deterministic clock, timers and random source for the fuzzer. Time advances only when the fuzzer requests it. */
 import type { Clock, Random, TimerHandle, Timers } from '../../../src/base/ports.ts';
 
-/** The node starts in the middle of a second, so its first epoch is the next full second. */
+/** The node's start time. Its first epoch number is this time in Unix seconds, rounded up. */
 export const STARTED_UNIX_MS = 1_750_000_000_500;
 export const FIRST_EPOCH = 1_750_000_001;
 

@@ -103,7 +103,7 @@ function gets(table: RoutingTable, count: number, elsewhere = false): Buffer[] {
   return row('GETK', count, (index) => all[index % KEYS] as Buffer);
 }
 
-/** Returns a burst of writes with valid session attachments. */
+/** Returns the part of an attack that attaches a session and builds a large batch of write requests. */
 function writes(
   opcode: string,
   parts: Partial<bodies.WriteParts>,
@@ -126,11 +126,11 @@ function writes(
   return { areWrites: true, frames };
 }
 
-/** The largest transactions have nearly 1 MiB each, so a burst has fewer of them than of other requests. */
+/** A transaction has nearly 1 MiB, so each one counts as this many of the requests that the attack may send. */
 const REQUESTS_PER_TRANSACTION = 1000;
 const TRANSACTION_VALUE_BYTES = 8000;
 
-/** Returns the maximum number of operations of one kind, for keys with the hash tag `tag`. */
+/** Returns as many operations of one kind as a transaction may contain, on keys with the hash tag `tag`. */
 function operations(tag: string, kind: number, argument?: Uint8Array): bodies.OperationParts[] {
   return Array.from({ length: ATOMIC_OPERATIONS_MAX }, (_, index) => [
     kind,
@@ -239,7 +239,7 @@ const attacks: readonly Burst[] = [
     frames: async ({ requests, random }, table) =>
       same('KEEP', Math.ceil(requests / 10), bodies.keep(newSession(random), [...table.primaries.keys()])),
   },
-  // These come last, because the values that they leave would fill every page of the scans and ranges above.
+  // The transaction attacks run last, because their large values would fill every page of the scan and range attacks.
   {
     name: 'burst-transactions',
     does: 'transactions with 128 checks, 128 writes and nearly 1 MiB',

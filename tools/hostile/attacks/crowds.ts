@@ -63,8 +63,8 @@ const churn: Attack = {
       tally.attempts += 1;
       const { wire } = await Wire.login(nodes[0] as string, {}, { from: sourceAddress(number) });
       const reply = await wire.request('GETK', 1, getk('churn'), patience.hangMs);
-      // Any reply is acceptable, because the request may be forwarded. A node that stalled beyond its leases may also
-      // close a connection whose reply was pending (R12).
+      // Any reply counts as success, because the request may be forwarded. A closed connection is acceptable too: a
+      // node that stalls until its leases expire may close connections with pending replies (R12).
       if (reply === null && wire.closed) tally.dropped += 1;
       else if (reply === null) tally.hung('no answer to a lone request');
       else tally.answered += 1;

@@ -180,7 +180,7 @@ const attacks: readonly ExchangeAttack[] = [
       const intact = Buffer.concat([HELO, ...(await conversation(context))]);
       return () => {
         const bytes = Buffer.from(intact);
-        // The large value would receive nearly all flips, so half of the attempts flip only bits near the start.
+        // Most bytes belong to one large value, so half of the attempts flip bits only near the start, in other fields.
         const within = random.below(2) === 0 ? bytes.length : 1200;
         for (let flips = 1 + random.below(8); flips > 0; flips -= 1) {
           const at = random.below(within);

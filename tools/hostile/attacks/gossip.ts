@@ -18,7 +18,7 @@ import { Wire } from '../wire.ts';
 const LENGTHS = [1, 2, 29, GREETING_BYTES - 1, GREETING_BYTES, GREETING_BYTES, DATAGRAM_BYTES_MAX, 60_000];
 const KINDS = Object.values(Kind);
 const HEADER_BYTES = 29;
-/** The longest time that a gossip member waits for a greeting. */
+/** The longest time that a gossip member waits for the first message on a new TCP connection. */
 const SILENCE_MS = 10_000;
 
 /** Returns a forged message. Half have a plausible header, so that the node must compute a hash to reject them. */
@@ -32,7 +32,7 @@ function forged(random: Prng): Buffer {
 
 async function mustAllTakeWrite({ nodes, tally }: AttackContext): Promise<void> {
   await using kv = await connect(nodes, { connectTimeoutMs: patience.hangMs, timeoutMs: patience.hangMs });
-  // A quorum write is rejected immediately while a stalled node counts as dead, so all members must be alive first.
+  // Wait until all members count as alive, because the quorum write fails immediately if one is considered dead.
   const living = async (): Promise<number> => (await kv.vine.members()).filter(({ state }) => state === 'alive').length;
   await poll(living, (count) => count >= nodes.length, { timeoutMs: patience.hangMs, intervalMs: 100 });
   const all = { n: nodes.length, w: nodes.length, timeoutMs: patience.hangMs };

@@ -180,9 +180,9 @@ const peerFrames: Attack = {
   },
 };
 
-/** The number of keys on the attacked node. The attack uses as many again that are forwarded to other nodes. */
+/** The attack uses this many keys whose primary is the attacked node, and as many whose primary is another node. */
 const KEYS = 16;
-/** The attack guesses this many attachment IDs from the start of an epoch, when other clients attach. */
+/** The number of attachment IDs to guess. IDs are revisions, and clients attach early, so the lowest are tried. */
 const GUESSES = 30n;
 const inTheNameOfOthers: readonly [opcode: string, parts: Partial<bodies.WriteParts>][] = [
   ['PUTK', { payload: 'stolen' }],

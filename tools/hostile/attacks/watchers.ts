@@ -1,4 +1,6 @@
-/** Attacks with polls: watchers that never read, thousands on one range, very many ranges, and garbled requests. */
+/**
+ * Attacks with watch requests: clients that never read, thousands on one range, too many ranges, and garbled frames.
+ */
 import { connect } from '../../../src/index.ts';
 import { POLLS_PER_CONNECTION_MAX } from '../../../src/node/watch/polls.ts';
 import type { RoutingTable } from '../../../src/protocol/hello-codec.ts';
@@ -12,13 +14,13 @@ const CONNECTIONS = 8;
 const WRITES_PER_SECOND = 50;
 const LIMITS = ['KV_OVERLOADED', 'KV_OUT_OF_MEMORY'];
 const RANGES_MAX = 1000;
-/** This many ranges of the greatest length exceed the limit of a partition. */
+/** This many watched key ranges, each of the maximum length, exceed what one partition accepts. */
 const LONG_RANGES = 70;
-/** The attacks on many ranges use only this many partitions, because their feeds outlast them by minutes. */
+/** Attacks that watch many ranges use only this many partitions, because a node retains each watch for minutes. */
 const PARTITIONS = 4;
 const NOTHING = Buffer.alloc(0);
 
-/** Registers the feed of a key, and returns a poll for every later change. */
+/** Makes the node buffer the changes of `key`, and returns the body of a POLL request for all later changes. */
 async function pollFromNow(wire: Wire, table: RoutingTable, key: string): Promise<Buffer> {
   const partition = partitionOfKey(key, table.partitions);
   const untilMs = performance.now() + patience.hangMs;
@@ -32,7 +34,7 @@ async function pollFromNow(wire: Wire, table: RoutingTable, key: string): Promis
   }
 }
 
-/** Many polls wait for one key while it is written. A well-behaved watcher of the same key must receive every write. */
+/** Returns an attack in which many requests watch one key. A well-behaved watcher must still receive every write. */
 function crowdAttack(name: string, does: string, valueBytes: number, reads: boolean): Attack {
   const run = async ({ nodes, requests, seconds, tally }: AttackContext): Promise<void> => {
     const [address = ''] = nodes;

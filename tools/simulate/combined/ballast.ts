@@ -1,6 +1,6 @@
 /**
- * The background load of combined runs: ballast that fills the memory, churn of short-lived keys, and contending
- * clients.
+ * The background load of combined runs: keys that fill the memory ("ballast"), many short-lived keys ("churn"), and
+ * clients that compete for a key or lock.
  */
 import { KeyvalError } from '../../../src/errors.ts';
 import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
@@ -9,7 +9,7 @@ import type { RejectionWatch } from './rejection-watch.ts';
 import type { SideClient } from './side-client.ts';
 
 const RESIDENTS_PER_PARTITION = 40;
-/** While memory is free, each round writes about this many bytes, and at least one value per partition. */
+/** The approximate bytes written per round while filling the memory. A round has at least one value per partition. */
 const FILL_ROUND_BYTES = 80_000;
 const FILL_PAUSE_MS = 60;
 /** A full cluster is topped up this often, because other clients keep freeing memory. */
@@ -104,10 +104,10 @@ function valueFor(key: string, length: number): string {
 
 const ROUND_MS = 200;
 const TTL_MS = 100;
-/** The size of the keys that expire per second, as a share of the memory limit. The list may use 1/32 of that limit. */
+/** The key bytes that expire per second, as a share of the memory limit. The list of unstored changes may use 1/32. */
 const SHARE_PER_SECOND: number = 1 / 48;
 
-/** Starts the churn and returns a function that stops it. */
+/** Starts writing short-lived keys continuously, and returns a function that stops the writes. */
 export function startChurn(side: SideClient): () => void {
   const { partitions, memoryBytesMax } = side.load.cluster.settings;
   const nameBytes = Math.floor((memoryBytesMax * SHARE_PER_SECOND * ROUND_MS) / 1000 / partitions);

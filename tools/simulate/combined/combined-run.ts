@@ -35,7 +35,7 @@ export class CombinedRun extends RunPart {
   readonly #expiry: ExpiryWatch;
   #stopChurn: (() => void) | null = null;
 
-  /** The ordinary clients of `load` must exist already, because faults address them by their index. */
+  /** Create the workload's ordinary clients first, because planned faults select a client by its index. */
   constructor(load: Workload, chosen: ReadonlySet<Ingredient>, events: RestartEvents) {
     super(load);
     const { cluster, recorder } = load;
@@ -87,7 +87,7 @@ export class CombinedRun extends RunPart {
     if (!(await world.run(RESTARTED_MS, () => this.#restarts.pending === 0)))
       world.fail('progress', `a node has not stopped ${RESTARTED_MS} ms after everything healed`);
     const isRemoved = (): boolean => this.#membership.leaving === null;
-    // A node that has failed repeatedly takes over no partitions for a while, and a removal may have to wait for it.
+    // Wait longer if a node has failed repeatedly: it gets no partitions for a while, which can block the removal.
     if (!(await world.run(REMOVED_MS, isRemoved)) && this.#membership.hasFlappingMember)
       await world.run(FLAPPING_MS, isRemoved);
     if (!isRemoved())
@@ -118,7 +118,7 @@ export class CombinedRun extends RunPart {
 }
 
 function nothing(): void {
-  // The fault ends by itself, or when the run checks its recovery.
+  // There is nothing to undo: the fault ends by itself, or when the run checks that the cluster has recovered.
 }
 
 function ifDone(isDone: boolean): (() => void) | null {

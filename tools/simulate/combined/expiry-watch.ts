@@ -15,11 +15,11 @@ import type { SideClient } from './side-client.ts';
 const WRITE_EVERY_MS = 800;
 const POLL_MS = 100;
 const DRIFT: number = DRIFT_PPM / 1e6;
-/** Log time is counted in whole milliseconds. */
+/** The tolerance for rounding, because the timestamps of log entries are whole milliseconds. */
 const ROUNDING_MS = 5;
-/** The log time may stand still for this long when a partition is loaded. */
+/** The tolerance for late expiry, because a partition's clock may stand still while it is loaded from the store. */
 const LOAD_SLACK_MS = 2000;
-/** The check tracks a key for this long after its expiry, in case a load brings it back. */
+/** A key is tracked for this long after its expiry, in case a load from the store makes it reappear. */
 const TRACKED_MS = 120_000;
 
 /** A key that the check tracks, with the revision of its write. */
@@ -101,12 +101,12 @@ export class ExpiryWatch extends RunPart {
     const applied = { epoch: appliedEpoch, operation: appliedOperation };
     for (const tracked of partition.keys) {
       const { name, key, ttlMs, sentMs, epoch, dueMs } = tracked;
-      // A deposed primary may not know that its successor has committed the write.
+      // Skip a key whose write this primary has not applied: a replaced primary may not know that it has committed.
       if (compareRevisions(tracked, applied) > 0 || (!isJustLoaded && world.nowMs > dueMs + ttlMs)) continue;
       const slot = keys.find(key, 0, key.length);
       const leftMs = slot < 0 ? 0 : keys.deadlineMs(slot) - primary.logTimeMs();
       const ageMs = Math.round(world.nowMs - sentMs);
-      // Downtime is measured with wall clocks, which disagree.
+      // After a restart, the downtime is deducted from TTLs by wall clock, so allow for differences between clocks.
       const skewMs = epoch < firstEpoch ? wallClockSpreadMs : 0;
       if (leftMs <= 0 && (ageMs + skewMs) * (1 + DRIFT) + ROUNDING_MS < ttlMs && names.isCurrent(name))
         world.fail('early expiry', `'${name}' has a TTL of ${ttlMs} ms and is gone ${ageMs} ms after it was sent`);

@@ -13,13 +13,13 @@ import { type ClusterSettings, chance, type LoadSettings, pick, spread } from '.
 export const ingredients = ['memory', 'outages', 'stops', 'members', 'restores', 'duplicates', 'idle'] as const;
 export type Ingredient = (typeof ingredients)[number];
 
-/** The probability that a seed has each of the allowed ingredients. */
+/** The probability that a run includes a given condition (ingredient), such as full memory or store outages. */
 const INGREDIENT_SHARE = 0.45;
 const STORE_SHARE = 0.85;
 const MEBIBYTE: number = 1024 * 1024;
 /**
- * A small batch limit and slow rows imitate a large store, so that comparisons take several batches and a noticeable
- * time.
+ * Comparing a replica with its stored copy uses small batches and slow row reads. This imitates a large store, where a
+ * comparison takes several batches and a noticeable time.
  */
 const COMPARED_KEYS_MAX = 30;
 const COMPARED_ROW_MS: readonly number[] = [5, 15, 20];
@@ -27,7 +27,7 @@ const BYTES_PER_MS_MIN = 10_000;
 /** The ordinary clients work this many times slower, which offsets the CPU time of the extra load. */
 const SLOWER = 2;
 
-/** Returns at least one of `allowed`. An ingredient's draw does not depend on which others are allowed. */
+/** Returns a random, non-empty subset of `allowed`. Each ingredient is drawn independently of the others. */
 export function chooseIngredients(random: Prng, allowed: readonly Ingredient[]): ReadonlySet<Ingredient> {
   const chosen = allowed.filter((name) => chance(random.fork(name), INGREDIENT_SHARE));
   return new Set(chosen.length > 0 ? chosen : [pick(random, allowed)]);
@@ -39,7 +39,7 @@ export function chooseStore(random: Prng, chosen: ReadonlySet<Ingredient>): Stor
   return { kind: pick(random, STORE_KINDS), mode: pick(random, ['behind', 'behind', 'through']) };
 }
 
-/** Adapts the settings that the seed has drawn for an ordinary run. */
+/** Adapts the cluster settings of an ordinary run to the conditions (ingredients) of a combined run. */
 export function combinedSettings(
   random: Prng,
   chosen: ReadonlySet<Ingredient>,
@@ -83,7 +83,7 @@ export interface CombinedPlan {
   readonly untilMs: number;
 }
 
-/** Adds the faults of the `chosen` ingredients to `ordinary`, within `period`. */
+/** Returns the `ordinary` faults plus the extra faults, such as store outages, that the `chosen` conditions need. */
 export function planCombined(
   random: Prng,
   chosen: ReadonlySet<Ingredient>,
@@ -172,9 +172,7 @@ class Planner {
       this.#add(isFull ? 'replaceNode' : pick(this.#random, ['removeNode', 'replaceNode']), this.#time(0.2));
   }
 
-  /**
-   * Plans a restore of all disks. A restart between the copy and the restore uses epochs that the copy does not know.
-   */
+  /** Plans a backup of all disks, a restart and then a restore, which makes the nodes forget epochs they have used. */
   restores(): void {
     const copiedMs = this.#time(0, 0.4);
     const restoredMs = this.#time(0.6, 0.9);

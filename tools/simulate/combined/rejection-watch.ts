@@ -18,7 +18,7 @@ const encoder = new TextEncoder();
 export class RejectionWatch extends RunPart {
   readonly #stored: Set<string> = new Set();
   readonly #rejected: Set<string> = new Set();
-  /** The most recent rejected lock requests. Each key is requested only once by its client. */
+  /** The most recent rejected lock requests. A client never requests a key twice, so any grant of one is a bug. */
   #locks: { readonly key: Uint8Array; readonly client: string }[] = [];
 
   started(node: Node): void {

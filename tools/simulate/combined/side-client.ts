@@ -38,9 +38,7 @@ export class SideClient {
     return this.#sim.process.name;
   }
 
-  /**
-   * Returns a key of `partition` in its current era (scenario/key-names.ts). `name` must consist of word characters.
-   */
+  /** Returns a key that belongs to `partition` (see scenario/key-names.ts). `name` must consist of word characters. */
   keyIn(partition: number, name: string): string {
     return `${this.load.names.of(this.#tags[partition % this.#tags.length] as string)}/${name}`;
   }

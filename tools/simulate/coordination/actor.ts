@@ -1,4 +1,4 @@
-/** The coordination workload's long-lived parts: the readers of watches and subscriptions, and their common interface. */
+/** The long-running clients ("actors") of the coordination workload, which read watches and subscriptions. */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
@@ -19,7 +19,7 @@ export interface Actor {
   close(): Promise<void>;
 }
 
-/** Reads a stream of updates again and again, each time on a random client. */
+/** An actor that repeatedly opens a watch or subscription on a random client and reads its updates. */
 abstract class StreamReader implements Actor {
   error: KeyvalError | null = null;
   abstract readonly lag: string | null;
@@ -110,7 +110,7 @@ export class Watcher extends StreamReader {
   }
 }
 
-/** A subscriber may stall after each message of a reply, so its stalls are shorter than those of a watcher. */
+/** The longest pause of a subscriber. It is shorter than a watcher's, because it can occur after every message. */
 const SUBSCRIPTION_STALL_MS_MAX = 6000;
 
 /** Reads a subscription, sometimes slowly, and sometimes closes it and resumes from its cursor on another client. */

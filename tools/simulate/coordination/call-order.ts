@@ -24,7 +24,7 @@ interface Call {
 
 const ignore = (): null => null;
 
-/** Returns the calls that a burst can make with the keys `a` and `b` and a new value. */
+/** Returns the client calls, on the keys `a` and `b`, from which a sequence of pipelined calls is chosen. */
 function callsWith(a: string, b: string, value: string): Call[] {
   const read = (model: Model, key: string): string | null => model.get(key) ?? null;
   const put = (model: Model, key: string): null => {
@@ -70,7 +70,7 @@ export class CallOrderCheck {
   readonly #side: SideClient;
   readonly #ledger: Ledger;
   readonly #partition: number;
-  /** The values of the current keys. New keys are used when these are no longer known. */
+  /** The expected value of each key. If a fault makes the values uncertain, the check switches to new keys. */
   #model: Model = new Map();
   #keys: readonly [string, string] = ['', ''];
   #restarts = -1;
@@ -109,10 +109,10 @@ export class CallOrderCheck {
       if (chance(random, 0.2)) await side.sleep(spread(random, 0.1, 50));
     }
     const results = await Promise.all(pending);
-    // A write with an unknown outcome is not ordered, and may still take effect.
+    // A write with an unknown outcome may still take effect at any time, so switch to new keys.
     if (results.some((result) => result instanceof KeyvalError && result.outcome !== 'not-done')) this.#restarts = -1;
     const isKnown = this.#restarts === this.#currentRestarts;
-    // Transactions cannot read large values, so the next burst uses new keys.
+    // Transactions cannot read large values, so switch to new keys after writing one.
     if (hasLarge) this.#restarts = -1;
     if (!isKnown) return;
     for (const [index, call] of calls.entries()) {
@@ -125,7 +125,7 @@ export class CallOrderCheck {
     load.counters.count('orderedBursts');
   }
 
-  /** Makes the primary reject one write with an error that clients retry. Faults rarely reject only a part of a burst. */
+  /** Makes the primary reject one write with a retryable error. Random faults rarely hit just one pipelined call. */
   #rejectNextWrite(): void {
     const { cluster, counters } = this.#side.load;
     for (const { node } of cluster.seats) {

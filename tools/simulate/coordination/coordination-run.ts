@@ -35,12 +35,12 @@ import { Writer } from './writer.ts';
 
 /** The number of concurrent pollers: three watches, a mirror and two subscriptions. */
 const WATCHES = 6;
-/** The limits for a node's feed buffers. Null is the default, which the workload never reaches. */
+/** The memory limits for a node's watch buffers, one of which is chosen per run. Null keeps the large default. */
 const FEED_BYTES_MAX: readonly (number | null)[] = [null, null, null, 1500, 6000];
-/** The share of runs that wait for idle feeds to be dropped, which takes five simulated minutes. */
+/** The share of runs that check that nodes free unused watch buffers, which takes five simulated minutes. */
 const FEED_DROP_SHARE = 0.1;
 const PRIMARY_CHANGES_MAX = 100;
-/** The time allowed for catching up, in which a stalled reader wakes up and a crashed registrar's session expires. */
+/** The time for all readers to catch up. It covers a reader's longest pause and the expiry of a crashed session. */
 const CAUGHT_UP_MS = 60_000;
 /** Timeouts are multiplied by this factor to allow for the slowest simulated clock. */
 const SLOW_CLOCK = 1.2;
@@ -75,7 +75,7 @@ export class CoordinationRun extends RunPart {
     this.#copies.started(seat);
   }
 
-  /** The ordinary clients must exist already, because faults address them by their index. */
+  /** Starts the clients. The ordinary clients must exist already, because planned faults select a client by index. */
   start(): void {
     const [random, ledger] = [this.#random, this.#ledger];
     const sides = [this.#newSide('lease'), this.#newSide('strict')];
@@ -127,7 +127,7 @@ export class CoordinationRun extends RunPart {
     if (chance(this.#random, 0.5)) for (const actor of this.#actors) void actor.close();
     else for (const side of this.#sides) side.crash(false);
     await this.runUntil('C19: ephemeral key remains', CAUGHT_UP_MS, () => this.#remainingKey);
-    // The polls of a broken connection remain until their deadline.
+    // A node retains the watch requests of a broken connection until they time out.
     await this.runUntil('C12: poll memory', POLL_WAIT_MS_MAX * SLOW_CLOCK, () => this.#feeds.remainingPolls);
     for (const side of this.#sides) side.crash(false);
   }
@@ -136,19 +136,19 @@ export class CoordinationRun extends RunPart {
     return (newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= VERSION_5;
   }
 
-  /** Checks that coordination makes progress under pressure, which writes further keys. Returns false if it cannot. */
+  /** Runs the checks of progress.ts, which write more keys. Returns false if they are unsupported or the run failed. */
   async mustProgress(): Promise<boolean> {
     if (!this.#isSupported || this.world.breach !== null) return false;
     await new CoordinationProgress(this.load).check();
     return true;
   }
 
-  /** In some runs, checks that the nodes drop all feeds once they are idle (C7). */
+  /** In some runs, checks that the nodes free all watch buffers (feeds) once no client reads them (C7). */
   async mustDropFeeds(): Promise<void> {
     if (!chance(this.#random, FEED_DROP_SHARE)) return;
     const { cluster } = this.load;
     const epochs = (): string => `${newestMapOf(cluster)?.partitions.map(({ epoch }) => epoch)}`;
-    // A new primary starts the idle time again, and a recovered node gets its partitions back minutes after a fault.
+    // A new primary restarts the idle timeout of watch buffers, so repeat the wait until the primaries stop changing.
     cluster.stopOperator();
     for (let before = '', changes = 0; before !== epochs(); changes += 1) {
       if (changes === PRIMARY_CHANGES_MAX) return cluster.world.fail('progress', 'the primaries keep changing');

@@ -1,4 +1,7 @@
-/** Checks the memory of feeds and polls on the nodes, and records the events that entitle a watch to reset (C9, C10). */
+/**
+ * Checks the memory that nodes use for watch buffers (feeds) and pending watch requests (polls). It also records when a
+ * node discards buffered changes, because only then may a watch be reset for lagging (C9, C10).
+ */
 
 import type { Node } from '../../../src/node/node.ts';
 import { onNewState } from '../../../src/testing/observers/newest-state.ts';
@@ -9,9 +12,9 @@ import { type Ledger, revisionOf } from './ledger.ts';
 const CHECK_MS = 1000;
 
 export class FeedObserver extends RunPart {
-  /** By partition: the revision up to which some replica may lack batches, after an eviction or a snapshot. */
+  /** For each partition, the last revision that a watch buffer may have lost through eviction or a snapshot. */
   readonly evictedUpTo: bigint[];
-  /** By partition: the revision at which a feed was last dropped. */
+  /** For each partition, the revision at which a watch buffer (feed) was last dropped. */
   readonly droppedAt: bigint[];
   readonly #ledger: Ledger;
   readonly #watches: number;
@@ -28,7 +31,7 @@ export class FeedObserver extends RunPart {
     this.#checkMemory();
   }
 
-  /** Call it after `Ledger.started`, so that the ledger has an entry before this class looks at it. */
+  /** Starts observing a node. Call it after `Ledger.started`, so that the ledger sees each log entry first. */
   started(node: Node): void {
     const { feedBudget } = node.context;
     feedBudget.bytesMax = this.#bytesMax ?? feedBudget.bytesMax;
@@ -79,20 +82,20 @@ export class FeedObserver extends RunPart {
           'C9: feed memory',
           `${host} buffers ${buffered} bytes and counts ${bytes}; its limit is ${bytesMax}`,
         );
-      // A broken connection retains its polls until the node notices that.
+      // A node retains the watch requests of a broken connection until it notices that the connection is gone.
       const { size } = node.dataPlane.polls;
       if (size > this.#watches * node.connections.size)
         world.fail('C12: poll memory', `${host} holds ${size} polls for ${this.#watches} watches`);
     }
   }
 
-  /** Describes a node that still holds a poll, or returns null. */
+  /** Describes a node that still has a pending watch request, or returns null if there is none. */
   get remainingPolls(): string | null {
     const seat = this.cluster.seats.find(({ node }) => node !== null && node.dataPlane.polls.size > 0);
     return seat === undefined ? null : `${seat.host} still holds ${seat.node?.dataPlane.polls.size} polls`;
   }
 
-  /** Describes a node that still has a feed or counts memory for one, or returns null. */
+  /** Describes a node that still has a watch buffer or counts memory for one, or returns null if there is none. */
   get remainingFeeds(): string | null {
     const seat = this.cluster.seats.find(
       ({ node }) =>
@@ -105,7 +108,7 @@ export class FeedObserver extends RunPart {
 }
 
 function bufferedBytesOf({ context }: Node): number {
-  // Reading a state applies its deferred entries (R27), which may evict from any feed, so all are read before counting.
+  // Reading `state` applies pending log entries (R27), which can shrink any feed, so read all states before adding up.
   const tables = context.replicas.flatMap((replica) => replica?.state.feeds ?? []);
   let bytes = 0;
   for (const feeds of tables) for (let id = 0; id < feeds.capacity; id += 1) bytes += feeds.at(id)?.bytes ?? 0;

@@ -5,13 +5,13 @@ export const PREFIX = 'co/';
 /** The keys that share one hash tag. */
 export interface KeyGroup {
   readonly prefix: string;
-  /** The bank's balances. A missing key counts as 0, so they add up to 0. */
+  /** The keys of the account balances. Transfers only move money, so they add up to 0; a missing key counts as 0. */
   readonly accounts: readonly string[];
   readonly registers: readonly string[];
   readonly counter: string;
-  /** Every transaction that writes also puts its ID here, which identifies the log entry that committed it. */
+  /** The key to which every writing transaction also writes its ID, so that the checks can find its log entry. */
   readonly marker: string;
-  /** Transactions read this key, while plain writes and expiry change it. */
+  /** A key that transactions only read. It is changed by plain writes and by expiry. */
   readonly expiring: string;
 }
 

@@ -19,7 +19,7 @@ export function startLeaders(sides: readonly SideClient[]): void {
       const options = { waitMs: 2000, fetch: false, delayMs: chance(side.random, 0.3) ? 1000 : 0 };
       const lock = await side.attempt('lead', side.client.lock(LEADER_KEY, options));
       if (lock instanceof KeyvalError) return true;
-      // A registration in the same partition skips the wait after a restart, but this lock must not (R9, C22).
+      // This lock must never have two holders. After a restart, only registrations may skip the lease wait (R9, C22).
       const rival = [...locks].find(([, other]) => other.held)?.[0];
       if (rival !== undefined && lock.held)
         side.load.cluster.world.fail('two holders', `${side.name} and ${rival.name} both hold '${LEADER_KEY}'`);

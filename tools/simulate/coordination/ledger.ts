@@ -18,13 +18,13 @@ export interface Value {
 
 export type Keys = ReadonlyMap<string, Value>;
 
-/** The state of a partition's keys from one revision on. */
+/** A snapshot of a partition's keys, which is valid from its revision until the next version. */
 export interface Version {
   readonly revision: bigint;
   readonly keys: Keys;
   /** The keys that differ from the previous version. It is empty for a restart. */
   readonly changed: readonly string[];
-  /** True if the partition started empty or was loaded from a store, so this version does not follow from the last. */
+  /** True if the partition restarted empty or from the durable store, so data of the previous version may be lost. */
   readonly isRestart: boolean;
   readonly isExpiry: boolean;
 }
@@ -42,7 +42,7 @@ const encoder = new TextEncoder();
 export class PartitionLedger {
   readonly id: number;
   readonly versions: Version[] = [{ revision: 0n, keys: new Map(), changed: [], isRestart: true, isExpiry: false }];
-  /** The revision of the last committed entry, which need not have changed a key. */
+  /** The revision of the last committed log entry, even if that entry changed no key. */
   revision = 0n;
   readonly #keys: readonly (readonly [string, Uint8Array])[];
 
@@ -122,7 +122,7 @@ export class Ledger {
       const restoredAt = state.restoredAt.bind(state);
       state.restoredAt = (epoch, operation, timeMs): void => {
         restoredAt(epoch, operation, timeMs);
-        // Only a load from the store starts at the first operation of an epoch that no replica has applied (S17).
+        // If an epoch's first operation is newer than anything recorded, the partition was loaded from the store (S17).
         if (operation === 1 && appliedOf(state) > partition.revision) this.#record(partition, state, true, false);
       };
       const apply = state.apply.bind(state);

@@ -24,7 +24,7 @@ export class MessageLog extends RunPart {
   /** By partition: the messages and restarts in the order of their revisions. */
   readonly partitions: readonly LoggedMessage[][];
   readonly #ledger: Ledger;
-  /** By value, which is unique: the revision of the message, or null if its publisher was told that it failed. */
+  /** Maps each message's unique text to its revision, or to null if its publisher received an error. */
   readonly #outcomes: Map<string, bigint | null> = new Map();
 
   constructor(load: Workload, ledger: Ledger) {
@@ -38,7 +38,7 @@ export class MessageLog extends RunPart {
     });
   }
 
-  /** Call it after `Ledger.started`. The ledger decides whether an entry is newly committed. */
+  /** Starts observing a node. Call it after `Ledger.started`, because the ledger decides which entries are new. */
   started(node: Node): void {
     onNewState(node, (state, id) => {
       const partition = this.#ledger.partitions[id] as PartitionLedger;
@@ -48,7 +48,7 @@ export class MessageLog extends RunPart {
         apply(log, position);
         const { revision } = partition;
         if (revision === before || log.kind(position) !== WriteKind.atomic) return;
-        // A duplicate of a transaction reports the revision of the original.
+        // Skip a retried transaction, which reports the revision of its first attempt instead of this entry's.
         if (state.status === ApplyStatus.applied && revisionOf(state.epoch, state.operation) === revision)
           this.#record(id, state, revision);
       };

@@ -15,7 +15,7 @@ export class MirrorReader implements Actor {
   #mirror: Mirror | null = null;
   /** The mirror's contents according to its `change` events. */
   #replayed: Map<string, Event> = new Map();
-  /** By partition: the earliest version that the mirror may still show. */
+  /** For each partition, the index of the oldest recorded state that the mirror may still show. */
   readonly #positions: number[];
   #isClosed = false;
 
@@ -71,7 +71,7 @@ export class MirrorReader implements Actor {
     this.#check(mirror, 'C17: sync missed a write', before);
   }
 
-  /** Checks that the mirror shows a version of each partition that is not before the one in `earliest`. */
+  /** Checks that the mirror matches a committed state of each partition, no older than the index in `earliest`. */
   #check(mirror: Mirror, rule: string, earliest: readonly number[]): void {
     const scope = this.#scope;
     const contents = contentsOf(mirror);

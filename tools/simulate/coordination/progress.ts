@@ -1,7 +1,7 @@
 /**
- * Checks that coordination makes progress once the faults have ended: watches reach `synced`, elections get leaders and
- * transactions end. It checks this on the recovered cluster, then at the memory limit, and then while the store is
- * unavailable as well, where it requires everything that S11 allows.
+ * Checks that coordination works once the faults have ended: watches reach `synced`, elections get leaders and
+ * transactions finish. The checks run three times: on the recovered cluster, at the memory limit, and with the durable
+ * store unavailable as well. The last run requires only what is possible without the store (S11).
  */
 
 import type { Client } from '../../../src/client/client.ts';
@@ -15,11 +15,11 @@ import type { Workload } from '../scenario/workload.ts';
 const CLIENT = { timeoutMs: 30_000, leaseMs: 10_000 } as const;
 const WITHIN_MS = 120_000;
 const TRANSACTIONS = 24;
-/** The slow reader needs 12 s for its listing, and handles 2.5 times as many events per second as the writer causes. */
+/** A slow watcher needs 12 s to list the existing keys, but reads events 2.5 times as fast as they are written. */
 const SLOW_WATCH = { keys: 1200, eventMs: 10, writeMs: 25, valueBytes: 300 } as const;
 /**
- * The minimum limit for feed buffers during this check. One feed is guaranteed a sixteenth of it (C9), or about 17
- * changes, which is still less than what changes during the slow reader's listing.
+ * The lowest memory limit for watch buffers during this check. Each buffer is guaranteed 1/16 of it (C9), or about 17
+ * changes. More changes than that occur while the slow watcher lists the existing keys.
  */
 const FEED_BYTES_MIN = 128 * 1024;
 const FILL_BYTES: readonly number[] = [20_000, 500, 0];
@@ -114,7 +114,7 @@ export class CoordinationProgress extends RunPart {
     );
   }
 
-  /** A new mirror lists a registration, and follows its update and its end. */
+  /** Checks that a new mirror shows a registered service, then its updated value, and then its removal. */
   async #discover(prefix: string): Promise<void> {
     const key = `${prefix}service`;
     const registration = await this.#first.register(key, 'starting');
@@ -132,7 +132,7 @@ export class CoordinationProgress extends RunPart {
 
   async #subscribe(prefix: string): Promise<void> {
     await using subscription = await this.#second.subscribe({ prefix });
-    // The check of publications identifies a message by its value.
+    // Each message needs a unique text, because message-log.ts identifies messages by their text.
     const publish = (): Promise<unknown> => this.#first.publish(`${prefix}news`, `progress ${this.#messages++}`);
     await publish();
     for await (const update of subscription) {
@@ -153,7 +153,7 @@ export class CoordinationProgress extends RunPart {
     await Promise.all(clients.map((client) => transfer(client).catch((error) => rethrowUnless(error, expected))));
   }
 
-  /** A reader that is faster than the writer must reach `synced`, even if its listing outlasts a small feed buffer. */
+  /** Checks that a watcher that outpaces the writer reaches `synced`, even if listing the keys takes a long time. */
   async #watchSlowly(prefix: string): Promise<void> {
     const { keys, eventMs, writeMs, valueBytes } = SLOW_WATCH;
     const put = (index: number): Promise<unknown> => this.#first.put(prefix + (index % keys), 'x'.repeat(valueBytes));

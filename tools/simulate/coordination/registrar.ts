@@ -16,7 +16,7 @@ export class Registrar implements Actor {
   #registration: Registration | null = null;
   #values = 0;
 
-  /** `newSide` creates a client, for the start and after each crash. */
+  /** `newSide` creates the client that registers the service. It is called at the start and after each crash. */
   constructor(key: string, ledger: Ledger, newSide: () => SideClient) {
     this.#key = key;
     this.#ledger = ledger;

@@ -11,7 +11,7 @@ const decoder = new TextDecoder();
 
 export class StoredCopies extends RunPart {
   readonly #ledger: Ledger;
-  /** The totals that each bank may have: 0, and any that resulted from a load with missing rows. */
+  /** The allowed sums of each group's account balances: 0, plus any sum seen after loading from a damaged store. */
   readonly #totals: Map<KeyGroup, Set<number>> = new Map(GROUPS.map((group) => [group, new Set([0])]));
 
   constructor(load: Workload, ledger: Ledger) {
@@ -20,7 +20,7 @@ export class StoredCopies extends RunPart {
     ledger.listeners.push({ onVersion: (partition, version) => this.#onVersion(partition, version) });
   }
 
-  /** Adds the checks to those that `CopyWatch` has installed on the machine's store. */
+  /** Starts checking the data in a machine's store, in addition to the checks that `CopyWatch` has installed. */
   started({ store, host }: Seat): void {
     const { events } = store;
     if (!events) return;

@@ -13,14 +13,14 @@ import type { LoggedMessage, MessageLog } from './message-log.ts';
 import type { Scope } from './watch-model.ts';
 
 export class SubscriptionModel extends RunPart {
-  /** The channels, which have the names of keys. */
+  /** The subscribed channels. Their names are also used as key names. */
   readonly scope: Scope;
   /** The cursor of the last update. */
   cursor: string | undefined;
   readonly #ledger: Ledger;
   readonly #feeds: FeedObserver;
   readonly #log: MessageLog;
-  /** By partition: the index in the log of the first message that may still be delivered. */
+  /** For each partition, the index in the message log of the first message that may still be delivered. */
   #positions: number[] = [];
   /** By partition: the revision up to which the subscription has received or skipped everything. */
   readonly #revisions: bigint[] = [];
@@ -34,7 +34,7 @@ export class SubscriptionModel extends RunPart {
     this.scope = scope;
   }
 
-  /** Call it before each `subscribe`, which must resume after `cursor`. */
+  /** Call this before each `subscribe`. The new subscription must resume after `cursor`. */
   onOpening(): void {
     this.#isLive = false;
     if (this.cursor === undefined) this.#positions = this.#log.partitions.map(({ length }) => length);
@@ -87,7 +87,7 @@ export class SubscriptionModel extends RunPart {
     this.#revisions[id] = revision;
     this.counters.count('messagesDelivered');
     this.world.note(Number(BigInt.asIntN(32, revision)));
-    // In `through` mode, the store must have the writes of the message's transaction.
+    // If the message's transaction also wrote keys, then in write-through mode those writes must be stored by now.
     if (expected.hasWrites && !this.#hasRestarted(id)) this.load.recorder.onRevision?.(channel, revision);
   }
 
@@ -103,7 +103,7 @@ export class SubscriptionModel extends RunPart {
     this.#skipTo(cursor);
   }
 
-  /** Continues at a cursor, which must not lead back to a message that was delivered or preceded the subscription. */
+  /** Moves the expected position to a cursor. Fails if old or already delivered messages would follow that cursor. */
   #skipTo(text: string): void {
     const { range, name, partitions } = this.scope;
     const cursor = Cursor.parse(text, { isPrefix: 'prefix' in range, isChannel: true, bytes: Buffer.from(name) });

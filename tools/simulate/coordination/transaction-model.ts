@@ -23,7 +23,7 @@ export interface Proposal {
   readonly id: string;
   readonly group: KeyGroup;
   readonly operations: Operation[];
-  /** The index of the version that was current when the proposal started. */
+  /** The index, in the ledger, of the partition's committed state when the transaction started. */
   readonly from: number;
   commit: { readonly revision: bigint; readonly outcome: Outcome } | null;
   isRejected: boolean;
@@ -48,7 +48,7 @@ export class TransactionModel extends RunPart {
     ledger.listeners.push({ onVersion: (_, version, previous) => this.#onVersion(version, previous) });
   }
 
-  /** Starts a proposal. If it writes, the caller must also put its ID into the group's marker. */
+  /** Starts tracking a transaction. If it writes, the caller must make it write its ID to the key `group.marker`. */
   propose(group: KeyGroup): Proposal {
     const id = `t${this.#proposals.size}`;
     const from = this.#ledger.of(group.marker).index;
@@ -96,13 +96,13 @@ export class TransactionModel extends RunPart {
     if (proposal.commit !== null) this.#fail('C2: rejected but committed', proposal, 'was reported as not done');
   }
 
-  /** Checks that the operation at `index` was the first to fail in some state during the call. */
+  /** Checks a reported conflict: operation `index` must be the first to fail in some state during the call. */
   onConflict(proposal: Proposal, index: number): void {
     if (!this.#existed(proposal, ({ failed }) => failed === index))
       this.#fail('C1: conflict without a cause', proposal, `failed at operation ${index}`);
   }
 
-  /** Checks that all checks so far, and the result of a read-only `atomic`, fit one state during the call. */
+  /** Checks that everything a transaction has read so far matches one state that was committed during the call. */
   onRead(proposal: Proposal, result: AtomicResult<string> | null): void {
     if (!this.#existed(proposal, (outcome) => outcome.failed < 0 && (result === null || hasResult(outcome, result))))
       this.#fail('C3: inconsistent read', proposal, `read a state that did not exist: ${formatValue(result)}`);

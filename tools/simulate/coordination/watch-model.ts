@@ -70,7 +70,7 @@ export class WatchModel extends RunPart {
   readonly #ledger: Ledger;
   readonly #feeds: FeedObserver;
   readonly #state: Map<string, Event> = new Map();
-  /** By partition: the last version that was delivered. Before `synced`, the earliest one that the listing may show. */
+  /** For each partition, the index of the last state delivered, or before `synced` the oldest that may be listed. */
   #positions: number[] = [];
   /** By key: the revision of its last event since the reset. */
   readonly #revisions: Map<string, bigint> = new Map();
@@ -84,7 +84,7 @@ export class WatchModel extends RunPart {
     this.scope = scope;
   }
 
-  /** Call it before each watch starts. The watch must resume after `cursor`. */
+  /** Call this before each watch starts. The new watch must resume after `cursor`. */
   onOpen(): void {
     this.#isSynced = false;
     if (this.#phase === 'following') return this.counters.count('watchesResumed');
@@ -112,7 +112,7 @@ export class WatchModel extends RunPart {
     const hasCause =
       reason === 'start' ? this.#phase === 'new' : this.scope.partitions.some((one) => this.#explains(one, reason));
     if (!hasCause) this.#fail('C9: reset without a cause', `was reset with '${reason}' while ${this.#phase}`);
-    // The first reset is reported only after the heads have been noted.
+    // The first reset arrives after the watch has chosen its start revisions, so the positions from `onOpen` remain.
     if (reason !== 'start') this.#positions = this.#ledger.indexes();
     this.#phase = 'listing';
     this.#state.clear();
@@ -171,8 +171,8 @@ export class WatchModel extends RunPart {
   }
 
   /**
-   * In `through` mode, the store must have the revision of a persistent key's event (C13), unless the partition has
-   * restarted since.
+   * Checks that in write-through mode a change is stored before a watch reports it (C13). Ephemeral keys are exempt,
+   * and so are partitions that have restarted since the change.
    */
   #checkSettled({ key, revision }: Event): void {
     if (EPHEMERAL_KEYS.includes(key)) return;

@@ -8,7 +8,7 @@ import type { Operation, Proposal, TransactionModel } from './transaction-model.
 
 const THINK_MS = { least: 20, most: 1200 } as const;
 const COUNTER_MAX = 6;
-/** A watch event reports only the size of a value this large. */
+/** A value of this size is too large for a watch event, which then reports only its size. */
 const LARGE_BYTES = 66_000;
 
 export class Writer {
@@ -33,7 +33,7 @@ export class Writer {
     });
   }
 
-  /** Moves money between two accounts. The first run pauses after each read, so that other transfers come between. */
+  /** Moves money between two accounts. The first attempt pauses after each read, to provoke conflicts. */
   async #transfer(group: KeyGroup): Promise<void> {
     const { client, random, load } = this.#side;
     const first = random.below(group.accounts.length);
@@ -139,7 +139,7 @@ export class Writer {
       () => client.put(key, value),
       () => client.put(key, value.padEnd(isLarge ? LARGE_BYTES : 500, '.')),
       () => client.delete(key),
-      // This must fail with KV_FENCED or find no key (C20).
+      // Deleting an ephemeral key without holding its lock must fail with KV_FENCED or find no key (C20).
       () => client.delete(pick(random, EPHEMERAL_KEYS)),
       () => client.atomic([{ delete: pick(random, EPHEMERAL_KEYS) }]),
     ]);

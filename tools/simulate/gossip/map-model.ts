@@ -6,7 +6,7 @@ import type { Change } from '../../../src/gossip/core/ports.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 import { type SimMember, textOf, type Watcher } from './sim-member.ts';
 
-/** The time for which members retain a tombstone (V15). Afterwards, an older write that never met it may reappear. */
+/** How long members remember a deletion (V15). After that, an older write of the deleted key may reappear. */
 const TOMBSTONE_MS = 3_500_000;
 
 interface Write {
@@ -19,7 +19,7 @@ interface Write {
 export class MapModel implements Watcher {
   readonly #world: World;
   readonly #writes: Map<string, Write[]> = new Map();
-  /** The last write of each key by members that have not met a peer yet. Their timestamps shift when they do (V13). */
+  /** The latest writes of members that have not contacted a peer yet. First contact changes their timestamps (V13). */
   readonly #provisional: Map<SimMember, Map<string, Write>> = new Map();
   readonly #haveMet: Set<SimMember> = new Set();
   #isWriting = false;
@@ -43,7 +43,7 @@ export class MapModel implements Watcher {
       this.#world.fail('V12 own write', `${member.name} could not change ${key}`);
   }
 
-  /** Records a provisional write, and discards the one that it overwrites, which no other member can ever receive. */
+  /** Records a write made before the member's first contact with a peer. No peer can see the value that it replaces. */
   #recordProvisional(member: SimMember, key: string): void {
     const writes = this.#writes.get(key) as Write[];
     const own = this.#provisional.get(member) ?? new Map<string, Write>();

@@ -78,8 +78,8 @@ export async function falseAlarms(
 }
 
 /**
- * Partitions off the youngest `count` members while both sides write and delete. Returns the time from the end of the
- * partition until all members agree, and the number of members that their own side declared dead during or after it.
+ * Cuts the newest `count` members off from the rest while both sides write and delete. Returns the time from
+ * reconnection until all members agree, and how many members were declared dead by their own side.
  */
 export async function healing(sim: SimGossip, count: number, cutMs: number): Promise<{ ms: number; deaths: number }> {
   const { members } = sim;

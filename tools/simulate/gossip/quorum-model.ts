@@ -15,7 +15,7 @@ interface QuorumSet {
   readonly value: string | undefined;
   readonly replicas: string;
   readonly startMs: number;
-  /** The time at which the set completed or was first read, with the same replicas. */
+  /** The time from which reads on the same replicas must see this write: when it completed or was first read. */
   certainMs: number;
   isRejected: boolean;
 }

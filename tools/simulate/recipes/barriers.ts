@@ -1,6 +1,6 @@
 /**
- * Clients meet at barriers (C25). Each barrier has a team of exactly as many members as it needs, which passes it twice.
- * The check therefore knows when it may open, and no later arrival can rescue a member that it has stranded.
+ * Clients meet at barriers (C25). A barrier for n parties is used twice by a fixed team of exactly n clients. The check
+ * therefore knows when the barrier may open, and no extra client can hide a bug by releasing a stuck waiter.
  */
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
@@ -101,7 +101,7 @@ export class Barriers extends Recipe {
     aborter.abort();
   }
 
-  /** Returns true if the members of a round must still pass. Once one has passed, the others must follow. */
+  /** Returns true if the barrier is required to open for this round, for example because one member has passed it. */
   #mustOpen({ restarts, members, size, isBroken }: Team, { hasOpened }: Round): boolean {
     if (this.restartsOf(NAME) !== restarts) return false;
     const isIntact = !isBroken && members.every(({ process }) => process.state !== 'dead');

@@ -55,7 +55,7 @@ export class Elections extends Recipe {
     await side.attempt('campaign', campaign);
   }
 
-  /** Leads until all observers report it. Most of them have been running since before the faults. */
+  /** Wins the election and leads until all observers, including those from before the faults, report the leader. */
   probe(sides: readonly SideClient[]): Promise<unknown> {
     const side = sides[0] as SideClient;
     const campaign = side.client.lead(NAME, { value: this.#nextValue(side) }, async (leadership) => {

@@ -1,4 +1,4 @@
-/** A client waits for a new latch while it counts the latch down, with repeated and concurrent IDs (C25). */
+/** A client waits on a new latch while also counting it down, with duplicate IDs and concurrent calls (C25). */
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
@@ -12,7 +12,7 @@ interface Countdown {
   readonly count: number;
   /** The IDs for which `countDown` has been called. */
   readonly called: Set<string>;
-  /** The IDs for which it has returned. */
+  /** The IDs for which `countDown` has returned. */
   readonly counted: Set<string>;
   /** Returns true if the partition may have lost data since the latch was created. */
   mayBeLost(): boolean;

@@ -14,7 +14,7 @@ export class Periods extends Recipe {
   readonly #atMostOnce: boolean;
   /** The periods in which a job has returned without an error. */
   readonly #succeeded: Set<number> = new Set();
-  /** The periods whose marker was written, with the number of restarts of the partition before that call. */
+  /** Maps each period that `oncePer` marked as done to the partition's restart count before that call. */
   readonly #done: Map<number, number> = new Map();
 
   constructor(load: Workload, ledger: Ledger) {
@@ -44,7 +44,7 @@ export class Periods extends Recipe {
     if (ran instanceof KeyvalError) return ran;
     this.counters.count(ran ? 'periodsRun' : 'periodsSkipped');
     if (ran && !atMostOnce) this.#onDone(side, period, restarts);
-    // With `atMostOnce`, a call can write the marker and then fail or be killed before its job starts.
+    // With `atMostOnce`, a call can mark the period as done and then fail or be killed before its job starts.
     if (!ran && !atMostOnce && !this.#succeeded.has(period))
       this.#fail('period skipped', `${side.name} skipped the period ${period}, in which no job has succeeded`);
     return ran;

@@ -12,7 +12,7 @@ import type { Workload } from '../scenario/workload.ts';
 import { followPartition, writtenBy } from './recipe.ts';
 
 interface Request {
-  /** A retry in a new session has the same label, so the ID includes the number of the request. */
+  /** The label plus the request number. The label alone is not unique, because a retry in a new session reuses it. */
   readonly id: string;
   readonly label: string;
   readonly count: number;
@@ -33,7 +33,7 @@ interface Requests {
 
 const NO_REQUESTS: Requests = { holders: [], waiters: [] };
 const POLL_MS = 100;
-/** The number of polls at which an idle primary may be found with the same waiter that fits. */
+/** The run fails if an idle primary leaves a waiter queued, despite free permits, for more than this many checks. */
 const IDLE_POLLS_MAX = 4;
 
 export class PermitModel extends RunPart {
@@ -108,8 +108,8 @@ export class PermitModel extends RunPart {
   }
 
   /**
-   * Polls until `waiter` is granted or gone. Faults can delay the entry that grants it for any time, so a poll counts
-   * only if it finds a running primary that can append and has no uncommitted entries.
+   * Checks repeatedly that `waiter`, for which enough permits are free, is granted or leaves. Faults can delay a grant
+   * indefinitely, so a check counts against the limit only if the primary is running, writable and idle.
    */
   #mustBeGranted(waiter: Request, idlePrimary: PartitionPrimary | null, idlePolls: number): void {
     const { world, seats } = this.cluster;

@@ -22,7 +22,7 @@ interface Count {
   readonly used: number;
   /** The log time at which the window ends. */
   readonly endMs: number;
-  /** The increment that led to this state, until an allowed call claims it. */
+  /** The amount that this state added to the counter. It is cleared once it has been matched to an allowed call. */
   unclaimed: number;
 }
 

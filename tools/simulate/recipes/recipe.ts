@@ -21,14 +21,14 @@ export abstract class Recipe extends RunPart {
     this.ledger = ledger;
   }
 
-  /** Describes what is left unfinished although all steps have returned, or is null. */
+  /** Describes any state, such as a held permit, that remains after all steps have returned. Null if there is none. */
   get remainder(): string | null {
     return null;
   }
 
-  /** Uses the recipe once. It may wait without a limit, but must return in a healthy cluster after the workload stops. */
+  /** Uses the recipe once. The call may block during faults, but must return once they and the workload have ended. */
   abstract step(side: SideClient): Promise<void>;
-  /** Uses the recipe after the faults. Returns the result, or the error if it must be repeated. */
+  /** Checks that the recipe works after the faults. Returns its result, or an error if the check must be repeated. */
   abstract probe(sides: readonly SideClient[]): Promise<unknown>;
 
   /** Returns how often the partition of `key` has started empty or was loaded from a store, and so may have lost data. */
@@ -101,8 +101,8 @@ export class Holders {
   }
 
   /**
-   * Call it when `side` receives a grant, and again before it releases the grant. The second call checks a client that
-   * was paused, and so could not notice its loss, when another client received the resource.
+   * Checks that no other client holds `resource`. Call this when `side` receives a grant, and again before the release.
+   * The second call covers a client that was paused while the resource passed to another client.
    */
   check(resource: string, side: SideClient, grant: Grant): void {
     const newest = this.#newest.get(resource);

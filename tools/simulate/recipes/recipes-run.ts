@@ -30,7 +30,7 @@ const LEASES_MS: readonly number[] = [1000, 3000, 3000, 10_000];
 const THINK_MS = { least: 200, most: 4000 } as const;
 const BETWEEN_FAULTS_MS = { least: 3000, most: 30_000 } as const;
 const PAUSE_MS = { least: 1500, most: 8000 } as const;
-/** Allows for the wait after a data loss (R9), for the sessions of killed clients to expire, and for slow clocks. */
+/** The time allowed for recovery. It covers the lock wait after a data loss (R9), session expiry and slow clocks. */
 const RECOVERY_MS = 120_000;
 
 export class RecipesRun extends RunPart {

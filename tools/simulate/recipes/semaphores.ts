@@ -58,7 +58,7 @@ export class Semaphores extends Recipe {
     if (chance(random, 0.3)) await this.#write(side, permit);
     this.#checkSlots(side, permit);
     await side.attempt('permit', permit.release({ confirm: chance(random, 0.3) }));
-    // Without its handle, the client cannot know that the permit is gone, so the node must reject the write.
+    // Write with only the key and token of the old permit. The client cannot tell that it is gone, so the node must.
     if (chance(random, 0.2)) await this.#write(side, { key: permit.key, token: permit.token });
   }
 

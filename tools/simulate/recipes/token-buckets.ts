@@ -1,6 +1,6 @@
 /**
- * Clients share one token bucket, and pipeline their calls (C27, R29). A model follows the committed entries in log
- * time. Every call has a different cost, which identifies its entry.
+ * Clients share one token bucket and pipeline their calls (C27, R29). A model of the bucket replays the committed log
+ * entries at their timestamps. Each call takes a different number of tokens, which identifies its entry.
  */
 import { readU48 } from '../../../src/base/bytes.ts';
 import { VERSION_6 } from '../../../src/base/versions.ts';
@@ -33,13 +33,13 @@ interface Outcome {
 
 export class TokenBuckets extends Recipe {
   readonly name = 'token bucket';
-  /** The outcomes by cost. */
+  /** The outcome of each call, keyed by the unique number of tokens that it requested. */
   readonly #outcomes: Map<number, Outcome> = new Map();
   #nextCost: number = FIRST_COST;
   #tokens: number = CAPACITY;
   #timeMs = 0;
   #blockedUntilMs = 0;
-  /** False from a restart until the key expires. Meanwhile, the model may allow more than the bucket does. */
+  /** False from a partition restart until the bucket's key expires, while the model may have too many tokens. */
   #isExact = true;
 
   constructor(load: Workload, ledger: Ledger) {

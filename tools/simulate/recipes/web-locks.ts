@@ -26,7 +26,7 @@ export class WebLocks extends Recipe {
   readonly name = 'Web Lock';
   override readonly loops = 2;
   readonly #requests: Set<Request> = new Set();
-  /** The steals that have no grant. One that failed, or whose client was killed, can still take effect at any time. */
+  /** The number of `steal` requests without a grant. Even a failed one can still take the lock at any time. */
   #openSteals = 0;
   #isLocked = false;
 
@@ -85,7 +85,7 @@ export class WebLocks extends Recipe {
       else this.#onConflict(request, other);
     }
     await side.sleep(spread(side.random, 20, 1500));
-    // A replaced holder must learn of its loss without releasing the lock. Otherwise this step never returns.
+    // A holder whose lock was taken over must see its signal abort. If it does not, this loop hangs and the run fails.
     while (request.isReplaced && !lock.signal.aborted) await side.sleep(POLL_MS);
     request.lock = null;
   }

@@ -13,8 +13,8 @@ import type { Workload } from './workload.ts';
 
 const POLL_MS = 100;
 /**
- * The time limit of a step, from the end of the faults. A silent link is closed after 15 s, and a failed zone is
- * replaced after 10 × replace-after.
+ * The time limit of one step after the faults end. It covers closing a silent link (15 s) and replacing a failed zone
+ * (ten times the `replace-after` setting).
  */
 const STEP_MS_MAX = 90_000;
 /** The time limit of a failover: an election, the failure timeout and a lease, with a margin for split votes. */

@@ -40,11 +40,11 @@ const DISTURBANCES: readonly FaultKind[] = [
   'slowDisk',
 ];
 const REPLACE_AFTER_MS = 2000;
-/** The value of replace-after during a zone failure, so that writes must continue on the remaining replicas. */
+/** A long `replace-after` setting, so that a failed zone is not replaced and the remaining replicas must serve. */
 const NO_HEALING_MS = 600_000;
 /** The time for which the workload runs between two steps. */
 const BETWEEN_MS = 3000;
-/** In the size drill, the number of members that join after the bootstrap, and the number that are lost. */
+/** In the `size` drill, `LATECOMERS` members join after the bootstrap, and `LOSSES` members are then lost. */
 const LATECOMERS = 4;
 const LOSSES = 2;
 const IDLE_MS = 2000;
@@ -225,7 +225,7 @@ async function growAndHeal(steps: DrillSteps, random: Prng, load: Workload): Pro
 /** Runs for `forMs`, and returns the frames per second that each node with a peer link has received. */
 async function framesPerSecond({ seats, world }: SimCluster, forMs: number): Promise<number[]> {
   const taps = seats.flatMap(({ node }) => {
-    // All links of a node have the same handler.
+    // All peer connections of a node share one handler, so wrapping it once counts all frames.
     const handler = node?.context.peers.find(({ control }) => control !== null)?.control?.handler;
     return handler === undefined ? [] : [{ handler, frame: handler.frame, count: 0 }];
   });

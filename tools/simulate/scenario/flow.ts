@@ -17,10 +17,10 @@ import type { Workload } from './workload.ts';
 
 /** The share of values that are larger than the smallest simulated socket buffers. */
 const MEDIUM_VALUES = 0.04;
-/** The shares of reads that request the modes `strict` and `stale`. */
+/** The shares of reads that use the read modes `strict` and `stale`. */
 const STRICT_READS = 0.25;
 const STALE_READS = 0.1;
-/** The longest critical section, in leases. Such a section needs renewals. */
+/** The longest time that a client holds a lock, as a multiple of the lease, so that it needs lease renewals. */
 const LONG_SECTION_OF_LEASE = 3;
 const LONG_SECTION_MS_MAX = 12_000;
 /** The number of times per lease that a client in a long critical section checks whether it still holds the lock. */
@@ -341,8 +341,8 @@ export class Flow extends ClientLoop {
   }
 
   /**
-   * Registers a held lock with the mode check. Its release is recorded when the returned function is called or when the
-   * lock is lost.
+   * Registers a held lock with the check for conflicting modes. The history records the release when the returned
+   * function is called or the lock is lost.
    */
   #claim(lock: Lock): () => Recorded {
     const { recorder, counters, modes } = this.load;
@@ -467,8 +467,8 @@ export class Flow extends ClientLoop {
 }
 
 /**
- * Lowers the recorded TTL to the part that certainly remains at the reply. A TTL starts when its write is appended
- * (R23), which may be long before the write takes effect.
+ * Reduces the TTL in the history to the time that is certain to remain when the reply arrives. A TTL starts when the
+ * write is appended to the log (R23), which may be long before the write takes effect.
  */
 function recordRemainingTtl({ asked, outcome, sentNs, answeredNs }: Recorded): void {
   const usedNs = Math.ceil((answeredNs - sentNs) / (1 - DRIFT_PPM / 1e6)); // The fastest clock measures this much.

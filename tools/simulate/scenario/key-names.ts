@@ -9,25 +9,25 @@ const encoder = new TextEncoder();
 const NAME = /\{([^}]*)\}\.(\d+)(?:\/\w+)?$/;
 
 export class KeyNames {
-  /** The current era of each partition. */
+  /** The era of each partition: a counter in its key names that increases whenever the partition loses its data. */
   readonly #eras: number[];
 
   constructor(partitions: number) {
     this.#eras = Array<number>(partitions).fill(0);
   }
 
-  /** Returns the key for `base` in the current era of its partition. */
+  /** Returns the key name for `base`, with a suffix that changes whenever its partition loses its data. */
   of(base: string): string {
     return `{${base}}.${this.#eras[this.partitionOf(base)]}`;
   }
 
-  /** Returns false if the key belongs to an earlier era, so that the checks ignore it. */
+  /** Returns false if the key's partition has lost its data since the key was named. The checks ignore such keys. */
   isCurrent(key: string): boolean {
     const [, base = '', era = ''] = NAME.exec(key) ?? [];
     return this.#eras[this.partitionOf(base)] === Number(era);
   }
 
-  /** Starts a new era in one partition or in all. */
+  /** Switches one or all partitions to new key names, after a permitted data loss. */
   begin(partition: number | 'all'): void {
     for (const one of partition === 'all' ? this.#eras.keys() : [partition])
       this.#eras[one] = (this.#eras[one] as number) + 1;

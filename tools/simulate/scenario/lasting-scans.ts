@@ -12,7 +12,7 @@ import { ClientLoop } from './run-part.ts';
 /** The number of permanent keys, which is enough for several pages per partition. */
 const KEYS = 24;
 const PAGE_SIZE_MAX = 4;
-/** The share of entries after which the loop pauses, so that a scan lasts long enough to meet faults. */
+/** The probability of a pause after each scanned entry, so that a scan lasts long enough to overlap with faults. */
 const PAUSES = 0.5;
 /** The share of the listings that use `range` instead of `scan`. */
 const RANGES = 0.5;
@@ -77,8 +77,8 @@ export class LastingScans extends ClientLoop {
   }
 
   /**
-   * Writes the missing permanent keys, each with a temporary neighbour. The freed slots make a replica that is filled
-   * from a snapshot store its keys in different slots.
+   * Writes any missing permanent keys, each with a temporary key next to it. Deleting those leaves gaps in the key
+   * table, so a replica that is rebuilt from a snapshot stores its keys at other positions than the primary.
    */
   async #putMissing(): Promise<void> {
     const { lasting, names } = this.load;

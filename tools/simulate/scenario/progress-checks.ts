@@ -8,15 +8,13 @@ import type { PartitionPrimary } from '../../../src/node/partition/partition-pri
 import type { Follower } from '../../../src/replication/follower.ts';
 import { RunPart } from './run-part.ts';
 
-/**
- * The extra time allowed with a store, because a load may wait for previous replicas and then for copies (S14, S15).
- */
+/** The extra recovery time with a durable store: loading a partition may wait for other nodes' data (S14, S15). */
 const LOADED_MS = 70_000;
 /** The time within which a cluster must serve after its network has healed. Closing a silent link alone takes 15 s. */
 const HEALED_MS = 40_000;
-/** A link is too slow for a session unless this many renewals fit into one lease. */
+/** A network link counts as too slow for sessions if it cannot drain its socket buffer this many times per lease. */
 const RENEWALS_PER_LEASE = 6;
-/** On such a slow link, a lock request may be tried this many times. */
+/** The maximum number of attempts for a lock request on a link that is too slow to keep sessions alive. */
 const TRIES_MAX = 100;
 const LOST: ReadonlySet<string> = new Set(['KV_LOCK_LOST', 'KV_NO_SESSION']);
 /** A value that is larger than the smallest socket buffers, but still fits into one frame. */
@@ -49,8 +47,7 @@ export class ProgressChecks extends RunPart {
         putWithRetry(client, `last-${key}`, key % 2 === 0 ? value : 'x', timeoutMs),
       );
     const { memoryBytesMax, network } = this.cluster.settings;
-    // A keepalive waits behind the data in the socket buffer, so sessions expire if draining it takes too much of a
-    // lease.
+    // Keepalives queue behind the data in the socket buffer, so a buffer that drains slowly can make sessions expire.
     const isStrained = (network.roomBytes / network.quality.bytesPerMs) * RENEWALS_PER_LEASE > leaseMs;
     const triesMax = isStrained ? TRIES_MAX : 1;
     await this.#mustAllSucceed('writes and locks', waitMs + timeoutMs, (client) => [

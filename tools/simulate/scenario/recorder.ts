@@ -20,16 +20,16 @@ export interface Recorded {
   readonly asked: Fields;
   /** The consistency level of a read. */
   readonly level: Level;
-  /** True if the key belongs to an earlier era, so that the operation's outcome is not checked. */
+  /** True if the key's partition has since had a permitted data loss, so the operation's outcome is not checked. */
   isForgotten: boolean;
   answeredNs: number;
   outcome: Outcome | null;
   answer: Fields;
 }
 
-/** The clock drift that the history checker allows, in parts per million. It is one twelfth plus a margin. */
+/** The clock drift that the history checker allows, in parts per million: the simulator's 8.3 % plus a margin. */
 export const DRIFT_PPM = 85_000;
-/** The history records a longer value as its first characters and a hash. */
+/** Values longer than this are recorded in the history as their first characters and a hash. */
 const VALUE_CHARACTERS_MAX = 100;
 /** The hash of a long value samples its characters at this interval. */
 const SAMPLE_STEP = 13;
@@ -91,7 +91,7 @@ export class Recorder {
     return recorded;
   }
 
-  /** Gives the pending operations on keys of earlier eras an unknown outcome. Call it when a new era starts. */
+  /** Marks pending operations on keys that may have been lost as unknown. Call this after a permitted data loss. */
   forget(): void {
     for (const recorded of this.#operations)
       if (recorded.outcome === null && !this.#names.isCurrent(recorded.key)) recorded.isForgotten = true;

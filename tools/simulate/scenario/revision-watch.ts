@@ -13,7 +13,7 @@ const REMEMBERED = 5000;
 export class RevisionWatch {
   readonly #world: World;
   readonly #names: KeyNames;
-  /** By partition: each revision that was the greatest so far, and when a client received it. */
+  /** For each partition, every revision that set a new maximum, and the time at which a client received it. */
   readonly #records: { readonly revision: bigint; readonly atNs: number }[][] = [];
 
   constructor(world: World, names: KeyNames) {

@@ -69,11 +69,11 @@ export interface RunOptions {
   readonly drill?: DrillKind;
   /** The durable store of all nodes, which gets faults of its own. By default only combined runs may have one. */
   readonly store?: StoreChoice | null;
-  /** Makes it a combined run, in which the seed chooses from these ingredients (combined/plan.ts). Not with `drill`. */
+  /** The conditions, such as full memory, that the seed may mix (combined/plan.ts). Cannot be used with `drill`. */
   readonly ingredients?: readonly Ingredient[];
-  /** Clients dial only one round-robin load balancer, so that nodes relay their connections. Not with `drill`. */
+  /** If true, clients connect only to a load balancer, and nodes relay their traffic. Cannot be used with `drill`. */
   readonly viaBalancer?: boolean;
-  /** Further clients use transactions, watches and ephemeral keys (coordination/). Not with the drill `size`. */
+  /** If true, adds clients that use transactions, watches and ephemeral keys. Cannot be used with the `size` drill. */
   readonly coordination?: boolean;
   /** If true, retains the full trace instead of its last lines. */
   readonly trace?: boolean;
@@ -87,7 +87,7 @@ export interface RunResult {
   readonly faults: readonly Fault[];
   /** The time at which the faults ended, or would have ended if the run had not failed earlier. */
   readonly untilSeconds: number;
-  /** Empty unless it was a combined run. */
+  /** The conditions, such as full memory, that this run mixed. Empty for an ordinary run. */
   readonly ingredients: readonly Ingredient[];
   readonly cluster: ClusterSettings;
   readonly load: LoadSettings;
@@ -104,7 +104,7 @@ const SECONDS = 60;
  * Longer runs consist of stages. Each has its own kinds of faults, and ends with a recovery and a check of its history.
  */
 const STAGE_MS = 600_000;
-/** A stage has at most one fault per this time. */
+/** The minimum average interval between faults, which limits the number of faults in a long run. */
 const FAULT_EVERY_MS = 2000;
 /** The extra faults for lock holders in the `locks` workload. */
 const HOLDER_FAULTS: readonly FaultKind[] = ['pauseClient', 'crashClient'];
@@ -112,7 +112,7 @@ const HOLDER_FAULTS_COUNT = { least: 40, most: 80 } as const;
 /** The extra faults in runs with a durable store. */
 const STORE_FAULTS = { kinds: storeFaultKinds, least: 0, most: 10 } as const;
 const OUTAGES = { kinds: ['killAll'], least: 1, most: 3 } as const;
-/** A combined run has this share of the ordinary faults. */
+/** The share of the ordinary faults that remains in a combined run, which adds faults of its own. */
 const ORDINARY_SHARE = 0.3;
 /** The number of histories that the result retains for `--history`. */
 const HISTORIES_MAX = 3;
@@ -243,7 +243,7 @@ class Scenario {
         // All nodes may crash. A partition that loses all replicas restarts empty (R9), and the workload uses new keys.
         crashable: nodes,
         firstToCrash,
-        // While an operator removes a member, one lost disk may be half of the votes.
+        // Avoid disk losses while a member is being removed, because a single one could then destroy the Raft majority.
         kinds: store && isCareful ? kinds.filter((kind) => !DISK_LOSS_KINDS.has(kind)) : kinds,
         least: 5,
         most: Math.max(6, Math.round((untilMs - beginMs) / FAULT_EVERY_MS)),
@@ -261,7 +261,7 @@ class Scenario {
 
   #planCombined(settings: ClusterSettings, kinds: readonly FaultKind[], chosen: ReadonlySet<Ingredient>): CombinedPlan {
     const random = this.#world.random('combined faults');
-    // A majority must keep its disks, and who makes up a majority changes with the members.
+    // Avoid disk losses if the membership changes, because the plan cannot ensure that a majority retains its disks.
     const allowed = chosen.has('members') ? kinds.filter((kind) => !DISK_LOSS_KINDS.has(kind)) : kinds;
     const ordinary = this.#plan(settings, allowed, false).filter(() => chance(random, ORDINARY_SHARE));
     const untilMs = this.#seconds * 1000;

@@ -27,7 +27,7 @@ export class Workload {
   readonly counters: Counters;
   readonly cluster: SimCluster;
   readonly names: KeyNames;
-  /** The acknowledged permanent keys of lasting-scans.ts. The checks ignore those of earlier eras. */
+  /** The keys that lasting-scans.ts has written and never deletes. Those from before a data loss are not checked. */
   readonly lasting: Set<string> = new Set();
   /** Resolves when the current idle period ends; null outside idle periods. */
   resumed: Promise<void> | null = null;
@@ -125,7 +125,7 @@ export class Workload {
     this.#running = false;
   }
 
-  /** Deletes the keys of earlier eras, which the workload no longer uses. Keys whose deletion fails remain. */
+  /** Deletes the old keys after the workload has switched to new key names. Failed deletions are ignored. */
   async sweep({ client }: SimClient): Promise<void> {
     const outdated: string[] = [];
     try {

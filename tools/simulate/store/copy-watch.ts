@@ -17,7 +17,7 @@ import { type RunContext, RunPart } from '../scenario/run-part.ts';
 import type { LoadWatch } from './load-watch.ts';
 
 const POLL_MS = 100;
-/** The maximum lag of one second (S10), minus two polling intervals of this check. */
+/** The longest time that a change may stay unstored: one second (S10), minus two polling intervals of this check. */
 const LAG_MS_MAX: number = 1000 - 2 * POLL_MS;
 /** The time allowed after a store failure, because a node backs off for up to 5 s. */
 const RECOVERY_MS = 7000;

@@ -20,13 +20,13 @@ import { type RunContext, RunPart } from '../scenario/run-part.ts';
 
 /** Faults set wall clocks back by up to this much. */
 const CLOCK_STEP_MS = 300;
-/** The number of changes that the check remembers per partition. No loaded copy is further behind. */
+/** The number of changes that the check remembers per partition, which is more than a stored copy ever lags behind. */
 const CHANGES_MAX = 20_000;
 
 /** A change of a key. `unixMs` is its time on the wall clock that is furthest ahead. */
 interface Change extends Revision {
   readonly unixMs: number;
-  /** False for an expiry and for the end of an ephemeral key's lock. Neither key exists after a load. */
+  /** False if the change is an expiry or the removal of an ephemeral key. A load from the store cannot lose those. */
   readonly isWrite: boolean;
 }
 
@@ -35,14 +35,14 @@ interface History {
   changes: Change[];
   /** True if an operator has accepted a loss and no key has changed since. */
   isLossAccepted: boolean;
-  /** The machines whose nodes exited with an error after an orderly stop, and the last change that each held. */
+  /** The machines whose nodes stopped gracefully but could not store everything, with the last change that each had. */
   readonly rescuers: Map<Seat, Revision>;
 }
 
 export class LoadWatch extends RunPart<RunContext> {
   readonly #mayLack: (partition: number) => void;
   readonly #histories: History[];
-  /** The states that went into rescue files, by partition and revision. */
+  /** The partition states that stopping nodes saved to rescue files, keyed by partition and revision. */
   readonly #rescued: Map<string, ReturnType<typeof keysDigest>> = new Map();
 
   constructor(load: RunContext, mayLack: (partition: number) => void) {
@@ -139,8 +139,8 @@ export class LoadWatch extends RunPart<RunContext> {
   }
 
   /**
-   * Checks a load that lacks the write `lost`. No running node may have rescued that write, and the load must not claim
-   * to be complete (S32, S33).
+   * Checks a partition that was loaded from the store without the write `lost`. The load must not claim to be complete,
+   * and no running node may have that write in a rescue file (S32, S33).
    */
   #checkLoss(partition: number, lost: Change, isComplete: boolean, rescuers: readonly [Seat, Revision][]): void {
     const { seats, world } = this.cluster;

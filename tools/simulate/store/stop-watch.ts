@@ -15,9 +15,12 @@ export class StopWatch extends RunPart {
   readonly #loads: LoadWatch;
   /** By stopping node and partition: the last entry that it held when it was told to stop. */
   readonly #stopping: Map<Node, Revision[]> = new Map();
-  /** By stopping node and partition: the last entry of any replica that crashed during the stop. The node may have relied on it. */
+  /**
+   * For each stopping node and partition, the last log entry of any replica that crashed during the stop. The stopping
+   * node may have relied on that replica, so losing these entries is not its fault.
+   */
   readonly #crashed: Map<Node, Revision[]> = new Map();
-  /** By partition: the last entry of any node that reported an incomplete stop. */
+  /** For each partition, the last log entry held by a node that reported on exit that it could not store everything. */
   #reported: Revision[] = [];
 
   constructor(load: Workload, loads: LoadWatch) {

@@ -16,8 +16,8 @@ import { StopWatch } from './stop-watch.ts';
 
 const POLL_MS = 3000;
 /**
- * The time allowed for storing everything. It covers the backoff after a failure, a backup's delay and the next read of
- * the watermarks.
+ * The time allowed for all changes to reach the store. It covers the retry backoff after a failure, the delay of a
+ * backup's writes, and the next check of what the store contains.
  */
 const STORED_MS = 30_000;
 /** A store has caught up when it stores every change within `CAUGHT_UP_LAG_MS`. It may take `CATCH_UP_MS` to get there. */
