@@ -20,7 +20,7 @@ export function medianOf(values: readonly number[]): number {
   return spreadOf(values).median;
 }
 
-/** Divides each figure by that of the same round, so that a temporary slowdown of the machine affects both sides. */
+/** Divides each value by the reference value from the same round, so that a slowdown of the machine cancels out. */
 export function ratiosOf(figures: readonly number[], references: readonly number[]): number[] {
   return figures.map((figure, round) => figure / (references[round] as number));
 }

@@ -1,14 +1,14 @@
 /** Runs a step in concurrent loops. Benchmarks, chaos scenarios and tests generate their load with it. */
 
-/** Each loop ends as soon as one of the limits is reached. Steps that are in flight at that time still complete. */
+/** The limits of a run. The loops stop at the first limit that is reached, after completing their current steps. */
 export interface LoadLimits {
   /** The number of concurrent loops, which is the number of steps in flight. */
   readonly loops: number;
   /** The total number of steps in all loops. */
   readonly count?: number;
-  /** Every loop runs at least one step, however short the duration is. */
+  /** The duration of the run. Every loop runs at least one step, however short the duration is. */
   readonly durationMs?: number;
-  /** Is called before every step, and returns true to end the loop. */
+  /** A function that is called before every step, and returns true to end the loop. */
   readonly until?: () => boolean;
 }
 

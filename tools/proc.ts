@@ -53,7 +53,7 @@ export function resetPeak(pid: number): void {
   } catch {}
 }
 
-/** Processes count as idle once they use less than this share of a core each. */
+/** A process counts as idle when it uses less than this fraction of one core. */
 const IDLE_SHARE = 0.08;
 const IDLE_SAMPLE_MS = 500;
 const IDLE_TIMEOUT_MS = 600_000;

@@ -33,7 +33,7 @@ if (mode === '--prepare') {
   installPackages();
 }
 
-/** Builds keyval. An installation that the user started first gets the workspaces, so that it is complete. */
+/** Builds keyval. If the user ran `npm ci` or `npm install`, it first installs the workspaces that npm skipped. */
 function prepare() {
   if (process.env.KEYVAL_SKIP_BUILD) return;
   if (isInstallByUser() && !(canStart() && isComplete())) {
@@ -46,8 +46,8 @@ function prepare() {
 }
 
 /**
- * Returns true if the user ran `npm ci` or `npm install` in this checkout. npm also runs `prepare` to pack keyval for
- * another project. It passes `--no-save` to the installation in a temporary clone, and so does this script.
+ * Returns true if the user ran `npm ci` or `npm install` in this checkout. The other installations that run `prepare`
+ * are recognized by `--no-save`: npm's own when it packs keyval for another project, and those of this script.
  */
 function isInstallByUser() {
   const { npm_command: command, npm_config_local_prefix: project = '', npm_config_save: save } = process.env;
@@ -89,10 +89,10 @@ function hasNode() {
   return existsSync(projectNode);
 }
 
-/** Node.js comes first, because npm on an old Node.js silently skips native packages that require a newer one. */
+/** Installs Node.js. It must come first, because npm on an old Node.js skips native packages that need a newer one. */
 function installNode(command) {
   console.log('Installing Node.js from package-lock.json …');
-  // The variable turns off the `prepare` script, which cannot build yet.
+  // KEYVAL_SKIP_BUILD turns off the `prepare` script, because the build tools may not be installed yet.
   npm(process.execPath, [command, '--workspaces', '--workspace=tools/node'], { KEYVAL_SKIP_BUILD: '1' });
   if (!hasNode()) {
     fail(
@@ -102,14 +102,14 @@ function installNode(command) {
   }
 }
 
-/** Unlike `npm ci`, this leaves the installed files in place, which a running `npm start` may still load. */
+/** Installs the missing packages. Unlike `npm ci`, it deletes no files, which a running `npm start` may still need. */
 function installPackages() {
   console.log('Installing dependencies from package-lock.json …');
   const dev = mode === '--without-dev' ? [] : ['--workspaces', '--workspace=tools/dev', '--include-workspace-root'];
   npm(projectNode, ['install', ...dev]);
 }
 
-/** Runs npm on the executable `node`. It is the npm that runs this script, or else the one on the path. */
+/** Runs npm with the Node.js executable `node`. It uses the npm that started this script, or else the one on PATH. */
 function npm(node, args, variables = {}) {
   const all = [...args, '--include=dev', '--no-save', '--loglevel=error'];
   const env = { ...process.env, ...variables, PATH: [dirname(node), process.env.PATH].join(delimiter) };

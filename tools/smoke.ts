@@ -13,7 +13,7 @@ import { nextFreePort, planAddresses } from './cluster/addresses.ts';
 import { NpmStart } from './smoke/npm-start.ts';
 
 const NODES = 3;
-/** This avoids the default port, on which a developer's own nodes may run. */
+/** The smoke test avoids the default port, on which a developer's own nodes may run. */
 const FIRST_PORT = 7234;
 const STEP_MS = 60_000;
 

@@ -13,11 +13,11 @@ type Stage = readonly [title: string, script: string, ...args: string[]];
 
 const SLOW_FILES = 'test/**/*.slow.test.ts';
 const IS_SLOW = process.argv.includes('--slow');
-/** Many fast tests mostly wait, so two files per core keep the cores busy. Slow tests start many processes with real timeouts. */
+/** Fast tests mostly wait, so two files run per core. Slow tests start many processes, so one file runs per core. */
 const CONCURRENCY = Math.min((IS_SLOW ? 1 : 2) * availableParallelism(), 8);
 const COLOR = process.stdout.isTTY && process.stdout.hasColors() ? ['--color'] : [];
 const AVA = ['node_modules/ava/entrypoints/cli.js', `--concurrency=${CONCURRENCY}`, ...COLOR] as const;
-/** Several test files need the build. Building first keeps them from replacing it while another one reads it. */
+/** Several test files need the build. It runs first, so that no test rebuilds .dist/ while another reads it. */
 const BUILD: Stage = ['Build', 'tools/build.ts'];
 
 const FAST_STAGES: readonly Stage[] = [

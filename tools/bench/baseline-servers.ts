@@ -26,7 +26,7 @@ function httpServer(rawResponse: string): Server {
   });
 }
 
-// `micros` returns the CPU time of this process. The other requests start a server and return its port.
+// The request `micros` returns this process's CPU time. The other requests start a server and return its port.
 answerQuestions(async (request: 'micros' | 'echo' | { readonly response: string }) => {
   const { user, system } = process.cpuUsage();
   if (request === 'micros') return user + system;

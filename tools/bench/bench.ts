@@ -50,7 +50,7 @@ const PEERS: readonly (readonly [name: string, peer: string, ...Operation[]])[] 
   ['redlock, retries after 20 ms', 'redlock-tuned', 'lock', 'lock-one-key'],
 ];
 
-/** The operations that at least one of the other systems supports. */
+/** The operations that Redis or redlock supports. */
 const peerOperations: readonly Operation[] = PEERS.flatMap(([, , ...operations]) => operations);
 
 /** Starts the Redis and redlock systems. This requires redis-server. */
@@ -178,7 +178,7 @@ interface Turns {
   readonly pairs: number;
 }
 
-/** Measures every system that supports the case once per round, and reverses their order in every second round. */
+/** Measures each system that supports the case once per round. Every second round reverses the order of the systems. */
 async function compare(
   measured: Case,
   all: readonly Contender[],

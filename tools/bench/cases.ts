@@ -27,7 +27,7 @@ const get = [READ_KEY + KEY_BYTES, GOT_VALUE + VALUE_BYTES];
 const put = [WRITE_KEY + KEY_BYTES + VALUE_BYTES, DONE_PAYLOAD];
 /** A lock operation has four frames: the acquire request and its reply, and the release request and its reply. */
 const lock = [WRITE_KEY + KEY_BYTES, LOCKED_GOT + GOT_VALUE, WRITE_KEY + KEY_BYTES, DONE_PAYLOAD];
-/** The grant carries the current value, and the release request carries the new one. */
+/** When a lock carries a value, the acquire reply holds the current value and the release request the new one. */
 const lockValue = lock.map((bytes, at) => (at === 1 || at === 2 ? bytes + VALUE_BYTES : bytes));
 
 /** The sizes of each operation's frames in bytes, excluding their headers. */
@@ -168,7 +168,7 @@ export class KeySpace {
   }
 }
 
-/** Returns the keys that a loop locks in turn. Depending on the operation, they are private or shared by all loops. */
+/** Returns the keys that a loop locks in turn. The operation decides whether other loops lock the same keys. */
 export function lockKeys(operation: Case['operation'], loop: number): string[] {
   const shared = { 'lock-one-key': 1, 'lock-16-keys': 16 }[operation as string];
   const first = shared === undefined ? loop * OWN_KEYS : 0;

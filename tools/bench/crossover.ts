@@ -18,13 +18,13 @@ const inputs = {
   rowsDigest: packedRows,
 } as const satisfies Record<TaskKind, (bytes: number) => Uint8Array<ArrayBuffer>>;
 
-/** Offloading must at least halve the main thread's busy time, because it occupies a thread and adds latency. */
+/** A worker thread adds latency, so it is worthwhile only if it at least halves the main thread's busy time. */
 const BUSY_RATIO_MAX = 0.5;
 const WARM_UP_PASSES = 20;
-/** The clock is read only once per this many passes, so that reading it does not distort short passes. */
+/** The clock is read only once per this many runs of a task, so that reading it does not distort short runs. */
 const PASSES_AT_ONCE = 16;
 
-/** The microseconds per pass, until the main thread has the task's output. */
+/** The microseconds that one run of a task takes, until the main thread has the task's output. */
 interface Figure {
   readonly whole: number;
   /** The CPU time of the main thread. */

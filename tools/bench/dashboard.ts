@@ -24,7 +24,7 @@ const ROWS_PER_CHUNK = 10_000;
 const WAITER_EVERY = 20;
 const TIMEOUT_MS = 60_000;
 
-/** The pause before each load, in which the results that a node shares between callers expire. */
+/** The pause before each page load. It lets the nodes' cached results expire, so that no load benefits from them. */
 const PAUSE_MS = 1500;
 
 const VIEWS = {
@@ -136,7 +136,7 @@ async function open({ browser, url }: Dashboard, view: View): Promise<{ page: Pa
   return { page, loadMs: performance.now() - startMs };
 }
 
-/** Checks on every frame, because a locator's retries would add up to 500 ms to the measurement. */
+/** Polls on every animation frame, because Playwright's own retries would add up to 500 ms to the measurement. */
 async function untilVisible(page: Page, selector: string): Promise<void> {
   await page.evaluate(`new Promise((resolve, reject) => {
     const selector = ${JSON.stringify(selector)};

@@ -13,15 +13,15 @@ import { isRedisInstalled, RedisServer } from '../redis.ts';
 import { until } from '../until.ts';
 
 const RATIO_MIN = 0.95;
-/** The workload has this many times the memory limit in values. */
+/** The total size of the workload's values, as a multiple of the memory limit. */
 const DATA_PER_MEMORY = 10;
-/** The comparison is valid only if the numbers of cached keys differ by less than this share. */
+/** The comparison is valid only if keyval and Redis cache the same number of keys, to within this fraction. */
 const KEYS_TOLERANCE = 0.02;
 const VALUE_BYTES = 1000;
 const VALUE: string = 'v'.repeat(VALUE_BYTES);
 const TTL_MS = 3_600_000;
 const LOOPS = 32;
-/** The warm-up and the measurement each consist of this many slices, after each of which the keys are counted. */
+/** The warm-up and the measurement are each divided into this many parts. The cached keys are counted after each. */
 const SLICES = 20;
 const MIB: number = 1024 * 1024;
 
@@ -29,7 +29,7 @@ interface Cache {
   get(key: string): Promise<string | null>;
   set(key: string): Promise<unknown>;
   countKeys(): Promise<number>;
-  /** Called after each slice of the warm-up. */
+  /** Adjusts the cache's memory limit. It is called repeatedly during the warm-up. */
   calibrate?(): Promise<void>;
 }
 

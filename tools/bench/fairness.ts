@@ -39,7 +39,7 @@ await runTool(
     let stolenMs = machineTime().stolenMs;
     const loopThatWants = async (loop: number): Promise<void> => {
       const client = all[loop % clients] as (typeof all)[number];
-      // A stall can outlast a short run, so every loop continues until it has one measured section.
+      // Each loop continues until it has measured at least one lock request, even if a stall outlasts the run.
       let isMeasured = false;
       for (let now = performance.now(); now < endMs || !isMeasured; now = performance.now()) {
         isMeasured = now >= beginMs;

@@ -60,7 +60,7 @@ export interface Usage {
   readonly residentBytes: number;
 }
 
-/** The Node.js options for `settledUsage`. Flushing unused bytecode would free several MB during a measurement. */
+/** The Node.js options for `settledUsage`. They stop V8 from freeing unused bytecode during a measurement. */
 export const settlingArgs: readonly string[] = ['--expose-gc', '--no-flush-bytecode'];
 
 /** Collects all garbage, and returns the memory usage of this process. */
@@ -77,5 +77,5 @@ export function memoryUsage(): Usage {
   return { heapBytes: heapUsed, arrayBufferBytes: arrayBuffers, residentBytes: rss };
 }
 
-/** The Node.js option that preloads node-agent.ts into a node, which then reports these measurements on request. */
+/** The Node.js option that preloads node-agent.ts, with which a node reports its memory and GC pauses on request. */
 export const agentArg: string = `--import=${new URL('./node-agent.ts', import.meta.url).href}`;

@@ -56,7 +56,7 @@ class PhasedLoad extends LoadThread {
   }
 }
 
-/** This delay lets the failover finish before re-replication starts. */
+/** The cluster replaces a dead member after this delay, which lets the failover finish first. */
 const REPLACE_AFTER_MS = 3000;
 const JOIN_MS_MAX = 60_000;
 const STEP_MS_MAX = 300_000;

@@ -32,9 +32,7 @@ const VALUE_BYTES = 100;
 const WRITE_PAUSE_MS = 20;
 const READ_PAUSE_MS = 2;
 
-/**
- * Writes the key from one client and lease-reads it from another, and records a history for the linearizability check.
- */
+/** Verifies the hot key: one client writes it, another reads it with `lease` consistency, and both record a history. */
 class Witnesses {
   readonly history: string[] = [];
   readonly putsMs: number[] = [];

@@ -17,8 +17,8 @@ const DATE = '\r\nDate: ';
 const REQUEST = 'GET /kv/bench HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n';
 
 /**
- * Sends one request after the other, and returns their number. Responses are compared instead of parsed, so that the
- * server is what is measured. The value of the Date header, which has a fixed length, is not compared.
+ * Sends requests sequentially, and returns how many completed. Responses are compared bytewise, except for the Date
+ * header, because parsing them would make the client the bottleneck.
  */
 function count(address: string, answer: Buffer, untilMs: number): Promise<number> {
   const { hostname: host, port } = new URL(`http://${address}`);

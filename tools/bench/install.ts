@@ -16,7 +16,7 @@ const run = promisify(execFile);
 
 /** Runs `command` in a shell, which ends by printing the CPU time of all its descendants. */
 async function cpuSeconds(command: string, cwd: string, cache: string): Promise<number> {
-  // A user's shell has neither the checkout's Node.js nor the settings of the npm that runs this program.
+  // Removes the checkout's Node.js and npm's variables from the environment, so that it resembles a user's shell.
   const inherited = Object.entries(process.env).filter(([name]) => !/^npm_|^INIT_CWD$/.test(name));
   const path = (process.env.PATH ?? '').split(delimiter).filter((folder) => !folder.includes('node_modules'));
   const env = { ...Object.fromEntries(inherited), PATH: path.join(delimiter), npm_config_cache: cache };

@@ -11,9 +11,9 @@ const RECORD_MS = 100;
 
 export interface Load {
   readonly cpuMs: number;
-  /** The longest time between two samples, less the interval. It includes time in which the machine ran other processes. */
+  /** The longest delay of the sampling timer. It includes time in which the machine ran other processes. */
   readonly stallMs: number;
-  /** The most CPU time between two samples. */
+  /** The most CPU time that was used between two consecutive samples of the event loop. */
   readonly stallCpuMs: number;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Takes timed samples ("slices") inside the client process of a benchmarked system. For a single get or put loop,
- * tinybench times each operation. Other cases count the operations between two clock readings, so a late timer does not
- * distort the result.
+ * Measures throughput for short periods ("slices") inside the client process of a benchmarked system. With a single get
+ * or put loop, tinybench times each operation. Otherwise the completed operations are counted and divided by the time
+ * that actually elapsed.
  */
 import { cpus } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -11,7 +11,7 @@ import { machineTime } from '../proc.ts';
 import type { Case } from './cases.ts';
 import { Profiler } from './profile.ts';
 
-/** Before counting starts, the loops run for this fraction of a slice's duration. */
+/** Before operations are counted, the loops warm up for this fraction of the measurement's duration. */
 const RUN_IN = 0.1;
 
 /** The operation that one loop repeats. `check` throws if the reply is wrong. */
@@ -21,7 +21,7 @@ export interface Repeated {
 }
 
 export interface Contender {
-  /** Returns one operation per loop. A trial is not measured, so it can hold locks longer to check their exclusion. */
+  /** Returns the operation for each loop. In a warm-up (`isTrial`), locks are held longer to detect a second holder. */
   repeated(measured: Case, isTrial: boolean): readonly Repeated[] | Promise<readonly Repeated[]>;
   /** Returns the CPU time that all servers of the system have used since they started. */
   serverMicros(): Promise<number>;
@@ -43,12 +43,12 @@ export interface Measurement {
   /** The CPU time per operation, in microseconds. */
   readonly clientMicros: number;
   readonly serverMicros: number;
-  /** The number of cores that other processes used during the slice, and that the hypervisor took away. */
+  /** The number of cores that were lost to other processes and to the hypervisor during the measurement. */
   readonly othersCores: number;
   readonly stolenCores: number;
 }
 
-/** Serves the parent's requests: `null` waits until the system is ready, and a slice returns its measurement. */
+/** Serves the parent's requests: `null` waits until the system is ready, and any other request runs a measurement. */
 export function serveContender(start: () => Promise<Contender>): void {
   const started = start();
   started.catch(() => undefined); // The first request reports the error.
@@ -100,7 +100,7 @@ async function count(contender: Contender, loops: readonly Repeated[], seconds: 
   const all = Promise.all(loops.map(repeat));
   await Promise.race([delay(seconds * RUN_IN * 1000), all]);
   const [begun, before] = [operations, momentOf(contender)];
-  // On an overloaded machine, no operation may have completed yet. The slice is then extended.
+  // On an overloaded machine, no operation may have completed yet. The measurement then continues.
   do await Promise.race([delay(seconds * 1000), all]);
   while (operations === begun);
   const [done, after] = [operations - begun, momentOf(contender)];

@@ -61,7 +61,7 @@ const peers: Readonly<Record<string, () => Promise<Peer>>> = {
     return { servers: [server], store: storeOf(server) };
   },
   'redis-wait': async () => {
-    // By default Redis 7 delays the first synchronization for 5 s, which would use up the first WAIT.
+    // By default Redis 7 delays a replica's first sync by 5 s, which would make the first WAIT command time out.
     const primary = await RedisServer.start(['--repl-diskless-sync-delay', '0']);
     const replica = await RedisServer.start(['--replicaof', '127.0.0.1', `${primary.port}`]);
     const put = async (key: string, value: string): Promise<void> => {

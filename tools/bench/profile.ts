@@ -29,7 +29,7 @@ export class Profiler {
 /** The number of functions that a summary lists. */
 const TOP = 15;
 
-/** A tree of call frames, and the top frame of each sample. A sample is charged with the time until the next one. */
+/** A V8 CPU profile: a tree of call frames, and the frame that was running at each sample. */
 export interface Profile {
   readonly nodes: readonly ProfileNode[];
   /** For each sample, the ID of the profile node that was running. */
@@ -84,7 +84,7 @@ function shortUrl(url: string): string {
   return at < 0 ? url : url.slice(at + 1);
 }
 
-/** Formats the busy share of the total time, and the `top` functions with their shares of the busy time. */
+/** Formats the percentage of time that was not idle, and the `top` functions that used most of that time. */
 export function summaryText(times: readonly SelfTime[], top: number): string {
   const sum = (some: readonly SelfTime[]): number => some.reduce((total, { micros }) => total + micros, 0);
   const busy = times.filter(({ name }) => name !== IDLE);

@@ -57,7 +57,7 @@ await runTool(
   },
 );
 
-/** Returns the requests per second of one slice. */
+/** Measures for a short period, and returns the requests per second. */
 async function rateOf(kv: Client, loops: number): Promise<number> {
   const startMs = performance.now();
   const count = await runLoops({ loops, durationMs: SLICE_MS }, (index) => {

@@ -8,37 +8,37 @@ import type { KeyvalError } from '../../src/errors.ts';
 import { inBatches } from '../load.ts';
 
 /**
- * - `queue`: every flow holds a lock of its own and waits for one hot lock.
+ * - `queue`: every task holds a lock of its own and waits for one hot lock.
  * - `locks`: the same, but there are only two waiters for each lock.
  * - `readers`: the same as `queue`, but the hot lock has half as many readers as it has waiting writers.
- * - `chain`: every flow waits for the lock of the previous one, so no wait can be left out of a report.
+ * - `chain`: every task waits for the lock of the previous one, so deadlock detection must consider every wait.
  */
 export const crowdShapes = ['queue', 'locks', 'readers', 'chain'] as const;
 export type CrowdShape = (typeof crowdShapes)[number];
 
-/** One client takes this many waits, which is below the limit of a session. */
+/** The number of waiting lock requests per client. It is below the server's limit for one session. */
 const WAITS_PER_CLIENT = 10_000;
-/** This many flows start at a time. */
+/** This many waiting tasks are started at a time. */
 const BATCH = 500;
 
 export interface CrowdHost {
   connect(name: string): Promise<Client> | Client;
-  /** Resolves when the cluster has at least `count` waits. */
+  /** Resolves when at least `count` lock requests are waiting in the cluster. */
   untilWaiting(count: number): Promise<void>;
 }
 
-/** A flow that holds a lock and can be told to wait for another. */
+/** A task that holds one lock and can be told to request another. */
 export interface Holder {
-  /** Resolves with the error of the wait, or null if the lock was granted. The flow then releases both locks. */
+  /** Requests the lock `key`, and then releases both locks. Resolves with the request's error, or null if granted. */
   waitFor(key: string): Promise<KeyvalError | null>;
 }
 
-/** Returns a key in the partition of the crowd. */
+/** Returns a key in the one partition that holds all locks of this benchmark. */
 export function crowdKey(name: string | number): string {
   return `{crowd}${name}`;
 }
 
-/** Starts a flow, and resolves when it holds `key`. */
+/** Starts a task that acquires the lock `key`, and resolves when the task holds it. */
 export function hold(client: Client, key: string, mode: 'read' | 'exclusive' = 'exclusive'): Promise<Holder> {
   return new Promise((resolve, reject) => {
     const wanted = Promise.withResolvers<string>();
@@ -60,15 +60,15 @@ export function hold(client: Client, key: string, mode: 'read' | 'exclusive' = '
 }
 
 export interface Crowd {
-  /** Every flow of the crowd waits for this one, directly or not; with `locks`, the last two flows do. */
+  /** The task that all others wait for, directly or indirectly. In the shape `locks`, only the last two wait for it. */
   readonly blocker: Holder;
-  /** The key that the last flow of the crowd holds. A wait of `blocker` for it closes a cycle. */
+  /** The lock that the last waiting task holds. If `blocker` requests this lock, a deadlock results. */
   readonly lastKey: string;
-  /** The errors with which waits of the crowd have ended. */
+  /** The errors with which the waiting lock requests have failed. */
   readonly errors: readonly KeyvalError[];
 }
 
-/** Creates `waits` waits in one partition, without a deadlock. */
+/** Creates `waits` waiting lock requests in one partition, without a deadlock. */
 export async function formCrowd(host: CrowdHost, shape: CrowdShape, waits: number): Promise<Crowd> {
   const clients: Client[] = [];
   while (clients.length * WAITS_PER_CLIENT < waits) clients.push(await host.connect(`crowd ${clients.length}`));
@@ -91,7 +91,7 @@ export async function formCrowd(host: CrowdHost, shape: CrowdShape, waits: numbe
   return { blocker: blockers.at(-1) as Holder, lastKey: crowdKey(waits - 1), errors };
 }
 
-/** Makes two flows hold `keys` and wait for each other. Resolves with the errors of their waits when both have ended. */
+/** Deadlocks two tasks: each holds one of `keys` and requests the other. Resolves with the errors of the requests. */
 export async function deadlockPair(client: Client, keys: readonly [string, string]): Promise<KeyvalError[]> {
   const [first, second] = await Promise.all([hold(client, keys[0]), hold(client, keys[1])]);
   const outcomes = await Promise.all([first.waitFor(keys[1]), second.waitFor(keys[0])]);

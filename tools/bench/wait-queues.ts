@@ -99,7 +99,7 @@ async function measure(endpoints: readonly string[], count: number): Promise<Map
   await forAll((client, index) => client.lock(`{queue}${index}`), ignore);
   await forAll((client) => void client.lock(KEY).catch(ignore), untilWaiting);
   await timed('end sessions that hold and wait', async () => {
-    // The clients close one at a time, because each has only 1 s to end its session and they share this process.
+    // The clients close one at a time. Closing all together could exceed the 1 s that each has to end its session.
     for (const client of clients) await client.close();
     await untilWaiting(0);
   });

@@ -57,7 +57,7 @@ function fingerprint(root: string): string {
 /** Compiles and bundles the sources into `dist`, and returns an exit code. */
 async function makeDist(root: string, dist: string, errorOutput: ErrorOutput): Promise<number> {
   const scratch = `${dist}-scratch`;
-  // A chunk can be named after this directory, so its name must be the same in every build.
+  // The bundler can name an output file after this directory, so the name must be the same in every build.
   const compiled = join(scratch, 'keyval');
   const declarations = join(scratch, 'types');
   try {

@@ -39,9 +39,9 @@ export async function bundle(compiled: string, dist: string): Promise<void> {
     moduleIds.map((id) => relative(compiled, id).replaceAll(sep, '/')).filter((file) => located.includes(file));
   const build = await rolldown({
     input: Object.fromEntries(entries.map((file) => [file.replace(/\.js$/, ''), join(compiled, file)])),
-    // Every specifier that is not a relative or absolute path.
+    // Imports of packages, that is, of anything but a relative or absolute path, are not bundled.
     external: /^(?![./]|[A-Za-z]:[\\/])/,
-    // For 'node', Rolldown adds a use of `import.meta.url`, which fails in an application's CommonJS bundle.
+    // With the platform 'node', Rolldown emits `import.meta.url`, which fails in an application's CommonJS bundle.
     platform: 'neutral',
     tsconfig: false,
     // Nearly all code is reachable from some entry, so tree shaking would only slow the build down.
@@ -67,7 +67,7 @@ export async function bundle(compiled: string, dist: string): Promise<void> {
   }
 }
 
-/** Returns the relative paths of those modules that must keep their path. */
+/** Selects the modules that must keep their own path in the bundle, and returns their relative paths. */
 type LocatedAmong = (moduleIds: readonly string[]) => string[];
 
 /** Returns true if the module's code, as opposed to a comment, refers to `import.meta`. */
@@ -84,8 +84,8 @@ const constants: Plugin = {
 };
 
 /**
- * Gives each of the `located` modules a chunk at its own path, because it may find other files relative to its URL.
- * Fails the build if one ends up elsewhere.
+ * Returns a plugin that keeps each `located` module in a file at its original path, because such a module may find
+ * other files relative to its own URL. The build fails if one of them ends up elsewhere.
  */
 function keepsLocation(compiled: string, located: readonly string[], locatedAmong: LocatedAmong): Plugin {
   return {
@@ -106,7 +106,7 @@ function keepsLocation(compiled: string, located: readonly string[], locatedAmon
 /** The entry points whose default export is a function that CommonJS programs call as `require(name)(…)`. */
 const CALLABLE: readonly string[] = ['vine.js', 'adapters/unstorage.js'];
 
-/** `sideEffects` in package.json lists this file, so that an application's bundler keeps it. */
+/** The Node.js version check. package.json lists it in `sideEffects`, so that an application's bundler keeps it. */
 const NODE_CHECK = 'check-node.js';
 
 /**

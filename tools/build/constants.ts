@@ -48,7 +48,7 @@ export function bindConstants(code: string, program: ProgramNode, fileName: stri
   return [...imports, '\n', ...functions, '\n', ...others, code.slice(previousEnd)].join('');
 }
 
-/** Returns the import followed by its constants, or null if it is not a list of names from another chunk. */
+/** Rewrites a named import from another chunk so that each name is copied to a constant. Returns null for others. */
 function bindImport({ source, specifiers }: Import): string | null {
   const named = specifiers.filter((specifier) => specifier.type === 'ImportSpecifier');
   if (!String(source.value).startsWith('.') || named.length === 0 || named.length < specifiers.length) return null;
@@ -77,7 +77,7 @@ function isGeneratedConstant(statement: Statement): boolean {
   );
 }
 
-/** Rolldown renames a class to `Name$1` if two modules of a chunk declare `Name`. The property restores its `name`. */
+/** Rolldown renames a class to `Name$1` if two modules in a chunk declare `Name`. The rewrite restores `Class.name`. */
 function bindGenerated(text: string): string {
   const [, variable, name, definition] = /^var ((\w+)\$\d+) = (class .*);$/s.exec(text) ?? [];
   return name === undefined ? text.replace('var', 'const') : `const ${variable} = { ${name}: ${definition} }.${name};`;

@@ -37,7 +37,7 @@ function programOf(entry: string): string {
   return `data:text/javascript;base64,${Buffer.from(bundle(entry, { format: 'esm' })).toString('base64')}`;
 }
 
-/** Writes `ws` and its licence as one function. `require` is a parameter of that function, so other bundlers leave it alone. */
+/** Embeds the `ws` package and its licence as a function that takes `require`, so bundlers ignore its imports. */
 function embedWs(file: string): void {
   if (!existsSync(file)) return;
   const entry = require.resolve('ws');

@@ -19,7 +19,7 @@ const entries: Readonly<Record<string, string>> = {
   unstorage: 'adapters/unstorage',
 };
 
-/** The header of each file. It uses the program's own `AbortSignal` type if there is one, or else a minimal one. */
+/** The header of each declaration file. It defines a minimal `AbortSignal` type for programs that have none. */
 const HEAD = `/// <reference lib="es2020" />
 /// <reference lib="esnext.disposable" />
 type AbortSignal = typeof globalThis extends { AbortSignal: { prototype: infer Signal } } ? Signal : {
@@ -98,7 +98,7 @@ function exportedName(entry: string): string {
   return entry.trim().split(' ').at(-1) as string;
 }
 
-/** Classes with private state are declared abstract, because only keyval creates them. The adapters' stores are exempt. */
+/** Matches the classes that users must not construct: those with private fields, except the adapters' stores. */
 const MADE_BY_KEYVAL = /^(?=declare class (?!Keyval\w*Store\b).*\{\n {4}#private;)declare /gm;
 
 function finish(file: string): void {

@@ -21,7 +21,7 @@ export async function takeBackup(file: string, endpoints: readonly string[], { b
       await forEachBackupRow(file, (key, value) => keys.set(key, value));
       return keys;
     } catch (error) {
-      // The balancer has no health checks, and the command exits if its first connection goes to a node that is down.
+      // The load balancer may pick a node that is down, which makes the command fail. Only that failure is retried.
       if (balancer === undefined || attempt === BALANCER_ATTEMPTS || !`${error}`.includes('KV_UNREACHABLE'))
         throw error;
     }

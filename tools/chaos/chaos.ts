@@ -69,7 +69,7 @@ async function runScenario(name: ScenarioName, options: ChaosOptions, stop: Abor
   return report(name, outcome, hint);
 }
 
-/** Runs the scenario that the first argument names, with that scenario's own options. */
+/** Runs a scenario that has its own command-line options. The first argument is the scenario's name. */
 function runAlone<Options>(tool: Tool<Options>, run: (options: Options) => Promise<Outcome>): Promise<void> {
   const [name = ''] = process.argv.splice(2, 1);
   return runTool(tool, async (options) => {
@@ -94,7 +94,7 @@ async function runSelected(options: ChaosOptions, operands: readonly string[]): 
     `seed ${options.seed}${options.tls ? ', TLS' : ''}; logs and histories in ${tmpdir()} until all checks have passed`,
   );
   using certificates = options.tls ? certificatesFor(options) : null;
-  // The nodes, threads and client processes of the run inherit these variables.
+  // The nodes, threads and client processes of the run inherit the TLS settings through the environment.
   Object.assign(process.env, certificates?.variables);
   process.env.KEYVAL_MAX_MEMORY = `${options.maxMemory}M`;
   if (options.balancer) process.env[BALANCER_VARIABLE] = `${BALANCER_HOST}:${options.port}`;

@@ -1,7 +1,7 @@
 /** Collects the results of a scenario's checks. A run fails unless each named check was made at least once. */
 import { rounded, tableText } from '../figures.ts';
 
-/** One bug can fail thousands of checks. */
+/** At most this many failures are recorded, because one bug can fail thousands of checks. */
 const FAILURES_MAX = 1000;
 
 export class Checklist<Name extends string> {

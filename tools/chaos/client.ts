@@ -27,7 +27,7 @@ interface Choices {
   readonly login?: Login | undefined;
 }
 
-/** With `--balancer`, this variable holds the only address that clients dial. Threads and programs of the run inherit it. */
+/** With `--balancer`, this environment variable passes the load balancer's address to all clients of the run. */
 export const BALANCER_VARIABLE = 'CHAOS_BALANCER';
 
 export function balancerOfRun(): string | undefined {

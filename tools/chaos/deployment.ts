@@ -1,4 +1,4 @@
-/** Starts a scene with the durable store and the users that `--store` and `--user` select. */
+/** Starts a chaos cluster with the durable store and the user accounts that `--store` and `--user` select. */
 
 import { randomBytes } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
@@ -40,7 +40,7 @@ async function createUsers(folder: string, root: string): Promise<Access> {
   };
 }
 
-/** Runs `play` in a scene with addresses for `programs` clients, whose keys all start with `root`. */
+/** Starts a chaos cluster for `programs` clients, whose keys all start with `root`, and runs `play` against it. */
 export async function withDeployment<T>(
   course: Course,
   { root, programs }: { readonly root: string; readonly programs: number },

@@ -12,7 +12,7 @@ import { bytes16, frame, hello, u8, u32 } from '../../test/helpers/bodies.ts';
 import { codeIn, describeReply, type ReceivedFrame, Wire } from '../hostile/wire.ts';
 import { type RunningLoops, startLoops } from '../load.ts';
 
-/** The offset of the value in a GOTK reply, and the first byte of a reply that has a value. */
+/** The offset of the value in the reply to a get (GOTK), and the first byte of a reply that contains a value. */
 const VALUE_AT = 15;
 const HAS_VALUE = 1;
 const TIME_LEFT_MS = 10_000;
@@ -82,8 +82,8 @@ export class DirectReader {
   readonly #timer: NodeJS.Timeout;
 
   /**
-   * Connects to the node's own address, bypassing its relay. With `routes`, the node replies MOVD instead of
-   * forwarding.
+   * Connects directly to a node, bypassing its proxy. With `routes`, the node redirects (MOVD) requests for keys that
+   * it does not own, instead of forwarding them.
    */
   static async open(
     listen: string,

@@ -25,12 +25,11 @@ export interface Fault {
   /** The duration of the fault. After a kill, the node stays down for this long. */
   readonly lastsMs: number;
   /**
-   * If true, a killed node restarts without its state directory, and the first replacement of a lost machine is lost
-   * too.
+   * For a kill: the node restarts without its state directory. For a lost machine: its first replacement is lost too.
    */
   readonly forgets: boolean;
   /**
-   * If true, a network partition drops bytes instead of delaying them, and a lost machine is removed from the cluster
+   * For a network partition: bytes are dropped instead of delayed. For a lost machine: it is removed from the cluster
    * immediately.
    */
   readonly loses: boolean;
@@ -46,11 +45,11 @@ export interface FaultCounts {
   readonly losses?: number;
   readonly pauses: number;
   readonly partitions: number;
-  /** The number of delays, and likewise of bandwidth limits and of connection resets. */
+  /** The number of minor network faults of each kind: added latency, limited bandwidth and connection resets. */
   readonly nuisances: number;
 }
 
-/** These ranges extend below and above both the lease and the failure detection timeout. */
+/** The ranges of fault durations. A fault may be shorter or longer than a lease and than the failure timeout. */
 const PAUSE_MS = { min: 700, max: 5000 } as const;
 const CUT_MS = { min: 500, max: 4000 } as const;
 const AWAY_MS = { min: 300, max: 3000 } as const;
@@ -83,7 +82,7 @@ function kill(random: Prng): Fault {
 }
 
 function partition(index: number, random: Prng): Fault {
-  // This fault targets a primary, because clients do not notice when another node is unreachable.
+  // Clients are cut off from a primary, because they would not notice if any other node were unreachable.
   if (index % 5 === 4) return { ...fault(random, 'clients cut off', CUT_MS), aim: 'primary' };
   return fault(random, index % 2 === 0 ? 'full partition' : 'one-way partition', CUT_MS);
 }

@@ -27,7 +27,7 @@ const READ_MS_MAX = 60_000;
 const READ_AGAIN_MS = 100;
 
 export interface GenerationOptions {
-  /** The number of the generation, starting at 0. */
+  /** The number of this generation, a period of the workload with its own keys and history. The first is 0. */
   readonly index: number;
   readonly clients: readonly Client[];
   readonly loopsPerClient: number;

@@ -17,7 +17,7 @@ export interface Incident {
   readonly kind: FaultKind;
   /** The address of the affected node. */
   readonly node: string;
-  /** The number of partitions whose primary the node was. */
+  /** The number of partitions for which the affected node was the primary. */
   readonly primaryOf: number;
   readonly hitCommander: boolean;
   readonly forgot: boolean;
@@ -28,7 +28,7 @@ export interface Incident {
   readonly failoversMs: readonly number[];
   /** The longest time for which any partition did not reply, between the fault and the full recovery. */
   readonly longestGapMs: number;
-  /** The partition with that gap, and the time from the fault to the end of the gap. */
+  /** The partition that was silent for `longestGapMs`, and the time from the fault until it replied again. */
   readonly longestGapAt: { readonly partition: number; readonly endMs: number };
   /** The number of requests with an unknown outcome during the incident. */
   readonly unknown: number;
@@ -86,7 +86,7 @@ export class Injector {
     const up = this.#scene.cluster.up;
     const commander = up.find(({ address }) => address === now.commander);
     if (aim === 'commander' && commander !== undefined) return commander;
-    // The commander is excluded here, because other faults target it.
+    // The commander (the Raft leader) is not chosen here, because separate faults target it.
     const leading = up.filter((node) => node !== commander && partitionsOf(now, node.address).length > 0);
     const among = aim === 'primary' && leading.length > 0 ? leading : up;
     return among[this.#random.below(among.length)] as ClusterNode;
@@ -161,7 +161,7 @@ export class Injector {
     else await Promise.all(others.map((other) => relays.set(host, other, { cut })));
   }
 
-  /** Returns a random share of the hosts, but at least one. */
+  /** Returns randomly chosen hosts: the fraction `share` of them, but at least one. */
   #some(hosts: readonly string[], share: number): string[] {
     return shuffled(hosts, this.#random).slice(0, Math.max(1, Math.round(hosts.length * share)));
   }

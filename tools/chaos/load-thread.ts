@@ -68,7 +68,7 @@ export class LoadThread {
     this.#timer = setInterval(() => this.#next(), GENERATION_MS);
   }
 
-  /** Starts the next generation, while the previous one finishes concurrently. */
+  /** Switches the workload to new keys and a new history file. Requests for the old keys finish in the background. */
   #next(): void {
     const { keys, rate, seed, loops } = this.#task;
     this.#generations += 1;

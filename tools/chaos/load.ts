@@ -12,12 +12,12 @@ export interface LoadEnd extends Recorded, Pick<Figures, 'errors'> {
 
 export class Load implements AsyncDisposable {
   readonly sightings: Sightings;
-  /** The clock that `sightings` and the histories use. */
+  /** The clock for the histories and for the reply times in `sightings`. */
   readonly nowNs: () => number;
   readonly #thread: Thread<LoadThread>;
   #begunMs = 0;
 
-  /** Resolves when its clients are connected. */
+  /** Starts the worker thread, and resolves when its clients are connected. */
   static async start(task: Omit<LoadTask, 'sightings' | 'originNs'>, partitions: number): Promise<Load> {
     const sightings = Sightings.forPartitions(partitions);
     const originNs = process.hrtime.bigint();

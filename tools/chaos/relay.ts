@@ -10,12 +10,12 @@ import { createServer, connect as dial, type Server, type Socket } from 'node:ne
 import { Tamperer, type Tampering } from './tampering.ts';
 
 /**
- * What happens to the bytes of a lane. With `hold`, they and the end of the stream are delayed, as on a network that
- * retransmits. With `drop`, they are discarded, and the connection is reset when the lane reopens.
+ * The state of the traffic in one direction. `hold` delays the bytes and the end of the stream, as a network that
+ * retransmits would. `drop` discards them, and resets the connection when the fault ends.
  */
 export type Cut = 'open' | 'hold' | 'drop';
 
-/** One direction between two hosts. */
+/** The network faults that apply to the traffic from one host to another. */
 export class Lane {
   cut: Cut = 'open';
   /** Each chunk is delayed by `delayMs` plus up to `jitterMs`. The order is preserved. */
@@ -44,11 +44,11 @@ const WAITING_BYTES_MAX: number = 4 * 1024 * 1024;
 export interface RelayAddress {
   /** Where the relay listens, as `host:port`. */
   readonly listen: string;
-  /** Where its node listens. With several addresses the relay is a load balancer, and each connection goes to the next one. */
+  /** The address to forward to. With several addresses, the relay is a round-robin load balancer. */
   readonly target: string | readonly string[];
 }
 
-/** The relays of a cluster and the lanes through them. Hosts are named by their addresses without a port. */
+/** All TCP proxies of a cluster, and the faults between each pair of hosts. A host is an address without a port. */
 export class RelayNetwork {
   readonly #lanes: Map<string, Lane> = new Map();
   readonly #servers: Server[] = [];
@@ -187,7 +187,7 @@ class RelayedConnection {
     node.on('close', () => this.#closed(1));
   }
 
-  /** Forwards a close to the other side, after the queued bytes and only while the lane is open. */
+  /** Passes a close on to the other side, after the queued bytes. A network cut delays the close too. */
   #closed(side: 0 | 1): void {
     this.#directions[side].finish('reset');
     if (this.#sockets.every(({ destroyed }) => destroyed)) this.#forget();
@@ -243,7 +243,7 @@ class Direction {
     to.on('drain', () => this.#readOn());
   }
 
-  /** True if bytes were dropped and the lane has reopened. The rest of the stream would be corrupt. */
+  /** True if a network cut has dropped bytes and has now ended. The rest of the stream would be corrupt. */
   get isCorrupt(): boolean {
     return this.#lost && this.#lane.cut !== 'drop';
   }

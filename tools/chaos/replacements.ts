@@ -12,7 +12,7 @@ import type { Scene } from './scene.ts';
 export class Replacements {
   readonly #scene: Scene;
   readonly #spares: NodeHosts[];
-  /** The timeout of each step. */
+  /** The timeout of each step of a replacement, such as adding or removing a member. */
   readonly #waitMs: number;
 
   constructor(scene: Scene, waitMs: number) {
@@ -22,8 +22,8 @@ export class Replacements {
   }
 
   /**
-   * Replaces a lost node, and returns the blocking reason of a step that timed out, or null. The lost member is removed
-   * either first, or after the cluster has healed by itself.
+   * Replaces a lost node. Returns null on success, or the reason why a step timed out. The lost member is removed
+   * either immediately, or after the cluster has rebuilt its replicas.
    */
   async replace(lost: ClusterNode, { loses: isRemovedAtOnce, forgets: losesSuccessor }: Fault): Promise<string | null> {
     await this.#scene.cluster.lose(lost);
@@ -39,7 +39,7 @@ export class Replacements {
     return this.#scene.cluster.add(this.#spares.shift() as NodeHosts);
   }
 
-  /** Adds a node and loses it as soon as it is a member, while it is still receiving its replicas. */
+  /** Adds a node and kills it permanently as soon as it has joined, while it is still receiving its replicas. */
   async #addAndLose(): Promise<string | null> {
     const node = this.#add();
     const blocker = await untilMember(this.#scene.client, node.address, this.#waitMs);

@@ -27,7 +27,7 @@ const PROGRESS_MS = 10_000;
 
 export type Say = (text: string) => void;
 
-/** The input of a scenario. */
+/** The parameters that every scenario receives. */
 export interface Course {
   readonly options: ChaosOptions;
   /** The folder for this run's logs, state directories and histories. */
@@ -50,7 +50,7 @@ export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rat
   readonly tampers?: boolean;
   /** The base name of the history files. By default, they are written to `folder`. */
   readonly history?: string | null;
-  /** `NodeSettings` and `LoadTask` describe the next three options. */
+  /** `entry` and `ownArgs` are documented in `NodeSettings`, and `firstKey` in `LoadTask`. */
   readonly entry?: string;
   readonly ownArgs?: ((directory: string) => readonly string[]) | undefined;
   readonly firstKey?: number;
@@ -58,7 +58,7 @@ export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rat
   readonly login?: Login | undefined;
 }
 
-/** Starts a scene and runs `play` in it. The scene is stopped afterwards, even if `play` throws. */
+/** Starts the cluster, proxies and workload, and runs `play`. Everything is stopped afterwards, even if it throws. */
 export async function withScene<T>(
   { options, folder, say }: Course,
   play: (scene: Scene) => Promise<T>,
@@ -143,7 +143,7 @@ export class Scene implements AsyncDisposable {
     return (await node.untilReady()) ?? (await this.untilHealthy(timeoutMs));
   }
 
-  /** Waits until each partition has replied to a request sent after the time mark, for at most `waitMs`. */
+  /** Waits for at most `waitMs` until each partition has replied to a request that was sent after the latest fault. */
   async untilSeen(partitions: readonly number[], waitMs: number): Promise<void> {
     const hasReplied = (partition: number): boolean => this.load.sightings.firstSuccessNs(partition) !== null;
     await poll(() => partitions.every(hasReplied), Boolean, { timeoutMs: waitMs, intervalMs: 50 });

@@ -7,7 +7,7 @@
  * counted on either side of the mark.
  */
 
-/** The buffer starts with `HEAD` global cells, followed by `CELLS` cells for each partition. */
+/** The shared buffer starts with `HEAD` numbers for the whole run, followed by `CELLS` numbers per partition. */
 const HEAD = 4;
 const CELLS = 4;
 const At = { mark: 0, succeeded: 1, refused: 2, unknown: 3 } as const;
@@ -69,13 +69,13 @@ export class Sightings {
     }
   }
 
-  /** Returns the time from the mark to the first success of a request sent after it, or null if there was none yet. */
+  /** Returns the time from the latest `mark` call until a request sent after it succeeded, or null if none has yet. */
   firstSuccessNs(partition: number): number | null {
     const first = this.#cells[HEAD + partition * CELLS + Of.first] as number;
     return first === 0 ? null : first - (this.#cells[At.mark] as number);
   }
 
-  /** Returns the longest time without a success between the mark and now, and its end, counted from the mark. */
+  /** Returns the partition's longest period without a success since the latest `mark` call, and when it ended. */
   longestGap(partition: number, nowNs: number): { readonly ns: number; readonly endNs: number } {
     const cells = this.#cells;
     const at = HEAD + partition * CELLS;

@@ -22,7 +22,7 @@ const CHANCE: Readonly<Record<Tampering, number>> = {
   cross: 20,
 };
 
-/** All connections share one instance, so that frames of one connection can be replayed on another. */
+/** Tampers with frames. All connections share one instance, so that a frame can be replayed on another connection. */
 export class Tamperer {
   mode: Tampering | null = null;
   /** The number of frames that were tampered with. */

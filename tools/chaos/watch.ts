@@ -7,18 +7,18 @@ import type { Sightings } from './sightings.ts';
 
 const NS_PER_MS = 1e6;
 
-/** Counts the errors with one code. */
+/** The number of errors that have the same error code. */
 export interface ErrorCount {
   readonly code: string;
   count: number;
-  /** The number of those errors whose outcome is unknown. */
+  /** The number of errors with this code for which it is unknown whether the request took effect. */
   unknown: number;
   /** The message of the first error. */
   readonly message: string;
 }
 
 export interface Figures {
-  /** The number of operations that received a reply. Each latency is measured from when the operation was due. */
+  /** The number of operations that received a reply. Their latencies are measured from their scheduled start. */
   readonly operations: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
@@ -26,7 +26,7 @@ export interface Figures {
   readonly errors: readonly ErrorCount[];
 }
 
-/** These codes are regular replies: another client holds the lock, or the lease has expired. */
+/** These error codes count as successful replies: another client holds the lock, or the lease has expired. */
 const answers: readonly string[] = ['KV_LOCK_BUSY', 'KV_NOT_HELD'];
 
 /** Collects the statistics of all loops in a thread. */

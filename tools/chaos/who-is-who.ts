@@ -13,7 +13,7 @@ export interface WhoIsWho {
   readonly primaries: readonly (string | null)[];
   /** The address of the commander, or null if no node knows one. */
   readonly commander: string | null;
-  /** Identifies the cluster's bootstrap. It is null if no node is a member of a cluster. */
+  /** The ID that the cluster received when it was bootstrapped, or null if no node is a member of a cluster. */
   readonly identity: string | null;
 }
 

@@ -9,7 +9,7 @@ import { findSkips, isAvoidable } from '../test/skips.ts';
 export interface Tally {
   readonly passed: number;
   readonly failed: number;
-  /** The closing lines of ava, followed by a line for each skip that counts as a failure. */
+  /** ava's summary lines, followed by one line for each skipped test that counts as a failure. */
   readonly closing: readonly string[];
 }
 

@@ -51,7 +51,7 @@ export function format({ host, port }: Address): string {
   return `${host}:${port}`;
 }
 
-/** Tests an address by listening on it briefly. Throws on any other error than the two that it reports. */
+/** Tests whether an address is free by listening on it briefly. Throws if listening fails for an unexpected reason. */
 export async function probe({ host, port }: Address): Promise<'free' | 'in-use' | 'no-such-address'> {
   const server = createServer();
   try {

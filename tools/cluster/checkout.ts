@@ -13,7 +13,7 @@ export function sourceEntry(checkout: string = root): string {
   return resolve(checkout, 'src', 'cli', 'keyval-node.ts');
 }
 
-/** Returns the path of the built node program, which users run. It has no TypeScript compiler in its memory. */
+/** Returns the path of the compiled node program. Unlike the sources, it runs without loading a TypeScript compiler. */
 export function builtEntry(checkout: string = root): string {
   return resolve(checkout, '.dist', 'cli', 'keyval-node.js');
 }

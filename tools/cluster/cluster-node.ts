@@ -16,7 +16,7 @@ const STOP_GRACE_MS = 5000;
 const TAIL_LINES = 10;
 /** Matches the log lines that indicate a bug. */
 const BUG = /uncaught|KV_INTERNAL|"level":(?:60|"fatal")|Assertion|(?<!Experimental)Warning:/;
-/** The kernel discards the peak of a process when it exits, so the peak of a signalled process is read this often. */
+/** A process's peak memory cannot be read after it exits, so after sending a signal it is polled at this interval. */
 const PEAK_INTERVAL_MS = 100;
 const MIB = 1024 * 1024;
 
@@ -24,7 +24,7 @@ const MIB = 1024 * 1024;
 export type NodeAddress = string | { readonly address: string; readonly listen: string };
 
 export interface NodeSettings {
-  /** The folder for the logs, if it is not the one with the state directories. */
+  /** The folder for the logs. The default is the folder that contains the state directories. */
   readonly logFolder?: string;
   /** The path of the node program. The default is this checkout's source. */
   readonly entry?: string | undefined;
@@ -41,9 +41,9 @@ export interface NodeSettings {
 }
 
 export interface LaunchOptions {
-  /** Deletes the state directory first. */
+  /** Whether to delete the node's state directory before the process starts. */
   readonly forget?: boolean;
-  /** The program for this and all later processes, for example that of another version. */
+  /** The program to run from now on, including in later restarts. Upgrade tests use it to switch versions. */
   readonly entry?: string;
   /** More options, for this process only. */
   readonly args?: readonly string[];
@@ -57,7 +57,7 @@ export class ClusterNode {
   readonly host: string;
   readonly directory: string;
   readonly logFile: string;
-  /** The options with which the next process finds the other nodes. */
+  /** The command-line options that tell the node how to find its peers at its next start. */
   peerArgs: readonly string[] = [];
   readonly #settings: NodeSettings;
   readonly #memoryLimit: number;
@@ -80,7 +80,7 @@ export class ClusterNode {
     this.#entry = settings.entry ?? sourceEntry();
   }
 
-  /** The latest process. Throws if the node was never launched. */
+  /** The node's current or most recent process. Throws if the node was never launched. */
   get process(): NodeProcess {
     if (this.#process === null) throw new Error(`node ${this.address} was never launched`);
     return this.#process;
@@ -165,7 +165,7 @@ export class ClusterNode {
     return this.logLines('all').slice(-TAIL_LINES).join('\n');
   }
 
-  /** Returns the highest resident memory so far. It ignores older releases, whose processes have another size. */
+  /** Returns the node's peak resident memory so far. Processes that run an older release are not measured. */
   readPeak(): number {
     if (this.isUp && [sourceEntry(), builtEntry()].includes(this.#entry))
       this.#peakBytes = Math.max(this.#peakBytes, processUsage(this.pid).peakBytes);
@@ -180,7 +180,7 @@ export class ClusterNode {
     void this.process.ended.then(() => clearInterval(timer));
   }
 
-  /** The log lines that indicate a bug, and a message if a process has exceeded the size for its memory limit. */
+  /** The log lines that indicate a bug, and a message if the node used more memory than its limit allows for. */
   get complaints(): string[] {
     const lines = this.logLines('all');
     const complaints = lines.filter((line) => BUG.test(line)).map((line) => `log of ${this.address}: ${line}`);

@@ -52,7 +52,7 @@ export class ProcessCluster implements AsyncDisposable {
   }
 
   #newNode(address: NodeAddress): ClusterNode {
-    // Otherwise each node would derive its limit from the memory of the entire machine.
+    // The nodes share the machine's memory. By default, each would derive its limit from all of that memory.
     const memoryLimit = defaultMemoryLimit(machineMemoryBytes(), this.#options.addresses.length);
     return new ClusterNode(address, this.folder, memoryLimit, this.#options);
   }
@@ -109,7 +109,7 @@ export class ProcessCluster implements AsyncDisposable {
   }
 
   async connect(options: ConnectOptions = {}): Promise<Client> {
-    // `npm start` does not need the library, so it is loaded only here.
+    // The client library is imported lazily, so that `npm start`, which does not need it, starts faster.
     const { connect } = await import('../../src/index.ts');
     return await connect(this.endpoints, options);
   }
@@ -122,7 +122,7 @@ export class ProcessCluster implements AsyncDisposable {
     return Promise.race([work, ...exits]);
   }
 
-  /** Returns the fields of each log line with this event name that the latest process of any node has written. */
+  /** Returns the parsed log lines with this event name that the nodes have written since they last started. */
   logged<T = Record<string, unknown>>(event: string): T[] {
     const lines = this.nodes.flatMap((node) => node.logLines());
     return lines.filter((line) => line.includes(`"msg":${JSON.stringify(event)}`)).map((line) => JSON.parse(line));
@@ -133,7 +133,7 @@ export class ProcessCluster implements AsyncDisposable {
     return Math.max(...[...this.#lost, ...this.nodes].map((node) => node.readPeak()));
   }
 
-  /** The log lines that indicate a bug, and the nodes whose process has exceeded its size. */
+  /** The log lines that indicate a bug, and a message for each node that used more memory than allowed. */
   get complaints(): string[] {
     return [...this.#lost, ...this.nodes].flatMap(({ complaints }) => complaints);
   }

@@ -45,7 +45,7 @@ export class NodeProcess {
         [...threadPoolFlags(process.env.NODE_OPTIONS), ...execArgv, entry, ...args],
         {
           stdio: ['ignore', log, log, 'ipc'],
-          // With its own process group, the node does not receive the terminal's Ctrl-C. The launcher stops it, once.
+          // A separate process group keeps Ctrl-C from reaching the node, so that only the launcher signals it to stop.
           detached: true,
           env: { ...ALLOCATOR_VARIABLES, ...env, ...process.env, KEYVAL_EXIT_WITH_PARENT: '1' },
         },

@@ -32,7 +32,7 @@ export class TestStore implements AsyncDisposable {
     return this.#postgres?.url() ?? `sqlite:${sqliteFile(directory)}`;
   }
 
-  /** Returns that node's `--store` and `--store-mode` options. Pass it to the cluster as `ownArgs`. */
+  /** Returns the `--store` and `--store-mode` options for the node with this state directory. Use it as `ownArgs`. */
   readonly argsOf = (directory: string): string[] =>
     this.#setup.store === 'none' ? [] : ['--store', this.urlOf(directory), '--store-mode', this.#setup.mode];
 

@@ -9,7 +9,7 @@ import type { Operations } from './operations.ts';
 import type { Pacer } from './pacer.ts';
 import type { Picker } from './zipf.ts';
 
-/** With `--verify`, this fraction of the operations are counter increments. The rest follow the mix. */
+/** With `--verify`, this fraction of the operations are counter increments. The rest are chosen by `--mix`. */
 const INCREMENT_SHARE = 0.25;
 
 /** A loop pauses after an error, so that requests that fail immediately do not monopolize the event loop. */
@@ -33,7 +33,7 @@ export interface FlowHost {
 export interface FlowOptions {
   readonly random: Prng;
   readonly operations: Operations;
-  /** It is null unless `--verify` is set. */
+  /** The functions that increment the counters, or null unless `--verify` is set. */
   readonly increments: Increments | null;
 }
 

@@ -35,8 +35,8 @@ export class HistoryWriter {
   }
 
   /**
-   * Records the start of an operation and returns its ID. Call it immediately before sending. `target` is the JSON of
-   * the key and read level with a trailing comma, or '' for a session operation. `question` is the JSON inside `a`.
+   * Records the start of an operation and returns its ID. Call it immediately before sending. `target` (the key and
+   * read level with a trailing comma, or '') and `question` (the operation's arguments) are fragments of JSON.
    */
   call(client: string, kind: string, target: string, question: string): number {
     const id = this.#nextId;
@@ -47,7 +47,7 @@ export class HistoryWriter {
     return id;
   }
 
-  /** Records the end of an operation. `answer` is the JSON inside `o`, which is empty unless the outcome is `ok`. */
+  /** Records the end of an operation. `answer` is a JSON fragment with the result, or '' if the outcome is not `ok`. */
   ret(id: number, outcome: Outcome, answer = ''): void {
     this.#line(`{"t":"ret","id":${id},"ts":${this.#nowNs()},"r":"${outcome}","o":{${answer}}}\n`);
   }

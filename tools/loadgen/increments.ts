@@ -104,11 +104,11 @@ export interface IncrementReport {
   /** The numbers of acknowledged increments, by method. */
   readonly underLock: number;
   readonly byCas: number;
-  /** Increments with an unknown outcome. The counters may exceed the acknowledged total by this much. */
+  /** The number of increments with an unknown outcome. The counters may exceed the acknowledged total by this much. */
   readonly unknown: number;
   /** Increments that were acknowledged but are missing from the counters. */
   readonly lost: number;
-  /** Increments in the counters that exceed all those that were sent. */
+  /** The amount by which the counters exceed the number of increments that were sent. */
   readonly surplus: number;
   /** The number of counters that could not be read, and therefore were not checked. */
   readonly unread: number;

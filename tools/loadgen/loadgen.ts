@@ -10,7 +10,7 @@ import { runLoad } from './run.ts';
 /** If this variable is 1, increments skip their lock, so that a test can show that `--verify` detects lost updates. */
 const SKIP_LOCK_VARIABLE = 'KEYVAL_LOADGEN_SKIP_LOCK';
 
-/** Returns a signal that aborts on the first OS signal. Later ones are ignored, because npm forwards duplicates. */
+/** Returns an AbortSignal that aborts on the first OS signal. Later ones are ignored, because npm sends duplicates. */
 function stopSignal(): AbortSignal {
   const controller = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => controller.abort());

@@ -8,7 +8,7 @@ import { KeyvalError } from '../../src/errors.ts';
 const mixKinds = ['get', 'put', 'cas', 'delete', 'incr', 'lock', 'trylock'] as const;
 export type MixKind = (typeof mixKinds)[number];
 
-/** `--verify` adds the two increments. Each counts as one operation, although it takes several requests. */
+/** All operation types: those of `--mix`, and two increments for `--verify`, which each count as one operation. */
 export type Kind = MixKind | 'increment-lock' | 'increment-cas';
 
 /** All operation types, in the order of the report's rows. */

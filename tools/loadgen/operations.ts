@@ -23,7 +23,7 @@ export function counterKey(run: string, counter: number): string {
   return `loadgen:${run}:counter:${counter}`;
 }
 
-/** Takes a key index, and resolves with false if the condition failed or the lock was busy. */
+/** Runs an operation on the key with this index. Resolves with false if a cas failed or the lock was busy. */
 type Perform = (index: number) => Promise<boolean>;
 
 interface OperationsOptions {

@@ -13,7 +13,7 @@ export interface LoadOptions {
   readonly threads: number;
   /** The number of loops per thread. Each has one operation in flight. */
   readonly loops: number;
-  /** If it is null, the run lasts until `ops` operations are done, or for ten seconds if `ops` is null too. */
+  /** The duration of the run. If null, the run lasts for `ops` operations, or for ten seconds if `ops` is null too. */
   readonly seconds: number | null;
   /** The total number of operations in all threads, or null for no limit. */
   readonly ops: number | null;

@@ -3,11 +3,11 @@
  * have completed. Latency is measured from the due time, so that it includes the delay caused by a slow cluster. This
  * avoids "coordinated omission" (Gil Tene, "How NOT to Measure Latency"; wrk2).
  *
- *     slots     │    │    │    │    │          an idle loop waits for its slot;
- *     a loop    ├────────────┤├─┤├─┤           a late loop starts immediately, but is timed from its slot
+ *     due times │    │    │    │    │          an idle loop waits for the next due time;
+ *     a loop    ├────────────┤├─┤├─┤           a late loop starts immediately, but is timed from its due time
  */
 
-/** Latencies exclude up to this much timer delay, because the load generator causes it and not the cluster. */
+/** A timer may fire late. Up to this much of that delay is not counted as latency, as the cluster did not cause it. */
 const TIMER_ERROR_NS = 2_000_000;
 
 /** A waiting loop checks at least this often whether the run has been stopped. */
@@ -16,14 +16,14 @@ const SLEEP_MS_MAX = 50;
 const NS_PER_MS = 1_000_000;
 
 export interface PacerOptions {
-  /** The time of the first slot, and the interval between slots. */
+  /** The time at which the first operation is due, and the interval between operations. */
   readonly firstNs: number;
   readonly intervalNs: number;
   /** A monotonic clock with the same origin as `firstNs`. */
   readonly nowNs: () => number;
   /** Calls `callback` after `delayMs`. */
   readonly after: (delayMs: number, callback: () => void) => void;
-  /** Once this returns true, loops no longer wait for their slots. */
+  /** Once this function returns true, loops stop waiting for their next operation to become due. */
   readonly isStopped: () => boolean;
 }
 
@@ -35,14 +35,14 @@ interface Waiting {
 export class Pacer {
   readonly #options: PacerOptions;
   #taken = 0;
-  /** The waiting loops, in the order of their slots. */
+  /** The loops that wait for their next operation to become due, earliest first. */
   readonly #waiting: Waiting[] = [];
 
   constructor(options: PacerOptions) {
     this.#options = options;
   }
 
-  /** Waits for the next slot, and returns the time from which the operation's latency is measured. */
+  /** Waits until the next operation is due, and returns the time from which its latency is measured. */
   turn(): Promise<number> {
     const { firstNs, intervalNs, nowNs, isStopped } = this.#options;
     const slotNs = firstNs + this.#taken * intervalNs;

@@ -25,7 +25,7 @@ interface Recorded<T> {
   readonly question?: string;
   readonly send: () => Promise<T>;
   readonly answer: (result: T) => string;
-  /** An error code that means a failed condition. The history records it as a normal reply. */
+  /** The error code with which the request reports a failed condition. The history records it as a normal reply. */
   readonly rejection?: { readonly code: string; readonly answer: string };
 }
 

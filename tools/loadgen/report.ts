@@ -11,7 +11,7 @@ export interface KindReport {
   /** The number of operations that received a reply, including rejections but not errors. */
   readonly operations: number;
   readonly perSecond: number;
-  /** The number of those operations whose condition failed or whose lock was busy. */
+  /** The number of operations whose condition failed or whose lock was busy. They are included in `operations`. */
   readonly refused: number;
   readonly meanMicros: number;
   readonly p50Micros: number;
@@ -32,7 +32,7 @@ export interface Report {
   readonly errors: readonly ErrorCount[];
   /** The CPU time per operation, or null if it is unknown. An increment counts as one operation. */
   readonly cpuMicrosPerOperation: { readonly client: number | null; readonly nodes: number | null };
-  /** It is null unless `--verify` is set. */
+  /** The result of checking the counters for lost updates, or null unless `--verify` is set. */
   readonly increments: IncrementReport | null;
   readonly history: string | null;
 }

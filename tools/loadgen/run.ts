@@ -29,7 +29,7 @@ const ERASE = '\r\u001b[K';
 export interface RunHooks {
   /** Ends the run early. The report then covers the operations so far. */
   readonly stop: AbortSignal;
-  /** Receives a live progress line, if it is a TTY. */
+  /** The output stream for the live progress line, which is written only if the stream is a TTY. */
   readonly terminal: { readonly isTTY?: boolean; write(text: string): unknown };
   /** Increments counters without their lock, so that a test can show that `--verify` detects lost updates. */
   readonly skipLock: boolean;
@@ -102,7 +102,7 @@ async function measure(
   return reportOf({ options, seconds: (endNs - startNs) / 1e9, counts, cpu, increments });
 }
 
-/** Writes every key, so that gets find a value and none remains from an earlier run. `stop` ends this early. */
+/** Writes every key before the run, so that gets find a value from this run. `stop` ends the writing early. */
 async function prepare({ keys, mix, valueBytes }: LoadOptions, requests: Requests, stop: AbortSignal): Promise<void> {
   const values = new Values(0, valueBytes); // The loops use the writer numbers from 1.
   const limits = { loops: CONCURRENCY, count: keys, until: () => stop.aborted };

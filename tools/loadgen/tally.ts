@@ -6,12 +6,12 @@ import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { KeyvalError } from '../../src/errors.ts';
 import { type Kind, kinds } from './mix.ts';
 
-/** Counts the errors with one code for one operation type. */
+/** The number of errors that have the same error code and operation type. */
 export interface ErrorCount {
   readonly kind: Kind;
   readonly code: string;
   count: number;
-  /** The message of the first of these errors. */
+  /** The message of the first error with this code. */
   readonly message: string;
 }
 
@@ -19,7 +19,7 @@ export interface ErrorCount {
 export interface KindCounts {
   /** The latencies of successful and rejected operations, in nanoseconds. */
   readonly times: RecordableHistogram;
-  /** The number of those operations whose condition failed or whose lock was busy. */
+  /** The number of operations whose condition failed or whose lock was busy. */
   refused: number;
 }
 

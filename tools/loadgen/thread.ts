@@ -23,7 +23,7 @@ import { type Picker, pickerOf } from './zipf.ts';
 const NS_PER_SECOND = 1e9;
 /** This timeout allows for a node that is still starting, but reports a wrong address quickly. */
 const CONNECT_TIMEOUT_MS = 2000;
-/** After a stop, requests in flight get this long to complete, which is slightly more than their deadline. */
+/** When the run is stopped, requests in flight get this long to complete, which is slightly more than their timeout. */
 const GRACE_MS = 6000;
 /** The lease of the locks, which is also recorded in the history. */
 export const LEASE_MS = 10_000;
@@ -60,7 +60,7 @@ export async function connectTo({ endpoints, cluster, secretFile }: LoadOptions,
 export class LoadThread implements FlowHost {
   readonly mix: Mix;
   readonly picker: Picker;
-  /** `run` creates the pacer, so that the schedule does not include the startup time of other threads. */
+  /** The scheduler for `--rate`. `run` creates it, so that no operations become due while threads are starting. */
   pacer: Pacer | null = null;
   readonly nowNs: () => number;
   readonly #task: ThreadTask;
@@ -88,7 +88,7 @@ export class LoadThread implements FlowHost {
     this.#history = history === null ? null : new HistoryWriter({ path, nowNs: this.nowNs, ...ids });
   }
 
-  /** Returns this thread's pacer. The threads take the slots of the total rate in turn. */
+  /** Returns this thread's scheduler for `--rate`. With n threads, each one sends every nth operation of the run. */
   #pacer(slotNs: number): Pacer {
     const { thread, options } = this.#task;
     return new Pacer({
@@ -143,7 +143,7 @@ export class LoadThread implements FlowHost {
     if (recorded !== null) this.#owners.delete(recorded);
   }
 
-  /** Stops the loops after their current operation. One that outlasts the grace period is aborted and not counted. */
+  /** Stops the loops after their current operation. An operation that exceeds `GRACE_MS` is aborted and not counted. */
   stop(): void {
     this.stopped = true;
     this.#grace ??= setTimeout(() => {

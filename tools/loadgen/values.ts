@@ -8,7 +8,7 @@ import { createHash } from 'node:crypto';
 
 const BASE = 36;
 const FILL = '~';
-/** The writer's number, the dot and the counter always fit into this many bytes. */
+/** A value of at least this many bytes has space for the writer's number and counter, which make it unique. */
 export const UNIQUE_VALUE_BYTES = 16;
 
 const IDENTITY = /^[0-9a-z]+\.[0-9a-z]+$/;

@@ -8,7 +8,7 @@
  */
 import type { Prng } from '../../src/base/prng.ts';
 
-/** For smaller arguments, the Taylor series is more accurate than the quotient. */
+/** Below this magnitude, a Taylor series is more accurate than dividing log1p(x) or expm1(x) by x. */
 const SERIES_BELOW = 1e-8;
 
 /** Picks random key indexes from a distribution. */
@@ -29,7 +29,7 @@ class ZipfPicker implements Picker {
   readonly #exponent: number;
   readonly #integralFirst: number;
   readonly #integralLast: number;
-  /** A point this close below its rank is always accepted. */
+  /** A sampled point at most this far below its rank is accepted without evaluating the full rejection test. */
   readonly #shortcut: number;
 
   constructor(count: number, exponent: number) {

@@ -45,7 +45,7 @@ async function buildDeb(root: string, { out, revision, maintainer, compression }
     throw usage(`--out must be a writable directory: ${(cause as Error).message}`);
   }
   if ((await buildIfChanged(root)).exitCode !== 0) throw usage('the source does not compile: see the errors above');
-  // dpkg sorts 1.0.0~rc.1 before 1.0.0 only if the suffix starts with a tilde.
+  // A pre-release suffix must start with a tilde, so that dpkg sorts 1.0.0~rc.1 before 1.0.0.
   const release = { version: `${manifestOf(root).version.replace('-', '~')}-${revision}`, maintainer };
 
   using tree = new Tree();

@@ -3,7 +3,7 @@
  * has the heading `## VERSION (COMMIT)`, and the work since the last release has `## VERSION (unreleased)`.
  */
 
-/** These releases share the version 0.1.0. */
+/** The commits of two early releases that both have the version 0.1.0, and are exempt from the version check. */
 const SAME_VERSION_RELEASES: readonly string[] = ['61967e3', '7b741ec'];
 const HEADING = /^## (\d+\.\d+\.\d+(?:-[\w.]+)?)(?:, [\w ]+)? \((unreleased|[0-9a-f]{7,40})\)$/;
 
@@ -25,7 +25,7 @@ export function readSections(changelog: string): ChangelogSection[] {
   });
 }
 
-/** @throws Error unless `version` is that of the first section, and each section's version is above that of the next. */
+/** @throws Error unless the changelog's first section is for `version`, and its versions are in descending order. */
 export function checkVersion(version: string, changelog: string): void {
   const sections = readSections(changelog);
   if (sections[0]?.version !== version)
@@ -42,7 +42,7 @@ export function checkVersion(version: string, changelog: string): void {
 }
 
 function isAbove(version: string, other: string): boolean {
-  // A release follows its pre-releases, so it sorts as if it had the last possible suffix.
+  // A version without a suffix gets one that sorts last, so that 1.0.0 comes after 1.0.0-rc.1.
   const sortKey = (text: string): string => (text.includes('-') ? text : `${text}-zzzz`);
   return sortKey(version).localeCompare(sortKey(other), 'en', { numeric: true }) > 0;
 }

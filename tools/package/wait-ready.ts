@@ -41,7 +41,7 @@ function secondsToWait(): number {
   return DEFAULT_SECONDS;
 }
 
-/** Returns null if the configuration is invalid, which the node reports itself, or if a DNS lookup times out. */
+/** Returns the node's listen address, or null if its configuration is invalid or a DNS lookup times out. */
 function listenAddress(timeout: number): string | null {
   const { status, stdout } = spawnSync('/usr/bin/keyval-node', [...options, '--print-config'], { timeout });
   return status === 0 ? JSON.parse(`${stdout}`).listen : null;

@@ -5,9 +5,7 @@ import { flag, integer, type Option, type Tool, text, usage } from '../options.t
 export const defaultPort = 6234;
 /** The limit on `--nodes`. More processes are of no use on one machine. */
 const nodesMax = 16;
-/**
- * This equals a client's default lease. It is no higher, because after a crash locks wait for up to 1.2 times as long.
- */
+/** The default of `--max-lease`. It is no higher than a client's default lease, because it delays crash recovery. */
 export const defaultMaxLeaseSeconds = 10;
 
 export interface StartOptions {

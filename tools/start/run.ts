@@ -30,8 +30,8 @@ const readyTimeoutMs = 60_000;
 const restartDelayMs = 5_000;
 
 /**
- * The time that the nodes get to finish their requests and store the last writes. It is short if npm has already
- * exited.
+ * The time that stopping nodes get to finish their requests and store the last writes. The time is short if npm has
+ * already exited (`orphaned`).
  */
 const graceMs: Record<StopReason, number> = { signal: 40_000, orphaned: 1_000 };
 

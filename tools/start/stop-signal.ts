@@ -5,12 +5,12 @@
 import { outlivesHangUp } from '../../src/io/process/nohup.ts';
 import { npmParents, watchParents } from '../../src/io/process/npm-parent.ts';
 
-/** The reason with which the signal of `stopSignal` aborts. */
+/** Why `npm start` is stopping: it received a signal, or its parent process is gone. */
 export type StopReason = 'signal' | 'orphaned';
 
 /**
- * Aborts once, with a `StopReason`. Later signals are ignored: npm forwards the Ctrl-C that the terminal has already
- * delivered to all, and stopping takes bounded time.
+ * Returns an AbortSignal that aborts with a `StopReason`. Repeated OS signals are ignored, because one Ctrl-C arrives
+ * twice: from the terminal and from npm.
  */
 export function stopSignal(): AbortSignal {
   const controller = new AbortController();

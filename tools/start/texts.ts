@@ -45,7 +45,7 @@ ${storageText(directory)}
 ${failoverText(nodes)}Ctrl-C stops the nodes.`;
 }
 
-/** A failover needs a majority of the nodes, so two are not enough. */
+/** Explains how to try a failover. That takes at least three nodes, because a majority must survive. */
 function failoverText(nodes: readonly ClusterNode[]): string {
   if (nodes.length < 3) return '';
   return `To try a failover, kill a node: kill -9 ${nodes.at(-1)?.pid}. The other nodes take over, and the killed node is restarted.\n`;

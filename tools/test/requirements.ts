@@ -11,12 +11,12 @@ export interface Requirement {
   readonly debianPackage?: string;
   /** How to meet a requirement that no package provides. */
   readonly advice?: string;
-  /** True if it depends on the kernel or on privileges. CI cannot install it and therefore tolerates the skip. */
+  /** True if the requirement is a kernel feature or a privilege. CI cannot install it, so it allows the skip. */
   readonly isSystemFeature?: boolean;
 }
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
-/** The first release. A clone that has it also has every later one. */
+/** The commit of the first release. A git clone that contains it also contains every later release. */
 const OLDEST_RELEASE = '204fead';
 /** Debian leaves the sbin directories off the PATH of ordinary users. */
 export const PATH_WITH_SBIN: string = [process.env.PATH, '/usr/sbin', '/sbin'].join(delimiter);

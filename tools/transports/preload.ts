@@ -8,7 +8,7 @@ const urlOf = (path: string): string => new URL(path, import.meta.url).href;
 
 interface Replacement {
   readonly url: string;
-  /** The only module whose import is replaced. By default, all modules get the replacement. */
+  /** If set, only imports by this module get the replacement. By default, the imports of all modules do. */
   readonly importer?: string;
 }
 
@@ -19,7 +19,7 @@ const replacements = new Map<string, Replacement>(
         [urlOf('../../src/client/input/tls-options.ts'), { url: urlOf('tls-client-defaults.ts') }],
       ]
     : [
-        // Only `connect` dials real sockets. Simulated clients and clients inside a node keep their endpoints.
+        // Only the clients of `connect` are rerouted. Simulated clients and those inside a node use no real sockets.
         [
           urlOf('../../src/client/input/options.ts'),
           { url: urlOf('rerouted-settings.ts'), importer: urlOf('../../src/client/index.ts') },

@@ -17,7 +17,7 @@ import { root } from '../cluster/checkout.ts';
 import { Relays } from './relays.ts';
 
 const SUITES = 'test/{client,cli}/**/*.test.ts';
-/** These compare options with their defaults, or choose between TLS and plain text themselves. */
+/** The tests that are skipped over TLS, because they check default options or configure TLS themselves. */
 const NOT_OVER_TLS = [
   '!test/client/input/*options.test.ts',
   '!**/tls.test.ts',
@@ -25,7 +25,7 @@ const NOT_OVER_TLS = [
   '!**/node-configuration.test.ts',
 ];
 
-/** A process requests its relay by writing a file, which these tests forbid with `ulimit -f 0`. */
+/** These tests forbid writing files (`ulimit -f 0`), but a process must write a file to request a relay. */
 const NOT_THROUGH_RELAY = ['!**/full-disk.slow.test.ts'];
 
 const [mode = '', ...given] = process.argv.slice(2);

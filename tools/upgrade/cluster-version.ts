@@ -4,7 +4,7 @@ import type { Client, ClusterView } from '../../src/index.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import { poll } from '../until.ts';
 
-/** Returns the nodes that still report an older cluster version after a minute, or an empty list as soon as none does. */
+/** Waits up to a minute for all nodes to use the current protocol version. Returns the nodes that still do not. */
 export async function untilUpgraded(client: Pick<Client, 'admin'>): Promise<string[]> {
   const isOlder = (view: ClusterView): boolean => versionIn(view) !== PROTOCOL_VERSION;
   const read = async (): Promise<ClusterView[]> => (await client.admin().views()).filter(isOlder);
@@ -12,7 +12,7 @@ export async function untilUpgraded(client: Pick<Client, 'admin'>): Promise<stri
   return older.map((view) => `${view.endpoint}: ${versionIn(view)}`);
 }
 
-/** Returns the cluster version that a node reports, or 0 if the node did not reply. */
+/** Returns the protocol version that the cluster uses according to one node, or 0 if that node did not reply. */
 export function versionIn(view: ClusterView): number {
   return 'answer' in view ? (view.answer.cluster?.clusterVersion ?? 1) : 0;
 }

@@ -47,7 +47,7 @@ export type Way = keyof typeof ways;
 export interface DirectoriesOptions {
   readonly folder: string;
   readonly port: number;
-  /** The ways to test. The default is all of them. */
+  /** The upgrade procedures to test. The default is all of them. */
   readonly only?: readonly Way[];
   readonly say: Say;
 }
@@ -81,7 +81,7 @@ export async function openDirectories(released: Version, options: DirectoriesOpt
   return checks;
 }
 
-/** Upgrades the cluster, and lists what has changed or failed. */
+/** Upgrades the cluster, and lists the nodes that failed and the parts of the cluster's identity that changed. */
 async function changesBy(way: Way, cluster: ProcessCluster): Promise<string[]> {
   const { endpoints } = cluster;
   const before = await identityOf(endpoints, true);

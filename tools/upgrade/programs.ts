@@ -50,7 +50,7 @@ const COMMANDS: readonly string[] = [
 export interface ProgramsOptions {
   readonly folder: string;
   readonly port: number;
-  /** Whether to also run the README's examples and the commands. */
+  /** Whether to also run the README's examples and compare the CLI commands of both versions. */
   readonly all: boolean;
   readonly say: Say;
 }
@@ -167,8 +167,8 @@ async function compareCommands(released: Version, endpoints: readonly string[]):
 }
 
 /**
- * Compares two outputs. JSON must keep every field, because programs read it. Of other text, only the first word must
- * match.
+ * Lists what the new version's output lacks. JSON output must keep every field, because programs parse it. For plain
+ * text, only the first word is compared.
  */
 function missingIn(before: string, after: string): string | null {
   if (!/^[{[]/.test(before)) return wordIn(before) === wordIn(after) ? null : `prints ${after}`;

@@ -27,7 +27,7 @@ const HOT_KEYS = 2;
 const LOCK_LOOPS = 3;
 const LOAD_LOOPS = 200;
 const KEYS = 128;
-/** The released version's workload uses key indexes below this. */
+/** The first key index of the current version's workload. The released version's workload uses lower indexes. */
 const FIRST_KEY = 100_000;
 const RECOVERY_MS_MAX = 60_000;
 const STAYS_OUT_MS = 8000;
@@ -39,7 +39,7 @@ export interface RollingOptions {
   readonly port: number;
   /** The indexes of the nodes that change their version, in order. A repeated index rolls that node back. */
   readonly order: readonly number[];
-  /** The time between two version changes. */
+  /** The time between restarting one node in another version and restarting the next. */
   readonly dwellMs: number;
   /** The operations per second of each version's clients. */
   readonly rate: number;
@@ -118,7 +118,7 @@ async function upgradeAll(scene: Scene, released: Version, options: RollingOptio
   const late = triesTooLate ? await goBackTooLate(scene, released, say) : [];
   const complaints = await programs.end(END_MS_MAX);
   const ends = await Promise.all(loads.map((load) => load.end()));
-  // KV_VERSION is expected from the node that was rolled back too late. `late` reports if that node served anyway.
+  // A node that is rolled back after the upgrade has completed is expected to log KV_VERSION, so that is no failure.
   complaints.push(...scene.cluster.complaints.filter((line) => !line.includes('"code":"KV_VERSION"')));
   const last = await readLast(scene.client, HOT_KEYS);
   return {
@@ -143,7 +143,7 @@ async function releasedLoad({ root }: Version, task: Parameters<typeof Load.star
     begin: () => load.begin(),
     end: async () => {
       const { losses, ...end } = await load.end();
-      // The first release counts unread keys per loss, and has `cut` in place of a dispose method.
+      // The first release's workload has no total of unreadable keys, so the total is computed from its `losses`.
       const unread = end.unread ?? losses.reduce((sum: number, loss: { unread: number }) => sum + loss.unread, 0);
       return { ...end, unread };
     },

@@ -4,7 +4,7 @@ import type { Client } from '../../src/index.ts';
 
 const PLAIN_KEYS = 200;
 const TTL_MS = 3_600_000;
-/** The TTL may have run down by this much while the test ran. */
+/** A key's remaining TTL may have decreased by at most this much during the test. */
 const TTL_ELAPSED_MS_MAX = 600_000;
 const DELETED_KEY = 'deleted';
 
@@ -17,7 +17,7 @@ interface Sample {
 
 export type Samples = readonly Sample[];
 
-/** Writes the keys, and one that is deleted again. */
+/** Writes the sample keys. It also writes and deletes one extra key, so that the data includes a deletion. */
 export async function writeSamples(client: Client<Uint8Array>): Promise<Samples> {
   const rows: [key: string | Uint8Array, bytes: number][] = [
     ['empty value', 0],
@@ -38,7 +38,7 @@ export async function writeSamples(client: Client<Uint8Array>): Promise<Samples>
   return samples;
 }
 
-/** Returns one line for each key that differs. A load keeps revisions; a restore assigns higher ones. */
+/** Describes each key that differs from its sample. Revisions survive a restart, but rise in a restore from backup. */
 export async function changedSamples(
   client: Client<Uint8Array>,
   samples: Samples,

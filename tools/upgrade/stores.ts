@@ -24,7 +24,7 @@ export interface StoresOptions {
   readonly folder: string;
   /** This port and the next are used. */
   readonly port: number;
-  /** With `through` the nodes are killed, and with `behind` they are stopped in order. Neither may lose a write. */
+  /** The store under test. Write-through nodes are killed and write-behind nodes get SIGTERM. No write may be lost. */
   readonly store: StoreSetup;
   readonly say: Say;
 }
@@ -98,7 +98,7 @@ async function withClient<T>(cluster: ProcessCluster, use: (client: Client<Uint8
   return await use(client);
 }
 
-/** Waits until every node uses its store and has no lag, so that the first node's copy is complete. */
+/** Waits until every node has written all changes to its store, so that the first node's store has all keys. */
 async function untilStored(client: Client<Uint8Array>): Promise<void> {
   const isStored = async (): Promise<boolean> => {
     const stores = (await client.status()).nodes.map((node) => ('store' in node ? node.store : null));

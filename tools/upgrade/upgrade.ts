@@ -17,7 +17,7 @@ import { rollingUpgrade } from './rolling.ts';
 import { openStores } from './stores.ts';
 import { RELEASED, RELEASED_VERSION_4, RELEASED_VERSION_5, type ReleasedVersion, released } from './versions.ts';
 
-/** Two nodes are rolled back while the third still runs the release, one of them twice. */
+/** The node indexes in the order of their restarts. Each restart switches between the old and the new version. */
 const ORDER: readonly number[] = [0, 0, 0, 1, 1, 1, 0, 0, 2];
 const MS_PER_SECOND = 1000;
 
@@ -31,7 +31,7 @@ interface Options {
   readonly seconds: number;
 }
 
-/** Returns the store configurations that a part runs with, where undefined means no store. The first release had none. */
+/** Returns the stores with which a part of the test runs. Undefined means no store, as in the first release. */
 function setupsOf(part: Part, from: string): (StoreSetup | undefined)[] {
   const modes = from === RELEASED ? [] : (['behind', 'through'] as const);
   const setups = STORE_KINDS.flatMap((store) => modes.map((mode) => ({ store, mode })));

@@ -6,7 +6,7 @@ import { connect } from '../../../src/index.ts';
 import { answerQuestions } from '../../child.ts';
 import { percentile } from '../../figures.ts';
 
-/** The endpoints start the requests, and `times` returns the statistics since the previous call. */
+/** A list of endpoints starts the load. `times` returns the statistics since the previous `times` request. */
 export type SmallQuestion = { readonly endpoints: readonly string[] } | 'times';
 
 /** The number of failed requests, and the latencies in milliseconds. */

@@ -1,7 +1,6 @@
 /**
- * `npm run bench -- coordination`: compares transactions and watch latency with etcd and semaphores with
- * redis-semaphore, follows many watchers through a failover, and measures the start of a watch, bursts of
- * transactions and barriers. It starts all servers itself, and reports if etcd or Redis is missing.
+ * `npm run bench -- coordination`: compares keyval's transactions and watches with etcd, and its semaphores with
+ * redis-semaphore. It also measures barriers, conflicting transactions, and watches during a failover.
  */
 
 import { existsSync, statfsSync } from 'node:fs';

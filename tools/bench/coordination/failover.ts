@@ -1,6 +1,6 @@
 /**
- * Follows many watchers of distinct untagged prefixes through a SIGKILL of the node that is the primary of the most
- * partitions. The watchers run in a child process, so that they do not delay the requests that this process measures.
+ * Measures how long many watchers take to recover after the node with the most primary partitions is killed. The
+ * watchers run in a child process, so that they do not delay the requests that this process measures.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -21,7 +21,7 @@ const WRITE_LOOPS = 64;
 /** Enough keys to reach every partition. */
 const OTHER_KEYS = Array.from({ length: 2000 }, (_, index) => `other/${index}`);
 const OTHER_LOOPS = 4;
-/** A node measures its own memory only periodically. */
+/** A node updates its memory statistics only periodically, so the benchmark waits this long for a new value. */
 const ACCOUNTING_MS = 1200;
 
 interface Memory {
@@ -71,7 +71,7 @@ async function measureFailover({ folder, port, watchers: count, roundMs }: Setti
   const figures: Figures = {
     [`start ${count.toLocaleString('en')} watchers: s`]: startSeconds,
     'SIGKILL until all partitions serve gets: s': (availableMs - killedMs) / 1000,
-    // Watchers that resume quickly report nothing, but they cannot have been live before their partitions.
+    // A watcher that resumes quickly reports nothing, so its recovery is dated to when the partitions were available.
     'SIGKILL until all watchers are live: s': (Math.max(lastSyncedMs, availableMs) - killedMs) / 1000,
     'watchers that reported stale and then synced': resynced,
     'other gets afterwards: p99, ms': percentile(gets, 99),
@@ -101,7 +101,7 @@ async function sortByPrimaries(client: Client, nodes: readonly ClusterNode[]): P
 /** Returns the memory of each node in bytes, after a full garbage collection. */
 async function measureMemory(client: Client, nodes: readonly ClusterNode[]): Promise<Memory[]> {
   const usages: Usage[] = [];
-  // Collecting on all nodes at the same time could stall a majority.
+  // The nodes collect garbage one at a time, because simultaneous pauses could stall a majority of them.
   for (const node of nodes) usages.push(await node.ask<Usage>('memory'));
   await delay(ACCOUNTING_MS);
   const status = await client.status();

@@ -75,7 +75,7 @@ async function compareOnNodes(nodes: number, settings: Settings): Promise<Compar
 
 /**
  * Runs the callers until `isOver` returns true. Requests that are pending at that time still complete. They count
- * towards the waits and shares, so that a starved caller is visible, but not towards the rate.
+ * towards the wait times and each caller's grants, so that starvation is visible, but not towards the throughput.
  * @throws Error if more callers work at a time than there are permits.
  */
 export async function runCallers(

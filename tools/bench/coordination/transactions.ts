@@ -1,6 +1,6 @@
 /**
- * Measures transactions with and without contention, and large barriers. Bursts and barriers use default client
- * options.
+ * Measures the speed of transactions with and without conflicts, and of barriers with many participants. The
+ * conflicting transactions and the barriers use the default client options.
  */
 import type { Etcd3, IKeyValue } from 'etcd3';
 import { type Client, connect } from '../../../src/client.ts';
@@ -20,7 +20,7 @@ interface Pair {
   count: number;
 }
 
-/** The methods that increment a pair throw if the transaction does not commit. */
+/** A system under test. Its methods that increment a pair of keys throw if the transaction does not commit. */
 interface System {
   get(key: string): Promise<string | null>;
   put(key: string, value: string): Promise<unknown>;
@@ -107,7 +107,7 @@ function etcdSystem(client: Etcd3): System {
       const next = `${count + 1}`;
       expectSuccess(await checks.then(client.put(a).value(next), client.put(b).value(next)).commit());
     },
-    // One request reads both keys, whereas the client's `stm` would send one for each.
+    // One request reads both keys. The etcd client's transaction helper, `stm`, would send one request per key.
     readModifyWrite: async ({ keys }) => {
       const reads = keys.map((key) => ({ request_range: { key: Buffer.from(key) } }));
       const { responses } = await client.kv.txn({ success: reads });
@@ -126,7 +126,7 @@ function etcdSystem(client: Etcd3): System {
 const CLIENTS = 8;
 const RUNS_PER_COMMIT_MAX = 3;
 
-/** Repeats `round` on a new three-node cluster, and returns the figures of all rounds but the first, which warms up. */
+/** Repeats `round` on a new three-node cluster, and returns the results. The first round is an unreported warm-up. */
 async function measureRounds(
   { folder, port, rounds }: Settings,
   round: (index: number, cluster: KeyvalCluster, clients: readonly Client[]) => Promise<Figures>,
@@ -155,7 +155,7 @@ export async function measureBursts(settings: Settings): Promise<Measurement[]> 
   });
 }
 
-/** Starts `size` transactions together. Throws unless each commits once, within the limit for the average of their runs. */
+/** Starts `size` conflicting transactions together. Throws unless each commits once, or if they retry too often. */
 async function runBurst(clients: readonly Client[], tag: string, size: number): Promise<{ runs: number; ms: number }> {
   const keys = [`${tag}/a`, `${tag}/b`];
   let runs = 0;

@@ -6,13 +6,13 @@ import { poll } from '../../until.ts';
 
 const STARTING_MAX = 64;
 const TIMEOUT_MS = 120_000;
-/** A watch reports an interruption after 0.5 s, so one that is silent for this long has resumed without reporting it. */
+/** An interrupted watch reports `stale` after 0.5 s. A watch that has not done so after this long has resumed. */
 const QUIET_MS = 1000;
 
 export type WatchersRequest =
   /** Starts one watcher per prefix, and replies when all are synced. */
   | { readonly type: 'start'; readonly endpoints: readonly string[]; readonly prefixes: readonly string[] }
-  /** Replies when no watcher is stale. Send it once all partitions are available again. */
+  /** Replies when no watcher is stale. The parent sends this request after all partitions are available again. */
   | { readonly type: 'recover' }
   /** Replies with a `Recovery` when every watcher is live and has received exactly `count` events. */
   | { readonly type: 'receive'; readonly count: number };
@@ -20,7 +20,7 @@ export type WatchersRequest =
 export interface Recovery {
   /** The number of watchers that have reported `synced` after `stale`. */
   readonly resynced: number;
-  /** The time of the last such report, in milliseconds of `process.hrtime`, which all processes share. */
+  /** When a watcher last reported `synced`, in milliseconds of `process.hrtime`, a clock that all processes share. */
   readonly lastSyncedMs: number;
 }
 

@@ -22,8 +22,8 @@ type Arrivals = EventEmitter<{ value: [value: string | null, atMs: number]; sync
 type Put = (key: string, value: string) => Promise<unknown>;
 
 /**
- * Measures the time from the call of `put` until a second client, which watches an untagged prefix, receives the event.
- * One put is in flight at a time. Both clients run in this process, so that they share a clock.
+ * Measures the time from the call of `put` until a second client, which watches a prefix on all partitions, receives
+ * the event. One put is in flight at a time. Both clients run in this process, so that they share a clock.
  */
 export async function compareEventLatency(settings: Settings): Promise<Comparison[]> {
   const { folder, etcdFolder, port, rounds, roundMs } = settings;
@@ -59,7 +59,7 @@ export async function compareEventLatency(settings: Settings): Promise<Compariso
     keyval: round((key, value) => writer.put(key, value), keyvalArrivals),
     etcd: round((key, value) => etcd.client.put(key).value(value).exec(), etcdArrivals),
   };
-  // With one put in flight, V8 takes about 15,000 events to optimize the code, and its compiler threads delay some.
+  // The warm-up is long, because V8 optimizes the code during the first 15,000 or so events, which delays them.
   const first = await alternateAfterWarmUp(rounds, measurements);
   const later = await alternateAfterWarmUp(rounds, measurements);
   const compare = (delays: typeof first, percent: number, when: string): Comparison => ({
@@ -91,7 +91,7 @@ const STARTS_PER_ROUND = 200;
 
 interface Cost {
   readonly medianMs: number;
-  /** The CPU time of the client and all nodes per start. */
+  /** The CPU time that the client and all nodes use to start one watch. */
   readonly cpuMs: number;
 }
 
@@ -102,7 +102,7 @@ export async function compareWatchStart(settings: Settings): Promise<Comparison[
   const starts = Math.min(STARTS_PER_ROUND, Math.floor(small.size / PREFIX_KEYS / (rounds + 1)));
 
   const round = ({ cluster, client, size }: FilledCluster): (() => Promise<Cost>) => {
-    // No prefix is used twice, because a later watch would find its feeds already registered.
+    // Each watch gets a new prefix. A repeated prefix would start faster, because the nodes would already track it.
     const stride = PREFIX_KEYS * Math.floor(size / PREFIX_KEYS / (starts * (rounds + 1)));
     let used = 0;
     return async () => {

@@ -22,8 +22,8 @@ const COLUMNS = [
 ];
 
 /**
- * With V8's default heap, a call of the usual size ends before its objects are collected, whereas those of a large call are copied
- * and promoted. That is a one-time step in the cost per key. A small young generation makes both sizes pay for it.
+ * With V8's default heap, only the objects of a large call live long enough for the garbage collector to copy them,
+ * which would look like worse than linear growth. With a small young generation, small calls pay for copying too.
  */
 const SMALL_YOUNG_GENERATION = '--max-semi-space-size=1';
 

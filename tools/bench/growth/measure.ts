@@ -33,7 +33,7 @@ const BASELINE_SAMPLES = 3;
 /** The minimum CPU time of a sample. A shorter one would depend on whether it includes a garbage collection. */
 const SAMPLE_MS = 250;
 
-/** A process that is measured. */
+/** Reads the CPU time and the memory usage of one process. */
 interface Meter {
   cpuUsage(): Promise<NodeJS.CpuUsage>;
   memory(): Promise<Usage>;
@@ -41,7 +41,7 @@ interface Meter {
 
 const ownMeter: Meter = {
   cpuUsage: async () => process.cpuUsage(),
-  // It reads the memory before it yields, while requests that were just made are still in flight.
+  // The memory is read synchronously, so that requests that were just sent are still in flight and are included.
   memory: async () => {
     globalThis.gc?.();
     globalThis.gc?.();
@@ -62,7 +62,7 @@ class Measurement {
     this.#meters = meters;
   }
 
-  /** Returns the costs for each meter. */
+  /** Returns the CPU time and the memory that each measured process needs for the small and the large input. */
   async take(rounds: number): Promise<Costs[]> {
     const { size, inProcess } = this.#row;
     await this.#warmUp(inProcess === 'member' ? size : Math.ceil(size / FACTOR));
@@ -101,8 +101,8 @@ class Measurement {
   }
 
   /**
-   * Returns the memory of each process at rest: the median of several samples. A single sample can include temporary
-   * memory that is as large as that of the usual size, which would then count as nothing and inflate the ratio.
+   * Returns the idle memory of each process as the median of several samples. A single sample could include temporary
+   * memory, which would hide the cost of the small input and so inflate the ratio of large to small.
    */
   async #baseline(): Promise<number[]> {
     const samples: number[][] = [];
@@ -139,7 +139,7 @@ class Measurement {
     return this.#meters.map((_, at) => Math.min(...periods.map((rates) => rates[at] as number)));
   }
 
-  /** Returns the CPU time of one run, less what the process would have used idling for as long. */
+  /** Returns the CPU time of one run, minus the CPU time that an idle process uses in the same period. */
   async #cpuMs(job: Job, runs: number, idleRates: readonly number[]): Promise<number[]> {
     const { cpuMs, wallMs } = await this.#timed(async () => {
       for (let run = 0; run < runs; run += 1) await job.run(noPeak);

@@ -7,7 +7,7 @@ import { digits } from '../../figures.ts';
 export const FACTOR = 10;
 export const RATIO_MAX = 15;
 
-/** A figure at the usual size and at `FACTOR` times that. */
+/** A measurement at the typical input size, and one at `FACTOR` times that size. */
 export type Pair = readonly [usual: number, large: number];
 
 export interface Costs {
@@ -18,7 +18,7 @@ export interface Costs {
 /** Costs below these thresholds are indistinguishable from noise. */
 export const RESOLUTION: Readonly<Record<keyof Costs, number>> = { cpuMs: 0.2, kibibytes: 64 };
 
-/** A usual figure below the resolution counts as the resolution. Returns null if the large figure is below it too. */
+/** Divides the large input's cost by the small one's, taken as at least `resolution`. Null means both are noise. */
 export function ratioOf([usual, large]: Pair, resolution: number): number | null {
   return large < resolution && usual < resolution ? null : Math.max(large, 0) / Math.max(usual, resolution);
 }

@@ -22,20 +22,20 @@ import { World } from '../../../src/testing/world/world.ts';
 import { inBatches } from '../../load.ts';
 import { SimGossip } from '../../simulate/gossip/sim-gossip.ts';
 
-/** Work of one size. It can be run any number of times. */
+/** The work of a benchmark case for one input size. It can be run any number of times. */
 export interface Job {
-  /** Does the work, and awaits `peak` at the point where it holds the most memory. Throws if a result is wrong. */
+  /** Does the work, and calls `peak` when its memory usage is highest. Throws if a result is wrong. */
   run(peak: () => Promise<void>): Promise<void>;
   close?(): Promise<void>;
 }
 
 export interface Row {
   readonly about: string;
-  /** The usual size. The row is also measured at ten times this. */
+  /** The typical input size. The case is also measured at ten times this size. */
   readonly size: number;
-  /** Set if the row needs no node process. The measuring process then runs the code of this side itself. */
+  /** Set if the server code runs in the measuring process. With `member`, costs are reported per cluster member. */
   readonly inProcess?: 'node' | 'member';
-  /** Sets up the work. This counts for memory but not for CPU time. `endpoint` is that of the row's node. */
+  /** Sets up the work for the node at `endpoint`. The set-up counts towards memory usage but not CPU time. */
   prepare(size: number, endpoint: string): Promise<Job>;
 }
 
@@ -65,7 +65,7 @@ interface Scene {
   peak(): Promise<void>;
 }
 
-/** Returns a row whose work gets two clients and as many keys as its size. */
+/** Defines a case whose `run` function receives two clients and as many keys as the input size. */
 function row(about: string, size: number, run: (scene: Scene) => Promise<void>, options: ConnectOptions = {}): Row {
   const prepare: Row['prepare'] = async (count, endpoint) => {
     const kv = await connect(endpoint, { ...PATIENT, ...options });
@@ -84,8 +84,8 @@ async function releaseAll(locks: readonly Lock[]): Promise<void> {
 }
 
 /**
- * Calls `call` for each item, with at most 1,000 calls in flight. Rows about held locks use it so that only the number of locks
- * grows. The `signal` row measures a growing number of calls in flight.
+ * Calls `call` for each item, with at most 1,000 calls in flight. The cases that measure held locks use this function,
+ * so that the number of locks grows but the number of concurrent requests does not.
  */
 function inWaves<T, R>(items: readonly T[], call: (item: T) => Promise<R>): Promise<R[]> {
   return inBatches(items.length, 1000, (index) => call(items[index] as T));
@@ -202,7 +202,7 @@ const clientRows: Readonly<Record<string, Row>> = {
     1000,
     async ({ kv, keys, peak }) => {
       await Promise.all(keys.map((key) => kv.put(key, key)));
-      // A key is cached by its third read.
+      // The client caches a key on its third read, so four reads are enough to use the cache.
       for (let read = 0; read < 4; read += 1) await kv.getMany(keys);
       await peak();
     },
@@ -210,7 +210,7 @@ const clientRows: Readonly<Record<string, Row>> = {
   ),
 
   endpoints: row('endpoints in `connect`', 20, async ({ keys, endpoint, peak }) => {
-    // Each name gets its own connection, and all of them lead to the row's node.
+    // The client opens one connection per host name. This transport directs all of them to the same node.
     const ports = systemPorts();
     const address = parseAddress(endpoint) as Address;
     const transport: typeof ports.transport = { connect: (_, ...rest) => ports.transport.connect(address, ...rest) };
@@ -221,7 +221,7 @@ const clientRows: Readonly<Record<string, Row>> = {
   }),
 };
 
-/** One run loads the file and then reloads it, which also compares the new permissions with the previous ones. */
+/** Defines a case that loads the users file and reloads it, which also compares the old and new permissions. */
 function usersRow(about: string, size: number, usersOf: (count: number) => UserEntry[]): Row {
   const prepare: Row['prepare'] = async (count) => {
     const text = JSON.stringify({ users: usersOf(count) });

@@ -27,11 +27,11 @@ export interface Subject {
 interface TableParts {
   /** The keys and values themselves. */
   readonly data: number;
-  /** The overhead in allocated blocks: lengths, revisions and rounding up to a size class. */
+  /** The overhead of the stored entries: their length and revision fields, and padding to the allocator's sizes. */
   readonly blocks: number;
   /** The hash tables and ordered indexes. */
   readonly index: number;
-  /** The rest of the arena's chunks: free blocks and allocation bitmaps. */
+  /** The remaining memory of the arena allocator: free blocks and allocation bitmaps. */
   readonly chunks: number;
 }
 

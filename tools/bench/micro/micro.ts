@@ -18,7 +18,7 @@ const subjectNames = Object.keys(subjects) as SubjectName[];
 const execArgv = [...settlingArgs, '--max-old-space-size=8192'];
 const KEYS_MAX = 50_000_000;
 /**
- * The mixed workload runs this many times as long as a hot path, so that it includes a few full garbage collections.
+ * The get/put workload runs this many times as long as a microbenchmark, to include several full garbage collections.
  */
 const MIX_PER_PATH = 4;
 

@@ -58,7 +58,7 @@ export async function measurePath(path: HotPath, seconds: number): Promise<PathF
 const FRAMES = 1000;
 const BODY_BYTES = READ_KEY + KEY_BYTES;
 const FRAME_BYTES = FRAME_HEADER_BYTES + BODY_BYTES;
-/** This is not a multiple of the frame size, so each chunk boundary splits a frame at a different offset. */
+/** The size of the chunks that the decoder receives. It is chosen so that frames are split at varying offsets. */
 const PIECE_BYTES = 1001;
 
 /** Decodes the smallest common request, a get with a 16-byte key, in complete frames and split across chunks. */
@@ -257,7 +257,7 @@ function fill(keyspace: Keyspace, keys: number): void {
   check(keyspace.size, keys, 'keys stored');
 }
 
-/** Precomputed keys and values. Each timed call uses the next window of them. */
+/** Precomputed keys and values. Each timed call uses the next `WINDOW` of them. */
 class Sample {
   readonly indexes: Uint32Array;
   readonly keys: Uint8Array;
@@ -292,7 +292,7 @@ function lockTablePaths(): HotPath[] {
   ];
 }
 
-/** Acquires and releases uncontended locks in a table in which as many other locks stay held. */
+/** Acquires and releases `LOCKS` uncontended locks, while the lock table contains another `LOCKS` held locks. */
 function free(): () => void {
   const table = new LockTable(new Arena());
   const keys = keysOf(scattered(2 * LOCKS, 2 ** 31));
@@ -358,7 +358,7 @@ const makers: Readonly<Record<PathGroup, (keys: number) => HotPath[]>> = {
 
 export const pathGroups: readonly PathGroup[] = Object.keys(makers) as PathGroup[];
 
-/** Returns the benchmarks of a group. Those that use a key table fill it with `keys` keys. */
+/** Returns the microbenchmarks of a group. `keys` is the number of keys in the key tables that they use. */
 export function pathsOf(group: PathGroup, keys: number): HotPath[] {
   return makers[group](keys);
 }

@@ -12,11 +12,11 @@ export interface Settings {
   readonly rounds: number;
   /** The duration of one round of repeated requests. */
   readonly roundMs: number;
-  /** Another built checkout, or null. */
+  /** The path of another built checkout to compare with, or null. */
   readonly against: string | null;
 }
 
-/** One row of the report. Both arrays have one figure per round. */
+/** A row of the report that compares keyval with another system. Both arrays have one value per round. */
 export interface Comparison {
   readonly measure: string;
   readonly keyval: readonly number[];
@@ -30,7 +30,7 @@ export interface Measurement {
   readonly figures: readonly number[];
 }
 
-/** The figures of one round, by their titles in the report. */
+/** The values that one round has measured, keyed by their row titles in the report. */
 export type Figures = Record<string, number>;
 
 /** Regroups the figures of all rounds into one row per title. */
@@ -48,7 +48,7 @@ export interface Group<S> {
   run(settings: S): Promise<(Comparison | Measurement)[]>;
 }
 
-/** Runs the named groups, and prints their results below `title`. It skips a group whose requirements are not met. */
+/** Runs the named groups of measurements and prints the results. Skips a group whose requirements are not met. */
 export async function measureGroups<S extends Settings>(
   groups: Readonly<Record<string, Group<S>>>,
   names: readonly string[],
@@ -88,7 +88,7 @@ function whyMissing(requirement: Requirement, { against }: Settings): string | n
   return `${requirement} is not installed (apt-get install ${requirement}-server)`;
 }
 
-/** Formats the medians of both sides, and the median and range of their ratios. */
+/** Formats a row: the medians of keyval and of the other system, and the median and range of their ratios. */
 function cellsOf({ measure, keyval, reference, referenceFigures }: Comparison): string[] {
   const ratios = spreadText(spreadOf(ratiosOf(keyval, referenceFigures)));
   return [measure, digits(medianOf(keyval)), reference, digits(medianOf(referenceFigures)), ratios];

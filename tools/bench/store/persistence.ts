@@ -33,7 +33,7 @@ export async function compareDurableWrites({ data, folder, port, rounds, roundMs
   const random = new Prng(4);
   const pick = (texts: readonly string[]): string => texts[random.below(texts.length)] as string;
   const run = async (loops: number, put: Put): Promise<{ perSecond: number; medianMs: number }> => {
-    // A system may still be compacting or checkpointing after its own round.
+    // The system that was measured last may still be compacting or checkpointing, which would slow down this one.
     await untilIdle([...etcd.pids, redis.pid, ...cluster.pids]);
     const startMs = performance.now();
     const all = await measureLatencies({ loops, durationMs: roundMs }, () => put(pick(keys), pick(values)));

@@ -17,7 +17,7 @@ import { compareDurableWrites, compareRestart } from './persistence.ts';
 import { KeyvalCluster, prepareRun } from './systems.ts';
 import { compareBackupAndRestore, compareImport } from './transfers.ts';
 
-/** An idle round lasts this many normal rounds, so that it includes infrequent background work. */
+/** Idle CPU usage is measured for this multiple of a normal round, to include infrequent background work. */
 const ROUND_FACTOR = 5;
 /** The number of idle rounds to wait first, while the servers finish starting and Node.js compiles their code. */
 const WARM_UP_ROUNDS = 3;

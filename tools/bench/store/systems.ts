@@ -26,7 +26,7 @@ export function prepareRun(parentFolder: string): string {
   execFileSync(process.execPath, [join(root, 'tools', 'build.ts')], { stdio: ['ignore', 'ignore', 'inherit'] });
   const folder = mkdtempSync(join(parentFolder, 'keyval-bench-'));
   process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }));
-  // The launchers of an installed package enable the compile cache too.
+  // Node.js's compile cache is enabled, as it is for the commands of an installed keyval package.
   process.env.NODE_COMPILE_CACHE = join(folder, 'compile-cache');
   // Exiting runs the handlers that stop Redis and etcd and delete the files.
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
@@ -37,7 +37,7 @@ export interface KeyvalOptions {
   readonly nodes: number;
   /** The mode of the nodes' SQLite stores, or `none` for no store. */
   readonly store: 'none' | 'behind' | 'through';
-  /** The folder in which the cluster creates its own. */
+  /** The parent folder of the cluster's temporary folder. */
   readonly folder: string;
   /** The first port to try. */
   readonly port: number;
@@ -47,7 +47,7 @@ export interface KeyvalOptions {
   readonly execArgv?: readonly string[];
 }
 
-/** A built cluster with the operations that the store benchmarks need. */
+/** A cluster that runs the compiled code, with the operations that the store benchmarks need. */
 export class KeyvalCluster extends ProcessCluster {
   readonly #checkout: string;
 
@@ -103,7 +103,7 @@ export class KeyvalCluster extends ProcessCluster {
     await this.untilStored();
   }
 
-  /** Resolves when the nodes are idle and no store lags. */
+  /** Resolves when the nodes are idle and have written all changes to their durable stores. */
   async untilStored(): Promise<void> {
     await using client = await this.connect();
     do await untilIdle(this.pids);
@@ -132,7 +132,7 @@ export interface FilledCluster {
   readonly size: number;
 }
 
-/** Starts a cluster with the data set and one with a tenth of it, to measure how a cost depends on the number of keys. */
+/** Starts one cluster with the data set and one with a tenth of it, to show how timings depend on the key count. */
 export async function openLargeAndSmall(
   stack: AsyncDisposableStack,
   { data, folder, port }: Settings,

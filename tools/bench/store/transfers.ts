@@ -25,7 +25,7 @@ export async function compareImport({ data, folder, port, rounds, against }: Set
   return [{ measure, keyval: results.keyval, reference: 'the other checkout', referenceFigures: results.other }];
 }
 
-/** The times of keyval's commands and of `redis-cli` include starting the program. */
+/** Compares backup and restore with Redis. The times include the start-up of the `keyval` and `redis-cli` programs. */
 export async function compareBackupAndRestore(settings: Settings): Promise<Comparison[]> {
   const file = join(settings.folder, 'backup.kvb');
   const backup = await compareBackup(settings, file);

@@ -21,7 +21,7 @@ type CheckName = (typeof CHECKS)[number];
 export type Keys = ReadonlyMap<string, string | null>;
 
 export class Audit extends Checklist<CheckName> {
-  /** The resets of watches and mirrors since their start. */
+  /** Describes each time that a watch or mirror had to reload its keys. */
   readonly resets: string[] = [];
 
   constructor() {
@@ -60,7 +60,7 @@ export class CounterAudit {
   readonly key: string;
   readonly #audit: Audit;
   #least = 0;
-  /** Exceeds `#least` by the number of transfers with an unknown outcome that may still take effect. */
+  /** The highest value that the counter may have: `#least` plus the number of transfers with an unknown outcome. */
   #most = 0;
 
   constructor(audit: Audit, key: string) {

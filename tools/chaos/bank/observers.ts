@@ -1,10 +1,10 @@
-/** The mirrors, watches and registrations that run alongside the transfers. */
+/** The watches, mirrors (local copies of a prefix) and ephemeral keys that clients maintain during the transfers. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Client, KeyvalError } from '../../../src/index.ts';
 import { type Audit, findDifference, type Keys, WatchAudit } from './audit.ts';
 import { BANKS, banksUnder, prefixOf, ROOT, tellerOf } from './keys.ts';
 
-/** Shorter than some faults, so that registrations get lost. */
+/** The lease of the ephemeral keys. It is shorter than some faults, so that the keys sometimes expire. */
 const REGISTRATION_LEASE_MS = 2000;
 const SETTLE_MS_MAX = 60_000;
 const SETTLE_CHECK_MS = 200;
@@ -23,13 +23,13 @@ interface Teller {
   isRegistered(): boolean;
 }
 
-/** Everything ends when its client is closed. */
+/** Runs the mirrors, watches and ephemeral keys of the scenario. Each one stops when its client is closed. */
 export class Observers {
   readonly #audit: Audit;
   readonly #copies: Copy[] = [];
   readonly #tellers: Teller[] = [];
 
-  /** Starts a mirror and a watch for each bank and for the prefix of all banks, and a registration in each bank. */
+  /** Starts a mirror and a watch for each bank and for all banks together, and registers an ephemeral key per bank. */
   static async start(clients: readonly Client[], audit: Audit): Promise<Observers> {
     const observers = new Observers(audit);
     const clientAt = (index: number): Client => clients[index % clients.length] as Client;
@@ -52,7 +52,7 @@ export class Observers {
     const mirror = await client.mirror(prefix);
     mirror.on('change', (events) => {
       for (const bank of banks) audit.checkTotal('totals in mirrors', name, bank, mirror);
-      // A mirror does not announce a reset, but only a reset produces these events.
+      // A mirror does not report that it has reloaded its keys, but events with these causes reveal a reload.
       if (events.some(({ cause }) => cause === 'list' || cause === 'reset')) audit.onReset(name, 'mirror listed again');
     });
     mirror.on('error', (error) => audit.fail(`${name} stopped: ${error.message}`));

@@ -38,7 +38,7 @@ export interface CrashOptions extends StoreSetup {
 
 export interface Round {
   readonly answered: number;
-  /** The number of acknowledged writes that were lost, and how long before the kill the oldest was acknowledged. */
+  /** The number of acknowledged writes that were lost, and the age of the oldest of them at the time of the kill. */
   readonly lost: number;
   readonly oldestLostMs: number;
   /** The time from the start of the processes until every partition serves reads. */
@@ -189,7 +189,7 @@ export function faultOf(before: Values, writes: readonly Write[], after: Values,
   return verdict.verdict === 'linearizable' ? null : formatVerdict(verdict);
 }
 
-/** Returns the lost writes: those acknowledged after the last write of their key that matches the value read. */
+/** Returns the lost writes: acknowledged writes that are newer than the value that their key has after the restart. */
 export function lostOf(writes: readonly Write[], after: Values): Write[] {
   return [...Map.groupBy(writes, ({ key }) => key)].flatMap(([key, own]) => {
     return own.slice(own.findLastIndex(({ value }) => value === after.get(key)) + 1).filter(isAnswered);

@@ -27,7 +27,7 @@ export async function startStoredCluster(store: TestStore, port: number): Promis
   return ProcessCluster.start({ addresses: await freeAddresses(3, port), hasState: true, ownArgs: store.argsOf });
 }
 
-/** Returns what the nodes have logged about their loads since their last start, once that covers every partition. */
+/** Waits until the nodes have logged that every partition is loaded from the store, and returns those log lines. */
 export async function loadsOf(cluster: ProcessCluster, kv: Client): Promise<LoadLine[]> {
   const { length: partitions } = await kv.admin().partitions();
   const loads = (): LoadLine[] => cluster.logged('partitions loaded from the store');
@@ -49,7 +49,7 @@ export async function fill(kv: Client, keys: number): Promise<void> {
   await untilStored(kv);
 }
 
-/** Resolves when no store lags. It waits before each check, because a node reports a lag only at its next tick. */
+/** Waits until all changes are in the stores. Each check is delayed, because nodes update their lag periodically. */
 export async function untilStored(kv: Client): Promise<void> {
   const isStored = async (): Promise<boolean> => {
     await setTimeout(250);

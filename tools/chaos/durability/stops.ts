@@ -29,7 +29,7 @@ const LOOPS = 16;
 const PAUSE_MS_MAX = 40;
 const FAILURE_MS_MAX = 60_000;
 const LOAD_MS = 700;
-/** Gaps are drawn on a logarithmic scale, so that both races and complete hand-overs occur. */
+/** The longest delay between stopping two nodes. Delays are log-uniform, so both very short and long ones occur. */
 const GAP_MS_MAX = 3000;
 
 export interface StopOptions extends StoreSetup {
@@ -49,7 +49,7 @@ export interface StopRound {
   /** The longest time from a signal to the exit of that node. */
   readonly slowestStopMs: number;
   readonly rescueFilesApplied: number;
-  /** Whether every load logged that nothing was lost. */
+  /** Whether the restarted nodes logged for every partition that its data in the store was complete. */
   readonly isKnownComplete: boolean;
   readonly faults: readonly string[];
 }
@@ -148,7 +148,7 @@ async function stopAll(
   return Promise.all(ends);
 }
 
-/** Waits until every node's store fails. A journal still stores writes until a merge finds the tables locked (S34). */
+/** Waits until every node logs a store failure. A node notices locked tables only when it merges its journal (S34). */
 async function untilJournalsFail(cluster: ProcessCluster): Promise<void> {
   await until(() => cluster.logged('store fails').length >= cluster.nodes.length, {
     goal: 'all stores with locked tables fail',

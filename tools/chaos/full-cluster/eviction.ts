@@ -1,6 +1,6 @@
 /**
- * Writes a multiple of the memory limit to three real nodes with `--eviction ttl`, while a client holds locks. Each
- * round writes the limit once, with another value size.
+ * Writes several times the memory limit to three real nodes with `--eviction ttl`, while a client holds locks. Each
+ * round uses a different value size, and writes as many bytes as the limit.
  */
 
 import { setTimeout } from 'node:timers/promises';
@@ -13,7 +13,7 @@ import { until } from '../../until.ts';
 const VALUE_BYTES = [1000, 300, 4000, 20_000, 1_500_000] as const;
 const LOCKS = 100;
 const HOUR_MS = 3_600_000;
-/** One write in this many has no TTL, so that surviving keys are scattered over the arena. */
+/** One write in this many has no TTL, so that keys that cannot be evicted are scattered over the node's memory. */
 const PERMANENT_EVERY = 200;
 const SAMPLE_MS = 100;
 
@@ -28,7 +28,7 @@ export interface Round {
   readonly valueBytes: number;
   readonly writes: number;
   readonly seconds: number;
-  /** The usage of the fullest node as a fraction of the limit: after the round, and the highest sample during it. */
+  /** The memory usage of the fullest node as a fraction of its limit: after the round, and at its peak during it. */
   readonly fullest: number;
   readonly peak: number;
   /** The largest resident set of any node, during or after the round. */

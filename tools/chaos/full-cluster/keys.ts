@@ -9,10 +9,10 @@ import { forEachItem, runLoops } from '../../load.ts';
 import { forEachBackupRow } from '../backups.ts';
 
 const LOOPS = 32;
-/** Longer than it takes a replica to report that it has free memory again. */
+/** The pause before rejected writes are retried. It lets a replica report that it has free memory again. */
 const SETTLE_MS = 1000;
 
-/** Value sizes, and the share of the limit that each may take: uploads, arrays of their own, and arena blocks. */
+/** Three size classes that a node stores differently, and a small filler. `share` is a fraction of the memory limit. */
 const SIZES = [
   { bytes: 1_500_000, share: 0.2 },
   { bytes: 50_000, share: 0.3 },
@@ -44,7 +44,7 @@ export async function fillToLimit(kv: Client, maxMemory: number): Promise<Writte
   let next = 0;
   for (const { bytes, share } of SIZES) {
     const end = written.size + Math.ceil((maxMemory * share) / bytes);
-    // Writes in flight count as well, so a rejection is final only if it is repeated after a pause.
+    // Writes in flight also use memory, so the cluster is full only if it still rejects writes after a pause.
     for (let before = -1; written.size > before && written.size < end; await setTimeout(SETTLE_MS)) {
       before = written.size;
       const loops = bytes > 100_000 ? 1 : LOOPS;

@@ -21,7 +21,7 @@ export interface RecoveryOptions {
   readonly maxMemory: number;
   /** The first port to try. */
   readonly port: number;
-  /** The release that fills the cluster. If it is not the present one, all nodes are then stopped and started in the present one. */
+  /** The version that fills the cluster. If it is an older release, the full cluster is then upgraded. */
   readonly filledBy?: Version;
   readonly onStep?: (step: Step) => void;
 }
@@ -32,7 +32,7 @@ export interface Step {
   readonly seconds: number;
   /** The number of keys that were read and compared afterwards. */
   readonly keys: number;
-  /** The usage of the fullest node afterwards, as a fraction of the limit. */
+  /** The memory usage of the fullest node after the step, as a fraction of its limit. */
   readonly fullest: number;
   readonly residentBytes: number;
 }

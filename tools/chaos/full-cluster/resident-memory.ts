@@ -5,7 +5,7 @@ const MIB = 1024 * 1024;
 
 /** With fewer rounds, the last third of a run would not include every value size. */
 export const ROUNDS_MIN = 15;
-/** The plateau varies with the size of V8's young generation and with the free memory that malloc retains. */
+/** The allowed growth of resident memory, which varies with V8's young generation and with what malloc retains. */
 const VARIATION_BYTES = 32 * MIB;
 const VARIATION_SHARE = 0.1;
 

@@ -38,7 +38,7 @@ export interface Plan {
   /** True if keyval's standard input is a pipe. */
   readonly isPiped: boolean;
   readonly children: readonly (keyof typeof CHILDREN)[];
-  /** The time from the moment both jobs are in place to the disturbance. */
+  /** The delay before the first job is interrupted, counted from when it runs and the second job waits. */
   readonly pauseMs: number;
 }
 
@@ -61,7 +61,7 @@ export interface Setting {
   readonly args: readonly string[];
 }
 
-/** No step of a trial takes longer, unless something hangs. */
+/** The timeout of each step of a trial. Only a step that hangs reaches it. */
 const STEP_SECONDS = 30;
 
 const WORKER = `
@@ -136,7 +136,7 @@ function writeScripts(folder: string, { children, isPiped }: Plan, args: readonl
     ].join('\n'),
     'second.sh': 'flock --shared --nonblock alive true || touch overlap; touch second-ran',
     'first.sh': `echo $$ >pid; exec "$NODE" "$PROGRAM" lock "$KEY" --timeout 30s ${args.join(' ')} -- sh job.sh`,
-    // The terminal stays open after keyval has exited. Otherwise its hang-up would end what keyval left behind.
+    // The terminal stays open after keyval exits. Closing it would kill leftover processes, and so hide a bug.
     'session.sh': [
       'trap : INT; ulimit -c 0',
       `${isPiped ? 'echo input | ' : ''}sh first.sh`,

@@ -11,7 +11,7 @@ const NS_PER_MS = 1e6;
 
 /** In the history, this suffix of a client's name marks a write that was sent after a pause. */
 export const WOKEN = '/woken';
-/** This suffix marks the end of a lock that was lost instead of released. */
+/** In the history, this suffix of a client's name marks a lock that was lost instead of released. */
 export const LOST = '/lost';
 
 export interface ClaimOptions {
@@ -54,7 +54,7 @@ export class Claim {
 
   /** Records that the client relies on the lock from now until its lease expires. */
   recordLease(): void {
-    // The timestamp is taken first, so a pause after it can only shorten the recorded lease.
+    // The clock is read first, so that if the process is paused here, the recorded lease is too short, not too long.
     const nowNs = this.#journal.nowNs();
     const { leaseUntilMs } = this.#client.dispatcher.session.at(this.lock.partition);
     const leftMs = leaseUntilMs - systemClock.monotonicMs();
@@ -125,7 +125,7 @@ export class Claim {
     }
   }
 
-  /** Records the value that was fetched with the lock as a read that started at `sentNs` (L8). */
+  /** Records the value that arrived with the lock's grant as a read that started at `sentNs` (L8). */
   recordFetch(sentNs: number): void {
     const { value, revision } = this.lock;
     const id = this.#journal.call(this.#owner, 'get', this.lock.key as string, {}, sentNs);

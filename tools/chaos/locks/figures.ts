@@ -20,9 +20,9 @@ export interface LateWrites {
 
 export interface LockFigures {
   readonly grants: number;
-  /** The grants for which another client held the lock at the time of the request. */
+  /** The number of grants that had to wait, because another client held the lock when it was requested. */
   readonly afterWait: number;
-  /** The wait times of processes that had no fault during the wait. A request for two locks waits for both. */
+  /** How long lock requests waited, excluding those whose process was hit by a fault during the wait. */
   readonly waitsMs: Percentiles;
   /** The grants that followed an expired lease instead of a release. */
   readonly afterExpiry: number;
@@ -32,7 +32,7 @@ export interface LockFigures {
   readonly late: LateWrites;
   /** The time from the kill of a holder to the grant to a client that was already waiting. */
   readonly afterKillMs: Percentiles;
-  /** The same time, as a multiple of the killed holder's lease. */
+  /** The times in `afterKillMs`, as multiples of the killed holder's lease. */
   readonly afterKillLeases: Percentiles;
   readonly perLoop: { readonly loops: number; readonly min: number; readonly max: number };
 }
@@ -114,7 +114,7 @@ function lateWrites(operations: readonly Operation[], harmed: readonly Harmed[])
   return { refused: count(false), accepted: count(true), unanswered: count(undefined) };
 }
 
-/** Returns the hand-over time for each request that was queued behind a killed holder. */
+/** For each request that was waiting when the lock's holder was killed, returns the time until the lock passed on. */
 function afterKills(grants: Grants, harmed: readonly Harmed[]): { readonly ms: number; readonly leaseMs: number }[] {
   const kills = new Map(harmed.filter(({ kind }) => kind === 'kill').map((harm) => [harm.name, harm]));
   return [...successions(grants)].flatMap(([before, { acquire }]) => {

@@ -18,9 +18,9 @@ export interface Harm {
   readonly atMs: number;
   /** The duration of a pause, a cut or the downtime after a kill, as a multiple of the process's lease. */
   readonly leases: number;
-  /** Whether a cut drops bytes and resets connections, instead of delaying the traffic. */
+  /** Whether a network cut drops bytes and resets connections, instead of delaying the traffic. */
   readonly loses: boolean;
-  /** The fraction of the nodes from which a cut separates the process. */
+  /** The fraction of the nodes that the process cannot reach during a network cut. */
   readonly share: number;
   /** Whether a kill or a pause first waits, for a limited time, until the process holds a lock. */
   readonly hitsHolder: boolean;
@@ -39,7 +39,7 @@ export interface Harmed {
 const EVERY_MS = 2500;
 const KILLS = 0.3;
 const CUTS = 0.2;
-/** The durations of pauses and cuts are log-uniform in this range. The first pause is the longest. */
+/** The range of the durations of pauses and network cuts, in multiples of the lease. The first pause is the longest. */
 const LEASES = { min: 0.5, max: 10 } as const;
 const LONGEST_LEASES = 10.3;
 const CUT_LEASES_MAX = 4;

@@ -9,7 +9,7 @@ import type { Claim } from './claim.ts';
 const POLL_MS = 10;
 /** If no timer ran for this long, the process is assumed to have been paused. */
 const STOPPED_MS = 150;
-/** After reporting a grant, the process holds its locks this long, so that the planned fault hits a holder. */
+/** When a fault is about to hit a lock holder, the process keeps its locks this long, so that it still holds them. */
 const LINGER_MS = 400;
 /** A write after a pause is retried while its outcome is unknown, up to this many attempts. */
 const LATE_ATTEMPTS_MAX = 5;
@@ -38,19 +38,17 @@ export class HeldClaims {
     this.#claims.delete(claim);
   }
 
-  /** Calls back at the next grant. The current locks do not count, because they may be about to be released. */
+  /** Calls `onGranted` when the next lock is granted. Locks that are already held may be about to be released. */
   whenGranted(onGranted: () => void): void {
     this.#onGranted = onGranted;
   }
 
-  /** True while the loops must not release their locks. */
+  /** True while the loops must keep their locks, because a fault is about to hit this process as a lock holder. */
   get lingers(): boolean {
     return performance.now() < this.#lingersUntilMs;
   }
 
-  /**
-   * Detects a pause. Loops also call it after each sleep, because their timer may be the first to fire after the pause.
-   */
+  /** Checks whether this process was just paused. Loops call it after each sleep, as their timer may fire first. */
   look(): void {
     const nowMs = performance.now();
     const wasStopped = nowMs - this.#lookedMs > STOPPED_MS;
@@ -62,7 +60,7 @@ export class HeldClaims {
     }
   }
 
-  /** Stops detecting pauses, and waits for the writes that followed one. */
+  /** Stops checking for pauses of this process, and waits for the fenced writes that it sent after a pause. */
   async settle(): Promise<void> {
     clearInterval(this.#timer);
     await Promise.all(this.#writing);

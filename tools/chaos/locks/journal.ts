@@ -64,7 +64,7 @@ export class Journal {
     this.append({ t: 'ret', id, ts: this.nowNs(), r: outcome === 'not-done' ? 'fail' : 'unknown' });
   }
 
-  /** Records a failure as unknown whatever the error says, because the operation involves other requests too. */
+  /** Records a failure with an unknown outcome, whatever the error says. It is for operations of several requests. */
   doubtful(id: number, p: string, error: unknown): void {
     this.noted(p, error);
     this.append({ t: 'ret', id, ts: this.nowNs(), r: 'unknown' });

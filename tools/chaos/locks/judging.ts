@@ -19,7 +19,7 @@ const READ_MS_MAX = 60_000;
 const READ_AGAIN_MS = 100;
 const NS_PER_MS = 1e6;
 
-/** The counters and fresh tokens that were read after all processes had ended. Null means that a read failed. */
+/** The counter values and new fencing tokens that were read after the run. Null means that a read failed. */
 export interface Last {
   readonly sums: ReadonlyMap<string, number | null>;
   readonly tokens: ReadonlyMap<number, bigint | null>;

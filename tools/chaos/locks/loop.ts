@@ -17,14 +17,14 @@ import type { Journal } from './journal.ts';
 const TRIES = 0.15;
 const UPDATES = 0.2;
 const GROUPS = 0.1;
-/** This exceeds the longest possible wait, even if the earlier holders are paused. */
+/** The timeout of a lock request. It exceeds the longest possible wait, even if earlier holders are paused. */
 const WAIT_MS = 60_000;
 const THINK_MS_MAX = 20;
 /** Most critical sections are short. A few exceed the lease, so that it must be renewed. */
 const SECTION_MS_MAX = 40;
 const LONG_SECTIONS = 0.06;
 const LONG_SECTION_LEASES_MAX = 1.8;
-/** During a long critical section, the holder records this often per lease that it still relies on the lock. */
+/** In a long critical section, the holder records its current lease in the history this many times per lease. */
 const LOOKS_PER_LEASE = 12;
 const CONFIRMED = 0.5;
 const LINGER_STEP_MS = 10;

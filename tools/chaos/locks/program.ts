@@ -17,7 +17,7 @@ export interface ProgramTask {
   readonly endpoints: readonly string[];
   /** The source address of the client. */
   readonly host: string;
-  /** The name of the process. `p2.5` is the fifth process of program 2. */
+  /** The name of the process. `p2.5` is client program 2 in its fifth start. */
   readonly name: string;
   /** The number of this process, which is unique in the run. */
   readonly life: number;

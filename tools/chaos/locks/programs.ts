@@ -54,7 +54,7 @@ export class Program {
     return `p${this.#index + 1}.${this.#lives}`;
   }
 
-  /** The journal files, one for each process that this program has had. */
+  /** The paths of the journals (operation logs), one for each time that this client program was started. */
   get journals(): readonly string[] {
     return this.#journals;
   }
@@ -149,7 +149,7 @@ export class Program {
 
 export class Programs implements AsyncDisposable {
   readonly all: readonly Program[];
-  /** The clock of the journals. */
+  /** The clock for the timestamps in the client processes' journals. */
   readonly nowNs: () => number;
 
   /** Resolves when all processes are connected. @throws Error if one of them does not connect */

@@ -14,7 +14,7 @@ export interface LocksReport {
   readonly harmed: readonly Harmed[];
   readonly figures: LockFigures;
   readonly judged: Omit<JudgedLocks, 'operations' | 'grants'>;
-  /** The problems that the nodes and the client processes have reported. */
+  /** The errors that indicate a bug in a node or a client process. */
   readonly complaints: readonly string[];
 }
 

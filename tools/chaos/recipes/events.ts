@@ -9,30 +9,30 @@ export const ROOT = 'recipes/';
 export const ELECTION: string = `${ROOT}{election}`;
 /** The limit of each semaphore. */
 export const SEMAPHORES: Readonly<Record<string, number>> = { [`${ROOT}{three}`]: 3, [`${ROOT}{five}`]: 5 };
-/** The judge treats the election as a semaphore with one slot. */
+/** The most simultaneous holders of each semaphore and of the election, which allows one leader. */
 export const LIMITS: Readonly<Record<string, number>> = { ...SEMAPHORES, [ELECTION]: 1 };
 export const BARRIER: string = `${ROOT}{barrier}`;
 export const BARRIER_COUNT = 3;
 export const LATCH_COUNT = 3;
 export const CHANNEL: string = `${ROOT}news`;
 
-/** Tokens and revisions are decimal strings. */
+/** An event that a client process records. Tokens and revisions are decimal strings. */
 export type Report =
-  /** The grant had arrived before `ns`, and its `held` was true after `ns`. */
+  /** The process held a permit or the leadership at the time `ns`. */
   | { t: 'held'; name: string; hold: number; token: string; slots: readonly number[]; ns: number }
   /** A fenced increment of the slot's counter returned `count`. */
   | { t: 'fenced'; name: string; slot: number; token: string; count: number }
-  /** After its last release, the process held all permits at once without having closed its client. */
+  /** At the end of the run, the process acquired all permits together, which shows that none had leaked. */
   | { t: 'drained'; name: string }
   /** An observer saw the leader with this token. */
   | { t: 'observed'; token: string }
   | { t: 'arrived'; wait: number }
   | { t: 'left'; wait: number; passed: boolean }
-  /** Written before the request is sent. */
+  /** The process is about to count down a latch. */
   | { t: 'counting'; latch: string; id: string }
   | { t: 'opened'; latch: string; by: 'wait' | 'countDown' }
   | { t: 'published' | 'received'; revision: string; value: string }
-  /** The subscription started or reported a gap, so messages before its next one may be missing. */
+  /** The subscription has just started or has reported a gap, so it may have missed earlier messages. */
   | { t: 'gap'; reason: string };
 
 /** `p` is the name of the process, which changes when it is restarted. */

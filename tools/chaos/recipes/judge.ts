@@ -1,6 +1,6 @@
 /**
- * Checks the journals of the recipes scenario. The checks are sound although processes are paused: the recorded interval
- * of a holder is never longer than the real one, and that of a waiter is never shorter.
+ * Checks the journals of the recipes scenario. A paused process cannot cause a false alarm, because a journal can only
+ * understate how long a permit was held, and only overstate how long a process waited.
  */
 import { Checklist } from '../checklist.ts';
 import type { JournalNote } from '../locks/journal.ts';
@@ -27,7 +27,7 @@ export interface History {
   readonly killedNs: ReadonlyMap<string, number>;
   /** The time at which the last fault had ended. */
   readonly healedNs: number;
-  /** The processes that ran from then until the end. */
+  /** The processes that ran without interruption from `healedNs` until the end. */
   readonly survivors: readonly string[];
 }
 
@@ -71,7 +71,7 @@ export function judgeRecipes(history: History): Checks {
   return checks;
 }
 
-/** Returns one entry per surviving process and recipe: null if it has succeeded since healing, or else the problem. */
+/** Checks that each surviving process used each recipe after the last fault. Each entry is a problem, or null. */
 export function progressOf({ lines, healedNs, survivors }: Omit<History, 'killedNs'>): (string | null)[] {
   const holds = holdsIn(lines).filter(({ fromNs }) => fromNs > healedNs);
   const newLeaders = new Set(holds.filter(({ name }) => name === ELECTION).map(({ token }) => `${token}`));
@@ -95,7 +95,7 @@ function select<T extends Line['t']>(lines: readonly Line[], ...types: T[]): (Li
   return lines.filter((line): line is Line & { t: T } => types.includes(line.t as T));
 }
 
-/** Merges the samples of each grant into an interval. Returns the intervals in the order of their starts. */
+/** Merges the `held` events of each grant into the interval in which it was held. Sorts the intervals by start. */
 function holdsIn(lines: readonly Line[]): Hold[] {
   const holds = new Map<string, Hold>();
   for (const { p, hold, name, token, slots, ns } of select(lines, 'held')) {
@@ -146,7 +146,7 @@ function forEachPair<T>(items: readonly T[], groupOf: (item: T) => string, visit
   }
 }
 
-/** The counter of a slot orders its writes without any clock. Each holder writes at most once. */
+/** Checks the order of fenced writes. Each one increments a counter, which reveals their order without a clock. */
 function checkFencedWrites(checks: Checks, lines: readonly Line[]): void {
   const writes = select(lines, 'fenced').sort((a, b) => a.count - b.count);
   forEachPair(
@@ -202,7 +202,7 @@ function checkLatches(checks: Checks, lines: readonly Line[]): void {
   }
 }
 
-/** Unless it reports a gap, a subscriber must receive each message that was acknowledged or that another received. */
+/** A subscriber must report a gap or receive every message that was acknowledged or delivered to another subscriber. */
 function checkMessages(checks: Checks, lines: readonly Line[]): void {
   const revisions = new Map<string, string>();
   for (const { value, revision } of select(lines, 'published', 'received')) {
@@ -228,7 +228,7 @@ function checkMessages(checks: Checks, lines: readonly Line[]): void {
   );
 }
 
-/** In a note, `p` is the call that failed. */
+/** Counts a failed call, whose name is `p`, and fails the run if its error indicates a bug. */
 function checkNote(checks: Checks, { what, p, code, message }: JournalNote): void {
   checks.count(`${p}: ${code}`);
   if (what === 'bug' || code === 'KV_FORBIDDEN') checks.fail(`${p} failed with ${code}: ${message}`);

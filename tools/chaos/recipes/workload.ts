@@ -11,19 +11,19 @@ import { BARRIER, BARRIER_COUNT, CHANNEL, ELECTION, LATCH_COUNT, type Report, RO
 const RETRY_MS = 100;
 const SAMPLE_MS = 15;
 const HOLD_MS_MAX = 80;
-/** This share of the holders keeps its grant for longer than a lease, so that it depends on renewals. */
+/** This fraction of the permits is held for longer than a lease, which tests lease renewal. */
 const LONG_HOLDS = 0.01;
 /** A holder that is about to be killed or paused keeps its grant this long. */
 const LINGER_MS = 400;
 const SHORT_WAIT_MS_MAX = 400;
 /** Participants pause long enough that a barrier often lacks just one of them. */
 const BARRIER_PAUSE_MS_MAX = 800;
-/** All processes use a new latch in each period of the shared clock. */
+/** All processes switch to a new latch at this interval. They share a clock, so they agree on the latch. */
 const LATCH_PERIOD_MS = 1000;
 const LATCH_TTL_MS = 600_000;
 const PUBLISH_PAUSE_MS_MAX = 100;
 const DRAIN_MS_MAX = 12_000;
-/** The value of a leader until it has published its token. */
+/** The value that a new leader publishes until it replaces it with its fencing token. */
 const NO_TOKEN = 'elected';
 
 export class Workload {
@@ -113,7 +113,7 @@ export class Workload {
     });
   }
 
-  /** Samples `held` for a random time. It then makes a fenced write even if the grant was lost, as a stale holder would. */
+  /** Holds a grant for a random time, and then sends a fenced write, even if the grant was lost in the meantime. */
   async #hold(name: string, grant: Permit | Leadership, slots: readonly number[]): Promise<void> {
     const [hold, token] = [this.#nextId++, `${grant.token}`];
     const usualMs = this.#random.float() < LONG_HOLDS ? 1.2 * this.#task.leaseMs : this.#upTo(HOLD_MS_MAX);
@@ -195,7 +195,7 @@ export class Workload {
     }
   }
 
-  /** Acquires everything once more. This must precede `close`, which would free whatever this client has leaked. */
+  /** Acquires all permits and the leadership, to detect leaks. It runs before `close`, which would free leaked ones. */
   async #drain(): Promise<void> {
     const drain = async (name: string, acquire: () => Promise<unknown>): Promise<void> => {
       const result = await retryUntil(acquire, performance.now() + DRAIN_MS_MAX, RETRY_MS);

@@ -117,7 +117,7 @@ class BankRun {
     return result;
   }
 
-  /** After each backup, it also breaks the lock of a registration, whose client must then restore it. */
+  /** Takes backups repeatedly. After each, it breaks an ephemeral key's lock, which the client must restore. */
   async #takeBackups(signal: AbortSignal): Promise<void> {
     const { client, cluster } = this.#scene;
     while (!signal.aborted) {

@@ -14,9 +14,7 @@ import { type Course, type Scene, type SceneOptions, withScene } from '../scene.
 /** The time in which the clients open their sessions and the JIT warms up. */
 export const WARM_UP_MS = 3000;
 const SLEEP_MS_MIN = 20;
-/**
- * The cluster replaces a node that is down for a second, so each longer fault causes re-replication and rebalancing.
- */
+/** The cluster replaces a node after 1 s of downtime, so every longer fault causes re-replication and rebalancing. */
 export const HEALING: Partial<SceneOptions> = { nodeArgs: ['--replace-after', '1s'] };
 /** Slow faults may extend the run to this multiple of `--seconds`. */
 const STRETCH = 2;

@@ -57,7 +57,7 @@ export function startPrograms(
 ): Promise<Programs> {
   say(`starting ${options.lockClients} client processes with ${options.lockLoops} loops each`);
   return Programs.start({
-    // A process may be restarted after all initial nodes have been replaced.
+    // The addresses of spare nodes are included, because all initial nodes may be replaced during the run.
     endpoints: [...scene.endpoints, ...scene.hosts.spares.map(({ address }) => address)],
     hosts: scene.programHosts,
     folder: join(folder, 'programs'),

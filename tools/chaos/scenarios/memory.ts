@@ -1,7 +1,7 @@
 /**
- * The chaos scenario for the size of a node's process. It writes values of 100 bytes to 8 MiB while one backup is
- * killed, stopped, paused or slow, and while a watcher and a reader hardly receive anything. It does so once with a
- * fixed set of keys, and once as a cache whose values change in size. The launcher checks the peak of every process.
+ * The chaos scenario that checks the nodes' peak resident memory. It writes values of 100 bytes to 8 MiB while a backup
+ * node is killed, stopped, paused or slow, and while a watcher and a reader have very slow connections. It runs once
+ * with a fixed set of keys, and once as a cache whose values change in size.
  */
 
 import { KeyvalError } from '../../../src/errors.ts';
@@ -22,10 +22,10 @@ type Fault = (typeof FAULTS)[number];
 /** The bandwidth of a slow backup, and of the slow client. */
 const SLOW_BACKUP_BYTES_PER_SECOND = 4 * MIB;
 const SLOW_CLIENT_BYTES_PER_SECOND = 50_000;
-/** Without eviction, the keys take at most this share of the limit. */
+/** Without eviction, the keys take at most this fraction of the memory limit. */
 const DATA_SHARE = 0.6;
 const KEYS_PER_SIZE_MAX = 2000;
-/** The most writes, and about the most bytes, that are in flight. */
+/** The limits on the writes in flight: their number, and their approximate total size. */
 const LOOPS_MAX = 64;
 const IN_FLIGHT_BYTES = 16 * MIB;
 const HEAL_MS_MAX = 120_000;
@@ -113,7 +113,7 @@ async function runRound(scene: Scene, round: Round, limitBytes: number, duration
   return { ...round, writtenBytes, peakBytes, failures: [...failures].map((text) => `${name}: ${text}`) };
 }
 
-/** Starts a fault of `backup`. Disposing of the result ends it, and all network faults. */
+/** Injects a fault into the node `backup`. Disposing of the result ends that fault and all network faults. */
 async function inject({ cluster, relays }: Scene, backup: ClusterNode, fault: Fault): Promise<AsyncDisposable> {
   if (fault === 'killed' || fault === 'stopped') await backup.signal(fault === 'killed' ? 'SIGKILL' : 'SIGTERM');
   else if (fault === 'paused') void backup.signal('SIGSTOP');
@@ -139,7 +139,7 @@ interface Writes extends Round {
   readonly failures: Set<string>;
 }
 
-/** Writes as much as the memory limit, unless the time runs out first. Returns the bytes written. */
+/** Writes as many bytes as the memory limit, unless the time runs out first. Returns the number of bytes written. */
 async function writeValues(writes: Writes): Promise<number> {
   const { writer, reader, valueBytes, limitBytes, durationMs, failures, isCache, fault } = writes;
   const value = 'v'.repeat(valueBytes);
@@ -151,7 +151,7 @@ async function writeValues(writes: Writes): Promise<number> {
     try {
       await writer.put(key, value, { ttlMs: 3_600_000 });
       writtenBytes += valueBytes;
-      // These reads time out. Until then, the node holds their values, even after they have been replaced.
+      // The slow reader's gets time out. Until then, the node must retain their values, even if they are overwritten.
       if (valueBytes > MIB) reader.get(key).catch(() => undefined);
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;

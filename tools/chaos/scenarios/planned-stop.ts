@@ -22,7 +22,7 @@ interface Stop {
   readonly node: string;
   readonly wasCommander: boolean;
   readonly primaryOf: number;
-  /** The longest time without a reply, for each partition whose primary the node was. */
+  /** For each partition that had the stopped node as its primary, the longest time without a reply. */
   readonly gapsMs: Percentiles;
   readonly tookMs: number;
   readonly exitCode: number | null;

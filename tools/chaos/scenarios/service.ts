@@ -21,12 +21,12 @@ import { FRESH_MS, Users } from '../service/users.ts';
 
 /** The time before each fault in which the usual response times are measured. */
 const HEALTHY_MS = 1000;
-/** How long every feature must work before a round ends. A timestamp from before the fault is outdated by then. */
+/** Every feature must work for this long before a round ends, so that results from before the fault cannot count. */
 const STEADY_MS = FRESH_MS + 500;
 const RECOVERY_MS_MAX = 90_000;
 const USE_INTERVAL_MS = 250;
 const POLL_MS = 250;
-/** How long a copy gets no new requests before a deployment stops it, as behind a load balancer. */
+/** Before a deployment stops a service instance, it gets no new requests for this long, as behind a load balancer. */
 const DRAIN_MS = 1500;
 
 export async function runService(course: Course): Promise<Outcome> {
@@ -37,8 +37,8 @@ export async function runService(course: Course): Promise<Outcome> {
 }
 
 /**
- * Plays the rounds while each feature is used once every `intervalMs`, and judges them. It ends early if the service does
- * not recover from a round.
+ * Injects one fault per round while simulated users use each feature every `intervalMs`, and checks the results. The
+ * run ends early if the service does not recover from a fault.
  */
 export async function playRounds(
   course: Course,
@@ -60,7 +60,7 @@ export async function playRounds(
     try {
       await delay(HEALTHY_MS);
       const times = await playFault(site, round, leadersIn(site, [...claims, ...users.claims]));
-      // Ctrl-C does not interrupt this wait, because the judge would report the features that it cut off.
+      // Ctrl-C does not interrupt this wait, because features that were still recovering would be reported as broken.
       isWorking = await untilSteady(site, users, times.servesMs);
       const listeningMs = Object.fromEntries(site.copies.map((copy) => [copy.options.name, copy.listeningMs]));
       rounds.push({ round, ...times, listeningMs, visits: users.visits, probes: users.probes });
@@ -80,7 +80,7 @@ export async function playRounds(
   return { ...verdict, failures, played: rounds.length };
 }
 
-/** Injects the fault and repairs it. Resolves when the cluster serves and all nodes and copies have started. */
+/** Injects a fault and repairs it. Resolves when the cluster serves and all nodes and service instances are up. */
 async function playFault(
   site: Site,
   round: Round,
@@ -89,7 +89,7 @@ async function playFault(
   const { service } = round;
   const affected = site.copies.filter((copy) => leaders.includes(copy) === service?.isLeader);
   const [start, stop] = [
-    // Copies that start together would take the processor from the running ones, whose pages are being timed.
+    // Service instances that start together would take CPU time from the running ones, whose responses are timed.
     async () => {
       for (const copy of affected) await copy.start();
     },
@@ -107,13 +107,13 @@ async function playFault(
 
   const repairMs = performance.now();
   await repair();
-  // The other nodes have served all along, but an EventSource that connects directly needs this one.
+  // The killed node must be ready too, because a browser's EventSource may connect directly to that node.
   if (round.fault === 'kill-node') await Promise.all(site.cluster.nodes.map(untilReady));
   if (!(await site.untilServing(RECOVERY_MS_MAX))) throw new Error('the cluster does not serve after the repair');
   const servesMs = performance.now();
   await Promise.all(site.cluster.nodes.map(untilReady));
   await stopped;
-  // This also replaces a copy that has crashed, so that the later rounds can run.
+  // This also restarts any service instance that has crashed, so that the later rounds can run.
   await Promise.all(site.copies.map((copy) => copy.start()));
   return { faultMs, repairMs, servesMs };
 }
@@ -163,8 +163,8 @@ async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promi
 }
 
 /**
- * Restarts the copies in turn with another limit for their semaphore, alternately a higher and a lower one. A long report
- * holds a permit under the old limit throughout, so the semaphore is never idle.
+ * Simulates a deployment: restarts the service instances in turn with a different semaphore limit. A long-running
+ * request holds a permit under the old limit throughout, so the limit changes while the semaphore is in use.
  */
 async function deploy({ copies, cluster }: Site): Promise<void> {
   const oldLimit = (copies[0] as Copy).concurrentReports;
@@ -181,7 +181,7 @@ async function deploy({ copies, cluster }: Site): Promise<void> {
     copy.concurrentReports = oldLimit === 2 ? 4 : 2;
     await copy.start();
   }
-  await delay(DRAIN_MS); // The last copy also has to serve some reports beside the old permit.
+  await delay(DRAIN_MS); // The last instance must also serve requests while the old permit is held.
   for (const permit of permits) permit.assertHeld();
 }
 
@@ -195,7 +195,7 @@ async function untilReady(node: ClusterNode): Promise<void> {
   throw new Error(`${node.address} did not become ready:\n${node.logTail()}`);
 }
 
-/** Waits until every feature of every copy has worked for a while since `sinceMs`. Returns false if that takes too long. */
+/** Waits until all features of all service instances have worked steadily since `sinceMs`. False means a timeout. */
 async function untilSteady(site: Site, users: Users, sinceMs: number, stop?: AbortSignal): Promise<boolean> {
   const isSteady = ({ options: { name } }: Copy): boolean =>
     FEATURES.every((feature) => {
@@ -209,7 +209,7 @@ async function untilSteady(site: Site, users: Users, sinceMs: number, stop?: Abo
   return false;
 }
 
-/** Returns the copy of each pair that last said that it was the leader. */
+/** Returns, for each pair of service instances, the one that most recently claimed to be the leader. */
 function leadersIn(site: Site, claims: readonly Claim[]): Copy[] {
   return site.copies.filter(
     ({ options }) => claims.findLast(({ election }) => election === options.shop)?.copy === options.name,

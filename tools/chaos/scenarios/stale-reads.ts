@@ -24,7 +24,7 @@ const RECOVERY_MS_MAX = 45_000;
 
 interface Round {
   readonly reads: readonly Read[];
-  /** The number of the keys' partitions that had another primary when the node resumed. */
+  /** The number of tested partitions that had failed over to another primary by the time the paused node resumed. */
   readonly taken: number;
   readonly blocker: string | null;
 }

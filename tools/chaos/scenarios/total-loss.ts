@@ -16,7 +16,7 @@ const NODES = 3;
 const KEYS = 100;
 /** After the restart, the cluster waits this long for earlier leases to expire before it grants a lock. */
 const MAX_LEASE = `${LEASE_MS}ms`;
-/** This covers the wait for nodes that may still serve (R9), the wait for leases, and the start-up. */
+/** The timeout of the recovery. The cluster first waits until no old node can still serve (R9) and leases expire. */
 const RECOVERY_MS_MAX = 120_000;
 const POLL_MS = 500;
 const STOPPED_MS = 5000;

@@ -1,11 +1,11 @@
 /**
- * Stands in for a browser tab. It runs the script of the example's page with Node's EventSource, which needs a process
- * with `--experimental-eventsource`, and replies to each question with the banners that its tabs display.
+ * Simulates a browser in a child process, which needs `--experimental-eventsource`. It runs the script of the example
+ * service's page in each tab, and reports to the parent which banner text each tab displays.
  */
 import { runInNewContext } from 'node:vm';
 import { answerQuestions } from '../../child.ts';
 
-/** Opens a tab with this name and page. Null only reads the banners. */
+/** A request to open a tab with this name and HTML, or null to only read the banners of the open tabs. */
 export type BrowserQuestion = { readonly tab: string; readonly html: string } | null;
 
 const banners = new Map<string, { textContent: string }>();

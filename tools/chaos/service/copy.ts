@@ -1,4 +1,4 @@
-/** Starts and stops one copy of examples/service/, and records how each of its processes ends. */
+/** Starts and stops one instance ("copy") of examples/service/, and records how each of its processes ends. */
 
 import { join } from 'node:path';
 import { root } from '../../cluster/checkout.ts';
@@ -7,20 +7,20 @@ import { poll } from '../../until.ts';
 import type { Exit } from './observations.ts';
 
 const START_MS_MAX = 60_000;
-/** A copy that ignores SIGTERM for this long is killed, which fails the run. */
+/** A service instance that ignores SIGTERM for this long is killed, which fails the run. */
 const KILL_AFTER_MS = 60_000;
 const POLL_MS = 50;
 
 export interface CopyOptions {
   readonly name: string;
-  /** The prefix of its keys, which it shares with the other copy of its pair. */
+  /** The prefix of the instance's keys. Instances run in pairs, and both members of a pair use the same prefix. */
   readonly shop: string;
-  /** The address on which it listens and from which it connects. */
+  /** The address on which the service instance listens and from which it connects. */
   readonly host: string;
   readonly port: number;
   readonly endpoints: string;
   readonly eventsOrigin: string;
-  /** The folder for its logs. */
+  /** The folder for the service instance's logs. */
   readonly folder: string;
 }
 
@@ -28,10 +28,10 @@ export class Copy implements AsyncDisposable {
   readonly options: CopyOptions;
   readonly url: string;
   readonly exits: Exit[] = [];
-  /** True while a load balancer would send requests to it. */
+  /** True while a load balancer would send requests to this service instance. */
   isListening = false;
   listeningMs = 0;
-  /** The limit of the semaphore with which the next process starts. */
+  /** The semaphore limit that the service instance uses at its next start. */
   concurrentReports = 2;
   #process: NodeProcess | null = null;
   #signalledMs: number | null = null;

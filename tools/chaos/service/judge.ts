@@ -24,7 +24,7 @@ export interface Verdict {
 const FAIL_FAST_AFTER_MS = 3000;
 const SLOWDOWN_MS_MAX = 100;
 const RESUME_MS_MAX = 5000;
-/** The cluster waits for 1.2 times the default lease before it grants a lock whose holder it has lost. */
+/** After losing track of a lock's holder, the cluster waits this long (1.2 default leases) to grant the lock again. */
 const OLD_LEASE_MS = 12_000;
 const STOP_MS_MAX = 6000;
 
@@ -55,7 +55,7 @@ function judgeCrashes(exits: readonly Exit[]): Verdict {
   return { text: `Crashes: ${failures.length} of ${exits.length} service processes.`, failures, delays: [] };
 }
 
-/** Each term has a higher token, so a copy must not claim a term after another claim has shown it to be over. */
+/** Checks that no service instance claims to be the leader after a leader with a higher fencing token was seen. */
 function judgeLeaders(claims: readonly Claim[]): Verdict {
   const terms = [...Map.groupBy(claims, ({ election, token, copy }) => `${election} ${token} ${copy}`).values()].map(
     (group) => ({
@@ -98,7 +98,7 @@ function judgeIndependentPages({ rounds, exits }: Observations): Verdict {
     [...Map.groupBy(healthy, seriesOf)].map(([series, visits]) => [series, percentile(visits.map(durationOf), 50)]),
   );
   const slowdownOf = (visit: Visit): number => durationOf(visit) - (usualMs.get(seriesOf(visit)) ?? 0);
-  // A copy that is shutting down may close a connection before it has read the request.
+  // A service instance that is shutting down may close a connection before it has read the request.
   const isCutShort = ({ copy, sentMs, doneMs, failure }: Visit): boolean =>
     failure !== null &&
     exits.some((exit) => exit.copy === copy && (exit.signalledMs ?? Infinity) < doneMs && sentMs < exit.endedMs);
@@ -115,7 +115,7 @@ function judgeIndependentPages({ rounds, exits }: Observations): Verdict {
     const example = `${seriesOf(worst)} took ${milliseconds(slowdownOf(worst))} ms longer than usual, ${when}`;
     delays.push(`${nameOf(rounds, index)}: ${slow.length} of ${visits.length} pages were slow; ${example}`);
   }
-  // The starting nodes compete with the services for the processor, so this phase has no limit.
+  // Response times during the recovery have no limit, because the starting nodes take CPU time from the service.
   const recovering = rounds.flatMap(({ round, repairMs, servesMs, visits }) =>
     visits
       .filter(({ page }) => isFullOutage(round.fault) && INDEPENDENT_PAGES.includes(page))
@@ -134,9 +134,9 @@ function judgeIndependentPages({ rounds, exits }: Observations): Verdict {
 }
 
 /**
- * Returns the requests for independent pages from 3 s into a full outage. The outage of a copy starts with its last
- * successful transaction, because stopping nodes serve a little longer, and a black hole may spare the copy. The
- * last 100 ms are left out, because such a request can exceed the limit only after the outage, while the nodes start.
+ * Returns the requests for pages that must work without the cluster, from 3 s into a complete outage. For each service
+ * instance, the outage starts after its last successful transaction. The last 100 ms are left out, because those
+ * requests may be slowed down by the restarting nodes.
  */
 function visitsDuringOutage({ round, faultMs, repairMs, visits, probes }: RoundRecord): Visit[] {
   if (!isFullOutage(round.fault)) return [];
@@ -199,7 +199,7 @@ function isFullOutage(fault: Fault): boolean {
   return !INVISIBLE_FAULTS.includes(fault) && fault !== 'store-outage';
 }
 
-/** A registration does not wait after a restart of all nodes, but after a black hole its old lock can still exist. */
+/** Returns true if the feature can recover from this fault only after the leases of its old locks have expired. */
 function waitsForOldLeases(feature: Feature, fault: Fault): boolean {
   if (feature === 'registration') return fault.startsWith('black-hole');
   return (feature === 'leader' || feature === 'semaphore') && isFullOutage(fault);

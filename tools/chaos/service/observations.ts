@@ -16,7 +16,7 @@ export const FEATURES = [
 export type Feature = (typeof FEATURES)[number];
 
 export interface Timed {
-  /** The copy of the service, such as `nginx-1`. It keeps its name when it restarts. */
+  /** The name of the service instance, such as `nginx-1`. It stays the same across restarts. */
   readonly copy: string;
   readonly sentMs: number;
   readonly doneMs: number;
@@ -36,7 +36,7 @@ export interface Probe extends Timed {
   readonly works: boolean;
 }
 
-/** A response in which a copy said that it was the leader. */
+/** A response in which a service instance claimed to be the leader. */
 export interface Claim extends Timed {
   readonly election: string;
   readonly token: bigint;
@@ -45,10 +45,10 @@ export interface Claim extends Timed {
 /** The end of a service process. */
 export interface Exit {
   readonly copy: string;
-  /** When it was sent SIGTERM, or null if it ended without that. */
+  /** When the process was sent SIGTERM, or null if it exited on its own. */
   readonly signalledMs: number | null;
   readonly endedMs: number;
-  /** The exit code, or the signal that ended it. */
+  /** The exit code of the process, or the signal that ended it. */
   readonly status: number | string;
 }
 
@@ -59,7 +59,7 @@ export interface RoundRecord {
   readonly repairMs: number;
   /** When the repaired cluster first served a write and a read of every partition. */
   readonly servesMs: number;
-  /** When each copy last started to listen. */
+  /** When each service instance last started to listen. */
   readonly listeningMs: Readonly<Record<string, number>>;
   readonly visits: readonly Visit[];
   readonly probes: readonly Probe[];
@@ -72,8 +72,8 @@ export interface Observations {
 }
 
 /**
- * Returns when a feature of a copy resumed: the end of its first successful probe that started after `sinceMs` and after
- * every unsuccessful one. Returns infinity if there is none.
+ * Returns when a feature of a service instance recovered: the end of the first successful probe that started after
+ * `sinceMs` and after all failed probes. Returns Infinity if the feature did not recover.
  */
 export function resumedMs(probes: readonly Probe[], copy: string, feature: Feature, sinceMs: number): number {
   const own = probes.filter((probe) => probe.copy === copy && probe.feature === feature);

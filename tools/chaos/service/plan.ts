@@ -16,13 +16,13 @@ export type Fault = (typeof FAULTS)[number];
 
 export interface Round {
   readonly fault: Fault;
-  /** How long the fault lasts. A rolling restart or deployment ignores it, and continues as soon as each step is done. */
+  /** How long the fault lasts. Rolling restarts and deployments have no fixed duration, and ignore this value. */
   readonly outageMs: number;
   /** The node that `kill-node` kills, or with which a rolling restart starts. */
   readonly node: number;
-  /** Whether a black hole delivers the bytes when it ends, or loses them and resets their connections. */
+  /** Whether a network outage delays the traffic (`hold`), or discards it and resets the connections (`drop`). */
   readonly cut: 'hold' | 'drop';
-  /** One copy of the service starts or stops `afterMs` into the outage. */
+  /** One service instance starts or stops `afterMs` into the outage. */
   readonly service?: { readonly action: 'starts' | 'stops'; readonly isLeader: boolean; readonly afterMs: number };
 }
 
@@ -35,7 +35,7 @@ export interface PlanOptions {
 export const NODES = 3;
 const SHORTEST_MS = 1000;
 
-/** The plan repeats these rounds. Each half contains every fault. */
+/** The sequence of faults that a plan repeats. Each half of the list contains every kind of fault. */
 const CYCLE: readonly (readonly [Fault, ('starts' | 'stops')?])[] = [
   ['kill-node'],
   ['rolling-restart'],
@@ -62,8 +62,8 @@ const CYCLE: readonly (readonly [Fault, ('starts' | 'stops')?])[] = [
 ];
 
 /**
- * Returns the rounds in a random order. The first two plain stops and kills of all nodes have the longest and the
- * shortest outage. The other outages last up to half of the longest, and most are short, which bounds the run's length.
+ * Returns the rounds in a random order. Stopping all nodes and killing all nodes are tested with the longest and the
+ * shortest outage. The other outages are at most half as long as the longest, to keep the run short.
  */
 export function planRounds({ rounds, faults, longestOutage }: PlanOptions, random: Prng): Round[] {
   const cycle = CYCLE.filter(([fault]) => faults.includes(fault));
@@ -88,7 +88,7 @@ export function planRounds({ rounds, faults, longestOutage }: PlanOptions, rando
     .map(({ round }) => round);
 }
 
-/** Returns true if the fault restarts nodes or copies of the service in turn, and so has no length of its own. */
+/** Returns true if the fault restarts nodes or service instances one by one, and so has no fixed duration. */
 export function isRolling(fault: Fault): boolean {
   return fault === 'rolling-restart' || fault === 'deployment';
 }

@@ -1,7 +1,7 @@
 /**
- * Is preloaded into each copy of the example service, so that the example itself needs no code for the tests. It sets the
- * copy's environment, ends the copy with the tool, and gives the copy its own source address, which a black hole can
- * then cut off alone.
+ * Preloaded into each instance of the example service, so that the example itself needs no test code. It sets the
+ * environment, exits when the chaos tool does, and gives the instance its own source address, so that a network fault
+ * can target that instance alone.
  */
 import { syncBuiltinESMExports } from 'node:module';
 import net from 'node:net';

@@ -38,7 +38,7 @@ export class Site implements AsyncDisposable {
   #tabs: Promise<Record<string, string>> | null = null;
   #turn = 0;
 
-  /** Resolves when the copies listen and the browser has loaded their pages. Throws if something does not start. */
+  /** Starts all servers, and resolves when the browser has loaded each service instance's page. Throws on failure. */
   static async start({ options: { port, storeMode }, folder }: Course): Promise<Site> {
     const entry = await buildEntry();
     await using started = new AsyncDisposableStack();
@@ -96,7 +96,7 @@ export class Site implements AsyncDisposable {
     this.#started = started;
   }
 
-  /** Returns the banner that the page of each copy displays. */
+  /** Returns the banner text that the page of each service instance displays. */
   readTabs(): Promise<Record<string, string>> {
     this.#tabs ??= this.#browser.ask<Record<string, string>>(null).finally(() => {
       this.#tabs = null;
@@ -104,7 +104,7 @@ export class Site implements AsyncDisposable {
     return this.#tabs;
   }
 
-  /** Changes the setting `banner` of both pairs, as an operator would. It does nothing while the cluster is down. */
+  /** Changes the `banner` setting of all service instances. It does nothing while the cluster is down. */
   async setBanners(text: string): Promise<void> {
     await Promise.all(SHOPS.map((shop) => this.#operate('PUT', `/kv/${shop}/settings/banner`, text)));
   }
@@ -121,7 +121,7 @@ export class Site implements AsyncDisposable {
     return false;
   }
 
-  /** Sends a request to the next running node, past its relay. Returns whether it succeeded. */
+  /** Sends an HTTP request directly to the next running node, bypassing its proxy. Returns whether it succeeded. */
   async #operate(method: string, path: string, body: string | null = null): Promise<boolean> {
     const { up } = this.cluster;
     if (up.length === 0) return false;

@@ -1,6 +1,6 @@
 /**
- * Plays the users of the example service during one round. They use every feature of every copy at a fixed rate, whether
- * or not their earlier requests have completed, and record what they see.
+ * Simulates the users of the example service during one fault. They use every feature of every service instance at a
+ * fixed rate, whether or not their earlier requests have completed, and record what they see.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Copy } from './copy.ts';
@@ -8,7 +8,7 @@ import type { Claim, Feature, Probe, Visit } from './observations.ts';
 import type { Site } from './site.ts';
 
 const REQUEST_MS_MAX = 60_000;
-/** The banner, the last order and the leader's output are timestamps. An older one shows that updates have stopped. */
+/** Several features display a regularly updated timestamp. One that is older than this shows that updates stopped. */
 export const FRESH_MS = 2500;
 
 interface Reply {
@@ -23,11 +23,11 @@ export class Users {
   readonly #site: Site;
   readonly #pending: Set<Promise<unknown>> = new Set();
   readonly #timer: NodeJS.Timeout;
-  /** The newest timestamp that each feature of each copy has shown. */
+  /** The newest timestamp that each feature of each service instance has shown. */
   readonly #newest: Map<string, number> = new Map();
   #lastId = 0;
 
-  /** Starts to use each feature of each copy once every `intervalMs`. */
+  /** Starts to use each feature of each service instance once every `intervalMs`. */
   constructor(site: Site, intervalMs: number) {
     this.#site = site;
     this.#timer = setInterval(() => this.#onTick(intervalMs), intervalMs);
@@ -44,7 +44,7 @@ export class Users {
     const work = Promise.all([
       this.#site.setBanners(`${Date.now()}`),
       this.#lookAtTabs(),
-      // The copies take turns, so that their requests do not arrive in one burst.
+      // The requests to the service instances are staggered, so that they do not all arrive at the same moment.
       ...copies.map((copy, index) => delay((index * intervalMs) / copies.length).then(() => this.#use(copy))),
     ]);
     this.#pending.add(work);
@@ -81,7 +81,7 @@ export class Users {
     return { sessions: cart?.text === JSON.stringify([id]) };
   }
 
-  /** Views a new product twice. The second response must come from the cache, and must count against the limit. */
+  /** Requests a new product twice. The second response must come from the cache and have a rate limit header. */
   async #viewProduct(copy: Copy, id: string): Promise<Results> {
     const first = await this.#request(copy, 'GET', `/products/${id}`);
     await delay(2); // Without the cache, the second response then has another `loadedAt`.
@@ -109,7 +109,7 @@ export class Users {
     };
   }
 
-  /** Returns the response, or null if the request failed or the copy is no longer listening. */
+  /** Returns the response, or null if the request failed or the service instance is no longer listening. */
   async #request(copy: Copy, method: string, path: string, headers = {}): Promise<Reply | null> {
     if (!copy.isListening) return null;
     const visit = { copy: copy.options.name, page: `/${path.split('/')[1]}`, sentMs: performance.now() };
@@ -125,7 +125,7 @@ export class Users {
     }
   }
 
-  /** Judges a feature by its newest timestamp, because a delayed write can replace a value with an older one. */
+  /** Checks that a feature's newest timestamp is recent. The last one shown may be older, after a delayed write. */
   #freshness(copy: Copy, feature: Feature, timestamp: number): Results {
     if (Number.isNaN(timestamp)) return { [feature]: false };
     const key = `${copy.options.name} ${feature}`;
