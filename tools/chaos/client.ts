@@ -59,3 +59,10 @@ export async function connectFrom(
   await waitForFirstConnection(client, settings, undefined);
   return client;
 }
+
+/** Acquires and releases a lock, and returns the fencing token of that grant. */
+export async function freshToken(client: Client, key: string, options?: { readonly waitMs: number }): Promise<bigint> {
+  const lock = await client.lock(key, options);
+  await lock.release({ confirm: true });
+  return lock.token;
+}

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { runKeyval } from '../cluster/checkout.ts';
 import { TestStore } from '../cluster/store.ts';
 import type { Login } from './client.ts';
-import { HEALING } from './scenarios/faults.ts';
+import { HEALING_ARGS } from './scenarios/faults.ts';
 import { type Course, type Scene, withScene } from './scene.ts';
 
 /** The credentials of each participant. */
@@ -22,11 +22,9 @@ const OPEN_ACCESS: Access = { nodeArgs: [], backupArgs: [] };
 /** Creates a cluster secret, a user who may access only the keys under `root`, and a user who may only read. */
 async function createUsers(folder: string, root: string): Promise<Access> {
   const [secret, password] = [randomBytes(24).toString('hex'), randomBytes(24).toString('hex')];
-  const [secretFile, passwordFile, users] = [
-    join(folder, 'secret'),
-    join(folder, 'password'),
-    join(folder, 'users.json'),
-  ];
+  const secretFile = join(folder, 'secret');
+  const passwordFile = join(folder, 'password');
+  const users = join(folder, 'users.json');
   await writeFile(secretFile, secret, { mode: 0o600 });
   await writeFile(passwordFile, password, { mode: 0o600 });
   const files = ['--users', users, '--password-file', passwordFile];
@@ -49,7 +47,7 @@ export async function withDeployment<T>(
   const { options, folder } = course;
   const access = options.user ? await createUsers(folder, root) : OPEN_ACCESS;
   await using store = await TestStore.prepare({ store: options.store, mode: options.storeMode });
-  const nodeArgs = [...access.nodeArgs, ...((options.losses > 0 && HEALING.nodeArgs) || [])];
+  const nodeArgs = [...access.nodeArgs, ...(options.losses > 0 ? HEALING_ARGS : [])];
   const choices = { programs, nodeArgs, ownArgs: store.argsOf, login: access.operator };
-  return await withScene(course, (scene) => play(scene, access), choices);
+  return await withScene(course, choices, (scene) => play(scene, access));
 }

@@ -100,7 +100,7 @@ function fault(random: Prng, kind: FaultKind, { min, max }: { readonly min: numb
   };
 }
 
-function times<T>(count: number, make: (index: number) => T): T[] {
+export function times<T>(count: number, make: (index: number) => T): T[] {
   return Array.from({ length: count }, (_, index) => make(index));
 }
 
@@ -112,4 +112,9 @@ export function shuffled<T>(items: readonly T[], random: Prng): T[] {
     [result[at], result[other]] = [result[other] as T, result[at] as T];
   }
   return result;
+}
+
+/** Returns randomly chosen hosts: the fraction `share` of them, but at least one. */
+export function randomShare(hosts: readonly string[], share: number, random: Prng): string[] {
+  return shuffled(hosts, random).slice(0, Math.max(1, Math.round(hosts.length * share)));
 }

@@ -13,6 +13,7 @@ import { Pacer } from '../loadgen/pacer.ts';
 import { RecordedRequests } from '../loadgen/recorded-requests.ts';
 import { Values } from '../loadgen/values.ts';
 import { LEASE_MS } from './client.ts';
+import { times } from './faults.ts';
 import { retryUntil } from './retry.ts';
 import type { Watch } from './watch.ts';
 
@@ -41,91 +42,64 @@ export interface GenerationOptions {
   readonly watch: Watch;
 }
 
-export class Generation {
-  readonly #options: GenerationOptions;
-  readonly #history: HistoryWriter;
-  #stopped = false;
+/**
+ * Runs until `stop` aborts and all requests have completed, and then reads every key. Returns the number of unreadable
+ * keys.
+ */
+export async function runGeneration(options: GenerationOptions, stop: AbortSignal): Promise<number> {
+  const { index, keys, clients, loopsPerClient, seed, watch } = options;
+  const history = new HistoryWriter({ path: options.history, nowNs: watch.nowNs, writer: 0, writers: 1 });
+  history.meta({ ttl: LEASE_MS * NS_PER_MS, seed });
+  const recorded = (client: Client, owner: string): RecordedRequests =>
+    new RecordedRequests({ client, history, owner, valueBytes: VALUE_BYTES });
+  const revisions = new BigUint64Array(1 + Math.max(...keys));
+  const host = flowHostOf(options, stop);
+  const loops = clients.flatMap((client, number) =>
+    times(loopsPerClient, (loop) => {
+      const owner = `${number}.${loop}`;
+      const values = new Values(1 + number * loopsPerClient + loop, VALUE_BYTES);
+      const operations = new Operations({ requests: watch.over(recorded(client, owner)), values, revisions });
+      return runFlow(host, { random: new Prng(seed).fork(`${index}.${owner}`), operations, increments: null });
+    }),
+  );
+  await Promise.all(loops);
+  const unread = await readAll(recorded(clients[0] as Client, 'end'), keys);
+  history.close();
+  return unread;
+}
 
-  constructor(options: GenerationOptions) {
-    this.#options = options;
-    this.#history = new HistoryWriter({ path: options.history, nowNs: options.watch.nowNs, writer: 0, writers: 1 });
-    this.#history.meta({ ttl: LEASE_MS * NS_PER_MS, seed: options.seed });
-  }
-
-  stop(): void {
-    this.#stopped = true;
-  }
-
-  /**
-   * Runs until it is stopped and all requests have completed, and then reads every key. Returns the number of
-   * unreadable keys.
-   */
-  async run(): Promise<number> {
-    const { keys, clients, loopsPerClient } = this.#options;
-    const revisions = new BigUint64Array(1 + Math.max(...keys));
-    const host = this.#host();
-    const loops = clients.flatMap((client, number) =>
-      Array.from({ length: loopsPerClient }, (_, loop) => this.#loop(host, client, number, loop, revisions)),
-    );
-    await Promise.all(loops);
-    const unread = await this.#readAll();
-    this.#history.close();
-    return unread;
-  }
-
-  #host(): FlowHost {
-    const { keys, watch, rate } = this.#options;
-    const isStopped = (): boolean => this.#stopped;
-    return {
-      mix: new Mix(parseMix(MIX)),
-      picker: { pick: (random) => keys[random.below(keys.length)] as number },
-      pacer: new Pacer({
-        firstNs: watch.nowNs(),
-        intervalNs: NS_PER_SECOND / rate,
-        nowNs: watch.nowNs,
-        after: (delayMs, callback) => void setTimeout(callback, delayMs),
-        isStopped,
-      }),
+function flowHostOf({ keys, watch, rate }: GenerationOptions, stop: AbortSignal): FlowHost {
+  return {
+    mix: new Mix(parseMix(MIX)),
+    picker: { pick: (random) => keys[random.below(keys.length)] as number },
+    pacer: new Pacer({
+      firstNs: watch.nowNs(),
+      intervalNs: NS_PER_SECOND / rate,
       nowNs: watch.nowNs,
-      begin: () => !this.#stopped,
-      get stopped() {
-        return isStopped();
-      },
-      answered: (_kind, durationNs) => watch.took(durationNs),
-      failed: (_kind, error) => {
-        if (!(error instanceof KeyvalError)) throw error;
-      },
-    };
-  }
+      after: (delayMs, callback) => void setTimeout(callback, delayMs),
+      isStopped: () => stop.aborted,
+    }),
+    nowNs: watch.nowNs,
+    begin: () => !stop.aborted,
+    get stopped() {
+      return stop.aborted;
+    },
+    answered: (_kind, durationNs) => watch.took(durationNs),
+    failed: (_kind, error) => {
+      if (!(error instanceof KeyvalError)) throw error;
+    },
+  };
+}
 
-  #loop(host: FlowHost, client: Client, number: number, loop: number, revisions: BigUint64Array): Promise<void> {
-    const { index, seed, loopsPerClient, watch } = this.#options;
-    const owner = `${number}.${loop}`;
-    const values = new Values(1 + number * loopsPerClient + loop, VALUE_BYTES);
-    const requests = watch.over(this.#recorded(client, owner));
-    const operations = new Operations({ requests, values, revisions });
-    const random = new Prng(seed).fork(`${index}.${owner}`);
-    return runFlow(host, { random, operations, increments: null });
-  }
-
-  #recorded(client: Client, owner: string): RecordedRequests {
-    return new RecordedRequests({ client, history: this.#history, owner, valueBytes: VALUE_BYTES });
-  }
-
-  /**
-   * Reads every key, so that the checker detects lost writes. These reads are in the history, but not in the
-   * statistics.
-   */
-  async #readAll(): Promise<number> {
-    const requests = this.#recorded(this.#options.clients[0] as Client, 'end');
-    const untilMs = performance.now() + READ_MS_MAX;
-    const isRead = (read: () => Promise<unknown>): Promise<true | null> =>
-      retryUntil(() => read().then(() => true as const), untilMs, READ_AGAIN_MS);
-    const reads = this.#options.keys.flatMap((key) => [
-      isRead(() => requests.get(dataKey(key))),
-      isRead(() => requests.get(numberKey(key))),
-      isRead(async () => requests.release(await requests.lock(lockKey(key)))),
-    ]);
-    return (await Promise.all(reads)).filter((read) => read === null).length;
-  }
+/** Reads every key, so that the checker detects lost writes. These reads are in the history, but not in the statistics. */
+async function readAll(requests: RecordedRequests, keys: readonly number[]): Promise<number> {
+  const untilMs = performance.now() + READ_MS_MAX;
+  const isRead = (read: () => Promise<unknown>): Promise<true | null> =>
+    retryUntil(() => read().then(() => true as const), untilMs, READ_AGAIN_MS);
+  const reads = keys.flatMap((key) => [
+    isRead(() => requests.get(dataKey(key))),
+    isRead(() => requests.get(numberKey(key))),
+    isRead(async () => requests.release(await requests.lock(lockKey(key)))),
+  ]);
+  return (await Promise.all(reads)).filter((read) => read === null).length;
 }

@@ -8,6 +8,7 @@
  *     127.0.3.11     the chaos tool itself, which is exempt from faults
  *     127.0.4.11     with --balancer, the load balancer in front of all nodes
  */
+import { times } from './faults.ts';
 
 const FIRST = 11;
 export const TOOL_HOST: string = `127.0.3.${FIRST}`;
@@ -27,11 +28,10 @@ export interface Hosts {
   /** The addresses for nodes that join later. */
   readonly spares: readonly NodeHosts[];
   readonly clients: readonly string[];
-  readonly tool: string;
 }
 
 export function hostsOf(nodes: number, clients: number, port: number, spares = 0): Hosts {
-  const all = range(nodes + spares).map((index) => ({
+  const all = times(nodes + spares, (index) => ({
     host: `127.0.0.${FIRST + index}`,
     listen: `127.0.0.${FIRST + index}:${port}`,
     address: `127.0.1.${FIRST + index}:${port}`,
@@ -39,11 +39,6 @@ export function hostsOf(nodes: number, clients: number, port: number, spares = 0
   return {
     nodes: all.slice(0, nodes),
     spares: all.slice(nodes),
-    clients: range(clients).map((index) => `127.0.2.${FIRST + index}`),
-    tool: TOOL_HOST,
+    clients: times(clients, (index) => `127.0.2.${FIRST + index}`),
   };
-}
-
-function range(count: number): number[] {
-  return Array.from({ length: count }, (_, index) => index);
 }

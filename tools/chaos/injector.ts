@@ -5,10 +5,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
-import { type Fault, type FaultKind, shuffled } from './faults.ts';
+import { type Fault, type FaultKind, randomShare } from './faults.ts';
+import type { NodeHosts } from './hosts.ts';
+import { untilMember, untilRemoved, untilReplicatedOn } from './members.ts';
 import { pauseProcess } from './pause.ts';
 import { NO_FAULTS } from './relay.ts';
-import { Replacements } from './replacements.ts';
 import type { Scene } from './scene.ts';
 import { partitionsOf, type WhoIsWho } from './who-is-who.ts';
 
@@ -40,7 +41,7 @@ const NS_PER_MS = 1e6;
 const NO_GAP = { partition: 0, ns: 0, endNs: 0 } as const;
 /** The new primary must reply within this time. */
 const FAILOVER_MS_MAX = 15_000;
-/** Every replica must be in sync again within this time. */
+/** Every replica must be in sync again, and each step of a replacement must complete, within this time. */
 const RECOVERY_MS_MAX = 45_000;
 /** The settings of the faults `delay` and `clog`, which is a bandwidth limit. */
 const DELAY = { delayMs: 40, jitterMs: 80 } as const;
@@ -49,12 +50,12 @@ const CLOG = { bytesPerSecond: 30_000 } as const;
 export class Injector {
   readonly #scene: Scene;
   readonly #random: Prng;
-  readonly #replacements: Replacements;
+  readonly #spares: NodeHosts[];
 
   constructor(scene: Scene, random: Prng) {
     this.#scene = scene;
     this.#random = random;
-    this.#replacements = new Replacements(scene, RECOVERY_MS_MAX);
+    this.#spares = [...scene.hosts.spares];
   }
 
   /**
@@ -67,14 +68,18 @@ export class Injector {
     const node = this.#target(fault, before);
     const led = partitionsOf(before, node.address);
     const unknownBefore = load.sightings.totals.unknown;
-    const failoversMs = await this.#carryOut(fault, node, led);
+    const isKill = fault.kind.startsWith('kill');
+    let failoversMs: number[] = [];
+    if (isKill || fault.kind === 'loss of a machine') failoversMs = await this.#kill(fault, node, led);
+    else if (fault.kind === 'pause') await this.#pause(fault, node);
+    else await this.#disturb(fault, node);
     const blocker = (await this.#restore(fault, node)) ?? (await this.#scene.untilHealthy(RECOVERY_MS_MAX));
     return {
       kind: fault.kind,
       node: node.address,
       primaryOf: led.length,
       hitCommander: before.commander === node.address,
-      forgot: fault.forgets && fault.kind.startsWith('kill'),
+      forgot: fault.forgets && isKill,
       failoversMs,
       ...this.#longestGap(),
       unknown: load.sightings.totals.unknown - unknownBefore,
@@ -90,20 +95,6 @@ export class Injector {
     const leading = up.filter((node) => node !== commander && partitionsOf(now, node.address).length > 0);
     const among = aim === 'primary' && leading.length > 0 ? leading : up;
     return among[this.#random.below(among.length)] as ClusterNode;
-  }
-
-  #carryOut(fault: Fault, node: ClusterNode, led: readonly number[]): Promise<number[]> {
-    switch (fault.kind) {
-      case 'kill of a primary':
-      case 'kill of the commander':
-      case 'kill of any node':
-      case 'loss of a machine':
-        return this.#kill(fault, node, led);
-      case 'pause':
-        return this.#pause(fault, node);
-      default:
-        return this.#disturb(fault, node);
-    }
   }
 
   #mark(): void {
@@ -127,27 +118,52 @@ export class Injector {
   /** Restarts a killed node or replaces a lost one. Returns the problem if that fails. */
   async #restore(fault: Fault, node: ClusterNode): Promise<string | null> {
     if (node.isUp) return null;
-    if (fault.kind === 'loss of a machine') return this.#replacements.replace(node, fault);
+    if (fault.kind === 'loss of a machine') return this.#replace(node, fault);
     node.launch({ forget: fault.forgets });
     return node.untilReady();
   }
 
-  async #pause({ lastsMs }: Fault, node: ClusterNode): Promise<never[]> {
+  /**
+   * Replaces a lost machine with a new node at a different address, without reconfiguring the workload's clients. The
+   * lost member is removed either immediately, or after the cluster has rebuilt its replicas. Returns null on
+   * success, or the reason why a step timed out.
+   */
+  async #replace(lost: ClusterNode, { loses: isRemovedFirst, forgets: losesSuccessor }: Fault): Promise<string | null> {
+    const { client, cluster } = this.#scene;
+    const add = (): ClusterNode => cluster.add(this.#spares.shift() as NodeHosts);
+    const remove = (node: ClusterNode): Promise<string | null> =>
+      untilRemoved(client, node.address, true, RECOVERY_MS_MAX);
+    // This new node is killed permanently as soon as it has joined, while it is still receiving its replicas.
+    const addAndLose = async (): Promise<string | null> => {
+      const node = add();
+      const blocker = await untilMember(client, node.address, RECOVERY_MS_MAX);
+      await cluster.lose(node);
+      return blocker ?? remove(node);
+    };
+    await cluster.lose(lost);
+    return (
+      (isRemovedFirst ? await remove(lost) : null) ??
+      (losesSuccessor ? await addAndLose() : null) ??
+      (await add().untilReady()) ??
+      (await untilReplicatedOn(client, cluster.endpoints, RECOVERY_MS_MAX)) ??
+      (await remove(lost))
+    );
+  }
+
+  async #pause({ lastsMs }: Fault, node: ClusterNode): Promise<void> {
     const { awake } = await pauseProcess(node.pid, lastsMs);
     this.#mark();
     await awake;
-    return [];
   }
 
-  async #disturb(fault: Fault, node: ClusterNode): Promise<never[]> {
+  async #disturb(fault: Fault, node: ClusterNode): Promise<void> {
     const { relays, hosts } = this.#scene;
     const nodes = this.#scene.cluster.nodes.filter((other) => other !== node).map((other) => other.host);
-    const others = fault.kind === 'clients cut off' ? hosts.clients : this.#some(nodes, fault.share);
+    const others = fault.kind === 'clients cut off' ? hosts.clients : randomShare(nodes, fault.share, this.#random);
     await this.#strike(fault, node.host, others);
     this.#mark();
     await delay(fault.lastsMs);
     await relays.between(node.host, [...others, ...hosts.clients], NO_FAULTS);
-    return [];
   }
 
   async #strike({ kind, loses, inwards }: Fault, host: string, others: readonly string[]): Promise<void> {
@@ -159,11 +175,6 @@ export class Injector {
     else if (kind !== 'one-way partition') await relays.between(host, others, { cut });
     else if (inwards) await Promise.all(others.map((other) => relays.set(other, host, { cut })));
     else await Promise.all(others.map((other) => relays.set(host, other, { cut })));
-  }
-
-  /** Returns randomly chosen hosts: the fraction `share` of them, but at least one. */
-  #some(hosts: readonly string[], share: number): string[] {
-    return shuffled(hosts, this.#random).slice(0, Math.max(1, Math.round(hosts.length * share)));
   }
 
   #longestGap(): Pick<Incident, 'longestGapMs' | 'longestGapAt'> {

@@ -4,6 +4,7 @@
  */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 
 const judge: string = fileURLToPath(new URL('../judge.ts', import.meta.url));
 const MEMORY_MIB = 4096;
@@ -30,23 +31,12 @@ interface JudgeOutput {
 }
 
 async function judgeOne(history: string): Promise<Judgement> {
-  const { verdict, violations } = JSON.parse(await run(history)) as JudgeOutput;
+  const args = [`--max-old-space-size=${MEMORY_MIB}`, judge, '--json', history];
+  const limits = { maxBuffer: OUTPUT_BYTES_MAX, timeout: JUDGE_MS_MAX };
+  // The checker also exits with a non-zero code for a violation, but then it prints its verdict.
+  const { stdout, stderr, message } = await promisify(execFile)(process.execPath, args, limits).catch((error) => error);
+  if (!stdout?.startsWith('{')) throw new Error(`the judge cannot judge ${history}: ${stderr || message}`);
+  const { verdict, violations } = JSON.parse(stdout) as JudgeOutput;
   const broken = violations.map(({ family, key, rule }) => `${history}: ${family} ${key}: ${rule}`);
   return { history, verdict, violations: verdict === 'undecided' ? [`${history}: undecided`, ...broken] : broken };
-}
-
-function run(history: string): Promise<string> {
-  const args = [`--max-old-space-size=${MEMORY_MIB}`, judge, '--json', history];
-  return new Promise((resolve, reject) => {
-    execFile(
-      process.execPath,
-      args,
-      { maxBuffer: OUTPUT_BYTES_MAX, timeout: JUDGE_MS_MAX },
-      (error, stdout, stderr) => {
-        // The checker also exits with a non-zero code for a violation, but then it prints its verdict.
-        if (stdout.startsWith('{')) resolve(stdout);
-        else reject(new Error(`the judge cannot judge ${history}: ${stderr || error?.message}`));
-      },
-    );
-  });
 }

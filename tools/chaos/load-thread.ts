@@ -8,7 +8,7 @@ import { clockFrom } from '../loadgen/clock.ts';
 import { serve } from '../thread.ts';
 import { connectFrom, type Login } from './client.ts';
 import { evenKeys } from './even-keys.ts';
-import { Generation } from './generation.ts';
+import { runGeneration } from './generation.ts';
 import { Sightings } from './sightings.ts';
 import { type Figures, Watch } from './watch.ts';
 
@@ -49,10 +49,11 @@ export class LoadThread {
   readonly #task: LoadTask;
   readonly #clients: readonly Client[];
   readonly #watch: Watch;
-  #running: Promise<number>[] = [];
-  #histories: string[] = [];
+  readonly #running: Promise<number>[] = [];
+  readonly #histories: string[] = [];
   #generations = 0;
-  #generation: Generation | null = null;
+  /** Stops the current generation. */
+  #stopper = new AbortController();
   #nextKey: number;
   #timer: NodeJS.Timeout | undefined;
 
@@ -74,20 +75,13 @@ export class LoadThread {
     this.#generations += 1;
     const history = `${this.#task.history}-${this.#generations}`;
     this.#histories.push(history);
-    this.#generation?.stop();
+    this.#stopper.abort();
+    this.#stopper = new AbortController();
     const chosen = evenKeys(this.#nextKey, keys, this.#watch.sightings.partitions);
     this.#nextKey = 1 + Math.max(...chosen);
-    this.#generation = new Generation({
-      index: this.#generations - 1,
-      clients: this.#clients,
-      loopsPerClient: Math.ceil(loops / this.#clients.length),
-      keys: chosen,
-      rate,
-      seed,
-      history,
-      watch: this.#watch,
-    });
-    this.#running.push(this.#generation.run());
+    const workload = { clients: this.#clients, loopsPerClient: Math.ceil(loops / this.#clients.length), rate, seed };
+    const generation = { index: this.#generations - 1, keys: chosen, history, watch: this.#watch };
+    this.#running.push(runGeneration({ ...workload, ...generation }, this.#stopper.signal));
   }
 
   /** Returns the statistics since the previous call. */
@@ -100,12 +94,9 @@ export class LoadThread {
    */
   async rest(): Promise<Recorded> {
     clearInterval(this.#timer);
-    this.#generation?.stop();
-    const unread = await Promise.all(this.#running);
-    const histories = this.#histories;
-    this.#running = [];
-    this.#histories = [];
-    return { histories, unread: unread.reduce((sum, keys) => sum + keys, 0) };
+    this.#stopper.abort();
+    const unread = await Promise.all(this.#running.splice(0));
+    return { histories: this.#histories.splice(0), unread: unread.reduce((sum, keys) => sum + keys, 0) };
   }
 
   async close(): Promise<void> {

@@ -6,6 +6,8 @@
  *     node .11 ──► relay 127.0.1.12 ──► node .12        bytes of lane .11>.12
  *              ◄──                  ◄──                 bytes of lane .12>.11, on the same connection
  */
+
+import { once } from 'node:events';
 import { createServer, connect as dial, type Server, type Socket } from 'node:net';
 import { Tamperer, type Tampering } from './tampering.ts';
 
@@ -16,27 +18,20 @@ import { Tamperer, type Tampering } from './tampering.ts';
 export type Cut = 'open' | 'hold' | 'drop';
 
 /** The network faults that apply to the traffic from one host to another. */
-export class Lane {
-  cut: Cut = 'open';
+interface Lane {
+  readonly cut: Cut;
   /** Each chunk is delayed by `delayMs` plus up to `jitterMs`. The order is preserved. */
-  delayMs = 0;
-  jitterMs = 0;
+  readonly delayMs: number;
+  readonly jitterMs: number;
   /** The bandwidth limit. */
-  bytesPerSecond: number = Number.POSITIVE_INFINITY;
-
-  get isPlain(): boolean {
-    return this.cut === 'open' && this.delayMs === 0 && this.jitterMs === 0 && this.bytesPerSecond === Infinity;
-  }
+  readonly bytesPerSecond: number;
 }
 
-export interface LaneFaults {
-  readonly cut?: Cut;
-  readonly delayMs?: number;
-  readonly jitterMs?: number;
-  readonly bytesPerSecond?: number;
-}
+export const NO_FAULTS: Lane = { cut: 'open', delayMs: 0, jitterMs: 0, bytesPerSecond: Number.POSITIVE_INFINITY };
 
-export const NO_FAULTS: LaneFaults = { cut: 'open', delayMs: 0, jitterMs: 0, bytesPerSecond: Number.POSITIVE_INFINITY };
+function hasNoFaults({ cut, delayMs, jitterMs, bytesPerSecond }: Lane): boolean {
+  return cut === 'open' && delayMs === 0 && jitterMs === 0 && bytesPerSecond === Infinity;
+}
 
 /** The relay stops reading from a sender while more than this many of its bytes are queued. */
 const WAITING_BYTES_MAX: number = 4 * 1024 * 1024;
@@ -75,7 +70,7 @@ export class RelayNetwork {
     return network;
   }
 
-  #listen({ listen, target }: RelayAddress): Promise<void> {
+  async #listen({ listen, target }: RelayAddress): Promise<void> {
     const targets = [target].flat();
     let turn = 0;
     const server = createServer({ noDelay: true, allowHalfOpen: true }, (caller) => {
@@ -83,10 +78,7 @@ export class RelayNetwork {
       this.#accept(caller, targets[turn % targets.length] as string);
     });
     this.#servers.push(server);
-    return new Promise((resolve, reject) => {
-      server.once('error', reject);
-      server.listen(parse(listen), resolve);
-    });
+    await once(server.listen(parse(listen)), 'listening');
   }
 
   #accept(caller: Socket, target: string): void {
@@ -101,21 +93,19 @@ export class RelayNetwork {
 
   #lane(from: string, to: string): Lane {
     const name = `${from}>${to}`;
-    const known = this.#lanes.get(name);
-    if (known !== undefined) return known;
-    const lane = new Lane();
+    const lane = this.#lanes.get(name) ?? { ...NO_FAULTS };
     this.#lanes.set(name, lane);
     return lane;
   }
 
   /** Sets the faults of the traffic from `from` to `to`. Omitted settings keep their values. */
-  set(from: string, to: string, faults: LaneFaults): void {
+  set(from: string, to: string, faults: Partial<Lane>): void {
     Object.assign(this.#lane(from, to), faults);
     for (const connection of this.#connections) connection.laneChanged();
   }
 
   /** Sets the faults in both directions between `host` and each of the others. */
-  between(host: string, others: readonly string[], faults: LaneFaults): void {
+  between(host: string, others: readonly string[], faults: Partial<Lane>): void {
     for (const other of others) {
       this.set(host, other, faults);
       this.set(other, host, faults);
@@ -124,7 +114,7 @@ export class RelayNetwork {
 
   /** Removes all faults. */
   heal(): void {
-    for (const lane of this.#lanes.values()) Object.assign(lane, new Lane());
+    for (const lane of this.#lanes.values()) Object.assign(lane, NO_FAULTS);
     for (const connection of this.#connections) connection.laneChanged();
   }
 
@@ -166,7 +156,6 @@ class RelayedConnection {
   readonly #sockets: readonly [Socket, Socket];
   readonly #directions: readonly [Direction, Direction];
   readonly #gone: () => void;
-  #isGone = false;
 
   constructor(
     caller: Socket,
@@ -199,14 +188,11 @@ class RelayedConnection {
   }
 
   reset(): void {
-    for (const direction of this.#directions) direction.stop();
-    for (const socket of this.#sockets) socket.resetAndDestroy();
     this.#forget();
+    for (const socket of this.#sockets) socket.resetAndDestroy();
   }
 
   #forget(): void {
-    if (this.#isGone) return;
-    this.#isGone = true;
     for (const direction of this.#directions) direction.stop();
     this.#gone();
   }
@@ -230,7 +216,7 @@ class Direction {
   #waitingBytes = 0;
   /** The time at which the bandwidth limit lets the next chunk pass. */
   #freeAtMs = 0;
-  #timer: NodeJS.Timeout | null = null;
+  #timer: NodeJS.Timeout | undefined;
   #lost = false;
   #stopped = false;
 
@@ -253,7 +239,7 @@ class Direction {
       this.#lost = true;
       return;
     }
-    if (this.#waiting.length === 0 && this.#lane.isPlain) {
+    if (this.#waiting.length === 0 && hasNoFaults(this.#lane)) {
       if (!this.#to.write(chunk)) this.#from.pause();
       return;
     }
@@ -277,8 +263,7 @@ class Direction {
 
   /** Forwards all chunks that are due. */
   pump(): void {
-    if (this.#timer !== null) clearTimeout(this.#timer);
-    this.#timer = null;
+    clearTimeout(this.#timer);
     while (!this.#stopped && this.#lane.cut === 'open') {
       const next = this.#waiting[0];
       if (next === undefined) return this.#readOn();
@@ -308,8 +293,7 @@ class Direction {
 
   stop(): void {
     this.#stopped = true;
-    if (this.#timer !== null) clearTimeout(this.#timer);
-    this.#timer = null;
+    clearTimeout(this.#timer);
     this.#waiting.length = 0;
   }
 }

@@ -11,7 +11,7 @@ import { percent, rounded } from '../figures.ts';
 import { startThread, type Thread } from '../thread.ts';
 import { poll } from '../until.ts';
 import { balancerOfRun, connectFrom, type Login } from './client.ts';
-import { type Hosts, hostsOf } from './hosts.ts';
+import { type Hosts, hostsOf, TOOL_HOST } from './hosts.ts';
 import { Load } from './load.ts';
 import type { ChaosOptions } from './options.ts';
 import type { RelayNetwork } from './relay.ts';
@@ -61,8 +61,8 @@ export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rat
 /** Starts the cluster, proxies and workload, and runs `play`. Everything is stopped afterwards, even if it throws. */
 export async function withScene<T>(
   { options, folder, say }: Course,
+  choices: Partial<SceneOptions>,
   play: (scene: Scene) => Promise<T>,
-  choices: Partial<SceneOptions> = {},
 ): Promise<T> {
   say('starting the nodes');
   await using scene = await Scene.start({ ...options, folder, ...choices });
@@ -95,7 +95,7 @@ export class Scene implements AsyncDisposable {
     const args = ['--partitions', `${PARTITIONS}`, '--log-level', 'info', ...nodeArgs];
     const settings = { folder: join(folder, 'nodes'), args, ownArgs, hasState: true, isNew, entry };
     const cluster = started.use(await ProcessCluster.start({ addresses: hosts.nodes, ...settings }));
-    const client = started.use(await connectFrom(hosts.tool, endpoints, 'chaos', { login: options.login }));
+    const client = started.use(await connectFrom(TOOL_HOST, endpoints, 'chaos', { login: options.login }));
     const task = { ...options, endpoints, hosts: hosts.clients.slice(0, CLIENTS) };
     const load = started.use(await Load.start({ ...task, history: history ?? join(folder, 'history') }, PARTITIONS));
     const parts = { hosts, relays: relays.calls, cluster, client, load };

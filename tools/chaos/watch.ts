@@ -57,14 +57,11 @@ export class Watch {
 
   /** Wraps `requests` so that the result of every call is recorded. */
   over(requests: Requests): Requests {
-    const noted = async (name: keyof Requests, args: readonly [string | Lock, ...unknown[]]): Promise<unknown> => {
-      const [subject] = args;
+    const noted = async (name: keyof Requests, subject: string | Lock, ...rest: unknown[]): Promise<unknown> => {
       const key = typeof subject === 'string' ? subject : (subject.key as string);
       const calledNs = this.nowNs();
       try {
-        const result = await (requests[name] as (...args: readonly unknown[]) => Promise<unknown>).apply(requests, [
-          ...args,
-        ]);
+        const result = await Reflect.apply(requests[name], requests, [subject, ...rest]);
         this.#answered(key, calledNs);
         return result;
       } catch (error) {
@@ -74,12 +71,7 @@ export class Watch {
         throw error;
       }
     };
-    return new Proxy(requests, {
-      get:
-        (_, name: keyof Requests) =>
-        (...args: [string | Lock]) =>
-          noted(name, args),
-    });
+    return new Proxy(requests, { get: (_, name: keyof Requests) => noted.bind(null, name) });
   }
 
   #answered(key: string, calledNs: number): void {

@@ -58,16 +58,11 @@ export function findBlocker(views: readonly ClusterView[], nodes: number): strin
     if (node.commander !== commander) return `${node.address} follows ${node.commander || 'nobody'}, not ${commander}`;
     const { members, partitions } = cluster;
     if (members.up !== nodes) return `${node.address} knows of ${members.up} members that are up`;
-    if (partitions.ok !== partitions.total) return `${node.address}: ${partitionsText(partitions)}`;
+    const { ok, total, incomplete, belowMin, withoutPrimary, lost } = partitions;
+    const states = `${incomplete} incomplete, ${belowMin} below min, ${withoutPrimary} without primary, ${lost} lost`;
+    if (ok !== total) return `${node.address}: of ${total} partitions ${states}`;
   }
   return answers.length === nodes ? null : `${answers.length} members are known`;
-}
-
-type PartitionCounts = NonNullable<StatusAnswer['cluster']>['partitions'];
-
-function partitionsText({ total, incomplete, belowMin, withoutPrimary, lost }: PartitionCounts): string {
-  const states = `${incomplete} incomplete, ${belowMin} below min, ${withoutPrimary} without primary, ${lost} lost`;
-  return `of ${total} partitions ${states}`;
 }
 
 /** Returns the partitions whose primary is `address`. */

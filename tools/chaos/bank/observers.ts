@@ -9,25 +9,14 @@ const REGISTRATION_LEASE_MS = 2000;
 const SETTLE_MS_MAX = 60_000;
 const SETTLE_CHECK_MS = 200;
 
-/** The state of a mirror or watch. */
-interface Copy {
-  readonly name: string;
-  readonly prefix: string;
-  readonly keys: Keys;
-  isStale(): boolean;
-}
-
-interface Teller {
-  readonly key: string;
-  readonly value: string;
-  isRegistered(): boolean;
-}
+/** Compares one observer with the cluster's keys, and returns the problem or null. */
+type Comparison = (actual: Keys) => string | null;
 
 /** Runs the mirrors, watches and ephemeral keys of the scenario. Each one stops when its client is closed. */
 export class Observers {
   readonly #audit: Audit;
-  readonly #copies: Copy[] = [];
-  readonly #tellers: Teller[] = [];
+  readonly #copies: Comparison[] = [];
+  readonly #tellers: Comparison[] = [];
 
   /** Starts a mirror and a watch for each bank and for all banks together, and registers an ephemeral key per bank. */
   static async start(clients: readonly Client[], audit: Audit): Promise<Observers> {
@@ -56,7 +45,7 @@ export class Observers {
       if (events.some(({ cause }) => cause === 'list' || cause === 'reset')) audit.onReset(name, 'mirror listed again');
     });
     mirror.on('error', (error) => audit.fail(`${name} stopped: ${error.message}`));
-    this.#copies.push({ name, prefix, keys: mirror, isStale: () => mirror.stale });
+    this.#addCopy(name, prefix, mirror, () => mirror.stale);
   }
 
   /** Resolves when the watch is synced. */
@@ -76,8 +65,15 @@ export class Observers {
       if (error.code !== 'KV_CLOSED') this.#audit.fail(`${name} stopped: ${error.message}`);
       reject(error);
     });
-    this.#copies.push({ name, prefix, keys: checker.keys, isStale: () => isStale });
+    this.#addCopy(name, prefix, checker.keys, () => isStale);
     return promise;
+  }
+
+  #addCopy(name: string, prefix: string, keys: Keys, isStale: () => boolean): void {
+    this.#copies.push((actual) => {
+      const problem = isStale() ? 'is still stale' : findDifference(prefix, keys, actual);
+      return problem && `${name} ${problem}`;
+    });
   }
 
   async #addTeller(client: Client, key: string, value: string): Promise<void> {
@@ -85,7 +81,9 @@ export class Observers {
     registration.on('lost', () => this.#audit.count('registrations lost'));
     registration.on('restored', () => this.#audit.count('registrations restored'));
     registration.on('error', (error) => this.#audit.fail(`${key} could not be restored: ${error.message}`));
-    this.#tellers.push({ key, value, isRegistered: () => registration.registered });
+    this.#tellers.push((actual) =>
+      registration.registered && actual.get(key) === value ? null : `the registration of ${key} was not restored`,
+    );
   }
 
   /**
@@ -101,13 +99,8 @@ export class Observers {
         return null;
       });
       if (actual === null) continue;
-      const copies = this.#copies.map(({ name, prefix, keys, isStale }) => {
-        const problem = isStale() ? 'is still stale' : findDifference(prefix, keys, actual);
-        return problem && `${name} ${problem}`;
-      });
-      const tellers = this.#tellers.map(({ key, value, isRegistered }) =>
-        isRegistered() && actual.get(key) === value ? null : `the registration of ${key} was not restored`,
-      );
+      const copies = this.#copies.map((compare) => compare(actual));
+      const tellers = this.#tellers.map((compare) => compare(actual));
       if (!isLate && [...copies, ...tellers].some((problem) => problem !== null)) continue;
       for (const problem of copies) this.#audit.check('mirrors and watches converged', problem);
       for (const problem of tellers) this.#audit.check('registrations present at the end', problem);

@@ -138,11 +138,8 @@ async function stopAll(
   const ends = [];
   while (remaining.length > 0) {
     const signalledMs = nowMs();
-    ends.push(
-      takeOne()
-        .stop(STOP_GRACE_MS)
-        .then(({ code }) => ({ code, tookMs: nowMs() - signalledMs })),
-    );
+    const stopping = takeOne().stop(STOP_GRACE_MS);
+    ends.push(stopping.then(({ code }) => ({ code, tookMs: nowMs() - signalledMs })));
     await setTimeout(GAP_MS_MAX ** random.float());
   }
   return Promise.all(ends);

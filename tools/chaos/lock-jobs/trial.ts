@@ -76,6 +76,8 @@ export async function runTrial(key: string, plan: Plan, setting: Setting): Promi
   const numberIn = (name: string): number => Number(readFileSync(join(folder, name), 'utf8'));
   const env = { PATH: process.env.PATH, HOME: process.env.HOME, KEYVAL_ENDPOINTS: setting.endpoint };
   const variables = { ...env, NODE: process.execPath, PROGRAM: setting.program, KEY: key };
+  const step = (goal: string, isDone: () => boolean | Promise<boolean>): Promise<void> =>
+    until(isDone, { goal, timeoutMs: 1000 * STEP_SECONDS });
   const exits: Promise<unknown>[] = [];
   const start = (file: string, ...args: string[]): ChildProcess => {
     const child = spawn(file, args, {
@@ -92,14 +94,11 @@ export async function runTrial(key: string, plan: Plan, setting: Setting): Promi
     const first = plan.inTerminal
       ? start('script', '-qec', 'exec sh session.sh', '/dev/null')
       : start('sh', 'session.sh');
-    await until(() => has('started-foreground'), { goal: 'the first job starts', timeoutMs: 1000 * STEP_SECONDS });
+    await step('the first job starts', () => has('started-foreground'));
     const lock = [setting.program, 'lock', key, '--timeout', '30s', '--wait', `${2 * STEP_SECONDS}s`];
     const second = once(start(process.execPath, ...lock, '--', 'sh', 'second.sh'), 'exit');
     const admin = setting.client.admin();
-    await until(async () => (await admin.lock(key)).lock?.waiterCount === 1, {
-      goal: 'the second job waits',
-      timeoutMs: 1000 * STEP_SECONDS,
-    });
+    await step('the second job waits', async () => (await admin.lock(key)).lock?.waiterCount === 1);
     const gone = once(start('flock', '--shared', '--wait', `${STEP_SECONDS}`, 'alive', 'true'), 'exit');
     await delay(plan.pauseMs);
 
@@ -110,7 +109,7 @@ export async function runTrial(key: string, plan: Plan, setting: Setting): Promi
     const goneAfterMs = (await gone)[0] === 0 ? performance.now() - startMs : Number.POSITIVE_INFINITY;
     await second;
     if (!has('second-ran')) throw new Error('the second job did not run');
-    await until(() => has('code'), { goal: 'keyval exits', timeoutMs: 1000 * STEP_SECONDS });
+    await step('keyval exits', () => has('code'));
     return {
       overlapped: has('overlap'),
       goneAfterMs,

@@ -6,6 +6,7 @@ import type { Client, KeyvalError, Lock, ReleaseOptions } from '../../../src/ind
 import { systemClock } from '../../../src/io/process/clock.ts';
 import { hotKey, sumIn, sumText } from './hot-keys.ts';
 import type { Journal } from './journal.ts';
+import type { LoopOptions } from './loop.ts';
 
 const NS_PER_MS = 1e6;
 
@@ -14,32 +15,23 @@ export const WOKEN = '/woken';
 /** In the history, this suffix of a client's name marks a lock that was lost instead of released. */
 export const LOST = '/lost';
 
-export interface ClaimOptions {
-  readonly client: Client;
-  readonly journal: Journal;
-  /** The name of the loop, which the history uses for both the client and the session. */
-  readonly owner: string;
-  readonly lock: Lock;
-  readonly tag: number;
-}
-
 export class Claim {
   readonly lock: Lock;
-  readonly tag: number;
+  readonly #tag: number;
   readonly #client: Client;
   readonly #journal: Journal;
   readonly #owner: string;
   #writes = 0;
 
-  constructor({ client, journal, owner, lock, tag }: ClaimOptions) {
+  constructor({ client, journal, owner }: LoopOptions, lock: Lock, tag: number) {
     this.#client = client;
     this.#journal = journal;
     this.#owner = owner;
     this.lock = lock;
-    this.tag = tag;
+    this.#tag = tag;
     lock.on('lost', ({ cause, error }) => {
       this.#recordEnd(LOST);
-      journal.lost(owner, cause, error.message);
+      journal.note('lost', owner, cause, error.message);
     });
   }
 
@@ -68,15 +60,10 @@ export class Claim {
    * Writes with the fencing token (L9), and returns whether the outcome is known. `asWoken` marks a write after a
    * pause.
    */
-  write(asWoken = false): Promise<boolean> {
-    return this.#fenced(
-      hotKey('guard', this.tag),
-      this.#name('guard'),
-      asWoken ? `${this.#owner}${WOKEN}` : this.#owner,
-    );
-  }
-
-  async #fenced(key: string, value: string, who: string): Promise<boolean> {
+  async write(asWoken = false): Promise<boolean> {
+    const key = hotKey('guard', this.#tag);
+    const value = this.#name('guard');
+    const who = asWoken ? `${this.#owner}${WOKEN}` : this.#owner;
     const fence = { key: this.lock.key, token: this.lock.token };
     const id = this.#journal.call(who, 'fwrite', key, { token: `${fence.token}` });
     try {
@@ -95,7 +82,7 @@ export class Claim {
    * Reads a counter and writes it back incremented, with the fencing token. An overlapping holder would lose an update.
    */
   async count(): Promise<void> {
-    const key = hotKey('count', this.tag);
+    const key = hotKey('count', this.#tag);
     const sum = await this.#read(key);
     if (sum === null) return;
     const value = sumText(sum + 1, this.#name('count'));

@@ -80,7 +80,7 @@ function holdsAt({ end }: LockGrant, moment: number): boolean {
   return end === null || end.call > moment;
 }
 
-function lengthMs({ fromNs, untilNs }: Harmed): number {
+export function lengthMs({ fromNs, untilNs }: Harmed): number {
   return (untilNs - fromNs) / NS_PER_MS;
 }
 

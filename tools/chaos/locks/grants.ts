@@ -39,14 +39,9 @@ function endKey({ key, session, token }: Operation): string {
 
 /** Returns the first release of each grant. */
 function endsIn(operations: readonly Operation[]): ReadonlyMap<string, Operation> {
-  const ends = new Map<string, Operation>();
-  for (const operation of operations) {
-    if (operation.kind !== 'release') continue;
-    const key = endKey(operation);
-    const known = ends.get(key);
-    if (known === undefined || operation.call < known.call) ends.set(key, operation);
-  }
-  return ends;
+  // In a Map, the last entry of a key wins, so the earliest release must come last.
+  const releases = operations.filter(({ kind }) => kind === 'release').sort((a, b) => a.call - b.call);
+  return new Map(releases.reverse().map((release) => [endKey(release), release]));
 }
 
 /** Returns the name of the owner's process, such as `p2.5`. */

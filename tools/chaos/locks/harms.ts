@@ -4,7 +4,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../../src/base/prng.ts';
-import { shuffled } from '../faults.ts';
+import { randomShare, shuffled } from '../faults.ts';
 import { NO_FAULTS } from '../relay.ts';
 import type { Scene } from '../scene.ts';
 import type { Program } from './programs.ts';
@@ -100,42 +100,33 @@ export class Harmer {
     if (program === undefined) return; // Every process already has a fault.
     this.#idle.delete(program);
     const { name, leaseMs } = program;
-    const fromNs = await this.#do[harm.kind](program, harm);
+    const fromNs = await (harm.kind === 'cut' ? this.#cut(program, harm) : this.#signal(program, harm));
     this.done.push({ kind: harm.kind, name, leaseMs, fromNs, untilNs: this.#nowNs() });
-    if (harm.kind === 'kill') await this.#again(program, harm);
+    if (harm.kind === 'kill') {
+      await delay(harm.leases * leaseMs);
+      await program.start();
+    }
     this.#idle.add(program);
   }
 
-  /** Each function injects one kind of fault, and returns the time at which it started. */
-  readonly #do: Readonly<Record<HarmKind, (program: Program, harm: Harm) => Promise<number>>> = {
-    kill: async (program, { hitsHolder }) => {
-      if (hitsHolder) await program.untilHolding(HOLDING_MS_MAX);
-      const fromNs = this.#nowNs();
-      await program.kill();
-      return fromNs;
-    },
-    pause: async (program, { leases, hitsHolder }) => {
-      if (hitsHolder) await program.untilHolding(HOLDING_MS_MAX);
-      const { awake } = await program.pause(leases * program.leaseMs);
-      const fromNs = this.#nowNs();
-      await awake;
-      return fromNs;
-    },
-    cut: async (program, { leases, loses, share }) => {
-      const { relays, hosts } = this.#scene;
-      const nodes = hosts.nodes.map(({ host }) => host);
-      const some = shuffled(nodes, this.#random).slice(0, Math.max(1, Math.round(nodes.length * share)));
-      const fromNs = this.#nowNs();
-      await relays.between(program.host, some, { cut: loses ? 'drop' : 'hold' });
-      await delay(leases * program.leaseMs);
-      await relays.between(program.host, some, NO_FAULTS);
-      return fromNs;
-    },
-  };
+  /** Kills or pauses the process, and returns the time at which the fault started. */
+  async #signal(program: Program, { kind, leases, hitsHolder }: Harm): Promise<number> {
+    if (hitsHolder) await program.untilHolding(HOLDING_MS_MAX);
+    const pause = kind === 'pause' ? await program.pause(leases * program.leaseMs) : null;
+    const fromNs = this.#nowNs();
+    await (pause?.awake ?? program.kill());
+    return fromNs;
+  }
 
-  async #again(program: Program, { leases }: Harm): Promise<void> {
+  /** Cuts the process off from some nodes, and returns the time at which the fault started. */
+  async #cut(program: Program, { leases, loses, share }: Harm): Promise<number> {
+    const { relays, hosts } = this.#scene;
+    const nodes = hosts.nodes.map(({ host }) => host);
+    const some = randomShare(nodes, share, this.#random);
+    const fromNs = this.#nowNs();
+    await relays.between(program.host, some, { cut: loses ? 'drop' : 'hold' });
     await delay(leases * program.leaseMs);
-    program.start();
-    await program.untilConnected();
+    await relays.between(program.host, some, NO_FAULTS);
+    return fromNs;
   }
 }

@@ -3,7 +3,6 @@
  * process immediately writes with all of its fencing tokens, before its client can notice that the leases have expired.
  * Only the server's fencing check can reject those writes.
  */
-import { performance } from 'node:perf_hooks';
 import type { Claim } from './claim.ts';
 
 const POLL_MS = 10;
@@ -18,29 +17,22 @@ export class HeldClaims {
   readonly #claims: Set<Claim> = new Set();
   readonly #writing: Set<Promise<void>> = new Set();
   #lookedMs: number = performance.now();
-  #onGranted: (() => void) | null = null;
+  readonly #reportGrant: () => boolean;
   #lingersUntilMs = 0;
   readonly #timer: NodeJS.Timeout;
 
-  constructor() {
+  constructor(reportGrant: () => boolean) {
+    this.#reportGrant = reportGrant;
     this.#timer = setInterval(() => this.look(), POLL_MS);
   }
 
   add(claim: Claim): void {
     this.#claims.add(claim);
-    if (this.#onGranted === null) return;
-    this.#lingersUntilMs = performance.now() + LINGER_MS;
-    this.#onGranted();
-    this.#onGranted = null;
+    if (this.#reportGrant()) this.#lingersUntilMs = performance.now() + LINGER_MS;
   }
 
   delete(claim: Claim): void {
     this.#claims.delete(claim);
-  }
-
-  /** Calls `onGranted` when the next lock is granted. Locks that are already held may be about to be released. */
-  whenGranted(onGranted: () => void): void {
-    this.#onGranted = onGranted;
   }
 
   /** True while the loops must keep their locks, because a fault is about to hit this process as a lock holder. */

@@ -2,7 +2,7 @@
  * Writes the operation history (format kvh/1) of one client process in the chaos lock scenario. Each line is written
  * synchronously before the operation proceeds, so killing the process loses at most one partial line.
  */
-import { closeSync, openSync, writeSync } from 'node:fs';
+import { closeSync, openSync, writeFileSync } from 'node:fs';
 import { KeyvalError } from '../../../src/index.ts';
 import { NEVER_ANSWERED } from '../../simulate/scenario/never-answered.ts';
 
@@ -48,8 +48,7 @@ export class Journal {
 
   /** Records a call and returns its ID. Call it immediately before sending the request. */
   call(p: string, f: string, k: string, a: Fields, ts: number = this.nowNs()): number {
-    const id = this.#nextId;
-    this.#nextId += 1;
+    const id = this.#nextId++;
     this.append({ t: 'call', id, p, ts, f, k, a });
     return id;
   }
@@ -73,28 +72,17 @@ export class Journal {
   /** Records an error as a note and returns it. Rethrows any error that is not a KeyvalError. */
   noted(p: string, error: unknown): KeyvalError {
     if (!(error instanceof KeyvalError)) throw error;
-    this.#note(NEVER.has(error.code) ? 'bug' : 'error', p, error.code, error.message);
+    this.note(NEVER.has(error.code) ? 'bug' : 'error', p, error.code, error.message);
     return error;
   }
 
-  lost(p: string, cause: string, reason: string): void {
-    this.#note('lost', p, cause, reason);
-  }
-
-  early(p: string, code: string, message: string): void {
-    this.#note('early', p, code, message);
-  }
-
-  #note(what: JournalNote['what'], p: string, code: string, message: string): void {
-    const note: JournalNote = { t: 'note', what, p, ts: this.nowNs(), code, message };
-    this.append(note);
+  note(what: JournalNote['what'], p: string, code: string, message: string): void {
+    this.append({ t: 'note', what, p, ts: this.nowNs(), code, message } satisfies JournalNote);
   }
 
   /** Writes one line. The recipes scenario uses it for its own events. */
   append(line: object): void {
-    const bytes = Buffer.from(`${JSON.stringify(line)}\n`);
-    let written = 0;
-    while (written < bytes.length) written += writeSync(this.#file, bytes, written);
+    writeFileSync(this.#file, `${JSON.stringify(line)}\n`);
   }
 
   close(): void {

@@ -7,8 +7,10 @@ import type { Client } from '../../../src/index.ts';
 import { linesOfFile } from '../../../src/testing/checkers/history/history-file.ts';
 import { readHistory } from '../../../src/testing/checkers/history/history-reader.ts';
 import type { Operation } from '../../../src/testing/checkers/index.ts';
+import { freshToken } from '../client.ts';
 import { type Judgement, judgeHistories } from '../judging.ts';
 import { retryUntil } from '../retry.ts';
+import { lengthMs } from './figures.ts';
 import { type Grants, grantsIn } from './grants.ts';
 import type { Harmed } from './harms.ts';
 import { hotKey, sumIn } from './hot-keys.ts';
@@ -17,7 +19,6 @@ import { letThrough, miscounted, type Sections, sectionsIn, tokensBack } from '.
 
 const READ_MS_MAX = 60_000;
 const READ_AGAIN_MS = 100;
-const NS_PER_MS = 1e6;
 
 /** The counter values and new fencing tokens that were read after the run. Null means that a read failed. */
 export interface Last {
@@ -45,12 +46,8 @@ export async function readLast(client: Client, hotKeys: number): Promise<Last> {
     for (const key of [hotKey('lock', tag), hotKey('count', tag)]) {
       sums.set(key, await retryUntil(async () => sumIn(await client.get(key)), untilMs, READ_AGAIN_MS));
     }
-    const taken = async (): Promise<bigint> => {
-      const lock = await client.lock(hotKey('lock', tag), { waitMs: READ_MS_MAX });
-      await lock.release({ confirm: true });
-      return lock.token;
-    };
-    tokens.set(tag, await retryUntil(taken, untilMs, READ_AGAIN_MS));
+    const take = (): Promise<bigint> => freshToken(client, hotKey('lock', tag), { waitMs: READ_MS_MAX });
+    tokens.set(tag, await retryUntil(take, untilMs, READ_AGAIN_MS));
   }
   return { sums, tokens };
 }
@@ -99,9 +96,9 @@ export function mergeJournals(journals: readonly string[], file: string, harmed:
     // A killed process may leave a partial last line. Dropping it is safe, because the process had not yet acted on it.
     appendFileSync(file, text.subarray(0, text.lastIndexOf('\n') + 1));
   }
-  for (const { kind, name, fromNs, untilNs } of harmed) {
-    const message = `for ${Math.round((untilNs - fromNs) / NS_PER_MS)} ms`;
-    const note: JournalNote = { t: 'note', what: 'harm', p: name, ts: fromNs, code: kind, message };
+  for (const harm of harmed) {
+    const message = `for ${Math.round(lengthMs(harm))} ms`;
+    const note: JournalNote = { t: 'note', what: 'harm', p: harm.name, ts: harm.fromNs, code: harm.kind, message };
     appendFileSync(file, `${JSON.stringify(note)}\n`);
   }
 }

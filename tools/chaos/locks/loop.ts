@@ -36,10 +36,10 @@ export interface LoopOptions {
   readonly journal: Journal;
   readonly held: HeldClaims;
   readonly random: Prng;
+  /** The name of the loop, which the history uses for both the client and the session. */
   readonly owner: string;
   readonly leaseMs: number;
   readonly hotKeys: number;
-  readonly isRunning: () => boolean;
 }
 
 export class LockLoop {
@@ -51,8 +51,8 @@ export class LockLoop {
     this.#random = options.random;
   }
 
-  async run(): Promise<void> {
-    while (this.#options.isRunning()) {
+  async run(stop: AbortSignal): Promise<void> {
+    while (!stop.aborted) {
       await this.#sleep(this.#random.float() * THINK_MS_MAX);
       const luck = this.#random.float();
       if (luck < TRIES) await this.#one(0);
@@ -116,7 +116,7 @@ export class LockLoop {
     const { journal, owner } = this.#options;
     const waitedMs = (journal.nowNs() - sentNs) / NS_PER_MS;
     if (!isBusy(error) || waitedMs >= waitMs) return;
-    journal.early(owner, 'KV_LOCK_BUSY', `after ${Math.round(waitedMs)} of ${waitMs} ms`);
+    journal.note('early', owner, 'KV_LOCK_BUSY', `after ${Math.round(waitedMs)} of ${waitMs} ms`);
   }
 
   /**
@@ -129,9 +129,9 @@ export class LockLoop {
   }
 
   #granted(id: number, lock: Lock, tag: number): Claim {
-    const { client, journal, owner, held } = this.#options;
+    const { journal, held } = this.#options;
     journal.answered(id, { got: true, token: `${lock.token}` });
-    const claim = new Claim({ client, journal, owner, lock, tag });
+    const claim = new Claim(this.#options, lock, tag);
     claim.recordLease();
     held.add(claim);
     return claim;

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { clockFrom } from '../../loadgen/clock.ts';
 import { pauseProcess } from '../pause.ts';
-import type { ProgramAnswer, ProgramRequest, ProgramTask } from './program.ts';
+import type { ProgramAnswer, ProgramRequest, ProgramTask } from './client-process.ts';
 
 const presentEntry: string = fileURLToPath(new URL('program.ts', import.meta.url));
 const CONNECT_MS_MAX = 30_000;
@@ -33,14 +33,16 @@ export interface ProgramsOptions
 export class Program {
   readonly host: string;
   readonly leaseMs: number;
+  /** The paths of the journals (operation logs), one for each time that this client program was started. */
+  readonly journals: string[] = [];
+  /** Describes the processes that exited unexpectedly. */
+  readonly complaints: string[] = [];
   readonly #options: ProgramsOptions;
   readonly #index: number;
   #lives = 0;
   #child: ChildProcess | null = null;
   #isToEnd = false;
   #isOver = false;
-  readonly #complaints: string[] = [];
-  readonly #journals: string[] = [];
 
   constructor(index: number, options: ProgramsOptions) {
     this.#index = index;
@@ -54,29 +56,20 @@ export class Program {
     return `p${this.#index + 1}.${this.#lives}`;
   }
 
-  /** The paths of the journals (operation logs), one for each time that this client program was started. */
-  get journals(): readonly string[] {
-    return this.#journals;
-  }
-
-  /** Describes the processes that exited unexpectedly. */
-  get complaints(): readonly string[] {
-    return this.#complaints;
-  }
-
-  start(): void {
-    if (this.#isOver) return;
-    this.#lives += 1;
+  /** Starts the next process, and returns whether it has connected in time. */
+  async start(): Promise<boolean> {
+    if (this.#isOver) return false;
     const { hosts, entries, folder, ...shared } = this.#options;
+    const life = this.#lives * hosts.length + this.#index;
+    this.#lives += 1;
     const journal = join(folder, `${this.name}.ndjson`);
-    this.#journals.push(journal);
-    const life = (this.#lives - 1) * hosts.length + this.#index;
+    this.journals.push(journal);
     const task: ProgramTask = { ...shared, host: this.host, name: this.name, life, leaseMs: this.leaseMs, journal };
     const logFile = join(folder, `${this.name}.log`);
     const log = openSync(logFile, 'w');
-    const stdio = ['ignore', log, log, 'ipc'] as const;
     const entry = entries?.[this.#index] ?? presentEntry;
-    const child = spawn(process.execPath, [entry, JSON.stringify(task)], { stdio: [...stdio], detached: true });
+    const args = [entry, JSON.stringify(task)];
+    const child = spawn(process.execPath, args, { stdio: ['ignore', log, log, 'ipc'], detached: true });
     closeSync(log);
     this.#child = child;
     this.#isToEnd = false;
@@ -84,12 +77,13 @@ export class Program {
     child.once('exit', (code, signal) => {
       if (this.#isToEnd && (code === 0 || signal === 'SIGKILL')) return;
       const tail = readFileSync(logFile, 'utf8').trimEnd().split('\n').slice(-TAIL_LINES).join('\n');
-      this.#complaints.push(`program ${name} ended with ${signal ?? code}: ${tail}`);
+      this.complaints.push(`program ${name} ended with ${signal ?? code}: ${tail}`);
     });
+    return this.#untilMessage('connected', CONNECT_MS_MAX);
   }
 
   /** Waits for a message from the process. Returns false if the process exits or `waitMs` passes first. */
-  async untilMessage(answer: ProgramAnswer, waitMs: number): Promise<boolean> {
+  async #untilMessage(answer: ProgramAnswer, waitMs: number): Promise<boolean> {
     const options = { close: ['close'], signal: AbortSignal.timeout(waitMs) };
     try {
       for await (const [message] of on(this.#child as ChildProcess, 'message', options)) {
@@ -101,13 +95,9 @@ export class Program {
     return false;
   }
 
-  untilConnected(): Promise<boolean> {
-    return this.untilMessage('connected', CONNECT_MS_MAX);
-  }
-
   /** Waits for at most `waitMs` until the process is granted a lock. */
   async untilHolding(waitMs: number): Promise<void> {
-    const holding = this.untilMessage('holding', waitMs);
+    const holding = this.#untilMessage('holding', waitMs);
     this.#tell('tell');
     await holding;
   }
@@ -139,7 +129,7 @@ export class Program {
   /** Asks the process to finish, and returns whether it did so within `waitMs`. Otherwise it kills the process. */
   async end(waitMs: number): Promise<boolean> {
     this.#isToEnd = true;
-    const ended = this.untilMessage('ended', waitMs);
+    const ended = this.#untilMessage('ended', waitMs);
     this.#tell('end');
     const result = await ended;
     if (!result) await this.kill();
@@ -157,8 +147,7 @@ export class Programs implements AsyncDisposable {
     await mkdir(options.folder, { recursive: true });
     await using started = new AsyncDisposableStack();
     const programs = started.use(new Programs(options));
-    for (const program of programs.all) program.start();
-    const connected = await Promise.all(programs.all.map((program) => program.untilConnected()));
+    const connected = await Promise.all(programs.all.map((program) => program.start()));
     const missing = programs.all[connected.indexOf(false)];
     if (missing !== undefined) throw new Error(`${missing.name} is not connected: ${missing.complaints.join('; ')}`);
     started.move();

@@ -3,7 +3,7 @@
 import { count, milliseconds, type Percentiles, percent, rounded, tableText } from '../../figures.ts';
 import type { Incident } from '../injector.ts';
 import { incidentFailures, type Outcome } from '../report.ts';
-import type { LockFigures } from './figures.ts';
+import { type LockFigures, lengthMs } from './figures.ts';
 import { type Harmed, harmKinds } from './harms.ts';
 import type { JournalNote } from './journal.ts';
 import { type JudgedLocks, lockFailures } from './judging.ts';
@@ -35,16 +35,19 @@ function harmTable({ harmed, incidents }: LocksReport): string {
   const heads = ['done to programs', 'count', 'longest ms', 'in leases'];
   const rows = harmKinds.map((kind) => {
     const those = harmed.filter((harm) => harm.kind === kind);
-    const lengths = those.map(({ fromNs, untilNs, leaseMs }) => ({ ms: (untilNs - fromNs) / 1e6, leaseMs }));
-    const ms = Math.max(0, ...lengths.map((length) => length.ms));
-    const leases = Math.max(0, ...lengths.map((length) => length.ms / length.leaseMs));
+    const ms = Math.max(0, ...those.map(lengthMs));
+    const leases = Math.max(0, ...those.map((harm) => lengthMs(harm) / harm.leaseMs));
     return kind === 'kill'
       ? [kind, rounded(those.length), '', '']
       : [kind, rounded(those.length), rounded(ms), leases.toFixed(1)];
   });
-  const kinds = [...new Set(incidents.map(({ kind }) => kind))].sort();
-  const counts = kinds.map((kind) => `${kind} ${incidents.filter((incident) => incident.kind === kind).length}`);
-  return `${tableText(heads, rows)}\ndone to nodes: ${counts.join(', ') || 'nothing'}`;
+  return `${tableText(heads, rows)}\ndone to nodes: ${tally(incidents.map(({ kind }) => kind)) || 'nothing'}`;
+}
+
+/** Formats how often each name occurs, in alphabetical order. */
+function tally(names: readonly string[]): string {
+  const groups = Map.groupBy(names.toSorted(), (name) => name);
+  return Array.from(groups, ([name, { length }]) => `${name} ${rounded(length)}`).join(', ');
 }
 
 function grantLines({ grants, afterWait, afterExpiry, waitsMs, perLoop, ...rest }: LockFigures): string {
@@ -68,12 +71,8 @@ function spreadText({ p50, p99, max }: Percentiles): string {
 }
 
 function lossLines(notes: readonly JournalNote[]): string {
-  const byCode = (what: JournalNote['what']): string => {
-    const those = notes.filter((note) => note.what === what);
-    const codes = [...new Set(those.map(({ code }) => code))].sort();
-    const counts = codes.map((code) => `${code} ${rounded(those.filter((note) => note.code === code).length)}`);
-    return counts.join(', ') || 'none';
-  };
+  const byCode = (what: JournalNote['what']): string =>
+    tally(notes.filter((note) => note.what === what).map(({ code }) => code)) || 'none';
   return `locks lost, by cause: ${byCode('lost')}\nwaits told that they were over before their time: ${byCode('early')}\nrequests that failed: ${byCode('error')}`;
 }
 

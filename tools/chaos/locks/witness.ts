@@ -10,6 +10,8 @@ import { type Kind, partsOf } from './hot-keys.ts';
 
 /** Describes each fenced write that was accepted although a newer token had been granted. */
 export function letThrough(operations: readonly Operation[], grants: Grants): string[] {
+  const answeredAt = ({ acquire }: LockGrant): number => acquire.ret;
+  const byToken = (one: LockGrant, other: LockGrant): number => Number(one.token - other.token);
   const newest = new Map([...grants].map(([tag, list]) => [tag, new PrefixBest(list, answeredAt, byToken)]));
   return operations.flatMap((write) => {
     const tag = partsOf(write.key)?.tag;
@@ -18,14 +20,6 @@ export function letThrough(operations: readonly Operation[], grants: Grants): st
     if (before <= BigInt(write.token as string)) return [];
     return [`${write.key}: ${write.client}'s write ${write.id} under ${write.token} was let through behind ${before}`];
   });
-}
-
-function answeredAt({ acquire }: LockGrant): number {
-  return acquire.ret;
-}
-
-function byToken(one: LockGrant, other: LockGrant): number {
-  return Number(one.token - other.token);
 }
 
 /** The number of critical sections that incremented one counter. */

@@ -46,14 +46,8 @@ interface Hold extends Interval {
 export function judgeRecipes(history: History): Checks {
   const checks: Checks = new Checklist(CHECKS);
   const { lines, survivors } = history;
-  const holds = holdsIn(lines);
-  for (const [name, limit] of Object.entries(LIMITS)) {
-    checkHolds(
-      checks,
-      limit,
-      holds.filter((hold) => hold.name === name),
-    );
-  }
+  const holds = Map.groupBy(holdsIn(lines), ({ name }) => name);
+  for (const [name, limit] of Object.entries(LIMITS)) checkHolds(checks, limit, holds.get(name) ?? []);
   checkFencedWrites(checks, lines);
   checkObservers(checks, lines);
   checkBarrier(checks, history);
@@ -136,12 +130,12 @@ function checkHolds(checks: Checks, limit: number, holds: readonly Hold[]): void
   }
 }
 
-/** Calls `visit` for each item and its predecessor in the same group. */
-function forEachPair<T>(items: readonly T[], groupOf: (item: T) => string, visit: (last: T, next: T) => void): void {
+/** Yields each item together with its predecessor in the same group. */
+function* pairsIn<T>(items: readonly T[], groupOf: (item: T) => string): Generator<[last: T, next: T]> {
   const lastByGroup = new Map<string, T>();
   for (const item of items) {
     const last = lastByGroup.get(groupOf(item));
-    if (last !== undefined) visit(last, item);
+    if (last !== undefined) yield [last, item];
     lastByGroup.set(groupOf(item), item);
   }
 }
@@ -149,26 +143,18 @@ function forEachPair<T>(items: readonly T[], groupOf: (item: T) => string, visit
 /** Checks the order of fenced writes. Each one increments a counter, which reveals their order without a clock. */
 function checkFencedWrites(checks: Checks, lines: readonly Line[]): void {
   const writes = select(lines, 'fenced').sort((a, b) => a.count - b.count);
-  forEachPair(
-    writes,
-    ({ name, slot }) => `${name} ${slot}`,
-    (last, { name, slot, count, token }) => {
-      const isValid = last.count < count && BigInt(last.token) < BigInt(token);
-      const order = `write ${last.count} with token ${last.token}, then write ${count} with token ${token}`;
-      checks.check('fenced writes in token order', isValid ? null : `slot ${slot} of ${name} accepted ${order}`);
-    },
-  );
+  for (const [last, { name, slot, count, token }] of pairsIn(writes, (write) => `${write.name} ${write.slot}`)) {
+    const isValid = last.count < count && BigInt(last.token) < BigInt(token);
+    const order = `write ${last.count} with token ${last.token}, then write ${count} with token ${token}`;
+    checks.check('fenced writes in token order', isValid ? null : `slot ${slot} of ${name} accepted ${order}`);
+  }
 }
 
 function checkObservers(checks: Checks, lines: readonly Line[]): void {
-  forEachPair(
-    select(lines, 'observed'),
-    ({ p }) => p,
-    (last, { p, token }) => {
-      const isValid = BigInt(last.token) <= BigInt(token);
-      checks.check('leaders observed in order', isValid ? null : `${p} observed leader ${token} after ${last.token}`);
-    },
-  );
+  for (const [last, { p, token }] of pairsIn(select(lines, 'observed'), (line) => line.p)) {
+    const isValid = BigInt(last.token) <= BigInt(token);
+    checks.check('leaders observed in order', isValid ? null : `${p} observed leader ${token} after ${last.token}`);
+  }
 }
 
 /** A participant may pass only if enough participants were waiting simultaneously at some time during its wait. */
@@ -216,16 +202,12 @@ function checkMessages(checks: Checks, lines: readonly Line[]): void {
     if (reason !== 'start') checks.count(`subscribe: gap (${reason})`);
     if (reason === 'data-loss') checks.fail(`${p} reported data loss, although only one node failed at a time`);
   }
-  forEachPair(
-    select(lines, 'received', 'gap'),
-    ({ p }) => p,
-    (last, next) => {
-      if (last.t === 'gap' || next.t === 'gap') return;
-      const expected = successors.get(last.value);
-      const problem = `${next.p} received ${next.value} after ${last.value}, expected ${expected ?? 'no message'}`;
-      checks.check('messages in order, once and without loss', next.value === expected ? null : problem);
-    },
-  );
+  for (const [last, next] of pairsIn(select(lines, 'received', 'gap'), ({ p }) => p)) {
+    if (last.t === 'gap' || next.t === 'gap') continue;
+    const expected = successors.get(last.value);
+    const problem = `${next.p} received ${next.value} after ${last.value}, expected ${expected ?? 'no message'}`;
+    checks.check('messages in order, once and without loss', next.value === expected ? null : problem);
+  }
 }
 
 /** Counts a failed call, whose name is `p`, and fails the run if its error indicates a bug. */

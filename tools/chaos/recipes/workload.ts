@@ -3,8 +3,8 @@ import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Client, Leadership, Permit } from '../../../src/index.ts';
+import type { Control, ProgramTask } from '../locks/client-process.ts';
 import type { Journal } from '../locks/journal.ts';
-import type { ProgramTask } from '../locks/program.ts';
 import { retryUntil } from '../retry.ts';
 import { BARRIER, BARRIER_COUNT, CHANNEL, ELECTION, LATCH_COUNT, type Report, ROOT, SEMAPHORES } from './events.ts';
 
@@ -31,20 +31,21 @@ export class Workload {
   readonly #journal: Journal;
   readonly #task: ProgramTask;
   readonly #random: Prng;
-  readonly #end: AbortController = new AbortController();
-  readonly #signal: AbortSignal = this.#end.signal;
+  readonly #signal: AbortSignal;
+  readonly #reportGrant: () => boolean;
   #nextId = 0;
-  #onGrant: (() => void) | null = null;
 
-  constructor(client: Client, journal: Journal, task: ProgramTask) {
+  constructor(client: Client, journal: Journal, task: ProgramTask, { signal, reportGrant }: Control) {
     this.#client = client;
     this.#journal = journal;
     this.#task = task;
     this.#random = new Prng(task.seed).fork(task.name);
-    setMaxListeners(0, this.#signal);
+    this.#signal = signal;
+    this.#reportGrant = reportGrant;
+    setMaxListeners(0, signal);
   }
 
-  /** Runs all loops until `stop` is called, and then checks for leaked permits. */
+  /** Runs all loops until the signal aborts, and then checks for leaked permits. */
   async run(): Promise<void> {
     const { loops, host } = this.#task;
     await Promise.all([
@@ -60,15 +61,6 @@ export class Workload {
       this.#repeat('subscribe', () => this.#subscribe()),
     ]);
     await this.#drain();
-  }
-
-  stop(): void {
-    this.#end.abort();
-  }
-
-  /** Calls `listener` at the next grant of a permit or the leadership, which is then held for a while. */
-  onNextGrant(listener: () => void): void {
-    this.#onGrant = listener;
   }
 
   #record(report: Report): void {
@@ -117,14 +109,12 @@ export class Workload {
   async #hold(name: string, grant: Permit | Leadership, slots: readonly number[]): Promise<void> {
     const [hold, token] = [this.#nextId++, `${grant.token}`];
     const usualMs = this.#random.float() < LONG_HOLDS ? 1.2 * this.#task.leaseMs : this.#upTo(HOLD_MS_MAX);
-    const endMs = performance.now() + (this.#onGrant === null ? usualMs : LINGER_MS);
-    this.#onGrant?.();
-    this.#onGrant = null;
+    const endMs = performance.now() + (this.#reportGrant() ? LINGER_MS : usualMs);
     for (;;) {
       // The clock is read before `held`, so that a pause between the two cannot extend the recorded interval.
       const ns = this.#journal.nowNs();
       if (!grant.held) {
-        this.#journal.lost(name === ELECTION ? 'lead' : 'semaphore', 'a lost grant', `${name}, token ${token}`);
+        this.#journal.note('lost', name === ELECTION ? 'lead' : 'semaphore', 'a lost grant', `${name}, token ${token}`);
         break;
       }
       this.#record({ t: 'held', name, hold, token, slots, ns });

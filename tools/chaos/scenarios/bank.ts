@@ -39,7 +39,6 @@ class BankRun {
   readonly #access: Access;
   readonly #audit: Audit = new Audit();
   readonly #loops: TransferLoop[] = [];
-  readonly #incidents: Incident[] = [];
   #backups = 0;
 
   constructor(course: Course, scene: Scene, access: Access) {
@@ -52,13 +51,12 @@ class BankRun {
     const { options, say, stop } = this.#course;
     const scene = this.#scene;
     const audit = this.#audit;
-    const incidents = this.#incidents;
+    const incidents: Incident[] = [];
     await using started = new AsyncDisposableStack();
+    const login = this.#access.customer;
     const clients: Client[] = [];
     for (const host of scene.programHosts) {
-      clients.push(
-        started.use(await connectFrom(host, scene.endpoints, `bank ${host}`, { login: this.#access.customer })),
-      );
+      clients.push(started.use(await connectFrom(host, scene.endpoints, `bank ${host}`, { login })));
     }
     if (options.user) await this.#checkUserIsRestricted(clients[0] as Client);
     await openBanks(scene.client, LOOPS);
@@ -94,10 +92,7 @@ class BankRun {
   }
 
   async #checkUserIsRestricted(client: Client): Promise<void> {
-    const result = await client.put('elsewhere', '').then(
-      () => 'success',
-      ({ code }: KeyvalError) => code,
-    );
+    const result = (await errorCodeOf(client.put('elsewhere', ''))) ?? 'success';
     if (result !== 'KV_FORBIDDEN') this.#audit.fail(`a write outside the banks ended with ${result}, not KV_FORBIDDEN`);
   }
 
@@ -127,14 +122,8 @@ class BankRun {
         (keys) => this.#audit.checkBackup(file, keys),
         (error: Error) => this.#audit.fail(`a backup failed: ${error.message}`),
       );
-      const outcome = await client
-        .admin()
-        .breakLock(tellerOf(this.#backups % BANKS.length))
-        .then(
-          () => 'succeeded',
-          ({ code }: KeyvalError) => `failed with ${code}`,
-        );
-      this.#audit.count(`attempts to break a registration that ${outcome}`);
+      const code = await errorCodeOf(client.admin().breakLock(tellerOf(this.#backups % BANKS.length)));
+      this.#audit.count(`attempts to break a registration that ${code === null ? 'succeeded' : `failed with ${code}`}`);
       await delay(BACKUP_PAUSE_MS, undefined, { signal }).catch(() => undefined);
     }
   }
@@ -158,4 +147,9 @@ class BankRun {
     }
     return restarts;
   }
+}
+
+/** Returns the code of the error with which a request fails, or null if it succeeds. */
+function errorCodeOf(request: Promise<unknown>): Promise<string | null> {
+  return request.then(() => null).catch(({ code }: KeyvalError) => code);
 }

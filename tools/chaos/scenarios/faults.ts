@@ -8,38 +8,46 @@ import { milliseconds } from '../../figures.ts';
 import { type Fault, planFaults } from '../faults.ts';
 import { type Incident, Injector } from '../injector.ts';
 import { judgeHistories } from '../judging.ts';
-import { faultsOutcome, type Outcome } from '../report.ts';
+import { type FaultsReport, faultsOutcome, type Outcome } from '../report.ts';
 import { type Course, type Scene, type SceneOptions, withScene } from '../scene.ts';
 
 /** The time in which the clients open their sessions and the JIT warms up. */
 export const WARM_UP_MS = 3000;
 const SLEEP_MS_MIN = 20;
 /** The cluster replaces a node after 1 s of downtime, so every longer fault causes re-replication and rebalancing. */
-export const HEALING: Partial<SceneOptions> = { nodeArgs: ['--replace-after', '1s'] };
+export const HEALING_ARGS: readonly string[] = ['--replace-after', '1s'];
 /** Slow faults may extend the run to this multiple of `--seconds`. */
 const STRETCH = 2;
 
 export async function runFaults(course: Course): Promise<Outcome> {
-  const { options, say } = course;
+  const { options } = course;
   const plan = planFaults(options, new Prng(options.seed).fork('plan'));
   const incidents: Incident[] = [];
-  const { end, complaints } = await withScene(
-    course,
-    async (scene) => {
-      await scene.load.begin();
-      await delay(WARM_UP_MS);
-      {
-        using _progress = scene.reportProgress(say, () => `${incidents.length} of ${plan.length} faults`);
-        await injectAll(scene, plan, course, incidents);
-      }
-      say('reading all keys');
-      return { end: await scene.load.end(), complaints: scene.cluster.complaints };
-    },
-    HEALING,
-  );
+  const progress = (): string => `${incidents.length} of ${plan.length} faults`;
+  const run = await underLoad(course, progress, { nodeArgs: HEALING_ARGS }, async (scene) => {
+    await delay(WARM_UP_MS);
+    await injectAll(scene, plan, course, incidents);
+  });
+  return faultsOutcome({ planned: plan.length, incidents, ...run });
+}
+
+/** Runs `play` in a scene while its workload runs, and then checks the histories. `progress` describes the state. */
+export async function underLoad(
+  course: Course,
+  progress: () => string,
+  choices: Partial<SceneOptions>,
+  play: (scene: Scene) => Promise<void>,
+): Promise<Pick<FaultsReport, 'end' | 'judgements' | 'complaints'>> {
+  const { say } = course;
+  const { end, complaints } = await withScene(course, choices, async (scene) => {
+    using _progress = scene.reportProgress(say, progress);
+    await scene.load.begin();
+    await play(scene);
+    say('reading all keys');
+    return { end: await scene.load.end(), complaints: scene.cluster.complaints };
+  });
   say(`judging ${end.histories.length} histories`);
-  const judgements = await judgeHistories(end.histories);
-  return faultsOutcome({ planned: plan.length, incidents, end, judgements, complaints });
+  return { end, complaints, judgements: await judgeHistories(end.histories) };
 }
 
 /** Injects the planned faults, spread evenly over `--seconds`, and appends their effects to `incidents`. */

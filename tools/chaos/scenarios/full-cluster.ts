@@ -33,14 +33,8 @@ export const fullClusterTool: Tool<Options> = {
   },
 };
 
-export async function runFullCluster({
-  stores,
-  maxMemory,
-  filledBy,
-  eviction,
-  rounds,
-  port,
-}: Options): Promise<Outcome> {
+export async function runFullCluster(options: Options): Promise<Outcome> {
+  const { stores, maxMemory, filledBy, eviction, rounds, port } = options;
   const title = `${eviction ? '--eviction ttl' : 'a full cluster'}, --max-memory ${maxMemory / MIB} MiB`;
   if (eviction) {
     const results = await overfillCache({ maxMemory, rounds, port, onRound: printRound });

@@ -15,7 +15,7 @@ import { Programs, type ProgramsOptions } from '../locks/programs.ts';
 import { type LocksReport, locksOutcome } from '../locks/report.ts';
 import type { Outcome } from '../report.ts';
 import { type Course, type Scene, withScene } from '../scene.ts';
-import { HEALING, injectAll } from './faults.ts';
+import { HEALING_ARGS, injectAll } from './faults.ts';
 
 const WARM_UP_MS = 2000;
 /** With this many loops per lock, some request is always queued. */
@@ -27,10 +27,8 @@ const PROGRESS_MS = 10_000;
 
 export async function runLocks(course: Course): Promise<Outcome> {
   const { lockClients, losses } = course.options;
-  return await withScene(course, (scene) => play(scene, course), {
-    programs: lockClients,
-    ...(losses > 0 ? HEALING : {}),
-  });
+  const choices = { programs: lockClients, nodeArgs: losses > 0 ? HEALING_ARGS : [] };
+  return await withScene(course, choices, (scene) => play(scene, course));
 }
 
 async function play(scene: Scene, course: Course): Promise<Outcome> {

@@ -11,9 +11,9 @@ import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { rounded, tableText } from '../../figures.ts';
 import { runLoops } from '../../load.ts';
 import { connectFrom } from '../client.ts';
-import { judgeHistories } from '../judging.ts';
 import { loadFailures, type Outcome, requestLines } from '../report.ts';
-import { type Course, type Scene, withScene } from '../scene.ts';
+import type { Course, Scene } from '../scene.ts';
+import { underLoad } from './faults.ts';
 
 const MIB = 1024 * 1024;
 const VALUE_BYTES = [100, 4000, 40_000, 300_000, 1_500_000, 8 * MIB] as const;
@@ -35,50 +35,40 @@ const EXPECTED_CODES: readonly string[] = ['KV_DEADLINE', 'KV_AMBIGUOUS', 'KV_NO
 interface Round {
   readonly fault: Fault;
   readonly isCache: boolean;
-}
-
-interface RoundResult extends Round {
-  readonly writtenBytes: number;
-  readonly peakBytes: number;
-  readonly failures: readonly string[];
+  readonly limitBytes: number;
+  /** The time for each size of value. */
+  readonly durationMs: number;
+  readonly failures: Set<string>;
 }
 
 export async function runMemory(course: Course): Promise<Outcome> {
-  const { options, say, stop } = course;
-  const rounds = [false, true].flatMap((isCache) => FAULTS.map((fault): Round => ({ fault, isCache })));
-  const play = async (scene: Scene) => {
-    const done: RoundResult[] = [];
-    using _progress = scene.reportProgress(say, () => `${done.length} of ${rounds.length} rounds`);
-    await scene.load.begin();
-    for (const round of rounds) {
+  const { options, stop } = course;
+  const plan = [false, true].flatMap((isCache) => FAULTS.map((fault) => ({ fault, isCache })));
+  const limitBytes = options.maxMemory * MIB;
+  const durationMs = (options.seconds * 1000) / plan.length / VALUE_BYTES.length;
+  const rows: string[][] = [];
+  const failures: string[] = [];
+  const progress = (): string => `${rows.length} of ${plan.length} rounds`;
+  const choices = { nodes: 3, entry: await buildEntry(), programs: 2, rate: Math.min(options.rate, 200) };
+  const { end, judgements, complaints } = await underLoad(course, progress, choices, async (scene) => {
+    for (const { fault, isCache } of plan) {
       if (stop.aborted) break;
-      const run = runRound(scene, round, options.maxMemory * MIB, (options.seconds * 1000) / rounds.length);
-      done.push(await Promise.race([run, scene.load.broken]));
+      const round: Round = { fault, isCache, limitBytes, durationMs, failures: new Set() };
+      const writtenBytes = await Promise.race([runRound(scene, round), scene.load.broken]);
+      rows.push([fault, isCache ? 'ttl' : 'none', rounded(writtenBytes / MIB), rounded(scene.cluster.peakBytes / MIB)]);
+      for (const text of round.failures)
+        failures.push(`${fault} backup ${isCache ? 'with' : 'without'} eviction: ${text}`);
     }
-    return { results: done, end: await scene.load.end(), complaints: scene.cluster.complaints };
-  };
-  const { results, end, complaints } = await withScene(course, play, {
-    nodes: 3,
-    entry: await buildEntry(),
-    programs: 2,
-    rate: Math.min(options.rate, 200),
   });
-  const judgements = await judgeHistories(end.histories);
-  const rows = results.map(({ fault, isCache, writtenBytes, peakBytes }) => [
-    fault,
-    isCache ? 'ttl' : 'none',
-    rounded(writtenBytes / MIB),
-    rounded(peakBytes / MIB),
-  ]);
   return {
     title: `values of 100 bytes to 8 MiB with a failing backup, --max-memory ${options.maxMemory}M`,
     text: `${tableText(['backup', 'eviction', 'written MiB', 'peak so far MiB'], rows)}\n\n${requestLines(end)}`,
-    failures: [...results.flatMap(({ failures }) => failures), ...loadFailures(end, judgements), ...complaints],
+    failures: [...failures, ...loadFailures(end, judgements), ...complaints],
   };
 }
 
-/** Writes each size of value in turn during one fault, then waits until all replicas are in sync again. */
-async function runRound(scene: Scene, round: Round, limitBytes: number, durationMs: number): Promise<RoundResult> {
+/** Writes each size of value in turn during one fault, then waits for the cluster to heal. Returns the bytes written. */
+async function runRound(scene: Scene, round: Round): Promise<number> {
   const [writerHost, readerHost] = scene.programHosts as [string, string];
   await scene.client.admin().changeSettings({ eviction: round.isCache ? 'ttl' : 'none' });
   await using writer = await connectFrom(writerHost, scene.endpoints, 'writer');
@@ -88,29 +78,16 @@ async function runRound(scene: Scene, round: Round, limitBytes: number, duration
     await scene.relays.set(host, readerHost, { bytesPerSecond: SLOW_CLIENT_BYTES_PER_SECOND });
   const { replicas } = await scene.client.locate('memory/');
   const backup = scene.cluster.nodes.find(({ address }) => address === replicas.at(-1)) as ClusterNode;
-  const failures = new Set<string>();
   let writtenBytes = 0;
   {
     await using _fault = await inject(scene, backup, round.fault);
-    for (const valueBytes of VALUE_BYTES) {
-      writtenBytes += await writeValues({
-        writer,
-        reader,
-        valueBytes,
-        limitBytes,
-        durationMs: durationMs / VALUE_BYTES.length,
-        failures,
-        ...round,
-      });
-    }
+    for (const valueBytes of VALUE_BYTES) writtenBytes += await writeValues(writer, reader, valueBytes, round);
   }
   await watch.close();
   const blocker = await scene.untilRecovered(backup, HEAL_MS_MAX);
-  if (blocker !== null) failures.add(`the cluster did not heal: ${blocker}`);
-  if (writtenBytes === 0) failures.add('no write succeeded');
-  const name = `${round.fault} backup ${round.isCache ? 'with' : 'without'} eviction`;
-  const { peakBytes } = scene.cluster;
-  return { ...round, writtenBytes, peakBytes, failures: [...failures].map((text) => `${name}: ${text}`) };
+  if (blocker !== null) round.failures.add(`the cluster did not heal: ${blocker}`);
+  if (writtenBytes === 0) round.failures.add('no write succeeded');
+  return writtenBytes;
 }
 
 /** Injects a fault into the node `backup`. Disposing of the result ends that fault and all network faults. */
@@ -130,18 +107,9 @@ async function inject({ cluster, relays }: Scene, backup: ClusterNode, fault: Fa
   };
 }
 
-interface Writes extends Round {
-  readonly writer: Client;
-  readonly reader: Client;
-  readonly valueBytes: number;
-  readonly limitBytes: number;
-  readonly durationMs: number;
-  readonly failures: Set<string>;
-}
-
 /** Writes as many bytes as the memory limit, unless the time runs out first. Returns the number of bytes written. */
-async function writeValues(writes: Writes): Promise<number> {
-  const { writer, reader, valueBytes, limitBytes, durationMs, failures, isCache, fault } = writes;
+async function writeValues(writer: Client, reader: Client, valueBytes: number, round: Round): Promise<number> {
+  const { limitBytes, durationMs, failures, isCache, fault } = round;
   const value = 'v'.repeat(valueBytes);
   const keys = Math.min(KEYS_PER_SIZE_MAX, Math.ceil((DATA_SHARE * limitBytes) / VALUE_BYTES.length / valueBytes));
   let writtenBytes = 0;

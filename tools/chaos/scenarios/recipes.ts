@@ -7,6 +7,7 @@
 import { fileURLToPath } from 'node:url';
 import { poll } from '../../until.ts';
 import { type Access, withDeployment } from '../deployment.ts';
+import { lengthMs } from '../locks/figures.ts';
 import { ROOT, readJournals, SEMAPHORES } from '../recipes/events.ts';
 import { judgeRecipes, progressOf } from '../recipes/judge.ts';
 import { incidentFailures, type Outcome } from '../report.ts';
@@ -46,8 +47,8 @@ async function play(course: Course, scene: Scene, access: Access): Promise<Outco
   const killedNs = new Map(kills.map(({ name, untilNs }) => [name, untilNs]));
   const checks = judgeRecipes({ ...healed, killedNs, lines: readJournals(programs.journals) });
   for (const { kind } of incidents) checks.count(`node faults: ${kind}`);
-  for (const { kind, leaseMs, fromNs, untilNs } of harmed) {
-    checks.count(`client faults: ${kind}${(untilNs - fromNs) / 1e6 > leaseMs ? ' longer than the lease' : ''}`);
+  for (const harm of harmed) {
+    checks.count(`client faults: ${harm.kind}${lengthMs(harm) > harm.leaseMs ? ' longer than the lease' : ''}`);
   }
   const failures = [...incidentFailures(planned, incidents), ...complaints, ...checks.failures];
   const title = `recipes: ${incidents.length} of ${planned} node faults, ${harmed.length} client faults`;

@@ -12,7 +12,7 @@ import { count } from '../../figures.ts';
 import { poll } from '../../until.ts';
 import type { Outcome } from '../report.ts';
 import type { Course } from '../scene.ts';
-import type { Copy } from '../service/copy.ts';
+import { type Copy, isServed } from '../service/copy.ts';
 import { judgeService, type Verdict } from '../service/judge.ts';
 import { type Claim, FEATURES, type RoundRecord, resumedMs } from '../service/observations.ts';
 import { describeRound, isRolling, planRounds, type Round } from '../service/plan.ts';
@@ -88,20 +88,15 @@ async function playFault(
 ): Promise<Pick<RoundRecord, 'faultMs' | 'repairMs' | 'servesMs'>> {
   const { service } = round;
   const affected = site.copies.filter((copy) => leaders.includes(copy) === service?.isLeader);
-  const [start, stop] = [
-    // Service instances that start together would take CPU time from the running ones, whose responses are timed.
-    async () => {
-      for (const copy of affected) await copy.start();
-    },
-    () => Promise.all(affected.map((copy) => copy.stop())),
-  ];
+  const stop = (): Promise<unknown> => Promise.all(affected.map((copy) => copy.stop()));
   if (service?.action === 'starts') await stop();
 
   const faultMs = performance.now();
   const repair = await inject(site, round, leaders);
   const outage = delay(isRolling(round.fault) ? 0 : round.outageMs);
   await delay(service?.afterMs ?? 0);
-  if (service?.action === 'starts') await start();
+  // Service instances that start together would take CPU time from the running ones, whose responses are timed.
+  if (service?.action === 'starts') for (const copy of affected) await copy.start();
   const stopped = service?.action === 'stops' ? stop() : null;
   await outage;
 
@@ -187,10 +182,7 @@ async function deploy({ copies, cluster }: Site): Promise<void> {
 
 /** Waits until the node's `/readyz` returns 200, as an operator would. Throws if it ends or takes too long. */
 async function untilReady(node: ClusterNode): Promise<void> {
-  const isReady = async (): Promise<boolean> => {
-    const signal = AbortSignal.timeout(RECOVERY_MS_MAX);
-    return (await fetch(`http://${node.listen}/readyz`, { method: 'HEAD', signal }).catch(() => null))?.ok === true;
-  };
+  const isReady = (): Promise<boolean> => isServed(`http://${node.listen}/readyz`, RECOVERY_MS_MAX, { method: 'HEAD' });
   if (await poll(isReady, (ready) => ready || !node.isUp, { timeoutMs: RECOVERY_MS_MAX, intervalMs: 50 })) return;
   throw new Error(`${node.address} did not become ready:\n${node.logTail()}`);
 }

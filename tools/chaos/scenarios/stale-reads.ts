@@ -32,22 +32,19 @@ interface Round {
 export async function runStaleReads(course: Course): Promise<Outcome> {
   const { options, say, stop } = course;
   const random = new Prng(options.seed).fork('stale reads');
-  const { rounds, complaints } = await withScene(course, async (scene) => {
-    const writes = new CountingWrites(
-      scene.client,
-      Array.from({ length: KEYS }, (_, index) => `chaos:stale:${index}`),
-    );
+  return await withScene(course, {}, async (scene) => {
+    const keys = Array.from({ length: KEYS }, (_, index) => `chaos:stale:${index}`);
+    const writes = new CountingWrites(scene.client, keys);
     writes.start();
     await delay(BEFORE_MS);
-    const done: Round[] = [];
-    while (done.length < options.pauses && !stop.aborted && (done.at(-1)?.blocker ?? null) === null) {
-      done.push(await oneRound(scene, writes, random));
-      say(`pause ${done.length} of ${options.pauses}: ${rounded(done.at(-1)?.taken ?? 0)} partitions taken over`);
+    const rounds: Round[] = [];
+    while (rounds.length < options.pauses && !stop.aborted && rounds.every(({ blocker }) => blocker === null)) {
+      const round = await oneRound(scene, writes, random);
+      say(`pause ${rounds.push(round)} of ${options.pauses}: ${rounded(round.taken)} partitions taken over`);
     }
     await writes.stop();
-    return { rounds: done, complaints: scene.cluster.complaints };
+    return outcomeOf(rounds, options.pauses, scene.cluster.complaints);
   });
-  return outcomeOf(rounds, options.pauses, complaints);
 }
 
 async function oneRound(scene: Scene, writes: CountingWrites, random: Prng): Promise<Round> {

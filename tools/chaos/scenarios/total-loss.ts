@@ -7,13 +7,14 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client, KeyvalError, Lock } from '../../../src/index.ts';
 import { type Check, checkTable, expectNone } from '../check.ts';
-import { connectFrom, LEASE_MS } from '../client.ts';
+import { connectFrom, freshToken, LEASE_MS } from '../client.ts';
+import { TOOL_HOST } from '../hosts.ts';
 import type { Outcome } from '../report.ts';
 import { retryUntil } from '../retry.ts';
 import { type Course, type Scene, withScene } from '../scene.ts';
 
 const NODES = 3;
-const KEYS = 100;
+const KEYS = Array.from({ length: 100 }, (_, index) => `chaos:key:${index}`);
 /** After the restart, the cluster waits this long for earlier leases to expire before it grants a lock. */
 const MAX_LEASE = `${LEASE_MS}ms`;
 /** The timeout of the recovery. The cluster first waits until no old node can still serve (R9) and leases expire. */
@@ -32,7 +33,7 @@ export async function runTotalLoss(course: Course): Promise<Outcome> {
     if (course.stop.aborted) break;
     const nodeArgs = ['--on-loss', policy, '--max-lease', MAX_LEASE];
     const choices = { nodes: NODES, isNew: false, nodeArgs, folder: join(course.folder, policy) };
-    const found = await withScene(course, (scene) => tryPolicy(scene, policy, course), choices);
+    const found = await withScene(course, choices, (scene) => tryPolicy(scene, policy, course));
     checks.push(...found.map((check) => ({ ...check, what: `${policy}: ${check.what}` })));
   }
   const broken = checks.filter(({ held }) => !held);
@@ -56,7 +57,7 @@ async function tryPolicy(scene: Scene, policy: Policy, { say }: Course): Promise
   say(`${policy}: killing all nodes`);
   await scene.cluster.kill();
   scene.cluster.launch();
-  await using client = await connectFrom(scene.hosts.tool, scene.endpoints, 'chaos after');
+  await using client = await connectFrom(TOOL_HOST, scene.endpoints, 'chaos after');
   const found = policy === 'empty' ? await checkEmpty(client, before, held) : await checkStopped(client);
   const { identity } = await scene.whoIsWho();
   const lost = scene.cluster.nodes
@@ -88,29 +89,23 @@ async function cutOffHolder({ hosts, relays }: Scene, holder: Client): Promise<L
 
 async function prepare(scene: Scene): Promise<Before> {
   const { client } = scene;
-  await Promise.all(keys().map((key) => client.put(key, 'before')));
-  const lock = await client.lock(LOCK, { waitMs: RECOVERY_MS_MAX });
-  const { token } = lock;
-  await lock.release({ confirm: true });
-  const revision = await client.put(keys()[0] as string, 'before, again');
+  await Promise.all(KEYS.map((key) => client.put(key, 'before')));
+  const token = await freshToken(client, LOCK, { waitMs: RECOVERY_MS_MAX });
+  const revision = await client.put(KEYS[0] as string, 'before, again');
   return { identity: (await scene.whoIsWho()).identity, token, revision };
 }
 
 /** Checks `--on-loss empty`, under which the lost partitions restart empty. */
 async function checkEmpty(client: Client, before: Before, held: Lock): Promise<Check[]> {
   const startMs = performance.now();
-  const revision = await retryDuringRecovery(() => client.put(keys()[0] as string, 'after'));
+  const revision = await retryDuringRecovery(() => client.put(KEYS[0] as string, 'after'));
   const servedMs = performance.now() - startMs;
-  const token = await retryDuringRecovery(async () => {
-    const lock = await client.lock(LOCK);
-    await lock.release({ confirm: true });
-    return lock.token;
-  });
+  const token = await retryDuringRecovery(() => freshToken(client, LOCK));
   const next = await retryDuringRecovery(() => client.lock(held.key, { waitMs: RECOVERY_MS_MAX }));
   const grantedMs = performance.now() - startMs;
   const holderKnew = held.signal.aborted;
   // These reads need no retries, because the cluster already serves again.
-  const results = await Promise.allSettled(keys().map((key) => client.get(key)));
+  const results = await Promise.allSettled(KEYS.map((key) => client.get(key)));
   const read = results.filter((result) => result.status === 'fulfilled');
   const kept = read.filter(({ value }) => value?.startsWith('before')).length;
   return [
@@ -129,7 +124,7 @@ async function checkEmpty(client: Client, before: Before, held: Lock): Promise<C
     {
       what: 'it begins empty',
       found: `${read.length} keys read, ${kept} came back`,
-      held: kept === 0 && read.length === KEYS,
+      held: kept === 0 && read.length === KEYS.length,
     },
   ];
 }
@@ -140,7 +135,7 @@ async function checkStopped(client: Client): Promise<Check[]> {
   const codes = new Set<string>();
   let answered = 0;
   while (performance.now() < untilMs) {
-    const results = await Promise.allSettled(keys().map((key) => client.get(key, { timeoutMs: STOPPED_MS })));
+    const results = await Promise.allSettled(KEYS.map((key) => client.get(key, { timeoutMs: STOPPED_MS })));
     for (const result of results) {
       if (result.status === 'fulfilled') answered += 1;
       else codes.add((result.reason as KeyvalError).code);
@@ -148,10 +143,6 @@ async function checkStopped(client: Client): Promise<Check[]> {
     await delay(POLL_MS);
   }
   return [{ what: 'nothing is served', found: `${answered} answers, ${[...codes].join(', ')}`, held: answered === 0 }];
-}
-
-function keys(): string[] {
-  return Array.from({ length: KEYS }, (_, index) => `chaos:key:${index}`);
 }
 
 /** Retries a request for as long as the cluster may take to recover. */

@@ -69,21 +69,11 @@ export class Copy implements AsyncDisposable {
       this.isListening = false;
     });
     const isSettled = async (): Promise<boolean> => {
-      this.isListening = (await this.#serves()) && this.#process !== null;
+      this.isListening = (await isServed(`${this.url}/status`, START_MS_MAX)) && this.#process !== null;
       return this.isListening || this.#process === null;
     };
     await poll(isSettled, Boolean, { timeoutMs: START_MS_MAX, intervalMs: POLL_MS });
     this.listeningMs = performance.now();
-  }
-
-  async #serves(): Promise<boolean> {
-    try {
-      const response = await fetch(`${this.url}/status`, { signal: AbortSignal.timeout(START_MS_MAX) });
-      await response.text();
-      return response.ok;
-    } catch {
-      return false;
-    }
   }
 
   /** Sends SIGTERM, and resolves when the process has ended. */
@@ -95,5 +85,16 @@ export class Copy implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#process?.stop(0);
+  }
+}
+
+/** Sends an HTTP request, and returns whether a complete and successful response arrived in time. */
+export async function isServed(url: string, timeoutMs: number, request: RequestInit = {}): Promise<boolean> {
+  try {
+    const response = await fetch(url, { ...request, signal: AbortSignal.timeout(timeoutMs) });
+    await response.text();
+    return response.ok;
+  } catch {
+    return false;
   }
 }

@@ -19,7 +19,7 @@ import { BALANCER_HOST, hostsOf } from '../hosts.ts';
 import type { RelayNetwork } from '../relay.ts';
 import type { Course } from '../scene.ts';
 import type { BrowserQuestion } from './browser.ts';
-import { Copy } from './copy.ts';
+import { Copy, isServed } from './copy.ts';
 import { NODES } from './plan.ts';
 
 /** The address of nginx and of the browser. */
@@ -127,14 +127,7 @@ export class Site implements AsyncDisposable {
     if (up.length === 0) return false;
     this.#turn += 1;
     const { listen } = up[this.#turn % up.length] as ClusterNode;
-    try {
-      const signal = AbortSignal.timeout(OPERATOR_REQUEST_MS_MAX);
-      const response = await fetch(`http://${listen}${path}`, { method, body, signal });
-      await response.text();
-      return response.ok;
-    } catch {
-      return false;
-    }
+    return isServed(`http://${listen}${path}`, OPERATOR_REQUEST_MS_MAX, { method, body });
   }
 
   [Symbol.asyncDispose](): Promise<void> {
