@@ -24,11 +24,6 @@ const AFTER_BYTES_MAX = 1024;
 const HASH_BYTES = 16;
 const HASH_KEY: Uint8Array = Buffer.from('keyval listing');
 
-export interface KeySink {
-  /** Receives one key. The bytes are valid only during the call, so copy them to retain them. */
-  add(key: Uint8Array): void;
-}
-
 export interface Page {
   readonly keys: readonly Buffer[];
   readonly hasMore: boolean;
@@ -99,13 +94,6 @@ export function intersect(span: KeySpan, other: KeySpan): KeySpan | null {
   return to.length > 0 && compareKeys(from, to) >= 0 ? null : { ...span, from, to };
 }
 
-/** Returns the page that the request's parameters select. `walk` passes every key to its sink, in any order. */
-export async function findPage(call: Call, walk: (sink: KeySink) => Promise<void>): Promise<Page> {
-  const found = new FirstKeys(limitOf(call), call.query.bytes('after'));
-  await walk(found);
-  return found.page();
-}
-
 /** Adds the Link header for the page that follows `lastKey`. */
 export function linkNextPage(call: Call, lastKey: Buffer): void {
   const { query, exchange } = call;
@@ -122,7 +110,7 @@ export function linkNextPage(call: Call, lastKey: Buffer): void {
   exchange.answerHeaders.push('Link', `<?${parameters.join('&')}>; rel="next"`);
 }
 
-function limitOf({ query }: Call): number {
+export function limitOf({ query }: Call): number {
   return query.integer('limit', LIMIT_MAX) ?? DEFAULT_LIMIT;
 }
 

@@ -12,7 +12,7 @@ import { checkedKey, isReserved } from '../gossip/vine/keys.ts';
 import type { Member } from '../gossip/vine/member/member-map.ts';
 import { joinValue, splitValue, type ValueType } from '../gossip/vine/values.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
-import { findPage, type KeySink, linkNextPage } from './paging.ts';
+import { FirstKeys, limitOf, linkNextPage, type Page } from './paging.ts';
 import { VALUES_BYTES_MAX } from './prefixes.ts';
 import { notFound } from './reads.ts';
 import { sendBytes, sendJson } from './responses.ts';
@@ -53,7 +53,7 @@ export function listVine(call: Call): Promise<void> {
   const member = memberOf(call);
   const withValues = call.query.flag('values');
   return call.clients.runLocalScan(call.caller, async () => {
-    const { keys, hasMore } = await findPage(call, (sink) => walk(call, member, sink));
+    const { keys, hasMore } = await findPage(call, member);
     requirePermission(call.caller, 'read', call.key); // The permission may have been revoked during the walk.
     const rows = withValues ? rowsOf(member, keys) : keys.map(String);
     if (hasMore || rows.length < keys.length) linkNextPage(call, keys[rows.length - 1] as Buffer);
@@ -62,14 +62,16 @@ export function listVine(call: Call): Promise<void> {
   });
 }
 
-async function walk(call: Call, member: Member, sink: KeySink): Promise<void> {
+async function findPage(call: Call, member: Member): Promise<Page> {
+  const found = new FirstKeys(limitOf(call), call.query.bytes('after'));
   let count = 0;
   for (const { key } of [...member.values()]) {
     const bytes = Buffer.from(key);
-    if (!isReserved(key) && call.key.equals(bytes.subarray(0, call.key.length))) sink.add(bytes);
+    if (!isReserved(key) && call.key.equals(bytes.subarray(0, call.key.length))) found.add(bytes);
     count += 1;
     if (count % KEYS_PER_TURN === 0) await yieldTurn(call);
   }
+  return found.page();
 }
 
 /** Returns a row for each key until the page is full, and null for a key that was deleted during the walk. */

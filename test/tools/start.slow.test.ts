@@ -6,8 +6,10 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
+import { formatAddress } from '../../src/base/address.ts';
+import type { Address } from '../../src/base/ports.ts';
 import { connect } from '../../src/index.ts';
-import { type Address, format, planAddresses } from '../../tools/cluster/addresses.ts';
+import { planAddresses } from '../../tools/cluster/addresses.ts';
 import { NpmStart } from '../../tools/smoke/npm-start.ts';
 import { needs } from '../helpers/needs.ts';
 import { areFree, freePortFor } from './start/ports.ts';
@@ -48,9 +50,9 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   test.serial(`npm start serves until ${signal}, then stops its nodes and exits with 0`, async (t) => {
     const { run, addresses } = await serve(t);
     t.false(await areFree(addresses, 0), 'the nodes listen');
-    for (const address of addresses) t.true(run.output.includes(`  ${format(address)}   process `));
-    t.true(run.output.includes(`export KEYVAL_ENDPOINTS=${addresses.map(format).join(',')}\n`));
-    t.true(run.output.includes(`Dashboard: http://${addresses.map(format)[0]}/ui/\n`));
+    for (const address of addresses) t.true(run.output.includes(`  ${formatAddress(address)}   process `));
+    t.true(run.output.includes(`export KEYVAL_ENDPOINTS=${addresses.map(formatAddress).join(',')}\n`));
+    t.true(run.output.includes(`Dashboard: http://${addresses.map(formatAddress)[0]}/ui/\n`));
 
     run.kill(signal);
     t.is(await run.exit, 0);
@@ -90,7 +92,7 @@ test.serial('a second npm start on the same port exits with 1 and suggests a fre
 
 test.serial('when a node is killed, the others keep serving and the node is restarted', async (t) => {
   const { run, addresses } = await serve(t, 3);
-  const endpoints = addresses.map(format);
+  const endpoints = addresses.map(formatAddress);
   const victim = endpoints[2] ?? '';
   t.true(run.output.includes(`kill -9 ${run.nodePid(victim)}.`));
   const keys = Array.from({ length: 30 }, (_, index) => `key-${index}`);
@@ -115,7 +117,7 @@ test.serial('the commands that npm start suggests still work after the first nod
   const { run, addresses } = await serve(t, 3);
   const suggested = run.output.match(/^ {2}(?:export|npx) .*$/gm) ?? [];
   t.is(suggested.length, 4);
-  process.kill(run.nodePid(format(addresses[0] as Address)), 'SIGKILL');
+  process.kill(run.nodePid(formatAddress(addresses[0] as Address)), 'SIGKILL');
   const script = suggested.join('\n').replace('sleep 5', 'echo locked');
   const env = { ...process.env, KEYVAL_TIMEOUT: '30s' };
   const { stdout } = await promisify(execFile)('sh', ['-ec', script], { cwd: root, env });

@@ -61,7 +61,7 @@ export async function connectFrom(
 }
 
 /** Acquires and releases a lock, and returns the fencing token of that grant. */
-export async function freshToken(client: Client, key: string, options?: { readonly waitMs: number }): Promise<bigint> {
+export async function freshToken<V>(client: Client<V>, key: string, options?: { waitMs: number }): Promise<bigint> {
   const lock = await client.lock(key, options);
   await lock.release({ confirm: true });
   return lock.token;

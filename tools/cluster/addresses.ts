@@ -3,13 +3,12 @@
  * as they would on separate machines. If the system has only 127.0.0.1 (macOS without aliases), the nodes use
  * consecutive ports instead.
  */
-import { createServer } from 'node:net';
-import { usage } from '../options.ts';
 
-export interface Address {
-  readonly host: string;
-  readonly port: number;
-}
+import { once } from 'node:events';
+import { createServer } from 'node:net';
+import { formatAddress } from '../../src/base/address.ts';
+import type { Address } from '../../src/base/ports.ts';
+import { usage } from '../options.ts';
 
 export interface Plan {
   readonly addresses: readonly Address[];
@@ -39,7 +38,7 @@ export async function nextFreePort(nodes: number, port: number): Promise<number 
 export async function freeAddresses(nodes: number, port: number): Promise<string[]> {
   const free = await nextFreePort(nodes, port - 1);
   if (free === null) throw usage(`no free port found at or above ${port}; choose another with --port`);
-  return (await planAddresses(nodes, free)).addresses.map(format);
+  return (await planAddresses(nodes, free)).addresses.map(formatAddress);
 }
 
 /** Returns `count` consecutive loopback addresses with the same port, starting at 127.0.0.`firstHost`. */
@@ -47,18 +46,11 @@ export function loopbackAddresses(count: number, port: number, firstHost = 1): s
   return Array.from({ length: count }, (_, index) => `127.0.0.${firstHost + index}:${port}`);
 }
 
-export function format({ host, port }: Address): string {
-  return `${host}:${port}`;
-}
-
 /** Tests whether an address is free by listening on it briefly. Throws if listening fails for an unexpected reason. */
 export async function probe({ host, port }: Address): Promise<'free' | 'in-use' | 'no-such-address'> {
   const server = createServer();
   try {
-    await new Promise<void>((resolve, reject) => {
-      server.once('error', reject);
-      server.listen({ host, port, exclusive: true }, resolve);
-    });
+    await once(server.listen({ host, port, exclusive: true }), 'listening');
     await new Promise((resolve) => server.close(resolve));
     return 'free';
   } catch (error) {

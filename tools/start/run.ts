@@ -4,9 +4,13 @@
  */
 
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { formatAddress } from '../../src/base/address.ts';
+import type { Address } from '../../src/base/ports.ts';
 import { buildIfChanged } from '../build/build.ts';
-import { type Address, format, nextFreePort, planAddresses } from '../cluster/addresses.ts';
+import { nextFreePort, planAddresses } from '../cluster/addresses.ts';
 import { builtEntry } from '../cluster/checkout.ts';
 import { ProcessCluster } from '../cluster/cluster.ts';
 import { ClusterDirectory } from './cluster-directory.ts';
@@ -60,7 +64,7 @@ async function course(root: string, options: StartOptions, stop: AbortSignal): P
   console.log(startingText(plan.addresses.length));
   const cluster = new ProcessCluster({
     entry: builtEntry(root),
-    addresses: plan.addresses.map(format),
+    addresses: plan.addresses.map(formatAddress),
     folder: directory.path,
     logFolder: directory.logFolder,
     args: ['--max-lease', `${directory.maxLeaseSeconds}s`],
@@ -85,9 +89,9 @@ async function serve(
 ): Promise<Ending> {
   const early = await Promise.race([
     Promise.all(cluster.nodes.map((node) => node.process.ready)).then(() => null),
-    untilAborted(stop),
+    stop.aborted ? stopped : once(stop, 'abort').then(() => stopped),
     untilCasualty(cluster, options),
-    untilTooSlow(cluster),
+    delay(readyTimeoutMs, null, { ref: false }).then(() => failure(tooSlowText(cluster.nodes, readyTimeoutMs))),
   ]);
   if (early?.text && directory.isRestart) return failure(`${early.text}\n${failedRestartText(directory)}`);
   if (early !== null) return early;
@@ -117,24 +121,11 @@ async function portInUse(taken: Address, { nodes, port }: StartOptions): Promise
   return failure(portInUseText(taken, await nextFreePort(nodes, port)));
 }
 
-function untilAborted(stop: AbortSignal): Promise<Ending> {
-  return new Promise((resolve) => {
-    if (stop.aborted) resolve(stopped);
-    stop.addEventListener('abort', () => resolve(stopped), { once: true });
-  });
-}
-
 async function untilCasualty(cluster: ProcessCluster, options: StartOptions): Promise<Ending> {
   const casualty = await Promise.race(cluster.nodes.map(async (node) => ({ node, end: await node.process.ended })));
   const isTaken = casualty.end.failure?.code === 'KV_ADDRESS_IN_USE';
   const freePort = isTaken ? await nextFreePort(options.nodes, options.port) : null;
   return failure(casualtyText(casualty, freePort));
-}
-
-function untilTooSlow(cluster: ProcessCluster): Promise<Ending> {
-  return new Promise((resolve) => {
-    setTimeout(() => resolve(failure(tooSlowText(cluster.nodes, readyTimeoutMs))), readyTimeoutMs).unref();
-  });
 }
 
 interface Load {
@@ -150,10 +141,7 @@ function startLoad(root: string, endpoints: readonly string[]): Load {
   const entry = join(root, 'tools', 'loadgen', 'loadgen.ts');
   const args = [entry, '--endpoints', endpoints.join(','), '--seconds', 'Infinity'];
   const child = spawn(process.execPath, args, { stdio: ['ignore', 'inherit', 'inherit'] });
-  const ended = new Promise<number | null>((resolve, reject) => {
-    child.once('error', reject);
-    child.once('exit', resolve);
-  });
+  const ended = once(child, 'exit').then(([code]) => code);
   const stop = async (): Promise<void> => {
     child.kill('SIGTERM');
     await ended;

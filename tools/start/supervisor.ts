@@ -1,5 +1,6 @@
 /** Restarts the nodes of `npm start` when they exit, so that users can kill a node and watch the failover. */
 
+import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ProcessCluster } from '../cluster/cluster.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
@@ -22,9 +23,8 @@ const USER_SIGNALS: readonly NodeEnd['signal'][] = ['SIGKILL', 'SIGTERM', 'SIGIN
 
 /** Supervises a cluster that is ready. Resolves when `signal` aborts, or when every node has failed too often. */
 export async function supervise(cluster: ProcessCluster, supervision: Supervision): Promise<void> {
-  const { promise: aborted, resolve } = Promise.withResolvers<void>();
-  supervision.signal.addEventListener('abort', () => resolve(), { once: true });
   if (supervision.signal.aborted) return;
+  const aborted = once(supervision.signal, 'abort');
   await Promise.race([aborted, Promise.all(cluster.nodes.map((node) => superviseNode(node, supervision)))]);
 }
 

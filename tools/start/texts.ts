@@ -2,7 +2,7 @@
 
 import { relative } from 'node:path';
 import { grantorWaitMs } from '../../src/base/clock-drift.ts';
-import type { Address } from '../cluster/addresses.ts';
+import type { Address } from '../../src/base/ports.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
 import type { NodeEnd } from '../cluster/node-process.ts';
 import type { ClusterDirectory } from './cluster-directory.ts';

@@ -6,6 +6,7 @@
 import { join } from 'node:path';
 import { type Client, connect } from '../../src/index.ts';
 import { type Check, expectNone } from '../chaos/check.ts';
+import { freshToken } from '../chaos/client.ts';
 import type { Say } from '../chaos/scene.ts';
 import { loopbackAddresses } from '../cluster/addresses.ts';
 import { runKeyval, sourceEntry } from '../cluster/checkout.ts';
@@ -50,7 +51,7 @@ export async function openStores(released: Version, options: StoresOptions): Pro
     await untilStored(client);
     return written;
   });
-  const tokens = [await withClient(cluster, nextToken)];
+  const tokens = [await withClient(cluster, (client) => freshToken(client, 'job'))];
   const backups = { cluster: join(folder, 'cluster.kvb'), store: join(folder, 'store.kvb') };
   await runKeyval(['backup', backups.cluster], cluster.endpoints, released.root);
 
@@ -65,7 +66,7 @@ export async function openStores(released: Version, options: StoresOptions): Pro
       );
     await cluster.start({ entry: sourceEntry() });
     const found = await withClient(cluster, async (client) => {
-      tokens.push(await nextToken(client));
+      tokens.push(await freshToken(client, 'job'));
       return [...(await changedSamples(client, samples, 'same')), ...(await untilUpgraded(client))];
     });
     checks.push(expectNone(`${name}: ${samples.length} keys keep value, revision and TTL over ${when}`, found));
@@ -105,10 +106,4 @@ async function untilStored(client: Client<Uint8Array>): Promise<void> {
     return stores.every((store) => store && store.mode !== 'off' && store.lagMs + store.backupLagMs === 0);
   };
   await until(isStored, { goal: 'no store lags', timeoutMs: TIMEOUT_MS, intervalMs: 100 });
-}
-
-async function nextToken(client: Client<Uint8Array>): Promise<bigint> {
-  const lock = await client.lock('job');
-  await lock.release({ confirm: true });
-  return lock.token;
 }

@@ -18,13 +18,12 @@ import type {
   TransferAnswer,
 } from '../../protocol/cluster-facts.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
-import { CLUS } from '../../protocol/opcode.ts';
 import { delay } from '../../waiting.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { combineSignals } from '../requests/aborts.ts';
-import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
+import { type Bounds, NO_PARTITION, nodesOf, requestJson } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import {
   type BreakOptions,
@@ -443,7 +442,7 @@ export class ClusterAdmin {
   }
 
   get #lockAdmin(): LockAdmin {
-    return new LockAdmin({ dispatcher: this.#dispatcher, links: this.#links, bounds: this.#bounds });
+    return new LockAdmin(this.#dispatcher, this.#bounds);
   }
 
   /**
@@ -451,8 +450,7 @@ export class ClusterAdmin {
    * arrived.
    */
   get #links(): readonly NodeLink[] {
-    const { router, links } = this.#dispatcher;
-    return router.links.length > 0 ? router.links : links;
+    return nodesOf(this.#dispatcher);
   }
 
   #anyLink(): NodeLink {
@@ -530,30 +528,19 @@ function namesOf(nodes: readonly SeenNode[]): string {
 /** A node that has not replied within this time may be frozen, so a read-only request is also sent to the others. */
 export const QUERY_OTHERS_MS = 500;
 
-const encoder = new TextEncoder();
-const decoder = new TextDecoder();
-
 /** Sends one cluster administration request (CLUS) to one node and parses the JSON reply. */
-export async function requestCluster<T>(
+export function requestCluster<T>(
   dispatcher: Dispatcher,
   link: NodeLink,
   request: ClusterRequest,
   bounds: Bounds,
 ): Promise<T> {
-  const reply = await requestBody(dispatcher, {
-    opcode: CLUS,
-    body: encoder.encode(JSON.stringify(request)),
+  return requestJson(dispatcher, request, {
     partition: NO_PARTITION,
     link,
     ...bounds,
-    once: true,
     changes: changesCluster(request),
   });
-  try {
-    return JSON.parse(decoder.decode(reply)) as T;
-  } catch (cause) {
-    throw new KeyvalError('KV_BAD_FRAME', `the reply of ${link.endpoint} to CLUS is not valid JSON`, { cause });
-  }
 }
 
 /** Returns true if the request may change the cluster, so that its outcome is unknown when the reply is lost. */

@@ -15,7 +15,7 @@ import type {
 } from '../../protocol/node-facts.ts';
 import { PING, STAT } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
+import { type Bounds, NO_PARTITION, nodesOf, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 
 /** The result of pinging one node. */
@@ -153,14 +153,6 @@ function request(
   body: Uint8Array = NOTHING,
 ): Promise<Uint8Array> {
   return requestBody(dispatcher, { opcode, body, partition: NO_PARTITION, link, ...bounds });
-}
-
-/**
- * Returns the connections to the members in the routing table, or to the configured endpoints until a routing table has
- * arrived.
- */
-function nodesOf(dispatcher: Dispatcher): readonly NodeLink[] {
-  return dispatcher.router.links.length > 0 ? dispatcher.router.links : dispatcher.links;
 }
 
 /**

@@ -7,7 +7,7 @@ import type { ClusterRequest, PartitionFacts, PartitionState, PartitionsAnswer }
 import type { NodeLink } from '../connection/node-link.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import { combineSignals } from '../requests/aborts.ts';
-import type { Bounds } from '../requests/body-request.ts';
+import { type Bounds, nodesOf } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { QUERY_OTHERS_MS, requestCluster } from './cluster-admin.ts';
 
@@ -57,7 +57,7 @@ function locationOf({ partition, state, primary, inSync, target }: PartitionFact
  */
 async function requestNewest(dispatcher: Dispatcher, partition: number, bounds: Bounds): Promise<PartitionsAnswer> {
   const { router, ports } = dispatcher;
-  const known = router.links.length > 0 ? router.links : dispatcher.links;
+  const known = nodesOf(dispatcher);
   const connected = known.filter(({ up }) => up);
   const [first, ...others] = connected.length > 0 ? connected : known;
   const request: ClusterRequest = { command: 'partitions', from: partition, limit: 1 };

@@ -23,12 +23,11 @@ import {
   type WaiterFacts,
 } from '../../protocol/lock-facts.ts';
 import { SEARCH_LENGTH_MAX } from '../../protocol/lock-search.ts';
-import { CLUS } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { type Key, keyTypeError, rejectOversizedKey, requireWellFormed } from '../input/key-buffer.ts';
 import { type FullLockModeName, modeName } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
-import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
+import { type Bounds, NO_PARTITION, nodesOf, requestJson } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { fetchFullLists, isTruncated, mergeListings, type SearchedPage, searchPage } from './lock-pages.ts';
 
@@ -145,13 +144,6 @@ export interface BrokenLock {
   readonly lock: LockInfo | null;
 }
 
-/** The connections and request limits that lock administration uses to reach the nodes. */
-export interface LockAdminHost {
-  readonly dispatcher: Dispatcher;
-  readonly links: readonly NodeLink[];
-  bounds(): Bounds;
-}
-
 /** The fields of a `locks` request that select locks. */
 type Selection = Pick<Extract<LockRequest, { command: 'locks' }>, 'prefix' | 'search' | 'waited'>;
 
@@ -163,8 +155,6 @@ interface Budget {
 
 const DEFAULT_LIMIT = 100;
 const START: LocksCursor = { partition: 0, slot: 0 };
-const encoder = new TextEncoder();
-const decoder = new TextDecoder();
 const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /**
@@ -173,11 +163,13 @@ const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const LISTING_ATTEMPTS_MAX = 4;
 
 export class LockAdmin {
-  readonly #host: LockAdminHost;
+  readonly #dispatcher: Dispatcher;
+  readonly #bounds: () => Bounds;
 
   /** @internal */
-  constructor(host: LockAdminHost) {
-    this.#host = host;
+  constructor(dispatcher: Dispatcher, bounds: () => Bounds) {
+    this.#dispatcher = dispatcher;
+    this.#bounds = bounds;
   }
 
   /**
@@ -237,7 +229,7 @@ export class LockAdmin {
     const budget: Budget = { owners: ownersMax, isExceeded: false };
     const errors: { endpoint: string; error: KeyvalError }[] = [];
     const answers = await Promise.all(
-      this.#host.links.map(async (link) => {
+      nodesOf(this.#dispatcher).map(async (link) => {
         try {
           if (!link.up && link.lastError !== null) throw link.lastError;
           return await this.#listNode(link, limit, what, budget);
@@ -250,7 +242,7 @@ export class LockAdmin {
     );
     const { locks: listed, matching, partitions } = parseReply(() => mergeListings(answers));
     const locks = what.waited ? await this.#complete(listed, budget) : listed;
-    const unlisted = Math.max(0, this.#host.dispatcher.router.partitions - partitions);
+    const unlisted = Math.max(0, this.#dispatcher.router.partitions - partitions);
     // Partitions that were skipped to stay within the budget are not silent.
     const silentPartitions = budget.isExceeded && errors.length === 0 ? 0 : unlisted;
     const unsearched = answers.flat().reduce((sum, page) => sum + (page.unsearched ?? 0), 0);
@@ -328,27 +320,16 @@ export class LockAdmin {
   }
 
   async #requestPrimary<T>(key: Key, request: LockRequest): Promise<T> {
-    const { router } = this.#host.dispatcher;
-    const bytes = bytesOf(key);
+    const { router } = this.#dispatcher;
+    const bytes = Buffer.from(key);
     if (bytes.length === 0) throw new KeyvalError('KV_BAD_KEY', 'the key is empty; a key must have at least one byte');
     const partition = router.known ? hashSlot(bytes, 0, bytes.length) >>> partitionShift(router.partitions) : 0;
     return this.#request<T>(request, partition);
   }
 
   async #request<T>(request: LockRequest, partition: number, link?: NodeLink): Promise<T> {
-    const answer = await requestBody(this.#host.dispatcher, {
-      opcode: CLUS,
-      body: encoder.encode(JSON.stringify(request)),
-      partition,
-      ...(link === undefined ? {} : { link, once: true }),
-      ...this.#host.bounds(),
-      changes: request.command === 'break-lock',
-    });
-    try {
-      return JSON.parse(decoder.decode(answer)) as T;
-    } catch (cause) {
-      throw new KeyvalError('KV_BAD_FRAME', 'the reply of a node to CLUS is not valid JSON', { cause });
-    }
+    const changes = request.command === 'break-lock';
+    return requestJson(this.#dispatcher, request, { partition, link, ...this.#bounds(), changes });
   }
 }
 
@@ -395,10 +376,6 @@ function compareLocks(one: LockInfo, other: LockInfo): number {
 
 function heldMs({ holders: [first] }: LockInfo): number {
   return first?.heldMs ?? 0;
-}
-
-function bytesOf(key: Key): Uint8Array {
-  return typeof key === 'string' ? encoder.encode(key) : key;
 }
 
 function nameOf(key: Key): KeyName {

@@ -8,6 +8,7 @@ import { decodeLoaded, encodeLoad, type LoadResult } from '../../protocol/load-c
 import { LOAD } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
+import { nodesOf } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { Operation } from '../requests/operation.ts';
 
@@ -62,8 +63,7 @@ export class BulkLoader {
 
   /** Returns the next connected node in round-robin order, or the first known node if none is connected. */
   #nextLink(): NodeLink {
-    const { router, links } = this.#dispatcher;
-    const known = router.links.length > 0 ? router.links : links;
+    const known = nodesOf(this.#dispatcher);
     const up = known.filter((link) => link.up);
     this.#next += 1;
     return (up.length > 0 ? up[this.#next % up.length] : known[0]) as NodeLink;

@@ -2,7 +2,8 @@
  * Sends requests that have no key and whose body is already encoded, either to a partition's primary or to a specific
  * node.
  */
-import type { Code, KeyvalError } from '../../errors.ts';
+import { type Code, KeyvalError } from '../../errors.ts';
+import { CLUS } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -26,7 +27,7 @@ export interface BodyRequest extends Bounds {
   readonly body: Uint8Array;
   /** The partition whose primary receives the request, unless `link` selects a specific node. */
   readonly partition: number;
-  readonly link?: NodeLink;
+  readonly link?: NodeLink | undefined;
   /** The key that the request reads. It selects the partition, and orders the request among the key's operations (R29). */
   readonly key?: Key;
   /** The `Shape` that selects how the reply is decoded. By default, the raw reply body is returned. */
@@ -61,4 +62,28 @@ export function requestBody<T = Uint8Array>(dispatcher: Dispatcher, request: Bod
     if (request.signal !== undefined && !listen(dispatcher, operation, request.signal)) return;
     dispatcher.submit(operation);
   }) as Promise<T>;
+}
+
+/**
+ * Returns the connections to the members in the routing table, or to the configured endpoints until a routing table has
+ * arrived.
+ */
+export function nodesOf(dispatcher: Dispatcher): readonly NodeLink[] {
+  return dispatcher.router.links.length > 0 ? dispatcher.router.links : dispatcher.links;
+}
+
+/** Sends an administration request (CLUS) as JSON, and parses the reply. A request for a specific node is sent once. */
+export async function requestJson<T>(
+  dispatcher: Dispatcher,
+  json: object,
+  target: Omit<BodyRequest, 'opcode' | 'body' | 'once'>,
+): Promise<T> {
+  const body = new TextEncoder().encode(JSON.stringify(json));
+  const reply = await requestBody(dispatcher, { ...target, opcode: CLUS, body, once: target.link !== undefined });
+  try {
+    return JSON.parse(new TextDecoder().decode(reply)) as T;
+  } catch (cause) {
+    const text = `the reply of ${target.link?.endpoint ?? 'a node'} to CLUS is not valid JSON`;
+    throw new KeyvalError('KV_BAD_FRAME', text, { cause });
+  }
 }

@@ -63,7 +63,7 @@ export class NodeMember implements GossipService {
       addresses,
       unauthenticatedMax: Math.min(PENDING_HANDSHAKES_MAX, Math.ceil(connectionsFit / 8)),
     };
-    const gossip = new Gossip(settings, this.#ports(), combineListeners(this.#map, this.#server));
+    const gossip = new Gossip(settings, this.#ports(), this.#listener);
     this.#gossip = gossip;
     this.#clusterId = cluster;
     this.#joined = new Set();
@@ -78,6 +78,19 @@ export class NodeMember implements GossipService {
       });
     }
   }
+
+  /** Passes the member's events to both `node.vine` and the clients' server. */
+  readonly #listener: GossipListener = {
+    changed: (change) => {
+      this.#map.changed(change);
+      this.#server.changed(change);
+    },
+    restamped: (change) => this.#server.restamped(change),
+    memberChanged: (member) => {
+      this.#map.memberChanged(member);
+      this.#server.memberChanged(member);
+    },
+  };
 
   #ports(): GossipPorts {
     const { clock, timers, random, crypto } = this.#context.ports;
@@ -140,21 +153,4 @@ export class NodeMember implements GossipService {
   stop(): void {
     this.#gossip?.stop();
   }
-}
-
-function combineListeners(one: GossipListener, other: GossipListener): GossipListener {
-  return {
-    changed: (change) => {
-      one.changed(change);
-      other.changed(change);
-    },
-    restamped: (change) => {
-      one.restamped?.(change);
-      other.restamped?.(change);
-    },
-    memberChanged: (member) => {
-      one.memberChanged(member);
-      other.memberChanged(member);
-    },
-  };
 }

@@ -1,13 +1,14 @@
 /** Tests the choice of listen addresses for the nodes of `npm start`. */
 import { createServer } from 'node:net';
 import test from 'ava';
-import { format, nextFreePort, planAddresses, probe } from '../../../tools/cluster/addresses.ts';
+import { formatAddress } from '../../../src/base/address.ts';
+import { nextFreePort, planAddresses, probe } from '../../../tools/cluster/addresses.ts';
 import { freePortFor } from '../start/ports.ts';
 
 test('planAddresses gives each node its own loopback address, or else its own port', async (t) => {
   const port = await freePortFor(3);
   const { addresses, taken } = await planAddresses(3, port);
-  const names = addresses.map(format);
+  const names = addresses.map(formatAddress);
   const hasManyAddresses = (await probe({ host: '127.0.0.3', port })) !== 'no-such-address';
   t.is(taken, null);
   t.deepEqual(

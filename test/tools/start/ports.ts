@@ -1,6 +1,7 @@
 /** Finds free ports for tests that start nodes, and waits until they are free again. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { type Address, planAddresses, probe } from '../../../tools/cluster/addresses.ts';
+import type { Address } from '../../../src/base/ports.ts';
+import { planAddresses, probe } from '../../../tools/cluster/addresses.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
 
 /** Returns a port that is free on the loopback addresses of `nodes` nodes. */
