@@ -36,10 +36,10 @@ export async function program(argv: readonly string[]): Promise<number> {
   const { args, rest } = splitAtDashes(exactArguments(argv));
   const chosen = await choose(args[0] === 'help' ? rewriteHelpCommand(args.slice(1)) : args);
   if (chosen === null) return ExitCode.ok;
-  const { command, operands, raw } = chosen;
+  const { command, raw } = chosen;
   const { values, printed } = await clientConfiguration(raw);
   if (!values.flag('print-config') && command !== null)
-    return command.run(invocationOf(command, operands, rest, values));
+    return (await command.run(invocationOf(command, raw._.slice(1), rest, values))) ?? ExitCode.ok;
   await print(printed);
   return ExitCode.ok;
 }
@@ -57,7 +57,6 @@ function rewriteHelpCommand(args: readonly string[]): readonly string[] {
 interface Choice {
   /** The command to run. Null if `--print-config` was passed without a command. */
   readonly command: Command | null;
-  readonly operands: readonly string[];
   readonly raw: RawValues;
 }
 
@@ -68,14 +67,19 @@ interface Choice {
  */
 async function choose(args: readonly string[]): Promise<Choice | null> {
   let chosen: Choice | null = null;
-  const choice = (command: Command, raw: RawValues): void => {
-    chosen = { command, operands: raw._.slice(1), raw };
-  };
   const commands = await loadCommands(candidateCommandNames(args));
-  const raw = await parse(args, commands, choice);
+  let raw: RawValues;
+  try {
+    const parser = parserOf(args, commands, (choice) => {
+      chosen = choice;
+    });
+    raw = unmaskNegativeNumbers((await parser.parseAsync()) as RawValues);
+  } catch (error) {
+    throw toUsageError(NAME, args, optionNames(args, commands), error);
+  }
   if (chosen !== null || raw.help === true || raw.version === true) return chosen;
   const [word] = raw._;
-  if (word === undefined && raw['print-config'] === true) return { command: null, operands: [], raw };
+  if (word === undefined && raw['print-config'] === true) return { command: null, raw };
   throw unknownCommand(word ?? '');
 }
 
@@ -88,18 +92,6 @@ function candidateCommandNames(args: readonly string[]): readonly string[] {
   return named.length === 0 || args.includes('--help') || args.includes('-h') ? commandNames : named;
 }
 
-async function parse(
-  args: readonly string[],
-  commands: readonly Command[],
-  choose: (command: Command, values: RawValues) => void,
-): Promise<RawValues> {
-  try {
-    return unmaskNegativeNumbers((await parserOf(args, commands, choose).parseAsync()) as RawValues);
-  } catch (error) {
-    throw toUsageError(NAME, args, optionNames(args, commands), error);
-  }
-}
-
 function unknownCommand(name: string): KeyvalError {
   const near = suggestCommand(name);
   return usage(
@@ -107,11 +99,7 @@ function unknownCommand(name: string): KeyvalError {
   );
 }
 
-function parserOf(
-  args: readonly string[],
-  commands: readonly Command[],
-  choose: (command: Command, values: RawValues) => void,
-): Argv {
+function parserOf(args: readonly string[], commands: readonly Command[], onChoice: (choice: Choice) => void): Argv {
   const parser = commandLine(NAME, maskNegativeNumbers(args))
     .usage(`Usage: ${NAME} COMMAND [options]\n\n${table(commands.map((one) => [`  ${synopsis(one)}`, one.summary]))}`)
     .options(sharedOptions)
@@ -124,8 +112,8 @@ function parserOf(
     parser.command(
       command.name,
       false,
-      (own) => withExamples(own.usage(usageOf(command)).options(command.options), command.examples),
-      (values) => choose(command, unmaskNegativeNumbers(values as RawValues)),
+      (own) => own.usage(usageOf(command)).options(command.options).epilogue(examplesText(command.examples)),
+      (values) => onChoice({ command, raw: unmaskNegativeNumbers(values as RawValues) }),
     );
   }
   return parser;
@@ -141,10 +129,6 @@ function usageOf(command: Command): string {
  */
 function unwrapParagraphs(text: string): string {
   return text.replaceAll(/(?<!\n)\n(?!\n)/g, ' ');
-}
-
-function withExamples(parser: Argv, examples: Command['examples']): Argv {
-  return parser.epilogue(examplesText(examples));
 }
 
 /**

@@ -1,6 +1,5 @@
 /** `keyval cluster load` tells the cluster to load partitions that have no primary from the durable store (S16). */
 import { counted } from '../../base/counted.ts';
-import { ExitCode } from '../../errors.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printResult } from '../shared/output.ts';
 
@@ -10,7 +9,6 @@ export const loadAction: Action = {
   summary:
     'load the partitions that have no primary from the durable store, without waiting for replace-after. With --accept-loss, load them even if the best stored copy is outdated, damaged or missing',
   options: ['accept-loss'],
-  takesOperand: false,
   async run({ client, values, format }) {
     const admin = client.admin();
     const partitions = (await admin.partitions()).filter(({ primary }) => primary === null).length;
@@ -21,6 +19,5 @@ export const loadAction: Action = {
       { partitions },
       partitions === 0 ? 'every partition has a primary: nothing to load' : text,
     );
-    return ExitCode.ok;
   },
 };

@@ -1,5 +1,3 @@
-/** `keyval cluster members` lists the members of the cluster, oldest first. */
-import { ExitCode } from '../../errors.ts';
 import type { MemberFacts } from '../../protocol/cluster-facts.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';
@@ -10,13 +8,9 @@ export const membersAction: Action = {
   name: 'members',
   synopsis: 'members',
   summary: 'list the members with their slot, zone, health and partition counts, oldest first',
-  options: [],
-  takesOperand: false,
   async run({ client, format }) {
     const { bookVersion, members } = await client.admin().members();
-    const lines = members.map((member) => ({ ...member }));
-    await printResults(format, { document: { bookVersion, members }, lines, text: membersText(members) });
-    return ExitCode.ok;
+    await printResults(format, { document: { bookVersion, members }, lines: members, text: membersText(members) });
   },
 };
 

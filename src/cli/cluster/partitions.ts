@@ -1,5 +1,3 @@
-/** `keyval cluster partitions` lists the primary and the replicas of each partition. */
-import { ExitCode } from '../../errors.ts';
 import type { PartitionFacts } from '../../protocol/cluster-facts.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';
@@ -11,16 +9,11 @@ export const partitionsAction: Action = {
   synopsis: 'partitions [--of ADDRESS] [--lost]',
   summary: 'list the partitions with their primary, in-sync replicas and target replicas',
   options: ['of', 'lost'],
-  takesOperand: false,
   async run({ client, values, format }) {
     const of = values.text('of');
-    const isLost = values.flag('lost');
-    const partitions = await client
-      .admin()
-      .partitions({ ...(of === undefined ? {} : { of: toMemberAddress(of) }), lost: isLost });
-    const lines = partitions.map((partition) => ({ ...partition }));
-    await printResults(format, { document: { partitions }, lines, text: partitionsText(partitions) });
-    return ExitCode.ok;
+    const filter = { ...(of === undefined ? {} : { of: toMemberAddress(of) }), lost: values.flag('lost') };
+    const partitions = await client.admin().partitions(filter);
+    await printResults(format, { document: { partitions }, lines: partitions, text: partitionsText(partitions) });
   },
 };
 
@@ -42,12 +35,9 @@ function rowOf({ partition, state, epoch, version, primary, inSync, eligible, ta
 
 function lostText(partitions: readonly PartitionFacts[]): string {
   return partitions
-    .flatMap(({ partition, lost }) =>
-      lost === null
-        ? []
-        : [
-            `partition ${partition}: all replicas were lost at ${timestampText(lost.sinceMs)}; it was hosted on ${lost.keepers.join(', ')}`,
-          ],
-    )
+    .flatMap(({ partition, lost }) => {
+      if (lost === null) return [];
+      return `partition ${partition}: all replicas were lost at ${timestampText(lost.sinceMs)}; it was hosted on ${lost.keepers.join(', ')}`;
+    })
     .join('\n');
 }

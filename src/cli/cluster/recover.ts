@@ -25,7 +25,6 @@ export const recoverAction: Action = {
     const trial = `Nothing was changed. ${obstacle === null ? 'To proceed, add --yes.' : `Recovery is not possible now: ${obstacle}.`}`;
     const end = isBegun ? `${chosen} is now recovering the cluster.` : trial;
     await printReport(format, { node: chosen, steps, obstacle, isBegun }, [...steps, '', end].join('\n'));
-    return ExitCode.ok;
   },
 };
 
@@ -38,11 +37,7 @@ export function longestLog(views: readonly ClusterView[]): string {
   const candidates = views.flatMap((view) =>
     'answer' in view && view.answer.cluster !== null && view.answer.node.directory !== '' ? [view.answer.node] : [],
   );
-  const [first, ...rest] = candidates;
-  if (first === undefined) throw usage('no reachable node has cluster state on disk, so there is nothing to recover');
-  return rest.reduce((best, one) => (isLonger(one, best) ? one : best), first).address;
-}
-
-function isLonger(one: NodeInCluster, other: NodeInCluster): boolean {
-  return one.lastTerm === other.lastTerm ? one.lastIndex > other.lastIndex : one.lastTerm > other.lastTerm;
+  const [longest] = candidates.sort((one, other) => other.lastTerm - one.lastTerm || other.lastIndex - one.lastIndex);
+  if (longest === undefined) throw usage('no reachable node has cluster state on disk, so there is nothing to recover');
+  return longest.address;
 }

@@ -35,7 +35,6 @@ export const replaceAction: Action = {
   name: 'replace',
   synopsis: 'replace OLD NEW',
   summary: 'move the replicas of the member at OLD to the member at NEW, then remove OLD from the cluster',
-  options: [],
   takesOperand: true,
   takesSecond: true,
   check(_, operand, second) {

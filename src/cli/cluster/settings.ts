@@ -133,7 +133,6 @@ export const settingsAction: Action = {
   name: 'settings',
   synopsis: 'settings [NAME=VALUE]',
   summary: `show the cluster-wide settings, or change one. The value auto restores the default, which may depend on the number of members. The settings are:\n\n${summaries}`,
-  options: [],
   takesOperand: true,
   check(_, operand) {
     if (operand !== '') parseSettingChange(operand);

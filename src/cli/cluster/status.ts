@@ -28,8 +28,6 @@ export const statusAction: Action = {
   synopsis: 'status',
   summary:
     'show the commander (Raft leader), the health of members and partitions, and how many node failures the cluster tolerates. The exit code is 5 if some partitions do not accept writes',
-  options: [],
-  takesOperand: false,
   async run({ client, format }) {
     const [views, found] = await Promise.all([client.admin().views(), client.status()]);
     const partitions = countPartitions(found);
@@ -60,10 +58,7 @@ export function bestView(views: readonly ClusterView[]): StatusAnswer | null {
   const answers = views.flatMap((view) => ('answer' in view ? [view.answer] : []));
   const rank = ({ node }: StatusAnswer): number =>
     node.bookVersion + (node.commander === '' ? 0 : Number.MAX_SAFE_INTEGER / 2);
-  return answers.reduce<StatusAnswer | null>(
-    (best, one) => (best === null || rank(one) > rank(best) ? one : best),
-    null,
-  );
+  return answers.sort((one, other) => rank(other) - rank(one))[0] ?? null;
 }
 
 /**
@@ -75,16 +70,13 @@ export function statusText(views: readonly ClusterView[], found: ClusterStatus |
   const serving = found === null ? null : countPartitions(found).serving;
   const { ok = 0, incomplete = 0 } = best?.cluster?.partitions ?? {};
   const isBlocked = found !== null && serving !== null && serving < ok + incomplete;
+  const obstacles = isBlocked ? upNodes(found).flatMap((node) => obstacleText(node) ?? []) : [];
   const paragraphs = [
     headline(best, isBlocked ? serving : null),
     fittedTable([HEADINGS, ...views.map(rowOf)], OPTIONAL_COLUMNS),
     upgradeText(views),
     problemsText(views),
-    isBlocked
-      ? upNodes(found)
-          .flatMap((node) => obstacleText(node) ?? [])
-          .join('\n')
-      : '',
+    obstacles.join('\n'),
   ];
   return paragraphs.filter((paragraph) => paragraph !== '').join('\n\n');
 }

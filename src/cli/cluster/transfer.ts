@@ -29,8 +29,7 @@ export const transferAction: Action = {
   async run({ client, values, format, operand }) {
     const requestTransfer = transferOf(values, operand);
     const outcomes = await handOver(client.admin(), requestTransfer, values.durationMs('timeout') ?? WAIT_MS);
-    const lines = outcomes.map((one) => ({ ...one }));
-    await printResults(format, { document: { partitions: outcomes }, lines, text: handOversText(outcomes) });
+    await printResults(format, { document: { partitions: outcomes }, lines: outcomes, text: handOversText(outcomes) });
     return outcomes.every(({ moved }) => moved) ? ExitCode.ok : ExitCode.noQuorum;
   },
 };
@@ -168,8 +167,8 @@ export function planTransfers(
   for (const { partition, primary, inSync } of partitions) {
     if (primary !== from) continue;
     const candidates = inSync.filter((address) => address !== from && load.has(address) && (to ?? address) === address);
-    const target = candidates.reduce<string | null>((best, one) => lessLoaded(load, best, one), null);
-    if (target === null) {
+    const [target] = candidates.sort((one, other) => (load.get(one) as number) - (load.get(other) as number));
+    if (target === undefined) {
       const reason = to === undefined ? 'no other in-sync replica is up' : `${to} is down or is not an in-sync replica`;
       stuck.push({ partition, reason });
       continue;
@@ -184,9 +183,4 @@ function checkMember(members: readonly MemberFacts[], address: string): void {
   if (members.some((one) => one.address === address)) return;
   const known = members.map((one) => one.address).join(', ');
   throw usage(`${address} is not a member of the cluster; the members are ${known}`);
-}
-
-function lessLoaded(load: ReadonlyMap<string, number>, best: string | null, one: string): string {
-  if (best === null) return one;
-  return (load.get(one) as number) < (load.get(best) as number) ? one : best;
 }

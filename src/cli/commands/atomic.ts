@@ -10,7 +10,7 @@ import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
-import { documentText, type Format, formatOf, oneLine, printReport } from '../shared/output.ts';
+import { documentText, type Format, oneLine, printReport } from '../shared/output.ts';
 import { print, readInput, unlessReaderGone } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
 
@@ -40,15 +40,13 @@ export const atomic: Command = {
       'inside keyval lock, commit only while that lock is still held',
     ],
   ],
-  async run({ operands: [file], values }) {
-    const format = formatOf(values);
+  async run({ operands: [file], values, format }) {
     const options = fenceOption(values);
     const operations = parseAtomicJson(await readDocument(file, values.text('operations')));
     const result = await withClient(values, (client) =>
       client.atomic(operations, options).catch((error: unknown) => reportRejection(format, error)),
     );
     await printReport(format, { ok: true, ...atomicResultToJson(result) }, resultText(operations, result));
-    return ExitCode.ok;
   },
 };
 

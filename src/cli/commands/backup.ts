@@ -1,4 +1,5 @@
 /** `keyval backup` writes the keys of a running cluster, or of its durable store, to one checksummed file. */
+
 import { counted } from '../../base/counted.ts';
 import { StoreError } from '../../durable/store-port.ts';
 import { ExitCode, KeyvalError, usage } from '../../errors.ts';
@@ -10,10 +11,10 @@ import { Interruption } from '../bulk/interruption.ts';
 import { BackupFile, StreamOutput } from '../bulk/output.ts';
 import { countText, Progress, type ProgressCounters } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
-import type { Command } from '../shared/command.ts';
+import type { Command, Invocation } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
-import { formatOf, printResult } from '../shared/output.ts';
+import { printResult } from '../shared/output.ts';
 import { print, ReaderGone, unlessReaderGone } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
 
@@ -41,13 +42,12 @@ Use keyval restore to load the backup. With --store, the cluster does not need t
     ],
     ['keyval backup --store sqlite:keys.db keys.kvb', 'back up a durable store without a running cluster'],
   ],
-  run: ({ operands: [path = ''], values }) => run(path, values),
+  run,
 };
 
-async function run(path: string, values: Values): Promise<number> {
+async function run({ operands: [path = ''], values, format }: Invocation): Promise<number> {
   const url = values.text('store');
   validateArguments(path, url, values);
-  const format = formatOf(values);
   const interruption = new Interruption();
   await using file = path === '-' ? null : await BackupFile.open(path, values.flag('force'));
   const output = file ?? new StreamOutput(printBlock);

@@ -1,12 +1,12 @@
 /** `keyval cas KEY REVISION VALUE` writes a value only if the key has the expected revision (compare-and-swap). */
 import type { SwapResult } from '../../client/connection/reply-decoders.ts';
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted, valueBytes, valueDetails } from '../shared/key.ts';
-import { documentText, formatOf, printResult } from '../shared/output.ts';
+import { documentText, printResult } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
 import { ttlOption } from '../shared/ttl.ts';
 import { revisionOf } from '../shared/values.ts';
@@ -25,8 +25,7 @@ export const cas: Command = {
     ['keyval cas counter 0 1', 'create a key that must not exist'],
     ['keyval cas counter 7710466821836505091 2', 'update a key only if it has not changed since it was read'],
   ],
-  async run({ operands: [operand = '', revisionText = '', text = ''], values }) {
-    const format = formatOf(values);
+  async run({ operands: [operand = '', revisionText = '', text = ''], values, format }) {
     const key = keyOf(operand, values);
     const expected = revisionOf('REVISION', revisionText);
     const options = { ...ttlOption(values), ...fenceOf(key, values) };
@@ -36,7 +35,6 @@ export const cas: Command = {
     if (!result.ok && format !== 'table') await print(`${documentText(format, document)}\n`);
     if (!result.ok) throw revisionMismatch(operand, expected, result);
     await printResult(format, document, `${result.revision}`);
-    return ExitCode.ok;
   },
 };
 

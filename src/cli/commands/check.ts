@@ -5,7 +5,7 @@ import { ExitCode } from '../../errors.ts';
 import { splitCheckReason } from '../../protocol/error-texts.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
-import { type Document, formatOf, printResults } from '../shared/output.ts';
+import { type Document, printResults } from '../shared/output.ts';
 import { unlessReaderGone } from '../shared/streams.ts';
 import { table } from '../shared/table.ts';
 
@@ -22,23 +22,22 @@ The exit code is 0 if all replicas match, 1 if some differ, and 5 if some could 
     ['keyval check', 'list the partitions whose replicas differ'],
     ['keyval check --output json', 'print the digest of every replica'],
   ],
-  async run({ values }) {
-    const format = formatOf(values);
+  async run({ values, format }) {
     const checks: PartitionCheck[] = [];
     await withClient(values, async (client) => {
       for await (const one of client.check()) checks.push(one);
     });
-    const counts = { same: count(checks, 'same'), differ: count(checks, 'differs'), unknown: count(checks, 'unknown') };
-    const document = { ...counts, partitions: checks.map(documentOf) };
+    const { same, differs, unknown } = byVerdict(checks);
     const lines = checks.map(documentOf);
+    const document = { same: same.length, differ: differs.length, unknown: unknown.length, partitions: lines };
     await unlessReaderGone(printResults(format, { document, lines, text: checkText(checks) }));
-    if (counts.differ > 0) return ExitCode.error;
-    return counts.unknown > 0 ? ExitCode.noQuorum : ExitCode.ok;
+    if (differs.length > 0) return ExitCode.error;
+    return unknown.length > 0 ? ExitCode.noQuorum : ExitCode.ok;
   },
 };
 
-function count(checks: readonly PartitionCheck[], verdict: PartitionCheck['verdict']): number {
-  return checks.filter((one) => one.verdict === verdict).length;
+function byVerdict(checks: readonly PartitionCheck[]): Record<PartitionCheck['verdict'], PartitionCheck[]> {
+  return { same: [], differs: [], unknown: [], ...Object.groupBy(checks, ({ verdict }) => verdict) };
 }
 
 function documentOf({ partition, verdict, revision, replicas, reason }: PartitionCheck): Document {
@@ -46,11 +45,9 @@ function documentOf({ partition, verdict, revision, replicas, reason }: Partitio
 }
 
 export function checkText(checks: readonly PartitionCheck[]): string {
-  const same = checks.filter(({ verdict }) => verdict === 'same');
+  const { same, differs: differ, unknown } = byVerdict(checks);
   const keys = same.reduce((sum, { replicas }) => sum + (replicas[0]?.keys ?? 0), 0);
-  const differ = checks.filter(({ verdict }) => verdict === 'differs');
-  const unknown = checks.filter(({ verdict }) => verdict === 'unknown');
-  const headline = `${counted(checks.length, 'partition')}: ${same.length} identical on ${replicaText(same)} with ${counted(keys, 'key')}, ${count(checks, 'differs')} differ, ${count(checks, 'unknown')} could not be compared`;
+  const headline = `${counted(checks.length, 'partition')}: ${same.length} identical on ${replicaText(same)} with ${counted(keys, 'key')}, ${differ.length} differ, ${unknown.length} could not be compared`;
   const tables: string[] = [];
   if (differ.length > 0) tables.push(table([HEADINGS, ...differ.flatMap(rowsOf)]));
   if (unknown.length > 0) tables.push(table([REASON_HEADINGS, ...reasonRowsOf(unknown)]));

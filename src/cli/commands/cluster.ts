@@ -9,11 +9,9 @@ import { settingsAction } from '../cluster/settings.ts';
 import { statusAction } from '../cluster/status.ts';
 import { transferAction } from '../cluster/transfer.ts';
 import type { Action } from '../shared/action-command.ts';
-import { selectAction } from '../shared/action-command.ts';
+import { runAction, selectAction } from '../shared/action-command.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
-import { withClient } from '../shared/connection.ts';
-import { formatOf } from '../shared/output.ts';
 
 export const actions: readonly Action[] = [
   statusAction,
@@ -55,9 +53,8 @@ export const cluster: Command = {
     ['keyval cluster replace 10.0.0.3:6234 10.0.0.9:6234', 'move the data of 10.0.0.3 to 10.0.0.9 and remove 10.0.0.3'],
     ['keyval cluster members --output json', 'list the members as JSON'],
   ],
-  async run({ operands: [name = statusAction.name, operand = '', second = ''], values }) {
+  async run({ operands: [name = statusAction.name, operand = '', second = ''], values, format }) {
     const action = selectAction({ name: 'cluster', actions, options }, name, operand, values, second);
-    const format = formatOf(values);
-    return await withClient(values, (client) => action.run({ client, values, format, operand, second }));
+    return await runAction(action, { values, format, operand, second });
   },
 };

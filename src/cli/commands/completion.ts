@@ -35,7 +35,6 @@ export function completion(commands: () => Promise<readonly Command[]>): Command
     ],
     async run({ operands: [shell = ''] }) {
       await print(scriptFor(shell, await commands()));
-      return ExitCode.ok;
     },
   };
 }

@@ -3,7 +3,7 @@ import type { NodeConnections } from '../../client/admin/cluster-status.ts';
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
-import { formatOf, printResults } from '../shared/output.ts';
+import { printResults } from '../shared/output.ts';
 import { bytesText, durationText, fittedTable } from '../shared/table.ts';
 
 const HEADINGS = ['NODE', 'FROM', 'NAME', 'ROLE', 'AGE', 'FRAMES IN', 'BYTES IN', 'UNSENT', 'MEMORY', 'READ'];
@@ -21,8 +21,7 @@ export const connections: Command = {
     ['keyval connections', 'list the connections as a table'],
     ['keyval connections --output ndjson', 'print one JSON object per connection'],
   ],
-  async run({ values }) {
-    const format = formatOf(values);
+  async run({ values, format }) {
     const found = await withClient(values, (client) => client.connections());
     const lines = found.flatMap((node) =>
       node.connections.map((connection) => ({ endpoint: node.endpoint, ...connection })),

@@ -1,4 +1,5 @@
 /** `keyval del KEY…` deletes one or more keys, and `keyval del --prefix P` all keys with a prefix. */
+
 import { counted } from '../../base/counted.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { DeleteOptions } from '../../client/input/request-options.ts';
@@ -9,7 +10,7 @@ import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, prefixInsteadOf, quoted } from '../shared/key.ts';
-import { bytesField, type Document, documentText, type Format, formatOf, printResult } from '../shared/output.ts';
+import { bytesField, type Document, documentText, type Format, jsonText, printResult } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
 
@@ -39,8 +40,7 @@ export const del: Command = {
     ['keyval del --prefix cache/', 'delete all keys that start with cache/'],
     ['keyval del code --print', 'read and delete a one-time code atomically'],
   ],
-  async run({ operands, values }) {
-    const format = formatOf(values);
+  async run({ operands, values, format }) {
     const prefix = prefixInsteadOf('del', 'KEY', operands[0], values);
     if (prefix !== null) return deletePrefix(prefix, format, values);
     const isSingle = operands.length === 1;
@@ -51,11 +51,8 @@ export const del: Command = {
       throw usage('--if-revision applies to one key; delete the keys one by one');
     const targets = [...new Set(operands)].map((operand): Target => {
       const key = keyOf(operand, values);
-      return {
-        operand,
-        key,
-        options: { ...(ifRevision === undefined ? {} : { ifRevision }), ...fenceOf(key, values) },
-      };
+      const condition = ifRevision === undefined ? {} : { ifRevision };
+      return { operand, key, options: { ...condition, ...fenceOf(key, values) } };
     });
     const settled = await withClient(values, (client) =>
       Promise.allSettled(targets.map((target) => deleteKey(client, target, prints))),
@@ -66,12 +63,12 @@ export const del: Command = {
     const absent = results.filter(({ deleted }) => !deleted);
     if (results.length > (isSingle ? absent.length : 0)) await print(outputOf(results, { format, prints, isSingle }));
     throwIfAnyFailed(settled);
-    if (absent.length === 0) return ExitCode.ok;
+    if (absent.length === 0) return;
     throw new KeyvalError('KV_NOT_FOUND', `key not found: ${absent.map(({ operand }) => quoted(operand)).join(', ')}`);
   },
 };
 
-async function deletePrefix(prefix: string, format: Format, values: Values): Promise<number> {
+async function deletePrefix(prefix: string, format: Format, values: Values): Promise<void> {
   if (prefix === '') throw usage('--prefix must not be empty, because that would delete every key');
   values.rejectRepeated('prefix', 'run the command once for each prefix');
   const option = OPTIONS_FOR_NAMED_KEYS.find((name) => values.isGiven(name));
@@ -84,7 +81,6 @@ async function deletePrefix(prefix: string, format: Format, values: Values): Pro
     }),
   );
   await printResult(format, { prefix, deleted }, `deleted ${counted(deleted, 'key')}`);
-  return ExitCode.ok;
 }
 
 interface Target {
@@ -109,7 +105,7 @@ function outputOf(
   results: readonly Result[],
   { format, prints, isSingle }: { format: Format; prints: boolean; isSingle: boolean },
 ): string | Uint8Array {
-  if (format === 'json' && !isSingle) return `${JSON.stringify(results.map(documentOf), null, 2)}\n`;
+  if (format === 'json' && !isSingle) return jsonText(results.map(documentOf));
   if (format !== 'table') return results.map((result) => `${documentText(format, documentOf(result))}\n`).join('');
   if (prints) return Buffer.concat(results.flatMap(({ value }) => (value === null ? [] : [value, LINE_END])));
   const count = results.filter(({ deleted }) => deleted).length;

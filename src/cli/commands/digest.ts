@@ -1,9 +1,9 @@
 /** `keyval digest` prints the SHA-256 hash of a value without downloading the value. */
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
-import { formatOf, printResult } from '../shared/output.ts';
+import { printResult } from '../shared/output.ts';
 
 export const digest: Command = {
   name: 'digest',
@@ -15,13 +15,11 @@ export const digest: Command = {
     ['keyval digest film', 'print a hash to compare with the output of sha256sum film.mp4'],
     ['keyval digest film --output json', 'also print the length and the revision'],
   ],
-  async run({ operands: [operand = ''], values }) {
-    const format = formatOf(values);
+  async run({ operands: [operand = ''], values, format }) {
     const key = keyOf(operand, values);
     const found = await withClient(values, (client) => client.digest(key));
     if (found === null) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${quoted(operand)}`);
     const { sha256, length, revision } = found;
     await printResult(format, { ...keyField(key), sha256, bytes: length, revision: `${revision}` }, sha256);
-    return ExitCode.ok;
   },
 };

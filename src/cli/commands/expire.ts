@@ -1,12 +1,12 @@
 /** `keyval expire KEY TTL` sets or removes the TTL of a key. */
 
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
-import { formatOf, printResult } from '../shared/output.ts';
+import { printResult } from '../shared/output.ts';
 import { NEVER, parseTtlOperand, withUnit } from '../shared/ttl.ts';
 
 export const expire: Command = {
@@ -24,8 +24,7 @@ export const expire: Command = {
     ['keyval expire seat-7 10m', 'expire the key in ten minutes'],
     ['keyval expire seat-7 never', 'remove the expiry'],
   ],
-  async run({ operands: [operand = '', span = ''], values }) {
-    const format = formatOf(values);
+  async run({ operands: [operand = '', span = ''], values, format }) {
     const key = keyOf(operand, values);
     const ttlMs = parseTtlOperand(span);
     const ifRevision = values.revision('if-revision');
@@ -34,6 +33,5 @@ export const expire: Command = {
     if (!exists) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${quoted(operand)}`);
     const document = { ...keyField(key), ttlMs: span === NEVER ? null : ttlMs };
     await printResult(format, document, span === NEVER ? 'never expires' : `expires in ${withUnit(span)}`);
-    return ExitCode.ok;
   },
 };

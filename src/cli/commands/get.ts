@@ -1,4 +1,5 @@
 /** `keyval get KEY…` prints the values of one or more keys. */
+
 import type { Entry } from '../../client/connection/reply-decoders.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { ReadMode } from '../../client/input/options.ts';
@@ -7,7 +8,7 @@ import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
-import { bytesField, type Document, documentText, formatOf } from '../shared/output.ts';
+import { bytesField, type Document, documentText, formatOf, jsonText } from '../shared/output.ts';
 import { print, printRaw } from '../shared/streams.ts';
 
 const READ_MODES: readonly ReadMode[] = ['strict', 'lease', 'cached', 'stale'];
@@ -48,19 +49,12 @@ export const get: Command = {
     const entries = await withClient(values, (client) => Promise.all(keys.map((key) => client.getEntry(key, options))));
     const absent = operands.filter((_, index) => entries[index] === null).map(quoted);
     const found = entries.flatMap((entry, index) => (entry === null ? [] : [{ key: keys[index] as Key, ...entry }]));
+    const documents = format === 'table' ? [] : found.map((one) => documentOf(one, reads));
     if (raw) await printRaw(Buffer.concat(found.map(({ value }) => value)));
     else if (format === 'table') await print(Buffer.concat(found.flatMap(({ value }) => [value, LINE_END])));
-    else if (format === 'json' && keys.length > 1)
-      await print(
-        `${JSON.stringify(
-          found.map((one) => documentOf(one, reads)),
-          null,
-          2,
-        )}\n`,
-      );
-    else await print(found.map((one) => `${documentText(format, documentOf(one, reads))}\n`).join(''));
+    else if (format === 'json' && keys.length > 1) await print(jsonText(documents));
+    else await print(documents.map((document) => `${documentText(format, document)}\n`).join(''));
     if (absent.length > 0) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${absent.join(', ')}`);
-    return ExitCode.ok;
   },
 };
 

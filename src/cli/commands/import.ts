@@ -3,7 +3,6 @@ import { counted } from '../../base/counted.ts';
 import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { fileInfo, readChunks } from '../../io/fs/long-files.ts';
 import { parseReason } from '../../protocol/error-texts.ts';
-import type { LoadFailure } from '../../protocol/load-codec.ts';
 import { retryLimitsOf } from '../bulk/attempts.ts';
 import { ChunkLoader } from '../bulk/chunk-loader.ts';
 import { ImportProgressFile, importProgressPathOf } from '../bulk/import-progress.ts';
@@ -130,17 +129,14 @@ async function openInput(path: string, values: Values, warn: (message: string) =
 async function run(path: string, values: Values): Promise<number> {
   const stream = path === '-';
   const dryRun = values.flag('dry-run');
-  const {
-    source,
-    progressFile,
-    totalBytes: total,
-  } = await openInput(path, values, (line) => progress.note(`keyval: ${line}`));
+  const warn = (line: string): void => progress.note(`keyval: ${line}`);
+  const { source, progressFile, totalBytes } = await openInput(path, values, warn);
   const before = progressFile?.state ?? { offset: 0, lines: 0, rows: 0, failed: 0 };
   const counters: ProgressCounters = {
     rows: before.rows,
     failed: before.failed,
     done: before.offset,
-    total,
+    total: totalBytes,
     unit: 'bytes',
   };
   const interruption = new Interruption();
@@ -155,7 +151,7 @@ async function run(path: string, values: Values): Promise<number> {
   const concurrency = values.integerInRange('concurrency', 1, CONCURRENCY_MAX) ?? DEFAULT_CONCURRENCY;
   const progress: Progress = new Progress(dryRun ? 'check' : 'import', counters);
   const errorsMax = values.integerInRange('max-errors') ?? DEFAULT_ERRORS_MAX;
-  const { reportFailure } = new LineErrors(errorsMax, counters, progress, source);
+  const reportFailure = lineErrorReporter(errorsMax, counters, progress, source);
   const job = { chunks, reportFailure, progressFile, rateLimiter, concurrency, counters, interruption };
   let isComplete = false;
   let cannotResume = false;
@@ -192,38 +188,29 @@ async function importInto(client: BytesClient, job: Omit<ImportJob, 'load'>, val
   return cluster.during(() => run.run(), interruption, RESTART_CONSEQUENCE, options.retryForMs);
 }
 
-/** Reports invalid input lines, and stops the import when their number exceeds `--max-errors`. */
-class LineErrors {
-  readonly #max: number;
-  readonly #counters: ProgressCounters;
-  readonly #progress: Progress;
-  readonly #source: ImportSource;
-  #hasHinted = false;
-  #reported = 0;
-
-  constructor(max: number, counters: ProgressCounters, progress: Progress, source: ImportSource) {
-    this.#max = max;
-    this.#counters = counters;
-    this.#progress = progress;
-    this.#source = source;
-  }
-
-  readonly reportFailure = ({ line, code, message }: LoadFailure): boolean => {
-    this.#reported += 1;
-    this.#counters.failed += 1;
+/** Returns a function that reports an invalid input line, and returns false once there are more than `max` of them. */
+function lineErrorReporter(
+  max: number,
+  counters: ProgressCounters,
+  progress: Progress,
+  source: ImportSource,
+): ImportJob['reportFailure'] {
+  let hasHinted = false;
+  let reported = 0;
+  return ({ line, code, message }) => {
+    reported += 1;
+    counters.failed += 1;
     const reason = parseReason(code, message);
     const field = reason?.kind === 'unknown-field' ? reason.name : null;
     // The row parser accepts only strings, but the command also accepts the values that `quoteLiteralValues` converts.
     const problem = reason?.kind === 'value-not-string' ? `${message}, a number or a boolean` : message;
-    this.#progress.note(`${this.#source.locate(line)}: ${code}: ${problem}`);
-    if (!this.#hasHinted && field !== null && OTHER_FORMAT_FIELD.test(field)) {
-      this.#hasHinted = true;
-      this.#progress.note(`keyval: ${OTHER_FORMAT_HINT}`);
-    } else if (line === 1 && field !== null) this.#progress.note(`keyval: ${FLAT_OBJECT_HINT}`);
-    if (this.#reported <= this.#max) return true;
-    this.#progress.note(
-      `keyval: aborted after more than ${counted(this.#max, 'invalid line')}; raise --max-errors to allow more`,
-    );
+    progress.note(`${source.locate(line)}: ${code}: ${problem}`);
+    if (!hasHinted && field !== null && OTHER_FORMAT_FIELD.test(field)) {
+      hasHinted = true;
+      progress.note(`keyval: ${OTHER_FORMAT_HINT}`);
+    } else if (line === 1 && field !== null) progress.note(`keyval: ${FLAT_OBJECT_HINT}`);
+    if (reported <= max) return true;
+    progress.note(`keyval: aborted after more than ${counted(max, 'invalid line')}; raise --max-errors to allow more`);
     return false;
   };
 }

@@ -5,7 +5,7 @@ import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
-import { formatOf, printResult } from '../shared/output.ts';
+import { printResult } from '../shared/output.ts';
 import { ttlOption } from '../shared/ttl.ts';
 import type { Values } from '../shared/values.ts';
 
@@ -30,14 +30,12 @@ export const incr: Command = {
     ['keyval incr stock -3', 'subtract 3'],
     ['keyval incr calls:anna --ttl 1m', 'count calls in a one-minute window that starts with the first call'],
   ],
-  async run({ operands: [operand = '', amount], values }) {
-    const format = formatOf(values);
+  async run({ operands: [operand = '', amount], values, format }) {
     const key = keyOf(operand, values);
     const by = amountOf(amount, values);
     const options = { ...ttlOption(values), ...fenceOf(key, values) };
     const sum = await withClient(values, (client) => client.incr(key, by, options));
     await printResult(format, { ...keyField(key), value: `${sum}` }, `${sum}`);
-    return ExitCode.ok;
   },
 };
 

@@ -4,7 +4,7 @@ import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
 import { keyField, keyOf, keyOptions } from '../shared/key.ts';
-import { formatOf, printReport } from '../shared/output.ts';
+import { printReport } from '../shared/output.ts';
 import { table } from '../shared/table.ts';
 
 export const locate: Command = {
@@ -18,8 +18,7 @@ export const locate: Command = {
     ['keyval locate greeting', 'show which nodes store a key'],
     ['keyval locate {order-7}.total --output json', 'only the hash tag in braces determines the partition'],
   ],
-  async run({ operands: [operand = ''], values }) {
-    const format = formatOf(values);
+  async run({ operands: [operand = ''], values, format }) {
     const key = keyOf(operand, values);
     const location = await withClient(values, (client) => client.locate(key));
     await printReport(format, { ...keyField(key), ...location }, locationText(location));

@@ -100,7 +100,8 @@ export const lock: Command = {
       return signals.exitWith(await holdAndRun(invocation, signals));
     } catch (error) {
       const interrupted = signals.interruption;
-      if (interrupted !== null && codeOf(error) === 'KV_ABORTED') return signals.exitWith(signalExitCode(interrupted));
+      const wasAborted = error instanceof KeyvalError && error.code === 'KV_ABORTED';
+      if (interrupted !== null && wasAborted) return signals.exitWith(signalExitCode(interrupted));
       throw isConflict(error) ? new Failure(error, conflictExitCode) : error;
     }
   },
@@ -134,13 +135,9 @@ async function holdAndRun(
     releaseOnExit: false,
   });
   client.on('warning', ({ message }) => note(message));
-  const options = {
-    signal: signals.stopWaiting,
-    label,
-    ...(delayMs === undefined ? {} : { delayMs }),
-  };
-  const marker = periodMs === undefined ? null : new PeriodMarker(client.text, operand, { periodMs }, startedUnixMs);
   const request = { signal: signals.stopWaiting };
+  const options = { ...request, label, ...(delayMs === undefined ? {} : { delayMs }) };
+  const marker = periodMs === undefined ? null : new PeriodMarker(client.text, operand, { periodMs }, startedUnixMs);
   if (await marker?.isDone(request)) return skip(operand);
   const acquire = (ms: number): Promise<Lock<Uint8Array> | Permit> =>
     limit === undefined
@@ -162,11 +159,8 @@ async function holdAndRun(
     ...(held instanceof Permit && { KEYVAL_SLOT: `${held.slots[0]?.index}` }),
     ...(marker !== null && { KEYVAL_PERIOD: `${marker.period}` }),
   };
-  const { exitCode, wasInterrupted } = await supervise(
-    await Job.start(command, { variables, killAfterMs }),
-    held,
-    signals,
-  );
+  const job = await Job.start(command, { variables, killAfterMs });
+  const { exitCode, wasInterrupted } = await supervise(job, held, signals);
   // A job may exit early with 0 when it is asked to stop, so that run does not use up the period.
   if (exitCode === 0 && !wasInterrupted) await marker?.finish(held).catch(throwUnrecorded);
   await holdUntil(heldFromMs + atLeastMs, held.signal, signals);
@@ -260,10 +254,6 @@ function parseLabel(values: Values): string | undefined {
 function defaultLabel([program = '']: readonly string[]): string {
   const name = basename(program);
   return Buffer.byteLength(name) <= LABEL_BYTES_MAX ? name : '';
-}
-
-function codeOf(error: unknown): Code | null {
-  return error instanceof KeyvalError ? error.code : null;
 }
 
 /**

@@ -9,10 +9,9 @@ import { graphAction } from '../locks/graph.ts';
 import { lsAction } from '../locks/ls.ts';
 import { showAction, whyAction } from '../locks/show.ts';
 import type { Action } from '../shared/action-command.ts';
-import { selectAction } from '../shared/action-command.ts';
+import { runAction, selectAction } from '../shared/action-command.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
-import { withClient } from '../shared/connection.ts';
 import { keyOf, keyOptions } from '../shared/key.ts';
 import { formatOf } from '../shared/output.ts';
 import type { Values } from '../shared/values.ts';
@@ -48,20 +47,13 @@ export const locks: Command = {
     ['keyval locks break nightly --yes', 'forcibly release a lock whose holder hangs'],
     ['keyval locks graph --dot | dot -Tsvg > waits.svg', 'draw the wait-for graph'],
   ],
-  async run({ operands: [name = lsAction.name, found], values }) {
+  async run({ operands: [name = lsAction.name, found], values, format }) {
     const operand = found ?? '';
     const action = selectAction({ name: 'locks', actions, options }, name, operand, values);
-    if (action.takesOperand) validateKey(action, found, values);
-    const format = formatOf(values);
-    return await withClient(values, (client) => action.run({ client, values, format, operand }));
+    if (action.takesOperand) {
+      if (found === undefined) throw usage(`missing KEY; usage: keyval locks ${action.name} KEY`);
+      keyOf(found, values); // Reports an invalid key before connecting.
+    }
+    return await runAction(action, { values, format, operand });
   },
 };
-
-/**
- * Validates the KEY operand before connecting to the cluster.
- * @throws KeyvalError KV_USAGE or KV_BAD_KEY if the key is missing or invalid.
- */
-function validateKey({ name }: Action, operand: string | undefined, values: Values): void {
-  if (operand === undefined) throw usage(`missing KEY; usage: keyval locks ${name} KEY`);
-  keyOf(operand, values);
-}

@@ -3,7 +3,7 @@ import type { NodeStatus } from '../../client/admin/cluster-status.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
-import { formatOf, printResults } from '../shared/output.ts';
+import { printResults } from '../shared/output.ts';
 import { table } from '../shared/table.ts';
 
 interface Pong {
@@ -26,11 +26,9 @@ export const ping: Command = {
     'Also shows which node each one considers the commander (Raft leader). The exit code is 0 if all nodes reply, and 1 otherwise.',
   options: {},
   examples: [['keyval ping', 'check that every node is reachable']],
-  async run({ values }) {
-    const format = formatOf(values);
+  async run({ values, format }) {
     const pongs = await withClient(values, pingAll);
-    const lines = pongs.map((pong) => ({ ...pong }));
-    await printResults(format, { document: { nodes: pongs }, lines, text: table(pongs.map(rowOf)) });
+    await printResults(format, { document: { nodes: pongs }, lines: pongs, text: table(pongs.map(rowOf)) });
     return pongs.every(({ error }) => error === null) ? ExitCode.ok : ExitCode.error;
   },
 };

@@ -1,10 +1,8 @@
-/** `keyval publish CHANNEL MESSAGE` sends a message to the current subscribers of a channel. */
-import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions, lockKeyOption } from '../shared/fence.ts';
 import { channelOf, channelOptions, keyField, valueBytes } from '../shared/key.ts';
-import { formatOf, printResult, revisionText } from '../shared/output.ts';
+import { printResult, revisionText } from '../shared/output.ts';
 
 export const publish: Command = {
   name: 'publish',
@@ -17,13 +15,11 @@ export const publish: Command = {
     ['keyval publish deploys started', 'send text'],
     [`keyval publish orders/7 '{"state":"paid"}'`, 'send a message to subscribers that use the JSON codec'],
   ],
-  async run({ operands: [operand = '', text = ''], values }) {
-    const format = formatOf(values);
+  async run({ operands: [operand = '', text = ''], values, format }) {
     const channel = channelOf(operand, values);
     const options = fenceOf(channel, values);
     const message = await valueBytes(text);
     const revision = await withClient(values, (client) => client.publish(channel, message, options));
     await printResult(format, { ...keyField(channel, 'channel'), revision: `${revision}` }, revisionText(revision));
-    return ExitCode.ok;
   },
 };

@@ -6,7 +6,7 @@ import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, valueBytes, valueDetails } from '../shared/key.ts';
-import { formatOf, printResult, revisionText } from '../shared/output.ts';
+import { printResult, revisionText } from '../shared/output.ts';
 import { ttlOption } from '../shared/ttl.ts';
 import type { Values } from '../shared/values.ts';
 
@@ -33,14 +33,12 @@ export const put: Command = {
       'inside keyval lock {job}, write only while that lock is still held',
     ],
   ],
-  async run({ operands: [operand = '', text = ''], values }) {
-    const format = formatOf(values);
+  async run({ operands: [operand = '', text = ''], values, format }) {
     const key = keyOf(operand, values);
     const options = { ...conditionsOf(values), ...fenceOf(key, values) };
     const value = await valueBytes(text);
     const revision = await withClient(values, (client) => client.put(key, value, options));
     await printResult(format, { ...keyField(key), revision: `${revision}` }, revisionText(revision));
-    return ExitCode.ok;
   },
 };
 

@@ -1,12 +1,10 @@
 /** `keyval range` streams the keys of a range in byte order. */
 import { spanOf } from '../../client/requests/key-span.ts';
-import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { prefixOf } from '../shared/key.ts';
 import { LISTING_DETAILS, printEntries } from '../shared/listing.ts';
-import { formatOf } from '../shared/output.ts';
 
 export const range: Command = {
   name: 'range',
@@ -29,8 +27,7 @@ export const range: Command = {
     ],
     ['keyval range --prefix seat- --reverse --limit 1', 'print the greatest key with a prefix'],
   ],
-  async run({ values }) {
-    const format = formatOf(values);
+  async run({ values, format }) {
     const limit = values.integerInRange('limit', 1) ?? Number.POSITIVE_INFINITY;
     const to = values.text('to');
     const options = {
@@ -43,6 +40,5 @@ export const range: Command = {
     };
     spanOf(options); // Reports an invalid range before connecting.
     await withClient(values, (client) => printEntries(client.range(options), format, limit));
-    return ExitCode.ok;
   },
 };

@@ -10,7 +10,7 @@ import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { type BytesClient, openClient } from '../shared/connection.ts';
 import { keyField, keyOf, keyOptions, quoted, valueBytes, valueDetails } from '../shared/key.ts';
-import { formatOf, printResult } from '../shared/output.ts';
+import { printResult } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
 
 /** The length of the timer that keeps the process running, which an idle client does not do. */
@@ -36,8 +36,7 @@ export const register: Command = {
     ['keyval register svc/api/host-1 10.0.0.7:8080', 'announce a service until this command is stopped'],
     ['keyval register svc/api/host-1 10.0.0.7:8080 --wait 0', 'fail if another process has registered the key'],
   ],
-  async run({ operands: [operand = '', text = ''], values }) {
-    const format = formatOf(values);
+  async run({ operands: [operand = '', text = ''], values, format }) {
     const key = keyOf(operand, values);
     const leaseMs = values.durationMs('lease', LEASE_MS_MIN, LEASE_MS_MAX);
     const waitMs = values.durationMs('wait', 0);

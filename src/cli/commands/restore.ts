@@ -14,7 +14,7 @@ import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
-import { type Document, formatOf, printResult } from '../shared/output.ts';
+import { type Document, printResult } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
 
@@ -42,8 +42,7 @@ value are reported, and the exit code is then 4. The time since the backup count
     ['keyval restore --dry-run monday.kvb', 'verify a backup file'],
     ['set -o pipefail; gunzip -c users.kvb.gz | keyval restore -', 'restore from a pipe'],
   ],
-  async run({ operands: [path = ''], values }) {
-    const format = formatOf(values);
+  async run({ operands: [path = ''], values, format }) {
     adaptToSmallHeap();
     const source = await sourceAt(path);
     const job: RestoreJob = {

@@ -1,11 +1,8 @@
-/** `keyval scan` streams all keys, or the keys with a prefix, in no particular order. */
-import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { prefixOf } from '../shared/key.ts';
 import { LISTING_DETAILS, printEntries } from '../shared/listing.ts';
-import { formatOf } from '../shared/output.ts';
 
 /** The number of entries to request per page, unless `--limit` is lower. */
 const PAGE_SIZE = 1000;
@@ -25,12 +22,10 @@ export const scan: Command = {
     ['keyval scan --keys-only | wc -l', 'count keys'],
     ['keyval scan --output ndjson', 'print one JSON object per key'],
   ],
-  async run({ values }) {
-    const format = formatOf(values);
+  async run({ values, format }) {
     const prefix = prefixOf(values) ?? '';
     const limit = values.integerInRange('limit', 1) ?? Number.POSITIVE_INFINITY;
     const options = { prefix, values: !values.flag('keys-only'), pageSize: Math.min(limit, PAGE_SIZE) };
     await withClient(values, (client) => printEntries(client.scan(options), format, limit));
-    return ExitCode.ok;
   },
 };

@@ -22,7 +22,7 @@ import { bestView } from '../cluster/status.ts';
 import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
-import { type Document, formatOf, printResults } from '../shared/output.ts';
+import { type Document, printResults } from '../shared/output.ts';
 import { bytesText, durationText, reportWidth, shortened, splitTable, wrapLines } from '../shared/table.ts';
 
 export const status: Command = {
@@ -37,26 +37,21 @@ export const status: Command = {
     ['keyval status --output json', 'print everything that the nodes report'],
     ['keyval status --hot', 'show the most frequently read keys'],
   ],
-  async run({ values }) {
-    const format = formatOf(values);
+  async run({ values, format }) {
     const [found, views] = await withClient(values, (client) => Promise.all([client.status(), client.admin().views()]));
     const best = bestView(views);
     const partitions = countPartitions(found);
     const keptIn = upNodes(found).some(({ store }) => (store?.mode ?? 'off') !== 'off') ? 'store' : 'memory';
     const document = { cluster: found.cluster, ...faultToleranceFields(best), nodes: found.nodes, partitions, keptIn };
     if (values.flag('hot')) {
-      const hot = hotGroups(found)
-        .flat()
-        .map((row) => ({ ...row }));
+      const hot = hotGroups(found).flat();
       const width = reportWidth();
-      const text = wrapLines(
-        [hotText(hot, width), ...found.nodes.flatMap((node) => problemOf(node) ?? [])].join('\n'),
-        width,
-      );
+      const problems = found.nodes.flatMap((node) => problemOf(node) ?? []);
+      const text = wrapLines([hotText(hot, width), ...problems].join('\n'), width);
       await printResults(format, { document: { cluster: found.cluster, hot }, lines: hot, text });
     } else {
       const text = statusText(found, best);
-      await printResults(format, { document, lines: found.nodes.map((node) => ({ ...node })), text });
+      await printResults(format, { document, lines: found.nodes, text });
     }
     return partitions.serving === partitions.total ? ExitCode.ok : ExitCode.noQuorum;
   },

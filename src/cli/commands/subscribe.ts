@@ -4,7 +4,7 @@ import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { followUntilSignal } from '../shared/follow.ts';
 import { channelOf, channelOptions, prefixInsteadOf } from '../shared/key.ts';
-import { bytesField, type Document, documentText, type Format, formatOf, oneLine } from '../shared/output.ts';
+import { bytesField, type Document, documentText, type Format, oneLine } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
 
 type Update = SubscriptionUpdate<Uint8Array>;
@@ -32,8 +32,7 @@ export const subscribe: Command = {
     ['keyval subscribe --prefix orders/ --output ndjson', 'follow many channels, with one JSON object per update'],
     ['keyval subscribe deploys --exit-after 1', 'wait for the next message'],
   ],
-  run({ operands: [operand], values }) {
-    const format = formatOf(values);
+  run({ operands: [operand], values, format }) {
     values.rejectRepeated('prefix', 'subscribe to a common prefix, or run one command for each');
     const prefix = prefixInsteadOf('subscribe', 'CHANNEL', operand, values);
     const range: SubscribeOptions = prefix === null ? { channel: channelOf(operand as string, values) } : { prefix };

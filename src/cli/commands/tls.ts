@@ -7,7 +7,7 @@ import { ExitCode, usage } from '../../errors.ts';
 import { AUTHORITY_DAYS, CertificateAuthority, type Issued } from '../../io/tls/certificate-authority.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
-import { formatOf, printResults } from '../shared/output.ts';
+import { printResults } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
 import { table } from '../shared/table.ts';
 import type { Values } from '../shared/values.ts';
@@ -47,9 +47,8 @@ Copy ca.pem to every node and client. Do not copy ca.key to the nodes.`,
     ['keyval tls init certs --nodes 10.0.0.1,10.0.0.2,10.0.0.3', 'create a CA and certificates for three nodes'],
     ['keyval tls issue certs --nodes 10.0.0.4 --clients alice', 'issue certificates for another node and a user'],
   ],
-  async run({ operands: [action = '', folder = ''], values }) {
+  async run({ operands: [action = '', folder = ''], values, format }) {
     if (!actions.includes(action)) throw usage(`unknown action '${action}'; expected one of ${actions.join(', ')}`);
-    const format = formatOf(values);
     const [nodes, also, clients] = [hostsOf(values, 'nodes'), hostsOf(values, 'also'), clientsOf(values)];
     const days = values.integerInRange('days', 1, AUTHORITY_DAYS) ?? DEFAULT_VALIDITY_DAYS;
     if (nodes.length + clients.length === 0)
@@ -63,7 +62,6 @@ Copy ca.pem to every node and client. Do not copy ca.key to the nodes.`,
     if (action === 'issue') warnOfExpiry(authority, days);
     const text = table([['FOR', 'CERTIFICATE', 'KEY'], ...lines.map((line) => [line.for, line.cert, line.key])]);
     await printResults(format, { document: { certificates: lines }, lines, text });
-    return ExitCode.ok;
   },
 };
 

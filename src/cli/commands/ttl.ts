@@ -2,12 +2,12 @@
 import { type Outline, Shape } from '../../client/connection/reply-decoders.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { sendCustomRead } from '../../client/requests/requester.ts';
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { KeyvalError } from '../../errors.ts';
 import { LISTING_FLAG, OmitFlag } from '../../protocol/client-codec.ts';
 import type { Command } from '../shared/command.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
-import { formatOf, printResult } from '../shared/output.ts';
+import { printResult } from '../shared/output.ts';
 import { durationText } from '../shared/table.ts';
 import { NEVER } from '../shared/ttl.ts';
 
@@ -22,13 +22,11 @@ export const ttl: Command = {
     ['keyval ttl seat-7', 'show when a key expires'],
     ['keyval ttl seat-7 --output json', 'print ttlMs as a number, or null if the key does not expire'],
   ],
-  async run({ operands: [operand = ''], values }) {
-    const format = formatOf(values);
+  async run({ operands: [operand = ''], values, format }) {
     const key = keyOf(operand, values);
     const entry = await withClient(values, (client) => readOutline(client, key));
     if (entry === null) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${quoted(operand)}`);
     await printResult(format, { ...keyField(key), ttlMs: entry.ttlMs }, textOf(entry.ttlMs));
-    return ExitCode.ok;
   },
 };
 

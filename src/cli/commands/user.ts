@@ -39,7 +39,7 @@ export const user: Command = {
     ['keyval user add shop --users users.json --read shop/', 'add a user who may read the keys that start with shop/'],
     ['keyval user ls --users users.json', 'list the users and their permissions'],
   ],
-  async run({ operands: [word = 'ls', name = '', ...more], values }) {
+  async run({ operands: [word = 'ls', name = '', ...more], values, format }) {
     const action = selectAction({ name: 'user', actions, options }, word, name, values);
     if (more.length > 0) throw usage('unexpected argument after NAME; pass the password on standard input');
     if (action.takesOperand && !USER_NAME_FORM.test(name)) {
@@ -47,7 +47,6 @@ export const user: Command = {
     }
     const path = values.text('users') ?? process.env.KEYVAL_USERS;
     if (!path) throw usage('missing --users; pass the path of the users file that the nodes read');
-    await action.run({ file: { option: '--users', path }, name, values, format: formatOf(values) });
-    return ExitCode.ok;
+    await action.run({ file: { option: '--users', path }, name, values, format });
   },
 };

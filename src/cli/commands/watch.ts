@@ -6,7 +6,7 @@ import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { followUntilSignal } from '../shared/follow.ts';
 import { keyOf, keyOptions, prefixInsteadOf } from '../shared/key.ts';
-import { documentText, type Format, formatOf, oneLine } from '../shared/output.ts';
+import { documentText, type Format, oneLine } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
 
@@ -36,8 +36,7 @@ export const watch: Command = {
     ['keyval watch deploy/state --exit-after 1', 'wait for the next change'],
     ['keyval watch --prefix cfg/ --after "$CURSOR" --once --output ndjson', 'print the changes since an earlier run'],
   ],
-  run({ operands: [operand], values }) {
-    const format = formatOf(values);
+  run({ operands: [operand], values, format }) {
     const options = { ...rangeOf(operand, values), after: values.text('after'), values: !values.flag('keys-only') };
     const changesMax = changesMaxOf(values);
     return followUntilSignal(values, (client, signal) =>
@@ -67,9 +66,7 @@ async function printUpdates(updates: AsyncIterable<Update>, format: Format, chan
   let changes = 0;
   let isComplete = changesMax > 0;
   for await (const update of updates) {
-    await print(
-      format === 'table' ? updateText(update) : `${documentText(format, { ...watchUpdateToJson(update) })}\n`,
-    );
+    await print(format === 'table' ? updateText(update) : `${documentText(format, watchUpdateToJson(update))}\n`);
     changes += countChanges(update);
     if (update.type === 'reset' || update.type === 'synced') isComplete = update.type === 'synced';
     if (isComplete && changes >= changesMax) return;

@@ -25,8 +25,10 @@ const FILES = `_keyval_offer_files() {
 }`;
 
 function programScript({ name, options, commands }: CompletedProgram): string {
-  const owned = [{ command: '*', options }, ...commands.map((one) => ({ command: one.name, options: one.options }))];
-  const valued = new Set(owned.flatMap(({ options: all }) => all.filter(takesValue).map(optionWord)));
+  const valued = [{ name: '*', options }, ...commands].flatMap((command) =>
+    command.options.filter(({ takesValue }) => takesValue).map((option) => ({ command: command.name, option })),
+  );
+  const valuedWords = new Set(valued.map(({ option }) => optionWord(option)));
   const shared = options.map(optionWord).join(' ');
   const functionName = `_${name.replaceAll('-', '_')}_complete`;
   return `${functionName}() {
@@ -38,7 +40,7 @@ function programScript({ name, options, commands }: CompletedProgram): string {
   for ((at = 1; at < COMP_CWORD; at++)); do
     case "\${COMP_WORDS[at]}" in
       --) command_start=$((at + 1)); break ;;
-      ${[...valued].join('|')})
+      ${[...valuedWords].join('|')})
         [[ \${COMP_WORDS[at + 1]} == '=' ]] && at+=1
         at+=1 ;;
       -?*) ;;
@@ -47,7 +49,7 @@ function programScript({ name, options, commands }: CompletedProgram): string {
   done
 ${afterDashesScript(commands)}
   case "$command $before" in
-${owned.flatMap(({ command, options: all }) => all.filter(takesValue).map((option) => valueCase(command, option))).join('\n')}
+${valued.map(({ command, option }) => valueCase(command, option)).join('\n')}
   esac
   if [[ $word == -* ]]; then
     local options='${shared}'
@@ -63,10 +65,6 @@ function ownOptions(commands: readonly CompletedCommand[]): string {
     .filter(({ options }) => options.length > 0)
     .map(({ name, options }) => `      ${name}) options+=' ${options.map(optionWord).join(' ')}' ;;\n`);
   return cases.length === 0 ? '' : `    case "$command" in\n${cases.join('')}    esac\n`;
-}
-
-function takesValue(option: CompletedOption): boolean {
-  return option.takesValue;
 }
 
 function optionWord({ name }: CompletedOption): string {
@@ -89,7 +87,7 @@ ${running.length === 0 ? '' : own}    return
 }
 
 function valueCase(command: string, option: CompletedOption): string {
-  return `    ${command === '*' ? '*' : command}' ${optionWord(option)}') ${offer(option.completes)}return ;;`;
+  return `    ${command}' ${optionWord(option)}') ${offer(option.completes)}return ;;`;
 }
 
 function offer(completes: Completes): string {

@@ -32,18 +32,15 @@ function programLines({ name, options, commands }: CompletedProgram): string[] {
   ];
 }
 
+const SUGGESTIONS = { files: ' -r -F', nothing: ' -x' } as const;
+
 function optionLine(
   program: string,
   { name, describe, takesValue, completes }: CompletedOption,
   condition = '',
 ): string {
-  const value = !takesValue
-    ? ''
-    : completes === 'files'
-      ? ' -r -F'
-      : completes === 'nothing'
-        ? ' -x'
-        : ` -x -a ${quoted(completes.join(' '))}`;
+  const suggestions = typeof completes === 'string' ? SUGGESTIONS[completes] : ` -x -a ${quoted(completes.join(' '))}`;
+  const value = takesValue ? suggestions : '';
   return `complete -c ${program}${condition} -l ${name}${value} -d ${quoted(describe)}`;
 }
 

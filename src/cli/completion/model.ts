@@ -1,6 +1,8 @@
 /** A shell-independent description of the commands and options, from which the completion scripts are generated. */
+
 import type { Command } from '../shared/command.ts';
 import type { Completes, OptionTable } from '../shared/command-line.ts';
+import { flag } from '../shared/command-line.ts';
 
 export interface CompletedOption {
   readonly name: string;
@@ -29,8 +31,8 @@ export interface CompletedProgram {
 }
 
 const builtInOptions: OptionTable = {
-  help: { type: 'boolean', describe: 'show help' },
-  version: { type: 'boolean', describe: 'show the version' },
+  help: flag('show help'),
+  version: flag('show the version'),
 };
 
 export function completedProgram(

@@ -9,6 +9,7 @@ import { pushAll } from '../../base/arrays.ts';
 import { redactStoreUrl } from '../../durable/store-url.ts';
 import { requireUtf8Options } from '../shared/argument-bytes.ts';
 import { type RawValues, Values } from '../shared/values.ts';
+import type { FileSettings } from './config-file.ts';
 import { readConfigFile, shownText } from './config-file.ts';
 import { resolvePaths, type Setting } from './kinds.ts';
 import type { ConfigOption } from './option.ts';
@@ -75,12 +76,8 @@ export async function configurationOf(sources: Sources): Promise<Configuration> 
   return { found, problems };
 }
 
-async function fileOf({
-  options,
-  raw,
-  environment,
-  fileVariable,
-}: Sources): Promise<Awaited<ReturnType<typeof readConfigFile>> & { readonly path: string }> {
+async function fileOf(sources: Sources): Promise<FileSettings & { readonly path: string }> {
+  const { options, raw, environment, fileVariable } = sources;
   const flag = new Values(raw).text('config');
   const path = flag ?? (environment[fileVariable] || undefined);
   if (path === undefined) return { path: '', settings: new Map(), problems: [] };

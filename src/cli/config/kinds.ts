@@ -60,6 +60,20 @@ const plain = {
   ofText: (value: string): unknown => value,
 } as const;
 
+/** Returns the schema of a string that `parse` accepts by returning anything but null. */
+function parsedBy(parse: (text: string) => unknown, message: string): v.GenericSchema<unknown, string> {
+  return v.pipe(
+    v.string(message),
+    v.check((found) => parse(found) !== null, message),
+  );
+}
+
+function nonEmptyString(message: string): v.GenericSchema<unknown, string> {
+  return v.pipe(v.string(message), v.minLength(1, message));
+}
+
+const NON_EMPTY_STRING: JsonSchema = { type: 'string', minLength: 1 };
+
 export function text(rule: string, form: RegExp): Kind {
   const message = ` must be ${rule}, got %`;
   const schema = v.pipe(v.string(message), v.regex(form, message));
@@ -68,18 +82,14 @@ export function text(rule: string, form: RegExp): Kind {
 
 /** Returns the option type for a file path. */
 export function path(): Kind {
-  const message = ' must be a file path, got %';
-  const schema = v.pipe(v.string(message), v.minLength(1, message));
-  const jsonSchema = { type: 'string', minLength: 1 };
-  return { ...plain, isPath: true, completes: 'files', rule: '', schema, jsonSchema };
+  const schema = nonEmptyString(' must be a file path, got %');
+  return { ...plain, isPath: true, completes: 'files', rule: '', schema, jsonSchema: NON_EMPTY_STRING };
 }
 
 /** Returns the option type for a directory path. The keyword `noPath` is accepted to mean no directory. */
 export function directory(noPath: string): Kind {
-  const message = ` must be a directory path or ${noPath}, got %`;
-  const schema = v.pipe(v.string(message), v.minLength(1, message));
-  const jsonSchema = { type: 'string', minLength: 1 };
-  return { ...plain, isPath: true, noPath, completes: 'files', rule: `a path, or ${noPath}`, schema, jsonSchema };
+  const schema = nonEmptyString(` must be a directory path or ${noPath}, got %`);
+  return { ...path(), noPath, rule: `a path, or ${noPath}`, schema };
 }
 
 /**
@@ -87,10 +97,6 @@ export function directory(noPath: string): Kind {
  * a password.
  */
 export function storeUrl(): Kind {
-  const schema = v.pipe(
-    v.string(INVALID_STORE_URL_TEXT),
-    v.check((found) => parseStoreUrl(found) !== null, INVALID_STORE_URL_TEXT),
-  );
   const resolvePath = (value: string, folder: string): string => {
     const store = parseStoreUrl(value);
     return store?.kind === 'local' ? `sqlite:${resolve(folder, store.path)}` : value;
@@ -99,28 +105,17 @@ export function storeUrl(): Kind {
     ...plain,
     rule: STORE_URL_SYNTAX,
     resolvePath,
-    schema,
+    schema: parsedBy(parseStoreUrl, INVALID_STORE_URL_TEXT),
     jsonSchema: { type: 'string', pattern: '^(sqlite:.|postgres(ql)?://)' },
   };
 }
 
 const ADDRESS_RULE = 'host, host:port or [v6]:port';
-const addressSchema = addressesOf(': % is not a valid address; expected host, host:port or [v6]:port');
+const addressSchema = parsedBy(parseAddress, `: % is not a valid address; expected ${ADDRESS_RULE}`);
 
-function addressesOf(message: string): v.GenericSchema<unknown, string> {
-  return v.pipe(
-    v.string(message),
-    v.check((found) => parseAddress(found) !== null, message),
-  );
-}
-
-/**
- * The JSON Schema requires only a non-empty string. The address syntax is validated when the configuration is loaded.
- */
-const addressJsonSchema: JsonSchema = { type: 'string', minLength: 1 };
-
+/** The JSON Schema requires only a non-empty string. The syntax is validated when the configuration is loaded. */
 export function address(): Kind {
-  return { ...plain, rule: ADDRESS_RULE, schema: addressSchema, jsonSchema: addressJsonSchema };
+  return { ...plain, rule: ADDRESS_RULE, schema: addressSchema, jsonSchema: NON_EMPTY_STRING };
 }
 
 /** Returns the option type for a list of addresses, written as an array or a comma-separated string. */
@@ -133,20 +128,14 @@ export function addresses(): Kind {
  * discovers other nodes.
  */
 export function joinSources(): Kind {
-  const message = `: % is not ${JOIN_RULE}`;
-  const entry = v.pipe(
-    v.string(message),
-    v.check((found) => parseJoinSource(found) !== null, message),
-  );
-  return listOf(`comma-separated ${JOIN_RULE}`, entry);
+  return listOf(`comma-separated ${JOIN_RULE}`, parsedBy(parseJoinSource, `: % is not ${JOIN_RULE}`));
 }
 
 /**
  * Returns the option type for a list of non-empty strings. The code that uses the option validates the entries further.
  */
 export function list(rule: string): Kind {
-  const message = ' must contain only non-empty strings, got %';
-  return listOf(rule, v.pipe(v.string(message), v.minLength(1, message)));
+  return listOf(rule, nonEmptyString(' must contain only non-empty strings, got %'));
 }
 
 function listOf(rule: string, entry: v.GenericSchema<unknown, string>): Kind {
@@ -159,7 +148,7 @@ function listOf(rule: string, entry: v.GenericSchema<unknown, string>): Kind {
       v.transform(entriesOf),
       v.array(entry, ' must be an array or a comma-separated string, got %'),
     ),
-    jsonSchema: { type: ['array', 'string'], items: { type: 'string', minLength: 1 }, minLength: 1 },
+    jsonSchema: { type: ['array', 'string'], items: NON_EMPTY_STRING, minLength: 1 },
   };
 }
 

@@ -37,11 +37,10 @@ export interface JobOptions {
   readonly killAfterMs: number | undefined;
 }
 
-interface Setting {
+interface Setting extends Pick<JobOptions, 'killAfterMs'> {
   readonly id: string;
   readonly detached: boolean;
   readonly guard: Guard;
-  readonly killAfterMs: number | undefined;
 }
 
 export class Job {

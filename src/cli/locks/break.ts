@@ -4,7 +4,6 @@ import type { Key } from '../../client/input/key-buffer.ts';
 import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import type { Action } from '../shared/action-command.ts';
-import type { BytesClient } from '../shared/connection.ts';
 import { keyField, keyOf, quoted } from '../shared/key.ts';
 import { type Document, printReport } from '../shared/output.ts';
 import type { Values } from '../shared/values.ts';
@@ -31,21 +30,15 @@ export const breakAction: Action = {
       const result = await admin.breakLock(key, token === undefined ? {} : { token });
       const nowMs = systemClock.unixMs();
       await printReport(format, brokenDocument(result, nowMs), brokenText(result, operand, nowMs));
-      return ExitCode.ok;
+      return;
     }
-    const lock = await fetchHeldLock(client, key, operand);
+    const { lock } = await admin.lock(key);
+    if (lock === null) throw new KeyvalError('KV_NOT_FOUND', `the lock on ${quoted(operand)} is not held`);
     const affected = token === undefined ? lock : filterByToken(lock, token);
     const trial = `${holdersText(affected)}\n\n${WARNING}\nNothing was changed. To break the lock, add --yes.`;
     await printReport(format, { ...keyField(key), lock: lockDocument(affected), broken: null }, trial);
-    return ExitCode.ok;
   },
 };
-
-async function fetchHeldLock(client: BytesClient, key: Key, operand: string): Promise<LockInfo> {
-  const { lock } = await client.admin().lock(key);
-  if (lock === null) throw new KeyvalError('KV_NOT_FOUND', `the lock on ${quoted(operand)} is not held`);
-  return lock;
-}
 
 function filterByToken(lock: LockInfo, token: bigint): LockInfo {
   const holders = lock.holders.filter((holder) => holder.token === token);

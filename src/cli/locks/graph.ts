@@ -25,7 +25,6 @@ export const graphAction: Action = {
   summary:
     'show the wait-for graph and mark its cycles (possible deadlocks). The exit code is 1 if the graph is incomplete or a node does not reply',
   options: ['dot'],
-  takesOperand: false,
   check(values) {
     if (values.flag('dot') && values.isGiven('output') && formatOf(values) !== 'table')
       throw usage('--dot cannot be combined with --output json or ndjson');
@@ -51,8 +50,7 @@ export const graphAction: Action = {
  * edges.
  */
 function printGraph(format: Format, graph: WaitGraph, found: LockList): Promise<void> {
-  if (format === 'table')
-    return printResults(format, { document: {}, lines: [], text: graphText(graph, !found.truncated) });
+  if (format === 'table') return print(`${graphText(graph, !found.truncated)}\n`);
   const lines = graph.waits.map((wait) => waitDocument(wait, graph));
   const cycles = graph.cycles.map((cycle) => ({
     text: cycleText(cycle, graph),
@@ -104,9 +102,8 @@ export function graphText(graph: WaitGraph, isComplete = true): string {
     ];
   });
   const cycles = graph.cycles.map((cycle, at) => `cycle ${at + 1}: ${cycleText(cycle, graph)}`);
-  return [fittedTable([HEADINGS, ...rows], OPTIONAL_COLUMNS), ...(cycles.length === 0 ? [] : ['', ...cycles])].join(
-    '\n',
-  );
+  const text = fittedTable([HEADINGS, ...rows], OPTIONAL_COLUMNS);
+  return cycles.length === 0 ? text : [text, '', ...cycles].join('\n');
 }
 
 function ownerText({ name, flow }: Owner): string {

@@ -25,7 +25,6 @@ export const lsAction: Action = {
   summary:
     'list the held locks, sorted by number of waiters and then by time held. The exit code is 1 if some nodes or partitions do not reply, or if the search is incomplete',
   options: ['prefix', 'search', 'limit'],
-  takesOperand: false,
   check(values) {
     values.integerInRange('limit', 1, LOCKS_LISTED_MAX);
   },

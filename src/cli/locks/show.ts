@@ -2,9 +2,11 @@
  * `keyval locks show` prints the holders and waiters of one lock, and `keyval locks why` prints how previous holders
  * lost it.
  */
+
 import type { LockHolder, LockInfo, LockState, LockWaiter } from '../../client/admin/lock-admin.ts';
 import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
+import { orDash } from '../cluster/text.ts';
 import type { Action } from '../shared/action-command.ts';
 import { keyField, keyOf } from '../shared/key.ts';
 import { type Document, printReport, printResults } from '../shared/output.ts';
@@ -66,14 +68,10 @@ function stateDocument({ key, partition, lock, losses, lossesKnownMs }: LockStat
 
 export function showText(state: LockState, nowMs: number): string {
   const { lock } = state;
-  const head = `lock ${keyText(nameOf(state))}, partition ${state.partition}`;
+  const head = `lock ${keyText(state)}, partition ${state.partition}`;
   const paragraphs = lock === null ? [`${head}: not held`] : [head, holdersText(lock), waitersText(lock)];
   const losses = state.losses.length === 0 ? '' : `LOST BEFORE\n${whyText(state, nowMs)}`;
   return [...paragraphs, losses].filter((paragraph) => paragraph !== '').join('\n\n');
-}
-
-function nameOf({ key }: LockState): Pick<LockInfo, 'key' | 'keyBytes'> {
-  return { key, keyBytes: 0 };
 }
 
 /** The columns to drop, in this order, if the terminal is too narrow. */
@@ -96,10 +94,8 @@ const HOLDER_HEADINGS = [
 export function holdersText(lock: LockInfo): string {
   const { holders, holderCount } = lock;
   const more = holderCount - holders.length;
-  return [
-    fittedTable([HOLDER_HEADINGS, ...holders.map((holder) => holderRow(holder, lock))], OPTIONAL_COLUMNS),
-    ...(more > 0 ? [`and ${more} more`] : []),
-  ].join('\n');
+  const text = fittedTable([HOLDER_HEADINGS, ...holders.map((holder) => holderRow(holder, lock))], OPTIONAL_COLUMNS);
+  return more > 0 ? `${text}\nand ${more} more` : text;
 }
 
 function holderRow(holder: LockHolder, lock: LockInfo): string[] {
@@ -114,7 +110,7 @@ function holderRow(holder: LockHolder, lock: LockInfo): string[] {
     delayMs === 0 ? '-' : timeText(delayMs),
     flowText(flow),
     from ?? '-',
-    session === '' ? '-' : session,
+    orDash(session),
     shownText(label),
   ];
 }
@@ -125,10 +121,9 @@ function waitersText(lock: LockInfo): string {
   const { waiters, waiterCount } = lock;
   if (waiterCount === 0) return 'no waiters';
   const more = waiterCount - waiters.length;
-  return [
-    fittedTable([WAITER_HEADINGS, ...waiters.map((waiter, at) => waiterRow(waiter, at, lock))], OPTIONAL_COLUMNS),
-    ...(more > 0 ? [`and ${more} more (${waiterCount} in total)`] : []),
-  ].join('\n');
+  const rows = waiters.map((waiter, at) => waiterRow(waiter, at, lock));
+  const text = fittedTable([WAITER_HEADINGS, ...rows], OPTIONAL_COLUMNS);
+  return more > 0 ? `${text}\nand ${more} more (${waiterCount} in total)` : text;
 }
 
 function waiterRow(waiter: LockWaiter, at: number, lock: LockInfo): string[] {
@@ -148,6 +143,6 @@ function waiterRow(waiter: LockWaiter, at: number, lock: LockInfo): string[] {
 
 export function whyText(state: LockState, nowMs: number): string {
   const known = `the loss history of partition ${state.partition} covers the last ${timeText(state.lossesKnownMs)}`;
-  if (state.losses.length === 0) return `no loss is recorded for ${keyText(nameOf(state))}; ${known}`;
+  if (state.losses.length === 0) return `no loss is recorded for ${keyText(state)}; ${known}`;
   return [...state.losses.map((loss) => lossText(loss, nowMs)), `(${known})`].join('\n');
 }

@@ -18,13 +18,9 @@ export function timeText(ms: number): string {
 }
 
 /** Formats a lock's key on one line, without quotes. Appends `…` if the node sent only the start of the key. */
-export function keyText({ key, keyBytes }: Pick<LockInfo, 'key' | 'keyBytes'>): string {
-  const bytes = bytesOf(key);
+export function keyText({ key, keyBytes = 0 }: { readonly key: Key; readonly keyBytes?: number }): string {
+  const bytes = typeof key === 'string' ? encoder.encode(key) : key;
   return bytes.length < keyBytes ? `${oneLine(bytes)}…` : oneLine(bytes);
-}
-
-function bytesOf(key: Key): Uint8Array {
-  return typeof key === 'string' ? encoder.encode(key) : key;
 }
 
 /**

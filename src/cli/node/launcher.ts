@@ -9,40 +9,29 @@ export type LauncherMessage =
   | { readonly type: 'ready'; readonly address: string }
   | { readonly type: 'failed'; readonly code: string; readonly message: string };
 
-export class Launcher {
-  readonly #process: NodeJS.Process;
-  #isReady = false;
+let isReady = false;
 
-  constructor(process: NodeJS.Process) {
-    this.#process = process;
-  }
+/** Calls `gone` when the parent process disconnects. Does nothing unless KEYVAL_EXIT_WITH_PARENT=1 is set. */
+export function onLauncherGone(gone: () => void): void {
+  if (process.env.KEYVAL_EXIT_WITH_PARENT !== '1' || process.send === undefined) return;
+  if (!process.connected) return gone();
+  process.once('disconnect', gone);
+}
 
-  /** Calls `gone` when the parent process disconnects. Does nothing unless KEYVAL_EXIT_WITH_PARENT=1 is set. */
-  onGone(gone: () => void): void {
-    const { env, send, connected } = this.#process;
-    if (env.KEYVAL_EXIT_WITH_PARENT !== '1' || send === undefined) return;
-    if (!connected) return gone();
-    this.#process.once('disconnect', gone);
-  }
+export function reportReady(address: string): Promise<void> {
+  isReady = true;
+  return send({ type: 'ready', address });
+}
 
-  ready(address: string): Promise<void> {
-    this.#isReady = true;
-    return this.#send({ type: 'ready', address });
-  }
+/** Reports a startup failure to the parent process, unless the node has already reported that it is ready. */
+export async function reportStartFailure({ code, message }: KeyvalError): Promise<void> {
+  if (!isReady) await send({ type: 'failed', code, message });
+}
 
-  /**
-   * Reports a startup failure to the parent process. Does nothing if the node has already reported that it is ready.
-   */
-  async failed({ code, message }: KeyvalError): Promise<void> {
-    if (!this.#isReady) await this.#send({ type: 'failed', code, message });
-  }
-
-  /** Sends a message to the parent process. Resolves once it is sent, or immediately if there is no IPC channel. */
-  #send(message: LauncherMessage): Promise<void> {
-    const { connected } = this.#process;
-    return new Promise((resolve) => {
-      if (this.#process.send === undefined || !connected) resolve();
-      else this.#process.send(message, undefined, undefined, () => resolve());
-    });
-  }
+/** Sends a message to the parent process. Resolves once it is sent, or immediately if there is no IPC channel. */
+function send(message: LauncherMessage): Promise<void> {
+  return new Promise((resolve) => {
+    if (process.send === undefined || !process.connected) resolve();
+    else process.send(message, undefined, undefined, () => resolve());
+  });
 }

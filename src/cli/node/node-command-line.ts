@@ -10,6 +10,7 @@ import { variablesOf } from '../config/option.ts';
 import { jsonSchemaOf } from '../config/schema.ts';
 import { commandLine, examplesText, splitAtDashes, toUsageError } from '../shared/command-line.ts';
 import { reportFailure } from '../shared/failure.ts';
+import { jsonText } from '../shared/output.ts';
 import { print, printErrorLine } from '../shared/streams.ts';
 import { type RawValues, Values } from '../shared/values.ts';
 import { type NodeConfiguration, nodeConfiguration } from './node-configuration.ts';
@@ -86,10 +87,6 @@ async function parse(args: readonly string[]): Promise<RawValues> {
 async function printAndSucceed(text: string): Promise<number> {
   await print(text);
   return ExitCode.ok;
-}
-
-function jsonText(document: unknown): string {
-  return `${JSON.stringify(document, null, 2)}\n`;
 }
 
 /**

@@ -1,25 +1,24 @@
 /** The main function of `keyval-node`: parses the command line, runs the node and reports failures. */
 
-import { ExitCode, KeyvalError } from '../../errors.ts';
+import { ExitCode } from '../../errors.ts';
 import { createLog } from '../../io/process/log.ts';
 import { exactArguments } from '../shared/argument-bytes.ts';
-import { reportFailure, toInternalError } from '../shared/failure.ts';
+import { reportFailure, toInternalError, toKeyvalError } from '../shared/failure.ts';
 import { surviveClosedPipes } from '../shared/streams.ts';
-import { Launcher } from './launcher.ts';
+import { reportStartFailure } from './launcher.ts';
 import { nodeCommandLine } from './node-command-line.ts';
 import { serve } from './serve.ts';
 
 /** Runs `keyval-node` with the given arguments and returns the exit code. */
 export async function program(argv: readonly string[]): Promise<number> {
-  const launcher = new Launcher(process);
   surviveClosedPipes();
-  exitOnUncaughtError(launcher);
+  exitOnUncaughtError();
   try {
     const options = await nodeCommandLine(exactArguments(argv));
-    return typeof options === 'number' ? options : await serve(options, launcher);
+    return typeof options === 'number' ? options : await serve(options);
   } catch (failure) {
     const exitCode = reportFailure('keyval-node', failure);
-    await launcher.failed(failure instanceof KeyvalError ? failure : toInternalError(failure));
+    await reportStartFailure(toKeyvalError(failure));
     return exitCode;
   }
 }
@@ -28,13 +27,13 @@ export async function program(argv: readonly string[]): Promise<number> {
  * Installs the handler for uncaught errors. The state of the process is unknown after such an error, so the node logs
  * one line, regardless of `--log-level`, and exits with code 70.
  */
-function exitOnUncaughtError(launcher: Launcher): void {
+function exitOnUncaughtError(): void {
   process.on('uncaughtException', (cause, origin) => {
     const error = toInternalError(cause);
     try {
       const stack = cause instanceof Error ? cause.stack : undefined;
       createLog('fatal').write('fatal', 'uncaught error', { code: error.code, origin, error: error.message, stack });
-      void launcher.failed(error);
+      void reportStartFailure(error);
     } finally {
       process.exit(ExitCode.software);
     }

@@ -14,17 +14,17 @@ import { withProcessDefaults } from '../../server/check-options.ts';
 import { DEFAULT_STORE_MODE } from '../../server/node-options.ts';
 import { signalExitCode } from '../shared/failure.ts';
 import { signalsToHandle } from '../shared/parent-process.ts';
-import type { Launcher } from './launcher.ts';
+import { onLauncherGone, reportReady } from './launcher.ts';
 import { limitYoungGeneration, tuneV8During } from './v8-flags.ts';
 
 /**
  * Runs a node until it is stopped or fails, and returns the exit code.
  * @throws KeyvalError KV_USAGE or KV_ADDRESS_IN_USE if the node cannot start.
  */
-export async function serve(options: NodeOptions, launcher: Launcher): Promise<number> {
+export async function serve(options: NodeOptions): Promise<number> {
   const stop = Promise.withResolvers<string>();
   onStopSignal(stop.resolve);
-  launcher.onGone(() => stop.resolve('the launcher is gone'));
+  onLauncherGone(() => stop.resolve('the launcher is gone'));
   const node = await startNode(withProcessDefaults(await withOwnPeer(options)));
   logStart(node, options);
   tuneV8During(node.ready());
@@ -32,7 +32,7 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
   limitYoungGeneration(limitBytes);
   void node.serving().then(() => node.log.write('info', 'serving', { address: node.address }));
   void node.ready().then(
-    () => launcher.ready(node.address),
+    () => reportReady(node.address),
     () => undefined, // `node.failed` reports the same error below.
   );
   const reason = await Promise.race([stop.promise, node.failed]);

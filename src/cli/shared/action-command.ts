@@ -2,10 +2,12 @@
  * Defines, selects and validates the action (subcommand) of commands such as `keyval cluster ACTION` and `keyval locks
  * ACTION`.
  */
+
 import { nearest } from '../../base/nearest.ts';
 import { usage } from '../../errors.ts';
 import type { OptionTable } from './command-line.ts';
 import type { BytesClient } from './connection.ts';
+import { openClient } from './connection.ts';
 import type { Format } from './output.ts';
 import type { Values } from './values.ts';
 
@@ -27,20 +29,26 @@ export interface Action {
   readonly synopsis: string;
   readonly summary: string;
   /** The names of the parent command's options that this action accepts. */
-  readonly options: readonly string[];
-  readonly takesOperand: boolean;
+  readonly options?: readonly string[];
+  readonly takesOperand?: boolean;
   readonly takesSecond?: boolean;
   /**
    * Validates the arguments before the client connects to the cluster.
    * @throws KeyvalError KV_USAGE if they are invalid.
    */
   check?(values: Values, operand: string, second: string): void;
-  /** Runs the action and returns the exit code. */
-  run(context: ActionContext): Promise<number>;
+  /** Runs the action. The exit code is 0 unless it returns another one or throws. */
+  run(context: ActionContext): Promise<number> | Promise<void>;
 }
 
 /** The syntax and help text of an action, without its `run` method. */
 export type ActionDefinition = Omit<Action, 'run'>;
+
+/** Connects to the cluster, runs `action` and returns its exit code. */
+export async function runAction(action: Action, context: Omit<ActionContext, 'client'>): Promise<number> {
+  await using client = await openClient(context.values);
+  return (await action.run({ ...context, client })) ?? ExitCode.ok;
+}
 
 export interface ActionCommand<A extends ActionDefinition = ActionDefinition> {
   readonly name: string;
@@ -83,8 +91,8 @@ function actionOf<A extends ActionDefinition>({ actions }: ActionCommand<A>, nam
  * Rejects an option that belongs to another action of the same command, because it would otherwise be silently ignored.
  */
 function checkOptions({ name, actions, options }: ActionCommand, action: ActionDefinition, values: Values): void {
-  const foreign = Object.keys(options).find((option) => values.isGiven(option) && !action.options.includes(option));
+  const foreign = Object.keys(options).find((option) => values.isGiven(option) && !action.options?.includes(option));
   if (foreign === undefined) return;
-  const owner = actions.find((one) => one.options.includes(foreign));
+  const owner = actions.find((one) => one.options?.includes(foreign));
   throw usage(`--${foreign} applies to ${name} ${owner?.name}, not to ${name} ${action.name}`);
 }

@@ -5,6 +5,7 @@ import { usage } from '../../errors.ts';
 import { requireUtf8 } from './argument-bytes.ts';
 import type { OptionTable } from './command-line.ts';
 import type { Values } from './values.ts';
+import { type Format, formatOf } from './output.ts';
 
 const BINARY_OPERANDS: readonly string[] = ['KEY', 'VALUE', 'CHANNEL', 'MESSAGE'];
 
@@ -27,8 +28,8 @@ export interface Command {
   readonly examples: readonly (readonly [string, string])[];
   /** True if the arguments after `--` are a program to run, not further operands. */
   readonly takesCommand?: boolean;
-  /** Runs the command and returns the exit code. */
-  run(invocation: Invocation): Promise<number>;
+  /** Runs the command. The exit code is 0 unless it returns another one or throws. */
+  run(invocation: Invocation): Promise<number> | Promise<void>;
 }
 
 export interface Invocation {
@@ -37,6 +38,8 @@ export interface Invocation {
   /** The program and arguments after `--`. Empty unless the command runs another program, as `keyval lock` does. */
   readonly command: readonly string[];
   readonly values: Values;
+  /** The output format that `--output` selects. */
+  readonly format: Format;
 }
 
 /** Returns the usage line of a command, such as `put [options] KEY VALUE` or `lock [options] KEY -- COMMAND…`. */
@@ -69,7 +72,7 @@ export function invocationOf(
   const surplus = operands[command.operands.length];
   if (surplus !== undefined && !command.takesMore)
     throw usage(`unexpected argument '${redactCredentials(surplus)}'; usage: keyval ${synopsis(command)}`);
-  const invocation = { operands, command: command.takesCommand ? (rest ?? []) : [], values };
+  const invocation = { operands, command: command.takesCommand ? (rest ?? []) : [], values, format: formatOf(values) };
   checkEncoding(command, invocation);
   return invocation;
 }

@@ -20,17 +20,14 @@ export class Failure extends Error {
 /** Prints an error to standard error and returns the exit code for it. `program` is `keyval` or `keyval-node`. */
 export function reportFailure(program: string, failure: unknown): number {
   if (failure instanceof ReaderGone) return ExitCode.ok;
-  const { error, exitCode } = failure instanceof Failure ? failure : classifyFailure(failure);
+  const error = failure instanceof Failure ? failure.error : toKeyvalError(failure);
   printErrorLine(`${program}: ${error.code}: ${error.message}`);
-  return exitCode;
+  return failure instanceof Failure ? failure.exitCode : error.exitCode;
 }
 
-/**
- * Returns the error to report and its exit code. Anything other than a KeyvalError is a bug and becomes KV_INTERNAL.
- */
-function classifyFailure(failure: unknown): { error: KeyvalError; exitCode: number } {
-  const error = failure instanceof KeyvalError ? failure : toInternalError(failure);
-  return { error, exitCode: error.exitCode };
+/** Returns the error to report. Anything other than a KeyvalError is a bug and becomes KV_INTERNAL. */
+export function toKeyvalError(failure: unknown): KeyvalError {
+  return failure instanceof KeyvalError ? failure : toInternalError(failure);
 }
 
 export function toInternalError(cause: unknown): KeyvalError {

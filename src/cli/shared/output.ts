@@ -41,7 +41,7 @@ export function printReport(format: Format, document: Document, text: string): P
  */
 export function printResults(
   format: Format,
-  { document, lines, text }: { document: Document; lines: readonly Document[]; text: string },
+  { document, lines, text }: { document: Document; lines: readonly object[]; text: string },
 ): Promise<void> {
   if (format !== 'ndjson') return printReport(format, document, text);
   return print(lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
@@ -52,7 +52,12 @@ export function revisionText(revision: bigint): string {
   return process.stdout.isTTY ? `OK, revision ${revision}` : `${revision}`;
 }
 
-export function documentText(format: Format, document: Document): string {
+/** Formats any value as indented JSON with a final newline. */
+export function jsonText(value: unknown): string {
+  return `${JSON.stringify(value, null, 2)}\n`;
+}
+
+export function documentText(format: Format, document: object): string {
   return format === 'ndjson' ? JSON.stringify(document) : JSON.stringify(document, null, 2);
 }
 

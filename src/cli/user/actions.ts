@@ -77,7 +77,6 @@ const ls: UserAction = {
   synopsis: 'ls',
   summary: 'validate the file and list the users with their permissions',
   options: ['users'],
-  takesOperand: false,
   run({ file, format }) {
     const users = usersIn(file);
     const lines = users.map(({ passwordHash, ...user }) => ({ ...user, hasPassword: passwordHash !== undefined }));

@@ -15,8 +15,13 @@ function emptyFolder(t: ExecutionContext): string {
   return folder;
 }
 
-function run(action: string, folder: string, options: object): Promise<number> {
-  return tls.run({ operands: [action, folder], command: [], values: new Values({ _: [], ...options }) });
+function run(action: string, folder: string, options: object): Promise<unknown> {
+  return tls.run({
+    operands: [action, folder],
+    command: [],
+    values: new Values({ _: [], ...options }),
+    format: 'table',
+  });
 }
 
 test('tls init and tls issue create certificates that let a client connect to a node', async (t) => {
