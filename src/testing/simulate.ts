@@ -165,7 +165,7 @@ const START_TIMEOUT_MS = 30_000;
  * ```
  */
 export async function simulate(options: SimulateOptions): Promise<SimulationResult> {
-  const world = new World(options.seed, options.trace === undefined ? {} : { trace: options.trace });
+  const world = new World(options.seed, { trace: options.trace });
   const counters = new Counters();
   const settings = settingsOf(options, world);
   const cluster: SimCluster = new SimCluster(world, settings, {
@@ -181,7 +181,7 @@ export async function simulate(options: SimulateOptions): Promise<SimulationResu
   if (!(await world.run(START_TIMEOUT_MS, () => cluster.serving)))
     world.fail('progress', `the cluster did not start serving within ${START_TIMEOUT_MS} ms`);
   runner.plan(faults.map((fault) => ({ ...fault, atMs: fault.atMs + world.nowMs })));
-  const error = await runUserCode(options, new ClusterHandle(cluster));
+  const error = await runUserCode(options, cluster);
   runner.end();
   counters.runs = 1;
   counters.events = world.steps;
@@ -190,13 +190,14 @@ export async function simulate(options: SimulateOptions): Promise<SimulationResu
   return { seed, ok: breach === null, breach, error, hash, faults, trace: trace.lines, counters };
 }
 
-async function runUserCode(options: SimulateOptions, cluster: ClusterHandle): Promise<unknown> {
+async function runUserCode(options: SimulateOptions, cluster: SimCluster): Promise<unknown> {
   const { world } = cluster;
+  const process = cluster.addBystander('you');
   const withinMs = (options.withinSeconds ?? (options.seconds ?? DEFAULT_FAULT_SECONDS) + DEFAULT_EXTRA_SECONDS) * 1000;
   let ended = false;
   let error: unknown = null;
-  cluster.begin(() => {
-    void options.run(cluster).then(
+  world.schedule(process, 0, () => {
+    void options.run(handleOf(cluster, process)).then(
       () => {
         ended = true;
       },
@@ -216,41 +217,22 @@ async function runUserCode(options: SimulateOptions, cluster: ClusterHandle): Pr
   return error;
 }
 
-class ClusterHandle implements SimulatedCluster {
-  readonly world: World;
-  readonly #cluster: SimCluster;
-  readonly #process: SimProcess;
-  readonly random: () => number;
-
-  constructor(cluster: SimCluster) {
-    this.#cluster = cluster;
-    this.world = cluster.world;
-    const prng = cluster.world.random('your code');
-    this.random = (): number => prng.float();
-    this.#process = cluster.addBystander('you');
-  }
-
-  begin(run: () => void): void {
-    this.world.schedule(this.#process, 0, run);
-  }
-
-  get nowMs(): number {
-    return this.world.nowMs;
-  }
-
-  async client(options: ConnectOptions<string> = {}): Promise<Client> {
-    const { client } = this.#cluster.addClient(options);
-    await waitForFirstConnection(client, options, options.signal);
-    return client;
-  }
-
-  sleep(ms: number): Promise<void> {
-    return delay(this.#process.timers, ms);
-  }
-
-  note(text: string): void {
-    this.world.trace.line('you', text);
-  }
+function handleOf(cluster: SimCluster, process: SimProcess): SimulatedCluster {
+  const { world } = cluster;
+  const prng = world.random('your code');
+  return {
+    get nowMs(): number {
+      return world.nowMs;
+    },
+    async client(options = {}) {
+      const { client } = cluster.addClient(options);
+      await waitForFirstConnection(client, options, options.signal);
+      return client;
+    },
+    sleep: (ms) => delay(process.timers, ms),
+    random: () => prng.float(),
+    note: (text) => world.trace.line('you', text),
+  };
 }
 
 function settingsOf(options: SimulateOptions, world: World): ClusterSettings {

@@ -2,7 +2,7 @@
 
 import { countedKinds, faultText } from '../../src/testing/cluster/faults.ts';
 import type { Counters } from '../../src/testing/world/counters.ts';
-import { expectedHappenings, type Happening } from '../../src/testing/world/counters.ts';
+import { type Happening, happenings } from '../../src/testing/world/counters.ts';
 import { tableText } from '../figures.ts';
 import type { RunResult } from './scenario/scenario.ts';
 
@@ -26,17 +26,14 @@ export function formatCounters(counters: Counters, cpuSeconds: number, times: nu
       rows.map((row) => row.map(String)),
     );
   const operations = [...counters.operations].sort().map(([kind, { ok, fail, unknown }]) => [kind, ok, fail, unknown]);
-  const happenings = Object.entries(expectedHappenings).map(([name, text]) => [
-    text,
-    counters.happened[name as Happening],
-  ]);
+  const events = Object.entries(happenings).map(([name, text]) => [text, counters.happened[name as Happening]]);
   const faults = countedKinds.map((kind) => [kind, counters.faults[kind]]);
   return [
     totals.join('\n'),
     table(['operation', 'ok', 'fail', 'unknown'], operations),
     table(['error', 'times'], [...counters.errors].sort()),
     table(['fault', 'times'], faults),
-    table(['what happened', 'times'], happenings),
+    table(['what happened', 'times'], events),
   ].join('\n\n');
 }
 

@@ -100,19 +100,14 @@ export class FaultRunner {
       this.#events.clientCrashed(target);
       return noop;
     },
-    partition: (fault) => this.#cut(this.#affectedPairs(fault), true),
-    isolate: (fault) => this.#cut(this.#isolatedPairs(fault), true),
+    partition: (fault) => this.#partition(this.#affectedPairs(fault)),
+    isolate: (fault) => this.#partition(this.#isolatedPairs(fault)),
     cutClient: ({ target }) => {
       const { clients, seats } = this.#cluster;
       const host = clients[target]?.process.host;
-      return host === undefined
-        ? null
-        : this.#cut(
-            seats.map((seat) => [host, seat.host]),
-            true,
-          );
+      return host === undefined ? null : this.#partition(seats.map((seat) => [host, seat.host]));
     },
-    oneWay: (fault) => this.#cut(this.#affectedPairs(fault), false),
+    oneWay: (fault) => this.#cut(this.#affectedPairs(fault)),
     clog: (fault) => this.#clog(fault),
     reset: (fault) => this.#resetRepeatedly(fault),
     refuse: ({ target }) => {
@@ -172,9 +167,7 @@ export class FaultRunner {
     const seat = this.#seat(target);
     if (seat.incarnation === null) return null;
     this.#cluster.crashNode(seat, amount === 1);
-    return () => {
-      if (seat.incarnation === null) this.#cluster.startNode(seat);
-    };
+    return () => this.#cluster.startNode(seat);
   }
 
   /**
@@ -188,7 +181,7 @@ export class FaultRunner {
     this.#cluster.stopNode(seat);
     return () => {
       if (seat.incarnation === incarnation) this.#cluster.crashNode(seat, false);
-      if (seat.incarnation === null) this.#cluster.startNode(seat);
+      this.#cluster.startNode(seat);
     };
   }
 
@@ -200,9 +193,7 @@ export class FaultRunner {
     this.#events.allKilled();
     return () => {
       for (const seat of seats) {
-        world.schedule(null, this.#random.float() * STAGGER_MS, () => {
-          if (seat.incarnation === null) this.#cluster.startNode(seat);
-        });
+        world.schedule(null, this.#random.float() * STAGGER_MS, () => this.#cluster.startNode(seat));
       }
     };
   }
@@ -233,18 +224,17 @@ export class FaultRunner {
     return side.flatMap((host) => others.map((other): [string, string] => [host, other]));
   }
 
-  #cut(pairs: readonly [string, string][], bothWays: boolean): (() => void) | null {
+  /** Blocks the traffic between each pair of hosts in both directions. */
+  #partition(pairs: readonly [string, string][]): (() => void) | null {
+    return this.#cut(pairs.flatMap((pair) => [pair, [pair[1], pair[0]]]));
+  }
+
+  #cut(routes: readonly [from: string, to: string][]): (() => void) | null {
     const { network } = this.#cluster;
-    if (pairs.length === 0) return null;
-    for (const [a, b] of pairs) {
-      network.cut(a, b);
-      if (bothWays) network.cut(b, a);
-    }
+    if (routes.length === 0) return null;
+    for (const [from, to] of routes) network.cut(from, to);
     return () => {
-      for (const [a, b] of pairs) {
-        network.heal(a, b);
-        if (bothWays) network.heal(b, a);
-      }
+      for (const [from, to] of routes) network.heal(from, to);
     };
   }
 

@@ -6,38 +6,43 @@
 import type { Prng } from '../../base/prng.ts';
 import { chance, pick, spread } from './swarm.ts';
 
-/** The process, network, clock and disk faults, which apply to any simulated cluster. */
-const basicFaultKinds = [
-  'pauseNode',
-  'stutterNode',
-  'pauseClient',
-  'crashNode',
-  'crashClient',
-  'partition',
-  'isolate',
-  'cutClient',
-  'oneWay',
-  'clog',
-  'reset',
-  'refuse',
-  'clockJump',
-  'stopNode',
-  'killAll',
-  'wipeDisk',
-  'damageDisk',
-  'slowDisk',
-  'fullDisk',
-] as const;
+/**
+ * The process, network, clock and disk faults, which apply to any simulated cluster. `weight` is the relative frequency
+ * with which a kind is chosen, and `durationMs` is the range of its durations.
+ */
+const BASIC_FAULTS = {
+  pauseNode: { weight: 4, durationMs: [20, 12_000] },
+  stutterNode: { weight: 4, durationMs: [2000, 40_000] },
+  pauseClient: { weight: 3, durationMs: [20, 15_000] },
+  crashNode: { weight: 1, durationMs: [200, 4000] },
+  crashClient: { weight: 1, durationMs: [0, 0] },
+  partition: { weight: 3, durationMs: [50, 16_000] },
+  isolate: { weight: 4, durationMs: [500, 16_000] },
+  cutClient: { weight: 3, durationMs: [200, 16_000] },
+  oneWay: { weight: 3, durationMs: [50, 16_000] },
+  clog: { weight: 3, durationMs: [500, 8000] },
+  reset: { weight: 6, durationMs: [10, 3000] },
+  refuse: { weight: 2, durationMs: [100, 4000] },
+  clockJump: { weight: 2, durationMs: [0, 0] },
+  stopNode: { weight: 2, durationMs: [500, 8000] },
+  killAll: { weight: 1, durationMs: [200, 4000] },
+  wipeDisk: { weight: 1, durationMs: [0, 0] },
+  damageDisk: { weight: 1, durationMs: [0, 0] },
+  slowDisk: { weight: 2, durationMs: [500, 8000] },
+  fullDisk: { weight: 1, durationMs: [200, 8000] },
+} as const;
 
 /** The faults that apply only to a cluster with a durable store. */
-export const storeFaultKinds = [
-  'failStore',
-  'slowStore',
-  'doubtStore',
-  'refuseRows',
-  'damageStore',
-  'restoreStore',
-] as const;
+const STORE_FAULTS = {
+  failStore: { weight: 3, durationMs: [200, 16_000] },
+  slowStore: { weight: 3, durationMs: [200, 16_000] },
+  doubtStore: { weight: 3, durationMs: [200, 8000] },
+  refuseRows: { weight: 1, durationMs: [500, 8000] },
+  damageStore: { weight: 1, durationMs: [0, 0] },
+  restoreStore: { weight: 1, durationMs: [500, 30_000] },
+} as const;
+
+const ORDINARY_FAULTS = { ...BASIC_FAULTS, ...STORE_FAULTS };
 
 /**
  * The faults that only combined runs inject, which test several features together. They are scheduled by
@@ -57,16 +62,17 @@ const combinedFaultKinds = [
 ] as const;
 
 export type CombinedFaultKind = (typeof combinedFaultKinds)[number];
-export type StoreFaultKind = (typeof storeFaultKinds)[number];
-export type OrdinaryFaultKind = (typeof basicFaultKinds)[number] | StoreFaultKind;
+export type StoreFaultKind = keyof typeof STORE_FAULTS;
+export type OrdinaryFaultKind = keyof typeof BASIC_FAULTS | StoreFaultKind;
 export type FaultKind = OrdinaryFaultKind | CombinedFaultKind;
 
 export function isOrdinary(kind: FaultKind): kind is OrdinaryFaultKind {
-  return !(combinedFaultKinds as readonly FaultKind[]).includes(kind);
+  return kind in ORDINARY_FAULTS;
 }
 
 /** The fault kinds that `simulate` can inject into any cluster. */
-export const faultKinds: readonly FaultKind[] = basicFaultKinds;
+export const faultKinds: readonly FaultKind[] = Object.keys(BASIC_FAULTS) as FaultKind[];
+export const storeFaultKinds: readonly FaultKind[] = Object.keys(STORE_FAULTS) as FaultKind[];
 
 /** All fault kinds. A long series of simulation runs must inject each kind at least once. */
 export const countedKinds: readonly FaultKind[] = [...faultKinds, ...storeFaultKinds, ...combinedFaultKinds];
@@ -128,35 +134,6 @@ export interface FaultPlan {
   readonly most: number;
 }
 
-/** The range of durations for each fault kind, in milliseconds. */
-const DURATIONS: Readonly<Record<OrdinaryFaultKind, readonly [low: number, high: number]>> = {
-  pauseNode: [20, 12_000],
-  stutterNode: [2000, 40_000],
-  pauseClient: [20, 15_000],
-  crashNode: [200, 4000],
-  crashClient: [0, 0],
-  partition: [50, 16_000],
-  isolate: [500, 16_000],
-  cutClient: [200, 16_000],
-  oneWay: [50, 16_000],
-  clog: [500, 8000],
-  reset: [10, 3000],
-  refuse: [100, 4000],
-  clockJump: [0, 0],
-  stopNode: [500, 8000],
-  killAll: [200, 4000],
-  wipeDisk: [0, 0],
-  damageDisk: [0, 0],
-  slowDisk: [500, 8000],
-  fullDisk: [200, 8000],
-  failStore: [200, 16_000],
-  slowStore: [200, 16_000],
-  doubtStore: [200, 8000],
-  refuseRows: [500, 8000],
-  damageStore: [0, 0],
-  restoreStore: [500, 30_000],
-};
-
 /**
  * The probability that a node crash is scheduled shortly after a `wipeDisk` or `damageDisk` fault. These faults take
  * effect only at the node's next crash.
@@ -176,41 +153,12 @@ const DATA_LOSS_KINDS: ReadonlySet<FaultKind> = new Set(['crashNode', ...DISK_LO
 const BURST_PROBABILITY = 0.4;
 const BURST_MS = 1500;
 
-/** The relative frequency with which each fault kind is chosen. */
-const WEIGHTS: Readonly<Record<OrdinaryFaultKind, number>> = {
-  pauseNode: 4,
-  stutterNode: 4,
-  pauseClient: 3,
-  crashNode: 1,
-  crashClient: 1,
-  partition: 3,
-  isolate: 4,
-  cutClient: 3,
-  oneWay: 3,
-  clog: 3,
-  reset: 6,
-  refuse: 2,
-  clockJump: 2,
-  stopNode: 2,
-  killAll: 1,
-  wipeDisk: 1,
-  damageDisk: 1,
-  slowDisk: 2,
-  fullDisk: 1,
-  failStore: 3,
-  slowStore: 3,
-  doubtStore: 3,
-  refuseRows: 1,
-  damageStore: 1,
-  restoreStore: 1,
-};
-
 /** Returns a random fault schedule, sorted by start time. It uses a random subset of the allowed fault kinds. */
 export function planFaults(random: Prng, plan: FaultPlan): Fault[] {
   const kinds = plan.kinds.filter(isOrdinary).filter((kind) => isPossible(kind, plan));
   const chosen = kinds.filter(() => chance(random, 0.6));
   const weighted = (chosen.length === 0 ? kinds : chosen).flatMap((kind) =>
-    Array<OrdinaryFaultKind>(WEIGHTS[kind]).fill(kind),
+    Array<OrdinaryFaultKind>(ORDINARY_FAULTS[kind].weight).fill(kind),
   );
   if (weighted.length === 0) return [];
   const count = plan.least + random.below(plan.most - plan.least + 1);
@@ -243,7 +191,7 @@ function diskLossNodesMax({ nodes, crashable }: FaultPlan): number {
 }
 
 function crashAfter(random: Prng, fault: Fault, { untilMs }: FaultPlan): Fault {
-  const [low, high] = DURATIONS.crashNode;
+  const [low, high] = BASIC_FAULTS.crashNode.durationMs;
   const atMs = Math.min(untilMs, Math.round(fault.atMs + 1 + random.float() * BURST_MS));
   const forMs = Math.round(spread(random, low, high));
   return { ...fault, kind: 'crashNode', atMs, forMs, amount: randomAmount(random, 'crashNode') };
@@ -264,7 +212,7 @@ function targetsClient(kind: FaultKind): boolean {
 }
 
 function randomFault(random: Prng, plan: FaultPlan, kind: OrdinaryFaultKind, firstToCrash: number): Fault {
-  const [low, high] = DURATIONS[kind];
+  const [low, high] = ORDINARY_FAULTS[kind].durationMs;
   const atMs = Math.round(plan.fromMs + random.float() * (plan.untilMs - plan.fromMs));
   const forMs = high === 0 ? 0 : Math.round(spread(random, low, high));
   let target = random.below(targetsClient(kind) ? plan.clients : plan.nodes);

@@ -200,14 +200,11 @@ export class SimCluster {
     this.#startsHeldUntilMs = this.world.nowMs + forMs;
   }
 
+  /** Starts the machine's node, unless it is already running. */
   startNode(seat: Seat): void {
+    if (seat.incarnation !== null) return;
     const heldMs = this.#startsHeldUntilMs - this.world.nowMs;
-    if (heldMs > 0) {
-      this.world.schedule(null, heldMs + 1, () => {
-        if (seat.incarnation === null) this.startNode(seat);
-      });
-      return;
-    }
+    if (heldMs > 0) return void this.world.schedule(null, heldMs + 1, () => this.startNode(seat));
     try {
       this.#launchNode(seat);
     } catch (error) {
@@ -294,9 +291,7 @@ export class SimCluster {
       if (seat.incarnation !== incarnation) return;
       if (hasReason(error, 'removed')) return this.replaceDisk(seat);
       this.crashNode(seat, false);
-      this.world.schedule(null, RESTART_MS, () => {
-        if (seat.incarnation === null) this.startNode(seat);
-      });
+      this.world.schedule(null, RESTART_MS, () => this.startNode(seat));
     });
   }
 
@@ -336,11 +331,8 @@ export class SimCluster {
   }
 
   startAll(): void {
-    for (const seat of this.seats) if (seat.incarnation === null) this.startNode(seat);
-    if (this.settings.isCareful && this.#operator === null) {
-      this.#operator = new SimOperator(this);
-      this.#operator.start();
-    }
+    for (const seat of this.seats) this.startNode(seat);
+    if (this.settings.isCareful) this.#operator ??= new SimOperator(this);
   }
 
   /** Ends the simulated operator's random changes of settings and members. */

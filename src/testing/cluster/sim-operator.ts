@@ -30,13 +30,14 @@ export class SimOperator {
     this.#cluster = cluster;
     this.#random = cluster.world.random('operator');
     this.#removals = new SimRemovals(cluster);
+    this.#schedulePoll();
   }
 
-  start(): void {
+  #schedulePoll(): void {
     this.#cluster.world.schedule(null, POLL_INTERVAL_MS, () => {
       if (this.#isStopped) return;
       this.#poll();
-      this.start();
+      this.#schedulePoll();
     });
   }
 

@@ -76,7 +76,7 @@ export interface LoadSettings {
   readonly keys: number;
   readonly locks: number;
   /** The relative frequency of each action in the workload. A weight of 0 disables the action. */
-  readonly weights: Readonly<Record<Action, number>>;
+  readonly weights: Readonly<Weights>;
   /**
    * The maximum length of a normal critical section, as a fraction of the lease. `longSections` is the fraction of
    * critical sections that last long enough to need a lease renewal.
@@ -94,33 +94,8 @@ export interface LoadSettings {
   readonly nearCache?: NearCacheSettings;
 }
 
-const actions = [
-  'get',
-  'put',
-  'cas',
-  'incr',
-  'delete',
-  'expiring',
-  'lock',
-  'tryLock',
-  'update',
-  'lockAll',
-  'modes',
-  'deadlock',
-  'batch',
-  'large',
-  'scan',
-  'load',
-  'check',
-  'status',
-  'take',
-  'live',
-] as const;
-
-export type Action = (typeof actions)[number];
-
 /** The relative frequency of each workload action, unless the seed disables the action. */
-const DEFAULT_WEIGHTS: Readonly<Record<Action, number>> = {
+const DEFAULT_WEIGHTS = {
   get: 30,
   put: 16,
   cas: 10,
@@ -142,6 +117,9 @@ const DEFAULT_WEIGHTS: Readonly<Record<Action, number>> = {
   take: 4,
   live: 6,
 };
+export type Action = keyof typeof DEFAULT_WEIGHTS;
+type Weights = Record<Action, number>;
+const actions = Object.keys(DEFAULT_WEIGHTS) as Action[];
 /** The actions that are never disabled, because the checks need basic reads and writes to detect anything. */
 const REQUIRED_ACTIONS: ReadonlySet<Action> = new Set(['get', 'put']);
 
@@ -233,10 +211,7 @@ export const LOADS: Readonly<Record<LoadKind, (random: Prng) => LoadSettings>> =
   popular: hotKeyLoad,
 };
 
-const NO_WEIGHTS: Readonly<Record<Action, number>> = Object.fromEntries(actions.map((action) => [action, 0])) as Record<
-  Action,
-  number
->;
+const NO_WEIGHTS = Object.fromEntries(actions.map((action) => [action, 0])) as Readonly<Weights>;
 
 function hotKeyLoad(random: Prng): LoadSettings {
   const base = loadSettings(random);
@@ -275,14 +250,14 @@ function lockLoad(random: Prng): LoadSettings {
   };
 }
 
-function weights(random: Prng): Record<Action, number> {
+function weights(random: Prng): Weights {
   const chosen = { ...DEFAULT_WEIGHTS };
   for (const action of actions) if (!REQUIRED_ACTIONS.has(action) && chance(random, 0.25)) chosen[action] = 0;
   return chosen;
 }
 
 /** Returns a random workload action, chosen in proportion to `weights`. */
-export function chooseAction(random: Prng, weights: Readonly<Record<Action, number>>): Action {
+export function chooseAction(random: Prng, weights: Readonly<Weights>): Action {
   let sum = 0;
   for (const action of actions) sum += weights[action];
   let left = random.float() * sum;

@@ -1,13 +1,11 @@
 /** Implements the simulator's faults for the durable store. fault-runner.ts implements the other faults. */
+import type { FaultAction } from '../cluster/fault-runner.ts';
 import type { Fault, StoreFaultKind } from '../cluster/faults.ts';
 import type { Seat, SimCluster } from '../cluster/sim-cluster.ts';
 import { chance, pick } from '../cluster/swarm.ts';
 import type { MachineStore, StoreFailureMode } from './machine-store.ts';
 
-/** Starts a fault and returns a function that ends it, or null if the fault had no suitable target. */
-type StoreFaultAction = (fault: Fault) => (() => void) | null;
-
-export function storeFaults(cluster: () => SimCluster): Record<StoreFaultKind, StoreFaultAction> {
+export function storeFaults(cluster: () => SimCluster): Record<StoreFaultKind, FaultAction> {
   const storeOf = ({ target }: Fault): MachineStore => (cluster().seats[target % cluster().seats.length] as Seat).store;
   const inject = (fault: Fault, modes: readonly StoreFailureMode[]): (() => void) => {
     const stores = fault.peer < 0 ? cluster().seats.map(({ store }) => store) : [storeOf(fault)];

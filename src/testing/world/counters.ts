@@ -6,8 +6,11 @@ import { countedKinds, type FaultKind } from '../cluster/faults.ts';
 
 export type Outcome = 'ok' | 'fail' | 'unknown';
 
-/** The events that the observers and the workload count, each with its label in the report. */
-const happenings = {
+/**
+ * The events that the observers and the workload count, each with its label in the report. Each must occur at least
+ * once in a long series of simulation runs.
+ */
+export const happenings = {
   deduplicated: 'retries deduplicated',
   retried: 'requests that a primary received twice',
   keyExpiries: 'keys expired',
@@ -129,8 +132,11 @@ const happenings = {
 
 export type Happening = keyof typeof happenings;
 
-/** The events that must occur at least once in a long series of simulation runs, with their report labels. */
-export const expectedHappenings: Readonly<Partial<Record<Happening, string>>> = happenings;
+const happeningNames = Object.keys(happenings) as Happening[];
+
+function zeros<Name extends string>(names: readonly Name[]): Record<Name, number> {
+  return Object.fromEntries(names.map((name) => [name, 0])) as Record<Name, number>;
+}
 
 export interface CountersData {
   readonly operations: Iterable<[string, Record<Outcome, number>]>;
@@ -145,30 +151,22 @@ export interface CountersData {
 export class Counters {
   /** The number of outcomes of each type, by operation kind. */
   readonly operations: Map<string, Record<Outcome, number>> = new Map();
-  readonly faults: Record<FaultKind, number> = Object.fromEntries(countedKinds.map((kind) => [kind, 0])) as Record<
-    FaultKind,
-    number
-  >;
-  readonly happened: Record<Happening, number> = Object.fromEntries(
-    Object.keys(happenings).map((name) => [name, 0]),
-  ) as Record<Happening, number>;
+  readonly faults: Record<FaultKind, number> = zeros(countedKinds);
+  readonly happened: Record<Happening, number> = zeros(happeningNames);
   /** The number of failed operations, by error code. */
   readonly errors: Map<string, number> = new Map();
   runs = 0;
   events = 0;
   virtualMs = 0;
 
-  operation(kind: string, outcome: Outcome): void {
-    let row = this.operations.get(kind);
-    if (row === undefined) {
-      row = { ok: 0, fail: 0, unknown: 0 };
-      this.operations.set(kind, row);
-    }
-    row[outcome] += 1;
+  operation(kind: string, outcome: Outcome, times = 1): void {
+    const row = this.operations.get(kind) ?? { ok: 0, fail: 0, unknown: 0 };
+    row[outcome] += times;
+    this.operations.set(kind, row);
   }
 
-  error(code: string): void {
-    this.errors.set(code, (this.errors.get(code) ?? 0) + 1);
+  error(code: string, times = 1): void {
+    this.errors.set(code, (this.errors.get(code) ?? 0) + times);
   }
 
   fault(kind: FaultKind): void {
@@ -196,17 +194,11 @@ export class Counters {
   }
 
   add(other: CountersData | Counters): void {
-    for (const [kind, row] of other.operations) {
-      const mine = this.operations.get(kind) ?? { ok: 0, fail: 0, unknown: 0 };
-      this.operations.set(kind, {
-        ok: mine.ok + row.ok,
-        fail: mine.fail + row.fail,
-        unknown: mine.unknown + row.unknown,
-      });
-    }
-    for (const [code, times] of other.errors) this.errors.set(code, (this.errors.get(code) ?? 0) + times);
+    for (const [kind, row] of other.operations)
+      for (const outcome of ['ok', 'fail', 'unknown'] as const) this.operation(kind, outcome, row[outcome]);
+    for (const [code, times] of other.errors) this.error(code, times);
     for (const kind of countedKinds) this.faults[kind] += other.faults[kind];
-    for (const name of Object.keys(happenings) as Happening[]) this.happened[name] += other.happened[name];
+    for (const name of happeningNames) this.happened[name] += other.happened[name];
     this.runs += other.runs;
     this.events += other.events;
     this.virtualMs += other.virtualMs;
@@ -215,7 +207,7 @@ export class Counters {
   /** The labels of all fault kinds and events that never occurred. */
   get missing(): string[] {
     const faults = countedKinds.filter((kind) => this.faults[kind] === 0).map((kind) => `fault ${kind}`);
-    const things = (Object.keys(expectedHappenings) as Happening[]).filter((name) => this.happened[name] === 0);
+    const things = happeningNames.filter((name) => this.happened[name] === 0);
     const unknown = [...this.operations.values()].some((row) => row.unknown > 0) ? [] : ['unknown outcomes'];
     return [...faults, ...things.map((name) => happenings[name]), ...unknown];
   }

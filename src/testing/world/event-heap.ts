@@ -31,10 +31,6 @@ export class SimEvent {
 export class EventHeap {
   readonly #events: SimEvent[] = [];
 
-  get size(): number {
-    return this.#events.length;
-  }
-
   /** Returns the earliest event without removing it, or undefined if the queue is empty. */
   peek(): SimEvent | undefined {
     return this.#events[0];

@@ -5,26 +5,13 @@
  * Sending to a closed endpoint causes a connection reset. Sending to a machine that is powered off gets no response
  * until the sender times out.
  */
+
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
 import type { SimEvent } from './event-heap.ts';
 import type { SimLink } from './sim-link.ts';
-import { type PipeHost, SimPipe } from './sim-pipe.ts';
+import type { SimNetwork } from './sim-network.ts';
+import { SimPipe } from './sim-pipe.ts';
 import type { SimProcess } from './sim-process.ts';
-import type { World } from './world.ts';
-
-/** The part of the simulated network that a connection depends on. */
-export interface ConnectionNet {
-  readonly world: World;
-  link(from: string, to: string): SimLink;
-  isUp(host: string): boolean;
-  ended(end: SimEnd): void;
-  /**
-   * Decides whether the next write on `end` breaks its connection. Returns the delay in milliseconds with which the
-   * written bytes still arrive, or 0 if the connection stays intact.
-   */
-  delayOf(end: SimEnd): number;
-  readonly counters: { resets: number; timeouts: number };
-}
 
 export interface ConnectionLimits {
   /** The combined size of the send and receive socket buffers for one direction. */
@@ -40,25 +27,17 @@ export interface ConnectionLimits {
 const scratch: Uint8Array = new Uint8Array(128 * 1024);
 const OVERWRITTEN = 0xdb;
 
-class SystemError extends Error {
-  readonly code: string;
-
-  constructor(code: string, what: string) {
-    super(`${what} ${code}`);
-    this.code = code;
-  }
-}
-
 export function systemError(code: string, what: string): Error {
-  return new SystemError(code, what);
+  return Object.assign(new Error(`${what} ${code}`), { code });
 }
 
-export class SimEnd implements Channel, PipeHost {
+export class SimEnd implements Channel {
   readonly process: SimProcess;
   readonly remoteAddress: string;
-  readonly #net: ConnectionNet;
+  readonly #net: SimNetwork;
   readonly #out: SimPipe;
   readonly link: SimLink;
+  /** The link in the opposite direction, which carries acknowledgements. */
   readonly reverseLink: SimLink;
   other: SimEnd | null = null;
   handler: ChannelHandler | null = null;
@@ -68,13 +47,7 @@ export class SimEnd implements Channel, PipeHost {
   /** The time until which a simulated proxy hides from the peer that this endpoint has closed. */
   #relayedUntilMs = 0;
 
-  constructor(
-    net: ConnectionNet,
-    process: SimProcess,
-    remote: string,
-    remoteAddress: string,
-    limits: ConnectionLimits,
-  ) {
+  constructor(net: SimNetwork, process: SimProcess, remote: string, remoteAddress: string, limits: ConnectionLimits) {
     this.#net = net;
     this.process = process;
     this.remoteAddress = remoteAddress;
@@ -191,7 +164,7 @@ export class SimEnd implements Channel, PipeHost {
     this.#out.resumeTransfer();
   }
 
-  // ---- PipeHost implementation for the outgoing pipe
+  // ---- operations called by the outgoing pipe
 
   get nowMs(): number {
     return this.#net.world.nowMs;
@@ -201,6 +174,7 @@ export class SimEnd implements Channel, PipeHost {
     return this.other as SimEnd;
   }
 
+  /** True if the receiver's machine is powered on. */
   get isReceiverUp(): boolean {
     return this.#net.isUp(this.#receiver.process.host);
   }
@@ -209,6 +183,7 @@ export class SimEnd implements Channel, PipeHost {
     return this.#receiver.#open && !this.#receiver.#reading;
   }
 
+  /** Schedules `run` as an event of the receiving process, at virtual time `atMs`. */
   atReceiver(atMs: number, run: () => void): SimEvent {
     const { process } = this.#receiver;
     const { world } = this.#net;
@@ -224,7 +199,8 @@ export class SimEnd implements Channel, PipeHost {
     this.#net.world.schedule(null, afterMs, run);
   }
 
-  deliver(chunk: Uint8Array, start: number, end: number): boolean {
+  /** Passes bytes to the receiver. Returns false if the receiver has closed, which resets the connection. */
+  deliver(chunk: Uint8Array): boolean {
     const receiver = this.#receiver;
     if (!receiver.#open) {
       if (this.nowMs < receiver.#relayedUntilMs) return true;
@@ -232,8 +208,8 @@ export class SimEnd implements Channel, PipeHost {
       receiver.#reset();
       return false;
     }
-    const lent = scratch.subarray(0, end - start);
-    lent.set(chunk.subarray(start, end));
+    const lent = scratch.subarray(0, chunk.length);
+    lent.set(chunk);
     receiver.handler?.received(lent);
     lent.fill(OVERWRITTEN);
     return true;
@@ -260,6 +236,7 @@ export class SimEnd implements Channel, PipeHost {
     this.#closeIfBothEnded();
   }
 
+  /** Called when sent data has been unacknowledged for too long. */
   timedOut(): void {
     this.#net.counters.timeouts += 1;
     this.broken(systemError('ETIMEDOUT', 'read'));

@@ -5,7 +5,7 @@
 import { formatAddress, parseAddress } from '../../base/address.ts';
 import type { Address, Channel, ChannelHandler } from '../../base/ports.ts';
 import type { Prng } from '../../base/prng.ts';
-import { type ConnectionLimits, type ConnectionNet, SimEnd, systemError } from './sim-connection.ts';
+import { type ConnectionLimits, SimEnd, systemError } from './sim-connection.ts';
 import { type LinkQuality, LOOPBACK, SimLink } from './sim-link.ts';
 import type { SimProcess } from './sim-process.ts';
 import type { World } from './world.ts';
@@ -43,7 +43,7 @@ interface Attempt {
   settled: boolean;
 }
 
-export class SimNetwork implements ConnectionNet {
+export class SimNetwork {
   readonly world: World;
   readonly counters = { connections: 0, refused: 0, resets: 0, timeouts: 0, delayed: 0 };
   readonly #options: NetworkOptions;
@@ -118,16 +118,8 @@ export class SimNetwork implements ConnectionNet {
   ): Promise<Channel> {
     return new Promise((resolve, reject) => {
       const address = this.#balancers.get(formatAddress(dialled))?.() ?? dialled;
-      const { host } = address;
-      const attempt: Attempt = {
-        from,
-        host,
-        address: formatAddress(address),
-        handlerOf,
-        resolve,
-        reject,
-        settled: false,
-      };
+      const target = { host: address.host, address: formatAddress(address) };
+      const attempt: Attempt = { from, ...target, handlerOf, resolve, reject, settled: false };
       from.timers.after(timeoutMs, () => this.#failAttempt(attempt, new Error(`no connection within ${timeoutMs} ms`)));
       this.#sendSyn(attempt, SYN_RETRY_MS);
     });
@@ -250,6 +242,10 @@ export class SimNetwork implements ConnectionNet {
     return () => void this.#delaysMs.splice(this.#delaysMs.indexOf(delayMs), 1);
   }
 
+  /**
+   * Decides whether the next write on an endpoint breaks its connection. Returns the delay in milliseconds with which
+   * the written bytes still arrive, or 0 if the connection stays intact.
+   */
   delayOf({ process }: SimEnd): number {
     const delayMs = this.#delaysMs.at(-1);
     if (delayMs === undefined) return 0;

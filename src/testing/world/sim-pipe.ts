@@ -8,8 +8,9 @@
  * A caller that reuses its buffer before `drained` therefore sends corrupt data. While the link is blocked, data waits
  * until the sender times out.
  */
+
 import type { SimEvent } from './event-heap.ts';
-import type { SimLink } from './sim-link.ts';
+import type { SimEnd } from './sim-connection.ts';
 
 /** A chunk of data in flight. A packet whose `bytes` is null marks the end of the stream. */
 interface Packet {
@@ -17,28 +18,6 @@ interface Packet {
   /** The number of bytes of this packet that have been delivered. */
   taken: number;
   readonly arriveAtMs: number;
-}
-
-/** The interface through which a pipe accesses the connection that owns it. */
-export interface PipeHost {
-  readonly nowMs: number;
-  readonly link: SimLink;
-  /** The link in the opposite direction, which carries acknowledgements. */
-  readonly reverseLink: SimLink;
-  /** True if the receiver's machine is powered on. */
-  readonly isReceiverUp: boolean;
-  /** True if the receiver has paused reading from the connection. */
-  readonly receiverPaused: boolean;
-  /** Schedules `run` as an event of the receiving process, at virtual time `atMs`. */
-  atReceiver(atMs: number, run: () => void): SimEvent;
-  atSender(afterMs: number, run: () => void): void;
-  inNetwork(afterMs: number, run: () => void): void;
-  /** Passes bytes to the receiver. Returns false if the receiver has closed, which resets the connection. */
-  deliver(chunk: Uint8Array, start: number, end: number): boolean;
-  deliverEnd(): void;
-  drained(): void;
-  /** Called when sent data has been unacknowledged for too long. */
-  timedOut(): void;
 }
 
 /** The maximum size of a chunk, which matches the size of one socket read in Node.js. */
@@ -49,7 +28,7 @@ const joined: Uint8Array = new Uint8Array(2 * CHUNK_BYTES_MAX);
 const RESEND_MS = 200;
 
 export class SimPipe {
-  readonly #host: PipeHost;
+  readonly #sender: SimEnd;
   readonly #roomBytes: number;
   readonly #giveUpMs: number;
   readonly #pending: { bytes: Uint8Array; at: number }[] = [];
@@ -65,8 +44,8 @@ export class SimPipe {
   #endSent = false;
   #closed = false;
 
-  constructor(host: PipeHost, roomBytes: number, giveUpMs: number) {
-    this.#host = host;
+  constructor(sender: SimEnd, roomBytes: number, giveUpMs: number) {
+    this.#sender = sender;
     this.#roomBytes = roomBytes;
     this.#giveUpMs = giveUpMs;
   }
@@ -107,7 +86,7 @@ export class SimPipe {
 
   /** Delays all subsequent writes so that they arrive no earlier than `byMs` from now. */
   holdBack(byMs: number): void {
-    this.#lastArrivalMs = Math.max(this.#lastArrivalMs, this.#host.nowMs + byMs);
+    this.#lastArrivalMs = Math.max(this.#lastArrivalMs, this.#sender.nowMs + byMs);
   }
 
   /** Closes the pipe and discards all undelivered data. */
@@ -148,17 +127,17 @@ export class SimPipe {
     }
     if (!this.#ending || this.#endSent) return;
     this.#endSent = true;
-    this.#enqueuePacket(null, this.#host.link.latencyMs());
+    this.#enqueuePacket(null, this.#sender.link.latencyMs());
   }
 
   #send(bytes: Uint8Array): void {
-    const { link, nowMs } = this.#host;
+    const { link, nowMs } = this.#sender;
     this.#kernelBytes += bytes.length;
     this.#enqueuePacket(bytes, link.arrivalMs(nowMs, bytes.length) - nowMs);
   }
 
   #enqueuePacket(bytes: Uint8Array | null, afterMs: number): void {
-    const atMs = Math.max(this.#lastArrivalMs, this.#host.nowMs + afterMs);
+    const atMs = Math.max(this.#lastArrivalMs, this.#sender.nowMs + afterMs);
     this.#lastArrivalMs = atMs;
     this.#inFlight.push({ bytes, taken: 0, arriveAtMs: atMs });
     if (this.#inFlight.length === 1) this.#scheduleArrival(atMs);
@@ -166,7 +145,7 @@ export class SimPipe {
 
   #scheduleArrival(atMs: number): void {
     this.#arrival?.cancel();
-    this.#arrival = this.#host.atReceiver(Math.max(atMs, this.#host.nowMs), () => this.#arrive());
+    this.#arrival = this.#sender.atReceiver(Math.max(atMs, this.#sender.nowMs), () => this.#arrive());
   }
 
   /** Resumes a stalled transfer after the link has healed or the receiver's machine has restarted. */
@@ -174,13 +153,13 @@ export class SimPipe {
     if (this.#closed) return;
     this.#acknowledge(0);
     if (this.#stalledSinceMs < 0) return;
-    const cutMs = this.#host.nowMs - this.#stalledSinceMs;
+    const cutMs = this.#sender.nowMs - this.#stalledSinceMs;
     this.#stalledSinceMs = -1;
     // TCP doubles its retransmission timeout after each attempt (RFC 6298), so the wait for the next attempt grows with
     // the length of the outage.
-    const { link } = this.#host;
+    const { link } = this.#sender;
     this.#scheduleArrival(
-      this.#host.nowMs + RESEND_MS * link.random.float() + Math.min(cutMs, 2000) * link.random.float(),
+      this.#sender.nowMs + RESEND_MS * link.random.float() + Math.min(cutMs, 2000) * link.random.float(),
     );
   }
 
@@ -191,17 +170,17 @@ export class SimPipe {
   }
 
   #arrive(): void {
-    const host = this.#host;
+    const sender = this.#sender;
     if (this.#closed) return;
-    if (host.link.cut || !host.isReceiverUp) return this.#stall();
-    if (host.receiverPaused) return;
+    if (sender.link.cut || !sender.isReceiverUp) return this.#stall();
+    if (sender.receiverPaused) return;
     const first = this.#inFlight[0] as Packet;
     if (first.bytes === null) {
       this.#inFlight.shift();
-      return host.deliverEnd();
+      return sender.deliverEnd();
     }
     const merged = this.#takeChunk();
-    const delivered = host.deliver(merged, 0, merged.length);
+    const delivered = sender.deliver(merged);
     if (!delivered || this.#closed) return;
     this.#acknowledge(merged.length);
     const next = this.#inFlight[0];
@@ -213,7 +192,7 @@ export class SimPipe {
    * packet.
    */
   #takeChunk(): Uint8Array {
-    const { nowMs, link } = this.#host;
+    const { nowMs, link } = this.#sender;
     const chunks: Uint8Array[] = [];
     let size = 0;
     for (let first = this.#inFlight[0]; first !== undefined; first = this.#inFlight[0]) {
@@ -238,25 +217,25 @@ export class SimPipe {
 
   #acknowledge(bytes: number): void {
     this.#unacknowledged += bytes;
-    if (this.#host.reverseLink.cut) return;
+    if (this.#sender.reverseLink.cut) return;
     this.#kernelBytes -= this.#unacknowledged;
     this.#unacknowledged = 0;
     if (this.#pending.length === 0) return;
     this.#fillKernel();
     if (this.#awaitsDrain && this.#pending.length === 0) {
       this.#awaitsDrain = false;
-      this.#host.atSender(this.#host.link.latencyMs(), () => {
-        if (!this.#closed) this.#host.drained();
+      this.#sender.atSender(this.#sender.link.latencyMs(), () => {
+        if (!this.#closed) this.#sender.drained();
       });
     }
   }
 
   #stall(): void {
     if (this.#stalledSinceMs >= 0) return;
-    const since = this.#host.nowMs;
+    const since = this.#sender.nowMs;
     this.#stalledSinceMs = since;
-    this.#host.inNetwork(this.#giveUpMs, () => {
-      if (!this.#closed && this.#stalledSinceMs === since) this.#host.timedOut();
+    this.#sender.inNetwork(this.#giveUpMs, () => {
+      if (!this.#closed && this.#stalledSinceMs === since) this.#sender.timedOut();
     });
   }
 }

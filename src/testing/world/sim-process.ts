@@ -5,10 +5,15 @@
  */
 import type { Clock, Random, Timers, Transport } from '../../base/ports.ts';
 import type { SimEvent } from './event-heap.ts';
-import { type MachineClock, SimClock, SimTimers } from './sim-clock.ts';
+import type { MachineClock } from './sim-clock.ts';
 import type { SimNetwork } from './sim-network.ts';
 import { simRandom } from './sim-random.ts';
 import type { World } from './world.ts';
+
+/** The minimum timer delay. As in Node.js, shorter delays are rounded up to 1 ms. */
+const TIMER_MS_MIN = 1;
+/** The maximum simulated duration of one event-loop turn. */
+const TURN_MS_MAX = 0.2;
 
 export interface ProcessOptions {
   /** The process name, which is unique across restarts, for example `n1.2`. */
@@ -41,12 +46,28 @@ export class SimProcess {
     this.host = options.host;
     this.number = number;
     const { machine } = options;
-    this.clock = new SimClock(machine);
-    const timerRandom = world.random(`timers of ${this.name}`);
-    this.timers = new SimTimers(world, this, machine.rate, timerRandom, options.timersLateMs);
+    const startedAtMs = machine.monotonicMs;
+    this.clock = { monotonicMs: () => machine.monotonicMs - startedAtMs, unixMs: () => Math.floor(machine.unixMs) };
+    this.timers = this.#createTimers(options);
     this.random = simRandom(world.random(`random numbers of ${this.name}`));
     this.transport = {
       connect: (address, handlerOf, timeoutMs) => network.connect(this, address, handlerOf, timeoutMs),
+    };
+  }
+
+  /** Returns timers that may fire late, but never early. */
+  #createTimers({ machine, timersLateMs }: ProcessOptions): Timers {
+    const world = this.#world;
+    const random = world.random(`timers of ${this.name}`);
+    return {
+      after: (afterMs, run) => {
+        const ownMs = afterMs >= TIMER_MS_MIN ? afterMs : TIMER_MS_MIN;
+        const event = world.schedule(this, ownMs / machine.rate + random.float() * timersLateMs, run);
+        event.isTimer = true;
+        return event;
+      },
+      soon: (run) => world.soon(this, run),
+      atTurnEnd: (run) => void world.schedule(this, random.float() * TURN_MS_MAX, run),
     };
   }
 

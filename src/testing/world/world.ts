@@ -24,7 +24,7 @@ const SAMPLE_STEP = 61;
 
 export interface WorldOptions {
   /** If true, retains the full trace instead of only its most recent lines. */
-  readonly trace?: boolean;
+  readonly trace?: boolean | undefined;
 }
 
 /** The failure that ended a simulation run, such as a violated invariant or an uncaught exception. */
@@ -91,7 +91,7 @@ export class World {
    * itself.
    */
   schedule(process: SimProcess | null, afterMs: number, run: () => void): SimEvent {
-    const event = new SimEvent(this.nowMs + (afterMs > 0 ? afterMs : 0), this.#nextId(), process, run);
+    const event = new SimEvent(this.nowMs + (afterMs > 0 ? afterMs : 0), ++this.#lastId, process, run);
     this.#heap.push(event);
     return event;
   }
@@ -99,13 +99,8 @@ export class World {
   /** Requeues an event for the current virtual time, after the events that are already due. */
   reschedule(event: SimEvent): void {
     event.atMs = this.nowMs;
-    event.id = this.#nextId();
+    event.id = ++this.#lastId;
     this.#heap.push(event);
-  }
-
-  #nextId(): number {
-    this.#lastId += 1;
-    return this.#lastId;
   }
 
   /** Calls `run` after the current event has finished and before the next event starts. */
@@ -124,7 +119,7 @@ export class World {
    * Runs events until `forMs` of virtual time have passed, `done()` returns true, or a failure is recorded. Returns
    * true if `done()` returned true.
    */
-  async run(forMs: number, done: () => boolean = never): Promise<boolean> {
+  async run(forMs: number, done: () => boolean = () => false): Promise<boolean> {
     const untilMs = this.nowMs + forMs;
     await drainMicrotasks();
     while (this.breach === null) {
@@ -179,10 +174,6 @@ export class World {
   }
 }
 
-function never(): boolean {
-  return false;
-}
-
 /** Resolves after all pending microtasks have run. */
 function drainMicrotasks(): Promise<void> {
   return new Promise((resolve) => process.nextTick(resolve));
@@ -198,22 +189,18 @@ const LINES_MAX = 500_000;
  */
 class Trace {
   readonly #now: () => number;
-  readonly #all: boolean;
+  /** True if a full trace was requested, so callers should also log details that are expensive to format. */
+  readonly wanted: boolean;
   #lines: string[] = [];
 
-  constructor(now: () => number, all: boolean) {
+  constructor(now: () => number, wanted: boolean) {
     this.#now = now;
-    this.#all = all;
-  }
-
-  /** True if a full trace was requested, so callers should also log details that are expensive to format. */
-  get wanted(): boolean {
-    return this.#all;
+    this.wanted = wanted;
   }
 
   line(who: string, text: string): void {
     this.#lines.push(`${(this.#now() / 1000).toFixed(4).padStart(9)} s  ${who.padEnd(8)} ${text}`);
-    const retained = this.#all ? LINES_MAX : LINES_RETAINED;
+    const retained = this.wanted ? LINES_MAX : LINES_RETAINED;
     if (this.#lines.length > 2 * retained) this.#lines = this.#lines.slice(-retained);
   }
 

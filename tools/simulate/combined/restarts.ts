@@ -105,9 +105,6 @@ export class Restarts extends RunPart {
     const [primary, successor] = this.#replicasOf(partition);
     if (primary === undefined || successor === undefined || this.pending > 0) return false;
     const others = amount === 1 ? [successor] : cluster.seats.filter((seat) => seat !== primary);
-    const start = (seat: Seat): void => {
-      if (seat.node === null) cluster.startNode(seat);
-    };
     for (const { host } of others) network.cut(primary.host, host);
     if (amount === 1) world.schedule(null, 100 + this.#random.below(300), () => cluster.crashNode(primary, true));
     const untilMs = world.nowMs + forMs;
@@ -121,10 +118,10 @@ export class Restarts extends RunPart {
       world.schedule(null, 500 + this.#random.below(1000), () => {
         const { node } = successor;
         cluster.stopNode(successor);
-        world.schedule(null, forMs * 0.1, () => start(primary));
+        world.schedule(null, forMs * 0.1, () => cluster.startNode(primary));
         this.#when(
           () => node === null || successor.node !== node,
-          () => world.schedule(null, forMs * 0.3, () => start(successor)),
+          () => world.schedule(null, forMs * 0.3, () => cluster.startNode(successor)),
         );
       });
     });
@@ -154,9 +151,7 @@ export class Restarts extends RunPart {
     const { cluster } = this;
     const gapMs = pick(this.#random, GAPS_MS);
     for (const seat of cluster.seats) {
-      cluster.world.schedule(null, downMs + this.#random.float() * gapMs, () => {
-        if (seat.node === null) cluster.startNode(seat);
-      });
+      cluster.world.schedule(null, downMs + this.#random.float() * gapMs, () => cluster.startNode(seat));
     }
     cluster.world.schedule(null, downMs + gapMs, () => {
       this.pending -= 1;

@@ -15,6 +15,8 @@ const TIMEOUT_MS = 5000;
 export class SideClient {
   readonly load: Workload;
   readonly client: Client;
+  readonly process: SimProcess;
+  readonly name: string;
   readonly random: Prng;
   readonly #sim: SimClient;
   /** A hash tag for each partition. */
@@ -24,18 +26,12 @@ export class SideClient {
     const { cluster, names } = load;
     this.load = load;
     this.#sim = cluster.addClient({ timeoutMs: TIMEOUT_MS, connectTimeoutMs: 2000, ...options });
+    this.process = this.#sim.process;
+    this.name = this.process.name;
     this.client = this.#sim.client.on('warning', ({ message }) => cluster.world.trace.line(this.name, message));
     this.random = cluster.world.random(`load of ${this.name}`);
     for (let at = 0; Object.keys(this.#tags).length < cluster.settings.partitions; at += 1)
       this.#tags[names.partitionOf(`side${at}`)] ??= `side${at}`;
-  }
-
-  get process(): SimProcess {
-    return this.#sim.process;
-  }
-
-  get name(): string {
-    return this.#sim.process.name;
   }
 
   /** Returns a key that belongs to `partition` (see scenario/key-names.ts). `name` must consist of word characters. */
@@ -50,7 +46,7 @@ export class SideClient {
   }
 
   sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.#sim.process.timers.after(ms, resolve));
+    return new Promise((resolve) => void this.process.timers.after(ms, resolve));
   }
 
   /** Calls `step` repeatedly, except in idle periods, until it returns false or the workload stops. */

@@ -4,15 +4,12 @@
  */
 
 import { mayWrite } from '../../../src/base/lock-mode.ts';
-import type { Prng } from '../../../src/base/prng.ts';
 import { type LockModeName, modeOf } from '../../../src/client/input/lock-options.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
-import { type Belief, beliefIn, RecordedModes } from './mode-guard.ts';
+import { type Belief, beliefIn, checkRecordedMode } from './mode-guard.ts';
 import { ClientLoop } from './run-part.ts';
-import type { Workload } from './workload.ts';
 
 /** The modes to choose from. Read modes are frequent, so that holders often share a lock. */
 const MODES: readonly LockModeName[] = [
@@ -38,13 +35,6 @@ const NEVER_MS = 60_000;
 const DELAYED = 0.2;
 
 export class ModeActions extends ClientLoop {
-  readonly #recordedModes: RecordedModes;
-
-  constructor(load: Workload, sim: SimClient, name: string, random: Prng) {
-    super(load, sim, name, random);
-    this.#recordedModes = new RecordedModes(load.cluster);
-  }
-
   async section(): Promise<void> {
     const { names, settings, counters } = this.load;
     const key = names.of(`m${this.random.below(KEYS)}`);
@@ -53,19 +43,14 @@ export class ModeActions extends ClientLoop {
     const lock = await this.#try(() => this.client.lock(key, { mode, delayMs, waitMs: pick(this.random, WAITS_MS) }));
     if (lock === null) return;
     counters.count(modeOf(mode) === 5 ? 'lockGrants' : 'sharedGrants');
-    const belief = this.#believe(key, lock);
+    const belief = beliefIn(lock, this.name, this.sim);
+    this.load.modes.begin(key, belief);
     this.#trace(key, lock);
     lock.on('wanted', () => counters.count('locksWanted'));
     await this.#work(key, lock, belief);
     this.load.modes.end(key, belief);
     this.#trace(key, lock, 'release');
     if (lock.held) await this.#try(() => lock.release({ confirm: chance(this.random, 0.3) }));
-  }
-
-  #believe(key: string, lock: Lock): Belief {
-    const belief = beliefIn(lock, this.name, this.sim);
-    this.load.modes.begin(key, belief);
-    return belief;
   }
 
   async #work(key: string, lock: Lock, belief: Belief): Promise<void> {
@@ -75,7 +60,7 @@ export class ModeActions extends ClientLoop {
       modes.check(key, belief);
       this.#checkNodes(key, lock);
       if (chance(this.random, CONVERSIONS)) await this.#convert(key, lock, belief);
-      else if (mayWrite(belief.mode)) await this.#write(lock);
+      else if (mayWrite(belief.mode)) await this.#try(() => lock.put(`by ${this.name}`));
       if (lock.held) await this.sleep(this.random.float() * settings.leaseMs * settings.sectionOfLease);
     }
   }
@@ -106,16 +91,13 @@ export class ModeActions extends ClientLoop {
   }
 
   #checkNodes(key: string, lock: Lock): void {
-    if (lock.held) this.#recordedModes.check(key, lock, Buffer.from(this.client.dispatcher.session.id).toString('hex'));
+    if (lock.held)
+      checkRecordedMode(this.cluster, key, lock, Buffer.from(this.client.dispatcher.session.id).toString('hex'));
   }
 
   #trace(key: string, lock: Lock, what = ''): void {
     const { trace } = this.world;
     if (trace.wanted) trace.line(this.name, `lock ${key} ${lock.held ? lock.mode : 'lost'} ${lock.token} ${what}`);
-  }
-
-  async #write(lock: Lock): Promise<void> {
-    await this.#try(() => lock.put(`by ${this.name}`));
   }
 
   /** Runs a request and counts its outcome. Returns null if it fails, and fails the run if the error is unexpected. */

@@ -159,7 +159,7 @@ class Scenario {
   #figures: readonly string[] = [];
 
   constructor(options: RunOptions) {
-    this.#world = new World(options.seed, options.trace === undefined ? {} : { trace: options.trace });
+    this.#world = new World(options.seed, { trace: options.trace });
     this.#seconds = options.seconds ?? SECONDS;
     this.#drill = options.drill === undefined ? null : DRILLS[options.drill];
     const { ingredients: allowed } = options;
@@ -378,7 +378,8 @@ class Scenario {
   }
 
   #result(): RunResult {
-    const { world, cluster } = { world: this.#world, cluster: this.#cluster };
+    const cluster = this.#cluster;
+    const { world } = cluster;
     const counters = this.#counters;
     const { connections, refused, resets, timeouts, delayed } = cluster.network.counters;
     counters.count('delayedWrites', delayed);

@@ -20,81 +20,44 @@ const MARGIN_SECONDS = 1;
 
 /** Minimizes `failing`, which was run with `options`, in at most `runsMax` further runs. */
 export async function shrink(failing: RunResult, options: RunOptions, runsMax: number = RUNS_MAX): Promise<Shrunk> {
-  const shrinker = new Shrinker(failing, options, runsMax);
-  await shrinker.endSooner();
-  await shrinker.leaveOut();
-  await shrinker.shorten();
-  return shrinker.smallest();
-}
+  let { faults, untilSeconds } = failing;
+  let runs = 0;
 
-class Shrinker {
-  readonly #options: RunOptions;
-  readonly #rule: string;
-  readonly #runsMax: number;
-  #faults: readonly Fault[];
-  #untilSeconds: number;
-  #breachAtMs: number;
-  #runs = 0;
-
-  constructor(failing: RunResult, options: RunOptions, runsMax: number) {
-    this.#options = options;
-    this.#rule = failing.breach?.rule ?? '';
-    this.#breachAtMs = failing.breach?.atMs ?? 0;
-    this.#runsMax = runsMax;
-    this.#faults = failing.faults;
-    this.#untilSeconds = failing.untilSeconds;
-  }
-
-  async #stillFails(faults: readonly Fault[], untilSeconds: number): Promise<boolean> {
-    if (this.#runs >= this.#runsMax) return false;
-    this.#runs += 1;
-    const { breach } = await runScenario({ ...this.#options, faults, untilSeconds, trace: false });
-    if (breach?.rule !== this.#rule) return false;
-    this.#faults = faults;
-    this.#untilSeconds = untilSeconds;
-    this.#breachAtMs = breach.atMs;
+  /** Runs a smaller variant, and adopts it if it violates the same rule. */
+  async function stillFails(fewer: readonly Fault[], seconds: number = untilSeconds): Promise<boolean> {
+    if (runs >= runsMax) return false;
+    runs += 1;
+    const { breach } = await runScenario({ ...options, faults: fewer, untilSeconds: seconds, trace: false });
+    if (breach === null || breach.rule !== failing.breach?.rule) return false;
+    [faults, untilSeconds] = [fewer, seconds];
     return true;
   }
 
-  async endSooner(): Promise<void> {
-    const soon = Math.ceil(this.#breachAtMs / 1000) + MARGIN_SECONDS;
-    if (soon < this.#untilSeconds) {
-      const started = this.#faults.filter(({ atMs }) => atMs < soon * 1000);
-      if (await this.#stillFails(started, soon)) return;
-    }
-    // A violation that the final checks detect may have been caused early in the run.
-    for (let seconds = this.#untilSeconds / 2; seconds >= 2; seconds /= 2) {
-      const started = this.#faults.filter(({ atMs }) => atMs < seconds * 1000);
-      if (!(await this.#stillFails(started, Math.ceil(seconds)))) return;
+  // End the run sooner. A violation that the final checks detect may have been caused early in the run.
+  const startedBy = (seconds: number): Fault[] => faults.filter(({ atMs }) => atMs < seconds * 1000);
+  const soon = Math.ceil((failing.breach?.atMs ?? 0) / 1000) + MARGIN_SECONDS;
+  if (soon >= untilSeconds || !(await stillFails(startedBy(soon), soon))) {
+    for (let seconds = untilSeconds / 2; seconds >= 2; seconds /= 2) {
+      if (!(await stillFails(startedBy(seconds), Math.ceil(seconds)))) break;
     }
   }
 
-  /** Removes groups of faults, halving the group size in each pass. */
-  async leaveOut(): Promise<void> {
-    for (let size = Math.ceil(this.#faults.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-      for (let from = 0; from < this.#faults.length; ) {
-        const fewer = [...this.#faults.slice(0, from), ...this.#faults.slice(from + size)];
-        if (!(await this.#stillFails(fewer, this.#untilSeconds))) from += size;
-      }
+  // Remove groups of faults, halving the group size in each pass.
+  for (let size = Math.ceil(faults.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
+    for (let from = 0; from < faults.length; ) {
+      if (!(await stillFails(faults.toSpliced(from, size)))) from += size;
     }
   }
 
-  async shorten(): Promise<void> {
-    for (let index = 0; index < this.#faults.length; index += 1) {
-      for (;;) {
-        const fault = this.#faults[index] as Fault;
-        if (fault.forMs < 100) break;
-        const shorter = this.#faults.with(index, { ...fault, forMs: Math.round(fault.forMs / 2) });
-        if (!(await this.#stillFails(shorter, this.#untilSeconds))) break;
-      }
+  // Halve the duration of each remaining fault as often as possible.
+  for (const index of faults.keys()) {
+    for (let fault = faults[index] as Fault; fault.forMs >= 100; ) {
+      fault = { ...fault, forMs: Math.round(fault.forMs / 2) };
+      if (!(await stillFails(faults.with(index, fault)))) break;
     }
   }
 
-  async smallest(): Promise<Shrunk> {
-    const untilSeconds = this.#untilSeconds;
-    const result = await runScenario({ ...this.#options, faults: this.#faults, untilSeconds, trace: true });
-    return { result, untilSeconds, runs: this.#runs };
-  }
+  return { result: await runScenario({ ...options, faults, untilSeconds, trace: true }), untilSeconds, runs };
 }
 
 // Converts a subset of a seed's faults to and from the `--only` syntax, so that a minimized run can be replayed from

@@ -33,7 +33,8 @@ export class Workload {
   resumed: Promise<void> | null = null;
   /** The number of times that the loops have been started. */
   #starts = 0;
-  #running = false;
+  /** True from `start` until `stop`. */
+  running = false;
   readonly #active: Map<SimClient, number> = new Map();
   readonly #random: Prng;
 
@@ -54,12 +55,8 @@ export class Workload {
     this.recorder.forget();
   }
 
-  get running(): boolean {
-    return this.#running;
-  }
-
   start(): void {
-    this.#running = true;
+    this.running = true;
     this.#starts += 1;
     for (let index = 0; index < this.settings.clients; index += 1) {
       const existing = this.cluster.clients[index];
@@ -84,7 +81,7 @@ export class Workload {
     for (const client of this.#active.keys()) if (client.process.state === 'dead') this.#active.delete(client);
     this.cluster.world.schedule(null, NEXT_CLIENT_MS, () => {
       const client = this.#newClient(index);
-      if (this.#running) this.#begin(client);
+      if (this.running) this.#begin(client);
     });
   }
 
@@ -110,19 +107,17 @@ export class Workload {
 
   /** Starts an idle period, in which the loops send no new requests. The returned function ends it. */
   pause(): () => void {
-    let resume: (() => void) | undefined;
-    this.resumed = new Promise((resolve) => {
-      resume = resolve;
-    });
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.resumed = promise;
     return () => {
       this.resumed = null;
-      resume?.();
+      resolve();
     };
   }
 
   /** Makes each loop end after its current operation. */
   stop(): void {
-    this.#running = false;
+    this.running = false;
   }
 
   /** Deletes the old keys after the workload has switched to new key names. Failed deletions are ignored. */
