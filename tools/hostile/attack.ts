@@ -37,6 +37,7 @@ export interface AttackContext {
 
 export interface Attack {
   readonly name: string;
+  /** Describes what the attack sends, and how the node must react. */
   readonly does: string;
   /** If false, the attack targets another cluster, so the latency of the well-behaved clients is not checked. */
   readonly timed?: boolean;

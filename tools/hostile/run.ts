@@ -210,7 +210,7 @@ class AttackRunner implements AsyncDisposable {
     await pause(QUIET_STEP_MS);
     const uncollected = this.#growth('residentBytes');
     if (uncollected <= GROWTH_BYTES) return uncollected;
-    notes.push(`${Math.round(uncollected / 2 ** 20)} MiB of growth before the nodes were onRow to collect garbage`);
+    notes.push(`${Math.round(uncollected / 2 ** 20)} MiB of growth before the nodes were asked to collect garbage`);
     for (const node of this.#nodes) void node.signal('SIGUSR2');
     const limits = { timeoutMs: QUIET_MS_MAX, intervalMs: QUIET_STEP_MS };
     return await poll(

@@ -64,7 +64,7 @@ function burstAttack({ name, does, rejections = [], answersEach = 1, areWrites =
     tally.expect([...wire.kinds.keys()].every(isAllowed), `refused: ${describeReply(wire.failure)}`);
     wire.destroy();
   };
-  return { name, does: `requests at once: ${does}`, run };
+  return { name, does: `sends bursts of ${does}`, run };
 }
 
 async function oneBurst({ tally }: AttackContext, wire: Wire, bytes: Buffer, answers: number): Promise<void> {
@@ -165,7 +165,7 @@ const attacks: readonly Burst[] = [
   { name: 'burst-gets', does: 'gets', frames: async ({ requests }, table) => gets(table, requests) },
   {
     name: 'burst-forwarded',
-    does: 'gets of keys that other nodes have to answer',
+    does: 'gets that the node must forward to other nodes',
     rejections: ['KV_NO_QUORUM'], // The link to the primary may break under the load.
     frames: async ({ requests }, table) => gets(table, requests, true),
   },
@@ -177,32 +177,32 @@ const attacks: readonly Burst[] = [
   },
   {
     name: 'burst-locks',
-    does: 'tries for locks that are held already',
+    does: 'requests for locks that are already held, without waiting',
     rejections: NO_LOCK,
     ...writes('LCKK', {}),
   },
   {
     name: 'burst-waits',
-    does: 'endless waits for one lock, more than a session may have',
+    does: 'unlimited waits for one lock, more than a session may have',
     rejections: NO_LOCK,
     ...writes('LCKK', { span: FOR_EVER }, 1),
   },
   {
     name: 'burst-permits',
-    does: 'endless waits for the permits of one semaphore with the highest limit',
+    does: 'unlimited waits for the permits of one semaphore with the highest limit',
     rejections: NO_LOCK,
     ...writes('LCKK', { span: FOR_EVER, payload: bodies.permitsOf(1, PERMITS_MAX) }, 1),
   },
   {
     name: 'burst-batches',
-    does: 'gets in the largest batches there may be',
+    does: 'gets in batches of the maximum size',
     answersEach: BATCH_FRAMES_MAX,
     frames: async ({ requests }, table) =>
       same('BTCH', Math.ceil(requests / BATCH_FRAMES_MAX), Buffer.concat(gets(table, BATCH_FRAMES_MAX))),
   },
   {
     name: 'burst-scans',
-    does: 'pages of scans of all partitions of the node',
+    does: 'scan requests for all partitions of the node',
     async frames({ requests }, table) {
       const own = partitionsOf(table).map((partition) => bodies.scan({ partition }));
       return row('SCAN', requests, (index) => own[index % own.length] as Buffer);
@@ -210,14 +210,18 @@ const attacks: readonly Burst[] = [
   },
   {
     name: 'burst-ranges',
-    does: 'pages of a range over all partitions of the node',
+    does: 'range requests that each cover all partitions of the node',
     frames: async ({ requests }, table) => same('RNGE', requests, bodies.range({ partitions: partitionsOf(table) })),
   },
-  { name: 'burst-status', does: 'how the node is (STAT)', frames: async ({ requests }) => same('STAT', requests) },
-  { name: 'burst-tables', does: 'the table (TABL)', frames: async ({ requests }) => same('TABL', requests) },
+  { name: 'burst-status', does: 'status requests', frames: async ({ requests }) => same('STAT', requests) },
+  {
+    name: 'burst-tables',
+    does: 'requests for the routing table',
+    frames: async ({ requests }) => same('TABL', requests),
+  },
   {
     name: 'burst-sessions',
-    does: 'attachments of as many sessions',
+    does: 'requests that each attach a new session',
     async frames({ requests, random }, table) {
       const own = partitionsOf(table);
       return row('ATCH', requests, (index) => {
@@ -228,14 +232,14 @@ const attacks: readonly Burst[] = [
   },
   {
     name: 'burst-nonsense',
-    does: 'opcodes that nobody knows, and bodies without their layout',
+    does: 'unknown opcodes and malformed bodies',
     rejections: ['KV_UNKNOWN_OPCODE', 'KV_BAD_REQUEST', 'KV_BAD_KEY', 'KV_DEADLINE'],
     frames: async ({ requests }) =>
       nonsense.flatMap((opcode) => same(opcode, Math.ceil(requests / nonsense.length), Buffer.alloc(9))),
   },
   {
     name: 'burst-keeps',
-    does: 'lease renewals that each name all partitions, of a session that nobody knows',
+    does: 'lease renewals for an unknown session that each list all partitions',
     frames: async ({ requests, random }, table) =>
       same('KEEP', Math.ceil(requests / 10), bodies.keep(newSession(random), [...table.primaries.keys()])),
   },

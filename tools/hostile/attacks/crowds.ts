@@ -23,7 +23,7 @@ const CONNECTS_PER_MS = 1.5;
 
 const heldConnections = (name: string, end: 'FIN' | 'RST'): Attack => ({
   name,
-  does: `thousands of clients logged in and held open, some of them active; all leave at once by ${end}`,
+  does: `holds thousands of logged-in connections open, pings on some, and then ends all of them with ${end}`,
   async run({ connections, nodes, seconds, tally }) {
     const wires: Wire[] = [];
     const startMs = performance.now();
@@ -57,7 +57,7 @@ const heldConnections = (name: string, end: 'FIN' | 'RST'): Attack => ({
 
 const churn: Attack = {
   name: 'connect-churn',
-  does: 'connect, log in, ask once, leave: 400 times a second, every other time by RST',
+  does: 'connects, logs in, sends one get and disconnects, 400 times per second and half of the time with a reset',
   async run({ nodes, seconds, tally }) {
     await untilOver(seconds, { atATime: 16, perSecond: 400 }, async (number) => {
       tally.attempts += 1;
@@ -76,7 +76,7 @@ const churn: Attack = {
 
 const manyStrangers: Attack = {
   name: 'many-strangers',
-  does: '3,000 silent connections, while a client logs in again and again: it gets in',
+  does: 'opens 3,000 connections that send nothing; another client must still be able to log in',
   async run(context) {
     const { tally, nodes } = context;
     const strangers = runLoops({ loops: 3000, count: 3000 }, async (number) => {
@@ -95,7 +95,7 @@ const manyStrangers: Attack = {
 
 const uploadedUnnamed: Attack = {
   name: 'uploaded-unnamed',
-  does: '200 clients announce 4 values of 64 MiB each, begin them, and never name them',
+  does: 'starts four uploads of 64 MiB on each of 200 connections, and never finishes them',
   async run({ nodes, seconds, tally }) {
     const wires: Wire[] = [];
     await runLoops({ loops: 8, count: 200 }, async () => {
@@ -114,7 +114,7 @@ const uploadedUnnamed: Attack = {
 
 const endlessBodies: Attack = {
   name: 'endless-bodies',
-  does: '50 clients announce the largest frame or value and send 64 KiB of it a second',
+  does: 'announces the largest possible frame or value on 50 connections, and sends only 64 KiB per second',
   async run({ nodes, seconds, tally }) {
     const logins = await Promise.all(numbers(50).map(() => Wire.login(nodes[0] as string)));
     tally.attempts += logins.length;
@@ -144,7 +144,7 @@ const LEASE_MS = 60_000;
 
 const manySessions: Attack = {
   name: 'many-sessions',
-  does: 'sessions with the longest lease, 20,000 a second: bounded',
+  does: 'opens 20,000 sessions per second with the longest lease; the node may reject them only as overloaded',
   async run({ nodes, seconds, tally, random }) {
     const { wire, welcome } = await Wire.login(nodes[0] as string);
     const own = partitionsOf(welcome.table);
@@ -181,7 +181,7 @@ const manySessions: Attack = {
 
 const tinyPackets: Attack = {
   name: 'tiny-packets',
-  does: 'one frame a packet, then one byte a packet, as fast as a bounded rate',
+  does: 'sends gets with one frame per packet, and then with one byte per packet; each must receive a reply',
   async run({ nodes, seconds, tally }) {
     const { wire } = await Wire.login(nodes[0] as string);
     wire.onFrame = (): void => {

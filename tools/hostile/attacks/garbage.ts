@@ -152,7 +152,7 @@ const lengths: readonly [as: 'stranger' | 'client', opcode: string, answer: stri
 const attacks: readonly ExchangeAttack[] = [
   {
     name: 'random-before-login',
-    does: 'random bytes instead of a login',
+    does: 'sends random bytes instead of a login',
     make:
       async ({ random }) =>
       () => ({
@@ -164,7 +164,7 @@ const attacks: readonly ExchangeAttack[] = [
   },
   {
     name: 'random-after-login',
-    does: 'random bytes behind a login',
+    does: 'logs in and then sends random bytes',
     make:
       async ({ random }) =>
       () => {
@@ -174,7 +174,7 @@ const attacks: readonly ExchangeAttack[] = [
   },
   {
     name: 'bit-flips',
-    does: 'valid conversations with one to eight bits flipped',
+    does: 'sends a valid sequence of requests in which one to eight bits are flipped',
     async make(context) {
       const { random } = context;
       const intact = Buffer.concat([HELO, ...(await conversation(context))]);
@@ -192,7 +192,7 @@ const attacks: readonly ExchangeAttack[] = [
   },
   {
     name: 'half-closed',
-    does: 'a conversation, FIN behind it, and the peer still reads: answered or not, closed',
+    does: 'sends valid requests and a FIN, and continues to read; the node must close the connection',
     async make(context) {
       const bytes = Buffer.concat([HELO, ...(await conversation(context))]);
       return () => ({ what: 'a conversation and FIN', bytes, end: 'FIN' });
@@ -200,7 +200,7 @@ const attacks: readonly ExchangeAttack[] = [
   },
   {
     name: 'resets',
-    does: 'a conversation, and RST at a random moment of it',
+    does: 'sends a random part of a valid sequence of requests, and then resets the connection',
     async make(context) {
       const intact = Buffer.concat([HELO, ...(await conversation(context))]);
       const cut = (): Buffer => intact.subarray(0, context.random.below(intact.length));
@@ -209,7 +209,7 @@ const attacks: readonly ExchangeAttack[] = [
   },
   {
     name: 'lengths',
-    does: 'every edge of the length field, before and after the login',
+    does: 'sends frames with boundary values in the length field, before and after the login',
     make: async () => [
       ...lengths.flatMap(([as, opcode, answer, all]) =>
         all.map((length): Exchange => {
@@ -224,15 +224,19 @@ const attacks: readonly ExchangeAttack[] = [
       }),
     ],
   },
-  { name: 'cut-fin', does: 'every message cut at every byte, then FIN', make: (context) => allCuts(context, 'FIN') },
+  {
+    name: 'cut-fin',
+    does: 'truncates each request at every byte, and then closes the connection',
+    make: (context) => allCuts(context, 'FIN'),
+  },
   {
     name: 'cut-reset',
-    does: 'every message cut at every byte, then RST',
+    does: 'truncates each request at every byte, and then resets the connection',
     make: (context) => allCuts(context, 'RST'),
   },
   {
     name: 'cut-silence',
-    does: 'logins and proofs cut at every byte, then nothing more: gone when the time for the login is over',
+    does: 'sends truncated logins and proofs, and then waits; the node must disconnect at the login timeout',
     atATime: 200,
     make: async () => [
       ...cutsOf(HELO).map((bytes): Exchange => ({ what: 'a login cut short', bytes, ...closesAtLoginTimeout() })),
@@ -244,13 +248,13 @@ const attacks: readonly ExchangeAttack[] = [
   },
   {
     name: 'strangers',
-    does: '500 connections that say nothing: gone within the time for the login',
+    does: 'opens 500 connections that send nothing; the node must close them at the login timeout',
     atATime: 500,
     make: async () => Array.from({ length: 500 }, silentConnection),
   },
   {
     name: 'byte-a-second',
-    does: 'logins that come a byte a second: gone within the time for the login all the same',
+    does: 'sends logins at one byte per second; the node must still disconnect at the login timeout',
     atATime: 50,
     make: async () =>
       Array.from({ length: 50 }, () => ({

@@ -41,7 +41,7 @@ async function mustAllTakeWrite({ nodes, tally }: AttackContext): Promise<void> 
 
 const datagrams: Attack = {
   name: 'gossip-datagrams',
-  does: '10,000 forged greetings and messages a second by UDP',
+  does: 'sends 10,000 forged gossip greetings and messages per second over UDP',
   async run(context) {
     const { nodes, seconds, random, tally } = context;
     const { host, port } = parseAddress(nodes[0] as string) as Address;
@@ -58,7 +58,7 @@ const datagrams: Attack = {
 
 const connections: Attack = {
   name: 'gossip-connections',
-  does: '2,000 connections with a forged greeting, or a part of one and then silence',
+  does: 'opens 2,000 connections that send a forged or incomplete gossip greeting and then wait',
   async run(context) {
     const { nodes, random, tally } = context;
     await runLoops({ loops: 2000, count: 2000 }, async (number) => {

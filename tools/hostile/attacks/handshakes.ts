@@ -62,13 +62,13 @@ async function plainLogin(address: string): Promise<string> {
 export const handshakes: readonly Attack[] = [
   {
     name: 'tls-hellos',
-    does: 'thousands of TLS hellos at once, whole, cut or damaged, then silence',
+    does: 'sends thousands of complete, truncated or corrupted TLS hellos, and never finishes the handshakes',
     needsTls: true,
     run: unfinished,
   },
   {
     name: 'tls-refused',
-    does: 'plain text where TLS is required; expired, foreign and misused certificates',
+    does: 'connects without TLS, and with certificates that are expired, from another CA or meant for a node',
     needsTls: true,
     run: refused,
   },

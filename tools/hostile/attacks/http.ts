@@ -53,7 +53,7 @@ async function judge(tally: Tally, raw: RawHttp, [what, , answer]: Case, withinM
 
 const malformed: Attack = {
   name: 'http-malformed',
-  does: 'smuggled and wrong lengths, long heads, control characters in keys, foreign pages',
+  does: 'sends conflicting or invalid lengths, oversized headers, control characters in keys, and foreign origins',
   async run({ nodes: [node = ''], seconds, tally }) {
     const attempt = (one: Case): Promise<void> => judge(tally, new RawHttp(node, one[1]), one);
     await forEachItem(cases, 1, attempt);
@@ -64,7 +64,7 @@ const malformed: Attack = {
 
 const slow: Attack = {
   name: 'http-slow',
-  does: '400 heads and bodies that come a byte a second',
+  does: 'sends the headers or bodies of 400 requests at one byte per second',
   async run({ nodes: [node = ''], tally }) {
     await runLoops({ loops: 400, count: 400 }, async (number) => {
       await pause(2 * number);
@@ -79,7 +79,7 @@ const slow: Attack = {
 
 const idle: Attack = {
   name: 'http-idle',
-  does: 'thousands of HTTP connections that ask once and stay: each new one is answered',
+  does: 'holds thousands of HTTP connections open after one request each; every new one must receive a response',
   async run({ nodes: [node = ''], connections, seconds, tally }) {
     const held: RawHttp[] = [];
     const startMs = performance.now();

@@ -21,7 +21,7 @@ const as = 'stranger to the secret';
 
 const unauthenticated = exchangeAttack({
   name: 'unauthenticated',
-  does: 'everything there is to ask, by someone who has not logged in, or not proved the secret',
+  does: 'sends every opcode before the login, and in place of the proof of the secret',
   atATime: 8,
   make: async () => {
     const bodiesToTry = [Buffer.alloc(0), bodies.getk('key'), Buffer.alloc(64, 1)];
@@ -69,7 +69,7 @@ const falseProofs: Readonly<Record<string, Prove>> = {
 
 const wrongSecrets = exchangeAttack({
   name: 'wrong-secrets',
-  does: 'proofs that are wrong, replayed, reflected, cut or too long, as a client and as a node',
+  does: 'logs in as a client and as a node with wrong, replayed, reflected, truncated or oversized proofs',
   async make({ guarded, secret, random }) {
     const peer = peerHello({ address: guarded, members: [guarded] });
     let recorded: Buffer = Buffer.alloc(0);
@@ -106,7 +106,7 @@ const wrongSecrets = exchangeAttack({
 
 const oversizedHello = exchangeAttack({
   name: 'oversized-hello',
-  does: 'logins that are too long, lie about what is in them, or hold what they must not',
+  does: 'sends logins that are oversized, or have wrong lengths or invalid fields',
   async make({ nodes }) {
     const [address = ''] = nodes;
     const peer = (parts: Partial<bodies.PeerParts>): Buffer =>
@@ -131,7 +131,7 @@ const oversizedHello = exchangeAttack({
 
 const falsePeers = exchangeAttack({
   name: 'false-peers',
-  does: 'logins as a node of the cluster while the real one is there, or under the id of another, or of another cluster',
+  does: 'logs in as a member that is already running, with the ID of another node, or from another cluster',
   async make({ nodes }) {
     const [first = '', address = ''] = nodes;
     const { wire, welcome } = await Wire.login(first);
@@ -160,7 +160,7 @@ const falsePeers = exchangeAttack({
 
 const peerFrames: Attack = {
   name: 'peer-frames',
-  does: 'frames between nodes, and replies, from a client: none is followed',
+  does: 'sends replies and node-to-node frames on a client connection; the node must reject them',
   async run({ tally, nodes, random }) {
     const { wire } = await Wire.login(nodes[0] as string);
     const cases = notOfClients.flatMap((opcode) => [0, 1, 8, 9, 40, 5000].map((bytes) => ({ opcode, bytes })));
@@ -195,7 +195,7 @@ const inTheNameOfOthers: readonly [opcode: string, parts: Partial<bodies.WritePa
 
 const guessedAttachments: Attack = {
   name: 'guessed-attachments',
-  does: 'writes, locks and releases under attachments that are guessed, those of the honest clients among them',
+  does: 'sends writes, locks and releases with guessed attachment IDs, including those of other clients',
   async run({ tally, nodes, random }: AttackContext) {
     const owner = randomBytes(random, 8);
     const { wire, welcome } = await Wire.login(nodes[0] as string, { owner });

@@ -13,7 +13,7 @@ import { users } from './users.ts';
 import { watchers } from './watchers.ts';
 
 /** This attack does nothing, and provides the baseline for the others. */
-const calm: Attack = { name: 'calm', does: 'nothing', run: ({ seconds }) => pause(seconds * 1000) };
+const calm: Attack = { name: 'calm', does: 'sends nothing', run: ({ seconds }) => pause(seconds * 1000) };
 
 export const attacks: readonly Attack[] = [
   calm,

@@ -22,7 +22,7 @@ const ALLOWED_CODES =
 
 export const tamperedLinks: Attack = {
   name: 'tampered-links',
-  does: 'frames between nodes duplicated, dropped, swapped, delayed, replayed, played to the wrong link',
+  does: 'duplicates, drops, reorders, delays, replays and misroutes the frames between nodes',
   timed: false,
   run: (context) => tamperWith(context, tamperings),
 };

@@ -54,7 +54,7 @@ function askingAttack({ name, does, bytes = INLINE_BYTES, asked, readsEveryMs }:
     tally.dropped += wires.filter(({ closed }) => closed).length;
     for (const wire of [...wires, other]) wire.reset();
   };
-  return { name, does: `${CONNECTIONS} connections with ${does}`, run };
+  return { name, does: `opens ${CONNECTIONS} connections, each of which ${does}`, run };
 }
 
 interface Stored extends AsyncDisposable {
@@ -85,35 +85,35 @@ async function neverReading(address: string): Promise<Wire> {
 const asking: readonly Asking[] = [
   {
     name: 'never-read-gets',
-    does: `${GETS} gets of 64 KiB each, nothing read`,
+    does: `requests a 64 KiB value ${GETS} times and reads no replies`,
     asked: (key) => gets(GETS, key),
   },
   {
     name: 'never-read-large',
-    does: '2,000 gets of 8 MiB each, nothing read',
+    does: 'requests an 8 MiB value 2,000 times and reads no replies',
     bytes: LARGE_BYTES,
     asked: (key) => gets(2000, key),
   },
   {
     name: 'never-read-scans',
-    does: `${GETS} pages of scans each, nothing read`,
+    does: `requests ${GETS} scan pages and reads no replies`,
     asked: (key, partitions) =>
       many(GETS, (id) => frame('SCAN', id, scan({ partition: partitionOfKey(key, partitions) }))),
   },
   {
     name: 'never-read-ranges',
-    does: `${GETS} pages of ranges each, nothing read`,
+    does: `requests ${GETS} range pages and reads no replies`,
     asked: (key, partitions) =>
       many(GETS, (id) => frame('RNGE', id, range({ partitions: [partitionOfKey(key, partitions)] }))),
   },
   {
     name: 'never-read-batches',
-    does: '20 batches of gets of 64 KiB each, nothing read',
+    does: 'sends 20 full batches of gets for a 64 KiB value and reads no replies',
     asked: (key) => many(20, () => frame('BTCH', 0, gets(BATCH_FRAMES_MAX, key))),
   },
   {
     name: 'read-byte-a-second',
-    does: `${GETS} gets of 64 KiB each, read a byte a second`,
+    does: `requests a 64 KiB value ${GETS} times and reads one byte per second`,
     asked: (key) => gets(GETS, key),
     readsEveryMs: 1000,
   },
@@ -124,7 +124,7 @@ const STUCK_MS = 30_000;
 
 const stuckPeers: Attack = {
   name: 'stuck-peers',
-  does: 'connections that read nothing, or never finish a frame: gone after 30 s',
+  does: 'opens connections that read no replies or never finish a frame; the node must close them after 30 s',
   async run({ tally, nodes }) {
     const [address = ''] = nodes;
     await using stored = await store(address, INLINE_BYTES);

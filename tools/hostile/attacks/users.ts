@@ -35,7 +35,7 @@ async function login(
 
 const guesses: Attack = {
   name: 'password-guesses',
-  does: 'wrong proofs for a user and for names that do not exist, while that user logs in from elsewhere',
+  does: 'sends wrong password proofs for a real user and for unknown users; the real user must still be able to log in',
   isAtGuarded: true,
   async run({ guarded, seconds, random, tally }) {
     let limited = 0;
@@ -63,7 +63,7 @@ const HARMLESS = ['PING', 'TABL', 'DROP', 'UNPL', 'STGE', 'LOAD'];
 
 const trespass: Attack = {
   name: 'trespass',
-  does: "every opcode with somebody else's key, whole and cut at every byte, by a user",
+  does: 'logs in as a user and sends every opcode with a forbidden key, both complete and truncated at every byte',
   isAtGuarded: true,
   async run({ guarded, tally }) {
     const { wire } = await login(guarded, TENANT.name, HONEST);
@@ -92,7 +92,7 @@ const trespass: Attack = {
 
 const httpGuesses: Attack = {
   name: 'http-guesses',
-  does: 'wrong passwords over HTTP, where each costs the node a hash, while that user logs in from elsewhere',
+  does: 'sends wrong passwords over HTTP, each of which the node must hash; the real user must still be able to log in',
   isAtGuarded: true,
   async run({ guarded, seconds, tally }) {
     const statusFor = async (password: string, from: string): Promise<string> => {
@@ -119,7 +119,7 @@ const httpGuesses: Attack = {
 
 const spoiledFile: Attack = {
   name: 'users-file',
-  does: 'the users file half written, with a mistake, as noise and gone: the log says so, and the former users stay',
+  does: 'truncates, corrupts and deletes the users file; the node must log each error and retain the previous users',
   isAtGuarded: true,
   async run({ guarded, usersFile, guardedLog, random, tally }) {
     const good = readFileSync(usersFile, 'utf8');

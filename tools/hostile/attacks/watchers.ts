@@ -66,12 +66,12 @@ function crowdAttack(name: string, does: string, valueBytes: number, reads: bool
     for (const wire of [...wires, honest]) wire.reset();
     await client.delete(key);
   };
-  return { name, does: `${CONNECTIONS} connections with thousands of polls on one key, ${does}`, run };
+  return { name, does: `sends thousands of polls for one key on ${CONNECTIONS} connections, ${does}`, run };
 }
 
 const manyRanges: Attack = {
   name: 'watch-ranges',
-  does: 'bursts of polls on distinct prefixes of 200 different lengths, and then long prefixes up to the limit',
+  does: 'sends bursts of polls for distinct prefixes of 200 lengths, and then for long prefixes until one is rejected',
   async run({ nodes, requests, seconds, tally }) {
     const { wire, welcome } = await Wire.login(nodes[0] as string);
     const partitions = partitionsOf(welcome.table).slice(0, PARTITIONS);
@@ -103,7 +103,7 @@ const manyRanges: Attack = {
 
 const garbled: Attack = {
   name: 'watch-garbled',
-  does: 'polls with changed bytes and reused message IDs, and cancellations of arbitrary polls',
+  does: 'sends corrupted polls with reused message IDs, and cancels arbitrary polls',
   async run({ nodes, random, seconds, tally }) {
     const { wire, welcome } = await Wire.login(nodes[0] as string);
     const [key] = keysOf(welcome.table, 1, 'garbled ') as [string];
@@ -128,8 +128,8 @@ const garbled: Attack = {
 };
 
 export const watchers: readonly Attack[] = [
-  crowdAttack('watch-never-read', 'which gets values of 64 KiB; nothing is read', 65_536, false),
-  crowdAttack('watch-crowd', 'repeated from the same old position after every reply', 100, true),
+  crowdAttack('watch-never-read', 'writes 64 KiB values to it, and reads no replies', 65_536, false),
+  crowdAttack('watch-crowd', 'and repeats each from its old position after every reply', 100, true),
   garbled,
   manyRanges,
 ];
