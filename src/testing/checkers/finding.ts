@@ -23,7 +23,8 @@ const FINDINGS_MAX = 100;
  */
 export class Findings {
   #count = 0;
-  #best: Finding | null = null;
+  /** The shortest violation so far, or null if there is none. */
+  best: Finding | null = null;
   #bestSpan = Number.POSITIVE_INFINITY;
 
   /** True if so many violations were found that searching for a shorter example is not worthwhile. */
@@ -34,13 +35,9 @@ export class Findings {
   add(rule: Rule, operations: readonly Operation[], why: string): void {
     this.#count++;
     const span = spanOf(operations);
-    if (this.#best !== null && span >= this.#bestSpan) return;
+    if (this.best !== null && span >= this.#bestSpan) return;
     const sorted = [...new Set(operations)].sort((a, b) => a.sentAt - b.sentAt || a.id - b.id);
-    this.#best = { rule, why, operations: sorted };
+    this.best = { rule, why, operations: sorted };
     this.#bestSpan = span;
-  }
-
-  get best(): Finding | null {
-    return this.#best;
   }
 }

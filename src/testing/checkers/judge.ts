@@ -81,9 +81,12 @@ export function judge(history: History, { maxSteps = DEFAULT_MAX_STEPS }: JudgeO
   const effort = new Effort(maxSteps);
   const violations: Violation[] = [];
   const undecided: string[] = [];
-  const sessions = sessionEvents(history.operations);
-  for (const [family, keys] of byFamily(history.operations)) {
-    for (const [key, operations] of keys) {
+  const byFamily = Map.groupBy(history.operations, ({ kind }) => families[kind]);
+  const sessionEvents = (byFamily.get('session') ?? []).sort((a, b) => order(a.call, b.call));
+  const sessions = Map.groupBy(sessionEvents, ({ session }) => session as string);
+  for (const [family, all] of byFamily) {
+    if (family === 'session') continue;
+    for (const [key, operations] of Map.groupBy(all, (operation) => operation.key)) {
       const finding = judgeKey(family, key, operations, sessions, history, effort);
       if (finding === 'undecided') undecided.push(key);
       else if (finding !== null) violations.push({ family, key, ...finding });
@@ -107,33 +110,4 @@ function judgeKey(
   const findings = new Findings();
   checkFence(operations, findings);
   return findings.best;
-}
-
-type ByKey = Map<string, Operation[]>;
-
-function byFamily(operations: readonly Operation[]): ReadonlyMap<Family, ByKey> {
-  const byFamily = new Map<Family, ByKey>();
-  for (const operation of operations) {
-    const family = families[operation.kind];
-    if (family === 'session') continue;
-    const keys = byFamily.get(family) ?? new Map<string, Operation[]>();
-    byFamily.set(family, keys);
-    const list = keys.get(operation.key);
-    if (list === undefined) keys.set(operation.key, [operation]);
-    else list.push(operation);
-  }
-  return byFamily;
-}
-
-function sessionEvents(operations: readonly Operation[]): SessionEvents {
-  const events = new Map<string, Operation[]>();
-  for (const operation of operations) {
-    if (families[operation.kind] !== 'session') continue;
-    const session = operation.session as string;
-    const list = events.get(session);
-    if (list === undefined) events.set(session, [operation]);
-    else list.push(operation);
-  }
-  for (const list of events.values()) list.sort((a, b) => order(a.call, b.call));
-  return events;
 }

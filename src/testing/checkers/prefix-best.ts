@@ -27,26 +27,25 @@ export class PrefixBest<T> {
 
   /** Returns the best item whose position is less than `moment`, or undefined if there is none. */
   before(moment: number): T | undefined {
-    return this.#best[this.#count(moment, false) - 1];
+    return this.#best[countWhile(this.#positions, (at) => at < moment) - 1];
   }
 
   /** Returns the best item whose position is at most `moment`, or undefined if there is none. */
   upTo(moment: number): T | undefined {
-    return this.#best[this.#count(moment, true) - 1];
+    return this.#best[countWhile(this.#positions, (at) => at <= moment) - 1];
   }
+}
 
-  /** Returns the number of items positioned before `moment`, including those at `moment` if `inclusive` is true. */
-  #count(moment: number, inclusive: boolean): number {
-    let low = 0;
-    let high = this.#positions.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const position = this.#positions[middle] as number;
-      if (position < moment || (inclusive && position === moment)) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+/** Returns the number of leading items for which `holds` is true, by binary search. It must be false for all others. */
+export function countWhile<T>(sorted: ArrayLike<T>, holds: (item: T) => boolean): number {
+  let low = 0;
+  let high = sorted.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (holds(sorted[middle] as T)) low = middle + 1;
+    else high = middle;
   }
+  return low;
 }
 
 /** Compares two numbers for sorting. Unlike `a - b`, it does not return NaN for two equal infinities. */

@@ -168,7 +168,7 @@ export class Mutator {
   #adjustFrameLength(at: number, by: number): void {
     if (this.#framesFrom === null || this.#below(4) === 0) return;
     for (let start = this.#framesFrom; start + 12 <= at; ) {
-      const length = this.#u32(start);
+      const length = readU32(this.#work, start);
       if (length < 8) return;
       const end = start + 4 + length;
       if (at <= end) {
@@ -185,7 +185,7 @@ export class Mutator {
     this.#frameStarts.length = 0;
     this.#frameBytes.length = 0;
     for (let start = this.#framesFrom as number; start + 12 <= this.#length; ) {
-      const length = this.#u32(start);
+      const length = readU32(this.#work, start);
       if (length < 8 || start + 4 + length > this.#length) return;
       this.#frameStarts.push(start);
       this.#frameBytes.push(4 + length);
@@ -251,10 +251,6 @@ export class Mutator {
 
   #putNumberInBody(start: number, size: number): void {
     if (size > 12) this.#putNumber(start + 12 + this.#below(size - 12));
-  }
-
-  #u32(at: number): number {
-    return readU32(this.#work, at);
   }
 
   #putU32(at: number, value: number): void {

@@ -1,5 +1,7 @@
 /** Minimizes a sequence of fuzz inputs while it still reproduces a failure or reaches the same code. */
 
+import { concatBytes } from '../../../src/base/bytes.ts';
+
 export type Reproduces = (inputs: readonly Uint8Array[]) => Promise<boolean>;
 
 /**
@@ -23,33 +25,16 @@ export async function shrink(
     const fewer = best.filter((_, index) => index !== at);
     if (await attempt(fewer)) best = fewer;
   }
-  for (let index = 0; index < best.length && tries > 0; index += 1) {
-    best = await shrinkOne(best, index, attempt, () => tries > 0);
-  }
-  return best;
-}
-
-async function shrinkOne(
-  inputs: readonly Uint8Array[],
-  index: number,
-  attempt: (candidate: readonly Uint8Array[]) => Promise<boolean>,
-  mayTry: () => boolean,
-): Promise<readonly Uint8Array[]> {
-  let best = inputs;
-  for (let chunk = (best[index] as Uint8Array).length >> 1; chunk >= 1 && mayTry(); chunk >>= 1) {
-    for (let at = 0; at < (best[index] as Uint8Array).length && mayTry(); ) {
-      const shorter = without(best[index] as Uint8Array, at, chunk);
-      const candidate = best.map((input, other) => (other === index ? shorter : input));
-      if (await attempt(candidate)) best = candidate;
-      else at += chunk;
+  for (const index of best.keys()) {
+    let input = best[index] as Uint8Array;
+    for (let chunk = input.length >> 1; chunk >= 1; chunk >>= 1) {
+      for (let at = 0; at < input.length && tries > 0; ) {
+        const shorter = concatBytes(input.subarray(0, at), input.subarray(at + chunk));
+        if (await attempt(best.with(index, shorter))) input = shorter;
+        else at += chunk;
+      }
     }
+    best = best.with(index, input);
   }
   return best;
-}
-
-function without(input: Uint8Array, at: number, count: number): Uint8Array {
-  const rest = new Uint8Array(Math.max(0, input.length - Math.min(count, input.length - at)));
-  rest.set(input.subarray(0, at));
-  rest.set(input.subarray(at + count), at);
-  return rest;
 }

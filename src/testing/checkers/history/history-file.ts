@@ -21,7 +21,7 @@ const NEWLINE = 0x0a;
  * @throws KeyvalError KV_USAGE if the file cannot be read or a line is too long.
  */
 export function* linesOfFile(path: string): Generator<string, void, undefined> {
-  const file = open(path);
+  const file = orUnreadable(path, () => openSync(path, 'r'));
   try {
     yield* linesOf(file, path);
   } finally {
@@ -33,7 +33,7 @@ function* linesOf(file: number, path: string): Generator<string, void, undefined
   let buffer: Buffer = Buffer.allocUnsafe(CHUNK_BYTES);
   let filled = 0;
   for (;;) {
-    const read = readChunk(file, buffer, filled, path);
+    const read = orUnreadable(path, () => readSync(file, buffer, filled, buffer.length - filled, null));
     if (read === 0) break;
     filled += read;
     const rest = yield* completeLines(buffer, filled);
@@ -65,26 +65,11 @@ function grow(buffer: Buffer, path: string): Buffer {
   return larger;
 }
 
-function open(path: string): number {
+/** Runs a file operation, and reports its failure as KV_USAGE. */
+function orUnreadable<T>(path: string, operation: () => T): T {
   try {
-    return openSync(path, 'r');
-  } catch (error) {
-    throw unreadable(path, error);
+    return operation();
+  } catch (cause) {
+    throw new KeyvalError('KV_USAGE', `${path}: ${(cause as Error).message}`, { cause });
   }
-}
-
-/**
- * Reads from the file into the buffer at offset `filled`. Returns the number of bytes read, which is 0 at the end of
- * the file.
- */
-function readChunk(file: number, buffer: Buffer, filled: number, path: string): number {
-  try {
-    return readSync(file, buffer, filled, buffer.length - filled, null);
-  } catch (error) {
-    throw unreadable(path, error);
-  }
-}
-
-function unreadable(path: string, error: unknown): KeyvalError {
-  return new KeyvalError('KV_USAGE', `${path}: ${(error as Error).message}`, { cause: error });
 }

@@ -7,7 +7,7 @@ import { usage } from '../../../errors.ts';
 import { compareDecimals } from '../history/decimal.ts';
 import type { Meta } from '../history/meta.ts';
 import type { Operation } from '../history/operation.ts';
-import { order, PrefixBest } from '../prefix-best.ts';
+import { countWhile, order, PrefixBest } from '../prefix-best.ts';
 import { type Grant, type Interval, toGrant } from './grant.ts';
 
 /** The `keepalive` and `close` operations of each session, sorted by invocation time. */
@@ -47,7 +47,8 @@ export class LockHistory {
 
   #toGrants(granted: Operation[]): Grant[] {
     granted.sort((a, b) => compareDecimals(a.token as string, b.token as string));
-    const own = this.#ownEvents();
+    const claims = this.operations.filter(({ kind }) => kind === 'renew' || kind === 'release');
+    const own = Map.groupBy(claims, ownerKey);
     return granted.map((acquire, i) => {
       const events = own.get(ownerKey(acquire)) ?? [];
       const all = [...events, ...this.#sessionEvents(acquire, events)].sort((a, b) => order(a.call, b.call));
@@ -55,23 +56,12 @@ export class LockHistory {
     });
   }
 
-  /** Returns the lock's renewals and releases, grouped by session and token. */
-  #ownEvents(): ReadonlyMap<string, Operation[]> {
-    const own = new Map<string, Operation[]>();
-    for (const operation of this.operations) {
-      if (operation.kind !== 'renew' && operation.kind !== 'release') continue;
-      const list = own.get(ownerKey(operation));
-      if (list === undefined) own.set(ownerKey(operation), [operation]);
-      else list.push(operation);
-    }
-    return own;
-  }
-
   /** Returns the keepalives and closes that the holder's session sent between the `acquire` and its first release. */
   #sessionEvents(acquire: Operation, own: readonly Operation[]): readonly Operation[] {
     const events = this.#sessions.get(acquire.session as string) ?? [];
     const end = own.find(({ kind }) => kind === 'release')?.call ?? Number.POSITIVE_INFINITY;
-    return events.slice(countBefore(events, acquire.call), countBefore(events, end));
+    const countBefore = (moment: number): number => countWhile(events, ({ call }) => call < moment);
+    return events.slice(countBefore(acquire.call), countBefore(end));
   }
 }
 
@@ -99,16 +89,4 @@ function toUnknownAcquires(unknown: readonly Operation[], granted: readonly Oper
 function requireLeaseDuration(acquire: Operation, meta: Meta): void {
   if (acquire.ttl !== undefined || meta.ttlNs !== undefined) return;
   throw usage(`line ${acquire.line}: the acquire has no "ttl"; set it on the acquire or in the "meta" line`);
-}
-
-/** Returns the number of events invoked before `moment`. The events must be sorted by invocation time. */
-function countBefore(events: readonly Operation[], moment: number): number {
-  let low = 0;
-  let high = events.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((events[middle] as Operation).call < moment) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }

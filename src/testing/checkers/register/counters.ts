@@ -6,7 +6,7 @@
 
 import { nameOf } from '../describe.ts';
 import type { Findings } from '../finding.ts';
-import { order } from '../prefix-best.ts';
+import { countWhile, order } from '../prefix-best.ts';
 import type { RegisterHistory } from './register-history.ts';
 import type { RegisterOperation } from './register-operation.ts';
 
@@ -69,21 +69,10 @@ class RunningSum {
   }
 
   before(moment: number): bigint {
-    return this.#sums[this.#count((at) => at < moment)] as bigint;
+    return this.#sums[countWhile(this.#moments, (at) => at < moment)] as bigint;
   }
 
   upTo(moment: number): bigint {
-    return this.#sums[this.#count((at) => at <= moment)] as bigint;
-  }
-
-  #count(holds: (at: number) => boolean): number {
-    let low = 0;
-    let high = this.#moments.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (holds(this.#moments[middle] as number)) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return this.#sums[countWhile(this.#moments, (at) => at <= moment)] as bigint;
   }
 }
