@@ -1,3 +1,4 @@
+/** `keyval cluster members` lists the members of the cluster, oldest first. */
 import type { MemberFacts } from '../../protocol/cluster-facts.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';

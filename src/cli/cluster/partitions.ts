@@ -1,3 +1,4 @@
+/** `keyval cluster partitions` lists the primary and the replicas of each partition. */
 import type { PartitionFacts } from '../../protocol/cluster-facts.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';

@@ -3,8 +3,7 @@
  * (R9).
  */
 import type { ClusterView } from '../../client/admin/cluster-admin.ts';
-import { ExitCode, usage } from '../../errors.ts';
-import type { NodeInCluster } from '../../protocol/cluster-facts.ts';
+import { usage } from '../../errors.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printReport } from '../shared/output.ts';
 import { toMemberAddress } from './text.ts';

@@ -1,7 +1,7 @@
 /** `keyval completion SHELL` prints a tab-completion script for `keyval` and `keyval-node`. */
 
 import { nearest } from '../../base/nearest.ts';
-import { ExitCode, usage } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { bashScript } from '../completion/bash.ts';
 import { fishScript } from '../completion/fish.ts';
 import { type CompletedProgram, completedProgram } from '../completion/model.ts';

@@ -4,7 +4,7 @@ import { counted } from '../../base/counted.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { DeleteOptions } from '../../client/input/request-options.ts';
 import { throwIfAnyFailed } from '../../client/requests/many-keys.ts';
-import { ExitCode, KeyvalError, usage } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';

@@ -3,7 +3,7 @@
 import type { Entry } from '../../client/connection/reply-decoders.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { ReadMode } from '../../client/input/options.ts';
-import { ExitCode, KeyvalError, usage } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';

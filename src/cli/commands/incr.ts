@@ -1,5 +1,5 @@
 /** `keyval incr KEY [AMOUNT]` atomically adds to an integer value. */
-import { ExitCode, usage } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';

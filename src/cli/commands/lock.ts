@@ -9,7 +9,7 @@ import type { Lock } from '../../client/locks/lock.ts';
 import { Permit } from '../../client/locks/permit.ts';
 import { DURATION_MS_MAX, requireName } from '../../client/recipes/names.ts';
 import { PeriodMarker } from '../../client/recipes/once-per.ts';
-import { type Code, codes, ExitCode, KeyvalError, usage } from '../../errors.ts';
+import { codes, ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { LABEL_BYTES_MAX, PERMITS_MAX } from '../../protocol/write.ts';

@@ -13,8 +13,6 @@ import { runAction, selectAction } from '../shared/action-command.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
 import { keyOf, keyOptions } from '../shared/key.ts';
-import { formatOf } from '../shared/output.ts';
-import type { Values } from '../shared/values.ts';
 
 const actions: readonly Action[] = [lsAction, showAction, whyAction, breakAction, graphAction];
 const names: readonly string[] = actions.map(({ name }) => name);

@@ -1,3 +1,4 @@
+/** `keyval publish CHANNEL MESSAGE` sends a message to the current subscribers of a channel. */
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions, lockKeyOption } from '../shared/fence.ts';

@@ -1,6 +1,6 @@
 /** `keyval put KEY VALUE` writes a value, optionally with a TTL or a condition. */
 import type { PutOptions } from '../../client/input/request-options.ts';
-import { ExitCode, usage } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';

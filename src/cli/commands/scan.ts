@@ -1,3 +1,4 @@
+/** `keyval scan` streams all keys, or the keys with a prefix, in no particular order. */
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';

@@ -3,7 +3,7 @@
  * offline and does not contact the cluster.
  */
 import { parseAddress } from '../../base/address.ts';
-import { ExitCode, usage } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { AUTHORITY_DAYS, CertificateAuthority, type Issued } from '../../io/tls/certificate-authority.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';

@@ -2,12 +2,11 @@
  * `keyval user ACTION` edits the users file that nodes read with `--users`. It works offline and does not contact the
  * cluster.
  */
-import { ExitCode, usage } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { USER_NAME_FORM, USER_NAME_RULE } from '../../protocol/password-proofs.ts';
 import { selectAction } from '../shared/action-command.ts';
 import type { Command } from '../shared/command.ts';
 import { type OptionTable, valueOption } from '../shared/command-line.ts';
-import { formatOf } from '../shared/output.ts';
 import { actions } from '../user/actions.ts';
 
 const names: readonly string[] = actions.map(({ name }) => name);

@@ -1,7 +1,6 @@
 /** `keyval locks break` forcibly releases a lock that a client holds. */
 import type { BrokenLock, LockInfo } from '../../client/admin/lock-admin.ts';
-import type { Key } from '../../client/input/key-buffer.ts';
-import { ExitCode, KeyvalError, usage } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import type { Action } from '../shared/action-command.ts';
 import { keyField, keyOf, quoted } from '../shared/key.ts';

@@ -4,7 +4,7 @@
  */
 
 import { nearest } from '../../base/nearest.ts';
-import { usage } from '../../errors.ts';
+import { ExitCode, usage } from '../../errors.ts';
 import type { OptionTable } from './command-line.ts';
 import type { BytesClient } from './connection.ts';
 import { openClient } from './connection.ts';

@@ -4,8 +4,8 @@ import { redactCredentials } from '../../base/secret.ts';
 import { usage } from '../../errors.ts';
 import { requireUtf8 } from './argument-bytes.ts';
 import type { OptionTable } from './command-line.ts';
-import type { Values } from './values.ts';
 import { type Format, formatOf } from './output.ts';
+import type { Values } from './values.ts';
 
 const BINARY_OPERANDS: readonly string[] = ['KEY', 'VALUE', 'CHANNEL', 'MESSAGE'];
 
