@@ -202,7 +202,7 @@ export class SimCluster {
 
   /** Starts the machine's node, unless it is already running. */
   startNode(seat: Seat): void {
-    if (seat.incarnation !== null) return;
+    if (seat.process !== null && seat.process.state !== 'dead') return;
     const heldMs = this.#startsHeldUntilMs - this.world.nowMs;
     if (heldMs > 0) return void this.world.schedule(null, heldMs + 1, () => this.startNode(seat));
     try {

@@ -1,3 +1,7 @@
+/**
+ * Simulated clocks. Each machine has a monotonic clock that may run fast or slow, and a wall clock that may be offset
+ * and may jump.
+ */
 import type { World } from './world.ts';
 
 /** The true Unix time at which every simulation starts: 2026-01-01 00:00 UTC. */
