@@ -97,7 +97,7 @@ export class Backoff {
   readonly #random: RandomSource | undefined;
   #previousMs = 0;
 
-  /** With `random`, the delays are those of {@link nextDelayMs}. Without it, each is twice the previous one. */
+  /** With `random`, the delays are those of `nextDelayMs`. Without it, each is twice the previous one. */
   constructor(policy: BackoffPolicy, random?: RandomSource) {
     const { baseMs, capMs } = policy;
     assert(Number.isInteger(baseMs) && baseMs >= 1, 'baseMs must be an integer of at least 1');

@@ -154,7 +154,7 @@ test('a node without authentication accepts only callers from a loopback address
   const from = (remoteHost: string) =>
     ({
       headers: { authorization: 'Bearer x' },
-      connection: { remoteHost, facts: {}, all: { admit: () => undefined } },
+      connection: { remoteHost, info: {}, all: { admit: () => undefined } },
     }) as unknown as HttpExchange;
   await t.throwsAsync(logins.logIn(from('192.0.2.1')), { code: 'KV_UNAUTHORIZED' });
   const near = from('::ffff:127.0.0.1');

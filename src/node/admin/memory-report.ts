@@ -37,7 +37,6 @@ export class MemoryReport {
   #awaitingSnapshotSinceMs: number | null = null;
   #olderPrimary = '';
 
-  /** @param countRejected returns the number of requests that this node has rejected with KV_OUT_OF_MEMORY */
   constructor(context: NodeContext, receiver: SnapshotReceiver, stats: RequestStats) {
     this.#context = context;
     this.#receiver = receiver;
