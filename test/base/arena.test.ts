@@ -14,7 +14,7 @@ function isFilledWith(arena: Arena, ref: number, byte: number): boolean {
   return block.every((found) => found === byte);
 }
 
-test('rounding a size up to a block size wastes at most 20% of the block or 16 bytes', (t) => {
+test('the allocator wastes at most 20% of a block, or 16 bytes, when it rounds a size up', (t) => {
   let before = 16;
   for (let bytes = 0; bytes <= BLOCK_BYTES_MAX; bytes++) {
     const size = blockBytes(bytes);
@@ -24,7 +24,7 @@ test('rounding a size up to a block size wastes at most 20% of the block or 16 b
   t.is(blockBytes(BLOCK_BYTES_MAX), BLOCK_BYTES_MAX);
 });
 
-test('an allocated block has the capacity of its size class and a non-negative int32 reference', (t) => {
+test('allocate() returns a non-negative int32 handle to a block of the rounded-up size', (t) => {
   const arena = new Arena();
   for (const bytes of [0, 1, 16, 17, 64, 65, 80, 81, 1000, BLOCK_BYTES_MAX]) {
     const ref = arena.allocate(bytes);
@@ -74,7 +74,7 @@ test('the arena fills a chunk completely before it allocates another', (t) => {
   t.is(arena.reservedBytes, 2 * CHUNK_BYTES);
 });
 
-test('the arena reuses an emptied chunk for a different size class', (t) => {
+test('the arena reuses an emptied memory chunk for blocks of a different size', (t) => {
   const arena = new Arena();
   const refs = Array.from({ length: 100 }, () => arena.allocate(100));
   for (const ref of refs) arena.free(ref);
@@ -92,7 +92,7 @@ test('the arena reuses a freed block before it takes unused memory', (t) => {
   t.is(arena.allocate(100), first);
 });
 
-test('the arena reuses a free block of a full chunk before it allocates another chunk', (t) => {
+test('the arena reuses a freed block instead of allocating another memory chunk', (t) => {
   const arena = new Arena();
   const refs = Array.from({ length: 2 * BLOCKS_PER_CHUNK_MAX_CLASS }, () => arena.allocate(BLOCK_BYTES_MAX));
   arena.free(refs[3] as number);
@@ -123,7 +123,7 @@ test('the arena reuses all freed blocks regardless of the order in which chunks 
   );
 });
 
-test('the arena retains at most 16 empty chunks and reuses the indexes of released ones', (t) => {
+test('the arena keeps at most 16 empty memory chunks for reuse', (t) => {
   const arena = new Arena();
   const grab = (chunks: number) =>
     Array.from({ length: chunks * BLOCKS_PER_CHUNK_MAX_CLASS }, () => arena.allocate(BLOCK_BYTES_MAX));
@@ -158,7 +158,7 @@ test('freeing a block again after its chunk was released throws an AssertionErro
   for (const ref of refs) t.throws(() => arena.free(ref), { instanceOf: AssertionError });
 });
 
-test('allocating a negative size or more than the largest size class throws an AssertionError', (t) => {
+test('allocating a negative size or more than the largest block size throws an AssertionError', (t) => {
   const arena = new Arena();
   t.throws(() => arena.allocate(BLOCK_BYTES_MAX + 1), { instanceOf: AssertionError });
   t.throws(() => arena.allocate(-1), { instanceOf: AssertionError });

@@ -35,7 +35,7 @@ test('the queue keeps its order when its ring buffer grows after wrapping around
   t.is(queue.size, 0);
 });
 
-test('an emptied queue returns null from peek at every position of its ring buffer', (t) => {
+test('peek() returns null on an emptied queue, however many items have passed through it', (t) => {
   const queue = new FixedQueue<number>();
   for (let i = 0; i < 100; i++) {
     queue.push(i);

@@ -82,7 +82,7 @@ test('KeyIndex agrees with a Map after random inserts, removals and resizes', (t
   );
 });
 
-test('a key keeps its slot while the index grows, and iteration visits every key once', (t) => {
+test('a key keeps its slot number when the index grows', (t) => {
   const index = new KeyIndex(new Arena());
   const slots = Array.from({ length: 5000 }, (_, number) => insert(index, bytesOf(`key ${number}`), 8));
   slots.forEach((slot, number) => {
@@ -98,7 +98,7 @@ test('a key keeps its slot while the index grows, and iteration visits every key
   t.true(walked.every((slot) => slot < index.capacity));
 });
 
-test('the index reuses a freed slot instead of growing', (t) => {
+test('the index does not grow when each insertion follows a removal', (t) => {
   const index = new KeyIndex(new Arena());
   for (let number = 0; number < 4; number++) insert(index, bytesOf(`${number}`));
   const { capacity, bytes } = index;
@@ -134,7 +134,7 @@ function keysOfOneHash(): [Uint8Array, Uint8Array] {
   throw new Error('no two keys share a hash');
 }
 
-test('a lookup does not confuse a key with a longer one that starts with it and has the same hash', (t) => {
+test('a lookup distinguishes a key from its own prefix, even if both have the same hash', (t) => {
   const arena = new Arena();
   const longer = Uint8Array.of(1, 2, 3, 4, 216, 151, 92, 56); // This collision was found by brute force.
   t.is(keyedHash(longer, 0, 4, arena.hashKey), keyedHash(longer, 0, 8, arena.hashKey));
@@ -144,7 +144,7 @@ test('a lookup does not confuse a key with a longer one that starts with it and 
   t.not(index.insert(longer, 0, 4, 0), slot);
 });
 
-test('find accepts a key at an offset in a buffer, and keyStartsWith matches only its prefixes', (t) => {
+test('find() and keyStartsWith() accept a key that is a byte range of a larger buffer', (t) => {
   const index = new KeyIndex(new Arena());
   const slot = insert(index, bytesOf('user:1'));
   t.is(index.find(bytesOf('<user:1>'), 1, 7), slot);
@@ -168,7 +168,7 @@ test('the index stores a key of 65,535 bytes together with a payload', (t) => {
   t.is(find(index, key), -1);
 });
 
-test('the memory of the index grows by at most indexBytesNeeded per inserted key', (t) => {
+test('each inserted key adds no more memory on average than indexBytesNeeded() predicts', (t) => {
   const size = fc.record({ key: fc.integer({ min: 1, max: 40 }), payload: fc.integer({ min: 0, max: 300 }) });
   fc.assert(
     fc.property(size, fc.integer({ min: 1, max: 300 }), ({ key, payload }, count) => {

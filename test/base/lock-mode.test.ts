@@ -31,14 +31,14 @@ test('L7: the compatibility of lock modes is symmetric', (t) => {
   eachPair((one, other) => t.is(isCompatible(one, other), isCompatible(other, one), `${one} with ${other}`));
 });
 
-test('L7: a conversion is a downgrade if the new mode conflicts with no mode that the old one allowed', (t) => {
+test('L7: a lock mode change counts as a downgrade exactly if it adds no conflict with any mode', (t) => {
   eachPair((from, to) => {
     const gives = MODES.every((mode) => !isCompatible(from, mode) || isCompatible(to, mode));
     t.is(isDownward(from, to), gives, `${from} to ${to}`);
   });
 });
 
-test('L7: any two lock modes are ordered by strength, except concurrent write and protected read', (t) => {
+test("L7: any two lock modes are ordered by strength, except 'concurrent write' and 'protected read'", (t) => {
   const sideways: string[] = [];
   eachPair((from, to) => {
     if (!isDownward(from, to) && !isDownward(to, from)) sideways.push(`${from} ${to}`);
@@ -48,7 +48,7 @@ test('L7: any two lock modes are ordered by strength, except concurrent write an
   t.deepEqual(sideways, ['2 3', '3 2']);
 });
 
-test('L7: the lock modes that may write are those that are incompatible with protected read', (t) => {
+test("L7: a lock mode allows writing exactly if it conflicts with the mode 'protected read'", (t) => {
   for (const mode of MODES) t.is(mayWrite(mode), !isCompatible(mode, LockMode.protectedRead) || mode === 4, `${mode}`);
   t.deepEqual(MODES.filter(mayWrite), [LockMode.concurrentWrite, LockMode.protectedWrite, LockMode.exclusive]);
 });

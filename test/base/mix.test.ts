@@ -16,7 +16,7 @@ test('absorb() and finish() reproduce known MurmurHash3 values', (t) => {
   t.is(murmur3([0], 0), 0x2362f9de);
 });
 
-test("absorbText hashes 'ab', 'c' differently from 'a', 'bc'", (t) => {
+test("hashing the strings 'ab' and 'c' gives a different result than hashing 'a' and 'bc'", (t) => {
   const hash = (...texts: string[]) => finish(texts.reduce(absorbText, 1));
   t.not(hash('ab', 'c'), hash('a', 'bc'));
   t.not(hash('', 'a'), hash('a', ''));

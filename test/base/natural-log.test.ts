@@ -17,11 +17,11 @@ test('naturalLog agrees with Math.log up to rounding, from the smallest double t
   t.is(naturalLog(1), 0);
 });
 
-test('naturalLog is negative just below 1, so a placement score never divides by zero', (t) => {
+test('naturalLog() returns a negative number, not zero, for the largest double below 1', (t) => {
   t.true(naturalLog(1 - 2 ** -53) < 0);
 });
 
-test('naturalLog returns exact pinned values, because a change would move partitions', (t) => {
+test('naturalLog() returns exactly the recorded values, which partition placement depends on', (t) => {
   t.is(naturalLog(0.5), -Math.LN2);
   t.is(naturalLog(0.3), -1.203972804325936);
   t.is(naturalLog(2 ** -53), -36.7368005696771);

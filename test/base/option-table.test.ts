@@ -29,7 +29,7 @@ test('validate accepts known options with values of the right type', (t) => {
     t.is(fault(options), null);
 });
 
-test('validate ignores an undefined value, even under an unknown name', (t) => {
+test('validate() ignores an option set to undefined, even if its name is unknown', (t) => {
   t.is(fault({ waitMs: undefined, wiatMs: undefined }), null);
 });
 

@@ -33,7 +33,7 @@ test('a seed that is not a non-negative safe integer is rejected', (t) => {
   for (const seed of [-1, 0.5, 2 ** 53, Number.NaN]) t.throws(() => new Prng(seed), { instanceOf: AssertionError });
 });
 
-test('u32 sets every bit half of the time, and its low byte is uniformly distributed', (t) => {
+test('u32() sets each bit half of the time and has a uniformly distributed low byte', (t) => {
   const prng = new Prng(1);
   const count = 100_000;
   const setBits = new Array<number>(32).fill(0);
@@ -48,7 +48,7 @@ test('u32 sets every bit half of the time, and its low byte is uniformly distrib
   t.true(chiSquared(bytes) < 255 + 5 * 22.6, String(chiSquared(bytes)));
 });
 
-test('consecutive results of u32 are not correlated', (t) => {
+test('consecutive results of u32() are not correlated', (t) => {
   const prng = new Prng(2);
   const pairs = new Array<number>(256).fill(0);
   for (let i = 0; i < 100_000; i++) {
@@ -99,7 +99,7 @@ test('float() is uniform in [0, 1) and uses all 53 bits', (t) => {
   t.true(odd > 24_000 && odd < 26_000, String(odd));
 });
 
-test('fork() derives a sequence from the seed and the name, regardless of earlier draws', (t) => {
+test('fork(name) returns the same random sequence, however many numbers its parent has generated', (t) => {
   const parent = new Prng(8);
   const before = draws(parent.fork('network'), 8);
   draws(parent, 1_000);

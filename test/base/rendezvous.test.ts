@@ -24,7 +24,7 @@ function nodesOf(count: number): Rendezvous[] {
   return Array.from({ length: count }, (_, i) => new Rendezvous(`127.0.0.${i + 1}:6234`));
 }
 
-test('rendezvous scores have pinned values, because a change would move every partition', (t) => {
+test('rendezvous hash scores match the recorded values, which partition placement depends on', (t) => {
   const node = new Rendezvous('127.0.0.1:6234');
   t.deepEqual(
     [node.score(0), node.score(1), node.score(16_383)],
@@ -51,7 +51,7 @@ test('the partitions of a removed node spread evenly over the other nodes, and n
   for (const count of inherited) t.true(Math.abs(count - PARTITIONS / 20) <= tolerance(1 / 20), inherited.join());
 });
 
-test('two nodes with similar IDs each win about half of the partitions', (t) => {
+test('two nodes with similar IDs each rank first for about half of the partitions', (t) => {
   for (const [one, other] of [
     ['node-1', 'node-2'],
     ['ab', 'ba'],

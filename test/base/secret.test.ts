@@ -36,7 +36,7 @@ for (const own of readings(SECRET)) {
   });
 }
 
-test('secretVariants yields the unmodified secret first', (t) => {
+test('secretVariants() lists the unmodified secret before its other encodings', (t) => {
   for (const { bytes } of readings(SECRET)) t.is(secretVariants(bytes).next().value, bytes);
 });
 
@@ -63,7 +63,7 @@ test('a secret file with blank lines or in UTF-16BE matches with or without its 
   }
 });
 
-test('no variant of a secret contains replacement characters, which would make it easier to guess', (t) => {
+test('re-encoding a secret never turns its bytes into guessable U+FFFD replacement characters', (t) => {
   for (const secret of [Buffer.from('пароль из слов'), Buffer.alloc(20, 0xe0)]) {
     for (const one of secretVariants(secret)) t.false(Buffer.from(one).toString('latin1').includes('\xef\xbf\xbd'));
   }

@@ -8,7 +8,7 @@ function takeAll(shares: Shares, user: number, limit: number): number {
   return taken;
 }
 
-test('a user can take at most 7/8 of the capacity that other users have left free', (t) => {
+test('a user can take at most 7/8 of the shared capacity left free by other users', (t) => {
   const shares = new Shares();
   t.deepEqual(
     [1, 2, 3, 4, 5].map((user) => takeAll(shares, user, 512)),
@@ -18,12 +18,12 @@ test('a user can take at most 7/8 of the capacity that other users have left fre
   t.is(takeAll(shares, 5, 512), 392);
 });
 
-test("the entire capacity is available to an anonymous caller or to a cluster's only user", (t) => {
+test("an anonymous caller or a cluster's only user can take all of a shared capacity", (t) => {
   t.is(takeAll(new Shares(), NO_USER, 512), 512);
   t.is(takeAll(new Shares({ isShared: false }), 1, 512), 512);
 });
 
-test('a user that holds seven of eight available items cannot take the last, but another user can', (t) => {
+test('the last of eight shared items is denied to the user that holds the other seven', (t) => {
   const users = new Array<number>(7).fill(1);
   t.false(admitsAnother({ isShared: true }, 1, users, 8));
   t.true(admitsAnother({ isShared: true }, 2, users, 8));

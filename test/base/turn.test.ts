@@ -4,7 +4,7 @@ import { ManualTurn } from '../helpers/manual-turn.ts';
 
 const nothing = (): void => undefined;
 
-test('an item passed to mark() is flushed once, at the end of the event loop turn', (t) => {
+test('an item queued with mark() is flushed once, at the end of the event loop iteration', (t) => {
   const manual = new ManualTurn();
   let flushes = 0;
   manual.turn.mark({ flush: () => (flushes += 1) });
@@ -14,7 +14,7 @@ test('an item passed to mark() is flushed once, at the end of the event loop tur
   t.false(manual.isAwaited);
 });
 
-test('items are flushed in the order in which they were marked', (t) => {
+test('queued items are flushed in FIFO order', (t) => {
   const manual = new ManualTurn();
   const order: string[] = [];
   for (const name of ['a', 'b', 'c']) manual.turn.mark({ flush: () => order.push(name) });
@@ -22,7 +22,7 @@ test('items are flushed in the order in which they were marked', (t) => {
   t.deepEqual(order, ['a', 'b', 'c']);
 });
 
-test('the end of a turn is scheduled only once, however many items are marked', (t) => {
+test('queuing several items in one event loop iteration schedules only one flush callback', (t) => {
   let scheduled = 0;
   const turn = new Turn(() => (scheduled += 1));
   turn.mark({ flush: nothing });
@@ -34,7 +34,7 @@ test('the end of a turn is scheduled only once, however many items are marked', 
   t.is(scheduled, 2);
 });
 
-test('onEnd() hooks run before the flushes at the end of an event loop turn', (t) => {
+test('onEnd() hooks run before the queued items are flushed', (t) => {
   const manual = new ManualTurn();
   const order: string[] = [];
   let closed = false;
@@ -49,7 +49,7 @@ test('onEnd() hooks run before the flushes at the end of an event loop turn', (t
   t.deepEqual(order, ['hook', 'reply', 'batch', 'hook']);
 });
 
-test('wake() runs the end-of-turn hooks even if there is nothing to flush', (t) => {
+test('wake() makes the onEnd() hooks run even if there is nothing to flush', (t) => {
   const manual = new ManualTurn();
   let runs = 0;
   manual.turn.onEnd(() => (runs += 1));
@@ -58,7 +58,7 @@ test('wake() runs the end-of-turn hooks even if there is nothing to flush', (t) 
   t.is(runs, 1);
 });
 
-test('a removed end-of-turn hook no longer runs', (t) => {
+test('a removed onEnd() hook no longer runs', (t) => {
   const manual = new ManualTurn();
   let runs = 0;
   const hook = (): void => {
@@ -72,7 +72,7 @@ test('a removed end-of-turn hook no longer runs', (t) => {
   t.is(runs, 0);
 });
 
-test('an item that is marked during a flush is flushed in the same turn', (t) => {
+test('an item queued during a flush is flushed in the same event loop iteration', (t) => {
   const manual = new ManualTurn();
   const order: string[] = [];
   const answer = { flush: () => order.push('answer') };
@@ -87,7 +87,7 @@ test('an item that is marked during a flush is flushed in the same turn', (t) =>
   t.false(manual.isAwaited);
 });
 
-test('an item that requests another flush on every flush does not block the event loop', (t) => {
+test('an item that queues itself again on every flush does not block the event loop', (t) => {
   const manual = new ManualTurn();
   let flushes = 0;
   const endless = {
@@ -105,7 +105,7 @@ test('an item that requests another flush on every flush does not block the even
   t.true(flushes > before);
 });
 
-test('a busy event loop turn delays its flush once, to batch it with the work that follows', (t) => {
+test('a busy event loop iteration delays its flush once, to batch more work', (t) => {
   const scheduled: (() => void)[] = [];
   const turn = new Turn((run) => scheduled.push(run), { busyAt: 3 });
   let flushes = 0;
@@ -124,7 +124,7 @@ test('a busy event loop turn delays its flush once, to batch it with the work th
   t.is(flushes, 1, 'the next turn may wait again');
 });
 
-test('a turn with less work than the busy threshold flushes immediately', (t) => {
+test('an event loop iteration with little work flushes its queued items without delay', (t) => {
   const scheduled: (() => void)[] = [];
   const turn = new Turn((run) => scheduled.push(run), { busyAt: 3 });
   let flushes = 0;
@@ -135,7 +135,7 @@ test('a turn with less work than the busy threshold flushes immediately', (t) =>
   t.is(scheduled.length, 0);
 });
 
-test('a flush waits for more work only if the event loop turn is busy or hold() was called', (t) => {
+test('a flush is delayed only if the event loop is busy or hold() was called', (t) => {
   const soon: (() => void)[] = [];
   const later: (() => void)[] = [];
   const turn = new Turn((run) => later.push(run), { soon: (run) => soon.push(run), busyAt: 3, lingers: 2 });
@@ -159,7 +159,7 @@ test('a flush waits for more work only if the event loop turn is busy or hold() 
   t.is(flushes, 3);
 });
 
-test('hold() is mostly ignored while delaying the flush gathers no additional work', (t) => {
+test('hold() rarely delays a flush after several delays have collected no extra work', (t) => {
   const soon: (() => void)[] = [];
   const later: (() => void)[] = [];
   const turn = new Turn((run) => later.push(run), { soon: (run) => soon.push(run) });
@@ -182,7 +182,7 @@ test('hold() is mostly ignored while delaying the flush gathers no additional wo
   t.is(flushes, FUTILE_HOLDS_MAX + 5 * HOLD_RETRY_PERIOD + 100);
 });
 
-test('hurry() makes a busy event loop turn flush without waiting for more work', (t) => {
+test('hurry() prevents a flush from being delayed, even if the event loop is busy', (t) => {
   const scheduled: (() => void)[] = [];
   const turn = new Turn((run) => scheduled.push(run), { busyAt: 3, lingers: 2 });
   let flushes = 0;

@@ -60,7 +60,7 @@ test('a row removed with dropLast is overwritten by the next row', (t) => {
   t.deepEqual(unpack(packed), [ROW]);
 });
 
-test('the reader stops before a truncated row and reports that it is not at the end', (t) => {
+test('WireRowReader does not return a truncated row or mistake it for the end of the data', (t) => {
   const packed = pack([ROW], new WireRowWriter());
   for (const length of [1, WIRE_ROW_HEAD_BYTES, packed.length - 1]) {
     const row = new WireRowReader(packed.subarray(0, length));

@@ -6,7 +6,7 @@ function counts(primaries: readonly number[], members: number): number[] {
   return Array.from({ length: members }, (_, member) => primaries.filter((primary) => primary === member).length);
 }
 
-test('each partition gets its first-choice primary while that member has capacity', (t) => {
+test('a partition gets its preferred node as primary if that node is below its limit of primaries', (t) => {
   t.deepEqual(
     balancePrimaries(
       [
@@ -20,7 +20,7 @@ test('each partition gets its first-choice primary while that member has capacit
   );
 });
 
-test('a partition gets its next choice of primary if the first one is at capacity', (t) => {
+test('a partition gets its second-choice node as primary if the first is at its limit of primaries', (t) => {
   t.deepEqual(
     balancePrimaries(
       [
@@ -33,15 +33,15 @@ test('a partition gets its next choice of primary if the first one is at capacit
   );
 });
 
-test('if all candidates for primary are full, another partition moves to make space on one', (t) => {
+test("balancing moves one partition's primary to make room for a partition with no alternative", (t) => {
   t.deepEqual(balancePrimaries([[0, 1], [0]], [1, 1]), [1, 0]);
 });
 
-test('freeing capacity for a primary can move a chain of several partitions', (t) => {
+test('balancing moves the primaries of several partitions in a chain to make room for another', (t) => {
   t.deepEqual(balancePrimaries([[0, 1], [1, 2], [2, 3], [0]], [1, 1, 1, 1]), [1, 2, 3, 0]);
 });
 
-test("if capacity is insufficient, only the partition's first choice of primary is overloaded", (t) => {
+test('a partition gets its preferred node as primary if all candidates are at their limit', (t) => {
   t.deepEqual(balancePrimaries([[0], [0], [1, 0]], [1, 1]), [0, 0, 1]);
 });
 

@@ -19,7 +19,7 @@ test('the initial members are numbered in the given order and start as up', (t) 
   );
 });
 
-test('at cluster version 1, bootstrap places partitions by member address, with all replicas in sync', (t) => {
+test('at protocol version 1, a new cluster places partitions by member address, with all replicas in sync', (t) => {
   const clusterMap = mapOf(5, { partitions: 64, clusterVersion: 1 });
   const members = clusterMap.members.map((member) => member?.address ?? '');
   const { replicas, members: sorted } = place(members, 64, 3);
@@ -31,7 +31,7 @@ test('at cluster version 1, bootstrap places partitions by member address, with 
   t.is(wrongState(clusterMap), null);
 });
 
-test('at cluster version 1, placement does not depend on the order of the initial members', (t) => {
+test('at protocol version 1, partition placement does not depend on the order of the initial members', (t) => {
   const sorted = mapOf(3, { partitions: 32, clusterVersion: 1 });
   const mixed = mapOf(3, { partitions: 32, clusterVersion: 1, members: [founderOf(3), founderOf(1), founderOf(2)] });
   const byAddress = (clusterMap: typeof sorted): unknown =>
@@ -39,22 +39,22 @@ test('at cluster version 1, placement does not depend on the order of the initia
   t.deepEqual(byAddress(mixed), byAddress(sorted));
 });
 
-test('the first epoch is the bootstrap time in seconds, so that tokens increase across bootstraps', (t) => {
+test("each partition's first epoch number is the cluster's creation time in seconds", (t) => {
   const { partitions } = mapOf(3, { partitions: 4 });
   t.true(partitions.every(({ epoch, firstEpoch }) => epoch === FOUNDED_AT_SECONDS && firstEpoch === epoch));
 });
 
-test('a bootstrapped cluster grants no locks for one maximum lease, unless it is declared new', (t) => {
+test('a bootstrapped cluster delays locks by the maximum lease time, unless it is declared new', (t) => {
   t.is(mapOf(1).partitions[0]?.locksFromMs, 0);
   t.is(mapOf(1, { isNew: false }).partitions[0]?.locksFromMs, FOUNDED_AT_SECONDS * 1_000 + 60_000);
 });
 
-test('bootstrap assigns no partitions to witnesses', (t) => {
+test('a new cluster assigns no partitions to witnesses (vote-only nodes)', (t) => {
   const clusterMap = mapOf(3, { partitions: 16, members: [founderOf(1), founderOf(2, 'witness'), founderOf(3)] });
   t.true(clusterMap.partitions.every(({ target }) => target.length === 2 && !target.includes(1)));
 });
 
-test('bootstrapping a cluster of only witnesses fails with KV_USAGE and names the option', (t) => {
+test('creating a cluster of only witnesses (vote-only nodes) fails with KV_USAGE', (t) => {
   const bootstrap = (): unknown => mapOf(1, { members: [founderOf(1, 'witness')] });
   const error = t.throws(bootstrap, { instanceOf: KeyvalError, code: 'KV_USAGE' });
   t.regex(error?.message ?? '', /--witness/);

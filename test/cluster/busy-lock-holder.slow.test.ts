@@ -41,12 +41,22 @@ test.serial('a holder with a blocked event loop keeps its lock when the primary 
   await isKept(t, holder, other);
 });
 
-test.serial('a holder that blocks its own embedded node keeps a lock whose primary is another node', async (t) => {
-  const addresses = [1, 2, 3].map((host) => `127.0.0.${host}:${PORT + 1}`);
-  const cluster = clusterFor(t, { addresses });
-  // The last node is the primary of all partitions under the default `primaries: 'together'`.
-  const options = { endpoints: addresses, key: 'k', connect: holding, blockMs: BLOCK_MS, waits: true, embedded: true };
-  const holder = new HolderProcess(t, options);
-  await Promise.all([cluster.node(1).start(), cluster.node(2).start()]);
-  await isKept(t, holder, await watcher(t, addresses.slice(1)));
-});
+test.serial(
+  'a process with an embedded node keeps a lock on another node while its event loop is blocked',
+  async (t) => {
+    const addresses = [1, 2, 3].map((host) => `127.0.0.${host}:${PORT + 1}`);
+    const cluster = clusterFor(t, { addresses });
+    // The last node is the primary of all partitions under the default `primaries: 'together'`.
+    const options = {
+      endpoints: addresses,
+      key: 'k',
+      connect: holding,
+      blockMs: BLOCK_MS,
+      waits: true,
+      embedded: true,
+    };
+    const holder = new HolderProcess(t, options);
+    await Promise.all([cluster.node(1).start(), cluster.node(2).start()]);
+    await isKept(t, holder, await watcher(t, addresses.slice(1)));
+  },
+);

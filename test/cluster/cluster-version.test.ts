@@ -60,7 +60,7 @@ function upgraded(clusterMap: ClusterMap, own: OwnOptions = usual): ClusterMap {
   return after(clusterMap, command as Command);
 }
 
-test('replaying the golden version 1 commands produces the golden cluster map, byte for byte', (t) => {
+test('replaying recorded protocol version 1 commands produces the recorded cluster map', (t) => {
   const url = new URL('./golden/version-1.json', import.meta.url);
   const golden = JSON.parse(readFileSync(url, 'utf8')) as { first: string; commands: string[]; last: string };
   const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -73,7 +73,7 @@ test('replaying the golden version 1 commands produces the golden cluster map, b
   t.is(new TextDecoder().decode(encodeMap(last)), golden.last);
 });
 
-test('H18, H20: replaying recorded version 2 commands produces the recorded cluster maps, byte for byte', (t) => {
+test('H18, H20: replaying recorded protocol version 2 commands produces the recorded cluster maps', (t) => {
   const url = new URL('./golden/version-2.json', import.meta.url);
   const logs = JSON.parse(readFileSync(url, 'utf8')) as { bootstrap: Bootstrap; log: string; sha256: string }[];
   for (const { bootstrap, log, sha256 } of logs) {
@@ -91,12 +91,12 @@ test('H18, H20: replaying recorded version 2 commands produces the recorded clus
   }
 });
 
-test('upgrading through version 2 yields the same settings as upgrading directly', (t) => {
+test('a cluster upgraded via protocol version 2 has the same settings as one upgraded directly', (t) => {
   const between = upgraded(formerMap(3), { ...usual, protocolVersion: SETTINGS_VERSION });
   t.deepEqual(upgraded(between).settings, upgraded(formerMap(3)).settings);
 });
 
-test('the commander proposes an upgrade only once every member has reported support for the version', (t) => {
+test('the cluster leader proposes a protocol upgrade only once every member supports the new version', (t) => {
   const clusterMap = formerMap(3);
   t.deepEqual(upgradeOf(clusterMap, seen(clusterMap, [2, 2, 1])), []);
   t.deepEqual(upgradeOf(clusterMap, seen(clusterMap, [2, 2])), [], 'one member has not reported yet');
@@ -110,7 +110,7 @@ test('the commander proposes an upgrade only once every member has reported supp
   t.is(after(clusterMap, command as Command).settings.clusterVersion, 2);
 });
 
-test('an upgrade is rejected if a member joined or restarted after it was proposed', (t) => {
+test('a protocol upgrade is rejected if a member joined or restarted after it was proposed', (t) => {
   const clusterMap = formerMap(2);
   const [command] = upgradeOf(clusterMap, seen(clusterMap, [2, 2])) as [UpgradeCommand];
   for (const change of [restart(2), join(3)]) {
@@ -121,7 +121,7 @@ test('an upgrade is rejected if a member joined or restarted after it was propos
   }
 });
 
-test('after an upgrade, an older node is rejected with an error that names both versions', (t) => {
+test('a node with an older protocol version cannot join an upgraded cluster', (t) => {
   const clusterMap = upgraded(formerMap(3));
   const { refused } = applyCommand(clusterMap, { ...restart(3), protocolVersion: 1 });
   t.regex(
@@ -131,7 +131,7 @@ test('after an upgrade, an older node is rejected with an error that names both 
   t.is(memberOfSlot(after(clusterMap, restart(3)), 2).protocolVersion, PROTOCOL_VERSION);
 });
 
-test('the cluster map is written in a newer format only after the upgrade to that version', (t) => {
+test('the cluster map keeps its old encoding until the cluster upgrades its protocol version', (t) => {
   const formatOf = (clusterMap: ClusterMap): unknown => JSON.parse(new TextDecoder().decode(encodeMap(clusterMap)))[0];
   const clusterMap = formerMap(3);
   t.is(formatOf(clusterMap), 1);
@@ -140,7 +140,7 @@ test('the cluster map is written in a newer format only after the upgrade to tha
   t.deepEqual(decodeMap(encodeMap(upgraded(clusterMap))), upgraded(clusterMap));
 });
 
-test('an upgrade keeps the `min` and `onLoss` settings only if they were set explicitly', (t) => {
+test('a protocol upgrade keeps the `min` and `onLoss` settings only if they were set explicitly', (t) => {
   const settingsOf = (clusterMap: ClusterMap, own?: OwnOptions): unknown[] => {
     const { min, onLoss } = upgraded(clusterMap, own).settings;
     return [min, onLoss];
@@ -150,7 +150,7 @@ test('an upgrade keeps the `min` and `onLoss` settings only if they were set exp
   t.deepEqual(settingsOf(formerMap(3), { ...usual, min: 2, onLoss: 'empty' }), [2, 'empty']);
 });
 
-test('R8: the minimum number of in-sync replicas follows the member count unless it is set explicitly', (t) => {
+test('R8: the default minimum number of in-sync replicas depends on the number of members', (t) => {
   const minima = [1, 2, 3, 5].map((count) => wantedMin(mapOf(count, { min: 0 })));
   t.deepEqual(minima, [1, 1, 2, 2]);
   const witnessed = mapOf(3, { min: 0, members: [founderOf(1), founderOf(2), founderOf(3, 'witness')] });
@@ -159,7 +159,7 @@ test('R8: the minimum number of in-sync replicas follows the member count unless
   t.is(wantedMin(mapOf(2, { min: 2 })), 2, 'an explicit min is unchanged');
 });
 
-test('R8: the in-sync minimum of a partition rises only once that many replicas are in sync', (t) => {
+test('R8: a higher minimum of in-sync replicas takes effect only once that many are in sync', (t) => {
   const two = mapWith(2, { isr: [0], min: 1 }, { min: 0 });
   const three = after(two, join(3));
   t.is(wantedMin(three), 2);
@@ -170,7 +170,7 @@ test('R8: the in-sync minimum of a partition rises only once that many replicas 
   t.regex(applyCommand(risen, shrink(1)(risen)).refused ?? '', /fewer than 2 in-sync members/);
 });
 
-test('an upgrade changes the placement automatically only if no data must be copied', (t) => {
+test('a protocol upgrade reassigns partitions automatically only if that requires no data copying', (t) => {
   const setsOf = ({ partitions }: ClusterMap): number =>
     new Set(partitions.map(({ target }) => target.toSorted().join())).size;
   const three = placed(upgraded(formerMap(3, { partitions: 64 })));
@@ -197,13 +197,13 @@ test('the settings command changes `min` and `onLoss`, but rejects a `min` above
   t.regex(applyCommand(clusterMap, { ...change, min: 4 }).refused ?? '', /min must not exceed replicas \(3\), got 4/);
 });
 
-test('R8: out-of-sync replicas can no longer become primary once writes resume with a lower `min`', (t) => {
+test('R8: out-of-sync replicas lose eligibility as primary when a lower in-sync minimum lets writes resume', (t) => {
   const clusterMap = mapWith(3, { isr: [0], eligible: [1, 2], min: 2 });
   const lower = after(clusterMap, { kind: 'settings', min: 1, onLoss: null, primaries: null });
   t.deepEqual([partitionOf(lower).min, partitionOf(lower).eligible], [1, []]);
 });
 
-test('R8: lowering `min` while a partition has no primary keeps its candidates for primary', (t) => {
+test('R8: lowering the in-sync minimum keeps replicas eligible as primary while there is no primary', (t) => {
   const away = after(mapWith(5, { min: 2 }, { replicas: 2 }), down(0), down(1));
   const { isr, eligible } = partitionOf(away);
   t.deepEqual([isr, eligible], [[1], [0]]);
@@ -213,7 +213,7 @@ test('R8: lowering `min` while a partition has no primary keeps its candidates f
   t.deepEqual([back.primary, back.isr, back.eligible], [0, [0], []], 'entries now commit without the other replica');
 });
 
-test('H18: from cluster version 3 on, a replica stays in sync while its replacement is down', (t) => {
+test('H18: from protocol version 3 on, an outgoing replica stays in sync while its replacement is down', (t) => {
   const inSyncAt = (clusterVersion: number): readonly number[] =>
     partitionOf(after(mapWith(4, {}, { clusterVersion }), down(3), retarget(0, 1, 3))).isr;
   t.deepEqual(inSyncAt(SETTINGS_VERSION), [0, 1]);

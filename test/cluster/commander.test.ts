@@ -74,7 +74,7 @@ class Post {
 const told = ({ commands }: Decision): unknown[] =>
   commands.map((command) => ('slot' in command ? [command.kind, command.slot] : [command.kind]));
 
-test('the commander marks another member down after 600 ms without a heartbeat', (t) => {
+test('the cluster leader marks a member down after 600 ms without a heartbeat', (t) => {
   const clusterMap = mapOf(3);
   const post = new Post();
   post.hear(clusterMap, 1, 2);
@@ -96,7 +96,7 @@ test('a member that reported a stalled main thread is marked down only after two
   t.deepEqual(told(post.decide(clusterMap)), [['down', 1]]);
 });
 
-test('a new commander waits 600 ms before it marks any member down', (t) => {
+test('a new cluster leader waits 600 ms before it marks any member down', (t) => {
   const clusterMap = mapOf(3);
   const post = new Post();
   post.set(1, { heardMs: post.nowMs });
@@ -129,7 +129,7 @@ test('a disconnected member is marked down 600 ms after its last heartbeat', (t)
   t.deepEqual(told(post.decide(clusterMap)), [['down', 1]]);
 });
 
-test('the commander does not mark members down because of its own pause', (t) => {
+test('the cluster leader marks no member down for heartbeats missed while the leader was paused', (t) => {
   const clusterMap = mapOf(3);
   const post = new Post();
   post.hear(clusterMap, 1, 2);
@@ -140,7 +140,7 @@ test('the commander does not mark members down because of its own pause', (t) =>
   t.deepEqual(told(post.decide(clusterMap)), []);
 });
 
-test('a member is marked down if its heartbeats come from a new process that has not rejoined', (t) => {
+test('a restarted member is marked down despite its heartbeats if it has not rejoined the cluster', (t) => {
   const clusterMap = mapOf(2);
   const post = new Post();
   post.hear(clusterMap, 1);
@@ -152,7 +152,7 @@ test('a member is marked down if its heartbeats come from a new process that has
   t.deepEqual(told(post.decide(joined)), []);
 });
 
-test('a heartbeat marks a down member up again only if the member has not restarted', (t) => {
+test('a down member is marked up on its next heartbeat, unless it has restarted', (t) => {
   const clusterMap = after(mapOf(2), down(1));
   const post = new Post();
   t.deepEqual(told(post.decide(clusterMap)), []);
@@ -162,14 +162,14 @@ test('a heartbeat marks a down member up again only if the member has not restar
   t.deepEqual(post.decide(clusterMap).commands, [up(1)(clusterMap)]);
 });
 
-test('a commander that the cluster map lists as down marks itself up', (t) => {
+test('the cluster leader marks itself up if the cluster map lists it as down', (t) => {
   const clusterMap = after(mapOf(2), down(0));
   const post = new Post();
   post.hear(clusterMap, 1);
   t.deepEqual(told(post.decide(clusterMap)), [['up', 0]]);
 });
 
-test('a leaving member that stops sending heartbeats is marked down', (t) => {
+test('a member is marked down if its heartbeats stop during a graceful shutdown', (t) => {
   const clusterMap = after(mapOf(2), leaving(1));
   const post = new Post();
   post.hear(clusterMap, 1);
@@ -177,7 +177,7 @@ test('a leaving member that stops sending heartbeats is marked down', (t) => {
   t.deepEqual(told(post.decide(clusterMap)), [['down', 1]]);
 });
 
-test('the commander repeats a proposal only after the cluster map changes or a second has passed', (t) => {
+test('the cluster leader repeats a proposal only after one second or a change of the cluster map', (t) => {
   const clusterMap = mapOf(2);
   const post = new Post();
   post.hear(clusterMap, 1);
@@ -191,7 +191,7 @@ test('the commander repeats a proposal only after the cluster map changes or a s
   t.deepEqual(told(post.decide(changed)), [['down', 1]]);
 });
 
-test('R18: the commander replaces a primary that cannot reach its backups', (t) => {
+test('R18: the cluster leader replaces a primary that cannot reach its backups', (t) => {
   const clusterMap = mapWith(3, {});
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -199,7 +199,7 @@ test('R18: the commander replaces a primary that cannot reach its backups', (t) 
   t.deepEqual(post.decide(clusterMap).commands, [handOver(1, NO_MEMBER)(clusterMap)]);
 });
 
-test('R18: a primary that can still reach some members is replaced only after two seconds', (t) => {
+test('R18: a primary that is cut off from only some members is replaced after a two-second wait', (t) => {
   const clusterMap = mapWith(3, { isr: [0, 1] });
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -212,7 +212,7 @@ test('R18: a primary that can still reach some members is replaced only after tw
   t.deepEqual(post.decide(clusterMap).commands, [handOver(1, NO_MEMBER)(clusterMap)]);
 });
 
-test('R18: an isolated primary is not replaced if no other replica reaches enough members', (t) => {
+test('R18: an isolated primary is not replaced if the other replicas are isolated too', (t) => {
   const clusterMap = mapWith(2, {});
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -230,7 +230,7 @@ test('R18: an isolated primary is never replaced by a replica that may lack comm
   t.deepEqual(told(post.decide(clusterMap)), []);
 });
 
-test('R18: the commander can choose itself as the new primary without a heartbeat from itself', (t) => {
+test('R18: the cluster leader can choose itself as the new primary', (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const post = new Post();
   post.hear(clusterMap, 1, 2);
@@ -239,7 +239,7 @@ test('R18: the commander can choose itself as the new primary without a heartbea
   t.deepEqual(post.decide(clusterMap).commands, [handOver(0, NO_MEMBER)(clusterMap)]);
 });
 
-test('R18: the commander does not hand a partition to a member without a recent heartbeat', (t) => {
+test('R18: a member without a recent heartbeat is not chosen as the new primary', (t) => {
   const clusterMap = mapWith(3, {});
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -251,7 +251,7 @@ test('R18: the commander does not hand a partition to a member without a recent 
   t.deepEqual(told(post.decide(clusterMap)), [['hand-over']]);
 });
 
-test('R18: the commander does not move a partition back and forth between members that are both isolated', (t) => {
+test('R18: the primary role does not move back and forth between two isolated members', (t) => {
   const clusterMap = mapWith(3, {});
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -263,7 +263,7 @@ test('R18: the commander does not move a partition back and forth between member
   t.deepEqual(told(post.decide(passed)), [], 'neither slot 2 nor slot 0 reaches another member');
 });
 
-test('R18: the commander prefers a stable member to a flapping one when it replaces a primary', (t) => {
+test('R18: a stable member is preferred to a frequently failing one as the new primary', (t) => {
   const clusterMap = withHealth(mapWith(3, {}), 1, { failuresMs: FLAPPING });
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -271,7 +271,7 @@ test('R18: the commander prefers a stable member to a flapping one when it repla
   t.deepEqual(post.decide(clusterMap).commands, [handOver(2, NO_MEMBER)(clusterMap)]);
 });
 
-test('R18: the commander ignores unreachability reports that are stale or for an unknown partition', (t) => {
+test("R18: a primary's report of unreachable backups is ignored if it is outdated or invalid", (t) => {
   const clusterMap = mapWith(3, {});
   for (const changed of [after(clusterMap, handOver(0)), after(clusterMap, handOver(1))]) {
     const post = new Post();
@@ -290,7 +290,7 @@ test('R18: the commander ignores unreachability reports that are stale or for an
   t.deepEqual(told(wild.decide(clusterMap)), []);
 });
 
-test('R9: with --on-loss empty, a lost partition restarts empty after a wait of 32 seconds', (t) => {
+test('R9: with --on-loss empty, a partition that lost its data restarts empty after 32 seconds', (t) => {
   const clusterMap = placed(after(mapWith(2, { isr: [0] }, { onLoss: 'empty' }), down(0), remove(0)));
   t.not(partitionOf(clusterMap).lost, null);
   const post = new Post();
@@ -304,7 +304,7 @@ test('R9: with --on-loss empty, a lost partition restarts empty after a wait of 
   t.is(partitionOf(after(clusterMap, ...commands)).primary, 1);
 });
 
-test('R9: with --on-loss stop, the commander does not restart a lost partition', (t) => {
+test('R9: with --on-loss stop, a partition that lost its data is not restarted', (t) => {
   const clusterMap = after(mapWith(2, { isr: [0] }), restart(1));
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -313,7 +313,7 @@ test('R9: with --on-loss stop, the commander does not restart a lost partition',
   t.deepEqual(told(post.decide(clusterMap)), []);
 });
 
-test('R9: a lost partition is not restarted while no member is up to host it', (t) => {
+test('R9: a partition that lost its data is not restarted while no member is up to host it', (t) => {
   const clusterMap = after(mapWith(1, { isr: [0], target: [0] }, { onLoss: 'empty' }), restart(1), down(0));
   const post = new Post();
   post.decide(clusterMap);
@@ -321,7 +321,7 @@ test('R9: a lost partition is not restarted while no member is up to host it', (
   t.deepEqual(told(post.decide(clusterMap)), [['up', 0]]);
 });
 
-test('the commander restarts at most 256 lost partitions at a time', (t) => {
+test('the cluster leader restarts at most 256 partitions at a time after they lose their data', (t) => {
   const clusterMap = after(mapOf(1, { partitions: 512, onLoss: 'empty' }), restart(1));
   const post = new Post();
   post.decide(clusterMap);
@@ -329,7 +329,7 @@ test('the commander restarts at most 256 lost partitions at a time', (t) => {
   t.is(post.decide(clusterMap).commands.length, 256);
 });
 
-test('the preferred primary gets its partition back after it has been in sync for two seconds', (t) => {
+test("a partition's preferred node becomes primary again after it has been in sync for two seconds", (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -342,7 +342,7 @@ test('the preferred primary gets its partition back after it has been in sync fo
   t.deepEqual(post.decide(clusterMap).transferRequests, [], 'the transfer is requested only once');
 });
 
-test('the commander repeats a primary transfer request that had no effect', (t) => {
+test('the cluster leader asks a primary again to transfer its role if the first request had no effect', (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const post = new Post();
   const transferRequests: unknown[] = [];
@@ -353,7 +353,7 @@ test('the commander repeats a primary transfer request that had no effect', (t) 
   t.is(transferRequests.length, 2);
 });
 
-test('the two-second wait for a primary transfer restarts if the preferred primary falls out of sync', (t) => {
+test("a partition's preferred node must stay in sync without interruption to become primary again", (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const out = mapWith(3, { primary: 1, isr: [1, 2] });
   const post = new Post();
@@ -366,7 +366,7 @@ test('the two-second wait for a primary transfer restarts if the preferred prima
   t.deepEqual(post.decide(clusterMap).transferRequests, []);
 });
 
-test('the commander requests no primary transfer to a member that is flapping, leaving or out of sync', (t) => {
+test('the primary role is not transferred to a member that is unstable, shutting down or out of sync', (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const others = [
     withHealth(clusterMap, 0, { failuresMs: FLAPPING }),
@@ -382,7 +382,7 @@ test('the commander requests no primary transfer to a member that is flapping, l
   }
 });
 
-test('R20: the commander asks a primary to hand over if it fails often or its partition was reassigned', (t) => {
+test('R20: a primary is asked to transfer its role if it fails often or its partition was reassigned', (t) => {
   const moved = after(mapWith(4, {}), retarget(3, 1, 2));
   const flapping = withHealth(mapWith(3, { primary: 1, isr: [1, 2], target: [0, 1, 2] }), 1, { failuresMs: FLAPPING });
   for (const [clusterMap, to] of [
@@ -398,7 +398,7 @@ test('R20: the commander asks a primary to hand over if it fails often or its pa
   }
 });
 
-test('the commander has at most eight primary transfers in flight', (t) => {
+test('the cluster leader runs at most eight transfers of the primary role at a time', (t) => {
   const silent = after(mapOf(3, { partitions: 64, primaries: 'spread' }), down(0), up(0));
   const inSync = silent.partitions.map((entry) => ({ ...entry, isr: entry.target }));
   const clusterMap = { ...silent, partitions: inSync };
@@ -420,7 +420,7 @@ test('the commander has at most eight primary transfers in flight', (t) => {
   t.true(next.every((requestTransfer) => !done.has(requestTransfer.partition)));
 });
 
-test('after random heartbeat losses, the commander returns the cluster to a healthy state', (t) => {
+test('the cluster becomes healthy again after random heartbeat losses', (t) => {
   const moments = fc.array(fc.record({ slots: fc.subarray([1, 2, 3, 4]), ms: fc.integer({ min: 1, max: 900 }) }), {
     maxLength: 40,
   });
@@ -460,7 +460,7 @@ function upgradesAfter(clusterMap: ClusterMap, ...times: number[]): Decision['co
   });
 }
 
-test('H19: an upgrade proceeds without a member that has been down for the --replace-after time', (t) => {
+test('H19: a protocol upgrade does not wait for a member that has been down for the --replace-after time', (t) => {
   const before = after(mapOf(3, { clusterVersion: 1 }), down(2));
   const [, early, commands = []] = upgradesAfter(before, 0, 59_999, 1);
   t.deepEqual(early, []);
@@ -477,7 +477,7 @@ test('H19: an upgrade proceeds without a member that has been down for the --rep
   t.deepEqual([1, PROTOCOL_VERSION].map(isLetIn), [false, true]);
 });
 
-test('H19: an upgrade waits for a member that holds the last replica of a partition', (t) => {
+test('H19: a protocol upgrade waits for a down member that holds the last replica of a partition', (t) => {
   const clusterMap = after(mapWith(3, { isr: [2], primary: 2 }, { clusterVersion: 1 }), down(2));
   t.deepEqual(upgradesAfter(clusterMap, 0, 3_600_000), [[], []]);
 });

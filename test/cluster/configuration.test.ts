@@ -102,7 +102,7 @@ test('a put that is sent before all peers have started completes once they have'
   t.is(await kv.get('key'), 'value');
 });
 
-test('a node that waits for a peer with other options names the difference in its status', async (t) => {
+test("a node's status names the mismatched option when a peer is configured differently", async (t) => {
   const peers = hosts(PORT + 9, 1, 2);
   const nodes = await Promise.all(
     peers.map((listen, index) => startNode({ ...fleeting, peers, listen, replicas: index + 1 })),

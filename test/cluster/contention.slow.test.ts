@@ -17,7 +17,7 @@ test('a node removes 20,000 keys of one partition that expire at the same time',
   t.is((node.status() as { keys: number }).keys, 0);
 });
 
-test('replication continues when the data queued between nodes exceeds the limit for client connections', async (t) => {
+test('replication between two nodes keeps working during a burst of 600 concurrent 60 KB puts', async (t) => {
   const peers = [`127.0.0.1:${PORT}`, `127.0.0.2:${PORT}`];
   const nodes = await Promise.all(
     peers.map((listen) => startNode({ peers, listen, data: 'none', new: true, logLevel: 'silent' })),

@@ -59,7 +59,7 @@ for (const [index, [name, happen]] of Object.entries(EVENTS).entries()) {
   } as const;
   for (const setup of [withStores, empty]) {
     scenario(
-      `C22: after a restart, register() works without waiting for old lock leases to expire, if ${name}`,
+      `C22: a service is registered again after a restart without waiting for lock leases, if ${name}`,
       setup,
       async (t, c) => {
         const { world } = c.sim;

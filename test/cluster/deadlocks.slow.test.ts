@@ -100,7 +100,7 @@ test('when two clients lock two keys in opposite order, the later one fails with
   t.true((await two.lock('a', { waitMs: 10_000 })).held, 'the deadlock leaves no lock behind');
 });
 
-test('a deadlock between two async flows of one client is detected', async (t) => {
+test('a deadlock between two concurrent async tasks of one client is detected', async (t) => {
   const node = await readyNode(t, FAST);
   const kv = await client(t, node.address);
   const [first, second] = await meet(
@@ -128,7 +128,7 @@ test('a deadlock is detected even if the held and the requested lock have differ
   deadlockIn(t, second);
 });
 
-test('a deadlock through a lock upgrade that waits for another reader is detected', async (t) => {
+test('a deadlock is detected if it involves a read lock waiting to upgrade to a write lock', async (t) => {
   const node = await readyNode(t, FAST);
   const [one, two] = [await client(t, node.address, { name: 'one' }), await client(t, node.address, { name: 'two' })];
   const secondReader = Promise.withResolvers<void>();
@@ -262,7 +262,7 @@ test('with deadlock detection disabled, a deadlock lasts until one wait times ou
   t.is(ends[1], 'has a');
 });
 
-test('a deadlock on a binary key and a very long key is reported with printable, truncated keys', async (t) => {
+test('a deadlock error shows binary keys in printable form and truncates very long keys', async (t) => {
   const node = await readyNode(t, FAST);
   const [one, two] = [await client(t, node.address), await client(t, node.address)];
   const key = new Uint8Array([0xff, 0x00, 0x0a, 0xc3]);

@@ -7,7 +7,7 @@ import { FOUNDED_AT_SECONDS, mapWith, NOW_MS, partitionOf, withHealth } from './
 const MINUTE_MS = 60_000;
 const flapping = [NOW_MS - 2 * MINUTE_MS, NOW_MS - MINUTE_MS, NOW_MS - 1];
 
-test('R14: the in-sync replica that comes first in the placement order is elected primary', (t) => {
+test("R14: the first in-sync replica in a partition's preference order is elected primary", (t) => {
   const clusterMap = mapWith(3, { isr: [0, 1, 2], target: [2, 1, 0] });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 2);
 });
@@ -19,7 +19,7 @@ test('R14: an in-sync replica is preferred as primary to an out-of-sync one with
   t.is(choosePrimary(partitionOf(silent), silent, NOW_MS), 0);
 });
 
-test('R14: if no assigned replica is in sync, the oldest in-sync member is elected primary', (t) => {
+test('R14: the oldest in-sync member is elected primary if no member assigned to the partition is in sync', (t) => {
   const clusterMap = withHealth(mapWith(4, { isr: [2, 3], target: [0, 1] }), 2, { joinedAt: 7 });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 3);
 });
@@ -39,19 +39,19 @@ test('a member with three failures in five minutes is elected primary only as a 
   t.is(choosePrimary(alone, clusterMap, NOW_MS), 0);
 });
 
-test('a leaving member is elected primary only as a last resort, even after a flapping one', (t) => {
+test('a member that is shutting down is elected primary only as a last resort', (t) => {
   const leaving = withHealth(mapWith(2, {}), 0, { health: 'leaving' });
   const clusterMap = withHealth(leaving, 1, { failuresMs: flapping });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 1);
   t.is(choosePrimary({ ...partitionOf(clusterMap), isr: [0] }, clusterMap, NOW_MS), 0);
 });
 
-test('a witness is never elected primary', (t) => {
+test('a witness (vote-only node) is never elected primary', (t) => {
   const clusterMap = withHealth(mapWith(2, {}), 0, { role: 'witness' });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 1);
 });
 
-test('R14: an out-of-sync replica with all committed data can be elected, and then counts as in sync', (t) => {
+test('R14: an out-of-sync replica can be elected primary if it has all committed data', (t) => {
   const clusterMap = withHealth(mapWith(3, { isr: [0], eligible: [1, 2] }), 0, { health: 'down' });
   const entry = settle(elect(partitionOf(clusterMap), clusterMap, NOW_MS), clusterMap);
   t.like(entry, { primary: 1, isr: [1], eligible: [0, 2], epoch: FOUNDED_AT_SECONDS + 1 });

@@ -32,7 +32,7 @@ test('memberOf and memberAt find a member by ID and by address', (t) => {
   t.is(memberAt(clusterMap, 'nowhere:1'), null);
 });
 
-test('R8: the in-sync minimum is at least 1 and at most the number of replicas and of data members', (t) => {
+test('R8: the required number of in-sync replicas never exceeds the replica count or the data node count', (t) => {
   t.is(wantedMin(mapOf(3)), 2);
   t.is(wantedMin(mapOf(1)), 1);
   t.is(wantedMin(mapOf(5, { min: 4, replicas: 3 })), 3);
@@ -41,7 +41,7 @@ test('R8: the in-sync minimum is at least 1 and at most the number of replicas a
   t.is(wantedMin(after(mapOf(1), down(0), remove(0))), 1);
 });
 
-test('R14: the candidates for primary list in-sync replicas before other replicas with all committed data', (t) => {
+test('R14: in-sync replicas come first in the list of candidates for primary', (t) => {
   t.deepEqual(electorateOf(partitionOf(mapWith(3, { isr: [2], eligible: [0, 1] }))), [2, 0, 1]);
 });
 
@@ -70,7 +70,7 @@ test('canLose reports the fault tolerance of the least replicated partition', (t
   t.is(canLose({ ...clusterMap, partitions: [first, { ...second, isr: second.isr.slice(0, 2) }, ...rest] }), 1);
 });
 
-test('the routing table has the address of each member slot and the primary of each partition', (t) => {
+test('the routing table lists the address of each member and the primary of each partition', (t) => {
   const clusterMap = after(mapWith(3, { isr: [0] }), down(2), remove(2), down(0));
   t.deepEqual(routingOf(clusterMap), {
     version: clusterMap.version,

@@ -98,7 +98,7 @@ test.serial('the export of a partition is a consistent snapshot despite concurre
   await writing;
 });
 
-test.serial('check reports identical replicas, both when idle and during writes', async (t) => {
+test.serial('client.check() finds all replicas identical, both when idle and during writes', async (t) => {
   const compared = async (): Promise<string[]> => {
     const verdicts: string[] = [];
     for await (const { verdict, replicas, reason } of client.check()) {
@@ -119,7 +119,7 @@ test.serial('check reports identical replicas, both when idle and during writes'
   await Promise.all(writers);
 });
 
-test.serial('digest returns the SHA-256, length and revision of a value, or null for a missing key', async (t) => {
+test.serial('digest() returns the SHA-256, length and revision of a value, or null for a missing key', async (t) => {
   await client.put('small', Buffer.from('hello'));
   const digest = await client.digest('small');
   t.is(digest?.sha256, '2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824');

@@ -72,7 +72,7 @@ test('H23: the bootstrap placement matches recorded values, so that all initial 
   t.is(targets(6), '420 420 420 420 531 531 531 531');
 });
 
-test("the setting primaries: 'together' uses one primary per replica group, and 'spread' uses all members", (t) => {
+test('the `primaries` setting either concentrates the primaries on few members or spreads them over all', (t) => {
   const primariesOf = (count: number, primaries: 'together' | 'spread'): number[] => {
     const clusterMap = founded(count, { primaries });
     return countsOf(
@@ -90,7 +90,7 @@ test("the setting primaries: 'together' uses one primary per replica group, and 
   for (const count of primariesOf(7, 'spread')) t.true(count === 9 || count === 10);
 });
 
-test("one member takes over from a failed primary with primaries: 'together', and two with 'spread'", (t) => {
+test("the `primaries` setting decides whether one or two members take over a failed primary's partitions", (t) => {
   const heirs = (primaries: 'together' | 'spread'): number => {
     const clusterMap = founded(3, { primaries });
     const gone = clusterMap.partitions[0]?.primary as number;
@@ -109,7 +109,7 @@ test('H15: a cluster that is bootstrapped in three zones has one replica of each
   t.true(targetsOf(clusterMap).every((target) => new Set(target.map((slot) => zones[slot])).size === 3));
 });
 
-test("H23: rebalancing after a join copies at most about twice the new member's share of replicas", (t) => {
+test('H23: adding a member copies at most about twice as many replicas as that member should hold', (t) => {
   for (let count = 3; count < 12; count += 1) {
     const before = founded(count, { partitions: 128 });
     const joined = after(before, join(count + 1));
@@ -157,7 +157,7 @@ test('changing the `primaries` setting moves primaries without copying any repli
   }
 });
 
-test('an outdated placement is not applied to partitions that changed after it was computed', (t) => {
+test('a rebalancing plan skips the partitions that changed after the plan was computed', (t) => {
   const joined = after(founded(3), join(4));
   const [command] = placingOf(joined);
   const [first] = command?.targets ?? [];
@@ -210,7 +210,7 @@ test('H15: replicas are spread across zones again after a member returns or chan
   t.true(targetsOf(moved).every((target) => target.includes(0)));
 });
 
-test('changing the replica count reassigns partitions, and a count below an explicit min is rejected', (t) => {
+test('changing the replica count assigns each partition to that many members, or to all if there are fewer', (t) => {
   const asked = (replicas: number): ClusterMap =>
     placed(after(founded(5), { kind: 'settings', min: null, onLoss: null, primaries: null, replicas }));
   for (const replicas of [2, 4, 7])

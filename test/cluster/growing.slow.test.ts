@@ -71,7 +71,7 @@ test.serial('R8, R9: a cluster grows from one node to three without failing any 
 });
 
 test.serial(
-  'R8: a cluster of two data nodes and a witness stays available when either data node is killed',
+  'R8: a cluster of two data nodes and a vote-only node stays available when either data node is killed',
   async (t) => {
     const cluster = clusterOf(t, PORT + 1, [1, 2, 3], folder(t));
     await Promise.all([
@@ -92,7 +92,7 @@ test.serial(
   },
 );
 
-test.serial('H10, H12: data survives changing the replica count and removing the commander node', async (t) => {
+test.serial('H10, H12: data survives changing the replica count and removing the cluster leader', async (t) => {
   const cluster = clusterOf(t, PORT + 2, [1, 2, 3], folder(t));
   await Promise.all([0, 1, 2].map((index) => cluster.node(index).start()));
   const kv = await cluster.connect({ timeoutMs: 20_000, leaseMs: 1000 });

@@ -102,7 +102,7 @@ test('H1, H2: the replicas of a down member move to others only after the --repl
   t.is(five.moved, moved, 'nothing moves after the healing is complete');
 });
 
-test('H4: replacing a down member runs at most two copies from each member and four to each member', (t) => {
+test('H4: each member sends at most two and receives at most four replica copies at a time', (t) => {
   const five = ward(5);
   five.do(down(4, five.unixMs));
   five.run(REPLACE_AFTER_MS + 2 * SECOND, 100 * SECOND);
@@ -150,7 +150,7 @@ test('H3: a member is replaced if several short outages add up to the --replace-
   t.is(member && absenceOf(member, NOW_MS + 120 * SECOND), 10 * SECOND);
 });
 
-test('H3: a new commander whose clock is a year ahead does not replace a down member early', (t) => {
+test('H3: a new cluster leader does not replace a down member early, even if its clock is a year ahead', (t) => {
   const five = ward(5);
   five.do(down(4, NOW_MS - 365 * 86_400 * SECOND));
   five.run(REPLACE_AFTER_MS / 6 - SECOND);
@@ -196,7 +196,7 @@ test('H6: a replacement replica goes to a zone that has no other replica of the 
     t.deepEqual(target.map((slot) => memberIn(nine.clusterMap, slot)?.zone).sort(), ['a', 'b', 'c']);
 });
 
-test('under random failures, healing never drops below two in-sync replicas and finally restores three', (t) => {
+test('automatic replica replacement restores three in-sync replicas after random member failures', (t) => {
   const step = fc.record({
     slot: fc.integer({ min: 0, max: 5 }),
     isDown: fc.boolean(),

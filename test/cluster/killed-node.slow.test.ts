@@ -59,46 +59,40 @@ async function lossTold(address: string, key: string): Promise<string> {
   return 'the node never reported the loss';
 }
 
-test.serial(
-  'R9: after all nodes are killed, the cluster keeps its identity and rejects requests for lost data',
-  async (t) => {
-    const cluster = await servingCluster(t, PORT + 1, { hasState: true, args: ['--partitions', '8'] });
-    const kv = await cluster.connect();
-    t.teardown(() => kv.close());
-    await kv.put('key', 'value');
-    await restartAll(cluster);
-    const { keepers } = await untilLogged(cluster, 'partitions lost');
-    t.true((keepers as string[]).every((keeper) => cluster.endpoints.includes(keeper)));
-    const refusal = await lossTold(cluster.endpoints[1] as string, 'key');
-    t.regex(
-      refusal,
-      /^KV_NO_QUORUM .*partition \d is lost because all of its replicas are gone \(127\.0\.0\.\d:\d+.*on-loss=empty/,
-    );
-    await t.throwsAsync(kv.put('key', 'other', { timeoutMs: 1000 }), { code: 'KV_NO_QUORUM' });
-    t.deepEqual(cluster.logged('cluster founded'), []);
-    t.deepEqual(cluster.logged('lost partitions begin anew, empty'), []);
-  },
-);
+test.serial('R9: a cluster rejects requests for its lost data after all nodes are killed and restarted', async (t) => {
+  const cluster = await servingCluster(t, PORT + 1, { hasState: true, args: ['--partitions', '8'] });
+  const kv = await cluster.connect();
+  t.teardown(() => kv.close());
+  await kv.put('key', 'value');
+  await restartAll(cluster);
+  const { keepers } = await untilLogged(cluster, 'partitions lost');
+  t.true((keepers as string[]).every((keeper) => cluster.endpoints.includes(keeper)));
+  const refusal = await lossTold(cluster.endpoints[1] as string, 'key');
+  t.regex(
+    refusal,
+    /^KV_NO_QUORUM .*partition \d is lost because all of its replicas are gone \(127\.0\.0\.\d:\d+.*on-loss=empty/,
+  );
+  await t.throwsAsync(kv.put('key', 'other', { timeoutMs: 1000 }), { code: 'KV_NO_QUORUM' });
+  t.deepEqual(cluster.logged('cluster founded'), []);
+  t.deepEqual(cluster.logged('lost partitions begin anew, empty'), []);
+});
 
-test.serial(
-  'R9, L2: with --on-loss empty, lost partitions restart empty and their revisions keep increasing',
-  async (t) => {
-    const cluster = await servingCluster(t, PORT + 2, {
-      hasState: true,
-      args: ['--partitions', '8', '--on-loss', 'empty'],
-    });
-    const before = await cluster.connect();
-    t.teardown(() => before.close());
-    const revision = await before.put('key', 'value');
-    await restartAll(cluster);
-    await untilLogged(cluster, 'lost partitions begin anew, empty');
-    t.deepEqual(cluster.logged('cluster founded'), []);
-    const after = await cluster.connect({ timeoutMs: 20_000 });
-    t.teardown(() => after.close());
-    t.is(await after.get('key'), null);
-    t.true((await after.put('key', 'other')) > revision);
-  },
-);
+test.serial('R9, L2: with --on-loss empty, revisions keep increasing after a restart loses all data', async (t) => {
+  const cluster = await servingCluster(t, PORT + 2, {
+    hasState: true,
+    args: ['--partitions', '8', '--on-loss', 'empty'],
+  });
+  const before = await cluster.connect();
+  t.teardown(() => before.close());
+  const revision = await before.put('key', 'value');
+  await restartAll(cluster);
+  await untilLogged(cluster, 'lost partitions begin anew, empty');
+  t.deepEqual(cluster.logged('cluster founded'), []);
+  const after = await cluster.connect({ timeoutMs: 20_000 });
+  t.teardown(() => after.close());
+  t.is(await after.get('key'), null);
+  t.true((await after.put('key', 'other')) > revision);
+});
 
 test.serial(
   'L2: restarted nodes without state directories form a new cluster with higher fencing tokens',

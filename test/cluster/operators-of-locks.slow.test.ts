@@ -5,7 +5,7 @@ import { servingCluster } from '../helpers/process-cluster.ts';
 
 const PORT = 28_950;
 
-test('an operator can list and break locks, both before and after a failover', async (t) => {
+test('an operator can list locks and force their release, both before and after a failover', async (t) => {
   const cluster = await servingCluster(t, PORT, { args: ['--partitions', '16'] });
   await using holder = await cluster.connect({ name: 'holder:1' });
   await using operator = await cluster.connect({ name: 'operator:2', timeoutMs: 20_000 });

@@ -97,7 +97,7 @@ for (const { from, partitions, replicas, timesMost } of [
   { from: 20, partitions: 1_024, replicas: 3, timesMost: 1.5 },
   { from: 5, partitions: 1_024, replicas: 1, timesMost: 1.25 },
 ]) {
-  test(`removing 1 of ${from} members copies at most ${timesMost}x its replicas (${partitions} partitions, ${replicas} replicas)`, (t) => {
+  test(`removing 1 of ${from} members copies at most ${timesMost}x as many replicas as it held (${partitions} partitions, ${replicas} replicas)`, (t) => {
     const members = membersOf(from);
     const before = place(members, partitions, replicas);
     const keptByOne = (partitions * replicas) / from;
@@ -109,7 +109,7 @@ for (const { from, partitions, replicas, timesMost } of [
   });
 }
 
-test('removing a member moves its own primaries and few others', (t) => {
+test('removing a member changes the primary of few partitions other than its own', (t) => {
   const members = membersOf(5);
   const before = place(members, 256, 3);
   for (const left of members) {
@@ -137,7 +137,7 @@ test('with two replicas, the backups of each primary are spread over all other m
   }
 });
 
-test('place throws an AssertionError for no or duplicate members, or zero partitions or replicas', (t) => {
+test('place() throws an AssertionError for no or duplicate members, or zero partitions or replicas', (t) => {
   const one = 'a';
   const bug = { instanceOf: AssertionError };
   t.throws(() => place([], 16, 1), bug);

@@ -23,7 +23,7 @@ function withoutVersions({ partitions }: ClusterMap): MapPartition[] {
   return partitions.map((partition) => ({ ...partition, version: 0 }));
 }
 
-test('a batch has the same effect as its commands applied one by one, but uses a single map version', (t) => {
+test('a batch of cluster commands has the same effect as applying them one by one', (t) => {
   const before = mapAt(VERSION_6);
   const commands: PartitionCommand[] = [
     handOverOf(before, 0),
@@ -44,12 +44,12 @@ test('a batch has the same effect as its commands applied one by one, but uses a
   t.is(partitionOf(clusterMap, 3).primary, partitionOf(before, 3).primary);
 });
 
-test('a batch command is rejected below cluster version 6', (t) => {
+test('a batch of cluster commands is rejected below protocol version 6', (t) => {
   const before = mapAt(VERSION_5);
   t.is(applyCommand(before, { kind: 'batch', commands: [handOverOf(before, 0)] }).clusterMap, before);
 });
 
-test('a batch is decoded only if it consists of commands for single partitions', (t) => {
+test('a batch fails to decode unless each of its commands targets a single partition', (t) => {
   const batch: Command = { kind: 'batch', commands: [handOverOf(mapAt(VERSION_6), 0)] };
   t.deepEqual(decodeCommand(encodeCommand(batch)), batch);
   for (const inner of ['["batch",[]]', '["raise-epochs",1]', '["touch",0]', '7'])

@@ -26,14 +26,14 @@ import {
   up,
 } from './support/cluster-maps.ts';
 
-test('a new member takes the lowest free slot and is up', (t) => {
+test('a new member gets the lowest free member number and is marked up', (t) => {
   const clusterMap = after(mapOf(3), join(4));
   const { joinedAt, ...member } = memberOfSlot(clusterMap, 3);
   t.like(member, { id: 4, incarnation: incarnationOf(4), former: '', address: addressOf(4), health: 'up' });
   t.is(joinedAt, clusterMap.version);
 });
 
-test('a new member reuses the slot of a removed one once no partition refers to it', (t) => {
+test('a new member reuses the member number of a removed one', (t) => {
   const without = after(mapOf(3), down(1), remove(1));
   t.is(without.members[1], null);
   const clusterMap = after(without, join(4));
@@ -91,14 +91,14 @@ test('R4, R8: a restarted member is no longer eligible to become primary', (t) =
   t.like(partitionOf(clusterMap), { primary: 0, isr: [0], eligible: [2] });
 });
 
-test('R3: a previous incarnation of a node cannot join again', (t) => {
+test("R3: a node's old process cannot rejoin after the node has restarted", (t) => {
   const clusterMap = after(mapOf(3), restart(1));
   const { clusterMap: same, refused } = applyCommand(clusterMap, join(1));
   t.is(same, clusterMap);
   t.regex(refused ?? '', /copies of one state directory/);
 });
 
-test('a repeated join of the same incarnation changes only its address', (t) => {
+test('a second join by the same node process updates only its address', (t) => {
   const before = mapOf(3);
   t.is(applyCommand(before, join(1)).clusterMap, before);
   const clusterMap = after(before, join(1, { address: '10.0.0.77:6234', nowMs: NOW_MS + 1 }));
@@ -106,7 +106,7 @@ test('a repeated join of the same incarnation changes only its address', (t) => 
   t.is(clusterMap.partitions[0], before.partitions[0]);
 });
 
-test('a join at the address of a live member is rejected, but replaces a member that is down', (t) => {
+test('a new node can take the address of a down member, but not that of a live one', (t) => {
   const before = mapOf(3);
   const taker = join(7, { address: addressOf(1) });
   t.regex(applyCommand(before, taker).refused ?? '', /address of a member that is up/);
@@ -121,7 +121,7 @@ test('a join at the address of a live member is rejected, but replaces a member 
   t.deepEqual(partitionOf(clusterMap).target.toSorted(), [1, 2, 3]);
 });
 
-test('a join at the address of a leaving member is rejected while that member hosts a partition', (t) => {
+test('a new node cannot take the address of a stopping member that still hosts a partition', (t) => {
   const clusterMap = after(mapWith(3, { isr: [0] }), leaving(0));
   t.regex(applyCommand(clusterMap, join(7, { address: addressOf(1) })).refused ?? '', /still hosts/);
 });
@@ -132,7 +132,7 @@ test('R14: when the primary is marked down, an in-sync replica takes over in a n
   t.like(memberOfSlot(clusterMap, 0), { health: 'down', failuresMs: [NOW_MS] });
 });
 
-test('R8: a down replica cannot become primary if enough others stay in sync to accept writes', (t) => {
+test('R8: a failed replica loses eligibility as primary if writes can continue without it', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2))), {
     primary: 0,
     isr: [0, 1],
@@ -141,11 +141,11 @@ test('R8: a down replica cannot become primary if enough others stay in sync to 
   });
 });
 
-test("R8: a down replica can still become primary if its failure stopped the partition's writes", (t) => {
+test('R8: a failed replica stays eligible as primary if writes cannot continue without it', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2), down(1))), { primary: 0, isr: [0], eligible: [1] });
 });
 
-test("R8: a down primary can become primary again if its failure stopped the partition's writes", (t) => {
+test('R8: a failed primary stays eligible for re-election if writes cannot continue without it', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2), down(0))), { primary: 1, isr: [1], eligible: [0] });
 });
 
@@ -154,7 +154,7 @@ test('R8: out-of-sync replicas can no longer become primary once enough replicas
   t.like(partitionOf(after(frozen, up(2), expand(2))), { isr: [0, 2], eligible: [] });
 });
 
-test('R8: while too few replicas are in sync, one catching up does not disqualify the others as primary', (t) => {
+test('R8: out-of-sync replicas stay eligible as primary while too few are in sync to accept writes', (t) => {
   const frozen = mapWith(3, { isr: [0], eligible: [1, 2] }, { min: 3 });
   t.like(partitionOf(after(frozen, expand(1))), { isr: [0, 1], eligible: [2] });
 });
@@ -183,7 +183,7 @@ test('R14: a partition without a primary gets one when a replica with all commit
   t.is(partitionOf(after(dark, up(0))), partitionOf(dark), 'a member that is not eligible changes nothing');
 });
 
-test('a down command for a different incarnation of the member is rejected', (t) => {
+test('a command to mark a member down is rejected if the member has restarted since', (t) => {
   const clusterMap = mapOf(3);
   const stale = { ...health('down', clusterMap, 0), incarnation: incarnationOf(1, 1) };
   t.deepEqual(applyCommand(clusterMap, stale), {
@@ -192,7 +192,7 @@ test('a down command for a different incarnation of the member is rejected', (t)
   });
 });
 
-test('a down, up or leaving command for a member already in that state changes nothing', (t) => {
+test('marking a member as down, up or leaving changes nothing if it is already in that state', (t) => {
   const silent = after(mapOf(3), down(0));
   t.deepEqual(applyCommand(silent, health('down', silent, 0)), { clusterMap: silent, refused: null });
   t.is(applyCommand(silent, health('down', silent, 0)).clusterMap, silent);
@@ -201,7 +201,7 @@ test('a down, up or leaving command for a member already in that state changes n
   t.is(applyCommand(goes, leave('leaving', goes, 1)).clusterMap, goes);
 });
 
-test('a command for a member slot that does not exist is rejected', (t) => {
+test('a command for a member number that does not exist is rejected', (t) => {
   const clusterMap = mapOf(1);
   t.deepEqual(applyCommand(clusterMap, { ...health('down', clusterMap, 0), slot: 9 }), {
     clusterMap,
@@ -222,20 +222,20 @@ test('an undetected crash and restart counts as a failure, but a graceful stop d
   t.deepEqual(memberOfSlot(after(mapOf(3), down(0), restart(1)), 0).failuresMs, [NOW_MS]);
 });
 
-test('R17: a leaving member stays in the in-sync set only if it is primary or too few others are in sync', (t) => {
+test('R17: a stopping member stays in the in-sync set only if it is primary or too few others are in sync', (t) => {
   t.deepEqual(partitionOf(after(mapWith(3, {}), leaving(1))).isr, [0, 2]);
   t.deepEqual(partitionOf(after(mapWith(3, { isr: [0, 1] }), leaving(1))).isr, [0, 1]);
   t.like(partitionOf(after(mapWith(3, {}), leaving(0))), { primary: 0, isr: [0, 1, 2] });
 });
 
-test('R17: a leaving primary exits the in-sync set after its handover, once enough others are in sync', (t) => {
+test('R17: a stopping primary leaves the in-sync set once it has a successor and enough others are in sync', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), leaving(0), handOver(1))), { primary: 1, isr: [1, 2] });
   t.like(partitionOf(after(mapWith(3, { isr: [0, 1] }), leaving(0), handOver(1))), { primary: 1, isr: [1, 0] });
   const waited = after(mapWith(3, { isr: [0, 1] }), leaving(0), handOver(1), expand(2));
   t.deepEqual(partitionOf(waited).isr, [1, 2]);
 });
 
-test('a leaving command for a member that is down is rejected', (t) => {
+test('a member that is down cannot be marked as shutting down', (t) => {
   const clusterMap = after(mapOf(3), down(0));
   t.regex(applyCommand(clusterMap, leave('leaving', clusterMap, 0)).refused ?? '', /is down/);
 });
@@ -266,26 +266,26 @@ test('R9: a partition is lost when its last replica with all committed data rest
   t.like(partitionOf(lost), { primary: NO_MEMBER, isr: [], lost: { keepers: [addressOf(2)], waitMs: 1_000 } });
 });
 
-test('the last member can be removed, and the next one to join is assigned the partitions', (t) => {
+test("a new member is assigned the partitions after the cluster's last member was removed", (t) => {
   const clusterMap = after(mapOf(1), down(0), remove(0));
   t.like(partitionOf(clusterMap), { target: [], primary: NO_MEMBER });
   const again = placed(after(clusterMap, join(5)));
   t.deepEqual(partitionOf(again).target, [0]);
 });
 
-test('R20: an unassigned replica leaves the in-sync set once its replacement has caught up', (t) => {
+test('R20: a replica that is being replaced leaves the in-sync set once its replacement has caught up', (t) => {
   const moved = after(mapWith(4, {}), retarget(0, 1, 3));
   t.deepEqual(partitionOf(moved).isr, [0, 1, 2]);
   t.deepEqual(partitionOf(after(moved, expand(3))).isr, [0, 1, 3]);
 });
 
-test('R20: an unassigned replica stays in the in-sync set while too few others are in sync', (t) => {
+test('R20: a replica that is being replaced stays in the in-sync set while too few others are in sync', (t) => {
   const before = mapWith(4, { isr: [0, 2], target: [0, 1, 2] });
   const silent = after(before, down(1), down(3), retarget(0, 1, 3));
   t.deepEqual(partitionOf(silent).isr, [0, 2]);
 });
 
-test('R20: an unassigned primary leaves the in-sync set only after a handover', (t) => {
+test('R20: a primary that is being replaced stays in the in-sync set until it transfers its role', (t) => {
   const moved = after(mapWith(4, {}), retarget(1, 2, 3), expand(3));
   t.like(partitionOf(moved), { primary: 0, isr: [0, 1, 2, 3] });
   t.like(partitionOf(after(moved, handOver(1))), { primary: 1, isr: [1, 2, 3] });

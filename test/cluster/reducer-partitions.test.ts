@@ -40,7 +40,7 @@ function refuses(
   t.true(version > former);
 }
 
-test('R1: a command for an outdated partition version is rejected and changes nothing', (t) => {
+test('R1: a command based on an outdated state of its partition is rejected', (t) => {
   const clusterMap = after(mapWith(3, {}), shrink(2));
   for (const make of [shrink(1), expand(2), handOver(1), retarget(0, 1), revive]) {
     const stale = { ...make(clusterMap), version: 1 } as Command;
@@ -56,7 +56,7 @@ test('R1: a command for a partition that does not exist is rejected', (t) => {
   t.is(applyCommand(clusterMap, { kind: 'touch', partition: 5, version: 1 }).refused, 'there is no partition 5');
 });
 
-test('R17: a `touch` command makes earlier proposals for the partition fail as outdated', (t) => {
+test('R17: a no-op `touch` command invalidates the commands proposed earlier for its partition', (t) => {
   const clusterMap = mapWith(3, {});
   const { clusterMap: touched, refused } = applyCommand(clusterMap, { kind: 'touch', partition: 0, version: 1 });
   t.is(refused, null);
@@ -113,12 +113,12 @@ test('R19: only a live data member that is assigned the partition can join its i
   refuses(t, mapWith(3, {}), nobody, /no member has slot 9/);
 });
 
-test('R19: a replica with all committed data can rejoin the in-sync set even if it is no longer assigned', (t) => {
+test('R19: a replica with all committed data can rejoin the in-sync set even while it is being replaced', (t) => {
   const clusterMap = mapWith(4, { isr: [0], eligible: [3], target: [0, 1, 2] });
   t.deepEqual(partitionOf(after(clusterMap, expand(3))).isr, [0, 3]);
 });
 
-test('R17: a handover to an in-sync replica starts a new epoch and keeps all replicas in sync', (t) => {
+test('R17: transferring the primary role starts a new epoch and keeps all replicas in sync', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), handOver(2))), {
     primary: 2,
     isr: [2, 0, 1],
@@ -127,13 +127,13 @@ test('R17: a handover to an in-sync replica starts a new epoch and keeps all rep
   });
 });
 
-test('R17: a handover to a replica that is out of sync or leaving is rejected', (t) => {
+test('R17: the primary role cannot be transferred to a replica that is out of sync or shutting down', (t) => {
   refuses(t, mapWith(3, { isr: [0, 1] }), handOver(2), /in sync/);
   refuses(t, mapWith(3, { isr: [0], eligible: [1] }), handOver(1), /in sync/);
   refuses(t, after(mapWith(3, { isr: [0, 1] }), leaving(1)), handOver(1), /be up/);
 });
 
-test('a primary can start a new epoch for itself, even while it is leaving', (t) => {
+test('a primary can start a new epoch for itself, even while it is shutting down', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), handOver(0))), {
     primary: 0,
     isr: [0, 1, 2],
@@ -142,7 +142,7 @@ test('a primary can start a new epoch for itself, even while it is leaving', (t)
   t.is(partitionOf(after(mapWith(3, {}), leaving(0), handOver(0))).epoch, FOUNDED_AT_SECONDS + 1);
 });
 
-test('R18: the commander can replace a primary with any replica that has all committed data', (t) => {
+test('R18: the cluster leader can replace a primary with any replica that has all committed data', (t) => {
   const entry = partitionOf(after(mapWith(3, { isr: [0, 1] }), handOver(1, NO_MEMBER)));
   t.like(entry, { primary: 1, isr: [1], eligible: [0], epoch: FOUNDED_AT_SECONDS + 1 });
   const eligible = partitionOf(after(mapWith(3, { isr: [0], eligible: [2] }), handOver(2, NO_MEMBER)));
@@ -153,7 +153,7 @@ test('R18: a replaced primary cannot be elected again if enough other replicas s
   t.like(partitionOf(after(mapWith(3, {}), handOver(1, NO_MEMBER))), { primary: 1, isr: [1, 2], eligible: [] });
 });
 
-test('R18: the commander cannot promote a replica that lacks entries or is leaving, or use a stale epoch', (t) => {
+test('R18: the cluster leader cannot promote a replica that lacks committed entries or is shutting down', (t) => {
   refuses(t, mapWith(3, { isr: [0, 1] }), handOver(2, NO_MEMBER), /all committed entries/);
   refuses(t, after(mapWith(3, { isr: [0, 1] }), leaving(1)), handOver(1, NO_MEMBER), /be up/);
   refuses(
@@ -164,7 +164,7 @@ test('R18: the commander cannot promote a replica that lacks entries or is leavi
   );
 });
 
-test('R20: a partition cannot be assigned to fewer data members than its in-sync minimum', (t) => {
+test('R20: a partition cannot be assigned to fewer members than its required number of in-sync replicas', (t) => {
   t.deepEqual(partitionOf(after(mapWith(4, {}), retarget(3, 0))).target, [3, 0]);
   refuses(t, mapWith(4, {}), retarget(0, 0, 1), /twice/);
   refuses(t, mapWith(4, {}), retarget(0, 9), /has no data member/);
@@ -172,7 +172,7 @@ test('R20: a partition cannot be assigned to fewer data members than its in-sync
   refuses(t, mapWith(4, {}), retarget(1), /at least 2/);
 });
 
-test('R9: a lost partition that restarts empty grants no locks until all old leases have expired', (t) => {
+test('R9: a partition restarted after data loss grants no locks until all old leases have expired', (t) => {
   const lost = after(mapWith(3, { isr: [0] }), restart(1));
   t.not(partitionOf(lost).lost, null);
   const entry = partitionOf(after(lost, revive));
@@ -181,21 +181,21 @@ test('R9: a lost partition that restarts empty grants no locks until all old lea
   t.is(entry.locksFromMs, NOW_MS + 60_000);
 });
 
-test('R9: a lost partition restarts on its first live assigned member, or else on any data member', (t) => {
+test('R9: a partition restarted after data loss prefers one of its assigned members as primary', (t) => {
   const lost = after(mapWith(3, { isr: [0] }), restart(1));
   t.is(partitionOf(after(lost, down(0), revive)).primary, 1);
   const alone = after(mapWith(5, { isr: [0] }), restart(1), down(0), down(1), down(2));
   t.is(partitionOf(after(alone, revive)).primary, 3);
 });
 
-test('R9: restarting a partition is rejected if it is not lost or no data member is up', (t) => {
+test('R9: restarting a partition empty is rejected unless its data is lost and a data node is up', (t) => {
   refuses(t, mapWith(3, {}), revive, /not lost/);
   refuses(t, after(mapWith(3, { isr: [0] }), down(0)), revive, /not lost/);
   const nobody = after(mapWith(2, { isr: [0], target: [0, 1] }), down(0), down(1), remove(0));
   refuses(t, nobody, revive, /no data member is up/);
 });
 
-test('a command reuses the objects of the partitions and members that it does not change', (t) => {
+test('applying a command does not copy the unchanged partitions and members of the cluster map', (t) => {
   const before = mapOf(3, { partitions: 8 });
   const clusterMap = after(before, { kind: 'touch', partition: 3, version: 1 });
   t.deepEqual(

@@ -75,7 +75,7 @@ test('the replicas of a draining member go to the successor that the operator na
   t.like(decided(after(mapWith(6, { target: [0, 1, 2] }), drain(2, 5)))[0], { target: [0, 1, 5] });
 });
 
-test("H10: partitions are rebalanced if a member's removal stalls because its successor is overloaded", (t) => {
+test('H10: partitions are rebalanced if draining a member stalls on an overloaded replacement node', (t) => {
   const start = after(mapOf(5, { partitions: 4 }), drain(3, 4));
   // Member 4 is assigned all four partitions and has not received the second one, which the leaving member still holds.
   const targets = [
@@ -130,7 +130,7 @@ test('a drain is rejected if too few data members would remain or the successor 
   t.regex(refusal(after(mapOf(5), drain(2)), drain(1, 2)), /is also being removed/);
 });
 
-test('a second drain is rejected if both together would leave too few members', (t) => {
+test('draining a second member is rejected if too few members would remain', (t) => {
   const four = mapOf(3, { min: 2 });
   t.is(refusal(four, drain(1)), '');
   t.regex(refusal(after(four, drain(1)), drain(2)), /add a node first/);
@@ -161,7 +161,7 @@ test('H10: a drain completes even if fewer members remain than the replica count
   t.regex(refusal(clusterMap, drain(1)), /a write needs 2/);
 });
 
-test('two concurrent drains to the same successor run in sequence and keep three replicas in sync', (t) => {
+test('draining two members at the same time keeps three replicas in sync', (t) => {
   let clusterMap = after(mapWith(5, {}), drain(1, 3), drain(2, 3));
   for (const successor of [3, 4]) {
     clusterMap = after(clusterMap, ...decided(clusterMap), expand(successor));

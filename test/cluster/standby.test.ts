@@ -13,7 +13,7 @@ function withStore(clusterVersion: number, adopts = false): ClusterMap {
   return applyCommand(mapOf(3, { clusterVersion }), command).clusterMap;
 }
 
-test('S27: with a persistent store, a new node is a standby member until it is admitted', (t) => {
+test('S27: in a cluster with persistence, a new node holds no data until an `admit` command accepts it', (t) => {
   const joined = applyCommand(withStore(5), join(4)).clusterMap;
   const { role, incarnation } = memberOfSlot(joined, 3);
   t.deepEqual([role, joined.unplacedSince], ['standby', 0]);
@@ -24,13 +24,13 @@ test('S27: with a persistent store, a new node is a standby member until it is a
   t.deepEqual([memberOfSlot(admitted, 3).role, admitted.unplacedSince], ['data', admitted.version]);
 });
 
-test("S27, S29: standby members and adopting another cluster's store require cluster version 5", (t) => {
+test("S27, S29: standby members and loading another cluster's persisted data require protocol version 5", (t) => {
   t.is(memberOfSlot(applyCommand(withStore(4), join(4)).clusterMap, 3).role, 'data');
   const isMarked = (version: number): unknown => withStore(version, true).store?.partitions.every(isAdopting);
   t.deepEqual([isMarked(4), isMarked(5)], [false, true]);
 });
 
-test('S26: raising epochs retains the primary, and never lowers an epoch', (t) => {
+test("S26: the `raise-epochs` command never lowers a partition's epoch or changes its primary", (t) => {
   const before = withStore(5);
   const { epoch, primary, firstEpoch } = partitionOf(before);
   const raised = applyCommand(before, { kind: 'raise-epochs', epoch: epoch + 9 }).clusterMap;
@@ -44,7 +44,7 @@ const encodings: readonly [Command, string][] = [
 ];
 
 for (const [command, json] of encodings) {
-  test(`the ${command.kind} command has a fixed encoding and requires cluster version 5`, (t) => {
+  test(`the \`${command.kind}\` command has a fixed encoding and requires protocol version 5`, (t) => {
     t.is(new TextDecoder().decode(encodeCommand(command)), json);
     t.deepEqual(decodeCommand(encodeCommand(command)), command);
     t.is(applyCommand(withStore(4), command).refused, 'the command requires cluster version 5');

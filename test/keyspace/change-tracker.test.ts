@@ -65,7 +65,7 @@ class Subject {
   }
 }
 
-test('S1, S3: a copy that receives only the changed keys ends up equal to the table, despite concurrent writes', (t) => {
+test('S1, S3: copying only the changed keys reproduces a table, despite concurrent writes', (t) => {
   const rounds = fc.array(fc.tuple(changes, changes, fc.boolean()), { minLength: 2, maxLength: 4 });
   const property = fc.property(rounds, (all) => {
     const subject = new Subject();
@@ -122,7 +122,7 @@ test('S4: a key that is written 1,000 times is recorded as one change', (t) => {
   );
 });
 
-test('S11: the tracker still reports removed keys as changed after it has discarded their names', (t) => {
+test('S11: removed keys are still reported as changed after their names are discarded to save memory', (t) => {
   const subject = new Subject();
   const keys = Array.from({ length: 3000 }, (_, key) => key);
   const apply = (kind: Change['kind'], some: readonly number[]): void =>
@@ -146,7 +146,7 @@ test('S11: the tracker still reports removed keys as changed after it has discar
   t.true(subject.notes.bytes < bytes / 2);
 });
 
-test('S37: a change tracker restored from a summary reports the same changed keys as the original', (t) => {
+test('S37: a change tracker reports the same changed keys after it is saved and restored', (t) => {
   const keys = Array.from({ length: 41 }, (_, key) => key);
   const small = changes.map((all) => all.map((change) => ({ ...change, bytes: 1 })));
   const property = fc.property(small, fc.array(small, { minLength: 2, maxLength: 4 }), (stored, rounds) => {
@@ -199,7 +199,7 @@ test('S11: with few changes, a key range is reported as changed exactly if one o
   t.notThrows(() => fc.assert(property, { numRuns: 100 }));
 });
 
-test('S11: a summary of 20,000 removals is under 64 KiB and still shows which key prefixes changed', (t) => {
+test('S11: the tracker summarizes 20,000 removed keys by prefix in less than 64 KiB', (t) => {
   const subject = new Subject();
   const names = Array.from({ length: 20_000 }, (_, index) => `app/${index % 2 ? 'rate' : 'session'}/${index * 7919}`);
   for (const name of names) putAndRemove(subject, name);

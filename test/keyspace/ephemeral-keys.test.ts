@@ -34,7 +34,7 @@ function persistentOf(model: Map<number, number>): Map<number, number> {
   return new Map([...model].filter(([, lifetime]) => lifetime !== EPHEMERAL));
 }
 
-test('a key is ephemeral exactly if its last put was ephemeral, and then it has no deadline', (t) => {
+test('a key is ephemeral exactly if its most recent put was ephemeral', (t) => {
   const property = fc.property(changes, (all) => {
     const { table, model } = new Subject().apply(all);
     for (const [name, lifetime] of model) {

@@ -30,7 +30,7 @@ test('R23: listing the expired keys does not remove them', (t) => {
   t.is(expiration.size, 1);
 });
 
-test('without deadlines, nothing expires and no memory is allocated', (t) => {
+test('the expiry index allocates no memory while no key has a deadline', (t) => {
   const expiration = new Expiration();
   expiration.set(5, 0, CAPACITY);
   t.is(expiration.dueSlot(Number.MAX_SAFE_INTEGER), -1);
@@ -39,7 +39,7 @@ test('without deadlines, nothing expires and no memory is allocated', (t) => {
   t.is(expiration.bytes, 0);
 });
 
-test('the old deadline no longer applies after it is changed or removed', (t) => {
+test('a key does not expire at its old deadline after the deadline is changed or removed', (t) => {
   const expiration = new Expiration();
   expiration.set(1, 100, CAPACITY);
   expiration.set(2, 200, CAPACITY);
@@ -63,7 +63,7 @@ test('a key is reported as expired only once, even if its deadline was changed a
   t.deepEqual(dueSlots(expiration, 500), [2]);
 });
 
-test('dueSlots returns the keys that expired first if not all fit into the output array', (t) => {
+test('dueSlots() returns the earliest expired keys if the output array is too small for all', (t) => {
   const expiration = new Expiration();
   for (let slot = 0; slot < 10; slot++) expiration.set(slot, 1000 - slot, CAPACITY);
   t.deepEqual(dueSlots(expiration, 995, 3), [9, 8, 7]);

@@ -160,7 +160,7 @@ test('the index shrinks as keys are removed', (t) => {
   }
 });
 
-test('an insertion reads few keys, even if all keys share a long prefix', (t) => {
+test('inserting a key compares it with few stored keys, even if all share a long prefix', (t) => {
   const keys = NUMBERED.map((key) => 'shared/'.repeat(20) + key);
   // The hash table accounts for one read per insertion.
   t.true(filledWith(keys).index.reads < 2.5 * keys.length);

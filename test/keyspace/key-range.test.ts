@@ -24,7 +24,7 @@ function keyIn(keys: KeyTable, slot: number): string {
   return key.toString('latin1');
 }
 
-test('a range over several tables agrees with a filtered, sorted array', (t) => {
+test('a range scan over several tables returns the matching keys in sorted order', (t) => {
   const range = new KeyRange();
   const merge = new RangeMerge();
   const allKeys = fc.uniqueArray(text(1), { maxLength: 200, size: 'max' });

@@ -256,7 +256,7 @@ test('a put without a deadline clears the previous deadline', (t) => {
   t.is(table.dueSlot(5000), -1);
 });
 
-test('a key that reuses the slot of a removed key does not inherit its deadline', (t) => {
+test('a new key does not inherit the expiry time of a removed key whose storage it reuses', (t) => {
   const table = new KeyTable(new Arena());
   const slot = putText(table, 'k', 'v', 1000);
   table.remove(slot);

@@ -94,7 +94,7 @@ test('a lock upgrade can deadlock with another owner, but not with the lock that
   t.deepEqual(flowsOf(deadlocksIn([lock(1, [own, other], [converting]), third], AFTER_MS)), [[1, 2]]);
 });
 
-test('a deadlock is found if it involves a lock conversion queued behind another conversion', (t) => {
+test('a deadlock is found if it involves one lock upgrade queued behind another', (t) => {
   const grants = [1, 2, 3].map((flow) => grant(flow, 5, concurrentRead));
   const first = wait(1, 900, { mode: protectedRead, converts: { epoch: 1, operation: 5 } });
   const second = wait(2, 800, { mode: concurrentWrite, converts: { epoch: 1, operation: 5 } });
@@ -117,7 +117,7 @@ test('deadlock detection treats different leases of the same client as one owner
   t.is(deadlocksIn(locks, AFTER_MS).length, 1);
 });
 
-test('intersectReports keeps only the waiters and holders that appear in both lock reports', (t) => {
+test('intersectReports() keeps only the waiters and holders present in both lock table snapshots', (t) => {
   const first = [lock(1, [grant(1, 5), grant(3, 5)], [wait(2, 900), wait(4, 800)])];
   const [both] = agreed(first, [lock(1, [grant(1, 5), grant(3, 7)], [wait(2, 950), wait(5, 600)])]);
   t.deepEqual(both?.grants, [grant(1, 5)]);
@@ -183,7 +183,7 @@ for (const [name, crowd] of Object.entries(crowds)) {
   });
 }
 
-test('a deadlock that involves the last of 20,000 waiters fails only one request, not the queue', (t) => {
+test('resolving a deadlock that involves the last of 20,000 waiters fails only one request', (t) => {
   const queue = range(20_000, (flow) => wait(flow, 600), 2);
   const locks = [lock(1, [grant(1, 5)], queue), lock(2, [grant(20_001, 6)], [wait(1, 900)])];
   t.deepEqual(flowsOf(deadlocksIn(locks, AFTER_MS)), [[20_001, 1]]);
@@ -323,7 +323,7 @@ test('for random locks, the search finds only real deadlocks and resolves all of
   );
 });
 
-test('a deadlock is reported only if it exists in both of two successive lock reports', (t) => {
+test('a deadlock is reported only if it appears in two successive snapshots of the locks', (t) => {
   fc.assert(
     fc.property(someLocks, fc.func(fc.boolean()), (locks, stays) => {
       const second = locks.map((one) => ({

@@ -39,7 +39,7 @@ test('L5: readers that come later do not starve a writer', (t) => {
   t.deepEqual(locks.waiters('a'), ['carl read']);
 });
 
-test('L7: a request in null mode is granted immediately, regardless of holders and waiters', (t) => {
+test("L7: a placeholder lock (mode 'null') is granted immediately, regardless of holders and waiters", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   locks.acquire('a', 'bert', 'write');
@@ -73,7 +73,7 @@ test('L7: an upgrade waits for the other readers and has priority over queued re
   t.is(locks.table.waiting, 2);
 });
 
-test('L7: a non-waiting upgrade that fails leaves the held mode unchanged', (t) => {
+test('L7: a holder keeps its lock mode when its attempt to upgrade without waiting fails', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'read');
@@ -93,7 +93,7 @@ test('L7, L10: if two readers both upgrade to write, the second is rejected as a
   t.deepEqual(locks.holders('a'), ['anna write 5']);
 });
 
-test('L7: two waiting conversions are a deadlock only if each blocks the other', (t) => {
+test('L7: two waiting lock upgrades are a deadlock only if each blocks the other', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'protected write');
   locks.acquire('a', 'bert', 'concurrent read');
@@ -108,7 +108,7 @@ test('L7: two waiting conversions are a deadlock only if each blocks the other',
   t.deepEqual(locks.holders('a'), ['bert read 9', 'anna read 8']);
 });
 
-test('L5, L7: holders that keep upgrading and downgrading cannot starve a waiting conversion', (t) => {
+test("L5, L7: holders that keep upgrading and downgrading cannot starve another holder's upgrade", (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl']) locks.acquire('a', who, 'concurrent read');
   locks.convert('a', 'bert', 'concurrent write');
@@ -123,7 +123,7 @@ test('L5, L7: holders that keep upgrading and downgrading cannot starve a waitin
   t.deepEqual(locks.news, ['carl concurrent write', 'bert concurrent write']);
 });
 
-test('L5, L7: a conversion that is compatible with the holders still waits behind a blocked one', (t) => {
+test('L5, L7: a lock upgrade waits behind an earlier one, even if it conflicts with no holder', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl']) locks.acquire('a', who, 'concurrent read');
   locks.convert('a', 'bert', 'read');
@@ -133,7 +133,7 @@ test('L5, L7: a conversion that is compatible with the holders still waits behin
   t.deepEqual(locks.news, ['carl read']);
 });
 
-test("L7: a holder's upgrade skips ahead of a waiting upgrade that the holder blocks anyway", (t) => {
+test('L7: a holder can upgrade ahead of an earlier upgrade that is waiting for that holder', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl']) locks.acquire('a', who, 'concurrent read');
   t.is(locks.convert('a', 'anna', 'write'), 'queued');
@@ -143,7 +143,7 @@ test("L7: a holder's upgrade skips ahead of a waiting upgrade that the holder bl
   t.deepEqual(locks.waiters('a'), ['bert concurrent write']);
 });
 
-test("L5, L7: a holder's upgrade queues behind the waiting upgrades that the holder does not block", (t) => {
+test('L5, L7: a holder cannot upgrade ahead of an earlier upgrade that waits only for other holders', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl', 'dora']) locks.acquire('a', who, 'concurrent read');
   locks.convert('a', 'dora', 'concurrent write');
@@ -157,7 +157,7 @@ test("L5, L7: a holder's upgrade queues behind the waiting upgrades that the hol
   t.deepEqual(locks.news, ['carl concurrent write']);
 });
 
-test('L7, L10: a deadlock of two conversions is reported immediately, even if others are waiting', (t) => {
+test('L7, L10: a deadlock of two lock upgrades is reported immediately, even if others are waiting', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl', 'dora']) locks.acquire('a', who, 'concurrent read');
   locks.convert('a', 'dora', 'concurrent write');
@@ -168,7 +168,7 @@ test('L7, L10: a deadlock of two conversions is reported immediately, even if ot
   t.is(locks.convert('a', 'dora', 'protected write'), 'granted', 'anna and bert wait for dora in any case');
 });
 
-test('L7: a downgrade is immediate, keeps the fencing token and admits compatible waiters', (t) => {
+test('L7: a lock downgrade takes effect immediately and keeps the fencing token', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   locks.acquire('a', 'bert', 'read');
@@ -178,7 +178,7 @@ test('L7: a downgrade is immediate, keeps the fencing token and admits compatibl
   t.deepEqual(locks.holders('a'), ['anna read 1', 'bert read 4', 'carl read 4']);
 });
 
-test("L7: a lock cannot be converted directly between the modes 'concurrent write' and 'protected read'", (t) => {
+test("L7: a held lock cannot switch directly between the modes 'concurrent write' and 'protected read'", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent write');
   locks.acquire('a', 'bert', 'read');
@@ -193,7 +193,7 @@ test("L7: a lock cannot be converted directly between the modes 'concurrent writ
   t.deepEqual(locks.holders('a'), ['anna read 7', 'bert read 6']);
 });
 
-test('L5, L7: a conversion from null mode queues like a new request', (t) => {
+test("L5, L7: upgrading a placeholder lock (mode 'null') queues like a new request", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'null');
@@ -212,7 +212,7 @@ test('L5, L7: a conversion from null mode queues like a new request', (t) => {
   t.deepEqual(locks.holders('a'), ['bert read 8', 'dora read 8']);
 });
 
-test('L5, L7: readers that keep converting to null mode and back do not starve a writer', (t) => {
+test('L5, L7: readers that keep downgrading and upgrading their locks do not starve a writer', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'read');
@@ -225,7 +225,7 @@ test('L5, L7: readers that keep converting to null mode and back do not starve a
   t.deepEqual(locks.waiters('a'), ['anna read', 'bert read']);
 });
 
-test('L7: a conversion from null mode that conflicts with no holder is granted immediately', (t) => {
+test("L7: a placeholder lock (mode 'null') is upgraded immediately if no holder conflicts", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'null');
   locks.acquire('a', 'bert', 'read');
@@ -233,7 +233,7 @@ test('L7: a conversion from null mode that conflicts with no holder is granted i
   t.deepEqual(locks.holders('a'), ['anna read 3', 'bert read 2']);
 });
 
-test("L7: a holder's upgrade has priority over queued requests, unless the lock is held in null mode", (t) => {
+test("L7: an upgrade has priority over queued requests, except from a placeholder lock (mode 'null')", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent read');
   locks.acquire('a', 'bert', 'read');
@@ -249,7 +249,7 @@ test("L7: a holder's upgrade has priority over queued requests, unless the lock 
   t.deepEqual(locks.news, ['dora concurrent read']);
 });
 
-test('L5, L7: a cancelled conversion from null mode leaves the queue and keeps the lock in null mode', (t) => {
+test("L5, L7: a placeholder lock (mode 'null') stays held when its waiting upgrade is cancelled", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'null');
@@ -267,7 +267,7 @@ test('L5, L7: a cancelled conversion from null mode leaves the queue and keeps t
   t.deepEqual(locks.holders('a'), ['anna read 1', 'carl read 5']);
 });
 
-test('L5, L7: cancelling a conversion keeps the held mode and admits the waiters behind it', (t) => {
+test('L5, L7: cancelling a lock upgrade unblocks the requests queued behind it', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'read');
@@ -279,7 +279,7 @@ test('L5, L7: cancelling a conversion keeps the held mode and admits the waiters
   t.is(locks.table.conversionOf(locks.grantOf('a', 'anna')), undefined);
 });
 
-test('L5, L7: reverting a granted upgrade restores the previous mode, token and request', (t) => {
+test('L5, L7: undoing a granted lock upgrade restores the previous mode and fencing token', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.convert('a', 'anna', 'write');
@@ -323,7 +323,7 @@ test('L5, L7: after an upgrade and a downgrade, another upgrade can be reverted'
   t.deepEqual(locks.holders('a'), ['anna concurrent read 2']);
 });
 
-test('L9: a fencing token is valid only while the lock is held in a mode that may write', (t) => {
+test('L9: a fencing token is valid only while the lock is held in a mode that allows writing', (t) => {
   const locks = new NamedLocks();
   const counts = ['null', 'concurrent read', 'concurrent write', 'read', 'protected write', 'write'] as const;
   const found = counts.filter((mode) => {
@@ -333,7 +333,7 @@ test('L9: a fencing token is valid only while the lock is held in a mode that ma
   t.deepEqual(found, ['concurrent write', 'protected write', 'write']);
 });
 
-test('L9: checking a fencing token or finding the exclusive holder does not scan non-writing holders', (t) => {
+test('L9: checking a fencing token does not scan all holders of the lock', (t) => {
   const locks = new NamedLocks();
   for (let count = 0; count < 100; count += 1) locks.acquire('a', 'anna', 'null');
   locks.acquire('a', 'bert');
@@ -366,7 +366,7 @@ test("L7: the list of a lock's holders has the writers first, then the others", 
   t.deepEqual(locks.holders('a'), ['bert null 2', 'anna concurrent read 1']);
 });
 
-test('L9: the token from before an upgrade stays valid if the previous mode could write', (t) => {
+test('L9: a fencing token stays valid after a lock upgrade if the previous mode allowed writing', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'protected write');
   locks.convert('a', 'anna', 'write');
@@ -376,7 +376,7 @@ test('L9: the token from before an upgrade stays valid if the previous mode coul
   t.deepEqual([locks.isFence('b', 3), locks.isFence('b', 4)], [false, true]);
 });
 
-test('L9: a downgrade to a read mode invalidates both the current and the previous fencing token', (t) => {
+test("L9: downgrading a lock to a read mode invalidates all of its holder's fencing tokens", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent write');
   locks.convert('a', 'anna', 'write');
@@ -404,7 +404,7 @@ test('L9: the fencing token of a writer stays valid while its upgrade is waiting
   );
 });
 
-test('L7: releasing a lock also cancels its pending conversion', (t) => {
+test('L7: releasing a lock also cancels its pending upgrade', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   const anna = locks.last;
@@ -427,7 +427,7 @@ test('L7: a lock is removed from the table after its 100 readers have released i
   t.is(locks.acquire('a', 'bert', 'write'), 'granted');
 });
 
-test('L13: a lock abandoned by its holder stays unavailable until its lock-delay ends', (t) => {
+test('L13: a lock whose holder died stays unavailable for a safety delay (the lock-delay)', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna');
   const { table } = locks;
@@ -448,7 +448,7 @@ test('L13: a lock abandoned by its holder stays unavailable until its lock-delay
   t.is(requests.abandonedCount, 0);
 });
 
-test('L13: the lock-delay of an abandoned read lock blocks writers but not readers', (t) => {
+test('L13: the safety delay after a reader dies blocks writers but not readers', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.abandon('a', 'anna', 5000);
@@ -460,7 +460,7 @@ test('L13: the lock-delay of an abandoned read lock blocks writers but not reade
   t.deepEqual(locks.news, ['carl write']);
 });
 
-test('L13: readers that abandon a shared lock each block it until their own lock-delay ends', (t) => {
+test('L13: a writer waits until the safety delay of every dead reader has ended', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   for (const who of ['bert', 'carl', 'dora']) locks.acquire('a', who, 'read');
@@ -488,7 +488,7 @@ test('L13: readers that abandon a shared lock each block it until their own lock
   t.deepEqual(locks.news, ['anna write']);
 });
 
-test('L13: the end of a lock-delay does not affect a live holder with the same token', (t) => {
+test('L13: a live reader keeps its lock when the safety delay of a dead reader ends', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   for (const who of ['bert', 'carl']) locks.acquire('a', who, 'read');

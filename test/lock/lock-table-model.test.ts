@@ -99,39 +99,39 @@ function compare({ keys, modes, numRuns }: Runs): Map<string, number> {
   return done;
 }
 
-test('L1, L2, L5, L7, L9, L13: the lock table agrees with its model in all modes on several keys', (t) => {
+test('L1, L2, L5, L7, L9, L13: the lock table matches a reference model in all modes on several keys', (t) => {
   const done = compare({ keys: 3, modes: ALL, numRuns: 200 });
   for (const act of Object.keys(acts)) t.true((done.get(act) ?? 0) > 10, `${act}: ${done.get(act)}`);
 });
 
-test('L1, L2, L5, L7, L9, L13: the lock table agrees with its model in all modes on one key', (t) => {
+test('L1, L2, L5, L7, L9, L13: the lock table matches a reference model in all modes on one key', (t) => {
   const done = compare({ keys: 1, modes: ALL, numRuns: 300 });
   const rare = ['sideways', 'in line', 'that waits', 'that is undone', 'that is not undone'];
   for (const what of [...rare.map((word) => `a conversion ${word}`), 'a deadlock'])
     t.true((done.get(what) ?? 0) > 10, `${what}: ${done.get(what)}`);
 });
 
-test('L5, L7: the lock table agrees with its model for readers and writers', (t) => {
+test('L5, L7: the lock table matches a reference model for readers and writers', (t) => {
   compare({ keys: 1, modes: [protectedRead, protectedRead, protectedRead, exclusive], numRuns: 150 });
   t.pass();
 });
 
-test('L5, L7: the lock table agrees with its model when conversions from null mode are queued', (t) => {
+test("L5, L7: the lock table matches a reference model when placeholder locks (mode 'null') are upgraded", (t) => {
   const done = compare({ keys: 1, modes: [LockMode.null, LockMode.null, protectedRead, exclusive], numRuns: 250 });
   t.true((done.get('a conversion in line') ?? 0) > 200, `${done.get('a conversion in line')}`);
 });
 
-test('L7: the lock table agrees with its model when concurrent write and protected read are mixed', (t) => {
+test("L7: the lock table matches a reference model for the modes 'concurrent write' and 'protected read'", (t) => {
   compare({ keys: 1, modes: [concurrentRead, concurrentWrite, protectedRead, protectedWrite], numRuns: 250 });
   t.pass();
 });
 
-test('L1, L6: the lock table agrees with its model for exclusive locks', (t) => {
+test('L1, L6: the lock table matches a reference model for exclusive locks', (t) => {
   compare({ keys: 2, modes: [exclusive], numRuns: 80 });
   t.pass();
 });
 
-test('L2: a session that holds one lock several times gets a distinguishable grant each time', (t) => {
+test('L2: each acquisition stays distinguishable when a session holds one shared lock several times', (t) => {
   const locks = new CheckedLocks(KEYS, SESSIONS);
   for (const mode of [protectedRead, protectedRead, concurrentRead]) locks.acquire('a', 0, mode, 0, true);
   const grants = locks.model.requests.map(({ grant }) => grant as Grant);

@@ -100,7 +100,7 @@ test('L5: cancelling the first waiter admits the compatible waiters behind it', 
   t.deepEqual(locks.holders('a'), ['anna read 1', 'carl read 5', 'dora read 5']);
 });
 
-test('L5: waits and grants can be looked up by session and request sequence number', (t) => {
+test('L5: waiting and granted lock requests can be looked up by session and sequence number', (t) => {
   const locks = new NamedLocks();
   const { table } = locks;
   locks.acquire('a', 'anna');
@@ -134,7 +134,7 @@ test('L6: the held locks and the waits of a session are listed oldest first', (t
   t.is(table.firstWait(CARL), NONE);
 });
 
-test('L6: findHolder identifies a shared grant by session, token and request sequence number', (t) => {
+test('L6: findHolder() tells apart two read locks with the same session and fencing token', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'bert');
   locks.acquire('a', 'anna', 'read');
@@ -197,7 +197,7 @@ test('iterating over the lock table yields every held lock with its key', (t) =>
   t.true(table.bytes > 0);
 });
 
-test('L12: scanCost counts all locks of a session if two of them have the same sequence number', (t) => {
+test('L12: scanCost() estimates a scan of all locks of a session if two share a sequence number', (t) => {
   const { table } = new NamedLocks();
   const key = Buffer.from('l');
   for (let held = 0; held < 4096; held += 1) {

@@ -43,7 +43,7 @@ test('L12: a lookup in a session with 20,000 requests does not scan the other re
   t.is(chains.bytes, 0, 'the index is freed');
 });
 
-test('no index is built for a session with few requests', (t) => {
+test('a session with few lock requests allocates no lookup index', (t) => {
   const counted = new Counted();
   for (let request = 0; request < INDEXED_MIN; request += 1) counted.append(0, request, request);
   t.is(counted.chains.find(0, INDEXED_MIN - 1), INDEXED_MIN - 1);

@@ -32,7 +32,7 @@ test('an append message is limited in size but always carries at least one entry
   t.deepEqual(sizes, [1, 1, 1, 1]);
 });
 
-test('proposals made in the same turn are sent in one append message', (t) => {
+test('proposals made before the leader next sends messages are batched into one append message', (t) => {
   const node = new Single();
   node.elect();
   node.acknowledge(2);
@@ -42,7 +42,7 @@ test('proposals made in the same turn are sent in one append message', (t) => {
   t.is(appends[0]?.type === 'append' && appends[0].entries.length, 3);
 });
 
-test('the leader rejects a proposal that exceeds the limit on entry, uncommitted or log bytes', (t) => {
+test('the leader rejects a proposal if the entry, the uncommitted entries or the log would be too large', (t) => {
   const node = new Single({
     settings: { entryBytesMax: 100, uncommittedBytesMax: 300, logBytesMax: 1000, compactBytes: 900 },
   });

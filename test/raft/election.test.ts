@@ -4,7 +4,7 @@ import { ElectionClock, electionTimeoutMs, seniorityRank } from '../../src/raft/
 import { defaultRaftSettings } from '../../src/raft/settings.ts';
 import { noDice } from './support/messages.ts';
 
-test('seniorityRank counts the voters older than a node, excluding the failed leader', (t) => {
+test('seniorityRank() counts the voters that joined before a node, excluding the failed leader', (t) => {
   for (const [seniority, voters, self, leader, rank] of [
     [[1, 2, 3], [1, 2, 3], 1, 0, 0],
     [[1, 2, 3], [1, 2, 3], 3, 0, 2],
@@ -18,7 +18,7 @@ test('seniorityRank counts the voters older than a node, excluding the failed le
   }
 });
 
-test('the election timeout is 600 ms, plus 100 ms per older voter, plus up to 50 ms of jitter', (t) => {
+test('the election timeout is 600 ms, plus 100 ms per longer-serving voter, plus up to 50 ms of jitter', (t) => {
   const random = new Prng(1);
   for (const rank of [0, 1, 5]) {
     const drawn = Array.from({ length: 2000 }, () => electionTimeoutMs(defaultRaftSettings, rank, random));

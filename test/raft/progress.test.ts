@@ -5,7 +5,7 @@ import { entry } from './support/messages.ts';
 
 const settings = { ...defaultRaftSettings, inFlightMessagesMax: 2 };
 
-test('while probing a follower, the leader sends one append and waits for the next heartbeat reply', (t) => {
+test("the leader sends one append per heartbeat while it searches for a follower's last matching entry", (t) => {
   const progress = new Progress(2, 5, settings, 0);
   progress.roundSent = 3;
   progress.sent([entry(5, 1)]);
@@ -17,7 +17,7 @@ test('while probing a follower, the leader sends one append and waits for the ne
   t.false(progress.isPaused);
 });
 
-test('in the replicate state, the leader sends appends up to the in-flight limit', (t) => {
+test("the leader pipelines appends up to the in-flight limit once a follower's log matches", (t) => {
   const progress = new Progress(2, 5, settings, 0);
   progress.accepted(4, 0);
   t.is(progress.state, 'replicate');
@@ -35,7 +35,7 @@ test('in the replicate state, the leader sends appends up to the in-flight limit
   t.false(progress.isPaused);
 });
 
-test('a rejected append returns the follower to the probe state, never below its match index', (t) => {
+test("after a rejected append, the leader backs up, but never below the follower's match index", (t) => {
   const progress = new Progress(2, 9, settings, 0);
   t.false(progress.rejected(7, 3), 'the rejection is not for the probe in flight');
   t.true(progress.rejected(8, 3));

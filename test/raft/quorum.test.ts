@@ -30,7 +30,7 @@ test('with no voters, nothing reaches a majority and no election is won', (t) =>
   t.not(tally([], new Map()), 'won');
 });
 
-test('tally reports an election as won, lost or open, and ignores votes from non-voters', (t) => {
+test('tally() reports an election as won, lost or undecided, and ignores votes from non-voters', (t) => {
   for (const [voters, granted, refused, standing] of [
     [[1], [1], [], 'won'],
     [[1, 2], [1], [], 'open'],

@@ -9,7 +9,7 @@ function logOf(terms: readonly number[], committed = 0): RaftLog {
   return new RaftLog(start, entriesOf(terms), committed);
 }
 
-test('termAt returns terms from the base index to the last index, and UNKNOWN_TERM elsewhere', (t) => {
+test('termAt() returns UNKNOWN_TERM for an index before the snapshot or after the last entry', (t) => {
   const log = new RaftLog({ index: 5, term: 2 }, [entry(6, 3), entry(7, 4)], 5);
   t.deepEqual(
     [4, 5, 6, 7, 8].map((index) => log.termAt(index)),
@@ -19,7 +19,7 @@ test('termAt returns terms from the base index to the last index, and UNKNOWN_TE
   t.is(log.lastTerm, 4);
 });
 
-test('lastNotAbove finds the last entry that exceeds neither the given index nor the given term', (t) => {
+test('lastNotAbove() finds the last entry at or below a given index and term', (t) => {
   const log = logOf([1, 1, 3, 3, 5]);
   for (const [index, term, at, atTerm] of [
     [5, 5, 5, 5],

@@ -441,7 +441,7 @@ test('thesis 4.1: a membership change is rejected while another one is uncommitt
   t.is(node.change('add-learner', 5), '3/1');
 });
 
-test('2015 erratum: a leader rejects membership changes until it has committed an entry of its term', (t) => {
+test('a new leader rejects membership changes until it has committed an entry of its own term', (t) => {
   const node = new Single({ terms: [1] });
   node.elect();
   t.is(node.change('remove', 3), 'term-not-committed');
@@ -512,7 +512,7 @@ test('thesis 6.2: a leader steps down after an election timeout without contact 
   t.is(node.status.term, 1);
 });
 
-test('the unused ReadIndex messages get no reply, but a higher term in them deposes the leader', (t) => {
+test('ReadIndex messages get no reply, but one with a higher term makes the leader step down', (t) => {
   const node = new Single();
   node.elect();
   node.acknowledge(2);

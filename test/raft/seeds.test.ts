@@ -24,7 +24,7 @@ test('Raft stays safe and recovers in every seeded simulation, and every kind of
   );
 });
 
-test('a simulation gives the same counts when it is run again with the same seed', (t) => {
+test('a Raft simulation produces the same event counts when it is rerun with the same seed', (t) => {
   const first: Counts = runSeed(7, 10_000);
   t.deepEqual(runSeed(7, 10_000), first);
 });

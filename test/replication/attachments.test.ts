@@ -21,7 +21,7 @@ function record(attachments: Attachments, slot: number, sequence: number): void 
   attachments.outcomes.record(slot, sequence, 0, RecordStatus.applied, 9, 4, 0, 0);
 }
 
-test('R22: an attached session is found by its ID, or by the epoch and operation that attached it', (t) => {
+test('R22: a client session can be looked up by its ID or by the log entry that registered it', (t) => {
   const attachments = new Attachments();
   const slot = add(attachments, 'ab', 9, 2);
   t.is(attachments.find(9, 2), slot);
@@ -36,14 +36,14 @@ test('R22: an attached session is found by its ID, or by the epoch and operation
   t.is(attachments.atSlot(-1), null);
 });
 
-test('R22: a session that was attached in an epoch above 2³¹ is found', (t) => {
+test('R22: a client session can be looked up if it was registered in an epoch above 2³¹', (t) => {
   const attachments = new Attachments();
   const slot = add(attachments, 'ab', 2 ** 32 - 1, 2 ** 31 - 1);
   t.is(attachments.find(2 ** 32 - 1, 2 ** 31 - 1), slot);
   t.is(attachments.epoch(slot), 2 ** 32 - 1);
 });
 
-test('R22: a session that is removed and attached again inherits none of its earlier state', (t) => {
+test('R22: a client session that is removed and registered again keeps none of its earlier state', (t) => {
   const attachments = new Attachments();
   const former = add(attachments, 'ab', 9, 2);
   record(attachments, former, 1);
@@ -57,7 +57,7 @@ test('R22: a session that is removed and attached again inherits none of its ear
   t.false(attachments.renewals.isEnding(present));
 });
 
-test('R22: sessions attached by the same operation number in different epochs are distinct', (t) => {
+test('R22: two client sessions registered at the same log offset of different epochs are distinct', (t) => {
   const attachments = new Attachments();
   const older = add(attachments, 'ab', 9, 2);
   const newer = add(attachments, 'cd', 10, 2);
@@ -99,7 +99,7 @@ test('R22: stored request results count toward memory use until the client ackno
   t.true(attachments.bytes < bytes);
 });
 
-test('a session with at most one stored request outcome uses less than 200 bytes', (t) => {
+test('a client session with at most one stored request result uses less than 200 bytes', (t) => {
   const arena = new Arena();
   const attachments = new Attachments(arena);
   const sessions = 1000;
@@ -111,7 +111,7 @@ test('a session with at most one stored request outcome uses less than 200 bytes
   t.is(arena.usedBytes, 0);
 });
 
-test('discard() frees all memory of the attached sessions', (t) => {
+test('discard() frees the memory of all registered client sessions', (t) => {
   const arena = new Arena();
   const attachments = new Attachments(arena);
   for (const sequence of [0, 100, 4000]) record(attachments, add(attachments, `${sequence}`, 9, sequence), sequence);
@@ -120,7 +120,7 @@ test('discard() frees all memory of the attached sessions', (t) => {
   t.is(arena.usedBytes, 0);
 });
 
-test('session lookups agree with a Map after random attaches and removals', (t) => {
+test('session lookups agree with a Map after random registrations and removals', (t) => {
   const revision = fc.record({ epoch: fc.integer({ min: 1, max: 3 }), operation: fc.integer({ min: 1, max: 12 }) });
   const run = fc.property(fc.array(revision, { maxLength: 80 }), (revisions) => {
     const arena = new Arena();

@@ -109,7 +109,7 @@ const step = fc.oneof(
   },
 );
 
-test("over lossy links, the log of each backup is a prefix of the primary's and finally equals it", (t) => {
+test("each backup's log converges to the primary's log despite lost messages", (t) => {
   const run = fc.property(fc.array(step, { maxLength: 80 }), (steps) => {
     const world = new World();
     for (const one of steps) {

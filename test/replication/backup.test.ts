@@ -65,7 +65,7 @@ test('R6: an empty backup rejects an entry from the middle of the log and reques
   t.is(backup.replica.log.next, 0);
 });
 
-test('R2: a backup that has promised a newer epoch rejects entries from the old primary', (t) => {
+test('R2: a backup rejects entries from the old primary once it has accepted a newer epoch', (t) => {
   const backup = backupAt(1);
   backup.replica.promise(6);
   t.is(accept(backup, { ...plain(5, 2), configuration: 5 }), stale);
@@ -73,7 +73,7 @@ test('R2: a backup that has promised a newer epoch rejects entries from the old 
   t.is(accept(backup, { ...plain(5, 2), configuration: 6 }), held);
 });
 
-test('R2: promising an epoch below an earlier promise throws an AssertionError', (t) => {
+test('R2: a replica throws an AssertionError if it is told to go back to an older epoch', (t) => {
   const { replica } = backupAt(1);
   replica.promise(6);
   t.throws(() => replica.promise(5), { name: 'AssertionError', message: /R2/ });
@@ -113,7 +113,7 @@ test('R15: a backup truncates entire epochs that the primary does not have', (t)
   );
 });
 
-test("R15: a backup that cannot append a new primary's entry reports the last entry that they may share", (t) => {
+test("R15: on a log mismatch, a backup reports its last entry that could match the new primary's log", (t) => {
   for (const [sent, epoch, operation] of [
     [barrier(7, 5, 3), 5, 2],
     [barrier(7, 6, 2), 5, 2],
@@ -130,7 +130,7 @@ test("R15: a backup that cannot append a new primary's entry reports the last en
   }
 });
 
-test('R15: when a backup rejects a batch, it reports the earliest gap of that batch', (t) => {
+test('R15: a backup reports the first missing entry when it rejects several entries in a row', (t) => {
   const backup = new Backup(fill(fill(new Replica(), 3, 4), 5, 2));
   for (const sent of [barrier(7, 4, 9), plain(7, 2), barrier(8, 7, 2), plain(8, 2)]) {
     t.is(accept(backup, { ...sent, configuration: 9 }), mismatch);
@@ -165,7 +165,7 @@ test('R15: wouldTruncateCommitted is false for entries that leave the committed 
     t.false(backup.wouldTruncateCommitted(backup.appendPositionOf(epoch, operation, raw, 0)));
 });
 
-test('R15: resending the first entry of a committed and compacted epoch truncates nothing', (t) => {
+test('R15: a backup truncates nothing when it receives an already compacted entry again', (t) => {
   const backup = new Backup(fill(fill(fill(new Replica(), 3, 2), 5, 2), 6, 3));
   backup.committed(6, 2);
   backup.replica.dropBefore(backup.replica.commit);
@@ -173,7 +173,7 @@ test('R15: resending the first entry of a committed and compacted epoch truncate
   t.is(accept(backup, barrier(3, 0, 0)), held);
 });
 
-test('a replica still knows the epoch and operation of the entry just before its compacted log', (t) => {
+test('a replica remembers the revision of the last entry removed by log compaction', (t) => {
   const backup = new Backup(fill(fill(new Replica(), 3, 2), 5, 1));
   backup.committed(5, 1);
   backup.replica.dropBefore(2);
@@ -198,7 +198,7 @@ test('R15: a backup rejects an entry from an epoch that is missing from its log'
   t.deepEqual(describeLog(backup.replica.log), ['3.1 barrier 0.0', '3.2 entry 2', '3.3 entry 3']);
 });
 
-test('the commit point of a backup never exceeds its log and never decreases', (t) => {
+test("a backup's commit index never decreases or passes the end of its log", (t) => {
   const backup = backupAt(3);
   t.true(backup.committed(5, 2));
   t.is(backup.replica.commit, 2);
@@ -209,14 +209,14 @@ test('the commit point of a backup never exceeds its log and never decreases', (
   t.is(backup.replica.commit, 3);
 });
 
-test('R5: a backup ignores a commit point from any epoch but that of its last entry', (t) => {
+test('R5: a backup ignores a commit index whose epoch differs from that of its last entry', (t) => {
   const backup = backupAt(3);
   t.false(backup.committed(4, 3));
   t.false(backup.committed(6, 3));
   t.is(backup.replica.commit, 0);
 });
 
-test('R5: a backup commits the previous epoch only once an entry of the new epoch is committed', (t) => {
+test('R5: a backup commits entries of the previous epoch only once an entry of the new epoch is committed', (t) => {
   const backup = backupAt(3);
   accept(backup, barrier(6, 5, 3));
   t.false(backup.committed(6, 0));
@@ -248,7 +248,7 @@ test('R21: after installing a snapshot, a backup continues its log at the snapsh
   t.is(replica.commit, 21);
 });
 
-test('R21: installing a snapshot older than the commit point throws an AssertionError', (t) => {
+test('R21: installing a snapshot older than the commit index throws an AssertionError', (t) => {
   const backup = backupAt(4);
   backup.committed(5, 4);
   const start = [{ epoch: 5, start: 0 }];
@@ -277,13 +277,13 @@ function backupWithFastReading(): Backup {
   return backup;
 }
 
-test('R23: a backup adopts the clock of a new primary, even if that sets its own log time back', (t) => {
+test('R23: a backup adopts the clock of a new primary, even if that moves its time backwards', (t) => {
   const backup = backupWithFastReading();
   accept(backup, { ...barrier(6, 5, 3), nowMs: 400 });
   t.is(backup.replica.logTimeAt(450), 1050);
 });
 
-test('R23: a backup that truncates its log resets its log time to that of the replacing entry', (t) => {
+test("R23: a backup that overwrites a log entry resets its clock to the new entry's timestamp", (t) => {
   const backup = backupAt(3);
   accept(backup, barrier(6, 5, 3));
   backup.replica.observeTime(60_000, 100);
@@ -292,13 +292,13 @@ test('R23: a backup that truncates its log resets its log time to that of the re
   t.is(backup.replica.logTimeAt(450), 1050);
 });
 
-test("R23: a delayed entry from the same primary does not set the backup's log time back", (t) => {
+test("R23: a delayed entry from the same primary does not move a backup's clock backwards", (t) => {
   const backup = backupWithFastReading();
   accept(backup, { ...plain(5, 4), nowMs: 400 });
   t.is(backup.replica.logTimeAt(450), 60_350);
 });
 
-test("R23: a timestamp that arrives late after a pause does not make the replica's log time fall behind", (t) => {
+test("R23: a replica's estimate of the primary's clock does not fall behind when a timestamp arrives late", (t) => {
   const { replica } = backupWithFastReading();
   replica.observeTime(62_000, 10_100);
   t.is(replica.logTimeAt(10_100), 69_500, 'the 2,000 ms between the readings count as 2,500 ms, for clock drift');
@@ -306,7 +306,7 @@ test("R23: a timestamp that arrives late after a pause does not make the replica
   t.is(replica.logTimeAt(10_200), 70_100);
 });
 
-test("R23: installing a snapshot sets the replica's log time to that of the snapshot", (t) => {
+test("R23: installing a snapshot sets a replica's clock to the snapshot's timestamp", (t) => {
   const { replica } = backupWithFastReading();
   replica.restart(20, [{ epoch: 6, start: 0 }], 3000, 400);
   t.is(replica.logTimeAt(450), 3050);

@@ -45,7 +45,7 @@ test('the log entry of a write request contains the request without its timeout 
   t.is(Buffer.from(log.data.subarray(start + WRITE_KEY, keyEndOf(log.data, start))).toString(), 'key');
 });
 
-test('a log entry and a replication record have the same header layout and status codes', (t) => {
+test('log entries and replication messages use the same header size and status codes', (t) => {
   t.is(RECORD_BODY - RECORD_KIND, ENTRY_HEAD_BYTES);
   t.deepEqual({ ...AckStatus }, { ...AcceptStatus });
 });

@@ -76,7 +76,7 @@ test('EpochStarts returns the revision of the entry that precedes a given log po
   fc.assert(named);
 });
 
-test('R15: lastNotAbove returns the last entry whose revision does not exceed the given one', (t) => {
+test('R15: lastNotAbove() returns the last log entry at or below a given revision', (t) => {
   const walked = fc.property(epochs, name, (sizes, { epoch, operation }) => {
     const { starts, list } = build(sizes);
     // Operation 0 of an existing epoch would mean the predecessor of its barrier. No replica queries it.
@@ -115,7 +115,7 @@ test('R15: searching backwards through two divergent logs ends at a prefix that 
   fc.assert(common);
 });
 
-test('truncate removes the epochs that start at or after the given position', (t) => {
+test('truncate() forgets the epochs that start at or after a given log position', (t) => {
   const cut = fc.property(epochs, fc.nat(30), (sizes, at) => {
     const { starts, list } = build(sizes);
     const position = Math.min(at, list.names.length);
@@ -151,7 +151,7 @@ test('EpochStarts still finds the remaining entries after the start of the log i
   fc.assert(forgotten);
 });
 
-test('reset replaces all epoch starts with a copy of the given list', (t) => {
+test('reset() replaces the start positions of all epochs with a copy of a given list', (t) => {
   const starts = new EpochStarts();
   starts.add(3, 0);
   const given = [

@@ -30,7 +30,7 @@ function isKept(outcomes: Outcomes, sequence: number): boolean {
   );
 }
 
-test('R22: the outcome of a request is stored, and an unknown request has none', (t) => {
+test('R22: a result is found for a recorded request, but not for an unknown one', (t) => {
   const outcomes = newOutcomes();
   record(outcomes, 3, 0);
   t.true(isKept(outcomes, 3));
@@ -39,7 +39,7 @@ test('R22: the outcome of a request is stored, and an unknown request has none',
   t.is(outcomes.status(SLOT, RECORDS_MAX - 1), none);
 });
 
-test('R22: a request outcome stores an epoch above 2³¹ without overflow', (t) => {
+test('R22: a stored request result keeps an epoch above 2³¹ without overflow', (t) => {
   const outcomes = newOutcomes();
   outcomes.record(SLOT, 1, 0, applied, 2 ** 32 - 1, 2 ** 31 - 1, -1, -2);
   t.is(outcomes.epoch(SLOT, 1), 2 ** 32 - 1);
@@ -47,7 +47,7 @@ test('R22: a request outcome stores an epoch above 2³¹ without overflow', (t) 
   t.deepEqual([outcomes.payloadHigh(SLOT, 1), outcomes.payloadLow(SLOT, 1)], [-1, -2]);
 });
 
-test('R22: a request is pending from its log append until its outcome is recorded', (t) => {
+test('R22: a request counts as pending from when it is logged until its result is stored', (t) => {
   const outcomes = newOutcomes();
   outcomes.markPending(SLOT, 5, 1234);
   t.is(outcomes.status(SLOT, 5), pending);
@@ -105,7 +105,7 @@ test('R22: a session stores the results of up to 4,096 requests to detect retrie
   for (let ahead = 0; ahead < RECORDS_MAX; ahead += 1) t.true(isKept(outcomes, 100 + ahead));
 });
 
-test("R22: no result is stored for a sequence number outside the session's window of 4,096 requests", (t) => {
+test("R22: no result is stored for a request outside a session's window of 4,096 sequence numbers", (t) => {
   const outcomes = newOutcomes(100);
   outcomes.markPending(SLOT, 99, 1);
   outcomes.markPending(SLOT, 100 + RECORDS_MAX, 1);

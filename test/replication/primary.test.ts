@@ -75,7 +75,7 @@ test('R5: an out-of-sync follower neither delays a commit nor causes one', (t) =
   t.is(primary.commitOperation, 2);
 });
 
-test('R5, R19: a commit also waits for a follower that is proposed for the in-sync set', (t) => {
+test('R5, R19: a commit also waits for a follower that is about to join the in-sync set', (t) => {
   const { primary, one, two } = trio();
   two.inSync = false;
   two.proposed = true;
@@ -105,7 +105,7 @@ test('R5, R7: nothing is committed while fewer than the minimum number of replic
   t.is(primary.commitOperation, 2);
 });
 
-test('R5: the commit point does not decrease when a lagging follower joins the in-sync set', (t) => {
+test('R5: the commit index does not decrease when a lagging follower joins the in-sync set', (t) => {
   const { primary, one } = pair();
   append(primary);
   primary.onAcknowledged(one, 5, 2);
@@ -134,7 +134,7 @@ test('R2: the primary ignores acknowledgements from another epoch', (t) => {
   t.is(primary.commit, 0);
 });
 
-test('R2: a new primary promises its epoch, and cannot start in an epoch below an earlier promise', (t) => {
+test('R2: a replica cannot become primary in an epoch older than one it has already accepted', (t) => {
   const replica = new Replica();
   const { epoch } = new Primary(replica, 5, 1000);
   t.is(replica.promised, epoch);
@@ -150,7 +150,7 @@ test('R6: an acknowledgement of an entry that was never appended throws an Asser
   t.throws(() => primary.onAcknowledged(one, 5, 2), { name: 'AssertionError' });
 });
 
-test('R11: a new primary neither serves nor appends until the first entry of its epoch is committed', (t) => {
+test('R11: a new primary accepts no requests until the first entry of its epoch is committed', (t) => {
   const { primary, followers } = opened(2);
   const [one, two] = followers as [Follower, Follower];
   t.false(primary.serving);
@@ -210,7 +210,7 @@ test('R15: after a log mismatch, the primary resends from the position that the 
   t.true(primary.onAcknowledged(one, 5, 6));
 });
 
-test('R15: after a log mismatch, the primary backtracks to the last possibly common entry', (t) => {
+test('R15: after a log mismatch, the primary goes back to the last entry that the follower could share', (t) => {
   const replica = fill(fill(new Replica(), 2, 3), 3, 4);
   const { primary, followers } = opened(1, replica);
   const [one] = followers as [Follower];
@@ -282,7 +282,7 @@ test('R4: the primary discards the progress of a follower that has lost its data
   t.true(primary.onAcknowledged(one, 5, 3));
 });
 
-test('neededFrom is the oldest log position that the primary must retain for a follower', (t) => {
+test('`neededFrom` is the oldest log position that the primary must retain for a follower', (t) => {
   const { primary, one, two } = trio();
   append(primary);
   t.deepEqual([one.neededFrom, two.neededFrom], [1, 1]);
@@ -302,7 +302,7 @@ test('adding a follower twice throws, and removing one twice is harmless', (t) =
   t.deepEqual(primary.followers, [one]);
 });
 
-test('a primary requests a new epoch before it runs out of operation numbers', (t) => {
+test('a primary requests a new epoch before its per-epoch entry counter runs out', (t) => {
   const { primary } = serving(0, 6);
   const tiring: boolean[] = [];
   while (!primary.exhausted) {
@@ -314,7 +314,7 @@ test('a primary requests a new epoch before it runs out of operation numbers', (
   t.throws(() => append(primary), { name: 'AssertionError' });
 });
 
-test('a primary can succeed itself in the next epoch and keeps its log', (t) => {
+test('a primary keeps its log when it stays primary in the next epoch', (t) => {
   const { primary } = serving(0, 3);
   append(primary);
   append(primary);
