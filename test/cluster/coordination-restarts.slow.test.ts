@@ -46,7 +46,7 @@ const EVENTS: Readonly<Record<string, (c: StoredCluster) => Promise<unknown>>> =
     await rebuild(c, backup);
     await handOver(c, backup);
   },
-  'the primary fails over after a registration was broken': async (c) => {
+  'the primary fails over after an operator revokes the registration': async (c) => {
     await c.client.admin().breakLock('svc/a');
     await rebuild(c, c.primary);
   },
