@@ -16,7 +16,7 @@ class Blanker {
   readonly #text: string;
   #result = '';
   #position = 0;
-  /** The number of open braces in the current `${}` of each open template. */
+  /** For each template literal that is being scanned, the number of unclosed braces in its current `${}`. */
   readonly #braces: number[] = [];
 
   constructor(text: string) {
@@ -53,7 +53,7 @@ class Blanker {
     this.#show();
   }
 
-  /** Blanks a template from its backtick, or from the end of an expression, up to its end or its next expression. */
+  /** Replaces the text of a template literal with spaces, up to the closing backtick or the next `${`. */
   #template(): void {
     this.#show();
     while (this.#position < this.#text.length && !this.#at('`') && !this.#at('${')) this.#hideOne();
@@ -100,7 +100,7 @@ class Blanker {
     this.#result += this.#text.charAt(this.#position++);
   }
 
-  /** Blanks one character, or a backslash together with the character that it escapes. */
+  /** Replaces one character with a space. For an escape sequence, replaces the backslash and the next character. */
   #hideOne(): void {
     this.#hideUntil(this.#position + (this.#at('\\') ? 2 : 1));
   }

@@ -106,7 +106,7 @@ export function cycleRule(tree: SourceTree): Violation[] {
 /** The folders whose subfolders must not form cycles. The files directly in such a folder count as one subfolder. */
 const layeredFolders = ['client', 'node'];
 
-/** Reports import cycles between sibling subfolders, so that each can be read after those that it depends on. */
+/** Reports import cycles between sibling subfolders. Without cycles, the folders can be read in dependency order. */
 export function subfolderCycleRule(tree: SourceTree): Violation[] {
   const dependencies = new Map<string, Set<string>>();
   const edges = [...tree.values()].flatMap((file) =>

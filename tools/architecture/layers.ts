@@ -14,10 +14,10 @@ export interface Layer {
   readonly packages?: boolean;
 }
 
-/** The cores are synchronous and deterministic, so that the simulator can replay them from a seed. */
+/** The folders of the core algorithms. They are synchronous and deterministic, so that a seed replays them exactly. */
 export const cores = ['keyspace', 'lock', 'replication', 'cluster', 'raft'] as const;
 
-/** The client's real sockets, clocks and random numbers. Its entry point loads no other files of io/. */
+/** The files of io/ that the client may load. They provide real sockets, clocks and random numbers. */
 export const clientEdges: readonly string[] = [
   'io/net/tcp-transport.ts',
   'io/net/after-read.ts',
@@ -74,7 +74,7 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
   },
   { files: 'gossip/vine/member/', may: ['gossip/vine/', 'gossip/core/', 'base/', 'errors.ts'] },
-  // Clients load these files, so they must not import the gossip core or sockets.
+  // Clients load these files, so the files must not import the gossip protocol's implementation or sockets.
   {
     files: 'gossip/vine/',
     may: ['gossip/vine/', 'gossip/core/limits.ts', 'base/', 'errors.ts'],
@@ -147,7 +147,7 @@ export const layers: readonly Layer[] = [
     packages: true,
   },
   { files: 'client/index.ts', may: ['client/', 'base/', 'protocol/', 'errors.ts', ...clientEdges], builtins: 'pure' },
-  // The client's renewal thread is an entry point too.
+  // The worker thread that renews the client's leases is also an entry point.
   {
     files: 'client/renewal/worker.ts',
     may: ['client/', 'base/', 'protocol/', 'errors.ts', ...clientEdges],

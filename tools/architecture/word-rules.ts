@@ -36,10 +36,10 @@ const coreWords: readonly string[] = [
   'FinalizationRegistry',
 ];
 
-/** This file may mention `Promise`, because it only declares interfaces for the code that drives the cores. */
+/** The one file that may mention `Promise`. It only declares interfaces, and contains no code that runs. */
 const portsFile = 'base/ports.ts';
 
-/** Reports asynchronous code, clocks, random numbers and process state in the cores, state/ and base/. */
+/** Reports asynchronous code, clocks, random numbers and process state in the folders that must be deterministic. */
 export function coreWordRule(tree: SourceTree): Violation[] {
   const others = new Map([...tree].filter(([path]) => path !== portsFile));
   const ports = new Map([...tree].filter(([path]) => path === portsFile));

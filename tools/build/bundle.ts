@@ -23,7 +23,7 @@ const ENTRIES: readonly RegExp[] = [
  */
 const SEPARATE = 'server/running-node.js';
 
-/** The renewal thread's script is embedded in the client (embed.ts). */
+/** The script of the worker thread that renews leases. embed.ts embeds this script in the client's code. */
 const EMBEDDED = 'client/renewal/worker.js';
 
 /** Bundles the modules in the directory `compiled` into `dist`. Entry files keep their relative paths. */
@@ -84,8 +84,8 @@ const constants: Plugin = {
 };
 
 /**
- * Returns a plugin that keeps each `located` module in a file at its original path, because such a module may find
- * other files relative to its own URL. The build fails if one of them ends up elsewhere.
+ * Returns a plugin that keeps each module selected by `located` at its original path, because these modules find other
+ * files relative to their own URL. The build fails if one of the modules ends up elsewhere.
  */
 function keepsLocation(compiled: string, located: readonly string[], locatedAmong: LocatedAmong): Plugin {
   return {

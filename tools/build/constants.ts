@@ -48,7 +48,7 @@ export function bindConstants(code: string, program: ProgramNode, fileName: stri
   return [...imports, '\n', ...functions, '\n', ...others, code.slice(previousEnd)].join('');
 }
 
-/** Rewrites a named import from another chunk so that each name is copied to a constant. Returns null for others. */
+/** Rewrites a named import from another chunk to copy each name to a constant. Returns null for any other import. */
 function bindImport({ source, specifiers }: Import): string | null {
   const named = specifiers.filter((specifier) => specifier.type === 'ImportSpecifier');
   if (!String(source.value).startsWith('.') || named.length === 0 || named.length < specifiers.length) return null;
@@ -69,7 +69,7 @@ function bindExport({ specifiers }: Export, mutable: ReadonlySet<string>, fileNa
   return `${copies.join('')}export { ${list.join(', ')} };`;
 }
 
-/** Rolldown uses `var` for classes, for its helper functions and for module namespace objects. None is ever reassigned. */
+/** Returns true for a `var` that Rolldown generates and never reassigns: a class, helper or namespace object. */
 function isGeneratedConstant(statement: Statement): boolean {
   if (statement.type !== 'VariableDeclaration' || statement.kind !== 'var') return false;
   return statement.declarations.every(
@@ -77,7 +77,7 @@ function isGeneratedConstant(statement: Statement): boolean {
   );
 }
 
-/** Rolldown renames a class to `Name$1` if two modules in a chunk declare `Name`. The rewrite restores `Class.name`. */
+/** Turns a generated `var` into a `const`. If Rolldown renamed a class to `Name$1`, restores its `name` property. */
 function bindGenerated(text: string): string {
   const [, variable, name, definition] = /^var ((\w+)\$\d+) = (class .*);$/s.exec(text) ?? [];
   return name === undefined ? text.replace('var', 'const') : `const ${variable} = { ${name}: ${definition} }.${name};`;

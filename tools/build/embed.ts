@@ -37,7 +37,10 @@ function programOf(entry: string): string {
   return `data:text/javascript;base64,${Buffer.from(bundle(entry, { format: 'esm' })).toString('base64')}`;
 }
 
-/** Embeds the `ws` package and its licence as a function that takes `require`, so bundlers ignore its imports. */
+/**
+ * Embeds the `ws` package and its licence. The code is wrapped in a function with a `require` parameter, so that an
+ * application's bundler does not try to resolve the imports of `ws`.
+ */
 function embedWs(file: string): void {
   if (!existsSync(file)) return;
   const entry = require.resolve('ws');

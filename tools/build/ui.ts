@@ -25,7 +25,7 @@ export function bundleUi(root: string): UiFiles {
   return toUiFiles(buildSync(optionsOf(root)).outputFiles);
 }
 
-/** Bundles without blocking the thread, so that a running node keeps sending heartbeats and is not failed over. */
+/** Bundles the dashboard asynchronously, because a node that blocks would miss heartbeats and be declared dead. */
 export async function bundleUiAsync(): Promise<UiFiles> {
   return toUiFiles((await build(optionsOf(ROOT))).outputFiles);
 }

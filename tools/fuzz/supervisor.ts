@@ -81,7 +81,7 @@ class Thread {
     this.#events = events;
   }
 
-  /** The statistics of the current worker and of all that it has replaced. */
+  /** The fuzzing statistics of the current worker thread, and of the earlier threads that hung or crashed. */
   get figures(): readonly TargetFigures[] {
     return sumTargets([...this.#before, ...this.#latest]);
   }

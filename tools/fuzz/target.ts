@@ -7,7 +7,7 @@ export interface Target {
   /** The offset of the first frame in an input, or null if the inputs do not consist of frames. */
   readonly framesFrom: number | null;
   readonly inputBytesMax: number;
-  /** The number of inputs that share the target's state before `reset` is called. Such a sequence is called a life. */
+  /** The number of consecutive inputs that run against the same state before the fuzzer calls `reset`. */
   readonly inputsPerLife: number;
   readonly seeds: readonly Uint8Array[];
   /** Byte strings that the mutator inserts for this target, in addition to the common dictionary. */

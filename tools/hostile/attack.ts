@@ -1,6 +1,6 @@
 /**
- * Defines the interface of an attack in `npm run hostile`, the tally in which it records the node's responses, and
- * helpers that pace an attack, choose its keys and attach its sessions.
+ * Defines the interface of an attack in `npm run hostile`, and the counters in which an attack records the node's
+ * responses. Also has helpers that limit an attack's rate, choose its keys and open its sessions.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.ts';
@@ -25,7 +25,7 @@ export interface AttackContext {
   readonly seconds: number;
   /** The number of connections for attacks that hold many open. */
   readonly connections: number;
-  /** The number of requests per burst, for attacks that send many requests in a single socket write. */
+  /** The number of requests that an attack sends in a single socket write, if it floods the node in that way. */
   readonly requests: number;
   /** The fraction of cases to try, for attacks with a long list of cases. */
   readonly share: number;
@@ -143,7 +143,7 @@ export function randomBytes(random: Prng, count: number): Buffer {
   return Buffer.from(Array.from({ length: count }, () => random.below(256)));
 }
 
-/** Attaches a session to the partition of `key`, and returns the attachment ID. Throws on any other reply. */
+/** Registers a session with the partition of `key`, and returns the registration's ID. Throws if that fails. */
 export async function attachTo(
   wire: Wire,
   { partitions }: RoutingTable,

@@ -9,7 +9,7 @@ import { codeIn, describeReply, Wire } from './wire.ts';
 
 export interface Exchange {
   readonly what: string;
-  /** Selects an unauthenticated or a logged-in connection to the cluster, or a new one to the standalone node. */
+  /** Where to connect: to the cluster without or with a login, or without a login to the node that has a secret. */
   readonly as?: 'stranger' | 'client' | 'stranger to the secret';
   readonly bytes?: Uint8Array;
   /** If true, the bytes are sent at one per second. */
@@ -20,7 +20,7 @@ export interface Exchange {
   readonly end?: 'FIN' | 'RST' | undefined;
   /** The exact sequence of expected replies, as opcodes or error codes. `A|B` accepts either. */
   readonly answers?: readonly string[];
-  /** The replies that are allowed if `answers` is not set. By default, all but KV_INTERNAL are. */
+  /** The replies that are accepted if `answers` is not set. The default is any reply except a KV_INTERNAL error. */
   readonly allowed?: readonly string[];
   /** The time within which the node must close the connection, or false if the connection stays open. */
   readonly closesInMs?: number | false;

@@ -96,8 +96,8 @@ export interface Row {
   /** The number of nodes that have exited. */
   readonly crashes: number;
   /**
-   * The largest memory growth of any node, at its peak and after the attack. The baseline is the start of the run, or
-   * the last attack that exceeded the limit.
+   * The largest memory growth of any node, at its peak and after the attack. Growth is measured from the start of the
+   * run, or from the end of the last attack that exceeded the memory growth limit.
    */
   readonly peakBytes: number;
   readonly growthBytes: number;
@@ -182,7 +182,7 @@ class AttackRunner implements AsyncDisposable {
     const peakBytes = this.#growth('peakBytes');
     const recorded = await load.rest();
     const growthBytes = await this.#settledGrowth(findings.notes);
-    // The baseline is reset, so that the growth caused by this attack does not fail the later ones.
+    // Measure from the current memory use from now on, so that this attack's growth does not fail later attacks.
     if (growthBytes > GROWTH_BYTES) this.#baseBytes = this.#ownBytes('residentBytes');
     const { cluster, lone } = this.#targets;
     const crashes = this.#nodes.filter(({ isUp }) => !isUp).length;

@@ -48,7 +48,7 @@ export class Wire {
   readonly kinds: Map<string, number> = new Map();
   /** The most recent FAIL frame. */
   failure: ReceivedFrame | null = null;
-  /** If set, this receives each frame, and `next` does not. */
+  /** If set, each received frame is passed to this callback instead of being queued for `next()`. */
   onFrame: ((reply: ReceivedFrame) => void) | null = null;
   readonly #unread: ReceivedFrame[] = [];
   readonly #news: EventEmitter = new EventEmitter().setMaxListeners(0);
@@ -87,7 +87,7 @@ export class Wire {
     });
   }
 
-  /** Connects and logs in without a secret. Throws if the reply is not WLCM. */
+  /** Connects and logs in without a secret. Throws unless the node accepts the login with a WLCM frame. */
   static async login(
     address: string,
     parts: HelloParts = {},

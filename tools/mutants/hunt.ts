@@ -9,7 +9,7 @@ import type { Mutant } from './mutant.ts';
 import type { Scratch } from './scratch.ts';
 
 export interface HuntOptions {
-  /** Overrides each mutant's own limit on the number of seeds. */
+  /** Overrides the maximum number of simulation seeds that each mutant (injected bug) specifies. */
   readonly seedsMax: number | undefined;
   /** Overrides the simulated seconds per seed. */
   readonly seconds: number | undefined;
@@ -22,7 +22,10 @@ const DEFAULT_SECONDS: Readonly<Record<string, number>> = {
   coordination: DEFAULT_MIX.seconds,
   raft: 20,
 };
-/** The number of seeds that must first pass without a mutant. A later seed is checked only if it detects one. */
+/**
+ * The number of seeds that must first pass on the unmodified source. Any other seed is run on the unmodified source
+ * only after it has failed with an injected bug.
+ */
 const BASELINE_SEEDS = 5;
 
 export interface Hunted {

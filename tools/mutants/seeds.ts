@@ -7,7 +7,7 @@ import type { SeedEvent } from './attempt.ts';
 
 type Run = (seed: number, seconds: number) => Promise<string | null>;
 
-/** Returns the default mix of `npm run simulate`, with the coordination workload in all seeds or in none. */
+/** Returns the default runs of `npm run simulate`, with transactions and watches in all seeds or in none. */
 async function mixOf(coordination: 'all' | 'none'): Promise<Run> {
   const { runScenario } = await import('../simulate/scenario/scenario.ts');
   const { DEFAULT_MIX, runOptions } = await import('../simulate/seed-mix.ts');

@@ -8,7 +8,7 @@ import type { RunResult } from './scenario/scenario.ts';
 
 /** The number of trace lines that are printed before a failure. */
 const TRACE_LINES = 60;
-/** With at least this many seeds, every expected event must have occurred at least once. */
+/** A run of at least this many seeds must trigger every expected kind of event at least once. */
 export const SEEDS_FOR_ALL = 100;
 
 /** Formats the totals of all seeds. `times` is the number of times that each seed ran. */

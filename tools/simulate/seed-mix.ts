@@ -16,10 +16,10 @@ const DEFAULT_DRILLS: readonly DrillKind[] = ['upgrade', 'replace', 'zones', 're
 const HOT_KEYS = { seed: 8, of: 10 } as const;
 /** By default, seeds that end in these digits mix several conditions, such as full memory and store outages. */
 const COMBINED_DIGITS: readonly number[] = [1, 3, 6, 7];
-/** Longer runs are divided into stages (scenario.ts), which a combined run does not support. */
+/** The longest run that may mix conditions such as full memory and store outages. */
 const COMBINED_SECONDS_MAX = 600;
 
-/** By default every third seed adds the coordination workload. Being coprime to 10, this reaches all kinds of runs. */
+/** By default every third seed adds transactions and watches. 3 is coprime to 10, so each kind of run gets them. */
 const SEEDS_PER_COORDINATION = 3;
 
 const STORES = {
@@ -38,7 +38,7 @@ export interface Mix {
   readonly load: LoadKind;
   readonly drill: DrillKind | 'some' | 'none';
   readonly store: StoreName | 'some' | 'all' | 'none';
-  /** `some`, `all`, `none`, or a comma-separated list of ingredients. */
+  /** The conditions to mix, such as full memory: `some`, `all`, `none`, or a comma-separated list. */
   readonly combine: string;
   readonly coordination: 'some' | 'all' | 'none';
   readonly routing: 'direct' | 'balancer';
@@ -64,7 +64,7 @@ export function runOptions(seed: number, mix: Mix): RunOptions {
   return hasCoordination(seed, mix) ? { ...run, coordination: true } : run;
 }
 
-/** Returns whether a seed adds the coordination workload. Long runs omit it by default, to bound their memory. */
+/** Returns whether a seed adds transactions and watches. Long runs omit them by default, to bound their memory. */
 function hasCoordination(seed: number, { coordination, drill, load, seconds }: Mix): boolean {
   if (coordination === 'all' && drill === 'size')
     throw usage(
@@ -117,7 +117,7 @@ function ingredientsOf(seed: number, { combine, drill, load, seconds }: Mix): re
   });
 }
 
-/** Returns the seed's durable store, or null. Upgrade runs have none, because the oldest version has no stores. */
+/** Returns the seed's durable store, or null. Upgrade runs have none, because old nodes do not support stores. */
 function storeOf(seed: number, mix: Mix): StoreName | null {
   const { store, load } = mix;
   const drill = drillOf(seed, mix);

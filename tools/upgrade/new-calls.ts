@@ -1,6 +1,5 @@
 /**
- * Tests the operations that require all nodes to be upgraded. Every node must reject them until the upgrade is
- * complete.
+ * Tests operations that old nodes do not support. Every node must reject them until all nodes are upgraded.
  */
 import { type Client, KeyvalError } from '../../src/index.ts';
 
@@ -8,8 +7,8 @@ const KEYS = 20;
 const TTL_MS = 3_600_000;
 
 /**
- * Sends the newer operations to keys on all nodes, and lists each result that differs from `expected`, which is `done`
- * or an error code. Cached reads must work in every version.
+ * Sends `expire` and `incr` with a TTL, which old nodes lack, to keys on all nodes. Lists each result that differs from
+ * `expected`, which is `done` or an error code. Also checks cached reads, which must work in every version.
  */
 export async function unexpectedReplies(client: Client, expected: string): Promise<string[]> {
   const keys = Array.from({ length: KEYS }, (_, index) => `new:${index}`);

@@ -12,7 +12,7 @@ const LONG_MS = 3_600_000;
 const SHORT_MS = 4000;
 const TIMEOUT_MS = 20_000;
 
-/** A lock that a client of one version holds while a client of the other version waits for it. */
+/** A lock that an old client holds while a new client waits for it, or the other way round. */
 interface HeldLock {
   readonly holder: Version['name'];
   readonly lock: Lock;
@@ -25,7 +25,7 @@ export class PreservedState implements AsyncDisposable {
   readonly #revisions: ReadonlyMap<string, bigint>;
   readonly #held: readonly HeldLock[];
 
-  /** Writes the keys and takes the locks, half of them with each version's client. */
+  /** Writes the keys and acquires the locks, half with the released client library and half with the current one. */
   static async create(versions: readonly [Version, Version], endpoints: readonly string[]): Promise<PreservedState> {
     await using started = new AsyncDisposableStack();
     const connected = versions.map(async (version) => {

@@ -145,7 +145,7 @@ async function runExamples(released: Version, folder: string, endpoints: readonl
   return expectNone(`${examples.length} examples of the released README`, found);
 }
 
-/** Runs the commands of both versions against current nodes, and compares the results. */
+/** Runs the released and the current CLI against current nodes, and compares the results of each command. */
 async function compareCommands(released: Version, endpoints: readonly string[]): Promise<Check> {
   const env = { KEYVAL_ENDPOINTS: endpoints.join(','), KEYVAL_RUN: process.execPath };
   const endsOf = async ({ root }: Version): Promise<Ended[]> => {

@@ -27,7 +27,7 @@ const HOT_KEYS = 2;
 const LOCK_LOOPS = 3;
 const LOAD_LOOPS = 200;
 const KEYS = 128;
-/** The first key index of the current version's workload. The released version's workload uses lower indexes. */
+/** The first key index for the current client's workload. The released client's workload uses lower indexes. */
 const FIRST_KEY = 100_000;
 const RECOVERY_MS_MAX = 60_000;
 const STAYS_OUT_MS = 8000;
@@ -143,7 +143,7 @@ async function releasedLoad({ root }: Version, task: Parameters<typeof Load.star
     begin: () => load.begin(),
     end: async () => {
       const { losses, ...end } = await load.end();
-      // The first release's workload has no total of unreadable keys, so the total is computed from its `losses`.
+      // The first release's workload reports unreadable keys only per entry of `losses`, so add them up here.
       const unread = end.unread ?? losses.reduce((sum: number, loss: { unread: number }) => sum + loss.unread, 0);
       return { ...end, unread };
     },
@@ -164,9 +164,7 @@ async function changeVersion(scene: Scene, node: ClusterNode, version: Version):
   return await scene.untilRecovered(node, RECOVERY_MS_MAX);
 }
 
-/**
- * Checks that the upgraded cluster rejects a node of the release, and accepts that node again in the current version.
- */
+/** Checks that a fully upgraded cluster rejects a node that was downgraded, and accepts it again once upgraded. */
 async function goBackTooLate(scene: Scene, released: Version, say: Say): Promise<string[]> {
   const node = scene.cluster.node(0);
   await node.signal('SIGTERM');

@@ -31,7 +31,7 @@ interface Options {
   readonly seconds: number;
 }
 
-/** Returns the stores with which a part of the test runs. Undefined means no store, as in the first release. */
+/** Returns the store configurations with which to run `part` of the upgrade test. Undefined means no store. */
 function setupsOf(part: Part, from: string): (StoreSetup | undefined)[] {
   const modes = from === RELEASED ? [] : (['behind', 'through'] as const);
   const setups = STORE_KINDS.flatMap((store) => modes.map((mode) => ({ store, mode })));

@@ -81,7 +81,7 @@ export class Campaign {
     this.coverage.add(this.#take());
   }
 
-  /** Notifies this campaign that other fuzz targets have run, so that it does not count their coverage as its own. */
+  /** Records that other fuzz targets have run in the meantime, so that their coverage is not credited to this one. */
   enter(): void {
     this.#hasUnreadCoverage = true;
   }
@@ -166,7 +166,7 @@ export class Campaign {
     this.#searchedMs += performance.now() - from;
   }
 
-  /** Adds the inputs that cause the new coverage in `taken` to the corpus. */
+  /** Finds the inputs that reached the new code in the coverage snapshot `taken`, and adds them to the corpus. */
   async #findNewInputs(inputs: readonly Uint8Array[], taken: readonly ScriptCoverage[]): Promise<void> {
     const until = performance.now() + SEARCH_MS_MAX;
     for (let from = 0; from < inputs.length && this.coverage.hasNewCode(taken); ) {
@@ -191,7 +191,10 @@ export class Campaign {
     return within - 1;
   }
 
-  /** Returns where a replay up to `index` must start: the target's last reset, or `stateless` if it has no state. */
+  /**
+   * Returns the first input to rerun to reproduce input `index`: the one after the target's last reset. For a target
+   * without state, returns the argument `stateless`.
+   */
   #lifeFrom(index: number, stateless: number): number {
     const { inputsPerLife } = this.target;
     return inputsPerLife >= BATCH_MAX ? stateless : index - (index % inputsPerLife);

@@ -24,7 +24,7 @@ class File {
   reached: Uint8Array = new Uint8Array(0);
   painted: Uint8Array = new Uint8Array(0);
   readonly edges: Set<number> = new Set();
-  /** The `signatureOf` values seen so far. A function whose signature is in this set has covered no new code. */
+  /** The combinations of a function and its executed blocks seen so far. A repeated combination is not new coverage. */
   readonly signatures: Set<string> = new Set();
 
   grow(length: number): void {
@@ -37,12 +37,12 @@ class File {
 export class Coverage {
   readonly #files: Map<string, File> = new Map();
 
-  /** Returns whether `taken` covers any code that was not covered before. */
+  /** Returns whether the coverage snapshot `taken` includes any code that has not run before. */
   hasNewCode(taken: readonly ScriptCoverage[]): boolean {
     return taken.some((script) => this.#paint(script, false));
   }
 
-  /** Adds `taken` to the total. Returns true if it covered new code. */
+  /** Adds the coverage snapshot `taken` to the total. Returns true if the snapshot included new code. */
   add(taken: readonly ScriptCoverage[]): boolean {
     let isNew = false;
     for (const script of taken) if (this.#paint(script, true)) isNew = true;

@@ -23,7 +23,7 @@ export class Mutator {
   readonly #framesFrom: number | null;
   readonly #words: readonly Uint8Array[];
   readonly #max: number;
-  /** The input under construction is `#work[0, #length)`. */
+  /** The buffer for the input that is being built. Its first `#length` bytes are in use. */
   readonly #work: Uint8Array;
   #length = 0;
   // The offset of each frame in `#work`, and its size including the length field.

@@ -12,7 +12,7 @@ export interface Failure {
   readonly inputs: readonly Uint8Array[];
 }
 
-/** An observer of each target reset (`life`) and each input, so that another thread can report the inputs of a hang. */
+/** Is notified of each target reset (`life`) and each input, so that another thread can report what caused a hang. */
 export interface Watch {
   life(): void;
   input(input: Uint8Array): void;

@@ -21,7 +21,7 @@ const edges: readonly number[] = [
   2 ** 32,
 ];
 
-/** Each boundary value and its two neighbours. */
+/** The boundary values, each together with the integers just below and above it. */
 export const NUMBERS: readonly number[] = [...new Set(edges.flatMap((edge) => [edge - 1, edge, edge + 1]))].map(
   (value) => value >>> 0,
 );

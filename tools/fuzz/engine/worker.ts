@@ -41,9 +41,9 @@ export type WorkerMessage =
 const ROOT = new URL('../../../', import.meta.url);
 /** The corpus in git, which has one file per target and one input per line. */
 export const COMMITTED: URL = new URL('test/tools/fuzz/corpus/', ROOT);
-/** The time for which one target runs before the next one. */
+/** The time for which one target is fuzzed before the worker switches to the next target. */
 const TURN_MS = 2000;
-/** A leak is reported if memory use grows by more than this after the first time slice of a target. */
+/** A leak is reported if memory use grows by more than this after a target's first fuzzing round. */
 const GROWTH_BYTES_MAX: number = 256 * 1024 * 1024;
 
 function send(message: WorkerMessage): void {

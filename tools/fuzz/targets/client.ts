@@ -37,7 +37,7 @@ export function clientTarget(seeds: readonly Uint8Array[]): Target {
   };
 }
 
-/** Returns a `range` reply for each of the first 12 message IDs. Each has one entry and reports more to follow. */
+/** Returns seed inputs that reply to a `range` request with one entry and "more follows", for message IDs 0 to 11. */
 function rangeReplies(): Uint8Array[] {
   const entry = bytes(number(2, 6), number(4, 1), number(8, 5n), number(2, 0), number(4, 0), 'user:2v');
   const body = bytes(1, number(2, 1), number(2, 1), number(2, 1), entry);

@@ -1,7 +1,6 @@
 /**
- * Fuzzes a replica with log entries. The body of each frame of an input is an entry's kind, followed by the entry's
- * body. Applying an entry that `isEntry` accepts must not throw, and must not leave an ephemeral key without its
- * exclusive lock (C19).
+ * Fuzzes a replica with replication log entries, one per input frame. Applying an entry that `isEntry` accepts must not
+ * throw. An ephemeral key must never outlive the exclusive lock under which it was written (C19).
  */
 import { Arena } from '../../../src/base/arena.ts';
 import { FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
@@ -18,7 +17,7 @@ import { SESSION } from './requests.ts';
 
 const EPOCH = 1;
 const TIME_MS = 1000;
-/** Log entry 1 attaches the session and entry 2 grants the lock. Their revisions are the attachment ID and token. */
+/** The ID of the session's registration with the partition, which is the revision of the first log entry. */
 const ATTACHMENT: bigint = (BigInt(EPOCH) << 32n) + 1n;
 const TOKEN: bigint = ATTACHMENT + 1n;
 const ATTACH: Uint8Array = frame(
@@ -63,7 +62,7 @@ function rateSeed(): Uint8Array {
   );
 }
 
-/** Returns logs in which two requests wait for a semaphore whose permits are then released, stolen or lost. */
+/** Returns seed logs in which two requests wait for a semaphore, and its holder then loses or releases permits. */
 function semaphoreSeeds(): Uint8Array[] {
   const start = bytes(
     ATTACH,

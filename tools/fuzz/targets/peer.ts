@@ -26,9 +26,9 @@ import { ATTACHMENT, HELO, SESSION } from './requests.ts';
 
 const SELF = MEMBERS[2] as string;
 const LIFE = 40;
-/** The time, on the fuzzed node's clock, of the read lease request that the fake peers' heartbeats grant. */
+/** The timestamp of the fuzzed node's request for a read lease. The fake peers echo it to grant the lease. */
 const REQUESTED_MICROS = 700_000;
-/** The first byte of an input selects a member and its control (1) or bulk (2) connection. */
+/** The peer connections, one of which the first input byte selects. Role 1 is for control messages, 2 for data. */
 const LINKS = [
   { member: 0, role: 1 },
   { member: 0, role: 2 },
@@ -127,7 +127,7 @@ class Cluster {
   }
 }
 
-/** Returns seed inputs for the durable store: watermarks (STOR), and a digest request with its reply (S36). */
+/** Returns seed inputs with peer messages that report a store's progress and compare key checksums (S36). */
 function storeSeeds(): Uint8Array[] {
   const epoch = number(4, FIRST_EPOCH);
   return LINKS.flatMap((_, link) =>
@@ -144,7 +144,9 @@ function storeSeeds(): Uint8Array[] {
   );
 }
 
-/** Returns, for each partition, a backup's acknowledgement of a write, followed by the frames of eviction (C34, C38). */
+/**
+ * Returns seed inputs for each partition: a backup acknowledges a write, and key eviction messages follow (C34, C38).
+ */
 function evictionSeeds(): Uint8Array[] {
   const epoch = number(4, FIRST_EPOCH);
   return Array.from({ length: MEMBERS_PARTITIONS }, (_, id) => {

@@ -59,20 +59,20 @@ function checkReply({ opcode, body }: PlainFrame): void {
   }
 }
 
-/** Checks a GOTK body. If the flag 4 is set, the value is preceded by its age. */
+/** Checks the body of a reply to `get` (GOTK). If flag 4 is set, the value is preceded by its age. */
 function isGot(body: Uint8Array): boolean {
   const flags = body[0] ?? 0xff;
   return flags <= 7 && body.length >= ((flags & 4) === 0 ? 15 : 19);
 }
 
-/** Checks an LKDK body: a token, optionally followed by a value, a flag that a value exists, or permit slots. */
+/** Checks the body of a lock grant (LKDK): a fencing token, then optionally a value, a flag or semaphore slots. */
 function isLocked(body: Uint8Array): boolean {
   if (body.length === 8) return true;
   if (body[8] === 16) return body.length >= 11 && body.length % 2 === 1;
   return body[8] === 8 ? body.length === 9 : body.length >= 23 && (body[8] as number) <= 1;
 }
 
-/** Checks a KEPT body: two lists of partitions, each preceded by its length. */
+/** Checks the body of a keepalive reply (KEPT): two lists of partitions, each preceded by its length. */
 function isTwoLists(view: DataView): boolean {
   const end = view.byteLength < 2 ? 0 : 2 + 2 * view.getUint16(0);
   return end > 0 && end + 2 <= view.byteLength && view.byteLength === end + 2 + 2 * view.getUint16(end);
@@ -88,7 +88,9 @@ function checkEntries(name: string, view: DataView, start: number, count: number
   mustHold(at === view.byteLength, `${name}: the entries fill the body`);
 }
 
-/** Returns whether `[start, end)` is filled exactly by valid records. Each header ends with a u32 content length. */
+/**
+ * Returns whether the bytes `[start, end)` are a sequence of valid records. A record's header ends with a u32 length.
+ */
 function isFilled(
   view: DataView,
   start: number,

@@ -35,12 +35,12 @@ import { readReplies } from './reply-layout.ts';
 const EVENTS_MAX = 60;
 const LIFE = 40;
 
-/** The ID of the session's attachment to a partition. It is the revision of the partition's second log entry. */
+/** The ID of the test session's registration with a partition, which is the revision of the second log entry. */
 export const ATTACHMENT: bigint = (BigInt(FIRST_EPOCH) << 32n) + 2n;
 export const HELO: Uint8Array = frame(op.HELO, 0, hello({ name: 'fuzz' }));
 /** The session ID that the committed corpus uses. */
 export const SESSION: Uint8Array = new Uint8Array(16).fill(0xc0);
-/** A keepalive for `SESSION`. A connection must identify its session like this before it can write under it. */
+/** A keepalive frame for `SESSION`. A connection must send one before the node accepts its writes in that session. */
 const IDENTIFY: Uint8Array = frame(op.KEEP, 100, keep(SESSION, [0]));
 
 export function requestsTarget(seeds: readonly Uint8Array[]): Target {
@@ -89,7 +89,7 @@ export function requestsTarget(seeds: readonly Uint8Array[]): Target {
   };
 }
 
-/** Returns a PUTS request under the session that `reset` attaches. The golden frames of version 1 contain none. */
+/** Returns a bulk write request (PUTS) as a seed input, because the recorded frames of protocol version 1 have none. */
 function batchOfRows(): Uint8Array {
   const payload = rowsPayload(
     [
@@ -101,7 +101,7 @@ function batchOfRows(): Uint8Array {
   return bytes(IDENTIFY, frame(op.PUTS, 1, write({ attachment: ATTACHMENT, sequence: 1, key: '{k}1', payload })));
 }
 
-/** Returns requests that take all permits of a semaphore, wait with another limit, and then steal its lock. */
+/** Returns requests that take all permits of a semaphore, queue for more, and then take its lock by force. */
 function stolenSemaphore(): Uint8Array {
   const requests = [permitsOf(3, 3), permitsOf(2, 4, { label: 'job' }), lockOf(0x45)].map((payload, index) =>
     frame(op.LCKK, index + 1, write({ attachment: ATTACHMENT, sequence: index + 1, key: '{k}s', span: 100, payload })),

@@ -1,7 +1,7 @@
 /**
- * Fuzzes both ends of a differential snapshot (S36). If the first byte of an input is even, the rest is the parts of a
- * snapshot slice (SNAP). The target adds a valid checksum, which mutated frames of the `peer` target almost never have.
- * Otherwise the rest is a follower's key count and digest (SNPD), from which a primary makes a snapshot.
+ * Fuzzes the sender and the receiver of a differential snapshot, which contains only the keys that a follower lacks
+ * (S36). If the first input byte is even, the rest is loaded as a snapshot chunk (SNAP), with a valid checksum added.
+ * Otherwise the rest is a follower's summary of its keys (SNPD), from which a primary builds a snapshot.
  */
 import { crc32 } from 'node:zlib';
 import { Arena } from '../../../src/base/arena.ts';

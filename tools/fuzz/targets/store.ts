@@ -1,6 +1,6 @@
 /**
- * Fuzzes the formats in which keys and watermarks reach the durable store: store messages (STOR), journal records,
- * rescue files and the packed rows of imports (PUTS). The first byte of an input selects the format.
+ * Fuzzes the formats used for persistence: store messages between nodes (STOR), journal records, the files in which a
+ * stopping node saves unstored keys, and imported rows (PUTS). The first byte of an input selects the format.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { crc32 } from 'node:zlib';
@@ -26,7 +26,7 @@ interface Format {
 }
 
 const MARK = { cluster: 'c', epoch: 7, operation: 1, position: 1, logMs: 1, unixMs: 1, keys: 0, refused: 0 };
-/** The journal generation number is even, so that the records start at the beginning of the file. */
+/** The journal's header fields. With an even `generation`, the records start at the beginning of the file. */
 const GENERATION = { id: 5, generation: 2, previousBytes: 0 };
 /** The size of a journal record's CRC, tag and length, which the target fills in. */
 const RECORD_PREFIX_BYTES = 18;
@@ -83,7 +83,7 @@ function checkMessage(body: Uint8Array): void {
   mustHold(isSame, 'a store message survives a round trip');
 }
 
-// ── journal records and rescue files ──
+// ── journal records, and files of unstored keys ──
 
 function storedRows(): Uint8Array {
   const rows = new RowWriter();

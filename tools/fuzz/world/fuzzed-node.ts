@@ -20,7 +20,7 @@ export const PARTITIONS = 4;
 /** The number of partitions in the three-node cluster, which is enough for each member to be primary of some. */
 export const MEMBERS_PARTITIONS = 8;
 export const ALONE = '127.0.0.1:6234';
-/** The addresses of the three-node cluster. The last member is the fuzzed one, because the others connect to it. */
+/** The addresses of the three-node cluster. The fuzzed node is the last one, so it only accepts peer connections. */
 export const MEMBERS: readonly string[] = ['127.0.0.1:6234', '127.0.0.2:6234', '127.0.0.3:6234'];
 
 const settingsAlone: NodeSettings = {
@@ -77,7 +77,7 @@ export class FuzzedNode {
     run?.();
   }
 
-  /** Advances the clock, runs the timers that become due, and ends the turn. */
+  /** Advances the clock, runs the timers that become due, and then the callbacks for the end of the event-loop turn. */
   advance(ms: number): void {
     this.#time.advance(ms);
     this.endTurn();
@@ -88,7 +88,7 @@ export class FuzzedNode {
 // run.
 
 const CLUSTER_ID = 'c1c2c3c4c5c6c7c8';
-/** The incarnation of both faked members. */
+/** The ID that a node picks at each process start. Both fake members use this value. */
 export const INCARNATION: Uint8Array = new Uint8Array(8).fill(1);
 
 export function nodeIdOf(member: number): number {
@@ -120,7 +120,7 @@ export function bootstrap({ node }: FuzzedNode): Uint8Array {
   return bytes(frame(FNDQ, 0, set.finish()), frame(FNDC, 0, Buffer.from(CLUSTER_ID, 'hex')));
 }
 
-/** Returns the Raft frame with which the first member, as the commander, commits the setting `eviction`. */
+/** Returns the Raft frame with which the first member, as the Raft leader, commits the `eviction` setting. */
 export function enableEviction({ node }: FuzzedNode, policy: 'lru' | 'ttl'): Uint8Array {
   const command = bytes(JSON.stringify(['settings', '', '', '', '', '', '', policy]));
   const [term, previousIndex, previousTerm] = [2, 1, 1];

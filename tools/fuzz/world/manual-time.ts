@@ -56,7 +56,7 @@ export class ManualTime implements Timers, Clock {
   }
 }
 
-/** Fills buffers with 0, 1, 2 and so on, so that nonces and incarnations are the same after every reset. */
+/** Fills buffers with 0, 1, 2 and so on, so that nonces and random IDs are the same after every reset. */
 export class CountingRandom implements Random {
   #next = 0;
 

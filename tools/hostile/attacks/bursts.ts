@@ -33,7 +33,7 @@ interface Burst extends Pick<Attack, 'name' | 'does'> {
   readonly rejections?: readonly string[];
   /** The number of replies that each frame receives. */
   readonly answersEach?: number;
-  /** If true, the frames are writes, whose sequence numbers must increase from burst to burst. */
+  /** True if the frames are writes. Their sequence numbers must then be increased each time that they are resent. */
   readonly areWrites?: boolean;
   frames(context: AttackContext, table: RoutingTable, wire: Wire): Promise<readonly Buffer[]>;
 }
@@ -103,7 +103,7 @@ function gets(table: RoutingTable, count: number, elsewhere = false): Buffer[] {
   return row('GETK', count, (index) => all[index % KEYS] as Buffer);
 }
 
-/** Returns the part of an attack that attaches a session and builds a large batch of write requests. */
+/** Returns the attack options that open a session and build a large batch of write requests. */
 function writes(
   opcode: string,
   parts: Partial<bodies.WriteParts>,
@@ -126,7 +126,7 @@ function writes(
   return { areWrites: true, frames };
 }
 
-/** A transaction has nearly 1 MiB, so each one counts as this many of the requests that the attack may send. */
+/** A transaction is nearly 1 MiB, so it counts as this many requests towards the attack's request limit. */
 const REQUESTS_PER_TRANSACTION = 1000;
 const TRANSACTION_VALUE_BYTES = 8000;
 
@@ -139,7 +139,7 @@ function operations(tag: string, kind: number, argument?: Uint8Array): bodies.Op
   ]);
 }
 
-/** Returns the body of a transaction with the most writes, whose keys expire after `ttlMs`. */
+/** Returns a builder for a transaction with the maximum number of writes. The written keys expire after `ttlMs`. */
 async function largestTransaction(
   { random }: AttackContext,
   table: RoutingTable,

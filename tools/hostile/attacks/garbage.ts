@@ -17,12 +17,12 @@ import { type Exchange, type ExchangeAttack, exchangeAttack } from '../exchange.
 import { HELO, hello, Wire } from '../wire.ts';
 
 const LARGE_BYTES = 70_000;
-/** This lease outlasts an attack, but expires before it can affect the measurements of the next one. */
+/** The session lease. It outlasts one attack, but expires before it can affect the next attack's measurements. */
 const LEASE_MS = 20_000;
 
 /**
- * Returns the frames that a client could send after its login, with one request of each type. They can be replayed on
- * any connection, because attaching a session again returns its existing attachment.
+ * Returns one valid request frame of each type that a logged-in client can send. The frames can be replayed on any
+ * connection, because registering the same session again returns the same ID.
  */
 async function conversation({ nodes, random }: AttackContext): Promise<Buffer[]> {
   const { wire, welcome } = await Wire.login(nodes[0] as string);
@@ -106,7 +106,7 @@ function cutsOf(bytes: Buffer): Buffer[] {
   return offsets.filter(isTried).map((at) => bytes.subarray(0, at));
 }
 
-/** Returns an exchange for each truncation of each message. The node must not reply to any of them. */
+/** Returns test cases that each send one truncated message. The node must not reply to any of them. */
 async function allCuts(context: AttackContext, end: Exchange['end']): Promise<Exchange[]> {
   const messages = await conversation(context);
   return [

@@ -12,7 +12,7 @@ import { forEachItem, runLoops } from '../../load.ts';
 import { type Attack, patience, pause, randomBytes, untilOver } from '../attack.ts';
 import { codeIn, hello, Wire } from '../wire.ts';
 
-/** This exceeds the number of unauthenticated connections that a node allows. */
+/** The maximum number of connections to open, which is more than a node allows before authentication. */
 const CROWD_MAX = 3000;
 
 const unfinished: Attack['run'] = async ({ connections, random, tally, nodes: [address = ''] }) => {

@@ -42,7 +42,7 @@ const unauthenticated = exchangeAttack({
 
 type Prove = (secret: string, helloBody: Buffer, nonce: Buffer) => Buffer;
 
-/** Computes a proof as docs/reference/protocol.md specifies it, independently of keyval's implementation. */
+/** Computes the login's challenge response from docs/reference/protocol.md, without using keyval's own code. */
 const prove =
   (side: string): Prove =>
   (secret, helloBody, nonce) =>
@@ -170,7 +170,7 @@ const peerFrames: Attack = {
       wire.send(frame('PING', 0x1000_0000));
       const first = await wire.next(patience.hangMs);
       const isRefused = codeIn(first) === 'KV_UNKNOWN_OPCODE';
-      // DROP never receives a reply.
+      // A node never replies to a DROP frame, so no rejection is expected for that opcode.
       tally.expect(isRefused || opcode === 'DROP', `${opcode} from a client: ${describeReply(first)}`);
       if (isRefused) tally.refused += 1;
       const last: ReceivedFrame | null = isRefused ? await wire.next(patience.hangMs) : first;
@@ -182,7 +182,7 @@ const peerFrames: Attack = {
 
 /** The attack uses this many keys whose primary is the attacked node, and as many whose primary is another node. */
 const KEYS = 16;
-/** The number of attachment IDs to guess. IDs are revisions, and clients attach early, so the lowest are tried. */
+/** The number of session registration IDs to guess. The IDs are log revisions, so the lowest are the most likely. */
 const GUESSES = 30n;
 const inTheNameOfOthers: readonly [opcode: string, parts: Partial<bodies.WriteParts>][] = [
   ['PUTK', { payload: 'stolen' }],

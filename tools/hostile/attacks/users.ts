@@ -19,7 +19,7 @@ const GUESSER = '127.0.1.201';
 const HONEST = '127.0.1.202';
 const HTTP_GUESSER = '127.0.1.203';
 
-/** Logs in as a user, with the correct proof unless `proof` is given. */
+/** Logs in as a user. `proof`, if given, is sent instead of the correct response to the node's challenge. */
 async function login(
   address: string,
   name: string,

@@ -14,13 +14,13 @@ const CONNECTIONS = 8;
 const WRITES_PER_SECOND = 50;
 const LIMITS = ['KV_OVERLOADED', 'KV_OUT_OF_MEMORY'];
 const RANGES_MAX = 1000;
-/** This many watched key ranges, each of the maximum length, exceed what one partition accepts. */
+/** The number of key ranges to watch. With keys of maximum length, this exceeds the limit of one partition. */
 const LONG_RANGES = 70;
 /** Attacks that watch many ranges use only this many partitions, because a node retains each watch for minutes. */
 const PARTITIONS = 4;
 const NOTHING = Buffer.alloc(0);
 
-/** Makes the node buffer the changes of `key`, and returns the body of a POLL request for all later changes. */
+/** Starts a watch on `key`, and returns the body of a long-poll request (POLL) for the key's later changes. */
 async function pollFromNow(wire: Wire, table: RoutingTable, key: string): Promise<Buffer> {
   const partition = partitionOfKey(key, table.partitions);
   const untilMs = performance.now() + patience.hangMs;

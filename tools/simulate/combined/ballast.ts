@@ -12,7 +12,7 @@ const RESIDENTS_PER_PARTITION = 40;
 /** The approximate bytes written per round while filling the memory. A round has at least one value per partition. */
 const FILL_ROUND_BYTES = 80_000;
 const FILL_PAUSE_MS = 60;
-/** A full cluster is topped up this often, because other clients keep freeing memory. */
+/** The interval between further writes once memory is full. They are needed because other clients free memory. */
 const TOP_UP_MS = 1500;
 const RETRY_MS = 500;
 const TIMEOUT = { timeoutMs: 30_000 } as const;
@@ -72,8 +72,9 @@ export class Ballast {
   }
 
   /**
-   * Checks that reads, locks and deletes work, however full the cluster is. Keys of a partition that was lost within the rules may be
-   * missing. @throws Error if a request fails or a key has the wrong value
+   * Checks that reads, locks and deletes work even at the memory limit. A key may be missing only if its partition has
+   * had a data loss that the design permits.
+   * @throws Error if a request fails or a key has the wrong value
    */
   async verifyAndDelete(): Promise<void> {
     const { client, load } = this.#side;
@@ -104,7 +105,10 @@ function valueFor(key: string, length: number): string {
 
 const ROUND_MS = 200;
 const TTL_MS = 100;
-/** The key bytes that expire per second, as a share of the memory limit. The list of unstored changes may use 1/32. */
+/**
+ * The bytes of key names that expire per second, as a fraction of the memory limit. A node's list of changes that are
+ * not yet in the durable store overflows at 1/32 of that limit.
+ */
 const SHARE_PER_SECOND: number = 1 / 48;
 
 /** Starts writing short-lived keys continuously, and returns a function that stops the writes. */
@@ -130,9 +134,9 @@ export function startChurn(side: SideClient): () => void {
 const QUIET_MS: readonly number[] = [100, 400, 1200];
 
 /**
- * Runs two simulated clients that compete for one key or lock at a time, so that the cause of a rejection disappears
- * right after it. This exposes rejected requests that still take effect. The rejected client then stays idle for a
- * while, because its next write would make the primary ignore its earlier attempts.
+ * Runs two simulated clients that compete for one key or lock at a time, to expose rejected requests that still take
+ * effect. The conflict ends right after each rejection, so a stray retry would succeed. The rejected client then stays
+ * idle for a while, because its next write would make the primary ignore its earlier requests.
  */
 export function startContenders(
   cluster: SimCluster,

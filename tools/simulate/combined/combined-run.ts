@@ -80,7 +80,7 @@ export class CombinedRun extends RunPart {
     idle: () => this.load.pause(),
   };
 
-  /** Waits for the stops, restores and removals that are still in progress after the faults have ended. */
+  /** Waits for the node shutdowns, disk restores and member removals that are still in progress after the faults. */
   async finishFaults(): Promise<void> {
     const { world } = this;
     this.#ballast.stopFilling();
@@ -94,9 +94,7 @@ export class CombinedRun extends RunPart {
       world.fail('progress', `${this.#membership.leaving?.host} is not removed after everything healed`);
   }
 
-  /**
-   * Checks, once all partitions serve again, that the store catches up under load and that the ballast keys are intact.
-   */
+  /** Checks after recovery that the store catches up under load, and that the keys that fill the memory are intact. */
   async mustRecover(store: StoreRun | null): Promise<void> {
     const { world } = this;
     this.#expiry.stopWriting();

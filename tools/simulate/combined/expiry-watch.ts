@@ -101,7 +101,7 @@ export class ExpiryWatch extends RunPart {
     const applied = { epoch: appliedEpoch, operation: appliedOperation };
     for (const tracked of partition.keys) {
       const { name, key, ttlMs, sentMs, epoch, dueMs } = tracked;
-      // Skip a key whose write this primary has not applied: a replaced primary may not know that it has committed.
+      // Skip a key whose write this primary has not applied. A deposed primary may not know that the write committed.
       if (compareRevisions(tracked, applied) > 0 || (!isJustLoaded && world.nowMs > dueMs + ttlMs)) continue;
       const slot = keys.find(key, 0, key.length);
       const leftMs = slot < 0 ? 0 : keys.deadlineMs(slot) - primary.logTimeMs();

@@ -13,7 +13,7 @@ export class Membership extends RunPart {
   /** The machine that is being removed. */
   leaving: Seat | null = null;
 
-  /** Whether the commander considers any member to be flapping. */
+  /** Whether the Raft leader has marked any member as flapping, that is, as failing repeatedly. */
   get hasFlappingMember(): boolean {
     const { node, machine } = commanderOf(this.cluster) ?? {};
     return (
@@ -27,7 +27,7 @@ export class Membership extends RunPart {
     return true;
   }
 
-  /** Drains a node and then switches its machine off. The first machine stays, so that clients always know one address. */
+  /** Drains a node and switches its machine off. Never removes the first machine, so that clients can still connect. */
   remove({ target }: Fault, isReplaced: boolean): boolean {
     const { seats, settings } = this.cluster;
     const candidates = seats.filter(({ store }) => settings.store === undefined || store.choice !== null);

@@ -18,22 +18,22 @@ const INGREDIENT_SHARE = 0.45;
 const STORE_SHARE = 0.85;
 const MEBIBYTE: number = 1024 * 1024;
 /**
- * Comparing a replica with its stored copy uses small batches and slow row reads. This imitates a large store, where a
- * comparison takes several batches and a noticeable time.
+ * The batch size for comparing a replica with its copy in the durable store. Small batches and slow row reads imitate a
+ * large store, where a comparison takes several batches and a noticeable time.
  */
 const COMPARED_KEYS_MAX = 30;
 const COMPARED_ROW_MS: readonly number[] = [5, 15, 20];
 const BYTES_PER_MS_MIN = 10_000;
-/** The ordinary clients work this many times slower, which offsets the CPU time of the extra load. */
+/** The factor by which the ordinary clients are slowed down, to leave CPU time for the background load. */
 const SLOWER = 2;
 
-/** Returns a random, non-empty subset of `allowed`. Each ingredient is drawn independently of the others. */
+/** Returns a random, non-empty subset of the `allowed` test conditions. Each is chosen independently. */
 export function chooseIngredients(random: Prng, allowed: readonly Ingredient[]): ReadonlySet<Ingredient> {
   const chosen = allowed.filter((name) => chance(random.fork(name), INGREDIENT_SHARE));
   return new Set(chosen.length > 0 ? chosen : [pick(random, allowed)]);
 }
 
-/** Returns the store of a combined run, or null if it has none. */
+/** Returns the durable store for a run with the `chosen` test conditions, or null if the run has no store. */
 export function chooseStore(random: Prng, chosen: ReadonlySet<Ingredient>): StoreChoice | null {
   if (!chance(random, STORE_SHARE) && !chosen.has('outages')) return null;
   return { kind: pick(random, STORE_KINDS), mode: pick(random, ['behind', 'behind', 'through']) };
@@ -134,7 +134,9 @@ class Planner {
     for (let left = 1 + this.#random.below(most); left > 0; left -= 1) add();
   }
 
-  /** Fills the cluster early and then restarts one node, which must get its replicas back from full nodes. */
+  /**
+   * Plans to fill the memory and then restart one node, which must copy its replicas from nodes at their memory limit.
+   */
   fillMemory(): void {
     this.#add('fillMemory', this.#time(0, 0.3), 0, { amount: pick(this.#random, [5000, 12_000, 40_000]) });
     this.#add(pick(this.#random, ['stopNode', 'crashNode']), this.#time(0.5), this.#duration(500, 8000));
@@ -148,7 +150,7 @@ class Planner {
     if (chance(this.#random, 0.5)) this.#add('failStore', this.#time(0, 0.7), this.#duration(2000, 12_000));
   }
 
-  /** Plans graceful stops. A store outage during a stop may end in time for the final flush, or outlast it. */
+  /** Plans graceful shutdowns. A store outage may overlap a shutdown, and end before or after the node's last flush. */
   stops(hasOutages: boolean): void {
     this.#repeat(2, () => {
       const atMs = this.#time(0.1);
@@ -159,9 +161,7 @@ class Planner {
     this.#repeat(2, () => this.#add('stopNode', this.#time(), this.#duration(2000, 8000)));
   }
 
-  /**
-   * Plans membership changes. A full cluster does not shrink, because its keys might not fit on the remaining nodes.
-   */
+  /** Plans membership changes. A cluster at its memory limit never shrinks, because its keys might no longer fit. */
   members(isFull: boolean): void {
     this.#repeat(2, () => {
       const isStoreless = this.#settings.store !== undefined && chance(this.#random, 0.4);
@@ -172,7 +172,9 @@ class Planner {
       this.#add(isFull ? 'replaceNode' : pick(this.#random, ['removeNode', 'replaceNode']), this.#time(0.2));
   }
 
-  /** Plans a backup of all disks, a restart and then a restore, which makes the nodes forget epochs they have used. */
+  /**
+   * Plans a backup of all disks, a restart and then a restore, after which nodes have forgotten their latest epochs.
+   */
   restores(): void {
     const copiedMs = this.#time(0, 0.4);
     const restoredMs = this.#time(0.6, 0.9);
@@ -188,8 +190,8 @@ class Planner {
   }
 
   /**
-   * Inserts an idle period, in which the clocks drift apart, usually followed by a failover. Postpones all later
-   * faults and returns by how much.
+   * Inserts a period without requests, in which the clocks drift apart, and usually a failover after it. Postpones all
+   * later faults, and returns the delay.
    */
   idle(): number {
     const atMs = this.#time(0.1, 0.8);

@@ -19,14 +19,14 @@ export interface RestartEvents {
   restored(): void;
 }
 
-/** The longest gap between two stop signals, and between two starts. */
+/** The nodes stop, or start, at random moments within a time window. Each window's length is one of these values. */
 const GAPS_MS: readonly number[] = [0, 30, 100, 500, 3000];
 const POLL_MS = 20;
-/** Restoring takes this long, plus the largest difference between the wall clocks. */
+/** The downtime for a restore of all disks. The largest difference between the wall clocks is added to it. */
 const RESTORE_MS = 3000;
 
 export class Restarts extends RunPart {
-  /** The number of stops and restores in progress. */
+  /** The number of cluster shutdowns and disk restores that are in progress. */
   pending = 0;
   readonly #events: RestartEvents;
   readonly #random: Prng;
@@ -65,8 +65,9 @@ export class Restarts extends RunPart {
   }
 
   /**
-   * Takes a snapshot of every disk, and optionally of the shared database. The returned function kills all nodes, restores the
-   * snapshots and starts the nodes. Machines that were added in the meantime are switched off. Nothing is restored after a removal.
+   * Takes a snapshot of every disk, and optionally of the shared database. The returned function kills all nodes,
+   * restores the snapshots and starts the nodes, except those that were added after the snapshot. That function does
+   * nothing if a member has been removed.
    */
   copyDisks({ amount }: Fault, isRemoving: () => boolean): (() => void) | null {
     const { cluster } = this;
@@ -128,7 +129,7 @@ export class Restarts extends RunPart {
     return true;
   }
 
-  /** Returns the partition whose primary's clock is furthest ahead of its successor's. */
+  /** Returns the partition in which the primary's clock gains the most on the clock of the next replica in line. */
   #mostDriftedPartition(): number {
     const leads = Array.from({ length: this.cluster.settings.partitions }, (_, partition) => {
       const [primary, successor] = this.#replicasOf(partition);

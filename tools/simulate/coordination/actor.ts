@@ -1,4 +1,4 @@
-/** The long-running clients ("actors") of the coordination workload, which read watches and subscriptions. */
+/** The long-running simulated clients ("actors") that read watches and pub/sub subscriptions. */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
@@ -12,7 +12,7 @@ export const RESTART_MS = 1000;
 export interface Actor {
   /** The last error that prevented the actor from starting or recovering, if any. */
   readonly error: KeyvalError | null;
-  /** Describes how the actor differs from the committed state, or is null if it has caught up. */
+  /** Describes what this client has not received yet, or is null if it has caught up with the committed state. */
   readonly lag: string | null;
   /** Runs until `close` is called. */
   run(): Promise<void>;
@@ -27,7 +27,7 @@ abstract class StreamReader implements Actor {
   protected isClosed = false;
   readonly #sides: readonly SideClient[];
   readonly #random: Prng;
-  /** The probabilities that the reader stalls, or moves to a new stream, after an update. */
+  /** The probabilities that, after an update, the reader pauses or reopens its stream on another client. */
   readonly #stallShare: number;
   readonly #moveShare: number;
   readonly #stallMsMax: number;
@@ -48,7 +48,7 @@ abstract class StreamReader implements Actor {
     }
   }
 
-  /** Opens a stream on `side`, and reads it until it ends or the reader moves. */
+  /** Opens a stream on the client `side`, and reads until the stream ends or the reader switches to another client. */
   protected abstract read(side: SideClient): Promise<void>;
 
   protected shouldMove(): boolean {
@@ -110,7 +110,9 @@ export class Watcher extends StreamReader {
   }
 }
 
-/** The longest pause of a subscriber. It is shorter than a watcher's, because it can occur after every message. */
+/**
+ * The longest pause of a pub/sub subscriber. Watchers pause for longer, but a subscriber may pause at every message.
+ */
 const SUBSCRIPTION_STALL_MS_MAX = 6000;
 
 /** Reads a subscription, sometimes slowly, and sometimes closes it and resumes from its cursor on another client. */

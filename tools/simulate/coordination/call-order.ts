@@ -1,6 +1,6 @@
 /**
- * Checks that a client's operations on a key take effect in the order of the calls (R29). The client calls bursts of
- * operations without awaiting them, on keys that only it writes, and their results must equal those of a sequential model.
+ * Checks that a client's operations on a key take effect in the order of the calls (R29). The client pipelines several
+ * operations on keys that no other client writes. The results must equal those of running them one by one.
  */
 import type { Client } from '../../../src/client/client.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -125,7 +125,9 @@ export class CallOrderCheck {
     load.counters.count('orderedBursts');
   }
 
-  /** Makes the primary reject one write with a retryable error. Random faults rarely hit just one pipelined call. */
+  /**
+   * Makes the primary reject the next write with a retryable error, to test that the retry preserves the call order.
+   */
   #rejectNextWrite(): void {
     const { cluster, counters } = this.#side.load;
     for (const { node } of cluster.seats) {

@@ -1,6 +1,6 @@
 /**
- * Adds transactions, watches, mirrors and ephemeral keys to a simulation run, on clients and keys of their own. After
- * the faults, it checks that they all catch up and that the nodes free their memory.
+ * Adds transactions, watches, mirrors (local copies of a key range) and ephemeral keys to a simulation run, on separate
+ * clients and keys. After the faults, checks that all readers catch up and that the nodes free their memory.
  */
 
 import type { Prng } from '../../../src/base/prng.ts';
@@ -33,7 +33,7 @@ import { TransactionModel } from './transaction-model.ts';
 import { type Range, Scope, WatchModel } from './watch-model.ts';
 import { Writer } from './writer.ts';
 
-/** The number of concurrent pollers: three watches, a mirror and two subscriptions. */
+/** The number of concurrent streams: three watches, one local copy of a key range, and two pub/sub subscriptions. */
 const WATCHES = 6;
 /** The memory limits for a node's watch buffers, one of which is chosen per run. Null keeps the large default. */
 const FEED_BYTES_MAX: readonly (number | null)[] = [null, null, null, 1500, 6000];
@@ -55,7 +55,7 @@ export class CoordinationRun extends RunPart {
   readonly #sides: SideClient[] = [];
   #actors: readonly Actor[] = [];
 
-  /** The run must be created before the first node starts. */
+  /** Call this constructor before the first simulated node starts. */
   constructor(load: Workload) {
     super(load);
     const { cluster, names } = load;
@@ -123,7 +123,7 @@ export class CoordinationRun extends RunPart {
   async finish(): Promise<void> {
     await this.#recipes.finish();
     if (this.#isSupported) await this.runUntil('not caught up', CAUGHT_UP_MS, () => this.#lag);
-    // Clients leave either by closing their watches and registrations, or by exiting.
+    // Clients either close their watches and service registrations properly, or exit without closing them.
     if (chance(this.#random, 0.5)) for (const actor of this.#actors) void actor.close();
     else for (const side of this.#sides) side.crash(false);
     await this.runUntil('C19: ephemeral key remains', CAUGHT_UP_MS, () => this.#remainingKey);
@@ -136,7 +136,7 @@ export class CoordinationRun extends RunPart {
     return (newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= VERSION_5;
   }
 
-  /** Runs the checks of progress.ts, which write more keys. Returns false if they are unsupported or the run failed. */
+  /** Checks that watches, elections and transactions work again. Returns false if the checks were skipped. */
   async mustProgress(): Promise<boolean> {
     if (!this.#isSupported || this.world.breach !== null) return false;
     await new CoordinationProgress(this.load).check();

@@ -12,15 +12,15 @@ import { type Ledger, revisionOf } from './ledger.ts';
 const CHECK_MS = 1000;
 
 export class FeedObserver extends RunPart {
-  /** For each partition, the last revision that a watch buffer may have lost through eviction or a snapshot. */
+  /** For each partition, the newest revision that a node may have discarded from its buffer of changes for watches. */
   readonly evictedUpTo: bigint[];
-  /** For each partition, the revision at which a watch buffer (feed) was last dropped. */
+  /** For each partition, the revision at which a node last freed a whole buffer of changes for watches. */
   readonly droppedAt: bigint[];
   readonly #ledger: Ledger;
   readonly #watches: number;
   readonly #bytesMax: number | null;
 
-  /** At most `watches` are open at a time. `bytesMax` replaces the nodes' limit for feed buffers, unless it is null. */
+  /** `watches` is the most watches open at a time. `bytesMax`, unless null, overrides the nodes' watch buffer limit. */
   constructor(load: Workload, ledger: Ledger, watches: number, bytesMax: number | null) {
     super(load);
     this.#ledger = ledger;
@@ -31,7 +31,9 @@ export class FeedObserver extends RunPart {
     this.#checkMemory();
   }
 
-  /** Starts observing a node. Call it after `Ledger.started`, so that the ledger sees each log entry first. */
+  /**
+   * Starts observing a node. Call it after `Ledger.started`, which must record each log entry before this check runs.
+   */
   started(node: Node): void {
     const { feedBudget } = node.context;
     feedBudget.bytesMax = this.#bytesMax ?? feedBudget.bytesMax;
@@ -108,7 +110,7 @@ export class FeedObserver extends RunPart {
 }
 
 function bufferedBytesOf({ context }: Node): number {
-  // Reading `state` applies pending log entries (R27), which can shrink any feed, so read all states before adding up.
+  // Reading `state` applies pending log entries (R27), which can shrink watch buffers. Do that before adding up sizes.
   const tables = context.replicas.flatMap((replica) => replica?.state.feeds ?? []);
   let bytes = 0;
   for (const feeds of tables) for (let id = 0; id < feeds.capacity; id += 1) bytes += feeds.at(id)?.bytes ?? 0;

@@ -1,4 +1,6 @@
-/** The fixed set of keys that the coordination workload uses. Their names stay the same after a data loss. */
+/**
+ * The fixed keys on which the simulator tests transactions and watches. Their names stay the same after a data loss.
+ */
 
 export const PREFIX = 'co/';
 

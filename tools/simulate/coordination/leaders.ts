@@ -1,6 +1,6 @@
 /**
- * Runs clients that compete for one lock and publish their token as its ephemeral value, and checks after each log entry
- * that every ephemeral key lives exactly as long as the grant under which it was written (C19, C20).
+ * Runs clients that compete for one lock and write their fencing token to its ephemeral key. Checks after each log
+ * entry that every ephemeral key is deleted exactly when its writer loses the lock (C19, C20).
  */
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -19,7 +19,7 @@ export function startLeaders(sides: readonly SideClient[]): void {
       const options = { waitMs: 2000, fetch: false, delayMs: chance(side.random, 0.3) ? 1000 : 0 };
       const lock = await side.attempt('lead', side.client.lock(LEADER_KEY, options));
       if (lock instanceof KeyvalError) return true;
-      // This lock must never have two holders. After a restart, only registrations may skip the lease wait (R9, C22).
+      // This lock must never have two holders. After a restart, its next grant must wait for old leases (R9, C22).
       const rival = [...locks].find(([, other]) => other.held)?.[0];
       if (rival !== undefined && lock.held)
         side.load.cluster.world.fail('two holders', `${side.name} and ${rival.name} both hold '${LEADER_KEY}'`);
@@ -41,7 +41,7 @@ async function lead(side: SideClient, lock: Lock): Promise<void> {
 }
 
 export function checkEphemeralKeys(world: World, ledger: Ledger): void {
-  /** The token under which each existing key was created. */
+  /** For each existing ephemeral key, the fencing token of the lock under which the key was created. */
   const tokens = new Map<string, bigint>();
   const keys = EPHEMERAL_KEYS.map((key) => ({ key, bytes: Buffer.from(key), partition: ledger.of(key) }));
   const onEntry = (id: number, state: PartitionState): void => {

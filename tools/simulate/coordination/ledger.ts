@@ -1,6 +1,6 @@
 /**
- * Records every committed state of the coordination workload's keys. It compares a partition's key table before and
- * after each log entry, so it does not depend on the feeds or key listeners that the checks are testing.
+ * Records every committed state of the keys on which transactions and watches are tested. It compares a partition's
+ * keys before and after each log entry, so it does not depend on the change notifications that are under test.
  */
 
 import type { Node } from '../../../src/node/node.ts';
@@ -18,21 +18,21 @@ export interface Value {
 
 export type Keys = ReadonlyMap<string, Value>;
 
-/** A snapshot of a partition's keys, which is valid from its revision until the next version. */
+/** One committed state of a partition's keys. It is valid from its revision until the keys next change. */
 export interface Version {
   readonly revision: bigint;
   readonly keys: Keys;
-  /** The keys that differ from the previous version. It is empty for a restart. */
+  /** The keys that changed since the partition's previous recorded state. Empty if the partition has restarted. */
   readonly changed: readonly string[];
-  /** True if the partition restarted empty or from the durable store, so data of the previous version may be lost. */
+  /** True if the partition restarted empty or from the durable store, so that earlier data may have been lost. */
   readonly isRestart: boolean;
   readonly isExpiry: boolean;
 }
 
 export interface LedgerListener {
-  /** Called for each new version. */
+  /** Called each time that a new state of a partition's keys is recorded. */
   onVersion?(partition: number, version: Version, previous: Version): void;
-  /** Called when the first replica has applied an entry, after any `onVersion`. */
+  /** Called once per log entry, when the first replica has applied it. `onVersion` is called first if keys changed. */
   onEntry?(partition: number, state: PartitionState): void;
 }
 
@@ -51,7 +51,7 @@ export class PartitionLedger {
     this.#keys = keys.map((key) => [key, encoder.encode(key)]);
   }
 
-  /** The index of the current version. */
+  /** The index of the partition's latest recorded state. */
   get index(): number {
     return this.versions.length - 1;
   }
@@ -60,19 +60,19 @@ export class PartitionLedger {
     return this.versions.at(-1) as Version;
   }
 
-  /** Returns the index of the version that was current at `revision`. */
+  /** Returns the index of the recorded state that the partition had at `revision`. */
   indexAt(revision: bigint): number {
     return this.versions.findLastIndex((version) => version.revision <= revision);
   }
 
-  /** Returns the index of the first version at or after `from` that satisfies `test`, or -1. */
+  /** Returns the index of the first recorded state at or after `from` that satisfies `test`, or -1. */
   find(from: number, test: (version: Version) => boolean): number {
     for (let index = from; index < this.versions.length; index += 1)
       if (test(this.versions[index] as Version)) return index;
     return -1;
   }
 
-  /** Returns the keys of `state`. The result is the current version's map if nothing has changed. */
+  /** Reads the tracked keys from a replica's state. If none has changed, returns the previously recorded map. */
   read({ keys: table }: PartitionState, isRestart: boolean): Keys {
     const known: Keys = isRestart ? new Map() : this.current.keys;
     let keys: Map<string, Value> | null = null;
@@ -106,12 +106,12 @@ export class Ledger {
     });
   }
 
-  /** Returns the partition of one of `ALL_KEYS`. */
+  /** Returns the recorded history of the partition that contains `key`, which must be in `ALL_KEYS`. */
   of(key: string): PartitionLedger {
     return this.#byKey.get(key) as PartitionLedger;
   }
 
-  /** Returns the index of each partition's current version. */
+  /** Returns, for each partition, the index of its latest recorded state. */
   indexes(): number[] {
     return this.partitions.map(({ index }) => index);
   }
@@ -129,7 +129,7 @@ export class Ledger {
       state.apply = (log, position): void => {
         const before = appliedOf(state);
         apply(log, position);
-        // A stopping node applies uncommitted entries to save them in its rescue file (S31).
+        // A stopping node also applies uncommitted entries, in order to save them in a local file (S31).
         if (node.dataPlane.durability.orderlyStop.isFinishing || appliedOf(state) <= partition.revision) return;
         const isRestart = before === 0n || before !== partition.revision;
         this.#record(partition, state, isRestart, log.kind(position) === EntryKind.expireKey);

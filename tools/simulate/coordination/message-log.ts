@@ -1,4 +1,4 @@
-/** Records the committed messages of each partition from the log entries, independently of the feeds (C31). */
+/** Records each partition's committed pub/sub messages from its log, independently of the delivery code (C31). */
 
 import type { Node } from '../../../src/node/node.ts';
 import { AtomicKind, AtomicReader } from '../../../src/protocol/atomic-codec.ts';
@@ -38,7 +38,7 @@ export class MessageLog extends RunPart {
     });
   }
 
-  /** Starts observing a node. Call it after `Ledger.started`, because the ledger decides which entries are new. */
+  /** Starts observing a node. Call it after `Ledger.started`, which tells new log entries from repeated ones. */
   started(node: Node): void {
     onNewState(node, (state, id) => {
       const partition = this.#ledger.partitions[id] as PartitionLedger;

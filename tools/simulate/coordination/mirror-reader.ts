@@ -1,4 +1,7 @@
-/** Opens a mirror, and checks that it moves forward through committed states and that `sync` catches up (C17). */
+/**
+ * Opens a mirror, which is a client's live copy of a key range. Checks that the copy shows only committed states, never
+ * goes back in time, and is up to date after `sync()` (C17).
+ */
 import type { Mirror } from '../../../src/client/watch/mirror.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { spread } from '../../../src/testing/cluster/swarm.ts';
@@ -13,9 +16,9 @@ export class MirrorReader implements Actor {
   readonly #ledger: Ledger;
   readonly #scope: Scope;
   #mirror: Mirror | null = null;
-  /** The mirror's contents according to its `change` events. */
+  /** The contents of the client's local copy of the keys, rebuilt from the `change` events that the copy emitted. */
   #replayed: Map<string, Event> = new Map();
-  /** For each partition, the index of the oldest recorded state that the mirror may still show. */
+  /** For each partition, the index of the oldest committed state that the client's local copy may still show. */
   readonly #positions: number[];
   #isClosed = false;
 
@@ -71,7 +74,7 @@ export class MirrorReader implements Actor {
     this.#check(mirror, 'C17: sync missed a write', before);
   }
 
-  /** Checks that the mirror matches a committed state of each partition, no older than the index in `earliest`. */
+  /** Checks that the client's local copy equals a committed state of each partition, from index `earliest` on. */
   #check(mirror: Mirror, rule: string, earliest: readonly number[]): void {
     const scope = this.#scope;
     const contents = contentsOf(mirror);

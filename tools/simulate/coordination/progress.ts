@@ -1,7 +1,7 @@
 /**
- * Checks that coordination works once the faults have ended: watches reach `synced`, elections get leaders and
- * transactions finish. The checks run three times: on the recovered cluster, at the memory limit, and with the durable
- * store unavailable as well. The last run requires only what is possible without the store (S11).
+ * Checks that after the faults, watches catch up, elections get leaders and transactions finish. The checks run three
+ * times: on the recovered cluster, at the memory limit, and at the limit with the durable store unavailable. The third
+ * round requires only what is possible without the store (S11).
  */
 
 import type { Client } from '../../../src/client/client.ts';
@@ -18,8 +18,8 @@ const TRANSACTIONS = 24;
 /** A slow watcher needs 12 s to list the existing keys, but reads events 2.5 times as fast as they are written. */
 const SLOW_WATCH = { keys: 1200, eventMs: 10, writeMs: 25, valueBytes: 300 } as const;
 /**
- * The lowest memory limit for watch buffers during this check. Each buffer is guaranteed 1/16 of it (C9), or about 17
- * changes. More changes than that occur while the slow watcher lists the existing keys.
+ * The lowest memory limit for watch buffers during this check. Each buffer is guaranteed 1/16 of the limit (C9), which
+ * holds about 17 changes. More than 17 changes occur while the slow watcher lists the existing keys.
  */
 const FEED_BYTES_MIN = 128 * 1024;
 const FILL_BYTES: readonly number[] = [20_000, 500, 0];
@@ -101,7 +101,9 @@ export class CoordinationProgress extends RunPart {
     return Promise.all(Array.from({ length: partitions }, (_, id) => action(this.#side.keyIn(id, 'unstored'))));
   }
 
-  /** Two candidates lead in turn, and each resigns when an observer has reported it. */
+  /**
+   * Checks that two candidates win an election one after the other. Each resigns once an observer sees it as leader.
+   */
   async #elect(prefix: string): Promise<void> {
     const name = `${prefix}leader`;
     const observe = async (value: string): Promise<void> => {
@@ -114,7 +116,7 @@ export class CoordinationProgress extends RunPart {
     );
   }
 
-  /** Checks that a new mirror shows a registered service, then its updated value, and then its removal. */
+  /** Checks that a client's live copy of a key prefix shows a service's registration, its update and its removal. */
   async #discover(prefix: string): Promise<void> {
     const key = `${prefix}service`;
     const registration = await this.#first.register(key, 'starting');
@@ -141,7 +143,7 @@ export class CoordinationProgress extends RunPart {
     }
   }
 
-  /** Transactions of both clients start together on one pair of keys. Each must commit or fail as `expected` allows. */
+  /** Runs concurrent transactions on two keys. Each must commit, or fail with an error that `expected` accepts. */
   async #transact(prefix: string, expected: (error: KeyvalError) => boolean): Promise<void> {
     const [from, to] = [`{${prefix}}from`, `{${prefix}}to`];
     const transfer = (client: Client): Promise<unknown> =>
@@ -153,7 +155,7 @@ export class CoordinationProgress extends RunPart {
     await Promise.all(clients.map((client) => transfer(client).catch((error) => rethrowUnless(error, expected))));
   }
 
-  /** Checks that a watcher that outpaces the writer reaches `synced`, even if listing the keys takes a long time. */
+  /** Checks that a watcher that reads faster than the writer writes catches up, even if its initial listing is slow. */
   async #watchSlowly(prefix: string): Promise<void> {
     const { keys, eventMs, writeMs, valueBytes } = SLOW_WATCH;
     const put = (index: number): Promise<unknown> => this.#first.put(prefix + (index % keys), 'x'.repeat(valueBytes));
@@ -176,7 +178,7 @@ export class CoordinationProgress extends RunPart {
     }
   }
 
-  /** Writes ever smaller values until all partitions reject them, and then takes any memory that becomes free. */
+  /** Fills the memory with ever smaller values until all partitions reject writes, and then keeps the memory full. */
   async #fill(): Promise<void> {
     for (const bytes of FILL_BYTES) while (await this.#putFillers(bytes));
     this.#isFilling = true;

@@ -1,6 +1,6 @@
 /**
- * A client loop that publishes messages, alone and in transactions. Its channels have the names of watched keys, so the
- * models of watches and subscriptions would notice an event of the wrong kind.
+ * A client loop that publishes pub/sub messages, alone and in transactions. The channels are named like watched keys,
+ * so that the checks notice if a message is delivered to a watch, or a key change to a subscription.
  */
 import type { AtomicOperation } from '../../../src/client/transactions/operations.ts';
 import { KeyvalError } from '../../../src/errors.ts';

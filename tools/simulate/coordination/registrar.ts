@@ -1,4 +1,4 @@
-/** Keeps a service registered (C22). It updates the value, and sometimes closes the registration or crashes. */
+/** A simulated service that stays registered for discovery (C22). It updates its value, and may deregister or crash. */
 import type { Registration } from '../../../src/client/locks/registration.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';

@@ -1,6 +1,6 @@
 /**
- * Checks the updates of one subscription, and of those that resume from its cursors (C31). From the start to the next
- * gap, the messages must be exactly the committed ones of each partition, and every gap must have a cause.
+ * Checks the updates of one pub/sub subscription, including after it resumes from a cursor (C31). It must deliver
+ * exactly the committed messages of each partition, unless it reports a gap. Every reported gap must have a cause.
  */
 
 import { Cursor } from '../../../src/client/watch/cursor.ts';
@@ -103,7 +103,7 @@ export class SubscriptionModel extends RunPart {
     this.#skipTo(cursor);
   }
 
-  /** Moves the expected position to a cursor. Fails if old or already delivered messages would follow that cursor. */
+  /** Continues checking from the cursor `text`. Fails the run if that cursor would deliver old messages again. */
   #skipTo(text: string): void {
     const { range, name, partitions } = this.scope;
     const cursor = Cursor.parse(text, { isPrefix: 'prefix' in range, isChannel: true, bytes: Buffer.from(name) });

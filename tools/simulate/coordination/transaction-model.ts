@@ -1,6 +1,6 @@
 /**
- * Checks transactions against an independent model (C1 to C4). Each commit is replayed on the state before its revision,
- * at the moment when it happens, so a result that matches its commit also respects real time.
+ * Checks transactions against an independent model (C1 to C4). When a transaction commits, the model replays it on the
+ * preceding state. The result that the client receives must match the result of that replay.
  */
 
 import type { AtomicResult } from '../../../src/client/transactions/run.ts';
@@ -18,12 +18,12 @@ export type Operation =
   | { readonly delete: string }
   | { readonly incr: string; readonly by: number; readonly min?: number; readonly max?: number };
 
-/** One `atomic` call, or one run of a `transaction` callback with its reads as checks. */
+/** One transaction attempt: an `atomic()` call, or one run of a `transaction()` callback. */
 export interface Proposal {
   readonly id: string;
   readonly group: KeyGroup;
   readonly operations: Operation[];
-  /** The index, in the ledger, of the partition's committed state when the transaction started. */
+  /** The index, among the partition's recorded states, of the state at the start of the transaction. */
   readonly from: number;
   commit: { readonly revision: bigint; readonly outcome: Outcome } | null;
   isRejected: boolean;
@@ -81,7 +81,7 @@ export class TransactionModel extends RunPart {
     }
   }
 
-  /** Checks a proposal that the client reported as committed. `result` is null for a run of a callback. */
+  /** Checks a transaction that the client reported as committed. `result` is null for a `transaction()` callback. */
   onCommitted(proposal: Proposal, result: AtomicResult<string> | null): void {
     const { commit } = proposal;
     if (commit === null) return this.#fail('C1: not committed', proposal, 'was acknowledged without a commit');
@@ -90,13 +90,15 @@ export class TransactionModel extends RunPart {
     this.#fail('C2: wrong result', proposal, `returned ${formatValue(result)} instead of ${formatValue(expected)}`);
   }
 
-  /** Checks that the proposal has not committed, and makes a later commit fail the run. */
+  /** Checks that a rejected transaction has not committed. If it commits later, the run fails. */
   onRejected(proposal: Proposal): void {
     proposal.isRejected = true;
     if (proposal.commit !== null) this.#fail('C2: rejected but committed', proposal, 'was reported as not done');
   }
 
-  /** Checks a reported conflict: operation `index` must be the first to fail in some state during the call. */
+  /**
+   * Checks a reported conflict. In some state committed during the call, operation `index` must be the first to fail.
+   */
   onConflict(proposal: Proposal, index: number): void {
     if (!this.#existed(proposal, ({ failed }) => failed === index))
       this.#fail('C1: conflict without a cause', proposal, `failed at operation ${index}`);

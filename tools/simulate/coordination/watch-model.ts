@@ -1,6 +1,6 @@
 /**
- * Checks the updates of one watch, and of the watches that resume from its cursors, against the ledger (C8 to C14).
- * From `synced` to the next reset, the events must be exactly the committed changes of each partition.
+ * Checks the updates of one watch, including after it resumes from a cursor (C8 to C14). After the initial listing of
+ * keys, the events must be exactly the committed changes of each partition, until the watch reports a reset.
  */
 
 import { Cursor } from '../../../src/client/watch/cursor.ts';
@@ -17,7 +17,7 @@ export type Range = { readonly key: string } | { readonly prefix: string };
 
 const RESET_COUNTERS = { start: 'watchStarts', lagged: 'laggedResets', 'data-loss': 'dataLossResets' } as const;
 
-/** The keys and partitions that a watch or mirror covers. */
+/** The keys and partitions that a watch, or a client's live copy of a key range, covers. */
 export class Scope {
   readonly range: Range;
   readonly keys: readonly string[];
@@ -38,7 +38,7 @@ export class Scope {
     return 'key' in this.range ? this.range.key : this.range.prefix;
   }
 
-  /** Returns whether `event` is the put of `value`, or whether both are missing. */
+  /** Returns whether `event` is the put event that wrote `value`. Also returns true if both are undefined. */
   shows(event: Event | undefined, value: Value | undefined): boolean {
     if (event === undefined || value === undefined) return event === value;
     const size = this.#hasValues ? value.text.length : null;
@@ -46,7 +46,9 @@ export class Scope {
     return event.type === 'put' && event.revision === value.revision && event.size === size && event.value === text;
   }
 
-  /** Returns whether `state` has exactly the keys of one partition's `version`. */
+  /**
+   * Returns whether the watcher's view `state` has exactly the keys of `version`, a committed state of the partition.
+   */
   matches(state: ReadonlyMap<string, Event>, partition: PartitionLedger, { keys }: Version): boolean {
     return this.keys.every((key) => this.#ledger.of(key) !== partition || this.shows(state.get(key), keys.get(key)));
   }
@@ -70,9 +72,12 @@ export class WatchModel extends RunPart {
   readonly #ledger: Ledger;
   readonly #feeds: FeedObserver;
   readonly #state: Map<string, Event> = new Map();
-  /** For each partition, the index of the last state delivered, or before `synced` the oldest that may be listed. */
+  /**
+   * For each partition, the index of the last committed state that the watch has delivered. While the watch is still
+   * listing the existing keys, it is the index of the oldest state that the listing may show.
+   */
   #positions: number[] = [];
-  /** By key: the revision of its last event since the reset. */
+  /** For each key, the revision of its last event since the watch last restarted its listing of keys. */
   readonly #revisions: Map<string, bigint> = new Map();
   #phase: 'new' | 'listing' | 'following' = 'new';
   #isSynced = false;
@@ -92,7 +97,7 @@ export class WatchModel extends RunPart {
     this.#positions = this.#ledger.indexes();
   }
 
-  /** True if the watch is synced and has received every committed change. */
+  /** True if the watch has finished its initial listing and has received every committed change. */
   get isCurrent(): boolean {
     return this.#isSynced && this.scope.partitions.every((partition) => this.#nextOf(partition) < 0);
   }
@@ -112,14 +117,16 @@ export class WatchModel extends RunPart {
     const hasCause =
       reason === 'start' ? this.#phase === 'new' : this.scope.partitions.some((one) => this.#explains(one, reason));
     if (!hasCause) this.#fail('C9: reset without a cause', `was reset with '${reason}' while ${this.#phase}`);
-    // The first reset arrives after the watch has chosen its start revisions, so the positions from `onOpen` remain.
+    // The first reset event arrives after the watch has chosen its start revisions, so keep what `onOpen` recorded.
     if (reason !== 'start') this.#positions = this.#ledger.indexes();
     this.#phase = 'listing';
     this.#state.clear();
     this.#revisions.clear();
   }
 
-  /** Returns whether something has happened to the partition that justifies a reset. */
+  /**
+   * Returns whether the watch had a valid reason to start over: the partition lost data, or discarded unread changes.
+   */
   #explains(partition: PartitionLedger, reason: 'lagged' | 'data-loss'): boolean {
     const { id, versions } = partition;
     const position = this.#positions[id] as number;
@@ -129,7 +136,7 @@ export class WatchModel extends RunPart {
     return missed !== undefined && missed.revision <= (this.#feeds.evictedUpTo[id] as bigint);
   }
 
-  /** Checks that the state at the first `synced` is the committed state at the cursor, and not an outdated one. */
+  /** Checks that the watch's initial listing of keys equals the committed state at the cursor, and is not outdated. */
   #onListed(text: string): void {
     const { scope } = this;
     const cursor = Cursor.parse(text, { isPrefix: 'prefix' in scope.range, bytes: Buffer.from(scope.name) });
@@ -146,7 +153,7 @@ export class WatchModel extends RunPart {
     }
   }
 
-  /** Returns the index of the next version that the watch must report by events or a reset, or -1. */
+  /** Returns the index of the partition's next recorded state that the watch must report, or -1 if there is none. */
   #nextOf(partition: PartitionLedger): number {
     const from = (this.#positions[partition.id] as number) + 1;
     return partition.find(from, (version) => version.isRestart || this.scope.changesOf(version).length > 0);
@@ -181,7 +188,7 @@ export class WatchModel extends RunPart {
       this.load.recorder.onRevision?.(key, revision);
   }
 
-  /** Removes the events of the partition's next version from the start of `events`, and checks them. */
+  /** Removes the events of the partition's next commit from the start of `events`, and checks them. */
   #takeBatch(partition: PartitionLedger, events: Event[]): void {
     const index = this.#nextOf(partition);
     const version = partition.versions[index];

@@ -1,4 +1,4 @@
-/** A client loop that changes the coordination workload's keys with transactions and plain writes. */
+/** A client loop that changes the watched keys with transactions and plain writes. */
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';

@@ -99,8 +99,8 @@ class FaultRun {
   }
 
   /**
-   * Suspends all machines for hours and resumes them still partitioned, so that tombstones expire before all members
-   * have them.
+   * Suspends all machines for hours, and resumes them with the network still partitioned. Tombstones then expire before
+   * they have reached all members.
    */
   async #suspend(): Promise<void> {
     const sim = this.#sim;

@@ -73,7 +73,7 @@ export class LossyNetwork extends SimNetwork {
     this.#random = world.random('packets');
   }
 
-  /** Adds a barrier, and returns a function that removes it. */
+  /** Blocks the packets that `barrier` matches, and returns a function that unblocks them. */
   block(barrier: Barrier): () => void {
     this.#barriers.add(barrier);
     return () => {
@@ -137,7 +137,7 @@ export class LossyNetwork extends SimNetwork {
     this.world.schedule(null, this.#random.float() * REPLAYED_MS_MAX, () => this.deliver(datagram, 0));
   }
 
-  /** Delivers a datagram to the process that is bound to its address, bypassing all barriers and faults. */
+  /** Delivers a datagram to the process that is bound to its address, ignoring network partitions and packet faults. */
   deliver(datagram: Datagram, afterMs: number): void {
     const socket = this.#sockets.get(datagram.to);
     if (socket === undefined) return;

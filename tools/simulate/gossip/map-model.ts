@@ -19,7 +19,7 @@ interface Write {
 export class MapModel implements Watcher {
   readonly #world: World;
   readonly #writes: Map<string, Write[]> = new Map();
-  /** The latest writes of members that have not contacted a peer yet. First contact changes their timestamps (V13). */
+  /** The latest writes of members that have not reached a peer yet. Their timestamps change at first contact (V13). */
   readonly #provisional: Map<SimMember, Map<string, Write>> = new Map();
   readonly #haveMet: Set<SimMember> = new Set();
   #isWriting = false;
@@ -43,7 +43,7 @@ export class MapModel implements Watcher {
       this.#world.fail('V12 own write', `${member.name} could not change ${key}`);
   }
 
-  /** Records a write made before the member's first contact with a peer. No peer can see the value that it replaces. */
+  /** Records a write made before the member first reached a peer, and forgets its previous write, which no peer saw. */
   #recordProvisional(member: SimMember, key: string): void {
     const writes = this.#writes.get(key) as Write[];
     const own = this.#provisional.get(member) ?? new Map<string, Write>();

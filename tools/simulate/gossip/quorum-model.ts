@@ -1,7 +1,7 @@
 /**
- * Makes quorum calls with n = 3 and r + w > n in the gossip simulation, and checks their results (V21, V22). Among
- * calls served by the same three member incarnations, a `get` must not return anything older than a value that was set
- * or read before the `get` started. The value of a rejected `set` must never be read.
+ * Makes quorum reads and writes (n = 3, r + w > n) in the gossip simulation, and checks their results (V21, V22). While
+ * the same three processes hold a key, a `get` must not return anything older than a value that was set or read before
+ * the `get` started. The value of a rejected `set` must never be read.
  */
 import { KeyvalError } from '../../../src/errors.ts';
 import type { World } from '../../../src/testing/world/world.ts';

@@ -65,7 +65,7 @@ export class SimGossip implements Surroundings {
     return added;
   }
 
-  /** Kills a member and starts a new incarnation with the same name and address. */
+  /** Kills a member, and starts a new process with the same name and address. */
   restart(member: SimMember, options: Partial<MemberOptions> = {}): SimMember {
     member.kill();
     return this.start({ ...member.options, ...options });

@@ -1,6 +1,6 @@
 /**
- * One incarnation of a simulated gossip member. It runs the real gossip core on a simulated clock and network, with
- * string values.
+ * One process of a simulated gossip member, from its start to its exit. It runs the real gossip protocol on a simulated
+ * clock and network, with string values.
  */
 import type { Channel, ChannelHandler, LogLevel } from '../../../src/base/ports.ts';
 import { Gossip } from '../../../src/gossip/core/gossip.ts';
@@ -167,7 +167,7 @@ export class SimMember {
     return () => next.cancel();
   }
 
-  // ---- the ports and listener of the gossip core
+  // ---- the I/O interfaces and event listener that the gossip protocol calls
 
   #ports(): GossipPorts {
     const { clock, timers, random, transport } = this.process;

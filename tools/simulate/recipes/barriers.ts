@@ -1,5 +1,5 @@
 /**
- * Clients meet at barriers (C25). A barrier for n parties is used twice by a fixed team of exactly n clients. The check
+ * Tests distributed barriers (C25). A fixed team of exactly n clients passes a barrier for n parties twice. The check
  * therefore knows when the barrier may open, and no extra client can hide a bug by releasing a stuck waiter.
  */
 import { KeyvalError } from '../../../src/errors.ts';
@@ -26,7 +26,7 @@ interface Team {
   readonly restarts: number;
   readonly members: SideClient[];
   readonly rounds: readonly Round[];
-  /** True if a member has given up. */
+  /** True if a client of the team has stopped waiting at the barrier. */
   isBroken: boolean;
 }
 
@@ -87,7 +87,7 @@ export class Barriers extends Recipe {
     }
     round.hasOpened = true;
     this.counters.count('barriersPassed');
-    // After a data loss, members that repeat the first round can meet those that are in the second.
+    // After a data loss the barrier may open early, because clients from two different rounds can wait together.
     if (!round.mayOpen && this.restartsOf(NAME) === team.restarts) {
       const text = `${side.name} passed '${team.name}', although its ${team.size} members never waited together`;
       this.world.fail('C25: barrier opened early', text);

@@ -55,7 +55,7 @@ export class Elections extends Recipe {
     await side.attempt('campaign', campaign);
   }
 
-  /** Wins the election and leads until all observers, including those from before the faults, report the leader. */
+  /** Wins the election, and stays leader until every observer reports it, including those started before the faults. */
   probe(sides: readonly SideClient[]): Promise<unknown> {
     const side = sides[0] as SideClient;
     const campaign = side.client.lead(NAME, { value: this.#nextValue(side) }, async (leadership) => {
@@ -80,7 +80,7 @@ export class Elections extends Recipe {
       this.world.fail('C23: leader not published', `${side.name} leads before its value is committed`);
   }
 
-  /** Starts an observer on `side`, unless it has one. */
+  /** Starts observing the election's leader on the client `side`, unless that client already does. */
   async #observe(side: SideClient): Promise<void> {
     if (this.#observed.has(side)) return;
     this.#observed.set(side, undefined);

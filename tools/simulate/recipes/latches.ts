@@ -1,4 +1,4 @@
-/** A client waits on a new latch while also counting it down, with duplicate IDs and concurrent calls (C25). */
+/** Tests countdown latches (C25). A client waits on a latch while counting it down concurrently, with repeated IDs. */
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';

@@ -1,4 +1,6 @@
-/** Clients with differing wall clocks run a job with `oncePer`, and the job sometimes fails (C28). */
+/**
+ * Tests `oncePer()`, which runs a job once per time interval, with skewed clocks and jobs that sometimes fail (C28).
+ */
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
@@ -12,9 +14,9 @@ const PERIOD_MS = 5000;
 export class Periods extends Recipe {
   readonly name = 'periodic job';
   readonly #atMostOnce: boolean;
-  /** The periods in which a job has returned without an error. */
+  /** The numbers of the time intervals in which the scheduled job has finished without an error. */
   readonly #succeeded: Set<number> = new Set();
-  /** Maps each period that `oncePer` marked as done to the partition's restart count before that call. */
+  /** For each time interval that `oncePer()` marked as done, how often the partition had restarted before that call. */
   readonly #done: Map<number, number> = new Map();
 
   constructor(load: Workload, ledger: Ledger) {
@@ -44,7 +46,7 @@ export class Periods extends Recipe {
     if (ran instanceof KeyvalError) return ran;
     this.counters.count(ran ? 'periodsRun' : 'periodsSkipped');
     if (ran && !atMostOnce) this.#onDone(side, period, restarts);
-    // With `atMostOnce`, a call can mark the period as done and then fail or be killed before its job starts.
+    // With `atMostOnce`, a call can mark its time interval as done, and then fail or be killed before the job starts.
     if (!ran && !atMostOnce && !this.#succeeded.has(period))
       this.#fail('period skipped', `${side.name} skipped the period ${period}, in which no job has succeeded`);
     return ran;

@@ -22,7 +22,9 @@ interface Request {
 export interface Holder extends Request {
   readonly token: bigint;
   readonly slots: readonly number[];
-  /** True if the permit is lost and waits for its lock-delay to end. */
+  /**
+   * True if the holder has lost the permit, but the permit stays unavailable until a safety delay (lock-delay) ends.
+   */
   readonly isAbandoned: boolean;
 }
 
@@ -38,7 +40,7 @@ const IDLE_POLLS_MAX = 4;
 
 export class PermitModel extends RunPart {
   readonly name: string;
-  /** The key to which holders write their token, fenced by their permit. */
+  /** The key to which permit holders write their fencing token. A write must succeed only while the permit is held. */
   readonly fencedKey: string;
   /** All committed grants by their token. */
   readonly grants: Map<bigint, Holder> = new Map();
@@ -64,7 +66,7 @@ export class PermitModel extends RunPart {
     });
   }
 
-  /** Describes the requests that the semaphore still has, or is null if it has none. */
+  /** Describes the semaphore's remaining holders and waiters, or is null if there are none. */
   get remainder(): string | null {
     return this.#requests === NO_REQUESTS ? null : `'${this.name}' still has ${formatValue(this.#requests)}`;
   }
@@ -108,8 +110,8 @@ export class PermitModel extends RunPart {
   }
 
   /**
-   * Checks repeatedly that `waiter`, for which enough permits are free, is granted or leaves. Faults can delay a grant
-   * indefinitely, so a check counts against the limit only if the primary is running, writable and idle.
+   * Checks repeatedly that `waiter`, for which enough permits are free, gets them or leaves the queue. Faults can delay
+   * a grant indefinitely, so a check counts towards `IDLE_POLLS_MAX` only if the primary is running, writable and idle.
    */
   #mustBeGranted(waiter: Request, idlePrimary: PartitionPrimary | null, idlePolls: number): void {
     const { world, seats } = this.cluster;

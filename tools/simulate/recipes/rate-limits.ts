@@ -1,6 +1,6 @@
 /**
- * Clients share one rate limit (C27). Each allowed call must have its own committed increment, and the increments of a
- * window must stay within the limit. Windows are compared in log time, so fast clocks and late commits do not matter.
+ * Tests a rate limit that several clients share (C27). Each allowed call must have its own committed increment, and
+ * each window must stay within the limit. Windows use the log entries' timestamps, so client clocks do not matter.
  */
 import { counterKey } from '../../../src/client/recipes/names.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -20,9 +20,9 @@ const WINDOW_MS = 4000;
 /** A committed state of the counter. */
 interface Count {
   readonly used: number;
-  /** The log time at which the window ends. */
+  /** The end of the rate-limit window, on the clock that timestamps the partition's log entries. */
   readonly endMs: number;
-  /** The amount that this state added to the counter. It is cleared once it has been matched to an allowed call. */
+  /** The amount that this commit added to the counter. Cleared once an allowed call has been matched to the commit. */
   unclaimed: number;
 }
 

@@ -1,4 +1,4 @@
-/** The base class of the workloads for recipes, and the helpers that several of them use. */
+/** The base class and helpers of the workloads that test recipes, such as semaphores, elections and barriers. */
 
 import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
@@ -7,7 +7,7 @@ import type { Ledger, PartitionLedger } from '../coordination/ledger.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
 
-/** The prefix of the recipes' keys. The coordination workload does not watch it. */
+/** The key prefix for semaphores, elections and other recipes. The simulator's watches do not cover this prefix. */
 export const PREFIX = 're/';
 
 export abstract class Recipe extends RunPart {
@@ -21,14 +21,16 @@ export abstract class Recipe extends RunPart {
     this.ledger = ledger;
   }
 
-  /** Describes any state, such as a held permit, that remains after all steps have returned. Null if there is none. */
+  /**
+   * Describes leaked state, such as a permit that is still held after all calls have returned. Null if there is none.
+   */
   get remainder(): string | null {
     return null;
   }
 
-  /** Uses the recipe once. The call may block during faults, but must return once they and the workload have ended. */
+  /** Performs one operation, such as acquiring a permit. It may block during faults, but must return after they end. */
   abstract step(side: SideClient): Promise<void>;
-  /** Checks that the recipe works after the faults. Returns its result, or an error if the check must be repeated. */
+  /** Checks that the feature under test works after the faults. Returns an error if the check must be repeated. */
   abstract probe(sides: readonly SideClient[]): Promise<unknown>;
 
   /** Returns how often the partition of `key` has started empty or was loaded from a store, and so may have lost data. */
@@ -50,7 +52,7 @@ export function abortAfter(side: SideClient, ms: number): AbortSignal {
   return aborter.signal;
 }
 
-// Lets the checks of recipes follow the committed entries of a partition and read its keys.
+// Helpers with which the checks of semaphores, rate limits and other recipes observe a partition's log and keys.
 
 const decoder = new TextDecoder();
 

@@ -1,6 +1,6 @@
 /**
- * Adds the recipes to a simulation run, on clients of their own that are paused and killed at random. After the faults,
- * it checks that every wait ends, that nothing has leaked, and that each recipe works again.
+ * Adds recipes (semaphores, elections and so on) to a simulation run, on clients that are randomly paused and killed.
+ * After the faults, it checks that every wait ends, that nothing has leaked, and that each recipe works again.
  */
 
 import type { Prng } from '../../../src/base/prng.ts';
@@ -24,7 +24,7 @@ import { TokenBuckets } from './token-buckets.ts';
 import { WebLocks } from './web-locks.ts';
 
 const CLIENTS = 2;
-/** The probability that a run includes a given recipe, which limits its cost. Every run includes semaphores. */
+/** The probability that a run tests a given recipe, such as barriers. Semaphores are tested in every run. */
 const RECIPE_SHARE = 0.4;
 const LEASES_MS: readonly number[] = [1000, 3000, 3000, 10_000];
 const THINK_MS = { least: 200, most: 4000 } as const;
@@ -37,7 +37,7 @@ export class RecipesRun extends RunPart {
   readonly #random: Prng;
   readonly #recipes: readonly Recipe[];
   readonly #sides: SideClient[] = [];
-  /** The steps that have started and not returned. */
+  /** The pending operations on semaphores, barriers and other recipes. */
   readonly #steps: Set<{ readonly side: SideClient; readonly recipe: Recipe }> = new Set();
 
   constructor(load: Workload, ledger: Ledger) {
@@ -69,7 +69,7 @@ export class RecipesRun extends RunPart {
       for (let loop = 0; loop < recipe.loops; loop += 1) void this.#loop(side, recipe);
   }
 
-  /** These loops are not part of the ordinary workload, whose requests must all end by their deadlines. */
+  /** Runs a recipe's operations in a loop. They may block indefinitely, so the workload's deadlines do not apply. */
   async #loop(side: SideClient, recipe: Recipe): Promise<void> {
     const step = { side, recipe };
     for (;;) {
@@ -126,7 +126,7 @@ export class RecipesRun extends RunPart {
     return `${step.side.name} still waits for the ${step.recipe.name} (${step.recipe.remainder ?? 'it is idle'})`;
   }
 
-  /** Repeats the recipe's probe until it succeeds, because a change of settings or members can still make it fail. */
+  /** Checks that a recipe works again. Retries, because a change of settings or members can still cause a failure. */
   async #probe(recipe: Recipe, problems: Map<Recipe, string>): Promise<void> {
     const mayBeFull = this.cluster.settings.memoryBytesMax > 0;
     problems.set(recipe, `the ${recipe.name} does not respond`);

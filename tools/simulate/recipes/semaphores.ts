@@ -1,4 +1,4 @@
-/** Clients compete for the permits of a semaphore, give up waiting, and write with valid and outdated fences (C24). */
+/** Tests a semaphore (C24). Clients compete for permits, abort waits, and write with valid and stale fencing tokens. */
 import type { Permit } from '../../../src/client/locks/permit.ts';
 import type { AcquireOptions } from '../../../src/client/recipes/semaphore.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -10,7 +10,7 @@ import { PermitModel } from './permit-model.ts';
 import { Holders, limitedWait, PREFIX, Recipe } from './recipe.ts';
 
 const LIMITS: readonly number[] = [1, 2, 3, 3, 4];
-/** The share of requests that choose their own limit, as callers do while a deployment changes it. */
+/** The fraction of requests that pass a different permit limit, as happens while a deployment changes the limit. */
 const OTHER_LIMIT_SHARE = 0.25;
 
 export class Semaphores extends Recipe {
@@ -18,7 +18,7 @@ export class Semaphores extends Recipe {
   override readonly loops = 2;
   readonly #model: PermitModel;
   readonly #holders: Holders = new Holders('C24: two holders of a slot');
-  /** By label: functions that abort a request when its grant commits. */
+  /** Functions that abort a permit request at the moment when it is granted, keyed by the request's label. */
   readonly #races: Map<string, () => void> = new Map();
   readonly #defaultLimit: number;
   #requests = 0;
@@ -58,7 +58,7 @@ export class Semaphores extends Recipe {
     if (chance(random, 0.3)) await this.#write(side, permit);
     this.#checkSlots(side, permit);
     await side.attempt('permit', permit.release({ confirm: chance(random, 0.3) }));
-    // Write with only the key and token of the old permit. The client cannot tell that it is gone, so the node must.
+    // Write with only the key and token of the released permit, so that the node, not the client, must reject it.
     if (chance(random, 0.2)) await this.#write(side, { key: permit.key, token: permit.token });
   }
 

@@ -39,7 +39,7 @@ export class TokenBuckets extends Recipe {
   #tokens: number = CAPACITY;
   #timeMs = 0;
   #blockedUntilMs = 0;
-  /** False from a partition restart until the bucket's key expires, while the model may have too many tokens. */
+  /** Whether the model's token count is exact. After a partition restart, it may be too high until the key expires. */
   #isExact = true;
 
   constructor(load: Workload, ledger: Ledger) {
@@ -90,7 +90,7 @@ export class TokenBuckets extends Recipe {
     return (newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= VERSION_6;
   }
 
-  /** Returns the position of the call among the committed ones, or its error. */
+  /** Takes tokens from the bucket. Returns the call's position in the commit order, or the call's error. */
   async #consume(side: SideClient): Promise<number | KeyvalError> {
     const cost = this.#nextCost++;
     const result = await side.attempt<RateLimitResult>('bucket', limiterOf(side).consume(ID, { cost }));

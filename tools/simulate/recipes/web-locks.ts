@@ -1,4 +1,4 @@
-/** Clients request one Web Lock in both modes, abort their requests, and steal the lock (C29, C30). */
+/** Tests the Web Locks API (C29, C30). Clients request one shared or exclusive lock, abort, and take it by force. */
 import type { WebLock, WebLockOptions } from '../../../src/client/web-locks/types.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { pick, spread } from '../../../src/testing/cluster/swarm.ts';
@@ -16,7 +16,7 @@ interface Request {
   readonly side: SideClient;
   /** The lock, while the callback runs. */
   lock: WebLock | null;
-  /** True if a steal was in progress during this request, so it may have lost the lock without knowing it yet. */
+  /** True if another request was taking the lock by force, so this request may have lost the lock without knowing. */
   mayBeStolen: boolean;
   /** True once another request has received the lock with a newer token, in a conflicting mode. */
   isReplaced: boolean;
@@ -26,7 +26,7 @@ export class WebLocks extends Recipe {
   readonly name = 'Web Lock';
   override readonly loops = 2;
   readonly #requests: Set<Request> = new Set();
-  /** The number of `steal` requests without a grant. Even a failed one can still take the lock at any time. */
+  /** The number of forced takeovers (`steal: true`) not granted yet. Even a failed one may still take effect later. */
   #openSteals = 0;
   #isLocked = false;
 
@@ -99,7 +99,7 @@ export class WebLocks extends Recipe {
   }
 }
 
-/** Web Locks report an abort or a loss as a DOMException. */
+/** Rethrows an error as a KeyvalError. The Web Locks API reports an aborted wait or a lost lock as a DOMException. */
 function throwAsKeyvalError(error: unknown): never {
   const isAbort = error instanceof DOMException && error.name === 'AbortError';
   throw isAbort ? new KeyvalError('KV_ABORTED', error.message) : error;

@@ -18,7 +18,7 @@ const READS = 0.35;
 const CONVERSIONS = 0.5;
 /** The share of waits that the client aborts. */
 const ABORTS = 0.1;
-/** The longest pause between two acquisitions, as a share of the lease. */
+/** The longest pause between two lock acquisitions, as a fraction of the session's lease time. */
 const SECTION_OF_LEASE = 0.3;
 
 export class DeadlockActions extends ClientLoop {

@@ -13,15 +13,15 @@ import type { Workload } from './workload.ts';
 
 const POLL_MS = 100;
 /**
- * The time limit of one step after the faults end. It covers closing a silent link (15 s) and replacing a failed zone
- * (ten times the `replace-after` setting).
+ * The time limit for one step of a membership scenario, after the faults end. It covers the timeout of an unresponsive
+ * connection (15 s) and replacing a failed zone (ten times the `replace-after` setting).
  */
 const STEP_MS_MAX = 90_000;
 /** The time limit of a failover: an election, the failure timeout and a lease, with a margin for split votes. */
 const FAILOVER_MS_MAX = 8000;
 
 export class DrillSteps extends RunPart {
-  /** The drill's measurements, as lines for the report. */
+  /** The measurements of this membership scenario, as lines for the report. */
   readonly figures: string[] = [];
   readonly #faultsEndMs: number;
   /** The operator's client, which knows only the addresses of the initial members. */
@@ -33,7 +33,7 @@ export class DrillSteps extends RunPart {
     this.#operator = this.cluster.addClient({ connectTimeoutMs: 2000 }).client;
   }
 
-  /** The commander's cluster map, or null if there is no commander. */
+  /** The Raft leader's map of members and partitions, or null if there is no leader. */
   get clusterMap(): ClusterMap | null {
     return commanderOf(this.cluster)?.node?.clusterMap ?? null;
   }

@@ -17,12 +17,10 @@ export const drillKinds = ['replace', 'zones', 'upgrade', 'outage', 'size'] as c
 export type DrillKind = (typeof drillKinds)[number];
 
 export interface Drill {
-  /**
-   * The cluster sizes from which the seed chooses unless `--nodes` is given. `nodesMin` is the smallest possible size.
-   */
+  /** The cluster sizes to choose from at random, unless `--nodes` is given. `nodesMin` is the smallest valid size. */
   readonly nodes: readonly number[];
   readonly nodesMin: number;
-  /** The kinds of faults that are injected during the drill. */
+  /** The kinds of faults that are injected during this membership scenario. */
   readonly kinds: readonly FaultKind[];
   settings(nodes: number): Partial<ClusterSettings>;
   run(steps: DrillSteps, random: Prng, load: Workload): Promise<void>;
@@ -42,9 +40,9 @@ const DISTURBANCES: readonly FaultKind[] = [
 const REPLACE_AFTER_MS = 2000;
 /** A long `replace-after` setting, so that a failed zone is not replaced and the remaining replicas must serve. */
 const NO_HEALING_MS = 600_000;
-/** The time for which the workload runs between two steps. */
+/** The time for which the workload runs between two membership changes. */
 const BETWEEN_MS = 3000;
-/** In the `size` drill, `LATECOMERS` members join after the bootstrap, and `LOSSES` members are then lost. */
+/** In the large-cluster scenario, `LATECOMERS` members join after the bootstrap, and `LOSSES` members then fail. */
 const LATECOMERS = 4;
 const LOSSES = 2;
 const IDLE_MS = 2000;
@@ -70,7 +68,7 @@ export const DRILLS: Readonly<Record<DrillKind, Drill>> = {
   },
 };
 
-/** Adapts the seed's settings for a drill: three replicas, a `min` of two, no memory limit and a fast network. */
+/** Adapts the settings for a membership scenario: three replicas (two in sync), no memory limit and a fast network. */
 export function drillSettings(drill: Drill, chosen: ClusterSettings, nodes: number): ClusterSettings {
   const { clusterMap, network, expect } = chosen;
   return {
@@ -107,8 +105,8 @@ function replaceRunning(steps: DrillSteps, random: Prng, seat: Seat): Promise<vo
 }
 
 /**
- * Loses a machine and adds a new one. The operator reports the loss in half of the cases; otherwise the cluster heals
- * by itself.
+ * Destroys a machine and adds a new one. In half of the cases the operator reports the failed machine; otherwise the
+ * cluster must detect the failure itself.
  */
 async function replaceLost(steps: DrillSteps, random: Prng, seat: Seat): Promise<void> {
   steps.lose(seat);
@@ -118,7 +116,8 @@ async function replaceLost(steps: DrillSteps, random: Prng, seat: Seat): Promise
 }
 
 /**
- * Cuts the power of one zone after the other while the rest must serve (H15). Its machines then return or are replaced.
+ * Powers off each zone in turn, while the other zones must keep serving (H15). The zone's machines then restart or are
+ * replaced.
  */
 async function loseZones(steps: DrillSteps, random: Prng): Promise<void> {
   const { cluster } = steps;
@@ -172,8 +171,8 @@ async function loseAllPower(steps: DrillSteps, random: Prng): Promise<void> {
 }
 
 /**
- * Adds a node of the newest version to a cluster of the oldest, upgrades the others one by one, and then loses a
- * machine.
+ * Adds a node with the newest protocol version to a cluster with the oldest, upgrades the other nodes one by one, and
+ * then destroys a machine.
  */
 async function upgrade(steps: DrillSteps, random: Prng): Promise<void> {
   const { cluster } = steps;
@@ -198,7 +197,8 @@ async function upgrade(steps: DrillSteps, random: Prng): Promise<void> {
 }
 
 /**
- * Measures a large cluster's bootstrap, joins, idle traffic, and recovery from losing the commander and another member.
+ * Measures a large cluster's bootstrap, joins, idle traffic, and recovery from losing the Raft leader and a second
+ * node.
  */
 async function growAndHeal(steps: DrillSteps, random: Prng, load: Workload): Promise<void> {
   const { cluster, figures } = steps;
@@ -222,7 +222,7 @@ async function growAndHeal(steps: DrillSteps, random: Prng, load: Workload): Pro
   report(`${LOSSES} members are lost, including the commander: fully replicated again`, await steps.untilHealthy());
 }
 
-/** Runs for `forMs`, and returns the frames per second that each node with a peer link has received. */
+/** Runs for `forMs`, and returns the frames per second that each node has received from its peers. */
 async function framesPerSecond({ seats, world }: SimCluster, forMs: number): Promise<number[]> {
   const taps = seats.flatMap(({ node }) => {
     // All peer connections of a node share one handler, so wrapping it once counts all frames.

@@ -20,7 +20,7 @@ const MEDIUM_VALUES = 0.04;
 /** The shares of reads that use the read modes `strict` and `stale`. */
 const STRICT_READS = 0.25;
 const STALE_READS = 0.1;
-/** The longest time that a client holds a lock, as a multiple of the lease, so that it needs lease renewals. */
+/** The longest time that a client holds a lock, in lease durations. It exceeds 1, so that leases must be renewed. */
 const LONG_SECTION_OF_LEASE = 3;
 const LONG_SECTION_MS_MAX = 12_000;
 /** The number of times per lease that a client in a long critical section checks whether it still holds the lock. */
@@ -341,8 +341,8 @@ export class Flow extends ClientLoop {
   }
 
   /**
-   * Registers a held lock with the check for conflicting modes. The history records the release when the returned
-   * function is called or the lock is lost.
+   * Adds a held lock to the check that holders never conflict. The lock's release is recorded in the history when the
+   * returned function is called or the lock is lost.
    */
   #claim(lock: Lock): () => Recorded {
     const { recorder, counters, modes } = this.load;
@@ -364,7 +364,7 @@ export class Flow extends ClientLoop {
     };
   }
 
-  /** Reads a key's value with the grant of its lock, and writes a new value with the release (L8). */
+  /** Acquires a lock and reads its key in one request, then writes the key and releases the lock in another (L8). */
   async #update(): Promise<void> {
     const { settings, guard, recorder, counters } = this.load;
     const key = this.#key('v', 2);
@@ -400,7 +400,7 @@ export class Flow extends ClientLoop {
     }
   }
 
-  /** Makes a fenced write, even if the lock is already lost. The node must then reject the token (L9). */
+  /** Writes with a lock's fencing token. If the lock has been lost, the node must reject the write (L9). */
   async #fencedWrite(key: string, token: bigint): Promise<void> {
     const { recorder, counters } = this.load;
     const guarded = chance(this.random, 0.5) ? key : `${key}/guarded`;
@@ -449,7 +449,7 @@ export class Flow extends ClientLoop {
     );
     try {
       const lock = await this.client.lock(key, { waitMs, signal: aborter.signal });
-      // The lease is counted from its last renewal, not from the request.
+      // The lock is valid until the session's lease ends, which depends on the last renewal and not on this request.
       const leaseUntilMs = this.client.dispatcher.session.at(lock.partition).leaseUntilMs;
       recorded.asked.ttl = Math.max(0, Math.floor((leaseUntilMs - sentMs) * 1e6));
       recorder.answered(recorded, { got: true, token: `${lock.token}` });
@@ -467,8 +467,8 @@ export class Flow extends ClientLoop {
 }
 
 /**
- * Reduces the TTL in the history to the time that is certain to remain when the reply arrives. A TTL starts when the
- * write is appended to the log (R23), which may be long before the write takes effect.
+ * Lowers a write's TTL in the history to the part that certainly remains when the reply arrives. A TTL starts when the
+ * write is appended to the log (R23), which may be long before the client receives the reply.
  */
 function recordRemainingTtl({ asked, outcome, sentNs, answeredNs }: Recorded): void {
   const usedNs = Math.ceil((answeredNs - sentNs) / (1 - DRIFT_PPM / 1e6)); // The fastest clock measures this much.

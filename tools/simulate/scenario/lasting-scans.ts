@@ -68,7 +68,7 @@ export class LastingScans extends ClientLoop {
     }
   }
 
-  /** Returns a random direction, and in half of the cases bounds, which are two of the given keys. */
+  /** Returns random options for a range query: a direction and, half of the time, two of `keys` as bounds. */
   #chooseBounds(keys: readonly string[]): Bounds {
     const reverse = chance(this.random, 0.5);
     if (keys.length === 0 || chance(this.random, 0.5)) return { from: '', to: '~', reverse };

@@ -28,10 +28,10 @@ const WAITS_MS: readonly number[] = [0, 50, 1000, 6000];
 const KEYS = 2;
 const STEPS_MAX = 4;
 const CONVERSIONS = 0.5;
-/** The share of conversions that are aborted, after at most one lease. */
+/** The fraction of lock mode changes that the client aborts. It does so within one lease duration. */
 const ABORTS = 0.2;
 const NEVER_MS = 60_000;
-/** The share of locks that have a lock-delay (L13), which lasts at most one lease. */
+/** The fraction of locks that stay unavailable for up to one lease duration after their holder is lost (L13). */
 const DELAYED = 0.2;
 
 export class ModeActions extends ClientLoop {
@@ -65,7 +65,7 @@ export class ModeActions extends ClientLoop {
     }
   }
 
-  /** Converts the lock to a random mode, and checks that a failed conversion leaves it in a permitted mode. */
+  /** Changes a held lock to a random mode. If the change fails, checks that the lock is still in a permitted mode. */
   async #convert(key: string, lock: Lock, belief: Belief): Promise<void> {
     const { modes, counters, settings } = this.load;
     const previous = lock.mode;

@@ -13,11 +13,11 @@ export interface Belief {
   readonly who: string;
   readonly mode: number;
   readonly token: bigint;
-  /** Returns whether the holder still considers the lock held. It has no effect on the client. */
+  /** Returns whether the holder still considers the lock held. Calling this does not change the client's state. */
   holds(): boolean;
 }
 
-/** Returns a live view of a granted lock, as the loop `who` of `client` sees it. */
+/** Returns an object that reports whether, and in which mode, `client` believes that it holds `lock`. */
 export function beliefIn(lock: Lock, who: string, { client, process }: SimClient): Belief {
   const { session } = client.dispatcher;
   return {
@@ -108,10 +108,7 @@ export function checkRecordedMode(cluster: SimCluster, key: string, lock: Lock, 
   cluster.world.fail('L7', text);
 }
 
-/**
- * Returns the mode that the nodes record, or null if it is unknown because grants share the token or the session has
- * ended.
- */
+/** Returns the lock's mode according to the nodes, or null if the token is ambiguous or the session has ended. */
 function recordedMode(cluster: SimCluster, key: string, { partition, token }: Lock, session: string): number | null {
   const state = settledStateOf(cluster, partition);
   if (state === null) return null;

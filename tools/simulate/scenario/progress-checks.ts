@@ -10,11 +10,13 @@ import { RunPart } from './run-part.ts';
 
 /** The extra recovery time with a durable store: loading a partition may wait for other nodes' data (S14, S15). */
 const LOADED_MS = 70_000;
-/** The time within which a cluster must serve after its network has healed. Closing a silent link alone takes 15 s. */
+/** The time within which a cluster must serve after the network heals. Detecting a dead connection alone takes 15 s. */
 const HEALED_MS = 40_000;
-/** A network link counts as too slow for sessions if it cannot drain its socket buffer this many times per lease. */
+/**
+ * The network is too slow to keep sessions alive if a socket buffer cannot drain this many times per lease duration.
+ */
 const RENEWALS_PER_LEASE = 6;
-/** The maximum number of attempts for a lock request on a link that is too slow to keep sessions alive. */
+/** The maximum number of attempts for a lock request if the network is too slow to keep sessions alive. */
 const TRIES_MAX = 100;
 const LOST: ReadonlySet<string> = new Set(['KV_LOCK_LOST', 'KV_NO_SESSION']);
 /** A value that is larger than the smallest socket buffers, but still fits into one frame. */
@@ -114,7 +116,7 @@ export class ProgressChecks extends RunPart {
   }
 }
 
-/** Acquires and releases a lock. Retries if the session is lost, which is expected on a slow link. */
+/** Acquires and releases a lock. Retries if the session expires, which is expected on a slow network. */
 async function acquireAndRelease(client: Client, key: string, options: LockOptions, triesMax: number): Promise<void> {
   for (let tries = 1; ; tries += 1) {
     try {

@@ -36,7 +36,7 @@ const SAMPLE_STEP = 13;
 export class Recorder {
   /** Called with each revision that a client receives. */
   onRevision: ((key: string, revision: bigint) => void) | null = null;
-  /** Called for each write that was reported as certainly not done. */
+  /** Called for each write that failed with an error that guarantees that the write had no effect. */
   onRejected: ((key: string, value: string) => void) | null = null;
   readonly #revisions: RevisionWatch;
   readonly #world: World;
@@ -46,9 +46,7 @@ export class Recorder {
   readonly #names: KeyNames;
   readonly #isUpgraded: boolean;
 
-  /**
-   * `isUpgraded` is true if the cluster starts with old nodes, so that it may reject newer requests with KV_VERSION.
-   */
+  /** `isUpgraded` is true if the cluster starts with old nodes, which reject unsupported requests with KV_VERSION. */
   constructor(world: World, counters: Counters, names: KeyNames, isUpgraded = false) {
     this.#names = names;
     this.#isUpgraded = isUpgraded;

@@ -8,7 +8,7 @@ import type { Workload } from './workload.ts';
 
 const POLL_MS = 250;
 
-/** The part of a workload that is enough for a check that observes only the nodes. */
+/** The cluster and the counters of a run. Checks that observe only the nodes need nothing else. */
 export type RunContext = Pick<Workload, 'cluster' | 'counters'>;
 
 /** A part of a run, with access to the run's workload, cluster, world and counters. */

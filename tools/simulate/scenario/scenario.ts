@@ -57,7 +57,9 @@ export interface RunOptions {
   readonly seconds?: number;
   /** The number of nodes. By default the seed decides. */
   readonly nodes?: number;
-  /** Ends all faults at this time, although they were planned for `seconds`. Minimized runs use it. */
+  /**
+   * Ends all faults at this time, even if they were planned to last until `seconds`. Used to minimize a failing run.
+   */
   readonly untilSeconds?: number;
   /** Replaces the faults that the seed would choose. */
   readonly faults?: readonly Fault[];
@@ -67,13 +69,13 @@ export interface RunOptions {
   readonly load?: LoadKind;
   /** Runs this membership scenario (drills.ts), which then determines the length of the run. */
   readonly drill?: DrillKind;
-  /** The durable store of all nodes, which gets faults of its own. By default only combined runs may have one. */
+  /** The durable store of all nodes. It suffers faults too. By default, only runs with `ingredients` may have one. */
   readonly store?: StoreChoice | null;
   /** The conditions, such as full memory, that the seed may mix (combined/plan.ts). Cannot be used with `drill`. */
   readonly ingredients?: readonly Ingredient[];
   /** If true, clients connect only to a load balancer, and nodes relay their traffic. Cannot be used with `drill`. */
   readonly viaBalancer?: boolean;
-  /** If true, adds clients that use transactions, watches and ephemeral keys. Cannot be used with the `size` drill. */
+  /** If true, adds clients that use transactions, watches and ephemeral keys. Cannot be used with `drill: 'size'`. */
   readonly coordination?: boolean;
   /** If true, retains the full trace instead of its last lines. */
   readonly trace?: boolean;
@@ -93,9 +95,9 @@ export interface RunResult {
   readonly load: LoadSettings;
   readonly counters: Counters;
   readonly trace: readonly string[];
-  /** The measurements of a drill, as lines for the report. */
+  /** The measurements of a membership scenario, as lines for the report. */
   readonly figures: readonly string[];
-  /** The most recent histories that were checked, one per stage, in the kvh/1 format. */
+  /** The last few operation histories that were checked, in the kvh/1 format. A long run has one per ten minutes. */
   readonly histories: readonly (readonly string[])[];
 }
 
@@ -112,7 +114,7 @@ const HOLDER_FAULTS_COUNT = { least: 40, most: 80 } as const;
 /** The extra faults in runs with a durable store. */
 const STORE_FAULTS = { kinds: storeFaultKinds, least: 0, most: 10 } as const;
 const OUTAGES = { kinds: ['killAll'], least: 1, most: 3 } as const;
-/** The share of the ordinary faults that remains in a combined run, which adds faults of its own. */
+/** The fraction of the ordinary faults that is kept in a run that adds special ones, such as store outages. */
 const ORDINARY_SHARE = 0.3;
 /** The number of histories that the result retains for `--history`. */
 const HISTORIES_MAX = 3;
@@ -120,7 +122,7 @@ const HISTORIES_MAX = 3;
 const CALM_MS = 2000;
 /** All pending requests must end within this time after the workload stops. */
 const LAST_REPLIES_MS = 40_000;
-/** The time allowed for deleting a stage's keys. Any that remain are deleted after the next stage. */
+/** The time allowed for deleting old keys between two stages of a long run. Leftovers are deleted one stage later. */
 const SWEEP_MS = 30_000;
 /** The time for which the workload continues after the faults have ended. */
 const AFTER_MS = 5000;
@@ -166,7 +168,7 @@ class Scenario {
     this.#ingredients = allowed === undefined ? null : chooseIngredients(this.#world.random('ingredients'), allowed);
     const load = LOADS[options.load ?? 'all'](this.#world.random('load'));
     this.#loadSettings = this.#ingredients === null ? load : combinedLoad(load);
-    // Nodes of the oldest version cannot relay.
+    // Nodes with the oldest protocol version cannot relay client traffic, which a load balancer requires.
     const balancing = options.viaBalancer ? { viaBalancer: true, isUpgraded: false } : {};
     const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot, ...balancing };
     const store = this.#storeChoice(options);
@@ -341,7 +343,7 @@ class Scenario {
     this.#observer.deadlocks.healed();
   }
 
-  /** Drops the observer's records and the keys of earlier stages, so that a long run uses bounded memory. */
+  /** Deletes the recorded data and keys of a long run's earlier stages, so that the run uses bounded memory. */
   async #discardEarlierStages(): Promise<void> {
     this.#observer.stageEnded();
     const sweeper = this.#cluster.clients.find(({ process }) => process.state === 'running');
@@ -417,7 +419,7 @@ class Scenario {
   }
 }
 
-/** Runs one seed. If `twice` is true, runs it again and reports different hashes as a failure. */
+/** Runs one seed. If `twice` is true, runs it again and fails if the two runs' events differ. */
 export async function runSeed(options: RunOptions, twice: boolean): Promise<RunResult> {
   const first = await runScenario(options);
   if (!twice || first.breach !== null) return first;

@@ -8,7 +8,7 @@ import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.
 /** With fewer voters, Raft cannot tolerate a failure. */
 const VOTERS_MIN = 3;
 
-/** Returns the commander with the highest term, because a deposed one may not have noticed yet. */
+/** Returns the Raft leader with the highest term, because a deposed leader may still consider itself the leader. */
 export function commanderOf({ seats }: SimCluster): Seat | null {
   const termOf = ({ node }: Seat): number => node?.context.control.status.term ?? 0;
   const commanders = seats.filter(({ node }) => node?.context.control.isCommander);

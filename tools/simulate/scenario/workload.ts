@@ -27,7 +27,7 @@ export class Workload {
   readonly counters: Counters;
   readonly cluster: SimCluster;
   readonly names: KeyNames;
-  /** The keys that lasting-scans.ts has written and never deletes. Those from before a data loss are not checked. */
+  /** The keys that are never deleted, so that every scan must return them. Keys from before a data loss are exempt. */
   readonly lasting: Set<string> = new Set();
   /** Resolves when the current idle period ends; null outside idle periods. */
   resumed: Promise<void> | null = null;
@@ -94,7 +94,7 @@ export class Workload {
     if (weights.scan > 0) this.addLoop(client, 'scans', (name, random) => new LastingScans(this, client, name, random));
   }
 
-  /** Runs one loop of `client`. The workload is not idle until it has ended. */
+  /** Starts a request loop on `client`. The workload does not count as idle until that loop has ended. */
   addLoop(client: SimClient, what: string, make: (name: string, random: Prng) => { run(): Promise<void> }): void {
     this.#active.set(client, (this.#active.get(client) ?? 0) + 1);
     const name = `${client.process.name}/${what}`;

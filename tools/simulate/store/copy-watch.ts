@@ -19,7 +19,7 @@ import type { LoadWatch } from './load-watch.ts';
 const POLL_MS = 100;
 /** The longest time that a change may stay unstored: one second (S10), minus two polling intervals of this check. */
 const LAG_MS_MAX: number = 1000 - 2 * POLL_MS;
-/** The time allowed after a store failure, because a node backs off for up to 5 s. */
+/** The time allowed for writes to the store to resume after a failure. A node waits up to 5 s before it retries. */
 const RECOVERY_MS = 7000;
 
 export class CopyWatch extends RunPart<RunContext> {

@@ -23,7 +23,7 @@ const CLOCK_STEP_MS = 300;
 /** The number of changes that the check remembers per partition, which is more than a stored copy ever lags behind. */
 const CHANGES_MAX = 20_000;
 
-/** A change of a key. `unixMs` is its time on the wall clock that is furthest ahead. */
+/** A change of a key. `unixMs` is the time of the change according to the node whose clock is furthest ahead. */
 interface Change extends Revision {
   readonly unixMs: number;
   /** False if the change is an expiry or the removal of an ephemeral key. A load from the store cannot lose those. */
@@ -33,7 +33,7 @@ interface Change extends Revision {
 interface History {
   firstEpoch: number;
   changes: Change[];
-  /** True if an operator has accepted a loss and no key has changed since. */
+  /** True if an operator has accepted that the partition lost data, and no key has changed since. */
   isLossAccepted: boolean;
   /** The machines whose nodes stopped gracefully but could not store everything, with the last change that each had. */
   readonly rescuers: Map<Seat, Revision>;
@@ -42,7 +42,9 @@ interface History {
 export class LoadWatch extends RunPart<RunContext> {
   readonly #mayLack: (partition: number) => void;
   readonly #histories: History[];
-  /** The partition states that stopping nodes saved to rescue files, keyed by partition and revision. */
+  /**
+   * The partition contents that stopping nodes saved to local files instead of the store, by partition and revision.
+   */
   readonly #rescued: Map<string, ReturnType<typeof keysDigest>> = new Map();
 
   constructor(load: RunContext, mayLack: (partition: number) => void) {
@@ -140,7 +142,7 @@ export class LoadWatch extends RunPart<RunContext> {
 
   /**
    * Checks a partition that was loaded from the store without the write `lost`. The load must not claim to be complete,
-   * and no running node may have that write in a rescue file (S32, S33).
+   * and no running node may have saved that write to a local file during its shutdown (S32, S33).
    */
   #checkLoss(partition: number, lost: Change, isComplete: boolean, rescuers: readonly [Seat, Revision][]): void {
     const { seats, world } = this.cluster;
@@ -158,7 +160,7 @@ export class LoadWatch extends RunPart<RunContext> {
   }
 
   /**
-   * Checks a partition that restarts at `firstEpoch` from the copy with the watermark `mark`, or empty if that is null.
+   * Checks a partition that restarts at `firstEpoch`. `mark` is the last stored revision, or null if it starts empty.
    */
   loaded(
     { clusterMap }: Node,

@@ -13,7 +13,7 @@ import type { LoadWatch } from './load-watch.ts';
 
 export class StopWatch extends RunPart {
   readonly #loads: LoadWatch;
-  /** By stopping node and partition: the last entry that it held when it was told to stop. */
+  /** For each stopping node and partition, the last log entry that the node had when its shutdown began. */
   readonly #stopping: Map<Node, Revision[]> = new Map();
   /**
    * For each stopping node and partition, the last log entry of any replica that crashed during the stop. The stopping

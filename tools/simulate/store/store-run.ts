@@ -23,16 +23,12 @@ const STORED_MS = 30_000;
 /** A store has caught up when it stores every change within `CAUGHT_UP_LAG_MS`. It may take `CATCH_UP_MS` to get there. */
 const CAUGHT_UP_LAG_MS = 3000;
 const CATCH_UP_MS = 45_000;
-/**
- * The errors that a node may log during any outage. Those in `DAMAGE_ERRORS` require that a fault has damaged a store.
- */
+/** The errors that a node may log during any store outage. `DAMAGE_ERRORS` are allowed only if a store was damaged. */
 const OUTAGE_ERRORS =
   /^(store fails|store refuses a row|stopped before everything was stored|partitions are not loaded|store is not in use|rescue file cannot be read)/;
 const DAMAGE_ERRORS = /^(copy is damaged|copy has gone back|store was restored|store is damaged)/;
 
-/**
- * Adapts the settings for a store. The oldest version has no stores, and lost partitions are loaded instead of emptied.
- */
+/** Adapts the settings for a durable store: no old nodes, and a lost partition is reloaded instead of emptied. */
 export function withStore(chosen: ClusterSettings, store: StoreChoice): ClusterSettings {
   const { clusterMap } = chosen;
   return {
