@@ -22,7 +22,7 @@ for (const [title, rule] of rules(Object.keys({ ...dependencies, ...peerDependen
   });
 }
 
-test('every layer in the architecture table matches at least one source file', (t) => {
+test('every layer in the table of import rules matches at least one source file', (t) => {
   const paths = [...tree.keys()];
   t.deepEqual(
     layers.filter(({ files }) => !paths.some((path) => covers(files, path))),

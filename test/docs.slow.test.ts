@@ -102,7 +102,7 @@ for (const [path, text] of pages) {
   });
 }
 
-test('the manual contains the expected minimum of example programs and commands', (t) => {
+test('the docs tests find at least 15 example programs and 8 commands in the manual', (t) => {
   const all = [...pages.values()];
   t.true(all.flatMap((text) => blocks(text, 'js')).length >= 15);
   t.true(all.flatMap((text) => commandsIn(text)).length >= 8);
@@ -116,7 +116,7 @@ test('the README has at most 150 lines and links to every page outside docs/desi
   for (const path of others) t.true(readme.includes(`](${path})`), path);
 });
 
-test('every rule number that the code cites is defined in docs/design', (t) => {
+test('every design rule ID (such as R12) cited in the code is defined in docs/design', (t) => {
   const cited = [
     ...below('src', '.ts'),
     ...below('tools', '.ts'),

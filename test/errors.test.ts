@@ -17,7 +17,7 @@ test('a KeyvalError serializes to JSON with its message and all public fields', 
   });
 });
 
-test('the JSON of a deadlock error includes its cycle and omits fields that are not set', (t) => {
+test('the JSON of a deadlock error includes the cycle of waiting clients and omits unset fields', (t) => {
   const step = { session: '0', name: 'a', flow: 1, key: 'k', mode: 'exclusive', waitsMs: 5, isBehind: false };
   const error = new KeyvalError('KV_DEADLOCK', 'deadlock', { cycle: [step], outcome: 'unknown' });
   const { cycle, outcome, ...rest } = JSON.parse(JSON.stringify(error));

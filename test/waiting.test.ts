@@ -18,7 +18,7 @@ const TABLE = [
 ];
 
 for (const { previousMs, lowMs, highMs } of TABLE) {
-  test(`the backoff delay after ${previousMs} ms is ${lowMs} to ${highMs} ms with base 10 and cap 100`, (t) => {
+  test(`after a delay of ${previousMs} ms, the next backoff delay is ${lowMs} to ${highMs} ms with base 10 and cap 100`, (t) => {
     t.is(nextDelayMs(previousMs, 10, 100, lowest), lowMs);
     t.is(nextDelayMs(previousMs, 10, 100, highest), highMs);
   });
@@ -40,7 +40,7 @@ test('backoff delays are integers between the base and the cap for any seed', (t
   t.pass();
 });
 
-test('backoff delays at most triple until they reach the cap, and reset starts over', (t) => {
+test('backoff delays at most triple until they reach the cap, and reset() restarts them', (t) => {
   const backoff = new Backoff({ baseMs: 10, capMs: 500, growsFirstDelay: true }, highest);
   t.deepEqual(
     [backoff.next(), backoff.next(), backoff.next(), backoff.next(), backoff.next()],
@@ -88,7 +88,7 @@ class ManualTimers {
   }
 }
 
-test('an abort ends a delay and cancels its timer, and an aborted signal starts no timer', async (t) => {
+test('aborting a delay ends it immediately and leaves no timer running', async (t) => {
   const [timers, controller] = [new ManualTimers(), new AbortController()];
   const delayed = delay(timers, 10, controller.signal);
   t.is(timers.pending.size, 1);

@@ -11,7 +11,7 @@ import { adapters, keysUnder, sessionOf } from './support/adapters.ts';
 const server = new FileNode();
 
 for (const [name, create] of Object.entries(adapters)) {
-  test(`${name}: clear deletes writes issued before it and preserves writes issued after it`, async (t) => {
+  test(`${name}: clear() deletes earlier writes but not later ones`, async (t) => {
     const store = create(await server.client(), { prefix: name });
     await Promise.all([store.write('old'), store.write('again')]);
     const calls = [store.write('earlier'), store.clear(), store.write('again'), store.write('later')];
@@ -20,7 +20,7 @@ for (const [name, create] of Object.entries(adapters)) {
     t.deepEqual(await Promise.all(['earlier', 'again', 'later'].map(store.has)), [false, true, true]);
   });
 
-  test(`${name}: write and clear work with a client that lacks the methods added after release 0.1.0`, async (t) => {
+  test(`${name}: writes and clear() work with a client that has only the methods of release 0.1.0`, async (t) => {
     const kv = await server.client();
     const text = Object.assign(kv.adapterView(), { sweep: undefined, getEntryUnordered: undefined });
     const store = create({ text } as never, { prefix: `old-${name}` });
@@ -35,7 +35,7 @@ for (const [version, Keyv] of [
   [5, Keyv5],
   [6, Keyv6 as unknown as typeof Keyv5],
 ] as const) {
-  test(`Keyv ${version}: a set survives an earlier clear that is not awaited`, async (t) => {
+  test(`Keyv ${version}: clear() does not delete a later set(), even if clear() is not awaited`, async (t) => {
     const keyv = new Keyv(new KeyvalStore(await server.client(), { prefix: `keyv${version}` }));
     await keyv.set('a', 'old');
     await Promise.all([keyv.clear(), keyv.set('a', 'new')]);
@@ -44,7 +44,7 @@ for (const [version, Keyv] of [
 }
 
 for (const isIndexed of [false, true]) {
-  test(`the session store runs clear in call order with set and touch, ${isIndexed ? 'with' : 'without'} userOf`, async (t) => {
+  test(`the session store runs clear(), set() and touch() in call order, ${isIndexed ? 'with' : 'without'} the userOf option`, async (t) => {
     const kv = await server.client();
     const prefix = `steps-${isIndexed}/`;
     const store = new KeyvalSessionStore(kv, { prefix, ...(isIndexed && { userOf: ({ user }) => user }) });
@@ -60,7 +60,7 @@ for (const isIndexed of [false, true]) {
   });
 }
 
-test('clear with a prefix also works on keys above the length limit, and preserves a later write', async (t) => {
+test("clear() with a prefix also deletes adapter keys that are longer than keyval's key limit", async (t) => {
   const { text } = await server.client();
   const keys = new KeySpace('long/');
   const start = `${'x'.repeat(300)}a`;

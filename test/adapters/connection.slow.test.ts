@@ -16,7 +16,7 @@ import { adapters, keysUnder, sessionOf } from './support/adapters.ts';
 const server = new FileNode();
 
 for (const [name, create] of Object.entries(adapters)) {
-  test(`${name}: works with any codec and read mode, and leaves the application's client open`, async (t) => {
+  test(`${name}: works with a client that has any value codec and read consistency setting`, async (t) => {
     for (const options of [{ codec: 'buffer' }, { codec: 'json', nearCache: true }, { reads: 'stale' }] as const) {
       await using kv = await connect<unknown>((await server.node()).address, options);
       const adapter = create(kv, { prefix: `codec/${name}` });
@@ -29,7 +29,7 @@ for (const [name, create] of Object.entries(adapters)) {
     }
   });
 
-  test(`${name}: clear does not delete ephemeral keys or keys under similar or nested prefixes`, async (t) => {
+  test(`${name}: clear() does not delete ephemeral keys or keys under similar or nested prefixes`, async (t) => {
     const kv = await server.client();
     const prefix = `clear/${name}/app`;
     const own = create(kv, { prefix });

@@ -17,7 +17,7 @@ async function startApp(t: ExecutionContext, url: string): Promise<number> {
   return port;
 }
 
-test('Express sessions and rate limits stay correct while a cluster node is killed', async (t) => {
+test('Express sessions and rate limits stay correct when a cluster node is killed', async (t) => {
   const cluster = await servingCluster(t, await reservePort());
   const url = `keyval://${cluster.endpoints.join(',')}`;
   const ports = await Promise.all([startApp(t, url), startApp(t, url)]);

@@ -34,7 +34,7 @@ test('later hits and decrements do not move the end of a rate limit window', asy
   t.deepEqual([totalHits, Math.round((Number(resetTime) - Date.now()) / HOUR)], [1, 1]);
 });
 
-test('decrementing a rate limit counter stops at 0, and neither creates nor restores the counter', async (t) => {
+test('decrementing a rate limit counter never makes it negative and never creates it', async (t) => {
   const [store, brief] = [await limiter('down', HOUR), await limiter('down', 1)];
   await store.increment('a');
   await Promise.all([store.decrement('a'), store.decrement('a')]);
@@ -47,7 +47,7 @@ test('decrementing a rate limit counter stops at 0, and neither creates nor rest
   t.is((await store.increment('expired')).totalHits, 1);
 });
 
-test('the rate limit store rejects increment with KV_USAGE if it has no valid window', async (t) => {
+test("the rate limit store's increment() fails with KV_USAGE if windowMs is missing or invalid", async (t) => {
   await t.throwsAsync(new KeyvalRateLimitStore(await server.client()).increment('a'), { code: 'KV_USAGE' });
   await t.throwsAsync((await limiter('invalid', Number.NaN)).increment('a'), { code: 'KV_USAGE' });
 });

@@ -52,7 +52,7 @@ test('saving a session that cannot be serialized as JSON fails with KV_USAGE', a
   await t.throwsAsync(store.set('a', sessionOf(1n as never)), { code: 'KV_USAGE' });
 });
 
-test('loading and saving a session does not delete it if touch() has extended its original expiry', async (t) => {
+test("saving a loaded session preserves the key's TTL even if the stored cookie expiry has passed", async (t) => {
   const kv = await server.client();
   const store = new KeyvalSessionStore(kv, { prefix: 'renewed' });
   await kv.put('renewed/a', JSON.stringify(sessionOf('ada', -HOUR)), { ttlMs: HOUR });
@@ -69,7 +69,7 @@ test('touch() does not rewrite a loaded session if its cookie settings are uncha
   t.is((await kv.getEntry('unchanged/a'))?.revision, before?.revision);
 });
 
-test('a failed session store call without a callback emits a warning only if its promise is ignored', async (t) => {
+test('a session store error becomes a process warning if the caller has no callback and ignores the promise', async (t) => {
   const store = new KeyvalSessionStore('keyval://127.0.0.1');
   await store.close();
   const warned = once(process, 'warning');

@@ -25,7 +25,7 @@ test('KeyChanges reports updates and removals, but not the keys that existed at 
   t.deepEqual(reported({ type: 'stale', cursor: '' }, synced, changed({ a: 4n, b: null })), ['update a', 'remove b']);
 });
 
-test('after a watch is reset, exactly the missed changes are reported', (t) => {
+test('KeyChanges reports exactly the missed changes after a lagging watch starts over', (t) => {
   t.deepEqual(reported(changed({ a: 4n }), reset('lagged'), changed({ a: 4n, b: 5n, d: 6n }), synced), [
     'update a',
     'remove c',
@@ -34,7 +34,7 @@ test('after a watch is reset, exactly the missed changes are reported', (t) => {
   ]);
 });
 
-test('after a data loss, KeyChanges reports every key, even if the new listing is interrupted', (t) => {
+test('KeyChanges reports every key as changed or removed after the cluster loses data', (t) => {
   const updates = [reset('data-loss'), changed({ c: 3n }), reset('lagged'), changed({ a: 1n, b: 2n }), synced];
   const unchanged = [reset('lagged'), changed({ a: 1n, b: 2n }), synced];
   t.deepEqual(reported(...updates, ...unchanged), ['remove c', 'update a', 'update b']);

@@ -23,7 +23,7 @@ for (const [version, create] of [
     t.deepEqual<unknown, unknown>(await keyv.deleteMany(['{key}/0', 'missing']), version === 5 ? false : [true, false]);
   });
 
-  test(`Keyv ${version}: a TTL becomes the TTL of the key`, async (t) => {
+  test(`Keyv ${version}: the TTL of a cache entry becomes the TTL of its keyval key`, async (t) => {
     const kv = await server.client();
     const keyv = create(new KeyvalStore(kv, { prefix: `ttl${version}` }));
     await keyv.set('a', 1, 600_000);
@@ -34,7 +34,7 @@ for (const [version, create] of [
     t.deepEqual(minutes, [10, 10, null]);
   });
 
-  test(`Keyv ${version}: clear affects only its own namespace`, async (t) => {
+  test(`Keyv ${version}: clear() affects only its own namespace`, async (t) => {
     const kv = await server.client();
     const all = [undefined, 'a', 'a:b', 'a::b', 'ab', 'a/b'].map((namespace) =>
       create(new KeyvalStore(kv, { prefix: `spaces${version}` }), { namespace }),

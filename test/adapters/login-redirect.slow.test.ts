@@ -64,15 +64,12 @@ async function countLogins(
   return await page.evaluate(LOG_IN_REPEATEDLY);
 }
 
-needs('chromium')(
-  `in Chromium, all of ${LOGINS} logins are visible after the redirect, because a client reads its own writes`,
-  async (t) => {
-    t.is(await countLogins(t, (kv) => [new HastyStore(kv), new HastyStore(kv)]), LOGINS);
-  },
-);
+needs('chromium')(`in Chromium, each of ${LOGINS} logins is visible on the page to which it redirects`, async (t) => {
+  t.is(await countLogins(t, (kv) => [new HastyStore(kv), new HastyStore(kv)]), LOGINS);
+});
 
 needs('chromium')(
-  `in Chromium, all of ${LOGINS} logins are visible after a redirect to a page that uses another keyval client`,
+  `in Chromium, each of ${LOGINS} logins is visible after a redirect to a page that uses another keyval client`,
   async (t) => {
     t.is(await countLogins(t, (kv, other) => [new KeyvalSessionStore(kv), new KeyvalSessionStore(other)]), LOGINS);
   },

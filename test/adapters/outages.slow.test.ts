@@ -16,7 +16,7 @@ import { adapters } from './support/adapters.ts';
 /** A call that waited for this timeout would outlast the test. */
 const PATIENT = { timeoutMs: 3_600_000, failFast: true };
 
-test('adapters with a URL and client options start during an outage, fail fast and recover', async (t) => {
+test('an adapter created during a cluster outage fails with KV_UNREACHABLE until a node starts', async (t) => {
   const port = await reservePort();
   const options = { ...PATIENT, cluster: 'shop', prefix: 'app' };
   const all = Object.values(adapters).map((create) => create(`keyval://127.0.0.1:${port}`, options));
@@ -41,7 +41,7 @@ test('adapters with a URL and client options start during an outage, fail fast a
   await Promise.all(all.map(expectFailure));
 });
 
-test("unstorage's watch waits for a cluster that is down, even beyond the timeout", async (t) => {
+test("unstorage's watch() waits longer than timeoutMs for a cluster that is down", async (t) => {
   const port = await reservePort();
   const storage = createStorage({ driver: keyvalDriver({ url: `127.0.0.1:${port}`, timeoutMs: 200, failFast: true }) });
   t.teardown(() => storage.dispose());
@@ -54,7 +54,7 @@ test("unstorage's watch waits for a cluster that is down, even beyond the timeou
   t.is(await changed.promise, 'a');
 });
 
-test('adapters reject client options when given a client, and invalid client options when given a URL', async (t) => {
+test('adapters throw KV_USAGE for connection options that are invalid or passed with an existing client', async (t) => {
   await using kv = await connect(`127.0.0.1:${await reservePort()}`, { startOffline: true });
   for (const create of Object.values(adapters)) {
     t.throws(() => create(kv, { timeoutMs: 1 } as never), { code: 'KV_USAGE', message: /pass it to connect/ });
@@ -67,7 +67,7 @@ for (const [version, Keyv] of [
   [5, Keyv5],
   [6, Keyv6 as unknown as typeof Keyv5],
 ] as const) {
-  test(`Keyv ${version} treats a failed read as a miss, and emits each failure once`, async (t) => {
+  test(`Keyv ${version} treats a failed read as a cache miss and emits one error event`, async (t) => {
     await using kv = await connect(`127.0.0.1:${await reservePort()}`, { startOffline: true });
     const cache = new Keyv(new KeyvalStore(kv));
     const codes: string[] = [];
@@ -79,7 +79,7 @@ for (const [version, Keyv] of [
   });
 }
 
-test('a failed read rejects in Keyv 5 with throwOnErrors, and when the store is used without Keyv', async (t) => {
+test('a failed read throws if Keyv 5 has throwOnErrors or the store is used without Keyv', async (t) => {
   await using kv = await connect(`127.0.0.1:${await reservePort()}`, { startOffline: true });
   await t.throwsAsync(new Keyv5(new KeyvalStore(kv), { throwOnErrors: true }).get('a'), { code: 'KV_UNREACHABLE' });
   await t.throwsAsync(new KeyvalStore(kv).getMany(['a']), { code: 'KV_UNREACHABLE' });

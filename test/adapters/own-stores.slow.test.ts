@@ -88,7 +88,7 @@ test("Keyv: iteration returns the same long and unusual keys as with Keyv's memo
   });
 });
 
-test('`{ ...store }` has a `store` property with the Keyv store, which Keyv 3 and 4 rely on', async (t) => {
+test('spreading a KeyvalStore into an options object sets the `store` option, as Keyv 3 and 4 require', async (t) => {
   const store = new KeyvalStore(await server.client());
   const options: Record<string, unknown> = { namespace: 'keyv', ...(store as object) };
   t.true(options.store === store);
@@ -118,7 +118,7 @@ test("express-rate-limit: unusual keys are counted as in the library's memory st
   });
 });
 
-test("express-rate-limit: unusual windows count as in the library's memory store and have a valid reset time", async (t) => {
+test("express-rate-limit: hits are counted as in the library's memory store for unusual windowMs values", async (t) => {
   for (const windowMs of [0, -1, HOUR + 0.5, '3600000', 2 ** 53, Number.POSITIVE_INFINITY] as number[]) {
     const [own, ours] = await limiters(windowMs);
     // The library's store has a timer that overflows for long windows, so no timer may run between its hits.
@@ -130,7 +130,7 @@ test("express-rate-limit: unusual windows count as in the library's memory store
   }
 });
 
-test('express-rate-limit 5: the legacy incr method fails with a hint before init, and counts after it', async (t) => {
+test('express-rate-limit 5: the legacy incr() fails with a hint until init() has been called', async (t) => {
   const store = new KeyvalRateLimitStore(await server.client(), { prefix: 'legacy' });
   const incr = (): Promise<unknown[]> => new Promise((resolve) => store.incr('a', (...result) => resolve(result)));
   t.regex(String((await incr())[0]), /before express-rate-limit 6 also call store.init/);
@@ -165,7 +165,7 @@ for (const options of [{}, { userOf: ({ user }: SessionData) => user }]) {
     });
   });
 
-  test(`${title}: set and touch treat cookie expiries and settings as the library's memory store does`, async (t) => {
+  test(`${title}: set() and touch() handle cookie expiry like the library's memory store`, async (t) => {
     const inHours = (hours: number): number => Date.now() + hours * HOUR;
     const expiries = [
       undefined,
@@ -234,7 +234,7 @@ test('unstorage: unusual values and non-negative TTLs behave as in the memory dr
   });
 });
 
-test('unstorage: watch reports long keys as the memory driver does', async (t) => {
+test('unstorage: watch() reports long keys as the memory driver does', async (t) => {
   await compare(t, ...(await storages()), async (storage) => {
     const events: string[] = [];
     await storage.setItem(`old:${LONG}`, 1);
@@ -257,7 +257,7 @@ test('unstorage: the driver accepts the options of a Nitro mount', async (t) => 
   t.throws(() => keyvalDriver({ ...mount, prefix: 'other' }), { code: 'KV_USAGE', message: /only one/ });
 });
 
-test('adapters store ordinary data in the same key and value format as their released versions', async (t) => {
+test('adapters store ordinary keys and values in the same format as earlier keyval releases', async (t) => {
   const kv = await server.client();
   const storage = createStorage({ driver: keyvalDriver({ client: kv, prefix: 'format/items' }) });
   const longestName = 'x'.repeat(65_535 - 'format/items/'.length);

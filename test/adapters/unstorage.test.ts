@@ -30,7 +30,7 @@ test('the unstorage driver stores objects, bytes and TTLs, and lists keys by pre
   await t.throwsAsync(storage.setItem('kv:a', 1, { ttl: '1h' }), { code: 'KV_USAGE' });
 });
 
-test("unstorage's watch reports the changes of other clients, and survives a callback that throws", async (t) => {
+test("unstorage's watch() reports the changes of other clients, even after its callback throws", async (t) => {
   const errors: Error[] = [];
   const client = await server.client();
   const storage = createStorage({ driver: keyvalDriver({ client, prefix: 'watch', onError: (e) => errors.push(e) }) });
@@ -48,7 +48,7 @@ test("unstorage's watch reports the changes of other clients, and survives a cal
   t.deepEqual(errors, [new Error('from the callback')]);
 });
 
-test("unstorage's watch rejects if the client is closed", async (t) => {
+test("unstorage's watch() fails if the client is closed", async (t) => {
   const client = await connect((await server.node()).address);
   const storage = createStorage({ driver: keyvalDriver({ client }) });
   await client.close();
@@ -58,7 +58,7 @@ test("unstorage's watch rejects if the client is closed", async (t) => {
   );
 });
 
-test("unstorage's watch reports the keys that were lost or added across a node restart", async (t) => {
+test("unstorage's watch() reports the keys that were lost or added across a node restart", async (t) => {
   const port = await reservePort();
   const first = await readyNode(t, { port });
   const storage = createStorage({ driver: keyvalDriver({ url: `keyval://${first.address}` }) });

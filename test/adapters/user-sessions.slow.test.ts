@@ -84,7 +84,7 @@ for (const [size, padding] of [
   });
 }
 
-test('a session that changes its user is listed under the new user, even after a stale save', async (t) => {
+test('saving a stale copy of a session does not move the session back to its previous user', async (t) => {
   const kv = await server.client();
   const store = indexed(kv, 'change');
   await store.set('a', sessionOf('ada'));
@@ -148,7 +148,7 @@ async function startRotation(store: KeyvalSessionStore, id: string) {
   };
 }
 
-test('a request that regenerates its session does not undo destroySessionsOf', async (t) => {
+test('regenerating a session ID does not restore a session that destroySessionsOf() has ended', async (t) => {
   const [store, other] = [indexed(await server.client(), 'rotate'), indexed(await server.client(), 'rotate')];
   for (const position of [0, 1, 2, 3]) {
     await store.set('a', sessionOf('ada'));
@@ -159,7 +159,7 @@ test('a request that regenerates its session does not undo destroySessionsOf', a
   }
 });
 
-test("destroySessionsOf does not block regenerating an exempt session, a later one or another user's", async (t) => {
+test('sessions that destroySessionsOf() does not cover can still regenerate their IDs', async (t) => {
   const store = indexed(await server.client(), 'spare');
   for (const id of ['own', 'shared']) await store.set(id, sessionOf('ada'));
   const [own, shared] = [await startRotation(store, 'own'), await startRotation(store, 'shared')];
@@ -207,7 +207,7 @@ scenario(
 );
 
 scenario(
-  'the per-user session index survives failovers and a restart, and destroyed sessions stay destroyed',
+  'the per-user session index survives failovers and a restart',
   { partitions: 4, stores: [LOCAL_THROUGH] },
   async (t, cluster) => {
     const ids = Array.from({ length: 16 }, (_, index) => `id${index}`).sort();

@@ -212,7 +212,7 @@ test('a value of several megabytes survives a round trip through NDJSON', (t) =>
   );
 });
 
-test('a value above 1 MiB is written in base64 if JSON escapes would more than double its size', (t) => {
+test('a value above 1 MiB is exported as base64 if JSON escaping would more than double its size', (t) => {
   const MIB = 1024 * 1024;
   const fieldFor = (value: Uint8Array): string | undefined => {
     const writer = new WireRowWriter();

@@ -4,7 +4,7 @@ import type { KeyvalError } from '../../src/errors.ts';
 
 const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
 
-test('parseAtomicJson parses every kind of operation, and 64-bit integers stay exact', (t) => {
+test('parseAtomicJson parses every kind of transaction operation without rounding 64-bit integers', (t) => {
   const text = `{"operations": [
     {"check": "a", "revision": 18446744073709551615}, {"check": "a", "revision": "0"},
     {"check64": "/w==", "value64": "_-8"}, {"check": "a", "exists": false}, {"get": "é"},
@@ -30,7 +30,7 @@ test('parseAtomicJson accepts byte order marks, CRLF and UTF-16', (t) => {
     t.deepEqual(parseAtomicJson(input), [{ get: Buffer.from('é') }]);
 });
 
-test('an invalid operation is reported with its index and field', (t) => {
+test('the error for an invalid transaction operation names its index and field', (t) => {
   const cases: Record<string, RegExp> = {
     null: /expected an object, got null/,
     '{"set":"a"}': /exactly one of .* got none/,

@@ -8,7 +8,7 @@ const SHAPES = {
   Group: { members: 'Member[]' },
 } as const;
 
-test('componentsOf() converts type descriptions to JSON Schema, with a component per capitalized name', (t) => {
+test('componentsOf() converts named type descriptions to JSON Schema components', (t) => {
   const { text } = PRIMITIVES;
   const state = { oneOf: [{ enum: ['up', 'down'] }, { type: 'null' }] };
   const members = { type: 'array', items: { $ref: '#/components/schemas/Member' } };

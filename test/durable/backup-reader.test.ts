@@ -39,7 +39,7 @@ test('arbitrary rows round-trip through a backup, whatever the chunk size of the
   await fc.assert(property, { seed: 26 });
 });
 
-test('the longest key round-trips with values at block boundaries and with the largest value', async (t) => {
+test('a backup preserves a maximum-length key with values of boundary sizes, up to the largest allowed', async (t) => {
   const room = 256 * 1024 - 20 - KEY_BYTES_MAX;
   for (const length of [room - 1, room, room + 1, room + 2 ** 21, room + 2 ** 21 + 1, VALUE_BYTES_MAX]) {
     const rows = [row('a', '1'), row('k'.repeat(KEY_BYTES_MAX), Buffer.alloc(length, 'seven b')), row('z', '2')];
@@ -88,7 +88,7 @@ test('S26: the reader rejects inconsistent blocks even if their checksums are va
   }
 });
 
-test('the reader identifies empty, NDJSON, gzip, SQLite and newer-format files in its error', async (t) => {
+test("the backup reader's error says what a wrong file is: empty, NDJSON, gzip, SQLite or a newer format", async (t) => {
   const cases: [string | Uint8Array, RegExp][] = [
     ['', /is empty/],
     ['KVBACKUP\0\x02', /has format 2, .* upgrade keyval/],

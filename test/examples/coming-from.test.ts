@@ -22,7 +22,7 @@ function refused(code: string): { instanceOf: typeof KeyvalError; code: string }
   return { instanceOf: KeyvalError, code };
 }
 
-test('on a busy lock, tryLock returns null, and lock and withLock fail with KV_LOCK_BUSY after waitMs', async (t) => {
+test('if a lock is held, tryLock() returns null, and lock() and withLock() fail with KV_LOCK_BUSY after waitMs', async (t) => {
   await using lock = await kv.lock('taken');
   t.is(await other.tryLock('taken'), null);
   await t.throwsAsync(other.lock('taken', { waitMs: 20 }), refused('KV_LOCK_BUSY'));
@@ -43,7 +43,7 @@ test('two lock calls of one client exclude each other, but nested withLock calls
   });
 });
 
-test('locking several keys takes all or none, gives each its own token and needs no common hash tag', async (t) => {
+test('locking several keys in one call acquires either all of the locks or none', async (t) => {
   await using taken = await other.lock('b');
   t.is(await kv.tryLock(['a', 'b']), null);
   const free = await kv.tryLock('a');
@@ -78,7 +78,7 @@ test('a put with ifAbsent and a TTL makes a second such put fail with KV_CONFLIC
   await t.throwsAsync(other.put('mark', 'w', { ifAbsent: true, ttlMs: 10_000 }), refused('KV_CONFLICT'));
 });
 
-test('a lock and the key of the same name are independent, except for fenced writes', async (t) => {
+test('holding a lock neither creates the key of the same name nor blocks ordinary writes to it', async (t) => {
   const lock = await kv.lock('leader');
   t.is(await other.get('leader'), null);
   for await (const { key } of other.scan({ prefix: 'leader' })) t.fail(key);
@@ -92,7 +92,7 @@ test('a lock and the key of the same name are independent, except for fenced wri
   await t.throwsAsync(kv.put('leader', 'late', { fence: { key: 'leader', token: lock.token } }), refused('KV_FENCED'));
 });
 
-test('releasing a lock after its client was closed fails with KV_NOT_HELD, but disposing of it does not', async (t) => {
+test('lock.release() fails with KV_NOT_HELD after the client has been closed', async (t) => {
   const third = await node.client();
   await using lock = await third.lock('lost');
   await third.close();

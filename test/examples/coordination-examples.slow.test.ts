@@ -80,7 +80,7 @@ test('live configuration example: related settings change together, and invalid 
   t.is(await run(t, port, CONFIGURATION, 'follow').ended, 1);
 });
 
-test('service discovery example: the caller reaches every instance, and drops those that stop or crash', async (t) => {
+test('service discovery example: the caller uses every running instance and drops stopped or crashed ones', async (t) => {
   const port = await reservePort();
   const { kv } = await start(t, port);
   const [ada, bob] = [run(t, port, DISCOVERY, 'serve', 'ada'), run(t, port, DISCOVERY, 'serve', 'bob')];
@@ -98,7 +98,7 @@ test('service discovery example: the caller reaches every instance, and drops th
   t.is(await caller.ended, 0, caller.output);
 });
 
-test('service discovery example: an instance exits without registering if its name stays locked', async (t) => {
+test('service discovery example: an instance exits if another client keeps holding the lock on its name', async (t) => {
   const port = await reservePort();
   const { kv } = await start(t, port);
   await kv.lock(ADA);
@@ -129,7 +129,7 @@ test('service discovery example: an instance exits if it loses its registration 
   t.is(await kv.get(ADA), 'persistent');
 });
 
-test('the configuration and discovery examples survive a node outage and recover after an empty restart', async (t) => {
+test('the configuration and discovery examples recover after the node restarts without its data', async (t) => {
   const port = await reservePort();
   const { node, kv } = await start(t, port);
   await kv.put('config/{pool}/max', '30');
@@ -144,7 +144,7 @@ test('the configuration and discovery examples survive a node outage and recover
   t.regex((await restarted.kv.get(ADA)) ?? '', /^http:/);
 });
 
-test('the configuration and discovery examples can start while the node is down, and exit on SIGTERM meanwhile', async (t) => {
+test('the configuration and discovery examples wait for a node that is down when they start', async (t) => {
   const port = await reservePort();
   // This listener rejects every connection, and shows when the first program has started.
   let attempts = 0;

@@ -20,7 +20,7 @@ function volumesOf({ folder }: ContainerNetwork, mounts: readonly string[]): Env
 }
 
 test.serial(
-  'docker run: the node is usable through any published port, and a new container has its keys',
+  'docker run: a replacement container on the same volume serves the stored keys on another port',
   async (t) => {
     const network = await ContainerNetwork.create(t);
     const { publish, volume, args } = dockerRun();
@@ -71,14 +71,17 @@ test.serial(
   },
 );
 
-test.serial('a container started from the example image can run as a witness node', async (t) => {
-  const network = await ContainerNetwork.create(t);
-  const machines = await Promise.all([network.add(), network.add(), network.add()]);
-  const peers = machines.map(({ ip }) => ip).join(',');
-  const nodes = machines.map((machine, index) => {
-    const args = ['--peers', peers, '--insecure', ...(index === 2 ? ['--witness'] : [])];
-    return machine.startContainer({ args, env: imageEnvironment(), volumes: volumesOf(network, [`${index}:/data`]) });
-  });
-  await Promise.all(nodes.map((node) => node.serving()));
-  t.regex(await network.host.keyval(['cluster', '--endpoints', peers, ...PATIENT]), /1 witness/);
-});
+test.serial(
+  'a container from the example image can run as a witness (a node that votes but stores no keys)',
+  async (t) => {
+    const network = await ContainerNetwork.create(t);
+    const machines = await Promise.all([network.add(), network.add(), network.add()]);
+    const peers = machines.map(({ ip }) => ip).join(',');
+    const nodes = machines.map((machine, index) => {
+      const args = ['--peers', peers, '--insecure', ...(index === 2 ? ['--witness'] : [])];
+      return machine.startContainer({ args, env: imageEnvironment(), volumes: volumesOf(network, [`${index}:/data`]) });
+    });
+    await Promise.all(nodes.map((node) => node.serving()));
+    t.regex(await network.host.keyval(['cluster', '--endpoints', peers, ...PATIENT]), /1 witness/);
+  },
+);

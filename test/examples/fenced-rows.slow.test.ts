@@ -57,7 +57,7 @@ for (const write of ['row', 'guard'] as const) {
   });
 }
 
-test.serial('each successive lock holder can write a fenced row several times with its token', async (t) => {
+test.serial('each lock holder can write a PostgreSQL row several times with the same fencing token', async (t) => {
   for (const state of ['sent', 'paid'])
     await kv.withLock('invoices', async (lock) => {
       await setState(db, lock, '7', 'checked');
@@ -66,7 +66,7 @@ test.serial('each successive lock holder can write a fenced row several times wi
   t.deepEqual(await states(), ['paid', 'open']);
 });
 
-test.serial('a fenced transaction that only reads still makes later writes with older tokens fail', async (t) => {
+test.serial('a read-only SQL transaction with a fencing token makes later writes with older tokens fail', async (t) => {
   const claimed = { key: 'invoices', token: 9n };
   await fenced(db, claimed, () => db.query('SELECT state FROM invoice'));
   await t.throwsAsync(
@@ -76,7 +76,7 @@ test.serial('a fenced transaction that only reads still makes later writes with 
   t.deepEqual(await states(), ['open', 'open']);
 });
 
-test.serial('a fenced transaction that rolls back does not record its token', async (t) => {
+test.serial('an SQL transaction that rolls back does not record its fencing token', async (t) => {
   const fail = (): Promise<never> => Promise.reject(new RangeError('of the work'));
   await t.throwsAsync(fenced(db, { key: 'invoices', token: 9n }, fail), { instanceOf: RangeError });
   t.is(await fenced(db, { key: 'invoices', token: 8n }, async () => 'done'), 'done');
@@ -88,7 +88,7 @@ test.serial('payOpenInvoices pays each open invoice once under the lock', async 
   t.is(await payOpenInvoices(kv, db), 0);
 });
 
-test.serial("the SQL fence compares all 64 bits of a token, although PostgreSQL's bigint has only 63", async (t) => {
+test.serial('the PostgreSQL example compares fencing tokens correctly above the maximum of bigint', async (t) => {
   await setState(db, { key: 'invoices', token: 2n ** 63n }, '7', 'half way');
   await setState(db, { key: 'invoices', token: LARGEST_TOKEN }, '7', 'last');
   await t.throwsAsync(setState(db, { key: 'invoices', token: LARGEST_TOKEN - 1n }, '7', 'late'), late);
@@ -103,7 +103,7 @@ test.serial("the SQL fence compares all 64 bits of a token, although PostgreSQL'
   await t.throwsAsync(db.query('SELECT $1::bigint', [String(2n ** 63n)]), { message: /out of range/ });
 });
 
-test.serial('payOpenInvoices pays nothing while the lock is busy', async (t) => {
+test.serial('payOpenInvoices pays nothing while another client holds the lock', async (t) => {
   await using rival = await node.client();
   const lock = await rival.lock('invoices');
   const paying = payOpenInvoices(kv, db);

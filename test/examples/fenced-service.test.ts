@@ -77,7 +77,7 @@ test('the fenced service rejects the late request of a paused lock holder', asyn
   t.is(await asHolder(url, lock, null), 'of the next holder');
 });
 
-test("a paused holder's late request that uses the lock's abort signal fails and changes nothing", async (t) => {
+test("a paused lock holder's late request fails and changes nothing if it uses the lock's abort signal", async (t) => {
   const { url } = await serve(t, fileFor(t));
   const former = await PausedHolder.of(t, task('signalled', 'requestWithSignal', url));
   await using lock = await kv.lock('signalled');

@@ -190,7 +190,7 @@ test.serial('the leader election example leaves the lock queue on SIGTERM while 
   t.is((await rival.admin().lock(LEADER.locks[0])).lock?.waiterCount, 0);
 });
 
-test.serial('the leader election example campaigns again when it loses the lock between two writes', async (t) => {
+test.serial('the leader election example becomes leader again after its lock is forcibly released', async (t) => {
   const { rival, start } = await setUp(t);
   const source = endlessLeader();
   const run = start({ ...source, code: source.code.replace('sleep(200, undefined', 'sleep(600_000, undefined') });

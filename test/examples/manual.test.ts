@@ -21,7 +21,7 @@ test('every lock example in the manual has one row in support/lock-examples.ts',
   t.is(examples.length, LOCK_EXAMPLES.length);
 });
 
-test('every file in examples/ that takes a lock is on the list of examples with their own tests', (t) => {
+test('every file in examples/ that takes a lock is listed as having its own test', (t) => {
   t.deepEqual(
     exampleFiles().filter((file) => TAKES_LOCK.test(readText(file))),
     ['examples/fenced-rows.ts', 'examples/service-discovery.ts', 'examples/service/service.ts'],

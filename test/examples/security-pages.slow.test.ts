@@ -71,7 +71,7 @@ async function startScript(
   }
 }
 
-test.serial('users.md: the commands start a node whose users have the listed permissions', async (t) => {
+test.serial('the commands in users.md start a node whose users have the documented permissions', async (t) => {
   const [script = '', ...others] = shellBlocks('docs/operations/users.md');
   t.deepEqual(others, []);
   const cwd = mkdtempSync(join(installation, 'users-'));

@@ -46,7 +46,7 @@ function untilQueued(kv: Client, key: string): Promise<unknown> {
   return until(async () => (await kv.admin().lock(key)).lock?.waiterCount === 1);
 }
 
-test.serial('the example service leads only while it holds the lock, and releases everything on SIGTERM', async (t) => {
+test.serial('the example service runs its leader task only while it holds the leader lock', async (t) => {
   const { kv, service } = await setUp(t);
   const first = await kv.lock(SWEEPER);
   await service.start();
@@ -72,20 +72,23 @@ test.serial('the example service leads only while it holds the lock, and release
   t.deepEqual(await Array.fromAsync(kv.scan({ prefix: 'shop/{instances}/' })), []);
 });
 
-test.serial('the example service responds with 503 and writes no report while the semaphore is busy', async (t) => {
-  const { kv, service } = await setUp(t);
-  const permit = await kv.semaphore(REPORTS, 2).acquire({ permits: 2 });
-  await service.start();
-  const busy = await fetch(`${service.url}/reports`, { method: 'POST' });
-  t.deepEqual([busy.status, await busy.json()], [503, { error: 'KV_LOCK_BUSY' }]);
-  t.is(await kv.get(`${REPORTS}/latest`), null);
-  await permit.release();
-  t.is((await fetch(`${service.url}/reports`, { method: 'POST' })).status, 200);
-  t.regex(String(await kv.get(`${REPORTS}/latest`)), /^report of /);
-});
+test.serial(
+  'the example service responds to a report request with 503 while no semaphore permit is free',
+  async (t) => {
+    const { kv, service } = await setUp(t);
+    const permit = await kv.semaphore(REPORTS, 2).acquire({ permits: 2 });
+    await service.start();
+    const busy = await fetch(`${service.url}/reports`, { method: 'POST' });
+    t.deepEqual([busy.status, await busy.json()], [503, { error: 'KV_LOCK_BUSY' }]);
+    t.is(await kv.get(`${REPORTS}/latest`), null);
+    await permit.release();
+    t.is((await fetch(`${service.url}/reports`, { method: 'POST' })).status, 200);
+    t.regex(String(await kv.get(`${REPORTS}/latest`)), /^report of /);
+  },
+);
 
 test.serial(
-  'the example service writes a report while an older instance holds permits under a lower limit',
+  'a higher semaphore limit lets the example service write a report while all permits of the old limit are held',
   async (t) => {
     const { kv, service } = await setUp(t);
     kv.on('warning', () => undefined);
@@ -96,7 +99,7 @@ test.serial(
   },
 );
 
-test.serial('the example service ignores an invalid setting and an invalid order', async (t) => {
+test.serial('the example service ignores an invalid configuration value and a malformed order message', async (t) => {
   const { kv, service } = await setUp(t);
   const read = async (path: string): Promise<string> => (await fetch(service.url + path)).text();
   await kv.put('shop/settings/banner', 'Sale');

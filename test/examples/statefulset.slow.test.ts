@@ -149,7 +149,7 @@ test.serial(
 );
 
 test.serial(
-  'StatefulSet: added replicas wait for the first three instead of bootstrapping a second cluster',
+  'StatefulSet: extra pods wait for the first three pods instead of bootstrapping a second cluster',
   async (t) => {
     const cluster = await Cluster.create(t);
     await cluster.schedule(6);

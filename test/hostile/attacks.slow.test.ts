@@ -34,7 +34,7 @@ test.after.always(async () => {
 });
 
 for (const { name, does, run } of attacks.filter((attack) => !long.split(' ').includes(attack.name))) {
-  test.serial(`no node crashes, hangs or fails well-behaved clients during the attack '${name}'`, async (t) => {
+  test.serial(`nodes keep serving well-behaved clients during the attack '${name}'`, async (t) => {
     const tally = new Tally();
     // Each attack gets its own random stream, so that the attacks use different session IDs.
     await run({ ...order, ...SIZES, random: new Prng(SEED).fork(name), tally });

@@ -98,28 +98,25 @@ test.serial(
   },
 );
 
-test.serial(
-  'every route checks the permissions, and a user cannot renew or release the lock session of another',
-  async (t) => {
-    const { anna, ben, users } = await guarded(t);
-    for (const line of ['GET /kv/log/1', 'GET /kv/x?local', 'GET /kv/', 'DELETE /kv/?all', 'POST /lock/log/1'])
-      t.like(await anna(line), FORBIDDEN, line);
-    for (const line of ['PUT /kv/app/1', 'POST /kv/app/1', 'DELETE /kv/app/1', 'DELETE /kv/app/'])
-      t.like(await ben(line), FORBIDDEN, line);
-    t.like(
-      await ben('POST /kv', 'key=app/1&value=1', { 'content-type': 'application/x-www-form-urlencoded' }),
-      FORBIDDEN,
-    );
-    t.like(await anna('PUT /kv/log/1', '', { 'fencing-token': '1' }), FORBIDDEN);
-    const path = `/lock/app/1?session=${(await anna('POST /lock/app/1?lease=1m')).json.session}`;
-    for (const method of ['PUT', 'DELETE']) t.like(await ben(`${method} ${path}`), { status: 409 });
-    writeFileSync(users, usersText([{ name: 'anna' }]));
-    await until(async () => (await anna('GET /kv/app/')).status === 403);
-    t.like(await anna(`DELETE ${path}`), { status: 200 });
-  },
-);
+test.serial('key and lock routes reject a user who lacks the required permission', async (t) => {
+  const { anna, ben, users } = await guarded(t);
+  for (const line of ['GET /kv/log/1', 'GET /kv/x?local', 'GET /kv/', 'DELETE /kv/?all', 'POST /lock/log/1'])
+    t.like(await anna(line), FORBIDDEN, line);
+  for (const line of ['PUT /kv/app/1', 'POST /kv/app/1', 'DELETE /kv/app/1', 'DELETE /kv/app/'])
+    t.like(await ben(line), FORBIDDEN, line);
+  t.like(
+    await ben('POST /kv', 'key=app/1&value=1', { 'content-type': 'application/x-www-form-urlencoded' }),
+    FORBIDDEN,
+  );
+  t.like(await anna('PUT /kv/log/1', '', { 'fencing-token': '1' }), FORBIDDEN);
+  const path = `/lock/app/1?session=${(await anna('POST /lock/app/1?lease=1m')).json.session}`;
+  for (const method of ['PUT', 'DELETE']) t.like(await ben(`${method} ${path}`), { status: 409 });
+  writeFileSync(users, usersText([{ name: 'anna' }]));
+  await until(async () => (await anna('GET /kv/app/')).status === 403);
+  t.like(await anna(`DELETE ${path}`), { status: 200 });
+});
 
-test.serial('a download ends when its user is removed', async (t) => {
+test.serial("a running download ends when the downloading user's account is removed", async (t) => {
   const { address, anna, users } = await guarded(t);
   await until(async () => (await anna('PUT /kv/app/large', Buffer.alloc(2 ** 25))).status === 200);
   const [response] = await once(get(`http://${address}/kv/app/large`, { auth: `anna:${PASSWORD}` }), 'response');
@@ -162,7 +159,7 @@ test('a node without authentication accepts only callers from a loopback address
   t.deepEqual([logins.known(near), logins.known(from('::1'))], [SUPERUSER, null]);
 });
 
-test('a request gets 403 unless its host and origin are allowed, but the probes are always served', async (t) => {
+test('a request with a disallowed Host or Origin gets 403, unless it is a health probe', async (t) => {
   const origin = 'https://app.example';
   const ask = httpOf((await readyNode(t, { httpHosts: ['KV.example'], httpOrigins: [`${origin}/`] })).address);
   for (const headers of [

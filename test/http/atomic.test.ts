@@ -13,7 +13,7 @@ async function setUp(t: ExecutionContext) {
   return { address, ask, atomic };
 }
 
-test('a transaction returns its revision, sum and values', async (t) => {
+test('a transaction returns its revision, the result of its increment and the values that it read', async (t) => {
   const { ask, atomic } = await setUp(t);
   const first = await atomic([
     { check: '{a}1', exists: false },
@@ -32,7 +32,7 @@ test('a transaction returns its revision, sum and values', async (t) => {
   t.like(await ask('GET /kv/{a}1'), { status: 404 });
 });
 
-test('a failed transaction names the operation and writes nothing', async (t) => {
+test('a failed transaction writes nothing, and its error identifies the failing operation', async (t) => {
   const { ask, atomic } = await setUp(t);
   const { revision } = (await ask('PUT /kv/{a}text', 'x')).json;
   const cases: [object, number, object][] = [
@@ -67,7 +67,7 @@ test('invalid, oversized and cross-site transactions are rejected', async (t) =>
   t.deepEqual((await ask('GET /kv/')).json, []);
 });
 
-test('a fenced transaction commits only while the lock is held', async (t) => {
+test('a transaction with a fencing token commits only while the lock is held', async (t) => {
   const { ask, atomic } = await setUp(t);
   const { token, session } = (await ask('POST /lock/{a}?lease=1m')).json;
   const fence = { 'fencing-token': token, 'fencing-key': '{a}' };
@@ -78,7 +78,7 @@ test('a fenced transaction commits only while the lock is held', async (t) => {
   t.like((await atomic([{ get: '{a}n' }, { get: '{a}' }])).json, { values: ['1', null] });
 });
 
-test('only the holder changes an ephemeral key, which ends with its lock', async (t) => {
+test('only the lock holder can change an ephemeral key, and the key is deleted when the lock is released', async (t) => {
   const { ask } = await setUp(t);
   const { token, session } = (await ask('POST /lock/s/1?lease=1m')).json;
   const fence = { 'fencing-token': token };
@@ -114,7 +114,7 @@ test('an ephemeral key is deleted when its lease expires', async (t) => {
   t.like(await ask('PUT /kv/a'), { status: 200 });
 });
 
-test("PUT ?ephemeral is rejected without the key's lock, with a TTL or large value, or on a persistent key", async (t) => {
+test('PUT ?ephemeral is rejected if it lacks a fencing token, sets a TTL, is too large or targets a persistent key', async (t) => {
   const { ask } = await setUp(t);
   const fence = { 'fencing-token': (await ask('POST /lock/a?lease=1m')).json.token };
   t.like(await ask('PUT /kv/a?ephemeral'), { status: 400 });

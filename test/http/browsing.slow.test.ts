@@ -50,7 +50,7 @@ async function listAll(ask: Ask, query: string): Promise<string[]> {
   });
 }
 
-test('a listing with delimiters returns the same rows as a model, for any bytes and in both directions', async (t) => {
+test('a key listing with delimiters matches a reference implementation, in ascending and descending order', async (t) => {
   const { root, client } = await start(t);
   const unit = fc.constantFrom('a', '/', '0', '\0', '\xff');
   const name = fc.oneof(
@@ -84,7 +84,7 @@ test('a listing with delimiters returns the same rows as a model, for any bytes 
   await fc.assert(property, { numRuns: 40 });
 });
 
-test('a listing with a delimiter reads only a few keys of each folder', async (t) => {
+test('a key listing that groups keys into folders by a delimiter reads only a few keys per folder', async (t) => {
   const keys = Array.from(
     { length: 20_000 },
     (_, index) => `${10 + Math.floor(index / 1000)}/${1000 + (index % 1000)}`,
@@ -108,7 +108,7 @@ test('a listing with a delimiter reads only a few keys of each folder', async (t
   t.like(await folders.read(all, 50, readKeys), { keys: { length: 2 }, hasMore: true });
 });
 
-test('?details returns the size, revision and TTL, and the value only if it is requested and small', async (t) => {
+test('?details returns the size, revision and TTL of a key', async (t) => {
   const { root, client } = await start(t);
   const large = { key: 'd/large', bytes: 70_000, revision: `${await client.put('d/large', 'x'.repeat(70_000))}` };
   const small = { key: 'd/small', bytes: 2, revision: `${await client.put('d/small', 'é')}` };
@@ -137,7 +137,7 @@ test('?details returns the size, revision and TTL, and the value only if it is r
   for (const rest of invalid) t.like(await root(`GET /kv/d/${rest}`), { status: 400, json: { code: 'KV_USAGE' } });
 });
 
-test('a user sees only the folders, details and hot keys that it may read', async (t) => {
+test('folder listings, key details and hot-key reports omit keys that the user cannot read', async (t) => {
   const { address, root, shop, client } = await start(t);
   const keys = ['hr/salary', 'shop/plain', 'shop/\xff\n'].map(bytesOf);
   for (const key of keys) await client.put(key, 'v');
@@ -179,7 +179,7 @@ test('the hot-key report adds up the reads of a key over all nodes', (t) => {
   });
 });
 
-test('a listing with folders and details is complete after a failover', async (t) => {
+test('a key listing with ?delimiter and ?details omits no key after a failover', async (t) => {
   t.timeout(120_000);
   const nodes = await servingCluster(t, 24_710);
   await using client = await nodes.connect({ timeoutMs: 30_000 });

@@ -30,7 +30,7 @@ test('the host of an absolute URL in the request line overrides the Host header'
   t.regex(await send('GET http://other.example/kv/a HTTP/1.1\r\nHost: localhost'), /^HTTP\/1.1 403 /);
 });
 
-test('HTTP/1.1 needs exactly one valid Host, except in probes', async (t) => {
+test('an HTTP/1.1 request needs exactly one valid Host header, unless it is a health probe', async (t) => {
   for (const hosts of ['', '\r\nHost: localhost\r\nHOST: localhost', '\r\nHost: localhost/x'])
     t.regex(await send(`GET /kv/absent HTTP/1.1${hosts}`), /^HTTP\/1.1 400 .*KV_BAD_REQUEST/s);
   t.regex(await send('GET /kv/absent HTTP/1.0'), /^HTTP\/1.1 404 /);

@@ -37,7 +37,7 @@ test('the error for an unknown path lists every route', async (t) => {
   for (const path of routes.keys()) if (!/[?{]/.test(path)) t.true(message.includes(` ${path},`), path);
 });
 
-test('the dashboard files need no login, forbid framing and other hosts, and total at most 150 KB compressed', async (t) => {
+test("the dashboard's static files need no login, forbid framing and total at most 150 KB compressed", async (t) => {
   const ask = httpOf((await startedNode(t, { secret: SECRET })).address);
   let compressedBytes = 0;
   for (const [path, type] of Object.entries(FILES)) {
@@ -121,7 +121,7 @@ test('/whoami returns the caller and its permissions, and succeeds without crede
   t.deepEqual(open.json, { user: superuser, acceptsLogins: false });
 });
 
-test('only the dashboard gets a 401 without a Basic challenge', async (t) => {
+test('a 401 response asks for Bearer instead of Basic authentication if the dashboard sent the request', async (t) => {
   const ask = httpOf((await startedNode(t, { secret: SECRET })).address);
   const challenge = async (headers: Record<string, string>): Promise<string> =>
     `${(await ask('GET /kv/k', '', headers)).headers['www-authenticate']}`;
@@ -130,7 +130,7 @@ test('only the dashboard gets a 401 without a Basic challenge', async (t) => {
   t.regex(await challenge({ 'x-requested-with': 'XMLHttpRequest' }), /^Basic /);
 });
 
-test('the dashboard may write, but a page of another origin may not', async (t) => {
+test('a write is accepted from the dashboard but rejected from a page of another origin', async (t) => {
   const { address } = await shared.node();
   const ask = httpOf(address);
   const origin = `http://${address}`;
@@ -152,7 +152,7 @@ test('the dashboard may write, but a page of another origin may not', async (t) 
   }
 });
 
-test('no preflight response allows X-Requested-With, even for an origin in httpOrigins', async (t) => {
+test('a CORS preflight response never allows X-Requested-With, even for an origin in httpOrigins', async (t) => {
   const ask = httpOf((await startedNode(t, { httpOrigins: ['https://app.example'] })).address);
   const preflight = { 'access-control-request-method': 'PUT', 'access-control-request-headers': 'x-requested-with' };
   t.is((await ask('OPTIONS /kv/k', '', { ...preflight, origin: OTHER })).status, 403);

@@ -26,7 +26,7 @@ async function waitingNode(t: ExecutionContext, port: number, secret?: string): 
   return startedNode(t, { port, listen, peers, httpOrigins: ['https://app.example'], ...(secret && { secret }) });
 }
 
-test('a node without a cluster sends an error event to an EventSource, and 503 to other callers', async (t) => {
+test('a node that has not joined a cluster answers an EventSource with an error event instead of 503', async (t) => {
   const { address } = await waitingNode(t, await reservePort());
   const ask = httpOf(address);
   for (const path of ['/kv/a/?watch', '/kv?key=a&watch=true']) {
@@ -48,7 +48,7 @@ test('an EventSource gets an HTTP error status instead of an error event if the 
   t.is((await ask('GET /kv/a?watch&limit=1', '', ACCEPT)).status, 400);
 });
 
-needs('nginx')('an EventSource resumes after its node was down, had no cluster and loaded its store', async (t) => {
+needs('nginx')('an EventSource resumes its watch after the node restarts from its durable store', async (t) => {
   const [port, folder] = [await reservePort(), folderFor(t)];
   const options = { port, partitions: 4, new: false, data: join(folder, 'state'), store: `sqlite:${folder}/keys.db` };
   const first = await readyNode(t, options);

@@ -80,7 +80,7 @@ test('an idle stream gets a heartbeat every 15 s, and ends when its reader disco
   await until(() => stream.signal.aborted);
 });
 
-test('the response timeout disconnects a reader that never reads, but not an idle stream', async (t) => {
+test('the response timeout disconnects an event stream client that never reads, but not an idle one', async (t) => {
   const { open, openBlocked } = await setUp(t, { phaseMs: { ...defaultHttpLimits.phaseMs, answer: 250 } });
   const idle = await open();
   const { stream, sent } = await openBlocked();
@@ -88,7 +88,7 @@ test('the response timeout disconnects a reader that never reads, but not an idl
   t.deepEqual([stream.signal.aborted, idle.stream.signal.aborted], [true, false]);
 });
 
-test('the streams that have been blocked the longest are disconnected when they hold too much memory', async (t) => {
+test('when unread event streams use too much memory, the longest-blocked stream is disconnected', async (t) => {
   const { open, openBlocked, advance } = await setUp(t);
   const all = [(await open()).stream];
   for (let count = 0; count < 3; count += 1) {
@@ -102,7 +102,7 @@ test('the streams that have been blocked the longest are disconnected when they 
   );
 });
 
-test('a blocked stream is disconnected when its permission is revoked', async (t) => {
+test('an event stream that the client is not reading is disconnected when the user loses permission', async (t) => {
   const { user, openBlocked, advance } = await setUp(t);
   const { stream, sent } = await openBlocked();
   user.isRevoked = true;
@@ -111,7 +111,7 @@ test('a blocked stream is disconnected when its permission is revoked', async (t
   t.is(stream.signal.reason.code, 'KV_FORBIDDEN');
 });
 
-test('event streams may use at most half of the connections, and a further stream gets 429', async (t) => {
+test('a new event stream gets 429 once streams use half of the allowed connections', async (t) => {
   const { request, open } = await setUp(t, { connectionsMax: 4, keptAliveMax: 2 });
   await open();
   await open();

@@ -44,7 +44,7 @@ test('a node that waits for its peers passes /livez and fails /readyz with reaso
   t.true((document as { reasons: string[] }).reasons.length > 0);
 });
 
-test('on a node with a secret, /readyz reveals no details about why the node is not ready', async (t) => {
+test('on a node with a secret, /readyz does not reveal why the node is not ready', async (t) => {
   const [listen, missing] = ['127.0.0.1:26901', '127.0.0.2:26901'];
   await startedNode(t, { peers: [listen, missing], listen, partitions: 4, secret: 'swordfish' });
   const { status, document } = await get(listen, '/readyz');
@@ -52,14 +52,14 @@ test('on a node with a secret, /readyz reveals no details about why the node is 
   t.deepEqual(document, { status: 'no', reasons: ['not ready; `keyval status` shows why'] });
 });
 
-test('a probe needs no secret and is served even if clients use all allowed connections', async (t) => {
+test("a health probe needs no secret and is served even at the node's connection limit", async (t) => {
   const { address } = await readyNode(t, { secret: 'swordfish', maxConnections: 1 });
   await using client = await connect(address, { secret: 'swordfish' });
   await client.ping();
   t.is((await get(address, '/readyz')).status, 200, 'and it takes the place of no client');
 });
 
-test('a probe that arrives byte by byte or on a half-closed connection is served, and the node then closes the connection', async (t) => {
+test('a health probe is answered even if it arrives byte by byte or on a half-closed connection', async (t) => {
   const { address } = await readyNode(t);
   const slow = await open(address);
   slow.setNoDelay(true);
@@ -72,7 +72,7 @@ test('a probe that arrives byte by byte or on a half-closed connection is served
   t.regex(await heard(ended), /^HTTP\/1\.1 200 OK\r\n.*\r\n\r\n$/s);
 });
 
-test('pipelined probes get only one response, and an invalid request gets 400', async (t) => {
+test('pipelined health probes get only one response, and an invalid request gets 400', async (t) => {
   const { address } = await readyNode(t);
   const eager = await open(address);
   const said = heard(eager);
@@ -85,14 +85,14 @@ test('pipelined probes get only one response, and an invalid request gets 400', 
   strange.destroy();
 });
 
-test('the node closes a connection whose HTTP request stays incomplete, without sending a FAIL frame', async (t) => {
+test('the node closes a connection with an incomplete HTTP request without sending a binary protocol error', async (t) => {
   const socket = await open((await readyNode(t)).address);
   socket.write('GET /livez HTTP/1.1\r\nHost: ');
   t.notRegex(await heard(socket), /FAIL/);
   socket.destroy();
 });
 
-test('the port that serves the probes also serves the binary protocol', async (t) => {
+test('one port serves both the health probes and the binary protocol', async (t) => {
   const { address } = await readyNode(t);
   await using client = await connect(address);
   await client.put('k', 'v');

@@ -41,7 +41,7 @@ test('GET returns a stored value unchanged, with its revision as the ETag, and n
   t.like(await ask('DELETE /kv/page?strict'), { status: 404 });
 });
 
-test('PUT stores values of all size classes, with Content-Length or chunked encoding', async (t) => {
+test('PUT stores small and large values, with Content-Length or chunked encoding', async (t) => {
   const { ask } = await started;
   for (const size of [0, 1024, 1025, 65_536, 65_537, 3_000_000]) {
     for (const headers of [{}, { 'transfer-encoding': 'chunked' }]) {
@@ -81,7 +81,7 @@ test('X-TTL and ttlMs set the TTL of a key, which GET reports until the key expi
   await until(async () => (await ask('GET /kv/ms')).status === 404);
 });
 
-test('a write fails with 412 if its If-Match or If-None-Match does not hold, and POST with 409 if the key exists', async (t) => {
+test('a write gets 412 if If-Match or If-None-Match fails, and a POST gets 409 if the key exists', async (t) => {
   const { ask } = await started;
   t.like(await ask('PUT /kv/if', '0', { 'if-match': '*' }), { status: 412 });
   const { etag = '' } = (await ask('PUT /kv/if', '1', { 'if-none-match': '*' })).headers;
@@ -125,7 +125,7 @@ test('a write with an invalid parameter or header gets an error that names it, a
   t.regex((await ask('POST /kv/')).json.message, /a form to/);
 });
 
-test('the pages of a listing return every key once and in order, and DELETE removes only the keys with the prefix', async (t) => {
+test('a paged listing returns every key once and in order, and a prefix DELETE removes only matching keys', async (t) => {
   const { ask, client } = await started;
   const keys = Array.from({ length: 300 }, (_, index) => `list/${index} +&`).sort();
   await Promise.all([...keys, 'list', 'lists/1'].map((key) => client.put(key, 'v'.repeat(10_000))));
@@ -167,7 +167,7 @@ test('a listing with values continues past values that are too large to include'
   t.is((await ask('GET /kv/blobs/?values')).json.length, 5);
 });
 
-test('FirstKeys selects the same keys as sorting all of them', (t) => {
+test('FirstKeys returns the N smallest keys in sorted order', (t) => {
   const keys = fc.uniqueArray(fc.uint8Array({ minLength: 1, maxLength: 2 }), { selector: String, size: 'medium' });
   const property = fc.property(keys, fc.integer({ min: 1, max: 9 }), (all, limit) => {
     const found = new FirstKeys(limit, undefined);
@@ -186,7 +186,7 @@ test('DELETE /kv/ deletes all keys only if the request has ?all', async (t) => {
   t.like(await ask('DELETE /kv/?all'), { json: { deleted: 1 } });
 });
 
-test('a ?local read works even if it is the first HTTP request to a node', async (t) => {
+test("a read from the node's own replica (?local) works as the first HTTP request to the node", async (t) => {
   t.like(await httpOf((await readyNode(t)).address)('GET /kv/k?local'), { status: 404 });
 });
 
@@ -199,7 +199,7 @@ test('pipelined requests take effect in the order in which they were sent', asyn
   t.regex(await closed, /\noneHTTP.*\ntwo$/s);
 });
 
-test('a node that has not joined a cluster responds with 503 and the outcome not-done', async (t) => {
+test('a node that has not joined a cluster responds with 503 and says that the request had no effect', async (t) => {
   const listen = '127.0.0.1:26905';
   await startedNode(t, { listen, peers: [listen, '127.0.0.2:26905'] });
   for (const line of ['PUT /kv/k', 'GET /kv/', 'POST /lock/k'])
@@ -220,7 +220,7 @@ test('the node serves every operation that /openapi.json describes', async (t) =
   t.regex((await ask('GET /metrics')).text, /^# TYPE keyval_/m);
 });
 
-test('S11: a write that has not reached the write-through store is neither read nor listed, even with ?local', async (t) => {
+test('S11: a write is invisible to reads and listings until the write-through store has saved it', async (t) => {
   const folder = folderFor(t);
   const node = await readyNode(t, { store: `sqlite:${folder}/keys.db`, storeMode: 'through', partitions: 1 });
   const ask = httpOf(node.address);

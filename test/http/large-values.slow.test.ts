@@ -57,7 +57,7 @@ for (const [index, node] of nodes.entries()) {
   });
 
   test.serial(
-    `${at}: stalled downloads block no other request, and still get the revision that they started with`,
+    `${at}: a stalled download blocks no other request and still returns the value that it started with`,
     async (t) => {
       const { etag } = (await ask('PUT /kv/slow', VALUE)).headers;
       // These downloads would exceed the memory budget if the node buffered their bodies.
@@ -71,31 +71,28 @@ for (const [index, node] of nodes.entries()) {
     },
   );
 
-  test.serial(
-    `${at}: an upload is streamed to the primary, and stores nothing if its body is too short or too long`,
-    async (t) => {
-      await using client = await node.client();
-      const size = 3_000_000;
-      const isUnderWay = async (): Promise<boolean> =>
-        (await client.connections()).some(({ connections }) =>
-          connections.some(({ memoryBytes }) => memoryBytes >= size),
+  test.serial(`${at}: an upload stores nothing if its body is shorter or longer than declared`, async (t) => {
+    await using client = await node.client();
+    const size = 3_000_000;
+    const isUnderWay = async (): Promise<boolean> =>
+      (await client.connections()).some(({ connections }) =>
+        connections.some(({ memoryBytes }) => memoryBytes >= size),
+      );
+    for (const rest of ['', 'more than announced']) {
+      const begin = () =>
+        new RawHttp(
+          address,
+          `PUT /kv/cut HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${size}\r\n\r\n${'x'.repeat(size - 1)}`,
         );
-      for (const rest of ['', 'more than announced']) {
-        const begin = () =>
-          new RawHttp(
-            address,
-            `PUT /kv/cut HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${size}\r\n\r\n${'x'.repeat(size - 1)}`,
-          );
-        let raw = begin();
-        await until(() => {
-          if (raw.heard.startsWith('HTTP/1.1 503 ')) raw = begin();
-          return isUnderWay();
-        });
-        raw.socket.end(rest);
-        t.regex(await raw.closed, /^HTTP\/1.1 (400|503) /);
-        await until(async () => !(await isUnderWay()));
-        t.is((await ask('GET /kv/cut')).status, 404);
-      }
-    },
-  );
+      let raw = begin();
+      await until(() => {
+        if (raw.heard.startsWith('HTTP/1.1 503 ')) raw = begin();
+        return isUnderWay();
+      });
+      raw.socket.end(rest);
+      t.regex(await raw.closed, /^HTTP\/1.1 (400|503) /);
+      await until(async () => !(await isUnderWay()));
+      t.is((await ask('GET /kv/cut')).status, 404);
+    }
+  });
 }

@@ -26,7 +26,7 @@ function keysOf({ locks }: LockListDocument): string[] {
   return locks.map((lock) => (lock.key ?? lock.key64) as string).sort();
 }
 
-test.serial('locks are listed, searched, shown and broken within the permissions of the caller', async (t) => {
+test.serial('a user can list, search, inspect and forcibly release locks only as its permissions allow', async (t) => {
   const { named, ops, shop } = await start(t, PORT);
   const [alice, bob, hostile] = await Promise.all([named('Alice'), named('Bob'), named(HTML)]);
   await Promise.all(Array.from({ length: 1100 }, (_, index) => alice.lock(`bulk/${index}`)));

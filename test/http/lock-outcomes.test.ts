@@ -49,7 +49,7 @@ async function inLine() {
   return { world, node, request, told, grant, stop };
 }
 
-test('L4: the waitedMs of a lock response never overstates the time before the lease started', async (t) => {
+test('L4: waitedMs in a lock response is never more than the time that the request waited for the lock', async (t) => {
   const { world, node, told, grant } = await inLine();
   await world.pass(12_000);
   await grant();
@@ -63,8 +63,8 @@ for (const [fate, status] of [
   ['confirmed', 503],
   ['unanswered', 504],
 ] as const) {
-  for (const what of ['a grant that cannot be renewed', 'a wait at a node that stops']) {
-    test(`R24: ${what} gets status ${status} if the request to close its session is ${fate}`, async (t) => {
+  for (const what of ['a granted lock that cannot be renewed', 'a lock request on a stopping node']) {
+    test(`R24: ${what} gets status ${status} if the attempt to cancel it is ${fate}`, async (t) => {
       const { world, node, told, grant, stop } = await inLine();
       await world.pass(100);
       if (what.includes('grant')) {
@@ -84,7 +84,7 @@ for (const [passedMs, leftMs] of [
   [9000, 4000],
   [WAIT_MS + 500, 1],
 ] as const) {
-  test(`L5: after a failover, a queued lock request is resent with the remaining wait of ${leftMs} ms`, async (t) => {
+  test(`L5: after a failover, a queued lock request is resent with its remaining timeout of ${leftMs} ms`, async (t) => {
     const { world, request } = await inLine();
     t.is(request.body.readUIntBE(WRITE_SPAN, 6), WAIT_MS);
     await world.pass(passedMs);

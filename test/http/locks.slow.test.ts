@@ -26,41 +26,41 @@ async function three(t: ExecutionContext, port: number, options: NodeOptions = {
   return { nodes, asks: peers.map((address) => httpOf(address)) as [Ask, Ask, Ask] };
 }
 
-test.serial('a held lock excludes other callers, and its token fences writes until it is released', async (t) => {
-  const { ask, client } = await lone(t);
-  const { token, session } = (await ask('POST /lock/job?lease=1m')).json;
-  const fence = { 'fencing-token': token };
-  t.like(await ask('POST /lock/job?wait=20'), BUSY);
-  t.is(await client.tryLock('job'), null);
-  t.like(await ask('PUT /lock/job', '', { 'lock-session': session }), { json: { token, leaseMs: 60_000 } });
-  t.like(await ask('PUT /kv/job', 'mine', fence), { status: 200 });
-  t.like(await ask('POST /kv/{job}out', 'mine', { ...fence, 'fencing-key': 'job' }), { status: 201 });
-  t.like(await ask(`DELETE /lock/job?session=${session}`), { status: 200 });
-  for (const method of ['PUT', 'DELETE']) {
-    t.like(await ask(`${method} /lock/job?session=${session}`), NOT_HELD);
-    t.like(await ask(`${method} /kv/job`, '', fence), { status: 412, json: { code: 'KV_FENCED' } });
-  }
-  t.true(BigInt((await ask('POST /lock/job')).json.token) > BigInt(token));
-});
-
 test.serial(
-  'L3: a lease expires once its caller stops renewing it, and a request may wait longer than its own lease',
+  'a held lock excludes other callers, and its fencing token is valid until the lock is released',
   async (t) => {
-    const { ask, inLine } = await lone(t);
-    const { session } = (await ask('POST /lock/job?lease=3s')).json;
-    const next = ask('POST /lock/job?lease=3s&wait=50s');
-    await inLine(1);
-    for (let renewal = 0; renewal < 20; renewal += 1) {
-      await delay(200);
-      t.like(await ask(`PUT /lock/job?session=${session}`), { status: 200 });
+    const { ask, client } = await lone(t);
+    const { token, session } = (await ask('POST /lock/job?lease=1m')).json;
+    const fence = { 'fencing-token': token };
+    t.like(await ask('POST /lock/job?wait=20'), BUSY);
+    t.is(await client.tryLock('job'), null);
+    t.like(await ask('PUT /lock/job', '', { 'lock-session': session }), { json: { token, leaseMs: 60_000 } });
+    t.like(await ask('PUT /kv/job', 'mine', fence), { status: 200 });
+    t.like(await ask('POST /kv/{job}out', 'mine', { ...fence, 'fencing-key': 'job' }), { status: 201 });
+    t.like(await ask(`DELETE /lock/job?session=${session}`), { status: 200 });
+    for (const method of ['PUT', 'DELETE']) {
+      t.like(await ask(`${method} /lock/job?session=${session}`), NOT_HELD);
+      t.like(await ask(`${method} /kv/job`, '', fence), { status: 412, json: { code: 'KV_FENCED' } });
     }
-    t.like(await next, { status: 200 });
-    t.like(await ask(`PUT /lock/job?session=${session}`), NOT_HELD);
+    t.true(BigInt((await ask('POST /lock/job')).json.token) > BigInt(token));
   },
 );
 
+test.serial('L3: a lock expires when its holder stops renewing the lease', async (t) => {
+  const { ask, inLine } = await lone(t);
+  const { session } = (await ask('POST /lock/job?lease=3s')).json;
+  const next = ask('POST /lock/job?lease=3s&wait=50s');
+  await inLine(1);
+  for (let renewal = 0; renewal < 20; renewal += 1) {
+    await delay(200);
+    t.like(await ask(`PUT /lock/job?session=${session}`), { status: 200 });
+  }
+  t.like(await next, { status: 200 });
+  t.like(await ask(`PUT /lock/job?session=${session}`), NOT_HELD);
+});
+
 test.serial(
-  'L5: a waiter that disconnects leaves the queue, and a stopping node fails its waiters with KV_STOPPING',
+  'L5: a lock request leaves the queue when its caller disconnects, and fails with KV_STOPPING at shutdown',
   async (t) => {
     const { ask, node, inLine } = await lone(t);
     await ask('POST /lock/job?lease=1m');
@@ -75,31 +75,28 @@ test.serial(
   },
 );
 
-test.serial('L14: renewing a broken lock fails with KV_NOT_HELD', async (t) => {
+test.serial('L14: renewing a forcibly released lock fails with KV_NOT_HELD', async (t) => {
   const { ask, admin } = await lone(t);
   const { session } = (await ask('POST /lock/job?lease=1m')).json;
   await admin.breakLock('job');
   t.like(await ask(`PUT /lock/job?session=${session}`), NOT_HELD);
 });
 
-test.serial(
-  'a release with a modified session or the session of another key fails and leaves the lock held',
-  async (t) => {
-    const { ask } = await lone(t);
-    const { session } = (await ask('POST /lock/job?lease=1m')).json;
-    for (let at = 0; at < session.length; at += 3) {
-      const changed = [...session].with(at, session[at] === '0' ? '1' : '0').join('');
-      t.like(await ask(`DELETE /lock/job?session=${changed}`), NOT_HELD);
-    }
-    t.like(await ask(`DELETE /lock/{job}2?session=${session}`), NOT_HELD);
-    for (const line of ['DELETE /lock/job', 'POST /lock/job?lease=5', 'POST /lock/job?wait=-1'])
-      t.like(await ask(line), { status: 400 });
-    t.like(await ask('POST /lock/job', 'lease=1m'), { status: 400 });
-    t.like(await ask('POST /lock/job'), BUSY);
-  },
-);
+test.serial('releasing a lock with a wrong session ID fails and leaves the lock held', async (t) => {
+  const { ask } = await lone(t);
+  const { session } = (await ask('POST /lock/job?lease=1m')).json;
+  for (let at = 0; at < session.length; at += 3) {
+    const changed = [...session].with(at, session[at] === '0' ? '1' : '0').join('');
+    t.like(await ask(`DELETE /lock/job?session=${changed}`), NOT_HELD);
+  }
+  t.like(await ask(`DELETE /lock/{job}2?session=${session}`), NOT_HELD);
+  for (const line of ['DELETE /lock/job', 'POST /lock/job?lease=5', 'POST /lock/job?wait=-1'])
+    t.like(await ask(line), { status: 400 });
+  t.like(await ask('POST /lock/job', 'lease=1m'), { status: 400 });
+  t.like(await ask('POST /lock/job'), BUSY);
+});
 
-test.serial('a node grants more locks over HTTP than the session limit of one connection', async (t) => {
+test.serial('HTTP callers can hold more than 1,000 locks at a time through one node', async (t) => {
   const { ask } = await lone(t);
   const { session } = (await ask('POST /lock/job?lease=1m')).json;
   for (let index = 0; index < 1010; index += 1) t.is((await ask(`POST /lock/${index}`)).status, 200);
@@ -124,7 +121,7 @@ for (const first of [0, 1, 2]) {
 }
 
 test.serial(
-  'R13: every node serves every key, but ?local reads only its own replicas and reports their age',
+  'R13: any node can serve any key, but a ?local read works only on a node with a replica of the key',
   async (t) => {
     const { asks } = await three(t, 26_907, { replicas: 2 });
     await asks[0]('PUT /kv/k', 'v');

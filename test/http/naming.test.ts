@@ -68,7 +68,7 @@ test("with httpPrefixDelete: 'explicit', a DELETE of a path with a trailing slas
   await t.throwsAsync(readyNode(t, misspelt), { code: 'KV_USAGE', message: /path or explicit/ });
 });
 
-test('a listing returns each of the longest keys once and in order, even if they differ only at the end', async (t) => {
+test('a listing returns very long keys once and in order, even if they differ only at the end', async (t) => {
   const { ask, client } = await started;
   const keys = ['long/a', ...['1', '2', '3'].map((end) => `long/${'я'.repeat(32_764)}-${end}`), 'long/ё'];
   for (const key of keys) await client.put(key, 'v');
@@ -109,14 +109,14 @@ test('?from, ?to and ?reverse apply to every page of a listing', async (t) => {
   t.deepEqual((await ask(`GET /kv/span/${nextOf(first)}`)).json, [keys[2]], 'a deleted long key skips nothing');
 });
 
-test('a ?local listing of 2,500 keys is complete and sorted', async (t) => {
+test("a listing of 2,500 keys from the node's own replicas (?local) is complete and sorted", async (t) => {
   const { ask, client } = await started;
   const keys = Array.from({ length: 2500 }, (_, number) => `turns/${number}`).sort();
   await client.load(keys.map((key) => JSON.stringify({ key, value: '' })).join('\n'), { timeoutMs: 30_000 });
   for (const flags of ['', '&local']) t.deepEqual((await ask(`GET /kv/turns/?limit=3000${flags}`)).json, keys);
 });
 
-test('a listing skips no key if the long key at the end of a page is deleted', async (t) => {
+test('a paged listing skips no key if the previous page ended with a long key that has since been deleted', async (t) => {
   const { ask, client } = await started;
   const keys = ['1', '2', '3'].map((end) => `gone/${'x'.repeat(2000)}${end}`);
   for (const key of keys) await client.put(key, 'v');

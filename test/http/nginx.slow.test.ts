@@ -34,7 +34,7 @@ function replyDropper(t: ExecutionContext, address: string): Promise<string> {
   return listening(t, relay);
 }
 
-test('a write whose reply is lost is not repeated, and its outcome is reported as unknown', async (t) => {
+test('nginx does not retry a write whose reply is lost, and reports the outcome as unknown', async (t) => {
   const { address } = await readyNode(t);
   const direct = httpOf(address);
   const { etag = '' } = (await direct('PUT /kv/counter', '1')).headers;
@@ -44,14 +44,14 @@ test('a write whose reply is lost is not repeated, and its outcome is reported a
   t.is((await direct('GET /kv/counter')).text, '2');
 });
 
-test('a deletion whose reply is lost is not repeated', async (t) => {
+test('nginx does not retry a deletion whose reply is lost', async (t) => {
   const { address } = await readyNode(t);
   await httpOf(address)('PUT /kv/page.html', '1');
   const proxy = await startNginx(t, { upstreams: [await replyDropper(t, address), address] });
   t.like(await httpOf(proxy.address)('DELETE /kv/page.html?strict'), { status: 504, json: { outcome: 'unknown' } });
 });
 
-test('a write whose reply is lost on a reused connection is not repeated', async (t) => {
+test('nginx does not retry a write whose reply is lost on a reused connection', async (t) => {
   let writes = 0;
   const upstream = createHttpServer(({ method, socket }, response) => {
     if (method === 'GET') return void response.end();
@@ -64,7 +64,7 @@ test('a write whose reply is lost on a reused connection is not repeated', async
   t.is(writes, 1);
 });
 
-test('nginx times out writes to a frozen node, but lets lock waits and prefix deletions run longer', async (t) => {
+test('nginx gives lock waits and prefix deletions a longer timeout than ordinary writes', async (t) => {
   const held: ServerResponse[] = [];
   const frozen = await listening(
     t,
@@ -89,7 +89,7 @@ test('nginx times out writes to a frozen node, but lets lock waits and prefix de
   t.is(held.length, slow.length + quick.length);
 });
 
-test('a write that no node has received is sent to the next node, with its path and body', async (t) => {
+test('nginx sends a write to the next node if the write did not reach the first node', async (t) => {
   const { address } = await readyNode(t);
   const upstreams = [`127.0.0.1:${await reservePort()}`, `127.0.0.1:${await reservePort()}`, address];
   for (const value of [Buffer.from('small'), randomBytes(3 * 1024 * 1024)]) {
@@ -99,7 +99,7 @@ test('a write that no node has received is sent to the next node, with its path 
   }
 });
 
-test('a request that one node rejects with 503 is sent to the next node', async (t) => {
+test('nginx sends a request to the next node if the first node responds with 503', async (t) => {
   const { address } = await readyNode(t);
   const stopping = createHttpServer((_, response) => response.writeHead(503).end());
   const upstreams = [await listening(t, stopping), address];
@@ -117,7 +117,7 @@ test('requests get 503 while all nodes are down, and succeed as soon as a node i
   for (const line of lines) t.is((await ask(line)).status, 200, line);
 });
 
-test('while all nodes are down, nginx sends an EventSource watch an error event and other requests 503', async (t) => {
+test('while all nodes are down, nginx answers an EventSource with an error event instead of 503', async (t) => {
   const ask = httpOf((await startNginx(t, { upstreams: [`127.0.0.1:${await reservePort()}`] })).address);
   const accept = { accept: 'text/event-stream' };
   for (const path of ['/kv/a.html?watch', '/kv?prefix=a&watch=true&values=0']) {
@@ -131,14 +131,14 @@ test('while all nodes are down, nginx sends an EventSource watch an error event 
     t.is((await ask(`GET ${path}`, '', accept)).status, 503, path);
 });
 
-test('a read whose reply is lost is repeated at the next node, with the same path', async (t) => {
+test('nginx retries a read on the next node if the reply is lost', async (t) => {
   const { address } = await readyNode(t);
   await httpOf(address)('PUT /kv/a//b%2F', 'value');
   const proxy = await startNginx(t, { upstreams: [await replyDropper(t, address), address] });
   t.like(await httpOf(proxy.address)('GET /kv/a//b%2F'), { status: 200, text: 'value' });
 });
 
-test('the headers of a WebSocket handshake reach the upstream, and bytes then flow both ways', async (t) => {
+test('nginx forwards a WebSocket handshake and then relays bytes in both directions', async (t) => {
   const upstream = createHttpServer().on('upgrade', ({ headers }, socket) => {
     socket.write(`HTTP/1.1 101 Switching Protocols\r\nUpgrade: ${headers.upgrade}\r\nConnection: upgrade\r\n\r\n`);
     socket
@@ -153,7 +153,7 @@ test('the headers of a WebSocket handshake reach the upstream, and bytes then fl
   t.regex(await raw.closed, /^HTTP\/1.1 101.*\r\nping kv.example.com https:\/\/app.example$/s);
 });
 
-test('the largest value passes in both directions', async (t) => {
+test('a value of the maximum size can be uploaded and downloaded through nginx', async (t) => {
   const { address } = await readyNode(t);
   const ask = httpOf((await startNginx(t, { upstreams: [address] })).address);
   const value = randomBytes(64 * 1024 * 1024);
@@ -161,7 +161,7 @@ test('the largest value passes in both directions', async (t) => {
   t.true((await ask('GET /kv/large')).bytes.equals(value));
 });
 
-test('the node applies its rules for Host and Origin to the headers of the original caller', async (t) => {
+test('a node behind nginx checks the Host and Origin headers of the original caller', async (t) => {
   const { address } = await readyNode(t, { httpHosts: ['kv.example.com'], httpOrigins: ['https://app.example'] });
   const ask = httpOf((await startNginx(t, { upstreams: [address] })).address);
   t.is((await ask('PUT /kv/k', 'v', { host: 'kv.example.com', origin: 'https://app.example' })).status, 200);
@@ -197,7 +197,7 @@ test('very long keys pass through nginx in URLs and in Location and Link headers
   t.deepEqual(rest, ['2']);
 });
 
-test('a lock request waits across a reload, and leaves the queue when its caller disconnects', async (t) => {
+test('a waiting lock request survives an nginx reload, and leaves the queue when its caller disconnects', async (t) => {
   const node = await readyNode(t);
   const client = await node.client();
   t.teardown(() => client.close());

@@ -23,7 +23,7 @@ const OTHERS = [
 ];
 
 needs('ip', 'user-namespaces')(
-  'an unauthenticated caller from a non-loopback address gets 401 on every route except the probes',
+  'an unauthenticated caller from a non-loopback address gets 401 on every route except health probes',
   async (t) => {
     const users = join(folderFor(t), 'users.json');
     writeFileSync(users, usersText([{ name: 'anna', read: [''], write: [''], lock: [''] }]));

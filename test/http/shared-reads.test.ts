@@ -2,7 +2,7 @@
 import test from 'ava';
 import { SharedReads } from '../../src/http/shared-reads.ts';
 
-test('SharedReads shares a result until it expires or is cleared, and does not share an error', async (t) => {
+test('SharedReads caches a successful read until it expires or is cleared, but never caches an error', async (t) => {
   const expiries: (() => void)[] = [];
   const reads = new SharedReads({ after: (_, run) => ({ cancel: () => undefined, index: expiries.push(run) }) });
   let count = 0;

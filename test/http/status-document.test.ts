@@ -111,7 +111,7 @@ for (const [level, codes, changes] of CASES)
     t.true(fits(status, description.components.schemas.Status));
   });
 
-test('the reported fault tolerance drops as soon as a node is unreachable', (t) => {
+test('the reported number of tolerable node failures drops as soon as a node is unreachable', (t) => {
   const status = statusOf({ member: { state: 'unreachable', isReachable: false, facts: null } });
   t.like(status, { health: { canLoseAndStayAvailable: 0, canLoseWithoutDataLoss: 1 }, partitions: { writable: 2 } });
 });
@@ -135,7 +135,7 @@ test('a node that is out of memory causes exactly one warning, `memory-full`', (
   );
 });
 
-test('the summary says why the cluster tolerates no failure', (t) => {
+test('the status summary explains why the cluster cannot tolerate a node failure', (t) => {
   const reasonOf = ({ summary, member = {} }: Changes): string | undefined =>
     statusOf({ member, summary: { goesOnWithout: 0, canLose: 1, ...summary } }).health.summary.split('. ')[1];
   const effect = 'so a node failure could stop writes but would lose no keys.';
@@ -163,14 +163,14 @@ test("a restarted node that cannot reach a majority is reported as 'joining'", (
   ]);
 });
 
-test('the status reveals neither hot keys nor the keys that the store rejects', (t) => {
+test('the status document contains no key names, even for hot keys or keys rejected by the durable store', (t) => {
   const hot = [{ key: 'payroll/hot', role: 'primary', readsPerSecond: 1, nodes: 0, clients: 0 }] as const;
   const status = statusOf({ facts: { hot, store: { ...STORE, refusedRows: 1, refusedKeys: ['payroll/row'] } } });
   t.is(status.warnings[0]?.code, 'store-rejects-rows');
   t.false(JSON.stringify(status).includes('payroll'));
 });
 
-test('heldKeys in the status includes backup replicas, and is null if an older node does not report it', (t) => {
+test("a node's heldKeys count includes backup replicas, and is null for an older node that does not report it", (t) => {
   const heldKeysOf = (facts: Partial<UpNode>): unknown => statusOf({ facts }).nodes[2]?.report?.heldKeys;
   t.is(heldKeysOf({ keys: 0, heldKeys: 137 }), 137);
   t.is(heldKeysOf({ keys: 5 }), null);

@@ -37,7 +37,7 @@ function total({ nodes }: StatusDocument, of: (counters: CounterFacts) => number
 const codesOf = ({ warnings }: StatusDocument): string[] => warnings.map(({ code }) => code);
 const isHealthy = ({ health }: StatusDocument): boolean => health.level === 'healthy';
 
-test.serial('/status shows a restricted user that a node has frozen and that the majority is lost', async (t) => {
+test.serial('/status reports a frozen node and a lost majority even to a user with limited permissions', async (t) => {
   const { nodes, connect } = await dashboardCluster(t, PORT);
   const [first = '', , third = ''] = nodes.endpoints;
   const http = httpOf(first);

@@ -9,7 +9,7 @@ import { PASSWORD, usersText } from '../helpers/users.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json; charset=utf-8' };
 
-test('/vine and node.vine see the same values and types, which are separate from the keys of /kv', async (t) => {
+test('the gossip map has the same values over HTTP (/vine) and in code (node.vine), separate from /kv', async (t) => {
   const { address, vine } = await readyNode(t);
   const ask = httpOf(address);
   t.like(await ask('PUT /vine/text', 'é'), { status: 200, json: { accepted: true } });
@@ -35,7 +35,7 @@ test('/vine and node.vine see the same values and types, which are separate from
   t.is((await ask('GET /vine/k')).status, 404);
 });
 
-test('listings of /vine are sorted, and their pages are limited by count and by size', async (t) => {
+test('listings of the gossip map are sorted, and their pages are limited by count and by size', async (t) => {
   const { address, vine } = await readyNode(t);
   const ask = httpOf(address);
   const keys = Array.from({ length: 20 }, (_, index) => `p/${index + 10}`);
@@ -50,7 +50,7 @@ test('listings of /vine are sorted, and their pages are limited by count and by 
   t.deepEqual((await ask('GET /vine/?after=p/29&values')).json, [{ key: 'q', value: '{"a":1}', type: 'json' }]);
 });
 
-test('/vine rejects requests that the gossiped map does not support, and stores nothing', async (t) => {
+test("the gossip map's HTTP API rejects unsupported headers, keys and values, and stores nothing", async (t) => {
   const { address, vine } = await readyNode(t);
   const ask = httpOf(address);
   for (const name of ['If-Match', 'If-None-Match', 'X-TTL', 'Fencing-Token'])
@@ -65,7 +65,7 @@ test('/vine rejects requests that the gossiped map does not support, and stores 
   t.deepEqual(vine.keys(), []);
 });
 
-test('key permissions also apply to /vine, to ?key= and to form posts', async (t) => {
+test('key permissions also apply to the gossip map, to keys passed as ?key= and to form posts', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText([{ name: 'anna', read: ['app/', 'ro/'], write: ['app/'] }]));
   const { address } = await readyNode(t, { secret: 'swordfish', users });
@@ -82,7 +82,7 @@ test('key permissions also apply to /vine, to ?key= and to form posts', async (t
   t.is((await anna('POST /kv?overwrite', 'key=ro/k&value=v', form)).status, 403);
 });
 
-test('/vine returns an error that explains it if gossip is off or the node has not joined a cluster', async (t) => {
+test('a gossip map request gets an explanatory error if gossip is off or the node has not joined a cluster', async (t) => {
   const off = httpOf((await readyNode(t, { gossip: 'off' })).address);
   const listen = '127.0.0.3:26905';
   await startedNode(t, { listen, peers: [listen, '127.0.0.4:26905'] });

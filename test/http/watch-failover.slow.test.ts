@@ -9,7 +9,7 @@ import { EventReader } from './support/event-reader.ts';
 
 const TAGS = [...'abcdefghijklmnop'];
 
-test('C18: streams have no gap or duplicate when a primary or their own node dies', async (t) => {
+test('C18: watch streams neither miss nor repeat a change when a primary or the serving node dies', async (t) => {
   const cluster = await servingCluster(t, await reservePort(), { args: ['--partitions', '8'] });
   const [doomed, survivor] = cluster.endpoints as [string, string];
   const open = async (address: string, headers = {}) =>

@@ -47,7 +47,7 @@ test('a watch streams the existing keys and then the changes, for every form of 
   t.deepEqual(bare.changes[0], { type: 'put', key: 'a/1', revision, cause: 'list' });
 });
 
-test('a stream resumes from Last-Event-ID, which overrides ?after', async (t) => {
+test('a watch stream resumes from Last-Event-ID, which overrides the ?after parameter', async (t) => {
   const { ask, watch } = await setUp(t);
   const { lastId } = await watch('/kv/a/?watch');
   await ask('PUT /kv/a/1');
@@ -58,7 +58,7 @@ test('a stream resumes from Last-Event-ID, which overrides ?after', async (t) =>
   t.like(await ask('GET /kv/b/?watch', '', headers), { status: 400, json: { code: 'KV_USAGE' } });
 });
 
-test('an invalid watch gets an ordinary error, and HEAD gets only the headers', async (t) => {
+test('an invalid watch request gets an HTTP error instead of a stream, and HEAD gets only the headers', async (t) => {
   const { ask } = await setUp(t);
   for (const query of ['watch&after=x', 'watch&limit=1', 'watch&local', 'watch=no', 'watch&values=no', 'watch&watch'])
     t.like(await ask(`GET /kv/a/?${query}`), { status: 400, json: { code: 'KV_USAGE' } }, query);
@@ -69,7 +69,7 @@ test('an invalid watch gets an ordinary error, and HEAD gets only the headers', 
   t.like(await ask('HEAD /kv/a?watch'), { status: 200, headers: { 'content-type': 'text/event-stream' } });
 });
 
-test('a watch over more than 256 partitions starts with a reset when it reconnects', async (t) => {
+test("a watch that spans more than 256 partitions starts over with a 'reset' event when it reconnects", async (t) => {
   const { watch } = await setUp(t, { partitions: 512 });
   for (const [path, names] of Object.entries({ '/kv/a/': ['reset', 'synced'], '/kv/a': ['synced'] })) {
     const { lastId } = await watch(`${path}?watch`);
@@ -78,7 +78,7 @@ test('a watch over more than 256 partitions starts with a reset when it reconnec
   }
 });
 
-test('an idle stream ends when its permission is revoked or its user is removed', async (t) => {
+test('an idle watch stream ends when its user loses permission or is removed', async (t) => {
   const users = join(folderFor(t), 'users.json');
   const cleo = { name: 'cleo', read: ['a/'] };
   writeFileSync(users, usersText([{ name: 'anna', read: ['a/'] }, { name: 'ben', read: ['a/'] }, cleo]));
@@ -110,7 +110,7 @@ test("an HTTP watch counts against the same per-user memory limit as the user's 
   t.like(rejected.json, { code: 'KV_OVERLOADED' });
 });
 
-test('each operation of a transaction needs its permissions', async (t) => {
+test('a transaction gets 403 if the user lacks the permission for any of its operations', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText([{ name: 'anna', read: ['{a}r', '{a}b'], write: ['{a}w', '{a}b'] }]));
   const { node } = await setUp(t, { secret: 'swordfish', users });
@@ -144,7 +144,7 @@ needs('nginx')('nginx forwards each server-sent event without buffering', async 
   t.like(reader.changes, [{ value: '1' }]);
 });
 
-test("Node's EventSource reconnects and resumes without a reset", async (t) => {
+test("Node.js's EventSource resumes a watch where it left off after reconnecting", async (t) => {
   const { node, ask } = await setUp(t);
   let connections = 0;
   // The relay cuts the first connection after `synced`, and then changes the key.

@@ -50,7 +50,7 @@ test('the benchmark mode with --no-addons loads no add-on and runs its workloads
   for (const { path, nanos } of figures) t.true(nanos > 0, path);
 });
 
-test('each benchmark mode reports a required add-on that is missing or a forbidden one that is loaded', (t) => {
+test('each benchmark mode reports an error if a required add-on is missing or a forbidden add-on is loaded', (t) => {
   t.regex(native.fault([]) ?? '', /^bufferutil must be loaded, and is not; loaded: none/);
   t.is(native.fault([addon]), null);
   t.regex(withoutBufferutil.fault([addon]) ?? '', /^bufferutil must not be loaded/);

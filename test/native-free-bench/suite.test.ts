@@ -5,13 +5,13 @@ import { runSuite, verdictOf } from '../../native-free-bench/suite.ts';
 
 const innocent = { process: 1, thread: 0, addonsRefused: true, addons: [] };
 
-test('native add-ons are disabled in this process exactly if NODE_OPTIONS contains --no-addons', (t) => {
+test('native add-ons are disabled in this process if and only if NODE_OPTIONS contains --no-addons', (t) => {
   const isNativeFree = (process.env.NODE_OPTIONS ?? '').includes('--no-addons');
   t.is(areAddonsRefused(), isNativeFree);
   if (isNativeFree) t.deepEqual(loadedAddons(), []);
 });
 
-test('in a test run without add-ons, both ava and its worker thread report that none was loaded', async (t) => {
+test('in a test run with add-ons disabled, the main thread and the worker thread report no loaded add-on', async (t) => {
   const outcome = await runSuite(['test/base/mix.test.ts'], 'ignore');
   const { isGood, text } = verdictOf(outcome);
   t.true(isGood, text);
@@ -19,7 +19,7 @@ test('in a test run without add-ons, both ava and its worker thread report that 
   t.true(outcome.testimonies.some(({ thread }) => thread > 0));
 });
 
-test('a run without add-ons fails if a test fails, an add-on is loaded or allowed, or no process reports', (t) => {
+test('the add-on-free test run fails if a test fails, add-ons are enabled or loaded, or no report arrives', (t) => {
   const addon = '/somewhere/nice.node';
   t.true(verdictOf({ exitCode: 0, testimonies: [innocent] }).isGood);
   t.false(verdictOf({ exitCode: 1, testimonies: [innocent] }).isGood);

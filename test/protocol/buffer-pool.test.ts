@@ -15,7 +15,7 @@ test.serial('the pool reuses a returned buffer, but does not hand it out twice',
   t.not(takeBuffer(100_000), buffer);
 });
 
-test.serial('the pool retains only one buffer of 1 MiB and no larger buffers', (t) => {
+test.serial('the pool retains at most one 1 MiB buffer and never retains a larger one', (t) => {
   const many = Array.from({ length: 100 }, () => takeBuffer(1024 * 1024));
   for (const buffer of many) returnBuffer(buffer);
   const again = Array.from({ length: 100 }, () => takeBuffer(1024 * 1024));

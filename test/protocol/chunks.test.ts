@@ -45,7 +45,7 @@ function together(frames: readonly DecodedFrame[], words: number, total: number)
 }
 
 for (const bytes of [1, FRAGMENT_BYTES, FRAGMENT_BYTES + 1, 3 * FRAGMENT_BYTES - 1]) {
-  test(`a value of ${bytes} bytes is sent in FRAG frames of bounded size`, async (t) => {
+  test(`a value of ${bytes} bytes is split into fragment (FRAG) frames of bounded size`, async (t) => {
     const { queue, channel } = bench();
     await sendFragments(queue, 7, numbered(bytes));
     const frames = decodeChunks([channel.sent]);
@@ -56,7 +56,7 @@ for (const bytes of [1, FRAGMENT_BYTES, FRAGMENT_BYTES + 1, 3 * FRAGMENT_BYTES -
   });
 }
 
-test('every STGE frame of an upload carries the upload ID and the total size', async (t) => {
+test('every chunk (STGE frame) of an upload carries the upload ID and the total size', async (t) => {
   const { queue, channel } = bench();
   const bytes = FRAGMENT_BYTES + 5;
   await sendUpload(queue, 7, 0xfffefdfc, numbered(bytes), () => false);

@@ -16,7 +16,7 @@ function revision(epoch: number, operation: number): bigint {
   return (BigInt(epoch) << 32n) | BigInt(operation >>> 0);
 }
 
-test('a GETK frame is encoded as docs/reference/protocol.md specifies', (t) => {
+test('a get request (GETK) is encoded as docs/reference/protocol.md specifies', (t) => {
   fc.assert(
     fc.property(u32, u32, anyKey, fc.constantFrom(0, 16, 32, 48), (messageId, timeLeftMs, key, flags) => {
       const { length } = key;
@@ -39,7 +39,7 @@ test('writeGet encodes only the given length of a reused key buffer', (t) => {
   t.deepEqual(Buffer.from(frame), bodies.frame('GETK', 1, bodies.getk('key', 5)));
 });
 
-test('DONE and LKDK frames survive an encode/decode round trip', (t) => {
+test('write replies (DONE) and lock grants (LKDK) survive an encode/decode round trip', (t) => {
   fc.assert(
     fc.property(fc.constantFrom(0, 1), u32, u32, (outcome, epoch, operation) => {
       const done = decodeOne(
@@ -71,7 +71,7 @@ test('a FAIL frame preserves every error code and any message text', (t) => {
   );
 });
 
-test('an operation number below 2³¹ decodes to the same value as a signed or unsigned integer', (t) => {
+test('the operation number in a lock grant decodes the same as signed or unsigned if it is below 2³¹', (t) => {
   const { body } = decodeOne(encoded((writer) => codec.writeLocked(writer, op.LKDK, 1, 1, 2 ** 31 - 1)));
   t.is(readI32(body, codec.LOCKED_OPERATION), readU32(body, codec.LOCKED_OPERATION));
 });

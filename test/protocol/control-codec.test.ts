@@ -72,11 +72,11 @@ function checkRoundTrip<T>(
   fc.assert(property, { numRuns: 60 });
 }
 
-test('a bootstrap set survives a round trip, and is rejected if truncated or followed by extra bytes', (t) => {
+test('the list of initial cluster members survives a round trip, and is rejected if its length is wrong', (t) => {
   checkRoundTrip(t, set, codec.encodeBootstrapSet, codec.decodeBootstrapSet);
 });
 
-test('an initial member survives a round trip, and is rejected if truncated or followed by extra bytes', (t) => {
+test('the record of one initial cluster member survives a round trip, and is rejected if its length is wrong', (t) => {
   checkRoundTrip(t, founder, codec.encodeFounder, codec.decodeFounder);
 });
 
@@ -84,7 +84,7 @@ test('a cluster ID survives a round trip, and is rejected if truncated or follow
   checkRoundTrip(t, hex, codec.encodeClusterId, codec.decodeClusterId);
 });
 
-test('a bootstrap reply survives an encode/decode round trip', (t) => {
+test('a reply to a cluster bootstrap request survives an encode/decode round trip', (t) => {
   checkRoundTrip(t, answer, codec.encodeBootstrapAnswer, codec.decodeBootstrapAnswer, true);
 });
 
@@ -103,7 +103,7 @@ test('the control plane decoders never throw on random bytes', (t) => {
   );
 });
 
-test('a bootstrap set is rejected if its member count exceeds what the body can hold', (t) => {
+test('a list of initial cluster members is rejected if its count exceeds what the message can hold', (t) => {
   const none: codec.BootstrapSet = {
     clusterId: '00'.repeat(8),
     attempt: 1,
@@ -125,7 +125,7 @@ test('a bootstrap set is rejected if its member count exceeds what the body can 
   t.is(codec.decodeBootstrapSet(bytes), null);
 });
 
-test('a bootstrap reply with invalid UTF-8 is rejected', (t) => {
+test('a reply to a cluster bootstrap request is rejected if it contains invalid UTF-8', (t) => {
   const bytes = new Uint8Array(10);
   bytes[8] = 1;
   bytes[9] = 0xff;

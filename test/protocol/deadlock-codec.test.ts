@@ -70,7 +70,7 @@ test('a lock report for deadlock detection survives an encode/decode round trip'
   t.deepEqual(decodeReport(body, 0, 0), []);
 });
 
-test('a lock report is rejected if it ends inside a record or has a trailing byte', (t) => {
+test('a lock report for deadlock detection is rejected if it is truncated or has a trailing byte', (t) => {
   const body = reportBody();
   const ends = [body.length - 7]; // This offset is the boundary between the two locks.
   for (let end = 1; end < body.length; end += 1) {
@@ -81,12 +81,12 @@ test('a lock report is rejected if it ends inside a record or has a trailing byt
   t.is(decodeReport(new Uint8Array([...body, 0]), 0, body.length + 1), null);
 });
 
-test('a lock report is rejected if a count exceeds what the body can hold', (t) => {
+test('a lock report for deadlock detection is rejected if a record count exceeds what the message can hold', (t) => {
   const body = new Uint8Array([0, 1, 0, 0xff, 0xff, 0xff, 0xff, 0, 0, 0]);
   t.is(decodeReport(body, 0, body.length), null);
 });
 
-test('a lock report with an unknown lock mode or an invalid UTF-8 key is rejected', (t) => {
+test('a lock report for deadlock detection is rejected if it has an unknown lock mode or a non-UTF-8 key', (t) => {
   const modes = reportBody();
   modes[2 + 2 + 4 + 8] = 6;
   t.is(decodeReport(modes, 0, modes.length), null);
@@ -114,7 +114,7 @@ test('the deadlock decoders never throw on randomly corrupted frames', (t) => {
   t.pass();
 });
 
-test('a deadlock victim message survives a round trip, and is rejected without its cycle', (t) => {
+test('the message that aborts a deadlocked request survives a round trip, and is rejected if truncated', (t) => {
   const body = condemnedBody();
   t.deepEqual(decodeVictim(body, 0, body.length), {
     partition: 7,

@@ -56,7 +56,7 @@ test('errors.md describes every error code, and no other', (t) => {
   t.deepEqual(errorPageCodes(), new Set(Object.keys(codes)));
 });
 
-test('the headings and the HELO table of protocol.md state the current protocol version', (t) => {
+test('protocol.md states the current protocol version in its headings and its handshake (HELO) table', (t) => {
   t.true(headings.includes(`Client protocol, version ${limits.PROTOCOL_VERSION}`));
   t.true(headings.includes(`Protocol between nodes, version ${limits.PROTOCOL_VERSION}`));
   const [, , , meaning = ''] = tableUnder('HELO').rows.find(([, field]) => field === 'version') ?? [];
@@ -217,7 +217,7 @@ const places: readonly [heading: string, field: string, at: number, table?: numb
   ['SNPD', 'status', peer.SNAPPED_STATUS],
 ];
 
-test('the documented numbers of operations, failure reasons and poll statuses match the code', (t) => {
+test('the numeric codes of operations, failure reasons and poll statuses in the docs match the source', (t) => {
   const numbers = (heading: string, table: number): number[] =>
     tableUnder(heading, table).rows.map(([number = '']) => numberIn(number));
   t.deepEqual(numbers('Operations', 1), Object.values(atomic.AtomicKind));
@@ -244,7 +244,7 @@ test('the documented field offsets match the offsets in the code', (t) => {
   ]);
 });
 
-test('the documented log entry kinds match the code', (t) => {
+test('the documented types of replication log entries match the code', (t) => {
   const documented = tableUnder('APND', 2).rows.map(([kind]) => Number(kind));
   t.deepEqual(
     documented,
@@ -252,7 +252,7 @@ test('the documented log entry kinds match the code', (t) => {
   );
 });
 
-test('the documented snapshot part tags match the code', (t) => {
+test('the documented tags of the sections of a snapshot match the code', (t) => {
   const documented = tableUnder('SNAP', 1).rows.map(([tag]) => Number(tag));
   t.deepEqual(documented, Object.values(Part));
 });

@@ -38,12 +38,12 @@ for (const [code, message, reason] of cases) {
   });
 }
 
-test('parseObstacle extracts the problem from the status message of a replica that is out of memory', (t) => {
+test('parseObstacle() recognizes the status message of a replica that is out of memory', (t) => {
   t.deepEqual(texts.parseObstacle(texts.fullReplicaText(0, 'this node')), { kind: 'full-replica', problem: FULL });
   t.is(texts.parseObstacle(null), undefined);
 });
 
-test('an error retains its reason when the key is added to its message', (t) => {
+test('an error keeps its internal classification when the key is added to its message', (t) => {
   t.is(reasonOf(withKeyInMessage(decode('KV_NO_QUORUM', TOO_EARLY), 'job'))?.kind, 'too-early');
 });
 
@@ -52,7 +52,7 @@ test('an error is not misclassified if its key contains the text of another erro
   t.is(reasonOf(error), undefined);
 });
 
-test('the internal reason of an error does not appear when the error is logged or compared', (t) => {
+test("an error's internal classification does not show when the error is logged or compared", (t) => {
   const error = decode('KV_NO_QUORUM', TOO_EARLY);
   const plain = new KeyvalError('KV_NO_QUORUM', TOO_EARLY);
   plain.stack = error.stack as string;

@@ -85,7 +85,7 @@ test('a frame that is contained in one chunk is decoded without copying', (t) =>
   t.is(decoder.heldBytes, 0);
 });
 
-test('a partially received frame stays intact when the buffer of its chunk is overwritten', (t) => {
+test('a partially received frame stays intact when the caller overwrites the input buffer', (t) => {
   const bytes = encode([decoded('PING', 1, numbered(50))]);
   const chunk = bytes.slice(0, 30);
   const decoder = new FrameDecoder();

@@ -50,7 +50,7 @@ test('the writer encodes the length, opcode, message ID and fields of a frame in
   t.is(Buffer.from(channel.sent).toString('hex'), `00000017${Buffer.from('PING').toString('hex')}fffefdfc${body}`);
 });
 
-test('all frames of one event loop turn are sent in a single write', (t) => {
+test('all frames written in one event loop iteration are sent in a single socket write', (t) => {
   const { writer, channel, manual } = bench();
   for (let id = 1; id <= 100; id += 1) ping(writer, id);
   t.is(channel.writes, 0);
@@ -64,7 +64,7 @@ test('all frames of one event loop turn are sent in a single write', (t) => {
   );
 });
 
-test('an abandoned frame leaves no bytes in the output', (t) => {
+test('a frame that is started and then abandoned leaves no bytes in the output', (t) => {
   const { writer, channel, manual } = bench();
   ping(writer, 1);
   writer.begin(PONG, 2);
@@ -76,7 +76,7 @@ test('an abandoned frame leaves no bytes in the output', (t) => {
   t.deepEqual(channel.sent, new Uint8Array(Buffer.concat([frame('PING', 1), frame('PING', 3)])));
 });
 
-test('nothing is written if the only frame of an event loop turn was abandoned', (t) => {
+test('nothing is sent if the only frame of an event loop iteration is abandoned', (t) => {
   const { writer, channel, manual } = bench();
   writer.begin(PONG, 2);
   writer.abandon();

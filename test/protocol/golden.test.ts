@@ -87,7 +87,7 @@ test('the golden version 1 login proofs are HMACs computed with the secret', (t)
   for (const file of ['v1/wlcm.hex', 'v1/wlcm-member.hex']) t.is(fields(file).proof, proof('callee'));
 });
 
-test('the golden version 2 proofs between nodes are HMACs that cover the address of the called node', (t) => {
+test("in the golden version 2 frames, node login proofs are HMACs that cover the target node's address", (t) => {
   const proof = (side: string, ...parts: readonly Uint8Array[]): Uint8Array => {
     return createHmac('sha256', 'golden secret').update(side).update(Buffer.concat(parts)).digest();
   };
@@ -133,7 +133,7 @@ function uploadedPieces(): Uint8Array {
   return new Uint8Array(Buffer.concat([piece(0, 65_536), golden, piece(goldenEnd, 70_000 - goldenEnd)]));
 }
 
-test('a backup accepts the log entries of the golden APND frame', (t) => {
+test('a backup replica accepts the log entries of the golden append (APND) frame', (t) => {
   const { body } = frameOf('v1/apnd.hex');
   const kept = new PartitionReplica(3, (takeUpload) => new PartitionState(new Arena(), takeUpload));
   const backup = new PartitionBackup(kept, 1_750_000_007, 0);

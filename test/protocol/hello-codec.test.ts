@@ -58,7 +58,7 @@ const anyWelcome: fc.Arbitrary<codec.Welcome> = fc.record({
   address: text,
 });
 
-test('a HELO frame survives an encode/decode round trip', (t) => {
+test('a client or node greeting (HELO) survives an encode/decode round trip', (t) => {
   fc.assert(
     fc.property(anyHello, (fields) => {
       t.deepEqual(codec.decodeHello(encodedBody((writer) => codec.encodeHello(writer, fields))), fields);
@@ -66,7 +66,7 @@ test('a HELO frame survives an encode/decode round trip', (t) => {
   );
 });
 
-test('WLCM and TABL frames survive an encode/decode round trip', (t) => {
+test('the login reply (WLCM) and the routing table (TABL) survive an encode/decode round trip', (t) => {
   fc.assert(
     fc.property(anyWelcome, (fields) => {
       t.deepEqual(codec.decodeWelcome(encodedBody((writer) => codec.encodeWelcome(writer, fields))), fields);
@@ -94,7 +94,7 @@ test("a client's HELO is encoded as docs/reference/protocol.md specifies", (t) =
   t.deepEqual(Buffer.from(body), hello({ version: 2, flags: 1, nonce, name: 'höst:1' }));
 });
 
-test("a client's HELO can carry the prefix of its session IDs, and is rejected if that is truncated", (t) => {
+test("a client's HELO can carry a session ID prefix, and is rejected if the prefix is truncated", (t) => {
   const owner = Uint8Array.of(8, 7, 6, 5, 4, 3, 2, 1);
   const parts = { versionOldest: 1, version: 1, role: 0, flags: 1, nonce, cluster: 'keyval', name: 'n', peer: null };
   const body = encodedBody((writer) => codec.encodeHello(writer, { ...parts, owner }));
@@ -214,7 +214,7 @@ test('the login decoders either decode random bytes or throw a KeyvalError', (t)
   t.pass();
 });
 
-test("WLCM ends with the commander's address from version 5 on, and omits it in version 4", (t) => {
+test("the login reply (WLCM) includes the Raft leader's address in protocol version 5, but not in version 4", (t) => {
   const encode = (fields: codec.Welcome): Buffer =>
     Buffer.from(encodedBody((writer) => codec.encodeWelcome(writer, fields)));
   for (const commander of ['b:2', '']) {
@@ -225,14 +225,14 @@ test("WLCM ends with the commander's address from version 5 on, and omits it in 
   }
 });
 
-test("WLCM carries the cluster's maximum lease after the commander's address", (t) => {
+test("the login reply (WLCM) carries the cluster's maximum lease after the Raft leader's address", (t) => {
   const fields = { ...welcome, version: 5, commander: '', maxLeaseMs: 5000 };
   const body = Buffer.from(encodedBody((writer) => codec.encodeWelcome(writer, fields)));
   t.is(body.subarray(welcomeBody.length).toString('hex'), '0000001388');
   t.is(codec.decodeWelcome(body).maxLeaseMs, 5000);
 });
 
-test('the HELO fields for relayed connections are decoded in version 5 and ignored in version 4', (t) => {
+test('the HELO fields for connecting through another node are decoded in protocol version 5 but not in 4', (t) => {
   fc.assert(
     fc.property(anyHello, text, text, (fields, target, onBehalfOf) => {
       const client = { ...fields, version: 5, role: codec.Role.client, peer: null, owner: new Uint8Array(8) };
@@ -245,7 +245,7 @@ test('the HELO fields for relayed connections are decoded in version 5 and ignor
   );
 });
 
-test('a relayed WLCM carries the address of the relay in both version 4 and version 5', (t) => {
+test("a login reply (WLCM) forwarded by another node carries that node's address in protocol versions 4 and 5", (t) => {
   fc.assert(
     fc.property(anyWelcome, text, (fields, relayedBy) => {
       for (const welcome of [

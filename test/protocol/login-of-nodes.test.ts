@@ -105,7 +105,7 @@ test('a node logs in to another node that has the expected address and the same 
   t.is(login(calling(BERTA), new Called(BERTA)).address, BERTA);
 });
 
-test('the proofs between nodes are HMAC-SHA256 over the handshake, including the called address', (t) => {
+test("a node's login proof is an HMAC-SHA256 over the handshake, including the target node's address", (t) => {
   const [caller, called] = [calling(BERTA), new Called(BERTA)];
   const hello = started(caller);
   const challenge = called.hello(hello) as DecodedFrame;
@@ -123,7 +123,7 @@ test('the proofs between nodes are HMAC-SHA256 over the handshake, including the
   t.deepEqual(decodeWelcome(body).proof, hmac('node callee', ofCaller, body.subarray(0, 10), body.subarray(42)));
 });
 
-test('both sides reject a login that is redirected to another node or reflected to its caller', (t) => {
+test('both nodes reject a login that an attacker redirects to another node or back to the caller', (t) => {
   for (const address of [CARLA, ANNA]) {
     const [caller, called] = [calling(BERTA), new Called(address)];
     const proof = hear(caller, called.hello(started(caller)) as DecodedFrame) as DecodedFrame;
@@ -153,7 +153,7 @@ function plain({ opcode, body }: DecodedFrame): Pick<DecodedFrame, 'opcode' | 'b
   return { opcode, body: body.subarray(0, 16) };
 }
 
-test('a node rejects a login that was downgraded in transit, even in a version 1 cluster', (t) => {
+test('a node rejects a login that an attacker downgraded, even if the cluster runs protocol version 1', (t) => {
   const [caller, called] = [calling(BERTA, { clusterVersion: 1 }), new Called(CARLA)];
   const proof = hear(caller, plain(called.hello(started(caller)) as DecodedFrame)) as DecodedFrame;
   t.is(
@@ -162,7 +162,7 @@ test('a node rejects a login that was downgraded in transit, even in a version 1
   );
 });
 
-test('in a version 2 cluster, a caller rejects a downgraded challenge with KV_VERSION', (t) => {
+test('in a cluster on protocol version 2, a connecting node rejects a version 1 challenge with KV_VERSION', (t) => {
   const [caller, called] = [calling(BERTA), new Called(CARLA)];
   const challenge = called.hello(started(caller)) as DecodedFrame;
   t.is(
@@ -171,7 +171,7 @@ test('in a version 2 cluster, a caller rejects a downgraded challenge with KV_VE
   );
 });
 
-test('a caller rejects a WLCM frame that was modified in transit', (t) => {
+test('a connecting node rejects a login reply (WLCM) that was modified in transit', (t) => {
   for (const at of [1, 2, 50, -1]) {
     const [caller, called] = [calling(BERTA), new Called(BERTA)];
     const proof = hear(caller, called.hello(started(caller)) as DecodedFrame) as DecodedFrame;
@@ -187,7 +187,7 @@ test('a caller rejects a WLCM frame that was modified in transit', (t) => {
   }
 });
 
-test('version 1 and version 2 nodes can log in to each other until the cluster version is 2', (t) => {
+test('nodes with protocol versions 1 and 2 can log in to each other until the cluster upgrades to version 2', (t) => {
   t.is(login(calling(BERTA, { clusterVersion: 1 }), new Called(BERTA, { version: 1 })).version, 1);
   t.is(login(calling(BERTA, { version: 1, clusterVersion: 1 }), new Called(BERTA)).version, 1);
   t.is(
@@ -196,7 +196,7 @@ test('version 1 and version 2 nodes can log in to each other until the cluster v
   );
 });
 
-test('a caller in a version 2 cluster rejects a version 1 node with KV_VERSION even without a secret', (t) => {
+test('a node in a cluster on protocol version 2 rejects a version 1 peer with KV_VERSION, even without a secret', (t) => {
   const [caller, called] = [calling(BERTA, { secret: null }), new Called(BERTA, { version: 1, secret: null })];
   t.is(called.hello(started(caller)), null);
   t.is(

@@ -93,19 +93,19 @@ test('a node without a secret accepts a login without a challenge', (t) => {
   t.deepEqual(hear(from, welcomeOf(to)).welcome?.table, TABLE);
 });
 
-test('HELO carries the supported versions, the cluster name and a nonce', (t) => {
+test('the HELO frame carries the supported protocol versions, the cluster name and a nonce', (t) => {
   const hello = decodeHello(said((writer) => caller(null, 5).start(writer)).frame?.body as Uint8Array);
   t.deepEqual(hello, { ...FIELDS, versionOldest: 1, version: PROTOCOL_VERSION, nonce: new Uint8Array(16).fill(5) });
 });
 
-test('with a shared secret, the login succeeds after a challenge and a proof', (t) => {
+test('with a shared secret, the login succeeds after a challenge-response exchange', (t) => {
   const { challenge, proof } = login(caller(SECRET), callee(SECRET));
   t.is(challenge.frame?.opcode, 'CHAL');
   t.deepEqual(challenge.frame?.body, new Uint8Array(16).fill(101));
   t.is(proof.frame?.opcode, 'PROV');
 });
 
-test("a login proof is HMAC-SHA256 over the side's label, the HELO body and the node's nonce", (t) => {
+test("a login proof is an HMAC-SHA256 over the sender's role, the HELO body and the node's nonce", (t) => {
   const to = callee(SECRET);
   const { hello, challenge, proof } = login(caller(SECRET), to);
   const expected = (side: string): Uint8Array => {
@@ -146,7 +146,7 @@ test('a caller with a secret rejects a node that has none', (t) => {
   refuses(t, 'KV_UNAUTHORIZED', () => hear(from, welcomeOf(callee(null))));
 });
 
-test('a caller rejects a node that sends a challenge but proves a different secret', (t) => {
+test('a caller rejects a node whose login proof was computed with a different secret', (t) => {
   const [from, to] = [caller(SECRET), callee(OTHER_SECRET)];
   const hello = said((writer) => from.start(writer));
   const challenge = said((writer) => void to.hello(hello.frame?.body as Uint8Array, PLAIN, writer));
@@ -161,7 +161,7 @@ test('a node rejects a proof that is replayed from another login', (t) => {
   refuses(t, 'KV_UNAUTHORIZED', () => later.proof(proof.frame?.body as Uint8Array));
 });
 
-test('a caller rejects a WLCM frame that is replayed from another login', (t) => {
+test('a caller rejects a login reply (WLCM) that is replayed from another login', (t) => {
   const { challenge, welcome } = login(caller(SECRET, 1), callee(SECRET, 101));
   const later = caller(SECRET, 2);
   said((writer) => later.start(writer));
@@ -186,7 +186,7 @@ test('a node rejects the login if the HELO frame was modified in transit', (t) =
   refuses(t, 'KV_UNAUTHORIZED', () => to.proof(proof.frame?.body as Uint8Array));
 });
 
-test('a node rejects a proof that has the wrong length or arrives before HELO', (t) => {
+test('a node rejects a login proof that has the wrong length or arrives before HELO', (t) => {
   const to = callee(SECRET);
   refuses(t, 'KV_UNAUTHORIZED', () => to.proof(new Uint8Array(PROOF_BYTES)));
   const hello = said((writer) => caller(SECRET).start(writer));
@@ -202,7 +202,7 @@ test('a node rejects a proof that has the wrong length or arrives before HELO', 
   refuses(t, 'KV_UNAUTHORIZED', () => again.proof(longer));
 });
 
-test('a node without a secret rejects any proof', (t) => {
+test('a node without a secret rejects any login proof', (t) => {
   refuses(t, 'KV_UNAUTHORIZED', () => callee(null).proof(new Uint8Array(PROOF_BYTES)));
 });
 
@@ -214,7 +214,7 @@ test('a caller rejects a challenge of the wrong length or an unexpected frame wi
   }
 });
 
-test('a caller throws the code and message with which the node rejected the login', (t) => {
+test('a rejected login throws an error with the code and message that the node sent', (t) => {
   const from = caller(null);
   said((writer) => from.start(writer));
   const fail = frame('FAIL', 0, Buffer.concat([u16(8), Buffer.from('another cluster')]));

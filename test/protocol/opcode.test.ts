@@ -6,7 +6,7 @@ const named = Object.entries(opcodes).flatMap(([letters, opcode]): [string, numb
   typeof opcode === 'number' ? [[letters, opcode]] : [],
 );
 
-test('an opcode is its four letters as a big-endian number', (t) => {
+test("an opcode's value is its four ASCII letters read as a big-endian number", (t) => {
   for (const [letters, opcode] of named) t.is(Buffer.from(letters, 'latin1').readInt32BE(), opcode | 0, letters);
 });
 

@@ -130,7 +130,7 @@ for (const { opcode, variant = '', parts, rights, version, waitsForStore, send }
       t.is(await codeFor(right), rights.includes(right) ? 'KV_FORBIDDEN' : 'KV_NO_SESSION', right);
   });
 
-  test(`${name} needs cluster version ${version}`, (t) => {
+  test(`${name} needs the cluster to run protocol version ${version}`, (t) => {
     for (let protocolVersion = 1; protocolVersion <= defaultSettings.own.protocolVersion; protocolVersion += 1) {
       const connection = new ScriptedNode({
         partitions: 1,
@@ -164,7 +164,7 @@ for (const { opcode, variant = '', parts, rights, version, waitsForStore, send }
   );
 }
 
-test('log entry kinds are unique, and requests of the same kind have the same layout and effects', (t) => {
+test('each type of replication log entry has a unique number and a single payload layout', (t) => {
   const kinds = [...Object.values(WriteKind), ...Object.values(EntryKind)];
   t.is(new Set(kinds).size, kinds.length);
   for (const kind of Object.values(WriteKind)) t.not(operationOfEntry(kind), null);

@@ -11,7 +11,7 @@ const anyU32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });
 const anyU48 = fc.integer({ min: 0, max: 2 ** 48 - 1 });
 const anyIncarnation = fc.uint8Array({ minLength: 8, maxLength: 8 });
 
-test('sameIncarnation matches an incarnation ID at any offset of a body', (t) => {
+test('sameIncarnation() matches the ID of a node process at any offset of a message', (t) => {
   fc.assert(
     fc.property(anyIncarnation, fc.nat(20), (incarnation, at) => {
       const body = new Uint8Array(40).fill(0xee);
@@ -23,7 +23,7 @@ test('sameIncarnation matches an incarnation ID at any offset of a body', (t) =>
   );
 });
 
-test('sameIncarnation does not match an incarnation ID that differs in one bit', (t) => {
+test('sameIncarnation() returns false if the IDs of two node processes differ in one bit', (t) => {
   const incarnation = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
   for (let bit = 0; bit < 64; bit += 1) {
     const other = incarnation.slice();
@@ -32,7 +32,7 @@ test('sameIncarnation does not match an incarnation ID that differs in one bit',
   }
 });
 
-test("the codec's offsets locate every field of an APND record", (t) => {
+test("the codec's offsets locate every field of a log append (APND) record", (t) => {
   const anyBody = fc.uint8Array({ maxLength: 50 });
   fc.assert(
     fc.property(
@@ -63,7 +63,7 @@ test("the codec's offsets locate every field of an APND record", (t) => {
   );
 });
 
-test("the codec's offsets locate every field of an ACKN record", (t) => {
+test("the codec's offsets locate every field of an acknowledgement (ACKN) record", (t) => {
   const anyAck = fc.tuple(anyU16, fc.nat(255), anyU32, anyU32, anyU32);
   fc.assert(
     fc.property(anyAck, ([partition, status, configuration, epoch, operation]) => {
@@ -79,7 +79,7 @@ test("the codec's offsets locate every field of an ACKN record", (t) => {
   );
 });
 
-test("the codec's offsets locate every field of a BEAT frame", (t) => {
+test("the codec's offsets locate every field of a heartbeat (BEAT) frame", (t) => {
   fc.assert(
     fc.property(anyIncarnation, fc.nat(255), anyU32, anyU48, anyU48, (incarnation, flags, version, sent, echo) => {
       const body = new Uint8Array(Buffer.concat([incarnation, u8(flags), u32(version), u48(sent), u48(echo)]));

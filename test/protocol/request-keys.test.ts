@@ -130,12 +130,12 @@ class Session {
 
 const multiKeyRows = operations.filter(({ keys }) => keys !== null);
 
-test('every multi-key request has a test case, with a writing variant if the request can write', (t) => {
+test('every multi-key request type has a test case in this file', (t) => {
   t.deepEqual(Object.keys(CASES).sort(), multiKeyRows.map(({ name }) => name).sort());
   for (const { name, writesKey } of multiKeyRows) t.is(CASES[name]?.writing === null, writesKey === 'never', name);
 });
 
-test('the operation table defines how to list the keys of exactly the multi-key write operations', (t) => {
+test('only multi-key write operations define a function that lists their keys', (t) => {
   for (const { name, payload, keys } of operations)
     if (payload !== null) t.is(keys !== null, payload === Payload.keys, name);
 });
@@ -202,7 +202,7 @@ for (const row of multiKeyRows) {
     t.deepEqual([ephemeral.stored(FIRST), ephemeral.stored(SECOND)], ['first', 'old']);
   });
 
-  test(`${name} counts its second key in the memory estimate and in the list of written keys`, (t) => {
+  test(`the memory estimate and the list of written keys for ${name} include its second key`, (t) => {
     const long = SECOND.padEnd(2000, 'x');
     const [short, body] = [bodyOf(row, writing(SECOND)), bodyOf(row, writing(long))];
     t.true(bytesAddedBy(row, body, 0, body.length) > bytesAddedBy(row, short, 0, short.length) + 1900);

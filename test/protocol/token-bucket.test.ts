@@ -12,7 +12,7 @@ const steps = fc.array(fc.record({ afterMs: fc.nat(9), wait: share, cost: share,
   size: 'medium',
 });
 
-test('a token bucket that is serialized after every call agrees with an exact model', (t) => {
+test('a token bucket matches an exact reference implementation even if it is serialized after every call', (t) => {
   fc.assert(
     fc.property(shapes, steps, ([capacity, refill, periodMs], calls) => {
       const [full, perMs, perToken] = [BigInt(capacity) * BigInt(periodMs), BigInt(refill), BigInt(periodMs)];
@@ -46,7 +46,7 @@ test('a token bucket that is serialized after every call agrees with an exact mo
   t.pass();
 });
 
-test('a stored value is rejected as a token bucket unless it consists of three numbers', (t) => {
+test('a stored value is accepted as a token bucket only if it consists of three numbers', (t) => {
   const isBucket = (text: string): boolean => new TokenBucket().read(Buffer.from(text), 0, text.length, 5);
   t.true(isBucket('0 12 999999999999999'));
   for (const text of [

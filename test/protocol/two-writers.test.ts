@@ -82,7 +82,7 @@ function count(chunks: readonly Uint8Array[]): Count {
   return found;
 }
 
-test('two writers on one socket corrupt frames without the send mutex, but not with it', async (t) => {
+test("the send mutex prevents two writers on one socket from corrupting each other's frames", async (t) => {
   const without = count(await sentOverTcp((socket) => twoWriters(socket, null)));
   t.true(without.broken > 0, 'without the mutex frames are broken');
   t.true(without.whole < 2 * FRAMES_PER_WRITER);

@@ -120,7 +120,7 @@ test('L9: the fencing token and lock key of a write decode correctly after any p
   t.notThrows(() => fc.assert(any));
 });
 
-test('L9: fenceLength returns -1 for a truncated fence', (t) => {
+test('L9: fenceLength() returns -1 if the fencing data of a write is truncated', (t) => {
   const whole = bodies.fence(7n, 'lock');
   for (let from = 1; from <= whole.length; from += 1) t.is(fenceLength(whole, from, whole.length), -1);
   t.is(fenceLength(whole, 0, whole.length), whole.length);

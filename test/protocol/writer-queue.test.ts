@@ -46,7 +46,7 @@ function ids(channel: FakeChannel): number[] {
   return decodeChunks([channel.sent]).map(({ messageId }) => messageId);
 }
 
-test('small frames are sent in one write at the end of the event loop turn', (t) => {
+test('small frames are sent in one write at the end of the event loop iteration', (t) => {
   const { queue, channel, manual } = bench();
   ping(queue, 1);
   ping(queue, 2);
@@ -57,7 +57,7 @@ test('small frames are sent in one write at the end of the event loop turn', (t)
   t.is(queue.queuedBytes, 0);
 });
 
-test('a chunked frame is sent after earlier small frames, without waiting for the end of the turn', async (t) => {
+test('a chunked frame is sent immediately after the small frames that were queued before it', async (t) => {
   const { queue, channel } = bench();
   ping(queue, 1);
   t.true(await queue.sendPieces(pieces(2, [5, 5])));
@@ -118,7 +118,7 @@ test('queuedBytes includes chunked frames that are waiting to be sent', async (t
   t.is(queue.queuedBytes, 0);
 });
 
-test('sendPieces resolves to false for pending and later frames after the queue is closed', async (t) => {
+test('sendPieces() resolves to false for every unsent frame once the queue is closed', async (t) => {
   const { queue, channel } = bench();
   channel.holds = true;
   const first = queue.sendPieces(pieces(1, [10]));
@@ -167,7 +167,7 @@ test('whenEmpty resolves if nothing is queued or the queue is closed', async (t)
   t.pass();
 });
 
-test('onTaken is called both after an immediate write and after a delayed write drains', (t) => {
+test('onTaken is called when the socket has accepted the queued bytes, immediately or after draining', (t) => {
   const { queue, channel, manual } = bench();
   let taken = 0;
   queue.onTaken = () => {

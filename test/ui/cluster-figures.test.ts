@@ -66,7 +66,7 @@ test('a node that disappears or restarts causes no false spike or drop in the ch
   );
 });
 
-test('the chart history ignores a repeated reply, leaves a gap for a pause and drops old samples', (t) => {
+test('the chart history ignores duplicate samples, shows a gap when polling pauses and drops old samples', (t) => {
   const at = (ms: number): [number, NodeDocument] => [ms, node('a', ms, ms)];
   t.is(samplesOf(at(0), [300, node('a', 0, 0)]).length, 1);
   t.deepEqual(
@@ -76,7 +76,7 @@ test('the chart history ignores a repeated reply, leaves a gap for a pause and d
   t.is(samplesOf(at(0), at(HISTORY_MS + 1)).length, 1);
 });
 
-test('after a failover, the partition map highlights only the nodes whose role changed, also after later reloads', (t) => {
+test('after a failover, the partition map highlights only the nodes whose role changed', (t) => {
   const common = {
     partition: 7,
     state: 'ok',

@@ -6,7 +6,7 @@ import { dashboardCluster, SECRET } from './support/cluster.ts';
 
 const PORT = 24_600;
 
-needs('chromium')('a user logs in, reaches the requested view and leaves no credentials behind', async (t) => {
+needs('chromium')('logging in opens the requested view and stores no credentials in the browser', async (t) => {
   const { url } = await dashboardCluster(t, PORT);
   const page = await openPage(t, `${url.replace('ui/', '')}#/locks`, { failedRequests: /401/ });
   const urls: string[] = [];

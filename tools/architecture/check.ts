@@ -12,10 +12,10 @@ export function rules(dependencies: readonly string[]): ReadonlyMap<string, Rule
     ["the client's entry point loads no server code and no package", clientEntryRule],
     ['run-time imports form no cycle between files', cycleRule],
     ['run-time imports form no cycle between the subfolders of client/ or node/', subfolderCycleRule],
-    ['cores are synchronous and use no clock, random numbers or process state', coreWordRule],
-    ['protocol/, node/ and client/ get time and random numbers only through ports', simulatedWordRule],
+    ['core modules are synchronous and use no clock, random numbers or process state', coreWordRule],
+    ['protocol/, node/ and client/ get time and random numbers only from injected interfaces', simulatedWordRule],
     ['only io/ sets real timers', timerRule],
-    ['only protocol parses or edits the text of an error', messageRule],
+    ['only protocol/ parses or edits the text of an error', messageRule],
     ['every file starts with a header comment', headerCommentRule],
     ['no array is spread into the arguments of push, unshift, Math.min or Math.max', spreadRule],
   ]);

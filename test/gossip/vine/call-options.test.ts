@@ -4,7 +4,7 @@ import { electionRulesOf, quorumOf } from '../../../src/gossip/vine/call-options
 
 const NOW_MS = Date.UTC(2030, 0);
 
-test('quorumOf defaults to a majority of three replicas and rejects invalid options', (t) => {
+test('quorumOf() defaults to a quorum of two out of three replicas and rejects invalid options', (t) => {
   t.deepEqual(quorumOf({}, 'r'), { n: 3, needed: 2, timeoutMs: 1000 });
   t.deepEqual(quorumOf({ n: 4, r: 1, timeoutMs: 5 }, 'w'), { n: 4, needed: 3, timeoutMs: 5 });
   for (const options of [{ n: 0 }, { r: 4 }, { r: 1.5 }, { n: '3' }, { timeout: 1 }, { timeoutMs: 0 }, null])
@@ -20,7 +20,7 @@ test('the election option `expire` accepts a date or a duration and rejects othe
     t.throws(() => electionRulesOf({ topic: 't', total: 1, expire }, NOW_MS), { message: /expire must be/ });
 });
 
-test('V23: the election option `min` must be a majority of `total`, and defaults to the smallest one', (t) => {
+test('V23: the election option `min` must be a majority of `total`, and defaults to the smallest majority', (t) => {
   t.deepEqual(electionRulesOf({ topic: 't', total: 4 }, NOW_MS), { topic: 't', total: 4, min: 3, leftMs: 60_000 });
   for (const min of [2, 5])
     t.throws(() => electionRulesOf({ topic: 't', total: 4, min }, NOW_MS), { message: /from 3 to 4/ });

@@ -31,7 +31,7 @@ test('decodeValue returns a value for any bytes that another member may have wri
     t.not(decodeValue(bytes), undefined);
 });
 
-test('a vine rejects invalid keys, values and event names', async (t) => {
+test('the gossip map rejects invalid keys, values and event names', async (t) => {
   const vine = idle(t);
   const circle: unknown[] = [];
   circle.push(circle);
@@ -56,7 +56,7 @@ test('a vine rejects invalid keys, values and event names', async (t) => {
   t.deepEqual(vine.keys(), []);
 });
 
-test('V18: writes made before listen() are subject to the memory limit, and no accepted write is lost', async (t) => {
+test("V18: writes made before listen() count towards the gossip map's memory limit", async (t) => {
   const vine = idle(t);
   const value = new Uint8Array(64 * 1024);
   let count = 0;
@@ -67,7 +67,7 @@ test('V18: writes made before listen() are subject to the memory limit, and no a
   t.is((await vine.listen('127.0.0.1').ready()).keys().length, count);
 });
 
-test('V19: a data listener gets the current value first and is then called only when the value changes', async (t) => {
+test("V19: a 'data' listener gets the key's current value first, and then only changes", async (t) => {
   const vine = await listening(t, { name: 'a' });
   const heard: unknown[] = [];
   const all: string[] = [];
@@ -90,7 +90,7 @@ test('V19: a data listener gets the current value first and is then called only 
   t.deepEqual(all, ['k=1 a', 'other=1 a', 'k=3 a', 'k=undefined a', 'k=3 a']);
 });
 
-test('V19: a slow iterator gets only the newest value, and finishes when the vine ends', async (t) => {
+test("V19: a slow async iterator over a key's changes gets only the newest value", async (t) => {
   const vine = await listening(t);
   const values = vine.on('data', 'k')[Symbol.asyncIterator]();
   for (const value of [1, 2, 3]) {

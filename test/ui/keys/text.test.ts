@@ -34,7 +34,7 @@ test('invisible characters are escaped unless they are part of an emoji', (t) =>
   t.is(resolveEscapes(String.raw`\u{110000}`), String.raw`\u{110000}`);
 });
 
-test('each escape sequence in a field is explained once', (t) => {
+test('describeEscapes() explains each distinct escape sequence in an input field once', (t) => {
   t.deepEqual(describeEscapes(String.raw`C:\dir`), []);
   t.deepEqual(describeEscapes(String.raw`\new\new\\t\xff\u{e0041}`), [
     String.raw`\n stands for a line feed`,
@@ -56,7 +56,7 @@ test('any value is unchanged after a round trip through a textarea, which cannot
   for (const text of ['a', 'a b', 'abc', '0x', 'a 00 b']) t.is(draftToBytes({ format: 'hex', text }), null, text);
 });
 
-test('JSON is indented with its numbers, escapes and repeated names unchanged', (t) => {
+test('pretty-printing JSON leaves its numbers, escapes and duplicate property names unchanged', (t) => {
   fc.assert(
     fc.property(fc.jsonValue(), (value) => t.is(formatJson(JSON.stringify(value)), JSON.stringify(value, null, 2))),
   );
@@ -72,7 +72,7 @@ test('a hex dump has offsets, bytes and ASCII characters', (t) => {
   t.regex(hexDump(Buffer.from(`${'a'.repeat(16)}\0b`)), /^00000000 {2}(61 ){16} a{16}\n00000010 {2}00 62 +\.b$/);
 });
 
-test('both a slash and a colon end the name of a folder', (t) => {
+test('the key browser treats both a slash and a colon as folder separators', (t) => {
   t.deepEqual(['a/b:c', 'a:b/c', 'a:', 'a'].map(folderOf), ['a/b:', 'a:b/', 'a:', '']);
   t.deepEqual(['a/b::c', '/a:', 'a', ''].map(folderNamesOf), [['a/', 'b:', ':'], ['/', 'a:'], [], []]);
 });

@@ -3,7 +3,7 @@ import test from 'ava';
 import { BOX_HEIGHT, BOX_WIDTH, layOut, type Point } from '../../../src/ui/locks/graph-layout.ts';
 import fc from '../../helpers/fast-check.ts';
 
-test('the wait graph draws a deadlock cycle in one row, with other waiters below it', (t) => {
+test('the graph of lock waits draws a deadlock cycle in one row, with other waiters below it', (t) => {
   const { boxes } = layOut(
     ['ax', 'xb', 'by', 'ya', 'cy'].map(([from = '', to = '']) => ({ from, to })),
     1200,
@@ -37,7 +37,7 @@ test('in any graph, every vertex has a box inside the picture, and no boxes over
   );
 });
 
-test('a deadlock cycle of up to 12 boxes fits the window width at a readable size', (t) => {
+test('the drawing of a deadlock cycle with up to 12 vertices fits the window at a readable size', (t) => {
   const sizes = fc.record({
     length: fc.integer({ min: 2, max: 12 }),
     tail: fc.nat(8),

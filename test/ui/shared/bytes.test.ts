@@ -16,7 +16,7 @@ const keys = fc
   )
   .map((parts) => Buffer.concat(parts));
 
-test('any bytes are unchanged after the conversion to text and back, also if they arrive as key64', (t) => {
+test('a binary key is unchanged after conversion to text and back', (t) => {
   fc.assert(
     fc.property(keys, (bytes) => {
       t.deepEqual(Buffer.from(textToBytes(bytesToText(bytes))), bytes);
@@ -32,7 +32,7 @@ test('valid characters stay readable next to invalid bytes', (t) => {
   t.is(keyOf({ key: 'plain' }), 'plain');
 });
 
-test('the node and the dashboard both decode a query to the original key', (t) => {
+test('the node and the dashboard both decode a URL query string to the original key', (t) => {
   fc.assert(
     fc.property(keys, (bytes) => {
       const key = bytesToText(bytes);
@@ -48,7 +48,7 @@ test('withQuery() omits false and undefined parameters, and writes true as a bar
   t.is(withQuery('kv', { key: 'a b/c', limit: 0, prefix: '', strict: true }), 'kv?key=a%20b/c&limit=0&prefix=&strict');
 });
 
-test('a URL that was typed by hand is decoded leniently', (t) => {
+test('the dashboard tolerates invalid percent-encoding in a hand-typed URL', (t) => {
   t.is(percentDecode('100%+é%zz%c3%A9%4'), '100%+é%zzé%4');
   t.deepEqual(Object.fromEntries(parseQuery('keys?new&key=a=b?c').query), { new: '', key: 'a=b?c' });
 });

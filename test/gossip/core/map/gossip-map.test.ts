@@ -96,7 +96,7 @@ test('V15: a tombstone is dropped an hour after the deletion, even by a member t
   t.deepEqual([a.get('k'), b.get('k'), a.bytes, b.bytes], [null, null, 0, 0]);
 });
 
-test('V15: a replica that has missed a write retains tombstones for longer than the default hour', (t) => {
+test('V15: a replica that has missed a write retains tombstones for longer than the default of one hour', (t) => {
   const { a, b, pass } = replicas();
   const missed = a.write('k', VALUE);
   b.applyRemote(a.write('k', VALUE));
@@ -112,7 +112,7 @@ test('V15: a replica that has missed a write retains tombstones for longer than 
   t.deepEqual([a.get('k'), b.get('k')], [null, null]);
 });
 
-test('V15: a new member ignores a deleted value that arrives long after its tombstone', (t) => {
+test('V15: a delayed write does not restore a deleted key on a new member after the tombstone is dropped', (t) => {
   const { a, b, c, pass } = replicas();
   a.write('k', VALUE);
   const second = a.write('k', VALUE);
@@ -123,7 +123,7 @@ test('V15: a new member ignores a deleted value that arrives long after its tomb
   t.is(c.applyRemote(second), 'old');
 });
 
-test('V15: while members are unreachable, a tombstone is retained for a day to override their older writes', (t) => {
+test('V15: a tombstone is retained for a day while some members are unreachable', (t) => {
   const { a, b, pass } = replicas();
   const older = b.write('k', VALUE);
   pass(60_000);
@@ -135,7 +135,7 @@ test('V15: while members are unreachable, a tombstone is retained for a day to o
   t.is(a.get('other'), null);
 });
 
-test('V15: a deleted key whose timestamp was a year ahead can be written again', (t) => {
+test('V15: a deleted key can be written again even if its timestamp was a year in the future', (t) => {
   const { a, b, pass } = replicas();
   b.write('k', VALUE);
   b.shiftStamps(8760 * HOUR_MS);
@@ -147,7 +147,7 @@ test('V15: a deleted key whose timestamp was a year ahead can be written again',
   t.deepEqual([a.get('k'), b.get('k')], [again, again]);
 });
 
-test('V15: the version vector drops old writers only if the map has none of their entries', (t) => {
+test('V15: pruning the version vector does not remove a writer whose entries are still in the map', (t) => {
   const { a, b } = replicas();
   const entry = { ...b.write('k', VALUE), timeMs: 0 };
   a.applyRemote(entry);
@@ -158,7 +158,7 @@ test('V15: the version vector drops old writers only if the map has none of thei
   );
 });
 
-test('V14: a member takes a new writer ID if a peer has seen writes under its ID that it never made', (t) => {
+test('V14: a member takes a new writer ID if a peer reports unknown writes under its current ID', (t) => {
   const { a } = replicas();
   const { writer } = a.write('k', VALUE);
   a.mergeVector([{ writer, upTo: 1, lastMs: 0 }]);
@@ -167,7 +167,7 @@ test('V14: a member takes a new writer ID if a peer has seen writes under its ID
   t.not(a.write('k', VALUE).writer, writer);
 });
 
-test('V12: stampAbove returns a later timestamp even if the counter is at its maximum', (t) => {
+test('V12: stampAbove() returns a later hybrid timestamp even if the logical counter is at its maximum', (t) => {
   for (const counter of [0, 0xffff]) {
     const last = { timeMs: 100, counter, writer: 9 };
     const next = stampAbove(last, 5, 1);

@@ -78,7 +78,7 @@ for (const secret of [null, 'a secret']) {
     t.is(carrying(sent, 'confidential').length > 0, secret === null);
   });
 
-  test(`V4: a member with a public address is ${secret === null ? 'ignored' : 'admitted'} by a group ${how}`, async (t) => {
+  test(`V4: a member with a public IP address is ${secret === null ? 'ignored' : 'admitted'} by a group ${how}`, async (t) => {
     const { sim, a } = await scene(2, { secret });
     const outside = sim.start({ host: '203.0.113.7' });
     await sim.run(5000);
@@ -106,7 +106,7 @@ test('V4: a member drops replayed datagrams, even minutes later and after a rest
   }
 });
 
-test('V5: a suspicion that arrives after its refutation changes nothing', async (t) => {
+test('V5: a delayed rumor that a member has failed is ignored if the member has already refuted it', async (t) => {
   const { sim, a, b, c, told } = await scene(3);
   const sent = tapped(sim);
   const heal = sim.cutOneWay([a], [b]);
@@ -122,7 +122,7 @@ test('V5: a suspicion that arrives after its refutation changes nothing', async 
 });
 
 for (const other of [{ cluster: 'theirs' }, { secret: 'another secret' }, { secret: null }]) {
-  test(`V10: members with the different setting ${JSON.stringify(other)} cannot join the group and get no replies`, async (t) => {
+  test(`V10: a member with a mismatched cluster name or secret cannot join: ${JSON.stringify(other)}`, async (t) => {
     const { sim, a } = await scene(2, { secret: 'a secret' });
     const first = sim.start(other);
     const second = sim.start({ ...other, join: [first.address] });

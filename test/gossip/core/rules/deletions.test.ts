@@ -18,7 +18,7 @@ test('V14: a datagram that is delayed for hours does not restore a deleted key',
   t.deepEqual(valuesOf(all, 'k'), [undefined]);
 });
 
-test('V14: a missed write is still synced after a later write from the same member has arrived', async (t) => {
+test('V14: a member recovers a missed write even after it has received a later write from the same peer', async (t) => {
   const { sim, all, a, b } = await scene(3);
   const heal = sim.cut([b]);
   a.set('skipped', '1');
@@ -31,7 +31,7 @@ test('V14: a missed write is still synced after a later write from the same memb
   t.deepEqual(valuesOf(all, 'skipped'), ['1']);
 });
 
-test('V14: a member that is restored from a process snapshot continues with a new writer ID', async (t) => {
+test('V14: a member restored from a process snapshot takes a new ID for its writes', async (t) => {
   const { sim, a, b } = await scene(3);
   b.set('before', '1');
   await sim.converge();
@@ -63,7 +63,7 @@ test('V15: after a network partition of over an hour, the writes and deletions o
   );
 });
 
-test('V15: a member that returns after days restores no deleted key, even on members that never saw the deletion', async (t) => {
+test('V15: a member that returns after days does not bring deleted keys back', async (t) => {
   const { sim, a, b, c, told } = await scene(3);
   a.set('theirs', 'doomed');
   c.set('its own', 'doomed');
@@ -101,7 +101,7 @@ test('V15: a deletion overrides an older write that an unreachable member delive
   t.deepEqual(valuesOf(all, 'k'), [undefined]);
 });
 
-test('V15: a deleted key does not reappear when an isolated member reconnects days later through a new member', async (t) => {
+test('V15: a deleted key stays deleted when an isolated member reconnects through a new member days later', async (t) => {
   const { sim, a, b, c } = await scene(3);
   c.set('k', 'never news');
   c.set('k', 'doomed');
@@ -119,7 +119,7 @@ test('V15: a deleted key does not reappear when an isolated member reconnects da
   t.deepEqual(valuesOf([b, heir], 'k'), [undefined]);
 });
 
-test('V15: a key whose timestamp was a year ahead can be written again days after its deletion', async (t) => {
+test('V15: a key with a timestamp a year in the future can be written again days after its deletion', async (t) => {
   const { sim, all, a, c } = await scene(4);
   const ahead = sim.start({ join: [], clockOffsetMs: YEAR });
   const witness = sim.start({ join: [ahead.address], clockOffsetMs: YEAR });

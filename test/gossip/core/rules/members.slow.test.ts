@@ -2,7 +2,7 @@ import test from 'ava';
 import { falseAlarms } from '../../../../tools/simulate/gossip/measures.ts';
 import { DAY, HOUR, logOf, MINUTE, scene, sleep, valuesOf } from './scene.ts';
 
-test('V6: when a member restarts at the same address, its previous incarnation is declared dead without a suspicion', async (t) => {
+test('V6: when a member restarts at the same address, peers mark the old process dead without first suspecting it', async (t) => {
   const { sim, a, b, told } = await scene(4);
   const successor = sim.restart(b);
   await sim.converge(3500);
@@ -11,7 +11,7 @@ test('V6: when a member restarts at the same address, its previous incarnation i
 });
 
 for (const count of [2, 4]) {
-  test(`V11: the last event for the name of a restarted member is alive, with ${count} members`, async (t) => {
+  test(`V11: a peer's last event about a restarted member is 'alive', in a group of ${count}`, async (t) => {
     const { sim, b, told } = await scene(count);
     sim.restart(b);
     await sim.run(MINUTE);
@@ -19,7 +19,7 @@ for (const count of [2, 4]) {
   });
 }
 
-test('V6: if a member advertises several addresses, its peers use the one at which it replies', async (t) => {
+test('V6: a member stays reachable if only one of its advertised addresses works', async (t) => {
   const { sim, a, b, told } = await scene(3);
   const added = sim.start({ host: '10.1.0.1', addresses: ['172.17.0.1:8000', b.address, '10.1.0.1:8000'] });
   await sim.run(30_000);
@@ -47,7 +47,7 @@ test('V6: if two members have the same name, the older one keeps it and both log
 });
 
 for (const count of [2, 3, 10]) {
-  test(`V7: in a group of ${count}, a killed member is suspect for at least 4 s and is then declared dead by all others`, async (t) => {
+  test(`V7: in a group of ${count}, all members declare a killed member dead after suspecting it for at least 4 s`, async (t) => {
     const { sim, b, told } = await scene(count);
     b.kill(true);
     t.true(await sim.run(6000, () => told(/m2 suspected/).length > 0));
@@ -58,7 +58,7 @@ for (const count of [2, 3, 10]) {
   });
 }
 
-test('V7: a suspicion that no other member confirms takes six times as long to time out', async (t) => {
+test('V7: a member waits at least 24 s to declare a peer dead if no other member confirms the failure', async (t) => {
   const { sim, a, told } = await scene(6);
   sim.cut([a]);
   await sim.run(24_000);
@@ -67,14 +67,14 @@ test('V7: a suspicion that no other member confirms takes six times as long to t
   t.notDeepEqual(told(/m1: .* dead/), []);
 });
 
-test('V7: a one-way network failure between two members causes no suspicion', async (t) => {
+test('V7: no member is suspected of failure when the network between two members fails in one direction', async (t) => {
   const { sim, a, b, told } = await scene(5);
   sim.cutOneWay([a], [b]);
   await sim.run(MINUTE);
   t.deepEqual(told(/./), []);
 });
 
-test('V7: a suspected member that refutes the suspicion in time stays alive', async (t) => {
+test('V7: a member suspected of failure is not declared dead if it responds in time', async (t) => {
   const { sim, b, told } = await scene(3);
   b.pause(4000);
   await sim.run(MINUTE);
@@ -82,7 +82,7 @@ test('V7: a suspected member that refutes the suspicion in time stays alive', as
   t.deepEqual(told(/dead/), []);
 });
 
-test('V7: an isolated member that reconnects does not get healthy members declared dead', async (t) => {
+test('V7: healthy members are not declared dead when an isolated member reconnects', async (t) => {
   const { sim, a, e, told } = await scene(5);
   const heal = sim.cut([e]);
   await sim.run(2 * MINUTE);
@@ -103,7 +103,7 @@ test('V7: two members that were cut off for over 10 minutes do not declare each 
   t.deepEqual(told(/m[45]: m[45] dead/), []);
 });
 
-test('V7: no healthy member is declared dead if a network partition heals just as a suspicion times out', async (t) => {
+test('V7: no healthy member is declared dead if a network partition heals just as the failure timeout expires', async (t) => {
   const { sim, e, told } = await scene(6);
   const heal = sim.cut([e]);
   t.true(await sim.run(MINUTE, () => told(/m5: .* dead/).length > 0));
@@ -136,7 +136,7 @@ test('V7: with 30 % packet loss, members join, none is declared dead, and all ch
   t.deepEqual(told(/dead/), []);
 });
 
-test('V8: slow members do not suspect healthy members', async (t) => {
+test('V8: slow members do not suspect healthy members of having failed', async (t) => {
   const { sim, a, b } = await scene(6);
   a.slowDown(3000, 300);
   b.slowDown(3000, 5);
@@ -145,7 +145,7 @@ test('V8: slow members do not suspect healthy members', async (t) => {
   t.deepEqual(healthy, { suspicions: 0, deaths: 0 });
 });
 
-test('V8: a member with a slow network suspects few others and declares none dead', async (t) => {
+test('V8: a member with a slow network suspects few peers of failure and declares none dead', async (t) => {
   const { sim, a, told } = await scene(6);
   sim.network.lagsMs.set(a.host, 800);
   await sim.run(MINUTE);
@@ -153,7 +153,7 @@ test('V8: a member with a slow network suspects few others and declares none dea
   t.deepEqual(told(/dead/), []);
 });
 
-test('V8: replies that arrive while a member is paused are read before their timeout fires', async (t) => {
+test('V8: a member that resumes from a pause reads the waiting replies before it handles timeouts', async (t) => {
   const { sim, a, b } = await scene(3);
   await sim.finish(a.quorumSet('k', 'v', 3, 3));
   sim.network.lagsMs.set(b.host, 100);
@@ -163,7 +163,7 @@ test('V8: replies that arrive while a member is paused are read before their tim
   t.is(await sim.finish(read), 'v');
 });
 
-test('V8: the time for which a member is paused does not count towards its suspicion timeouts', async (t) => {
+test('V8: a member does not count its own pauses towards the timeout for declaring a peer dead', async (t) => {
   const { sim, a, b, told } = await scene(2);
   b.pause(12_000);
   t.true(await sim.run(3000, () => a.stateOf(b) === 'suspect'));
@@ -182,7 +182,7 @@ test('V8: a member that pauses repeatedly still detects a dead member', async (t
   t.is(a.stateOf(b), 'dead');
 });
 
-test('V9: a member retries a load-balanced seed address that first connected it to itself', async (t) => {
+test('V9: a member retries a seed address after a load balancer routes the first attempt back to the member', async (t) => {
   const { sim, a } = await scene(2);
   const balanced = '10.9.9.9:8000';
   const added = sim.start({ join: [balanced] });
@@ -193,7 +193,7 @@ test('V9: a member retries a load-balanced seed address that first connected it 
   t.is(a.stateOf(added), 'alive');
 });
 
-test('V9: two sides of a network partition that consider each other dead reconnect even if their seed is gone', async (t) => {
+test('V9: members reconnect after a network partition even if they were declared dead and the seed member is gone', async (t) => {
   const { sim, a, b, c, d } = await scene(5);
   a.kill();
   const heal = sim.cut([b, c]);
@@ -203,7 +203,7 @@ test('V9: two sides of a network partition that consider each other dead reconne
   await sim.converge(20_000);
 });
 
-test('V9: a seed name is resolved repeatedly, so that groups that started separately merge', async (t) => {
+test("V9: separately started groups merge because members keep resolving the seed's DNS name", async (t) => {
   const { sim, a, b } = await scene(2);
   b.gossip.join('later.test');
   await sim.run(10_000);
@@ -235,7 +235,7 @@ test('V9: a dead member is forgotten a day after its death, even by members that
   t.deepEqual([a.stateOf(c), late.stateOf(c)], [undefined, undefined]);
 });
 
-test('V11: a rolling restart causes no suspicion or death, and loses none of the last writes', async (t) => {
+test('V11: a rolling restart loses no write, and no member is suspected of failure or declared dead', async (t) => {
   const { sim, all, told } = await scene(5);
   for (const member of all) {
     member.set(member.name, 'last words'.padEnd(5000));
@@ -272,7 +272,7 @@ test('V11: an isolated member still shuts down, and logs that no peer has confir
   t.is(b.gossip.counts.bytesSent, bytesSent);
 });
 
-test('V11: after three failures, a flapping member is reported alive only once it has been stable for 30 s', async (t) => {
+test('V11: a member that has failed three times is reported alive again only after 30 s without a failure', async (t) => {
   const { sim, a, c, told } = await scene(3);
   for (let flap = 0; flap < 8; flap += 1) {
     c.pause(12_000);

@@ -28,7 +28,7 @@ test('V20: during a network partition, quorum writes succeed only on the side wi
   t.deepEqual(valuesOf(all, 'k'), ['yes']);
 });
 
-test('V20: a dead member stops being a replica after 10 minutes, but only on the majority side', async (t) => {
+test('V20: only the majority side of a network partition drops dead members as replicas after 10 minutes', async (t) => {
   const { sim, a, c, d, e } = await scene(5);
   const places = (): number[] => [a, e].map(({ gossip }) => gossip.replicasOf('k', 5).length);
   sim.cut([d, e]);
@@ -41,7 +41,7 @@ test('V20: a dead member stops being a replica after 10 minutes, but only on the
   t.deepEqual(places(), [2, 5]);
 });
 
-test('V20: a new member does not report a key as missing to a quorum read before its first state sync is complete', async (t) => {
+test('V20: a quorum read finds an existing key even if its replica is a new member that is still syncing', async (t) => {
   const { sim, a } = await scene(2);
   const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
   for (let key = 0; key < 30; key += 1) a.gossip.set(`ballast${key}`, new Uint8Array(60_000));
@@ -56,7 +56,7 @@ test('V20: a new member does not report a key as missing to a quorum read before
 });
 
 for (const isCut of [false, true]) {
-  test(`V20: quorum reads on several new members ${isCut ? 'fail if the older members are unreachable' : 'return the value that the older members have'}`, async (t) => {
+  test(`V20: quorum reads on newly joined members ${isCut ? 'fail if the original members are unreachable' : 'return the value that the original members store'}`, async (t) => {
     for (const seed of [1, 2, 3, 4, 5]) {
       const { sim, all, a } = await scene(3, { seed });
       await sim.finish(a.quorumSet('k', 'v', 3, 3));
@@ -74,7 +74,7 @@ for (const isCut of [false, true]) {
   });
 }
 
-test('V21: the later of two quorum writes wins, even if its member has a slow clock and has not received the earlier one', async (t) => {
+test('V21: the later of two quorum writes wins, even if its writer has a slow clock and missed the first write', async (t) => {
   const { sim, a } = await scene(2);
   const behind = sim.start({ clockOffsetMs: -80 });
   await sim.run(3000);
@@ -111,7 +111,7 @@ test('V21: read repair does not restore a deleted key whose tombstone has been d
   t.deepEqual(valuesOf([a, b], 'k'), [undefined]);
 });
 
-test('V21: read repair does not restore a deleted key if one replica has dropped the tombstone and another retains it', async (t) => {
+test('V21: read repair does not restore a deleted key while only some replicas still have the tombstone', async (t) => {
   const { sim, a: forgetful, b: stale } = await scene(2);
   const keeper = sim.start({ clockRate: 0.99 });
   await sim.converge();

@@ -5,7 +5,7 @@ import { MINUTE, scene } from './scene.ts';
 
 const ROUNDS = [{ acceptSecret: 'new' }, { secret: 'new', acceptSecret: 'old' }, { secret: 'new' }];
 
-test('V10: members at adjacent steps of a secret rotation can communicate, and the old secret is rejected afterwards', async (t) => {
+test('V10: the shared secret can be changed by rolling restarts without interrupting the group', async (t) => {
   const { sim, all, told } = await scene(3, { secret: 'old' });
   for (const [round, secrets] of ROUNDS.entries()) {
     for (const [index, { name, host }] of [...all].entries()) {

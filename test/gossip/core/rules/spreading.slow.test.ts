@@ -5,7 +5,7 @@ import { carrying, MINUTE, scene, tapped } from './scene.ts';
 
 const LARGEST = new Uint8Array(64 * 1024);
 
-test('V16: a member that writes a key twice in a row gossips only the newer value', async (t) => {
+test('V16: a member that writes a key twice in a row gossips only the second value', async (t) => {
   const { sim, a } = await scene(6);
   await sim.run(10_000);
   const sent = tapped(sim);
@@ -32,7 +32,7 @@ test('V16: with 10 % packet loss, a change reaches 32 members within one second 
   t.true((await bytesPerSecond(sim, () => sim.run(10_000))) < 1000);
 });
 
-test('V16: every member has a fixed peer that sends it each change at least twice', async (t) => {
+test('V16: every member receives each change at least twice from one fixed peer', async (t) => {
   const { sim, all, a } = await scene(12);
   const sent = tapped(sim);
   const values = ['first', 'second', 'third', 'fourth'];
@@ -47,7 +47,7 @@ test('V16: every member has a fixed peer that sends it each change at least twic
   t.true(all.every((receiver) => all.some((sender) => repeats(sender.address, receiver.address))));
 });
 
-test('V16: each member fetches a large value once, and most fetch it from a member other than its writer', async (t) => {
+test('V16: each member downloads a large value only once, usually from a peer other than the writer', async (t) => {
   const { sim, all, a } = await scene(16);
   const before = a.gossip.counts.bytesSent;
   const { ms } = await spread(sim, a, 'k', 'v'.repeat(LARGEST.length));
@@ -57,7 +57,7 @@ test('V16: each member fetches a large value once, and most fetch it from a memb
   t.true(all.every(({ traffic }) => traffic.streamBytesReceived < 2 * LARGEST.length));
 });
 
-test('V17: a checksum mismatch triggers a state sync that delivers a write whose datagrams were all lost', async (t) => {
+test('V17: a checksum mismatch between members triggers a sync that recovers a lost write', async (t) => {
   const { sim, a, b } = await scene(3);
   const heal = sim.cut([b], 'udp');
   a.set('k', 'v');
@@ -81,7 +81,7 @@ test('V17: under continuous writes, the periodic state sync delivers a write tha
   t.is(b.get('k'), 'v');
 });
 
-test('V17: a state sync transfers at most 10 MiB/s, and members with equal maps send under 1 kB/s', async (t) => {
+test('V17: a state sync uses at most 10 MiB/s, and members that are in sync send under 1 kB/s', async (t) => {
   const { sim, a } = await scene(1);
   for (let key = 0; key < 64; key += 1) a.gossip.set(`k${key}`, LARGEST);
   const b = sim.start();
@@ -100,7 +100,7 @@ test('V18: a member with 100,000 keys rejects a new key but still overwrites exi
   t.notThrows(() => gossip.set('k0', LARGEST));
 });
 
-test('V18: a member with a full map rejects local writes, but still accepts writes from its peers', async (t) => {
+test('V18: a member whose map is at its size limit rejects local writes but accepts replicated ones', async (t) => {
   const { sim, a, b } = await scene(2);
   const heal = sim.cut([b]);
   for (let key = 0; key < 1023; key += 1) a.gossip.set(`a${key}`, LARGEST);

@@ -21,7 +21,7 @@ test('V12: a member whose clock is behind can still overwrite a value that it ha
   t.is(a.get('k'), 'second');
 });
 
-test('V12: a write whose timestamp is more than ten years ahead is rejected and logged', async (t) => {
+test('V12: a write with a timestamp more than ten years in the future is rejected and logged', async (t) => {
   const { sim, all, a } = await scene(8);
   const ahead = sim.start({ join: [], clockOffsetMs: 11 * YEAR });
   const witness = sim.start({ join: [ahead.address], clockOffsetMs: 11 * YEAR });
@@ -69,7 +69,7 @@ test('V13: a jump of the wall clock by a year does not affect timestamps', async
   t.regex(logOf(b), /clock is off/);
 });
 
-test('V13: members converge on one cluster time even if their groups started a year apart and their clocks drift', async (t) => {
+test('V13: members agree on a shared clock even if their own clocks differ by a year and drift', async (t) => {
   const { sim, a } = await scene(3);
   const other = sim.start({ join: [], clockOffsetMs: YEAR, clockRate: 1.01 });
   sim.start({ join: [other.address], clockRate: 0.99 });

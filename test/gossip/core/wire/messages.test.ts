@@ -55,7 +55,7 @@ test('decode rejects a truncated message', (t) => {
   }
 });
 
-test('a corrupted message is rejected, or decodes to a message that encodes to exactly the same bytes', (t) => {
+test('a corrupted message is either rejected or decoded to a message that re-encodes to the same bytes', (t) => {
   let refused = 0;
   for (const [message, at, byte] of fc.sample(fc.tuple(messages, fc.nat(), fc.nat(255)), RUNS)) {
     const bytes = encode(wire.MESSAGE, message);

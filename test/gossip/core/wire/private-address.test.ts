@@ -11,7 +11,7 @@ test('V4: isPrivateAddress accepts private and loopback addresses in every notat
   t.deepEqual(privateOf(hosts), hosts);
 });
 
-test('V4: isPrivateAddress rejects addresses just outside the private ranges, and names that start like a private address', (t) => {
+test('V4: isPrivateAddress rejects addresses next to the private ranges, and host names that look like private IPs', (t) => {
   const hosts =
     '110.0.0.1 172.15.0.1 172.32.0.1 192.169.0.1 100.63.0.1 100.128.0.1 [::10] [fd::1] [2001:db8::1] ::ffff:192.0.2.1 10.0.0.1.example ?'.split(
       ' ',

@@ -50,19 +50,22 @@ class Voters extends SimGossip {
 
 const forEver = (): Promise<never> => new Promise(() => undefined);
 
-test.serial('V24: exactly one voter gets the quorum event when all vote concurrently under packet loss', async (t) => {
-  for (let seed = 1; seed <= 12; seed += 1) {
-    const sim = new Voters({ seed, loss: 0.3 });
-    for (const [index, member] of (await sim.grow(5)).entries())
-      sim.vote(member, index === 0 ? 'no' : 'yes', 5, 10_000);
-    await sim.run(12_000);
-    t.deepEqual([sim.values, sim.expired], [['yes'], []], `seed ${seed}`);
-    t.not(sim.told[0]?.member.name, 'm1');
-  }
-});
+test.serial(
+  'V24: exactly one voter is told the election result when all vote concurrently under packet loss',
+  async (t) => {
+    for (let seed = 1; seed <= 12; seed += 1) {
+      const sim = new Voters({ seed, loss: 0.3 });
+      for (const [index, member] of (await sim.grow(5)).entries())
+        sim.vote(member, index === 0 ? 'no' : 'yes', 5, 10_000);
+      await sim.run(12_000);
+      t.deepEqual([sim.values, sim.expired], [['yes'], []], `seed ${seed}`);
+      t.not(sim.told[0]?.member.name, 'm1');
+    }
+  },
+);
 
 test.serial(
-  "V24: no second voter gets the quorum event while the first voter's listener is still running",
+  "V24: no second voter is told the election result while the first voter's listener is still running",
   async (t) => {
     for (let seed = 1; seed <= 8; seed += 1) {
       const sim = new Voters({ seed });
@@ -77,26 +80,29 @@ test.serial(
   },
 );
 
-test.serial('V24: only one voter gets the quorum event, even if its ballot reaches another voter late', async (t) => {
-  const sim = new Voters();
-  sim.act = forEver;
-  const inOrder = (await sim.grow(3)).sort((one, other) => (one.incarnation < other.incarnation ? -1 : 1));
-  const [late, acting, between] = inOrder as Three;
-  sim.isLate = (at, origin) => at === late && origin === acting.name;
-  sim.vineOf(late);
-  for (const member of [acting, between, late]) {
-    sim.vote(member, 'yes');
-    await sim.run(2000);
-  }
-  t.deepEqual(
-    sim.told.map(({ member }) => member.name),
-    [acting.name],
-  );
-});
+test.serial(
+  'V24: only one voter is told the election result, even if its vote reaches another voter late',
+  async (t) => {
+    const sim = new Voters();
+    sim.act = forEver;
+    const inOrder = (await sim.grow(3)).sort((one, other) => (one.incarnation < other.incarnation ? -1 : 1));
+    const [late, acting, between] = inOrder as Three;
+    sim.isLate = (at, origin) => at === late && origin === acting.name;
+    sim.vineOf(late);
+    for (const member of [acting, between, late]) {
+      sim.vote(member, 'yes');
+      await sim.run(2000);
+    }
+    t.deepEqual(
+      sim.told.map(({ member }) => member.name),
+      [acting.name],
+    );
+  },
+);
 
 for (const [title, act, count] of [
-  ['another voter gets the quorum event if the first dies while it is acting', forEver, 2],
-  ['no other voter gets the quorum event if the first dies after it has acted', () => undefined, 1],
+  ['a second voter is told the election result if the first dies while handling it', forEver, 2],
+  ['no second voter is told the election result if the first dies after handling it', () => undefined, 1],
 ] as const) {
   test.serial(`V24: ${title}`, async (t) => {
     const sim = new Voters();
@@ -125,7 +131,7 @@ test.serial('V24: a vote still counts after its voter has shut down', async (t) 
   t.deepEqual([sim.values, sim.expired], [['yes'], []]);
 });
 
-test.serial('V23: an isolated minority gets the expire event while the majority decides the election', async (t) => {
+test.serial('V23: an election expires for an isolated minority while the majority reaches a decision', async (t) => {
   const sim = new Voters();
   const [a, b, c] = (await sim.grow(3)) as Three;
   sim.cut([a]);
@@ -144,7 +150,7 @@ test.serial('V23: a member that restarts cannot vote a second time', async (t) =
   t.deepEqual([sim.values, sim.expired], [[], [b.name]]);
 });
 
-test.serial('V23: only the first `total` votes of an election count', async (t) => {
+test.serial('V23: an election ignores further votes once it has as many as its `total` option', async (t) => {
   const sim = new Voters();
   for (const [index, member] of (await sim.grow(4)).entries()) {
     sim.vote(member, index % 3, 3, 20_000 - index * 2000);
@@ -154,34 +160,28 @@ test.serial('V23: only the first `total` votes of an election count', async (t) 
   t.deepEqual([sim.values, sim.expired.length], [[], 4]);
 });
 
-test.serial(
-  'a vote cast before the first state sync counts even if the clock of the voter is a year behind',
-  async (t) => {
-    const sim = new Voters();
-    sim.vote(sim.start(), 'yes');
-    await sim.run(1000);
-    sim.vote(sim.start({ clockOffsetMs: -365 * 86_400_000 }), 'yes');
-    await sim.run(5000);
-    t.deepEqual(sim.values, ['yes']);
-  },
-);
+test.serial("a new member's vote counts even if its clock is a year behind and it has not synced yet", async (t) => {
+  const sim = new Voters();
+  sim.vote(sim.start(), 'yes');
+  await sim.run(1000);
+  sim.vote(sim.start({ clockOffsetMs: -365 * 86_400_000 }), 'yes');
+  await sim.run(5000);
+  t.deepEqual(sim.values, ['yes']);
+});
 
-test.serial(
-  'a decided topic can be reused only after its election expires, and its ballots are eventually deleted',
-  async (t) => {
-    const sim = new Voters();
-    const [a, b, c] = (await sim.grow(3)) as Three;
-    for (const value of ['first', 'too soon', 'second']) {
-      for (const member of [a, b, c]) sim.vote(member, value, 3, 10_000);
-      await sim.run(6000);
-    }
-    t.deepEqual([sim.values, sim.expired], [['first', 'second'], []]);
-    a.gossip.set('\0vote/garbage', Uint8Array.of(2, 49));
-    c.kill();
-    await sim.run(90_000);
-    t.deepEqual([a.gossip.size.keys, b.gossip.size.keys], [0, 0]);
-  },
-);
+test.serial('an election topic can be reused only after the previous election on it has expired', async (t) => {
+  const sim = new Voters();
+  const [a, b, c] = (await sim.grow(3)) as Three;
+  for (const value of ['first', 'too soon', 'second']) {
+    for (const member of [a, b, c]) sim.vote(member, value, 3, 10_000);
+    await sim.run(6000);
+  }
+  t.deepEqual([sim.values, sim.expired], [['first', 'second'], []]);
+  a.gossip.set('\0vote/garbage', Uint8Array.of(2, 49));
+  c.kill();
+  await sim.run(90_000);
+  t.deepEqual([a.gossip.size.keys, b.gossip.size.keys], [0, 0]);
+});
 
 test.serial('votes for objects that differ only in the order of their properties count as equal', async (t) => {
   const sim = new Voters({ seed: 1 });

@@ -4,7 +4,7 @@ import { parseJoinArguments, parseListenArguments } from '../../../../src/gossip
 
 const callback = (): void => undefined;
 
-test('listen and join accept the port, host, options and callback in any order', (t) => {
+test('listen() and join() accept the port, host, options and callback in any order', (t) => {
   for (const given of [
     [80, 'a', callback],
     [callback, 'a', '80'],
@@ -21,7 +21,7 @@ test('listen and join accept the port, host, options and callback in any order',
   t.deepEqual(parseJoinArguments([[], 80]), { hosts: [], port: undefined, callback: undefined });
 });
 
-test('listen and join reject invalid or ambiguous arguments with KV_USAGE', (t) => {
+test('listen() and join() reject invalid or ambiguous arguments with KV_USAGE', (t) => {
   for (const given of [
     [-1],
     [1.5],

@@ -18,7 +18,7 @@ function run(program: string): Promise<{ stdout: string }> {
   return promisify(execFile)(process.execPath, ['--input-type=module', '-e', source], { timeout: 50_000 });
 }
 
-test('Vine() and new Vine() both return a Vine instance that is not a thenable', async (t) => {
+test('Vine() returns a gossip map that is not a thenable, with or without `new`', async (t) => {
   class Special extends Vine {}
   for (const vine of [Vine('a'), new Vine({ name: 'a' }), new Special('a')]) {
     t.true(vine instanceof Vine);
@@ -29,7 +29,7 @@ test('Vine() and new Vine() both return a Vine instance that is not a thenable',
 });
 
 for (const secret of [undefined, 'q7Zp1xW9vK3mB8nR5tY2']) {
-  test(`two vines exchange values, deletions and member events ${secret ? 'with' : 'without'} a secret`, async (t) => {
+  test(`two gossip members exchange values, deletions and membership events ${secret ? 'with' : 'without'} a secret`, async (t) => {
     const members: string[] = [];
     const a = idle(t, { name: 'a', secret }).set('early', 1).set('gone', 1).delete('gone').listen('127.0.0.1');
     t.deepEqual([a.get('early'), a.keys(), a.address()], [1, ['early'], null]);
@@ -47,7 +47,7 @@ for (const secret of [undefined, 'q7Zp1xW9vK3mB8nR5tY2']) {
   });
 }
 
-test('join accepts a host name, dns: and srv:, and calls its callback once the map has arrived', async (t) => {
+test('join() finds a peer by host name, by a dns: address or by an srv: address', async (t) => {
   const port = portOf((await listening(t)).set('foo', 'found'));
   const zone = { 'seed.test': { A: ['127.0.0.1'] }, '_vine._tcp.test': { SRV: ['gone.test:1', `seed.test:${port}`] } };
   const dns = await DnsServer.start(t, zone);
@@ -59,7 +59,7 @@ test('join accepts a host name, dns: and srv:, and calls its callback once the m
   }
 });
 
-test('V10: a vine with a different cluster name or secret cannot join', async (t) => {
+test('V10: a gossip member with a different cluster name or secret cannot join', async (t) => {
   const refusals: string[] = [];
   const ours = { cluster: 'ours', secret: 'q7Zp1xW9vK3mB8nR5tY2' };
   for (const odd of [{ cluster: 'theirs' }, { secret: 'another' }]) {
@@ -73,7 +73,7 @@ test('V10: a vine with a different cluster name or secret cannot join', async (t
   }
 });
 
-test('V10: joining by multicast throws unless the vine has a cluster name or a secret', async (t) => {
+test('V10: joining by multicast throws unless a cluster name or a secret is set', async (t) => {
   // The port is in use, so the vine would send no multicast even if `join` wrongly accepted the call.
   const port = portOf(await listening(t));
   const vine = idle(t).listen(port, '127.0.0.1');
@@ -92,7 +92,7 @@ test('quorum reads, writes and deletions succeed even if they start while the me
   t.is(await b.get('k', PATIENT), undefined);
 });
 
-test('an election emits one quorum event, and its ballots are hidden from keys() and data listeners', async (t) => {
+test("a decided election emits one 'quorum' event, and its votes do not appear as keys", async (t) => {
   const heard: unknown[] = [];
   const a = await listening(t, { name: 'a' });
   const rules = { topic: 'mail', expire: String(new Date(Date.now() + 300_000)), min: 2, total: 2 };
@@ -106,7 +106,7 @@ test('an election emits one quorum event, and its ballots are hidden from keys()
   t.deepEqual(a.keys(), []);
 });
 
-test('a vine whose port is in use reports KV_ADDRESS_IN_USE from its calls and as an error event', async (t) => {
+test('a gossip member reports KV_ADDRESS_IN_USE if its port is taken', async (t) => {
   const inUse = { code: 'KV_ADDRESS_IN_USE' };
   const port = portOf(await listening(t));
   const second = (): Vine => idle(t).listen(port, '127.0.0.1', () => t.fail());
@@ -125,7 +125,7 @@ test('ready() fails with KV_ADDRESS_IN_USE if only the UDP port is in use', asyn
   await t.throwsAsync(idle(t).listen(socket.address().port, '127.0.0.1').ready(), { code: 'KV_ADDRESS_IN_USE' });
 });
 
-test('a vine does not reply to invalid UDP or TCP data and keeps working', async (t) => {
+test('a gossip member ignores invalid UDP or TCP data and keeps working', async (t) => {
   const a = (await listening(t)).set('foo', 'still here');
   const socket = createSocket('udp4').bind(0, '127.0.0.1');
   t.teardown(() => void socket.close());

@@ -19,7 +19,7 @@ ava.before('build and list', async () => {
   files = await publishedFiles();
 });
 
-test('the two programs in the vine guide exchange a value even if the reader starts first', async (t) => {
+test('the two programs in the gossip map guide exchange a value even if the reader starts first', async (t) => {
   const manual = readFileSync(join(root, 'docs/guide/vine.md'), 'utf8');
   const [writing = '', reading = ''] = [...manual.matchAll(/^```javascript\n(.*?)^```$/gms)].map(([, code]) => code);
   const [first, second] = await twoHosts(t, installed(t, files), ...PRIVATE);
@@ -42,7 +42,7 @@ test('two hosts with the same host name and port get different default member na
   }
 });
 
-test('V4: a vine rejects a peer with a public address unless they share a secret', async (t) => {
+test('V4: a gossip member rejects a peer with a public IP address unless they share a secret', async (t) => {
   // Only the joining vine has a public address, so it is the listening vine that rejects the other.
   const [first, second] = await twoHosts(
     t,
@@ -60,7 +60,7 @@ test('V4: a vine rejects a peer with a public address unless they share a secret
   t.deepEqual([unheard.stdout, heard.stdout], ['', 'sealed\n']);
 });
 
-test('a vine joins over IPv6 without a call to listen', async (t) => {
+test('a gossip member joins over IPv6 without calling listen()', async (t) => {
   const [first, second] = await twoHosts(t, installed(t, files), 'fd00::2/64 nodad', 'fd00::3/64 nodad');
   first(`${IMPORT} Vine().listen(8000).set('foo', 6);`);
   const reader = second(`${IMPORT} const vine = Vine().join('[fd00::2]:8000'); ${PRINT_AND_END}`);
