@@ -45,7 +45,7 @@ test('R16, R15: after a primary change, the previous primary becomes a backup an
   t.deepEqual(sizes(planes), [1, 1, 1]);
 });
 
-test('R12: a new primary waits for the read lease of the previous one, unless that one releases it', (t) => {
+test("R12: a new primary does not serve until the previous primary's read lease is released or expires", (t) => {
   const { planes } = cluster();
   const change = { primary: 1, epoch: planes.entry.epoch + 1 };
   planes.change(change, [1, 2]);
@@ -71,7 +71,7 @@ test('R12: a new primary takes over from an unresponsive one only after its read
   t.false(planes.node(0).primary?.lease.holds);
 });
 
-test('R12: a primary serves no lease read without lease grants from all in-sync backups', (t) => {
+test("R12: a primary's read lease is valid only while all in-sync backups have granted it", (t) => {
   const { planes, session } = cluster();
   t.regex(session.get('k').join(), /GOTK/);
   planes.node(2).stopped = true;
@@ -82,7 +82,7 @@ test('R12: a primary serves no lease read without lease grants from all in-sync 
   t.regex(session.read().join(), /GOTK nothing/);
 });
 
-test('R12: a read lease granted under a newer cluster map is valid only once the primary has that map', (t) => {
+test('R12: a primary cannot use a read lease from backups whose cluster configuration is newer than its own', (t) => {
   const { planes } = cluster();
   planes.decide(withMember(planes.clusterMap, 2, { zone: 'east' }), [1, 2]);
   planes.beat(6);
@@ -139,7 +139,7 @@ test('R4, R21: an empty member receives a snapshot, and later writes from the lo
   t.is(planes.node(0).dataPlane.catchUp.bytes, 0);
 });
 
-test('R21: a snapshot transfer is aborted when its link breaks, and restarted after reconnecting', (t) => {
+test('R21: an interrupted snapshot transfer restarts after the nodes reconnect', (t) => {
   const { planes } = emptied(300);
   planes.holdsBulk = true;
   planes.link(0, 2);
@@ -155,7 +155,7 @@ test('R21: a snapshot transfer is aborted when its link breaks, and restarted af
   t.is(planes.node(2).replica?.state.keys.size, 300);
 });
 
-test('R6, R21: a snapshot that is older than the log of the backup undoes no acknowledged write', (t) => {
+test('R6, R21: a backup loses no acknowledged write when it receives a snapshot that is older than its log', (t) => {
   const { planes, session } = cluster();
   const follower = planes.primary.primary.followers.find(({ member }) => member === 2);
   if (follower === undefined) return t.fail('nobody follows');
@@ -175,7 +175,7 @@ test('R6, R21: a snapshot that is older than the log of the backup undoes no ack
   t.deepEqual(sizes(planes), [5, 5, 5]);
 });
 
-test('R9: a partition that is reset is empty, and grants no lock until old leases have expired', (t) => {
+test('R9: a partition that was reset to empty grants no lock until earlier leases have expired', (t) => {
   const { planes, session } = cluster();
   session.put('k', 'one');
   planes.beat();

@@ -45,7 +45,7 @@ async function expectKeys(t: ExecutionContext, c: StoredCluster, keys: number): 
   t.is(Object.values(await c.content()).filter((value) => value === VALUE).length, keys);
 }
 
-scenario('H9: a full cluster survives a rolling restart, and accepts writes after deletes', FULL, async (t, c) => {
+scenario('H9: a cluster at its memory limit survives a rolling restart', FULL, async (t, c) => {
   const keys = await fill(c);
   t.true(usageOf(c.primary) > 0.98);
   await c.roll(null);
@@ -55,7 +55,7 @@ scenario('H9: a full cluster survives a rolling restart, and accepts writes afte
   t.true(await isAccepted(c.client.put('again', VALUE)));
 });
 
-scenario('H9: a full cluster is loaded from its store', { ...FULL, stores: BEHIND }, async (t, c) => {
+scenario('H9: a cluster at its memory limit can restart from its store', { ...FULL, stores: BEHIND }, async (t, c) => {
   const keys = await fill(c);
   await c.stored();
   await c.killAndStart();
@@ -76,7 +76,7 @@ scenario(
   },
 );
 
-scenario('H6: a new node replaces a lost one in a full cluster', FULL, async (t, c) => {
+scenario('H6: a new node can replace a failed node in a cluster at its memory limit', FULL, async (t, c) => {
   const keys = await fill(c);
   c.sim.removeSeat(c.primary);
   const added = c.sim.addSeat('');
@@ -85,19 +85,23 @@ scenario('H6: a new node replaces a lost one in a full cluster', FULL, async (t,
   await expectKeys(t, c, keys);
 });
 
-scenario('H6: a full cluster that was given a fourth node heals when it loses one', FULL, async (t, c) => {
-  const keys = await fill(c);
-  c.sim.addSeat('');
-  await c.until(() => c.seats.every((seat) => usageOf(seat) > 0.5 && usageOf(seat) < 0.9));
-  await c.sleep(10_000);
-  c.sim.removeSeat(c.primary);
-  await c.sleep(5000);
-  await c.until(() => c.map.partitions.every(({ isr }) => isr.length === 3));
-  await expectKeys(t, c, keys);
-});
+scenario(
+  'H6: a cluster that reached its memory limit and then got a fourth node recovers from a node failure',
+  FULL,
+  async (t, c) => {
+    const keys = await fill(c);
+    c.sim.addSeat('');
+    await c.until(() => c.seats.every((seat) => usageOf(seat) > 0.5 && usageOf(seat) < 0.9));
+    await c.sleep(10_000);
+    c.sim.removeSeat(c.primary);
+    await c.sleep(5000);
+    await c.until(() => c.map.partitions.every(({ isr }) => isr.length === 3));
+    await expectKeys(t, c, keys);
+  },
+);
 
 scenario(
-  'H6: a full five-node cluster with uneven memory use survives a rolling restart',
+  'H6: a five-node cluster at its memory limit survives a rolling restart despite uneven memory use',
   { ...FULL, nodes: 5 },
   async (t, c) => {
     const keys = await fill(c);
@@ -107,7 +111,7 @@ scenario(
 );
 
 scenario(
-  'H6: a full node installs a snapshot although it still holds its outdated replica',
+  'H6: a node at its memory limit can replace its outdated replica with a snapshot',
   { ...FULL, partitions: 2 },
   async (t, c) => {
     const keys = await fill(c, 0.97);
@@ -129,7 +133,7 @@ scenario(
 );
 
 scenario(
-  'H6: nodes that cannot take over all partitions report it, retry rarely and go on accepting writes',
+  'H6: a cluster still accepts writes when it lacks the memory to replace all replicas of a failed node',
   { ...FULL, partitions: 16 },
   async (t, c) => {
     // Each of the first three nodes held all partitions once, but the data has grown since.
@@ -158,15 +162,19 @@ scenario(
   },
 );
 
-scenario('H9: a burst of large values does not overshoot the limit', { ...FULL, nodes: 1 }, async (t, c) => {
-  const value = 'x'.repeat(50_000);
-  await c.sleep(10_000);
-  await Promise.all(Array.from({ length: 200 }, (_, key) => isAccepted(c.client.put(`key ${key}`, value))));
-  await c.sleep(500);
-  t.true(usageOf(c.primary) > 0.9 && usageOf(c.primary) < 1.03, `${usageOf(c.primary)}`);
-});
+scenario(
+  'H9: many concurrent large writes exceed the memory limit by less than 3%',
+  { ...FULL, nodes: 1 },
+  async (t, c) => {
+    const value = 'x'.repeat(50_000);
+    await c.sleep(10_000);
+    await Promise.all(Array.from({ length: 200 }, (_, key) => isAccepted(c.client.put(`key ${key}`, value))));
+    await c.sleep(500);
+    t.true(usageOf(c.primary) > 0.9 && usageOf(c.primary) < 1.03, `${usageOf(c.primary)}`);
+  },
+);
 
-scenario('H9: a full cluster grants a bounded number of locks, and again after their release', FULL, async (t, c) => {
+scenario('H9: a cluster at its memory limit still grants a limited number of locks', FULL, async (t, c) => {
   await fill(c);
   await c.sleep(15_000);
   const { client } = c.sim.addClient({ timeoutMs: 20_000 });
@@ -182,17 +190,21 @@ scenario('H9: a full cluster grants a bounded number of locks, and again after t
   for (const count of [await lockAll(), await lockAll()]) t.true(count > 400 && count < 600, `${count} locks`);
 });
 
-scenario('H9: new TTLs take a bounded amount of memory, and existing ones can be changed', FULL, async (t, c) => {
-  const keys = await fill(c, 0.5, 'x');
-  await c.client.expire('key 0', 3_600_000);
-  for (let key = 0; await isAccepted(c.client.put(`large ${key}`, VALUE)); ) key += 1;
-  let given = 1;
-  while (given < keys && (await isAccepted(c.client.expire(`key ${given}`, 3_600_000)))) given += 1;
-  t.true(given < keys && usageOf(c.primary) < 1.15, `${given} of ${keys} at ${usageOf(c.primary)}`);
-  t.true(await isAccepted(c.client.expire('key 0', 7_200_000)));
-});
+scenario(
+  'H9: a cluster at its memory limit adds TTLs to only a limited number of existing keys',
+  FULL,
+  async (t, c) => {
+    const keys = await fill(c, 0.5, 'x');
+    await c.client.expire('key 0', 3_600_000);
+    for (let key = 0; await isAccepted(c.client.put(`large ${key}`, VALUE)); ) key += 1;
+    let given = 1;
+    while (given < keys && (await isAccepted(c.client.expire(`key ${given}`, 3_600_000)))) given += 1;
+    t.true(given < keys && usageOf(c.primary) < 1.15, `${given} of ${keys} at ${usageOf(c.primary)}`);
+    t.true(await isAccepted(c.client.expire('key 0', 7_200_000)));
+  },
+);
 
-scenario('status, log and metrics warn before the limit and report rejected writes', FULL, async (t, c) => {
+scenario('status, log and metrics warn when a node approaches its memory limit', FULL, async (t, c) => {
   const node = nodeOf(c.primary);
   const nearlyFull = (): number => c.logged('memory is nearly full').length;
   await fill(c, 0.8);

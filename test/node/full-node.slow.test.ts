@@ -27,7 +27,7 @@ async function countExported(kv: Client): Promise<number> {
   return count;
 }
 
-test.serial('concurrent exports from a full node all complete', async (t) => {
+test.serial('concurrent exports from a node at its memory limit all complete', async (t) => {
   const { kv, keys } = await fullNode(t, 8 * MIB, 2);
   t.deepEqual(await Promise.all([1, 2, 3, 4].map(() => countExported(kv))), [keys, keys, keys, keys]);
 });
@@ -42,7 +42,7 @@ test.serial('an export retains the keys that are deleted while it runs', async (
   t.is(count, keys);
 });
 
-test.serial('a full node grants HTTP locks, and each release returns its memory to the reserve', async (t) => {
+test.serial('a node at its memory limit can grant and release locks over HTTP repeatedly', async (t) => {
   const { node } = await fullNode(t, 256 * 1024, 0);
   // The reserves hold fewer than 100 locks at a time.
   for (let round = 0; round < 150; round += 1) {

@@ -23,22 +23,26 @@ function countCalls<K extends string>(object: Record<K, () => void>, method: K):
   return counter;
 }
 
-scenario('an idle node runs its background maintenance only on every tenth tick', setup, async (t, cluster) => {
-  await cluster.client.put('key', 'value');
-  await cluster.sleep(30_000);
-  await untilIdle(cluster);
-  const counters = nodesOf(cluster).map(({ dataPlane }) => ({
-    ticks: countCalls(dataPlane, 'tick'),
-    others: [countCalls(dataPlane.catchUp, 'tick'), countCalls(dataPlane.durability, 'reportWatermarks')],
-  }));
-  await cluster.sleep(5000);
-  for (const { ticks, others } of counters) {
-    t.true(ticks.calls >= 45, `${ticks.calls} ticks`);
-    for (const { calls } of others) t.true(calls >= 4 && calls <= 7, `${calls} calls`);
-  }
-});
+scenario(
+  'an idle node runs its background maintenance about once a second instead of ten times',
+  setup,
+  async (t, cluster) => {
+    await cluster.client.put('key', 'value');
+    await cluster.sleep(30_000);
+    await untilIdle(cluster);
+    const counters = nodesOf(cluster).map(({ dataPlane }) => ({
+      ticks: countCalls(dataPlane, 'tick'),
+      others: [countCalls(dataPlane.catchUp, 'tick'), countCalls(dataPlane.durability, 'reportWatermarks')],
+    }));
+    await cluster.sleep(5000);
+    for (const { ticks, others } of counters) {
+      t.true(ticks.calls >= 45, `${ticks.calls} ticks`);
+      for (const { calls } of others) t.true(calls >= 4 && calls <= 7, `${calls} calls`);
+    }
+  },
+);
 
-scenario('a write wakes every node of an idle cluster and is stored', setup, async (t, cluster) => {
+scenario('a write to an idle cluster makes all nodes active again and reaches the store', setup, async (t, cluster) => {
   await untilIdle(cluster);
   await cluster.client.put('key', 'value');
   await cluster.sleep(120);
@@ -64,14 +68,18 @@ scenario('a key expires on time in an idle cluster', { partitions: 4 }, async (t
   }
 });
 
-scenario('an idle commander marks a silent member as down after 600 ms', setup, async (t, cluster) => {
-  for (const offsetMs of [0, 330, 660]) {
-    await untilIdle(cluster);
-    await cluster.sleep(offsetMs);
-    const follower = cluster.seats.find(({ node }) => node?.context.control.isCommander === false);
-    const heal = cluster.cutOff(follower ?? t.fail('every node is the commander'));
-    await cluster.sleep(750);
-    t.is(cluster.map.members.find((member) => member?.address === follower?.address)?.health, 'down');
-    heal();
-  }
-});
+scenario(
+  'the Raft leader of an idle cluster marks an unresponsive member as down after 600 ms',
+  setup,
+  async (t, cluster) => {
+    for (const offsetMs of [0, 330, 660]) {
+      await untilIdle(cluster);
+      await cluster.sleep(offsetMs);
+      const follower = cluster.seats.find(({ node }) => node?.context.control.isCommander === false);
+      const heal = cluster.cutOff(follower ?? t.fail('every node is the commander'));
+      await cluster.sleep(750);
+      t.is(cluster.map.members.find((member) => member?.address === follower?.address)?.health, 'down');
+      heal();
+    }
+  },
+);

@@ -9,7 +9,7 @@ function measured(memory: NodeMemory, ticks: number): number {
   return Array.from({ length: ticks }, () => memory.isDue()).filter((isDue) => isDue).length;
 }
 
-test('memory is measured on every tick at startup and near the limit, otherwise on every fourth', (t) => {
+test('a node measures its memory four times as often at startup and near its memory limit', (t) => {
   const memory = new NodeMemory(new Arena(), 1000);
   t.is(measured(memory, 50), 50);
   t.is(measured(memory, 40), 10);
@@ -17,7 +17,7 @@ test('memory is measured on every tick at startup and near the limit, otherwise 
   t.is(measured(memory, 40), 40);
 });
 
-test('H9: the ordered index counts toward the memory limit for writes, but not for partition recovery', (t) => {
+test('H9: the sorted key index counts toward the memory limit for writes, but not for restoring a replica', (t) => {
   const arena = new Arena();
   const keys = new KeyTable(arena);
   for (let number = 0; number < 2000; number += 1) {

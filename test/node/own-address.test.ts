@@ -18,7 +18,7 @@ test('a node advertises the only routable address of its machine', (t) => {
   t.is(place({ listen: '0.0.0.0:7000' }, CONTAINER), '0.0.0.0 7000 as 172.18.0.5:7000');
 });
 
-test('a node that joins or listens on loopback advertises a loopback address', (t) => {
+test('a node advertises a loopback address if its join address or listen address is loopback', (t) => {
   t.is(place({}, CONTAINER, '127.0.0.2'), '127.0.0.1 6234 as 127.0.0.1:6234');
   t.is(place({ listen: '127.0.0.3' }, CONTAINER), '127.0.0.3 6234 as 127.0.0.3:6234');
 });
@@ -29,7 +29,7 @@ test('a node listens on all addresses if it advertises a host name, or else on t
   t.is(place({ advertise: '10.0.0.1' }, ['127.0.0.1', '10.0.0.1', '10.0.0.2']), '10.0.0.1 6234 as 10.0.0.1:6234');
 });
 
-test('a node with several routable addresses, or none, fails with an explanation', (t) => {
+test('a node without --advertise fails to start if its machine has several routable addresses, or none', (t) => {
   t.throws(() => place({}, [...LOCAL, '10.0.0.1', '172.17.0.1']), {
     message:
       "this machine has several addresses, 10.0.0.1 and 172.17.0.1; specify this node's address, for example: --advertise 10.0.0.1",
@@ -40,7 +40,7 @@ test('a node with several routable addresses, or none, fails with an explanation
   t.throws(() => place({ listen: '0.0.0.0:0' }, CONTAINER), { message: /--advertise HOST:PORT$/ });
 });
 
-test('a wildcard address is advertised as the specific listen address, or as loopback', (t) => {
+test('a node advertises its specific listen address, or loopback, instead of a wildcard such as 0.0.0.0', (t) => {
   const advertised = (options: Partial<PlaceOptions>, machine = CONTAINER): string =>
     resolveAddresses({ members: [], joins: [], port: 6234, ...options }, machine).address;
   t.is(advertised({ listen: '0.0.0.0' }), '127.0.0.1:6234');
@@ -53,7 +53,7 @@ test('a wildcard address is advertised as the specific listen address, or as loo
   t.is(place({ advertise: '0.0.0.0' }, [...LOCAL, '10.0.0.1', '10.0.0.2']), ':: 6234 as 127.0.0.1:6234');
 });
 
-test('wildcards in --peers are replaced too, so that all nodes still have the same list', (t) => {
+test('every node replaces 0.0.0.0 in --peers with the same loopback address', (t) => {
   const members = ['0.0.0.0:7001', '0.0.0.0:7002', '127.0.0.1:7000'];
   for (const own of members) {
     const found = resolveAddresses({ members, joins: [], port: 6234, listen: own, advertise: own }, CONTAINER);
@@ -61,7 +61,7 @@ test('wildcards in --peers are replaced too, so that all nodes still have the sa
   }
 });
 
-test('a node outside --peers needs --join, and takes no part in the bootstrap', (t) => {
+test('a node that is not listed in --peers fails to start without --join', (t) => {
   const options = { members: ['kv-0:6234', 'kv-1:6234'], port: 6234, listen: '0.0.0.0' };
   const joins = [parseJoinSource('dns:kv') as JoinSource];
   t.deepEqual(resolveAddresses({ ...options, joins, advertise: 'kv-1' }, CONTAINER).members, options.members);

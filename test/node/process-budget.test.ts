@@ -44,7 +44,7 @@ class Process {
   }
 }
 
-test('the process of a node with the default limit fits into its container', (t) => {
+test("a node with the default memory limit fits into its container's memory", (t) => {
   for (const size of [272, 384, 512, 1024, 65_536]) t.is(processBytesFor(defaultMemoryLimit(size * MIB)), size * MIB);
 });
 
@@ -58,7 +58,7 @@ test('garbage collection is forced only when the process is near its memory budg
   t.false(process.budget.isCrowded);
 });
 
-test('when untracked buffers use much memory, the node buffers less output for slow receivers', (t) => {
+test('a node buffers less output for slow clients when other buffers in its process use much memory', (t) => {
   const process = new Process(256);
   process.runAt(300);
   t.is(process.memory.bufferBytesMax, Number.POSITIVE_INFINITY);
@@ -85,7 +85,7 @@ test('a cache shrinks by up to 75% while the process is near its memory budget, 
   t.deepEqual(withheld, [0, 96, 192, 192, 0]);
 });
 
-test('near the process memory budget, writes are rejected but partition recovery is allowed', (t) => {
+test('a process that is low on memory rejects writes but still allows replicas to be restored', (t) => {
   const process = new Process(256);
   const { memory } = process;
   memory.pinnedBytes = 0;
@@ -113,7 +113,7 @@ test('a small cache also shrinks when the process nears its memory budget', (t) 
   t.true(process.memory.withheldBytes >= 32 * MIB);
 });
 
-test('near the process memory budget, exports get only their reserved memory', (t) => {
+test('a process that is low on memory limits exports to a fixed amount of memory', (t) => {
   const process = new Process(256);
   const { memory, budget } = process;
   memory.pinnedBytes = 0;

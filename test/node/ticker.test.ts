@@ -23,11 +23,11 @@ function ticksOf(forMs: number, heartbeats: readonly number[], stopAtMs = Number
   return ticks;
 }
 
-test('without a leader, a node ticks every 100 ms', (t) => {
+test("without a Raft leader, a node's periodic timer fires every 100 ms", (t) => {
   t.deepEqual(ticksOf(400, []), [100, 200, 300, 400]);
 });
 
-test("from any phase, the ticks align with the leader's heartbeats, and are 50 to 110 ms apart", (t) => {
+test("a node's periodic timer aligns itself with the Raft leader's heartbeats", (t) => {
   for (let phaseMs = 0; phaseMs < 100; phaseMs += 1) {
     const heartbeats = Array.from({ length: 12 }, (_, index) => phaseMs + 101 * index);
     const ticks = ticksOf(heartbeats.at(-1) as number, heartbeats);
@@ -36,19 +36,19 @@ test("from any phase, the ticks align with the leader's heartbeats, and are 50 t
   }
 });
 
-test('when the leader falls silent, only one tick is late', (t) => {
+test("a node's periodic timer fires late only once when the Raft leader's heartbeats stop", (t) => {
   t.deepEqual(ticksOf(500, [80, 180]), [80, 180, 290, 390, 490]);
 });
 
-test('a burst of heartbeats causes one tick', (t) => {
+test("a node's periodic timer fires only once for several heartbeats in quick succession", (t) => {
   t.deepEqual(ticksOf(100, [60, 60, 60, 61, 70]), [60]);
 });
 
-test('a stopped ticker ignores heartbeats', (t) => {
+test("heartbeats do not trigger a node's periodic timer after it is stopped", (t) => {
   t.deepEqual(ticksOf(500, [160, 260], 160), [100]);
 });
 
-test('after a slow tick, the next one waits 50 ms so that the node can handle I/O', (t) => {
+test("a node's periodic timer waits 50 ms after a slow run so that the node can handle I/O", (t) => {
   let nowMs = 0;
   const pending = new Set<{ atMs: number; run: () => void }>();
   const after = (afterMs: number, run: () => void): { cancel(): void } => {

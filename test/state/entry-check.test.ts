@@ -16,7 +16,7 @@ function isTaken(bytes: Buffer): boolean {
   return isEntry(bytes, 0, bytes.length);
 }
 
-test('L8: a release entry with an uploaded value is valid only with the STORE flag and a complete reference', (t) => {
+test('L8: a log entry that releases a lock and writes an uploaded value needs the STORE flag and an upload reference', (t) => {
   const reference = bodies.uploadReference(5, 70_000);
   const storing = entry(WriteKind.release, bodies.STORE | bodies.UPLOADED, reference);
   t.true(isTaken(storing));
@@ -26,7 +26,7 @@ test('L8: a release entry with an uploaded value is valid only with the STORE fl
   t.true(isTaken(entry(WriteKind.release, bodies.STORE, Buffer.from('v'))));
 });
 
-test('L9: a fenced write entry is valid only if both its fence and its payload are complete', (t) => {
+test('L9: a log entry for a write with a fencing token is rejected if the token or the payload is truncated', (t) => {
   const fence = bodies.fence(9n, 'lock');
   t.true(isTaken(entry(WriteKind.put, bodies.FENCED, Buffer.concat([Buffer.from('v'), fence]))));
   t.true(isTaken(entry(WriteKind.put, bodies.FENCED, fence)), 'an empty value');
@@ -41,7 +41,7 @@ test('L9: a fenced write entry is valid only if both its fence and its payload a
   t.false(isTaken(entry(WriteKind.put, uploaded, fence)), 'the upload reference is missing');
 });
 
-test('L7: an acquire entry is valid only if its lock options are absent or well-formed', (t) => {
+test('L7: a log entry that acquires a lock is rejected if its options are malformed', (t) => {
   const acquire = (payload: Uint8Array): boolean => isTaken(entry(WriteKind.acquire, 0, payload));
   const labelled = (label: string): Buffer => bodies.lockOf(3, { flow: 2 ** 32 - 1, delayMs: 2 ** 32 - 1, label });
   t.true(acquire(Buffer.alloc(0)), 'exclusive');
@@ -53,7 +53,7 @@ test('L7: an acquire entry is valid only if its lock options are absent or well-
   t.false(acquire(labelled('l'.repeat(256))), 'the label is too long');
 });
 
-test('L7: a lock conversion entry is valid only with a known target mode and a reference to a held lock', (t) => {
+test('L7: a log entry that changes the mode of a held lock must identify the lock and a known mode', (t) => {
   const convert = (payload: Uint8Array): boolean => isTaken(entry(WriteKind.acquire, 0, payload, 9n));
   t.true(convert(bodies.conversionOf(3, 0)));
   t.true(convert(bodies.conversionOf(0, -1)));
@@ -65,7 +65,7 @@ test('L7: a lock conversion entry is valid only with a known target mode and a r
   t.false(isTaken(entry(WriteKind.acquire, 0, bodies.conversionOf(3, 0))), 'the conversion refers to no grant');
 });
 
-test("L6: a release entry for a specific grant must end with the grant's sequence number", (t) => {
+test("L6: a log entry that releases a specific lock grant must end with the grant's sequence number", (t) => {
   const release = (flags: number, ...payload: Uint8Array[]): boolean =>
     isTaken(entry(WriteKind.release, bodies.NAMES_GRANT | flags, Buffer.concat(payload)));
   const grant = bodies.u32(5);
@@ -80,7 +80,7 @@ test("L6: a release entry for a specific grant must end with the grant's sequenc
   t.false(release(uploaded, grant));
 });
 
-test('L13: an entry that ends a lock delay is valid only with a complete, non-empty key', (t) => {
+test('L13: a log entry that ends the waiting time after a lost lock is rejected if its key is empty or truncated', (t) => {
   const end = (...fields: Uint8Array[]): Buffer =>
     Buffer.concat([Buffer.from([EntryKind.endDelay]), bodies.u48(1000), bodies.u64(9n), ...fields]);
   t.true(isTaken(end(bodies.bytes16(Buffer.from('key')))));
@@ -89,14 +89,14 @@ test('L13: an entry that ends a lock delay is valid only with a complete, non-em
   t.false(isTaken(end(bodies.u8(0))));
 });
 
-test('C7: a change feed entry is rejected if its action is unknown or its key is empty or too long', (t) => {
+test('C7: a log entry for a watch is rejected if its action is unknown or its key is empty or too long', (t) => {
   const feed = (...body: number[]): boolean => isTaken(Buffer.from([EntryKind.feed, ...bodies.u48(1000), ...body]));
   t.deepEqual([feed(1, 1), feed(2, 1, 97), feed(1, 0, 97)], [true, true, true]);
   t.deepEqual([feed(), feed(1), feed(1, 0), feed(0, 1, 97), feed(3, 1, 97)], [false, false, false, false, false]);
   t.false(feed(1, 1, ...Buffer.alloc(65_536)));
 });
 
-test('C1: a transaction entry is valid only if its operations are complete and include no get', (t) => {
+test('C1: a log entry for a transaction is rejected if an operation is truncated or is a `get`', (t) => {
   const payload = bodies.operationsPayload([[7, 'key']]);
   t.true(isTaken(entry(WriteKind.atomic, 0, payload)));
   t.true(isTaken(entry(WriteKind.atomic, bodies.FENCED, Buffer.concat([payload, bodies.fence(9n)]))));

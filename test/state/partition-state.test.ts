@@ -62,7 +62,7 @@ test('R22: a log entry of a session that has ended has no effect', (t) => {
   t.is(applied.state.locks.size, 0);
 });
 
-test('R22: the uploaded value of a log entry that has no effect is freed', (t) => {
+test('R22: a value that was uploaded in chunks is freed if the write that refers to it is ignored', (t) => {
   const applied = new Applied();
   applied.uploads.set(4, new Uint8Array(10));
   applied.write(WriteKind.put, '9.1', { sequence: 1, key: 'k', flags: UPLOADED, payload: uploadReference(4, 10) });
@@ -102,7 +102,7 @@ test('R22: a duplicated lock request joins the wait queue only once', (t) => {
   t.is(applied.write(WriteKind.acquire, '9.2', wait), ApplyStatus.busy);
 });
 
-test('R22: a late duplicate of a request whose reply the client has acknowledged has no effect', (t) => {
+test('R22: a late duplicate of a request has no effect once the client has acknowledged the reply', (t) => {
   const applied = new Applied();
   applied.attach('a');
   applied.write(WriteKind.put, '9.1', { sequence: 7, lowestUnanswered: 7, key: 'n', payload: '1' });

@@ -20,7 +20,7 @@ async function countUnderLock(cluster: SimulatedCluster, withLock: boolean): Pro
   if (sum !== '20') throw new Error(`the sum should be 20, not ${sum}`);
 }
 
-test('simulate runs user code against a cluster with injected faults', async (t) => {
+test('simulate() runs user code against a cluster with injected faults', async (t) => {
   const run = (cluster: SimulatedCluster): Promise<void> => countUnderLock(cluster, true);
   const result = await simulate({ seed: 1, nodes: 3, seconds: 5, faults: ['pauseNode', 'clog'], run });
   t.is(result.breach, null);
@@ -28,7 +28,7 @@ test('simulate runs user code against a cluster with injected faults', async (t)
   t.true(result.counters.faultCount > 0);
 });
 
-test('simulate reports a race in user code, and reproduces it with the same seed', async (t) => {
+test('simulate() reports a race in user code, and reproduces it with the same seed', async (t) => {
   const run = (cluster: SimulatedCluster): Promise<void> => countUnderLock(cluster, false);
   const first = await simulate({ seed: 1, seconds: 5, faults: [], run });
   t.false(first.ok);
@@ -39,18 +39,18 @@ test('simulate reports a race in user code, and reproduces it with the same seed
   t.is(String(second.error), String(first.error));
 });
 
-test('simulate reports user code that does not finish within the time limit', async (t) => {
+test('simulate() reports user code that does not finish within the time limit', async (t) => {
   const run = async (cluster: SimulatedCluster): Promise<void> => cluster.sleep(60_000);
   const { breach } = await simulate({ seed: 1, nodes: 1, seconds: 1, withinSeconds: 2, faults: [], run });
   t.is(breach?.rule, 'run did not end');
 });
 
-test('simulate rejects an invalid number of nodes', async (t) => {
+test('simulate() rejects an invalid number of nodes', async (t) => {
   const run = (): Promise<void> => Promise.resolve();
   await t.throwsAsync(simulate({ seed: 1, nodes: 0, run }), { message: /nodes must be a positive integer, got 0/ });
 });
 
-test('simulate compares the states of the replicas during a run', async (t) => {
+test('simulate() compares the states of the replicas during a run', async (t) => {
   const run = (cluster: SimulatedCluster): Promise<void> => cluster.sleep(3000);
   const { breach, counters } = await simulate({ seed: 1, nodes: 3, replicas: 3, faults: [], run });
   t.is(breach, null);

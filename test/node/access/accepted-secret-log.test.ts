@@ -3,7 +3,7 @@ import test from 'ava';
 import type { Log } from '../../../src/base/ports.ts';
 import { AcceptedSecretLog } from '../../../src/node/access/accepted-secret-log.ts';
 
-test('each client that uses the old secret is logged once, except the internal clients of members', (t) => {
+test("a login with the previous secret is logged once per client, except for the nodes' own clients", (t) => {
   const logged: unknown[] = [];
   const write: Log['write'] = (_level, _event, fields) => void logged.push(fields?.client);
   const log = new AcceptedSecretLog({ write } as Log, () => ['db1:6234']);

@@ -73,7 +73,7 @@ test('concurrent logins with a correct password hash it once and are not rate-li
   t.deepEqual([...new Set(answers), ...door.hashed], ['anna', 'right']);
 });
 
-test('wrong passwords or secrets block their source address temporarily, and no other address', async (t) => {
+test('repeated wrong passwords or secrets temporarily block only the address that sent them', async (t) => {
   for (const [wrong, right] of [
     [{ ...RIGHT, password: 'x' }, RIGHT],
     [{ secret: 'x' }, { secret: 'secret' }],
@@ -88,7 +88,7 @@ test('wrong passwords or secrets block their source address temporarily, and no 
   }
 });
 
-test('guessing many user names blocks the address, except for users that logged in from it before', async (t) => {
+test('an address that guesses many user names is blocked for all users except its earlier ones', async (t) => {
   const door = new Door();
   await door.knock(RIGHT);
   for (let count = 0; count < GUESSES_PER_SOURCE; count += 1) await door.knock({ name: `n${count}`, password: 'x' });
@@ -96,7 +96,7 @@ test('guessing many user names blocks the address, except for users that logged 
   t.is(await door.knock(RIGHT), 'anna');
 });
 
-test('the queue of password checks is bounded, and source addresses are served in turn', async (t) => {
+test('password checks wait in a bounded queue that serves source addresses round-robin', async (t) => {
   const [one, many] = [new Door(), new Door()];
   const guesses = Array.from({ length: 100 }, (_, count) => ({ name: `n${count}`, password: 'x' }));
   await Promise.all([...guesses.map((guess) => one.knock(guess)), one.knock(RIGHT, 'elsewhere')]);
@@ -115,12 +115,12 @@ test('a removed user loses all permissions, and its pending login fails', async 
   t.deepEqual([user.isValid, user.may('read', key), await answer], [false, false, 'KV_UNAUTHORIZED']);
 });
 
-test('the source of a login is its IPv4 address or its IPv6 /64 prefix', (t) => {
+test("logins are grouped by the client's IPv4 address or IPv6 /64 prefix", (t) => {
   const sources = ['10.0.0.1:5', '[::ffff:10.0.0.1]:6', '[2001:db8::1]:5', '2001:db8::7:8:9:a:5'].map(sourceOf);
   t.deepEqual(sources, ['10.0.0.1', '10.0.0.1', '2001:db8:0:0', '2001:db8:0:0']);
 });
 
-test('option fingerprints differ for each secret and for each run of a node', (t) => {
+test('the hashes by which nodes compare secret options differ for each secret and each process start', (t) => {
   const accessWith = (secret: string): Access => {
     const clock = { monotonicMs: () => 0, unixMs: () => 0 };
     const access = new Access(Buffer.from(secret), { crypto: simCrypto, clock }, { sessionKey: Buffer.from('key') });

@@ -52,7 +52,7 @@ test('a permission check reads the key at most twice, however many prefixes ther
   t.true(reads <= 2 * key.length, `${reads} reads`);
 });
 
-test('reloading a large users file yields often, and the old users apply until it completes', (t) => {
+test('reloading a large users file does not block the event loop, and the old users apply meanwhile', (t) => {
   const access = new Access(Buffer.from('secret'), { crypto: systemCrypto, clock: systemClock });
   const key = Buffer.from('old/1');
   access.replace({

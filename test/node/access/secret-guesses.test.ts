@@ -58,7 +58,7 @@ test('an address that is blocked for wrong secrets still admits known clients an
   t.is(logIn(node, nodeOf(node.node.context.identity.clusterId), SECRET), 'KV_WRONG_CLUSTER', 'told after the proof');
 });
 
-test('a client that repeats an old secret keeps getting KV_UNAUTHORIZED and blocks no other client', (t) => {
+test('a client that keeps sending an outdated secret does not get other clients blocked', (t) => {
   const node = guarded();
   for (const _ of [1, 2])
     t.deepEqual(

@@ -89,7 +89,7 @@ test('status counts each partition once, under its worst condition', (t) => {
   t.is(goesOnWithout, 0);
 });
 
-test('the reported fault tolerance is limited by both the voters and the replicas', (t) => {
+test('status computes how many nodes can fail from both the Raft voters and the partition replicas', (t) => {
   t.is(summaryOf(withMember(three, 2, { health: 'down' })).goesOnWithout, 0, 'two of three voters are the majority');
   const five = mapOf({ addresses: [...addresses, '10.0.0.4:6234', '10.0.0.5:6234'], replicas: 5, min: 2 });
   t.is(summaryOf(five).goesOnWithout, 1, 'three vote');
@@ -142,7 +142,7 @@ test('members are listed oldest first, with their replica counts and Raft roles'
   );
 });
 
-test('the partition list can be filtered by node or to lost partitions', (t) => {
+test("the partition list can show only one node's partitions, or only those that lost their data", (t) => {
   const lost = { sinceMs: 5, keepers: addresses.slice(1), waitMs: 9 };
   let clusterMap = mapOf({ addresses, replicas: 1, min: 1, partitions: 8 });
   clusterMap = withPartition(clusterMap, 3, { primary: NO_MEMBER, isr: [], lost });
@@ -186,7 +186,7 @@ test('a long partition list is paged, and each partition appears exactly once', 
   t.deepEqual(ask<PartitionsAnswer>(clusterMap, { command: 'partitions', from: 2 ** 40 }).partitions, []);
 });
 
-test('R17: a primary transfer is requested only if the target is up and in sync', (t) => {
+test('R17: a request to move a primary is accepted only if the destination node is up and in sync', (t) => {
   const asked: (readonly [number, number])[] = [];
   const requestTransfer = (partition: number, to: number): null => {
     asked.push([partition, to]);
@@ -242,7 +242,7 @@ test('R17: a primary transfer is requested only if the target is up and in sync'
   t.is(asked.length, 3, 'an impossible transfer is not requested');
 });
 
-test('R9: forced recovery needs a state directory and no commander; a dry run changes nothing', (t) => {
+test('R9: forced recovery is rejected if the cluster has a Raft leader or the node has no state directory', (t) => {
   let recoveries = 0;
   const recover = (isTrial: boolean): null => {
     if (!isTrial) recoveries += 1;
@@ -321,7 +321,7 @@ test('a malformed cluster request fails with KV_BAD_REQUEST', (t) => {
   );
 });
 
-test('settings that are out of range or too new for a member are rejected and not proposed', (t) => {
+test('a settings change is rejected if a value is out of range or a member is too old to support it', (t) => {
   const extras = { propose: () => t.fail() };
   for (const change of [{ replicas: 0 }, { replicas: 8 }, { replaceAfterMs: 2 ** 32 }]) {
     t.throws(() => ask(three, { command: 'settings', ...change }, extras), { code: 'KV_USAGE' });

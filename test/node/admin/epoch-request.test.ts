@@ -26,7 +26,7 @@ scenario(
 );
 
 scenario(
-  'S26: raising epochs to more than a day ahead of the clock is rejected and changes nothing',
+  'S26: `raiseEpochs()` rejects an epoch that is more than a day ahead of the current Unix time',
   {},
   async (t, c) => {
     const before = c.map.partitions[0]?.epoch as number;

@@ -6,7 +6,7 @@ const CURE = /run: keyval cluster settings on-loss=empty$/;
 const NOTICE = 'cluster has no store';
 
 scenario(
-  'after a full restart without a store, nodes are not ready until an operator allows empty partitions',
+  'after all nodes of an in-memory cluster restart, none is ready until an operator accepts the data loss',
   { partitions: 4 },
   async (t, c) => {
     t.is(c.logged(NOTICE).length, 3);
@@ -28,13 +28,21 @@ scenario(
   },
 );
 
-scenario('a cluster with a store does not warn about a full restart', { store: LOCAL_BEHIND }, async (t, c) => {
-  await c.killAndStart();
-  t.deepEqual(c.logged(NOTICE), []);
-});
+scenario(
+  'a cluster with a durable store logs no warning that restarting all nodes would lose its data',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await c.killAndStart();
+    t.deepEqual(c.logged(NOTICE), []);
+  },
+);
 
-scenario('a single node warns about a full restart once a second node joins it', { nodes: 1 }, async (t, c) => {
-  t.deepEqual(c.logged(NOTICE), []);
-  await c.start([c.sim.addSeat('')]);
-  t.regex(String(c.logged(NOTICE)[0]?.effect), CURE);
-});
+scenario(
+  'an in-memory node warns about the effect of restarting all nodes only once a second node joins',
+  { nodes: 1 },
+  async (t, c) => {
+    t.deepEqual(c.logged(NOTICE), []);
+    await c.start([c.sim.addSeat('')]);
+    t.regex(String(c.logged(NOTICE)[0]?.effect), CURE);
+  },
+);

@@ -85,7 +85,7 @@ test('metrics report the expiry time of the TLS certificate', async (t) => {
   t.is(series.keyval_tls_certificate_expiry_timestamp_seconds, validToDate.getTime() / 1000);
 });
 
-test('alert rules and the manual name only series that exist', async (t) => {
+test('the alert rules and the manual mention only metrics that exist', async (t) => {
   const { text } = await scrape(await readyNode(t));
   const names = [ALERTS, 'docs/operations/metrics.md'].flatMap(
     (file) => readFileSync(file, 'utf8').match(/\bkeyval_\w+/g) ?? [],

@@ -79,7 +79,7 @@ test('a lock listing with a cursor beyond the last partition returns an empty fi
   }
 });
 
-test('a lock listing with a cursor of an unknown epoch fails with KV_NOT_FOUND', async (t) => {
+test('a lock listing fails with KV_NOT_FOUND if its cursor does not come from the current primary', async (t) => {
   for (const place of [
     { partition: 2 ** 31 - 1, slot: 2 ** 31 - 1 },
     { partition: 3, slot: 1 },
@@ -131,7 +131,7 @@ test('inspecting a lock with 1000 waiters returns the first 100 and the total co
   );
 });
 
-test('L14: the lock listing sorts a shared lock by its oldest holder', async (t) => {
+test('L14: the lock listing sorts a shared lock by the age of its oldest holder', async (t) => {
   await using one = await kv.lock('shared: old', { mode: 'concurrent-write' });
   await sleep(20);
   await using _between = await kv.lock('shared: young');

@@ -30,19 +30,19 @@ test('a member that serves its partitions is ready', (t) => {
   t.is(partitionWithoutPrimary(founded), null);
 });
 
-test('a node stays ready while one partition is lost and waits for an operator', (t) => {
+test('a node stays ready while one partition has lost its data and waits for an operator', (t) => {
   const lost = { sinceMs: 1, keepers: ['10.0.0.1:1'], waitMs: 0 };
   const clusterMap = withPartition(founded, 2, { primary: NO_MEMBER, isr: [], eligible: [], lost });
   t.deepEqual(readiness(memberOf(clusterMap)), []);
   t.regex(String(partitionWithoutPrimary(clusterMap)), /^partition 2 is lost .* on-loss=empty$/);
 });
 
-test('a node stays ready while a partition of other nodes has no primary', (t) => {
+test('a node stays ready while a partition that it does not host has no primary', (t) => {
   const clusterMap = withPartition(founded, 2, { primary: NO_MEMBER, isr: [1, 2], eligible: [] });
   t.deepEqual(readiness(memberOf(clusterMap)), []);
 });
 
-test('a node is not ready while a replica lags, a takeover is pending, or no commander is reachable', (t) => {
+test('a node is not ready while its replica lags, it is still becoming primary, or it reaches no Raft leader', (t) => {
   const behind = withPartition(founded, 2, { primary: 1, isr: [0, 1] });
   t.regex(readiness(memberOf(behind)).join(), /^1 partition assigned to this node is not in sync yet$/);
   t.regex(

@@ -60,7 +60,7 @@ test('malformed LOAD requests are rejected, and the connection stays open', asyn
 });
 
 for (const workerThreads of [0, 1]) {
-  test(`rows that a load has not started by its deadline are reported as failed (${workerThreads} threads)`, async (t) => {
+  test(`a bulk load reports the rows that it has not started by its deadline as failed (${workerThreads} threads)`, async (t) => {
     const listen = `127.0.0.1:${26_810 + workerThreads}`;
     await startedNode(t, { peers: [listen, '127.0.0.2:26819'], listen, partitions: 4, workerThreads });
     const client = await raw(t, listen);
@@ -74,7 +74,7 @@ for (const workerThreads of [0, 1]) {
   });
 }
 
-test('a fifth concurrent load on one connection is rejected; other connections are unaffected', async (t) => {
+test('a fifth concurrent bulk load on one connection is rejected', async (t) => {
   const node = await waitingNode(t, 26820);
   const [greedy, other] = [await raw(t, node.address), await raw(t, node.address)];
   for (const id of [1, 2, 3, 4, 5]) greedy.send('LOAD', id, load(rows(5), 1000));
@@ -85,7 +85,7 @@ test('a fifth concurrent load on one connection is rejected; other connections a
   for (const id of [1, 2, 3, 4]) t.is(loaded(await greedy.reply(id)).failed, 5);
 });
 
-test('a client that disconnects during its loads does not block the loads of other clients', async (t) => {
+test('a client that disconnects during a bulk load does not block the bulk loads of other clients', async (t) => {
   const node = await waitingNode(t, 26821);
   const [gone, other] = [await raw(t, node.address), await raw(t, node.address)];
   for (const id of [1, 2, 3, 4]) gone.send('LOAD', id, load(rows(500)));
@@ -95,7 +95,7 @@ test('a client that disconnects during its loads does not block the loads of oth
   t.is(loaded(await other.request('LOAD', 1, load(rows(5), 300))).failed, 5);
 });
 
-test('a stopping node replies to its pending loads', async (t) => {
+test('a stopping node replies to its pending bulk loads', async (t) => {
   const node = await waitingNode(t, 26822);
   const client = await raw(t, node.address);
   client.send('LOAD', 1, load(rows(1000)));
@@ -107,7 +107,7 @@ test('a stopping node replies to its pending loads', async (t) => {
   await client.closed;
 });
 
-test('a short load is not delayed behind a long load of another connection', async (t) => {
+test('a short bulk load does not wait for a long one on another connection', async (t) => {
   const node = await readyNode(t, { partitions: 4, workerThreads: 0 });
   const [first, second] = [await raw(t, node.address), await raw(t, node.address)];
   await first.request('LOAD', 1, load(rows(1)));
@@ -119,7 +119,7 @@ test('a short load is not delayed behind a long load of another connection', asy
   t.deepEqual(order, ['short 10', 'long 20000']);
 });
 
-test('a load that exceeds the memory limit is rejected', async (t) => {
+test('a bulk load that exceeds the memory limit is rejected', async (t) => {
   const node = await readyNode(t, { maxMemoryBytes: 900_000, partitions: 4 });
   const client = await raw(t, node.address);
   const reply = await client.request('LOAD', 1, load(`${' '.repeat(1_000_000)}\n`));
@@ -206,7 +206,7 @@ class Bench {
 /** Waits until the callbacks of all resolved promises have run. */
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test('no row is written if the client disconnects while a worker thread parses its load', async (t) => {
+test('a bulk load writes no row if its client disconnects while a worker thread parses the rows', async (t) => {
   const bench = new Bench({ threads: true });
   await bench.load(rows(100));
   bench.gone();
@@ -223,7 +223,7 @@ const longRows: string = Array.from({ length: 90 }, (_, at) => `{"key":"k${at}",
 );
 
 for (const code of ['KV_DEADLINE', 'KV_STOPPING'] as const) {
-  test(`after ${code}, a load starts no further chunk and reports each remaining row as failed`, async (t) => {
+  test(`after ${code}, a bulk load stops writing and reports each remaining row as failed`, async (t) => {
     const bench = new Bench();
     await bench.load(longRows);
     bench.turns();
@@ -242,7 +242,7 @@ for (const code of ['KV_DEADLINE', 'KV_STOPPING'] as const) {
   });
 }
 
-test('a load that is queued behind another load fails at its deadline', async (t) => {
+test('a bulk load fails if its deadline passes while it is queued behind another one', async (t) => {
   const bench = new Bench();
   await bench.load(rows(100));
   bench.turns();
@@ -255,7 +255,7 @@ test('a load that is queued behind another load fails at its deadline', async (t
   t.like(bench.result(), { rows: 0, failed: 3 });
 });
 
-test('rows in flight fail with KV_STOPPING when the node closes its internal client', async (t) => {
+test('the pending rows of a bulk load fail with KV_STOPPING when the node shuts down', async (t) => {
   const bench = new Bench();
   await bench.load(rows(1));
   bench.turns();
@@ -264,7 +264,7 @@ test('rows in flight fail with KV_STOPPING when the node closes its internal cli
   t.is(bench.result()?.failures[0]?.code, 'KV_STOPPING');
 });
 
-test('a node that stops before its bulk writer has opened fails loads with KV_STOPPING', async (t) => {
+test('a bulk load fails with KV_STOPPING if the node stops before it could start writing', async (t) => {
   const bench = new Bench({ opens: false });
   await bench.load(rows(1));
   void bench.requests.stop();
@@ -274,7 +274,7 @@ test('a node that stops before its bulk writer has opened fails loads with KV_ST
   t.deepEqual(bench.caller.read(), ['1 FAIL KV_STOPPING']);
 });
 
-test('a stopping node fails a load with KV_AMBIGUOUS if its rows never complete', async (t) => {
+test('a stopping node fails a bulk load with KV_AMBIGUOUS if its writes get no reply', async (t) => {
   const bench = new Bench();
   await bench.load(rows(1));
   bench.turns();

@@ -169,7 +169,7 @@ function hash(revision: bigint, timeLeftMs: number = PLENTY_MS): Buffer {
   return Buffer.concat([u32(timeLeftMs), u8(1), u16(0), u64(revision), u16(0)]);
 }
 
-test("HASH returns a partition's hash at the requested revision, unless that revision has passed", (t) => {
+test("a HASH request returns a partition's checksum at a given revision, unless the partition is past it", (t) => {
   const { node, caller } = subject();
   caller.put('a', '1');
   const now = Buffer.from((caller.ask('HASH', hash(0n))[0] as DecodedFrame).body);
@@ -194,7 +194,7 @@ test("HASH returns a partition's hash at the requested revision, unless that rev
   t.is((decodeChunks([other.connection.received()])[0] as DecodedFrame).body[0], 3);
 });
 
-test('malformed XPRT and HASH requests are rejected, and the connection stays open', (t) => {
+test('malformed export (XPRT) and checksum (HASH) requests are rejected, and the connection stays open', (t) => {
   const { caller } = subject();
   const refused = (opcode: string, ...parts: Buffer[]): string | null =>
     answerOf(caller.ask(opcode, Buffer.concat(parts))).error;
@@ -213,7 +213,7 @@ test('malformed XPRT and HASH requests are rejected, and the connection stays op
   t.is(caller.export().error, null);
 });
 
-test('XPRT and HASH fail immediately with KV_NO_QUORUM while the partition is not served', (t) => {
+test('export and checksum requests fail immediately with KV_NO_QUORUM while the partition is unavailable', (t) => {
   const { node, caller } = subject();
   caller.put('a', '1');
   const none = bytes16(Buffer.alloc(0));

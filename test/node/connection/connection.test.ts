@@ -64,7 +64,7 @@ function pong(connection: Connection, bytes: number): void {
 
 const pings = (...ids: number[]): Uint8Array => new Uint8Array(Buffer.concat(ids.map((id) => frame('PING', id))));
 
-test('every frame of a chunk goes to the handler, in order', (t) => {
+test('a connection passes all frames of one socket read to its handler, in order', (t) => {
   const { connection, recorder } = bench();
   const bytes = pings(1, 2, 3);
   connection.received(bytes.subarray(0, 20));
@@ -88,7 +88,7 @@ test('before login, a frame above the login size limit is rejected', (t) => {
   t.deepEqual(recorder.events, [`length ${LOGIN_FRAME_LENGTH_MAX + 1}`]);
 });
 
-test('an invalid frame length gets a reply, and then the connection ends', async (t) => {
+test('a connection sends an error and closes when it receives an invalid frame length', async (t) => {
   const { connection, channel, manual, recorder } = bench();
   connection.received(Buffer.concat([pings(1), frame('PING', 2, Buffer.alloc(0), 7), pings(3)]));
   t.deepEqual(recorder.events, ['PING 1', 'length 7']);
@@ -109,7 +109,7 @@ test('frames that arrive after endSoon() are ignored', async (t) => {
   t.true(channel.ended);
 });
 
-test('endSoon() sends the queued output before it ends the channel', async (t) => {
+test('endSoon() sends the queued output before it closes the socket', async (t) => {
   const { connection, channel, manual } = bench();
   channel.holds = true;
   pong(connection, 10);
@@ -131,7 +131,7 @@ test('a destroyed connection handles no further frames', (t) => {
   t.true(channel.destroyed);
 });
 
-test('the handler is notified only once that the channel has closed', (t) => {
+test('a connection notifies its handler only once when the socket closes', (t) => {
   const { connection, recorder } = bench();
   connection.ended(new Error('reset'));
   connection.ended(null);
@@ -173,7 +173,7 @@ test('frames that were buffered during a pause are handled when the output drain
   t.false(channel.paused);
 });
 
-test('a paused connection resumes even if its channel never emits a drain event', (t) => {
+test('a paused connection resumes even if its socket never emits a drain event', (t) => {
   const { connection, channel, manual, recorder } = bench();
   recorder.onFrame = () => pong(connection, QUEUE_PAUSE_BYTES);
   connection.received(pings(1, 2, 3));
@@ -201,7 +201,7 @@ test('a connection stays paused until its unsent output falls below the limit', 
   t.is(recorder.events.length, 4);
 });
 
-test('links between nodes are never paused by unsent output', (t) => {
+test('a connection between nodes keeps reading however much of its output is unsent', (t) => {
   const { connection, channel, recorder } = bench();
   connection.peer = 0;
   recorder.onFrame = () => pong(connection, QUEUE_PAUSE_BYTES);
@@ -228,7 +228,7 @@ test('a client times out if it reads none of its pending replies for too long', 
   t.is(connection.overdue, 'the client is not reading its replies');
 });
 
-test('a link between nodes does not time out while its output keeps being sent', (t) => {
+test('a connection between nodes does not time out while its output makes progress', (t) => {
   const { connection, manual, clock } = bench();
   connection.peer = 0;
   for (let times = 0; times < 5; times += 1) {
@@ -248,7 +248,7 @@ test('a connection is marked for closing as soon as its unsent output exceeds th
   t.is(connection.overdue, 'the client is not reading its replies');
 });
 
-test('a partly received frame must complete within a timeout that starts anew for each frame', (t) => {
+test('the timeout for receiving the rest of a partial frame restarts for each frame', (t) => {
   const { connection, clock } = bench();
   connection.decoder.lengthMax = 1000;
   const bytes = Buffer.concat([frame('PING', 1, Buffer.alloc(100)), frame('PING', 2, Buffer.alloc(100))]);
@@ -282,7 +282,7 @@ function manualShare(): { share: FairShare; endTurn: () => void } {
   return { share, endTurn: () => turns.shift()?.() };
 }
 
-test('frames beyond the budget of one event-loop turn are handled in later turns, in order', (t) => {
+test('a connection defers frames to later event-loop iterations when too many arrive together', (t) => {
   const { share, endTurn } = manualShare();
   const { connection, channel, recorder } = bench(share);
   const count = 3 * TURN_UNITS;
@@ -304,7 +304,7 @@ test('frames beyond the budget of one event-loop turn are handled in later turns
   t.is(share.waiting, 0);
 });
 
-test('data that arrives on a paused connection is queued behind its backlog', (t) => {
+test('new frames on a throttled connection are handled after the frames that are already waiting', (t) => {
   const { share, endTurn } = manualShare();
   const { connection, recorder } = bench(share);
   connection.received(pings(...Array.from({ length: TURN_UNITS + 1 }, () => 1)));
@@ -327,7 +327,7 @@ test('a connection with few frames is handled immediately while a busy one waits
   t.is(light.recorder.events.length, 3 + IMMEDIATE_UNITS, 'only a small allowance is handled immediately');
 });
 
-test('large replies reduce how many requests a connection may run per event-loop turn', (t) => {
+test('a connection runs fewer requests per event-loop iteration when its replies are large', (t) => {
   const { share } = manualShare();
   const { connection, recorder } = bench(share);
   recorder.onFrame = () => pong(connection, 256 * (TURN_UNITS / 4));
@@ -335,7 +335,7 @@ test('large replies reduce how many requests a connection may run per event-loop
   t.is(recorder.events.length, 4);
 });
 
-test('a waiting connection whose output fills up is handled only after the output drains', (t) => {
+test('a throttled connection with a full output buffer runs no request until the buffer drains', (t) => {
   const { share, endTurn } = manualShare();
   const { connection, channel, manual, recorder } = bench(share);
   channel.holds = true;
@@ -350,7 +350,7 @@ test('a waiting connection whose output fills up is handled only after the outpu
   t.false(channel.paused);
 });
 
-test('a connection that closes while it waits for its turn leaves the queue', (t) => {
+test('a throttled connection leaves the scheduling queue when it closes', (t) => {
   const { share, endTurn } = manualShare();
   const { connection, recorder } = bench(share);
   connection.received(pings(...Array.from({ length: TURN_UNITS + 2 }, () => 1)));
@@ -360,7 +360,7 @@ test('a connection that closes while it waits for its turn leaves the queue', (t
   t.is(recorder.events.length, TURN_UNITS + 1, 'its end');
 });
 
-test('a connection is queued only once, even if its channel delivers data synchronously on resume', (t) => {
+test('a throttled connection is queued only once, even if its socket delivers data synchronously on resume', (t) => {
   const { share, endTurn } = manualShare();
   const { connection, channel, recorder } = bench(share);
   const held = Array.from({ length: 20 }, () => pings(...Array.from({ length: 2 * TURN_UNITS }, () => 1)));

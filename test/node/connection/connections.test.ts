@@ -57,7 +57,7 @@ function owe(connection: Connection, bytes: number): void {
   connection.frames.end();
 }
 
-test('above the limit of unauthenticated connections, the oldest is closed and clients are unaffected', (t) => {
+test('a node closes the oldest unauthenticated connection when there are too many of them', (t) => {
   const { connections, client } = bench();
   const known = client();
   const channels = Array.from({ length: UNAUTHENTICATED_MAX + 1 }, () => {
@@ -72,7 +72,7 @@ test('above the limit of unauthenticated connections, the oldest is closed and c
   t.false(known.channel.destroyed);
 });
 
-test('clients are counted until they close', (t) => {
+test('a client counts as connected until its connection closes', (t) => {
   const { connections, client } = bench();
   const { connection } = client();
   client();
@@ -81,7 +81,7 @@ test('clients are counted until they close', (t) => {
   t.deepEqual([connections.clients, connections.size], [1, 1]);
 });
 
-test('while total unsent output is high, every connection pauses at a lower threshold', (t) => {
+test("connections stop reading sooner while the node's total unsent output is high", (t) => {
   const { client, sweep, manual } = bench();
   const one = client();
   const other = client();
@@ -116,7 +116,7 @@ test('when total unsent output exceeds its limit, the connection with the larges
   ]);
 });
 
-test('H9: near the process memory budget, the client with most unsent replies is dropped immediately', (t) => {
+test('H9: a process that is low on memory immediately disconnects the client with the most unsent replies', (t) => {
   const { connections, client, dropped } = bench({ bufferBytesMax: 1_000_000 });
   const [large, small] = [client(), client()];
   owe(large.connection, 900_000);

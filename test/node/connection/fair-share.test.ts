@@ -30,11 +30,11 @@ function bench(): { share: FairShare; turns: (() => void)[]; endTurn: () => void
   return { share, turns, endTurn: () => turns.shift()?.() };
 }
 
-test('a frame costs one work unit, plus one for every 256 bytes', (t) => {
+test('the scheduler charges a connection one work unit per frame, plus one per 256 bytes', (t) => {
   t.deepEqual([0, 255, 256, 65_536].map(unitsOf), [1, 1, 2, 257]);
 });
 
-test('a connection may use the entire work budget of an event-loop turn if no other one waits', (t) => {
+test('a connection can use the entire work budget of an event-loop iteration if no other one waits', (t) => {
   const { share, turns } = bench();
   t.is(share.allowance, TURN_UNITS);
   share.charge(10);
@@ -45,14 +45,14 @@ test('a connection may use the entire work budget of an event-loop turn if no ot
   t.is(turns.length, 1);
 });
 
-test('the work budget is restored at the end of each event-loop turn', (t) => {
+test('the work budget for requests is refilled after each event-loop iteration', (t) => {
   const { share, endTurn } = bench();
   share.charge(TURN_UNITS);
   endTurn();
   t.is(share.allowance, TURN_UNITS);
 });
 
-test('a waiting connection is served in every turn until its work is done', (t) => {
+test('a waiting connection is served in every event-loop iteration until its work is done', (t) => {
   const { share, turns, endTurn } = bench();
   const eater = new Eater(2.5 * TURN_UNITS);
   share.wait(eater);
@@ -62,7 +62,7 @@ test('a waiting connection is served in every turn until its work is done', (t) 
   t.is(turns.length, 0, 'then nothing is scheduled any more');
 });
 
-test('waiting connections split the work budget of an event-loop turn equally', (t) => {
+test('waiting connections split the work budget of an event-loop iteration equally', (t) => {
   const { share, endTurn } = bench();
   const eaters = Array.from({ length: 4 }, () => new Eater(Number.POSITIVE_INFINITY));
   for (const eater of eaters) share.wait(eater);
@@ -73,7 +73,7 @@ test('waiting connections split the work budget of an event-loop turn equally', 
   );
 });
 
-test('3000 waiting connections are all served without exceeding the work budget per event-loop turn', (t) => {
+test('3000 waiting connections are all served without exceeding the work budget of any event-loop iteration', (t) => {
   const { share, endTurn } = bench();
   const eaters = Array.from({ length: 3000 }, () => new Eater(Number.POSITIVE_INFINITY));
   for (const eater of eaters) share.wait(eater);
@@ -115,7 +115,7 @@ test('waiting connections are throttled while the node is congested, and resume 
   t.is(later.served.length, 1);
 });
 
-test('the work budget per event-loop turn shrinks while requests are slow, and grows back afterwards', (t) => {
+test('a node does less work per event-loop iteration while requests are slow', (t) => {
   const turns: (() => void)[] = [];
   const served: number[] = [];
   let [nowMs, msPerUnit, hurries] = [0, 1, 0];

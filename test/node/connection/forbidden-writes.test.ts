@@ -29,7 +29,7 @@ test('a denied write does not affect the write order in another session or parti
     t.deepEqual(bypassed([encode(2, null, other)], encode(3, 2)), encode(3, 2));
 });
 
-test('a denied write is forgotten once its retry is allowed, or after 256 more denied writes', (t) => {
+test('a node stops tracking a denied write after a permitted retry, or after 256 more denied writes', (t) => {
   t.deepEqual(bypassed([encode(2, null)], encode(2, null), encode(3, 2)), encode(3, 2));
   const many = Array.from({ length: 257 }, (_, index) => encode(index + 1, null));
   t.deepEqual(bypassed(many, encode(300, 1)), encode(300, 1));

@@ -35,9 +35,9 @@ async function stored(key: string): Promise<string> {
 
 for (const [who, parts] of [
   ['another client', { owner: OTHER }],
-  ['a client that has named no session', {}],
+  ['a client without a session of its own', {}],
 ] as const) {
-  test.serial(`L6: ${who} cannot write or lock in a foreign session, on any partition`, async (t) => {
+  test.serial(`L6: ${who} cannot write or lock with another client's session, on any partition`, async (t) => {
     const thief = await RawClient.login(near, parts);
     for (const key of keys) {
       const session = new RawSession(victim, PARTITIONS);
@@ -70,7 +70,7 @@ for (const [who, parts] of [
   });
 }
 
-test.serial('L3: a client cannot attach, renew or close the session of another owner', async (t) => {
+test.serial('L3: a client cannot use, renew or close a session that belongs to another client', async (t) => {
   const session = new RawSession(victim, PARTITIONS);
   const [key = ''] = keys;
   await session.attachment(key);
@@ -85,7 +85,7 @@ test.serial('L3: a client cannot attach, renew or close the session of another o
 });
 
 test.serial(
-  'a connection that logged in without an owner adopts the owner of the first session it renews',
+  'a new connection without a client identity can write with a session after it has renewed that session',
   async (t) => {
     const session = new RawSession(victim, PARTITIONS);
     const [key = ''] = keys;

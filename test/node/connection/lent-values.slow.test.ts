@@ -7,7 +7,7 @@ import { until } from '../../../tools/until.ts';
 import { frame, getk } from '../../helpers/bodies.ts';
 import { readyNode } from '../../helpers/node.ts';
 
-test('a slow reader is disconnected when replies hold too much memory for overwritten values', (t) => {
+test('a slow reader is disconnected when unsent replies keep too many overwritten values in memory', (t) => {
   const time = new ManualTime();
   const lent = new LentValues(time, { bufferBytesMax: 10, budget: null });
   const [old, shared] = [new Uint8Array(8), new Uint8Array(8)];
@@ -26,7 +26,7 @@ test('a slow reader is disconnected when replies hold too much memory for overwr
   t.deepEqual([...cut], [0]);
 });
 
-test('a reader of a replaced value is disconnected only after a grace period', (t) => {
+test('a client that stalls while reading an overwritten value is disconnected only after 2 seconds', (t) => {
   const time = new ManualTime();
   let cuts = 0;
   const loan = { value: new Uint8Array(11), isStored: () => false, cutOff: () => cuts++ };

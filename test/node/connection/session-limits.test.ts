@@ -26,7 +26,7 @@ test('sessions per connection are limited, and closing a session frees its slot'
   client.destroy();
 });
 
-test('new sessions are rejected with KV_OUT_OF_MEMORY when their reserve is used up; reads continue', async (t) => {
+test('a node that is out of memory rejects new sessions with KV_OUT_OF_MEMORY but still serves reads', async (t) => {
   const node = await readyNode(t, { maxMemoryBytes: 64 * 1024, partitions: 256 });
   const client = await RawClient.login(node.address);
   let attached = 0;

@@ -19,7 +19,7 @@ function refuses(t: ExecutionContext, code: KeyvalError['code'], run: () => unkn
   t.is(t.throws<KeyvalError>(run)?.code, code);
 }
 
-test('chunks that arrive in order form a value that can be taken once', (t) => {
+test('the chunks of an upload are joined into one value, which can be retrieved only once', (t) => {
   const uploads = newUploads();
   t.false(piece(uploads, 9, 8, 0, Buffer.from('one')));
   t.is(uploads.take(9), null);
@@ -29,7 +29,7 @@ test('chunks that arrive in order form a value that can be taken once', (t) => {
   t.is(uploads.take(9), null);
 });
 
-test('the announced size of an upload counts as memory until it is taken or dropped', (t) => {
+test('the declared size of an upload counts as used memory until the upload is retrieved or dropped', (t) => {
   const uploads = newUploads();
   piece(uploads, 1, 100, 0, Buffer.alloc(10));
   piece(uploads, 2, 50, 0, Buffer.alloc(50));

@@ -72,7 +72,7 @@ function runApart(seed: number): Outcome {
   return { clusters, crashes, wiped };
 }
 
-test('H17: two groups of nodes that start separated and crash never bootstrap two clusters', (t) => {
+test('H17: two groups of nodes never bootstrap two clusters, despite a network partition and crashes', (t) => {
   let crashes = 0;
   let wiped = 0;
   for (let seed = 1; seed <= 60; seed += 1) {
@@ -94,7 +94,7 @@ function waitsFor(world: World, address: string): string {
   return world.node(address).plane?.status.waitsFor ?? '';
 }
 
-test('fewer nodes than --expect do not bootstrap, and report how many are missing', (t) => {
+test('nodes wait and report how many are missing while fewer than --expect are running', (t) => {
   const world = worldOf(3, 2);
   world.run(5000);
   t.deepEqual(world.clusters, []);
@@ -104,7 +104,7 @@ test('fewer nodes than --expect do not bootstrap, and report how many are missin
   t.is(world.clusters.length, 1);
 });
 
-test('H17: twice as many nodes as --expect do not bootstrap, and report the fix', (t) => {
+test('H17: nodes do not bootstrap a cluster when twice as many as --expect are running', (t) => {
   const world = worldOf(3, 6);
   world.run(5000);
   t.deepEqual(world.clusters, []);
@@ -117,7 +117,7 @@ test('H17: twice as many nodes as --expect do not bootstrap, and report the fix'
   t.is(world.clusters.length, 1);
 });
 
-test('H17: the other nodes bootstrap if one node crashes at any step', (t) => {
+test('H17: the remaining nodes bootstrap a cluster if one node crashes at any step of the bootstrap', (t) => {
   const events = eventsUntilFounded();
   for (let at = 1; at < events; at += 3) {
     const world = worldOf(3, 4);

@@ -31,7 +31,7 @@ test('nodes with the same peer list bootstrap one cluster, and all become voters
   );
 });
 
-test('of nine initial members, seven become voters, always including the witness', (t) => {
+test('a cluster of nine initial members gets seven Raft voters, including its witness (vote-only node)', (t) => {
   const addresses = Array.from({ length: 9 }, (_, place) => `n${place}:1`);
   const world = new World();
   for (const address of addresses) {
@@ -95,7 +95,7 @@ for (const [name, opcode] of [
   ['FNDA', FNDA],
   ['FNDC', FNDC],
 ] as const) {
-  test(`bootstrap completes although a broken link loses a ${name} frame`, (t) => {
+  test(`bootstrap completes although a dropped connection loses a ${name} frame`, (t) => {
     const world = World.of(ABC, 3);
     let left = 2;
     for (const node of world.nodes.values()) {
@@ -127,7 +127,7 @@ test('nodes with different peer lists do not bootstrap, and log the mismatch', (
   t.is(world.clusters.length, 1);
 });
 
-test('nodes with different options do not bootstrap, and name the option', (t) => {
+test('nodes with different options do not bootstrap, and report which option differs', (t) => {
   const world = new World();
   world.add('a:1', { founders: ['a:1', 'b:1'], settings: { partitions: 8 } });
   world.add('b:1', { founders: ['a:1', 'b:1'] });
@@ -154,7 +154,7 @@ test('a node that waits to bootstrap names the missing peer', (t) => {
   settled(world);
 });
 
-test('a node that has agreed to bootstrap with one node does not bootstrap with another', (t) => {
+test('a node that has accepted one bootstrap proposal does not form a different cluster after a restart', (t) => {
   const world = new World();
   world.add('a:1', { founders: ABC });
   world.add('b:1', { founders: ABC });
@@ -186,7 +186,7 @@ test('a node without a state directory bootstraps only with --new', (t) => {
   t.is(world.node('a:1').plane?.clusterMap?.partitions[0]?.locksFromMs, 0);
 });
 
-test('a witness alone does not bootstrap a cluster', (t) => {
+test('a witness (vote-only node) does not bootstrap a cluster on its own', (t) => {
   const world = new World();
   world.add('a:1', { founders: ['a:1'], role: 'witness' });
   world.run(3000);
@@ -222,7 +222,7 @@ test('a bootstrap is abandoned when one of its nodes is already in another clust
   t.deepEqual(world.clusters, [clusterId]);
 });
 
-test('a node that has agreed to a bootstrap joins no other cluster while the proposer is unreachable', (t) => {
+test('a node that has accepted a bootstrap proposal joins no other cluster while the proposer is unreachable', (t) => {
   const world = withBoundPromise(true);
   const b = world.node('b:1');
   world.run(5000);

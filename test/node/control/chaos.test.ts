@@ -4,7 +4,7 @@
 import test from 'ava';
 import { runChaos } from './support/chaos.ts';
 
-test('nodes that bootstrap under random faults form one cluster and converge on its map', (t) => {
+test('nodes that bootstrap under random faults form one cluster and agree on its configuration', (t) => {
   let crashes = 0;
   for (let seed = 1; seed <= 16; seed += 1) {
     const { world, clusters, crashes: ofRun } = runChaos(seed);

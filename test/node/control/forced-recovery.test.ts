@@ -67,7 +67,7 @@ test('R9: forced recovery makes the last of three nodes the only voter, under a 
   t.is(warned.length, 2, warned.join('\n'));
 });
 
-test('R9: forced recovery raises all epochs and delays locks until old leases have expired', (t) => {
+test('R9: forced recovery delays new locks until the leases from before the recovery have expired', (t) => {
   const world = founded();
   const node = bereft(world);
   const before = mapAt(node);
@@ -89,7 +89,7 @@ test('R9: forced recovery raises all epochs and delays locks until old leases ha
   }
 });
 
-test('R9: forced recovery is rejected while other members are connected or may still be serving', (t) => {
+test('R9: forced recovery is rejected while other members are connected or could still be serving', (t) => {
   const world = founded();
   const node = world.node('c:1');
   const { clusterId } = node;
@@ -105,12 +105,12 @@ test('R9: forced recovery is rejected while other members are connected or may s
   t.is(recover(world, node), null);
 });
 
-test('R9: the forced-recovery delay is longer than an isolated node can continue to serve', (t) => {
+test('R9: forced recovery waits longer than an isolated node can continue to serve requests', (t) => {
   const noticedLateMs = 1000;
   t.true(grantorWaitMs(NO_COMMANDER_MS + noticedLateMs) < ALL_STOPPED_MS);
 });
 
-test('R9: a restarted node waits the full delay before it allows a forced recovery', (t) => {
+test('R9: a restarted node rejects forced recovery for about 30 seconds, however long it was down', (t) => {
   const world = founded();
   for (const address of ABC) world.node(address).crash();
   world.run(600_000);
@@ -124,7 +124,7 @@ test('R9: a restarted node waits the full delay before it allows a forced recove
   t.deepEqual(node.plane?.status.voters, ['b:1']);
 });
 
-test('forced recovery is rejected on a node without a state directory or a cluster map', (t) => {
+test('forced recovery is rejected on a node without a state directory or a cluster configuration', (t) => {
   const world = new World();
   const volatile = world.add('v:1', { founders: ['v:1'], isVolatile: true, settings: { isNew: true } });
   world.until('it leads', () => leads(volatile));
@@ -134,7 +134,7 @@ test('forced recovery is rejected on a node without a state directory or a clust
   t.is(recover(world, empty), 'this node has no cluster map yet');
 });
 
-test('forced recovery applies the uncommitted entries in the Raft log of the survivor', (t) => {
+test('forced recovery applies the uncommitted entries in the Raft log of the surviving node', (t) => {
   const world = founded();
   const commander = world.commander as SimNode;
   for (const node of world.nodes.values()) {
@@ -153,7 +153,7 @@ test('forced recovery applies the uncommitted entries in the Raft log of the sur
   t.true((versions.at(-1) ?? 0) > before + 1, 'the touch and the forced recovery both moved it on');
 });
 
-test('empty nodes join a recovered cluster and become voters', (t) => {
+test('empty nodes can join a cluster after its forced recovery and become Raft voters', (t) => {
   const world = founded();
   const node = bereft(world);
   recover(world, node);
@@ -174,7 +174,7 @@ test('empty nodes join a recovered cluster and become voters', (t) => {
 });
 
 for (const seed of [1, 2, 3, 4, 5]) {
-  test(`seed ${seed}: the previous majority does not override a recovered cluster when it returns`, (t) => {
+  test(`seed ${seed}: nodes that return after a forced recovery cannot override it, even as a majority`, (t) => {
     const world = founded(seed);
     const [former = ''] = world.clusters;
     const lost = seed % 2 === 0 ? ['a:1', 'b:1'] : ['b:1', 'c:1'];
@@ -221,7 +221,7 @@ test('a crash during forced recovery leaves either the old or the recovered stat
   t.deepEqual([...outcomes].sort(), ['former', 'reformed']);
 });
 
-test('a recovered node retains its new cluster ID after a restart, and a second recovery must wait', (t) => {
+test('the cluster ID that a forced recovery assigns survives a restart', (t) => {
   const world = founded();
   const node = bereft(world);
   recover(world, node);
@@ -247,7 +247,7 @@ test('each forced recovery appends a higher counter and a random suffix to the o
   t.false(haveSameOrigin('0e0f', '0e10'));
 });
 
-test('a member from before a forced recovery is rejected with instructions', (t) => {
+test('a node that missed a forced recovery is rejected and told to move its state directory away', (t) => {
   const error = t.throws(() => checkClusters('a:1', '0e0f', '0e0f~1-00000000'), { code: 'KV_WRONG_CLUSTER' });
   t.regex(
     error.message,

@@ -75,7 +75,7 @@ test('a deliberate leadership transfer needs no election timeout', (t) => {
   );
 });
 
-test('R9: a node remembers when it last had contact with a commander', (t) => {
+test('R9: a node remembers when it last had contact with a Raft leader', (t) => {
   const world = founded(5);
   const node = [...world.nodes.values()].find((one) => one !== world.commander) as SimNode;
   t.true(world.nowMs - (node.plane?.commanderHeardMs ?? 0) < 200);
@@ -108,7 +108,7 @@ test('a leader change is logged with its cause and the time without a leader', (
   t.is(commanderOf(world).plane?.status.leaderChanges, 2);
 });
 
-test('a node without a commander logs a warning periodically', (t) => {
+test('a node without a Raft leader logs a warning periodically', (t) => {
   const world = founded(8);
   const node = [...world.nodes.values()].find((one) => one !== world.commander) as SimNode;
   for (const other of world.up) if (other !== node) other.crash();

@@ -40,7 +40,7 @@ function namedIn(world: World, node: SimNode): boolean {
   return members.some((member) => member?.incarnation === node.incarnation);
 }
 
-test('R3: a restarted node retains its ID and rejoins under a new incarnation', (t) => {
+test('R3: a restarted node rejoins with the same node ID and is recorded as a new process', (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   const former = node.incarnation;
@@ -54,7 +54,7 @@ test('R3: a restarted node retains its ID and rejoins under a new incarnation', 
   t.is(world.clusters.length, 1);
 });
 
-test('the cluster map survives a restart of all nodes', (t) => {
+test('the cluster configuration survives a restart of all nodes', (t) => {
   const world = founded();
   const [cluster] = world.clusters;
   const version = commanderOf(world).plane?.clusterMap?.version ?? 0;
@@ -65,7 +65,7 @@ test('the cluster map survives a restart of all nodes', (t) => {
   t.true((commanderOf(world).plane?.clusterMap?.version ?? 0) > version);
 });
 
-test('a member that was down receives the missed map changes when it returns', (t) => {
+test('a member that was down receives the configuration changes that it missed', (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   node.crash();
@@ -78,7 +78,7 @@ test('a member that was down receives the missed map changes when it returns', (
   t.is(textOf(node.plane?.clusterMap ?? null), textOf(commanderOf(world).plane?.clusterMap ?? null));
 });
 
-test('a node is notified of each version of the cluster map once, in order', (t) => {
+test('a node is notified of each change of the cluster configuration once, in order', (t) => {
   const world = founded();
   const node = commanderOf(world);
   node.plane?.propose(touch(node));
@@ -92,7 +92,7 @@ test('a node is notified of each version of the cluster map once, in order', (t)
   t.true(versions.length > 1);
 });
 
-test('a proposal of any member reaches the leader', (t) => {
+test('a Raft proposal from any member reaches the leader', (t) => {
   const world = founded();
   for (const node of others(world)) {
     const version = node.plane?.clusterMap?.version ?? 0;
@@ -102,7 +102,7 @@ test('a proposal of any member reaches the leader', (t) => {
   t.pass();
 });
 
-test('a proposal that is made while there is no leader is dropped', (t) => {
+test('a Raft proposal is dropped while there is no leader', (t) => {
   const world = founded();
   const [one, other] = others(world) as [SimNode, SimNode];
   commanderOf(world).crash();
@@ -232,7 +232,7 @@ test('a disk write error stops the node with KV_STATE, and another node becomes 
   world.until('another leads', () => world.commander !== null && world.commander !== node, 2000);
 });
 
-test('a node that starts on a copy of the directory of a running node stops with KV_STATE', (t) => {
+test("a node stops with KV_STATE if it starts on a copy of a running node's state directory", (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   node.crash();
@@ -263,7 +263,7 @@ test('members of two different clusters ignore each other and log an error', (t)
   }
 });
 
-test('a member that is behind the compacted log receives the cluster map as a snapshot', (t) => {
+test('a member that is behind the compacted Raft log receives the cluster configuration as a snapshot', (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   node.crash();
@@ -296,7 +296,7 @@ function drop(world: World, { address, incarnation }: SimNode): void {
   world.run(3000);
 }
 
-test('H12: a node that was removed while down is rejected, and rejoins with an empty directory', (t) => {
+test('H12: a node that was removed while down can rejoin only with an empty state directory', (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   node.crash();
@@ -311,7 +311,7 @@ test('H12: a node that was removed while down is rejected, and rejoins with an e
   t.true(namedIn(world, node));
 });
 
-test('H12: a node that was removed while disconnected is notified and still receives the cluster map', (t) => {
+test('H12: a node that was removed while disconnected learns of its removal when it reconnects', (t) => {
   const world = founded();
   const [node] = others(world) as [SimNode];
   for (const address of ABC) if (address !== node.address) world.cut(address, node.address);

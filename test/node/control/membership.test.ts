@@ -82,12 +82,12 @@ test('departed members are removed from Raft: learners first, the leader last', 
   t.is(changeOf({ voters: [1, 2], clusterMap: [2] }), 'remove 1');
 });
 
-test('a voter is not removed if the remaining voters could not commit', (t) => {
+test('a voter is not removed if the remaining voters would lack a responsive majority', (t) => {
   t.is(changeOf({ voters: [1, 2, 3], clusterMap: [1, 2], silent: [2] }), 'none');
   t.is(changeOf({ voters: [1, 2, 3], clusterMap: [1, 2], silent: [3] }), 'remove 3');
 });
 
-test('learners are promoted only if an odd number of voters can be reached', (t) => {
+test('learners are promoted only if that can result in an odd number of voters', (t) => {
   t.is(changeOf({ voters: [1], learners: [2], clusterMap: [1, 2], askingForVotes: [2] }), 'none');
   t.is(changeOf({ voters: [1], learners: [2, 3], clusterMap: [1, 2, 3], askingForVotes: [2, 3] }), 'add-voter 2');
   t.is(changeOf({ voters: [1, 2], learners: [3], clusterMap: [1, 2, 3], askingForVotes: [3] }), 'add-voter 3');
@@ -103,7 +103,7 @@ test('a learner that is down or unresponsive is not promoted', (t) => {
   t.is(changeOf({ voters: [1, 2], learners: [3], clusterMap: [1, 2, 3], askingForVotes: [3], silent: [3] }), 'none');
 });
 
-test('a witness becomes a voter even if that makes the voter count even, up to seven voters', (t) => {
+test('a witness (vote-only node) becomes a voter even if that makes the number of voters even', (t) => {
   t.is(
     changeOf({ voters: [1, 2, 3], learners: [100], clusterMap: [1, 2, 3, 100], askingForVotes: [100] }),
     'add-voter 100',
@@ -112,7 +112,7 @@ test('a witness becomes a voter even if that makes the voter count even, up to s
   t.is(changeOf({ voters: seven, learners: [100], clusterMap: [...seven, 100], askingForVotes: [100] }), 'none');
 });
 
-test('H14: a long-absent voter is demoted first, and then a learner is promoted in its place', (t) => {
+test('H14: a voter that has been down for long is demoted before a learner is promoted to replace it', (t) => {
   const five = { voters: [1, 2, 3], clusterMap: [1, 2, -3, 4], silent: [3], learners: [4], askingForVotes: [4] };
   t.is(changeOf(five), 'none');
   t.is(changeOf({ ...five, away: [3] }), 'remove 3');
@@ -128,7 +128,7 @@ test('H10: a leaving voter is removed as soon as a learner can replace it', (t) 
   t.is(changeOf({ ...four, leaving: [1], askingForVotes: [4] }), 'none', 'the leader hands over first');
 });
 
-test('H14: a lost voter without a replacement is removed only if three voters remain', (t) => {
+test('H14: a failed voter without a replacement is removed only if three voters remain', (t) => {
   const five = { voters: [1, 2, 3, 4, 5], clusterMap: [1, 2, 3, -4, 5], silent: [4] };
   t.is(changeOf({ ...five, away: [4] }), 'none');
   t.is(changeOf({ ...five, lost: [4] }), 'remove 4');
@@ -159,7 +159,7 @@ function votingZones(zones: string, count: number, silent: readonly number[] = [
   return 'no end';
 }
 
-test('H15: voters are spread over all zones, so that none of three zones has a majority', (t) => {
+test('H15: voters are spread over three zones so that no zone has a majority', (t) => {
   t.is(votingZones('aabc', 3), 'abc');
   t.is(votingZones('aaabc', 3), 'abc');
   t.is(votingZones('aaabc', 5), 'abc');

@@ -25,7 +25,7 @@ function asker(): ScriptedPlane {
   return plane;
 }
 
-test('a bootstrap promise is written to disk before it is sent', (t) => {
+test('a node writes its acceptance of a bootstrap proposal to disk before it replies', (t) => {
   const plane = asked();
   plane.disk.onWrite = (): void => undefined;
   plane.ask('n1:1', setOf([A, plane.self, C], X));
@@ -49,7 +49,7 @@ test('a node accepts a newer bootstrap proposal from the same proposer, but no o
   t.regex(equal ?? '', /^it has accepted a different proposal/);
 });
 
-test('a restarted node repeats its promise for the same bootstrap proposal', (t) => {
+test('a restarted node accepts the same bootstrap proposal again', (t) => {
   const plane = asked();
   const set = setOf([A, plane.self, C], X);
   plane.ask('n1:1', set);
@@ -70,7 +70,7 @@ test('a node rejects a second bootstrap proposal from a proposer that has wiped 
   t.regex(plane.answers('n1:1')[0] ?? '', /^it has accepted a different proposal/);
 });
 
-test('a proposer without a state directory may make a new proposal after a restart', (t) => {
+test('a node without a state directory is allowed to make a new bootstrap proposal after a restart', (t) => {
   const plane = asked();
   const volatile = { ...A, isVolatile: true };
   plane.ask('n1:1', setOf([volatile, plane.self, C], X));
@@ -81,26 +81,26 @@ test('a proposer without a state directory may make a new proposal after a resta
   t.deepEqual(plane.answers('n1:1'), ['promised']);
 });
 
-test('only the node with the lowest address may propose a bootstrap', (t) => {
+test('only the node with the lowest address is allowed to propose a bootstrap', (t) => {
   const plane = asked();
   plane.ask('n3:1', setOf([A, plane.self, C], X));
   t.deepEqual(plane.answers('n3:1'), ['the bootstrap must be proposed by n1:1, not by n3:1']);
 });
 
-test('a proposal that has a wrong node ID for the recipient is rejected', (t) => {
+test('a node rejects a bootstrap proposal that lists it under a wrong node ID', (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, peer(8, { address: 'n2:1' }), C], X));
   t.deepEqual(plane.answers('n1:1'), ['its node ID has changed since the proposal was made']);
 });
 
-test('a node makes no bootstrap promise while it is connected to a member of a cluster', (t) => {
+test('a node accepts no bootstrap proposal while it is connected to a member of an existing cluster', (t) => {
   const plane = asked();
   plane.announce('n3:1', Y);
   plane.ask('n1:1', setOf([A, plane.self, C], X));
   t.deepEqual(plane.answers('n1:1'), [`n3:1 already belongs to cluster ${Y}`]);
 });
 
-test('a node that has promised joins the cluster only when another node announces it', (t) => {
+test('a node that has accepted a bootstrap proposal joins only once the new cluster is announced', (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, plane.self, C], X));
   plane.run(3000);
@@ -113,7 +113,7 @@ test('a node that has promised joins the cluster only when another node announce
   );
 });
 
-test('a node that has promised does not join a different cluster', (t) => {
+test('a node that has accepted a bootstrap proposal does not join a different cluster', (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, plane.self, C], X));
   const stranger = peer(9);
@@ -145,7 +145,7 @@ test('a reply to an earlier bootstrap proposal does not count for the current on
   t.is(plane.plane.clusterId, set?.clusterId ?? 'none');
 });
 
-test('a restarted proposer repeats its stored proposal', (t) => {
+test('a node resends its stored bootstrap proposal after a restart', (t) => {
   const plane = asker();
   const [former] = plane.asked('n2:1');
   const next = new ScriptedPlane('n1:1', LIST, plane.disk);
@@ -156,7 +156,7 @@ test('a restarted proposer repeats its stored proposal', (t) => {
   t.deepEqual(next.asked('n2:1'), [former]);
 });
 
-test('L2: a bootstrap waits for the next clock second, so that its epoch is unique', (t) => {
+test('L2: a bootstrap completes only after the clock has reached the second recorded as its creation time', (t) => {
   const plane = asker();
   const [set] = plane.asked('n2:1');
   for (const address of ['n2:1', 'n3:1']) plane.answer(address, set?.clusterId ?? '');
@@ -166,7 +166,7 @@ test('L2: a bootstrap waits for the next clock second, so that its epoch is uniq
   t.is(plane.plane.clusterId, set?.clusterId ?? 'none');
 });
 
-test('a member announces its cluster first on every new link', (t) => {
+test('a member announces its cluster in the first frame of every new connection to a peer', (t) => {
   const plane = asker();
   const [set] = plane.asked('n2:1');
   for (const address of ['n2:1', 'n3:1']) plane.answer(address, set?.clusterId ?? '');
@@ -182,7 +182,7 @@ test('a member announces its cluster first on every new link', (t) => {
   );
 });
 
-test('truncated control frames are rejected, and premature ones do not throw', (t) => {
+test('a node rejects truncated bootstrap, join and Raft frames without throwing', (t) => {
   const plane = asked();
   for (const opcode of [0x464e4451, 0x464e4441, 0x464e4443, 0x4a4f494e, 0x52415050]) {
     t.false(plane.plane.frame('n1:1', opcode, new Uint8Array(3), 0, 3));

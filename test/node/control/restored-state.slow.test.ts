@@ -45,7 +45,7 @@ function synchronizeClocks({ seats }: StoredCluster): void {
 
 for (const [shape, setup] of Object.entries(SHAPES)) {
   scenario(
-    `L2: tokens grow after all volumes of ${shape} are restored`,
+    `L2: fencing tokens still increase after all disks of ${shape} are restored from a backup`,
     { ...setup, isObserved: false },
     async (t, c) => {
       await c.stop();
@@ -80,18 +80,22 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
     },
   );
 
-  scenario(`L2: epochs do not follow a clock that jumps 70 years ahead (${shape})`, setup, async (t, c) => {
-    const before = epochOf(c);
-    c.kill();
-    for (const { machine } of c.seats) machine.jump(70 * YEAR_MS);
-    await c.start();
-    t.true(epochOf(c) > before && epochOf(c) < before + 10);
-    t.regex(String((await c.untilLogged('wall clock does not match the epochs')).why), /implausibly far ahead/);
-  });
+  scenario(
+    `L2: a clock jump of 70 years does not make the epoch (a partition's term) jump too (${shape})`,
+    setup,
+    async (t, c) => {
+      const before = epochOf(c);
+      c.kill();
+      for (const { machine } of c.seats) machine.jump(70 * YEAR_MS);
+      await c.start();
+      t.true(epochOf(c) > before && epochOf(c) < before + 10);
+      t.regex(String((await c.untilLogged('wall clock does not match the epochs')).why), /implausibly far ahead/);
+    },
+  );
 }
 
 scenario(
-  'L2: revisions still increase when a backup is restored after many quick hand-overs',
+  'L2: revisions still increase when a disk backup is restored after many quick primary changes',
   { ...IN_MEMORY, isObserved: false },
   async (t, c) => {
     synchronizeClocks(c);
@@ -112,7 +116,7 @@ scenario(
 );
 
 scenario(
-  'L2: tokens grow after the Raft log is truncated',
+  'L2: fencing tokens still increase after the Raft log is truncated',
   { ...IN_MEMORY, nodes: 1, isObserved: false },
   async (t, c) => {
     for (let restart = 0; restart < 3; restart += 1) await c.killAndStart();
@@ -124,7 +128,7 @@ scenario(
   },
 );
 
-scenario('L2: restoring one node from a backup does not change the commander', IN_MEMORY, async (t, c) => {
+scenario("L2: restoring one follower's disk from a backup does not change the Raft leader", IN_MEMORY, async (t, c) => {
   const commander = (): Seat | undefined => c.seats.find(({ node }) => node?.context.control.isCommander);
   const first = commander();
   const restored = c.seats.find((seat) => seat !== first) as Seat;
@@ -141,7 +145,7 @@ scenario('L2: restoring one node from a backup does not change the commander', I
 });
 
 scenario(
-  'L2: tokens grow after a directory from before an upgrade is restored',
+  'L2: fencing tokens still increase after a state directory from before an upgrade is restored',
   { ...IN_MEMORY, nodes: 1, isUpgraded: true, isObserved: false },
   async (t, c) => {
     t.is(c.map.settings.clusterVersion, 1);

@@ -61,7 +61,7 @@ for (const [shape, waits] of [
   ['chain', 20_000],
 ] as const) {
   scenario(
-    `deadlocks are resolved within two detection periods among ${waits} other lock waits (${shape})`,
+    `deadlocks are resolved within two detection intervals despite ${waits} other waiting requests (${shape})`,
     SETUP,
     async (t, cluster) => {
       const crowd = await crowdIn(cluster, shape, waits);
@@ -112,34 +112,38 @@ for (const [role, seatOf] of [
   );
 }
 
-scenario('a cycle that dissolves before its confirmation aborts no wait', SETUP, async (t, cluster) => {
-  const crowd = await crowdIn(cluster, 'chain', 10_000);
-  const client = clientOf(cluster, 'bridge');
-  const { rounds } = deadlocksOf(commanderOf(cluster));
-  const abort = new AbortController();
-  const bridge = client.withLock('bridge', () =>
-    client.withLock(crowd.lastKey, { signal: abort.signal }, () => undefined),
-  );
-  await cluster.until(() => waitsIn(cluster) > 10_000);
-  const onPage = rounds.onPage.bind(rounds);
-  const { searches } = rounds;
-  await cluster.until(() => rounds.searches > searches);
-  await cluster.sleep(200);
-  const blocked = crowd.blocker.waitFor('bridge');
-  // The next search sees the cycle. The bridge's wait ends after the primary has read it, and before the confirmation.
-  let lastPages = 0;
-  await cluster.until(() => waitsIn(cluster) > 10_001);
-  rounds.onPage = (slot, round, page): void => {
-    if (page.isLast && page.holders === null && ++lastPages === 2) {
-      abort.abort();
-      void cluster.sleep(300).then(() => onPage(slot, round, page));
-    } else onPage(slot, round, page);
-  };
-  await t.throwsAsync(bridge, { code: 'KV_ABORTED' });
-  t.is(await blocked, null);
-  await cluster.sleep(2 * PERIOD_MS);
-  t.deepEqual([rounds.found, rounds.dropped, crowd.errors], [0, 1, []]);
-});
+scenario(
+  'no lock request is aborted if a suspected deadlock ends before it is confirmed',
+  SETUP,
+  async (t, cluster) => {
+    const crowd = await crowdIn(cluster, 'chain', 10_000);
+    const client = clientOf(cluster, 'bridge');
+    const { rounds } = deadlocksOf(commanderOf(cluster));
+    const abort = new AbortController();
+    const bridge = client.withLock('bridge', () =>
+      client.withLock(crowd.lastKey, { signal: abort.signal }, () => undefined),
+    );
+    await cluster.until(() => waitsIn(cluster) > 10_000);
+    const onPage = rounds.onPage.bind(rounds);
+    const { searches } = rounds;
+    await cluster.until(() => rounds.searches > searches);
+    await cluster.sleep(200);
+    const blocked = crowd.blocker.waitFor('bridge');
+    // The next search sees the cycle. The bridge's wait ends after the primary has read it, and before the confirmation.
+    let lastPages = 0;
+    await cluster.until(() => waitsIn(cluster) > 10_001);
+    rounds.onPage = (slot, round, page): void => {
+      if (page.isLast && page.holders === null && ++lastPages === 2) {
+        abort.abort();
+        void cluster.sleep(300).then(() => onPage(slot, round, page));
+      } else onPage(slot, round, page);
+    };
+    await t.throwsAsync(bridge, { code: 'KV_ABORTED' });
+    t.is(await blocked, null);
+    await cluster.sleep(2 * PERIOD_MS);
+    t.deepEqual([rounds.found, rounds.dropped, crowd.errors], [0, 1, []]);
+  },
+);
 
 scenario(
   'deadlocks are still resolved while another partition has no primary',
@@ -156,43 +160,51 @@ scenario(
   },
 );
 
-scenario('a deadlock is resolved even if its analysis takes several periods', SETUP, async (t, cluster) => {
-  const crowd = await crowdIn(cluster, 'chain', 4000);
-  const primary = primaryOfCrowd(cluster);
-  const commander = commanderOf(cluster);
-  t.not(primary, commander);
-  const { timers } = (commander.node as Node).context.ports;
-  const after = timers.after.bind(timers);
-  const { rounds } = deadlocksOf(commander);
-  await cluster.sleep(PERIOD_MS);
-  // Each slice of the confirmation's analysis starts late, as on an overloaded machine.
-  rounds.onConfirming = (): void => {
-    timers.after = (ms, run) => after(ms === 0 ? PERIOD_MS : ms, run);
-  };
-  const startMs = cluster.sim.world.nowMs;
-  const ended = crowd.blocker.waitFor(crowd.lastKey);
-  await cluster.until(() => rounds.found > 0);
-  t.true(cluster.sim.world.nowMs - startMs > 4 * PERIOD_MS);
-  await cluster.sleep(100);
-  t.is(deadlocksOf(primary).ended, 1);
-  t.is((await ended)?.code, 'KV_DEADLOCK');
-});
+scenario(
+  'a deadlock is resolved even if its analysis takes longer than several detection intervals',
+  SETUP,
+  async (t, cluster) => {
+    const crowd = await crowdIn(cluster, 'chain', 4000);
+    const primary = primaryOfCrowd(cluster);
+    const commander = commanderOf(cluster);
+    t.not(primary, commander);
+    const { timers } = (commander.node as Node).context.ports;
+    const after = timers.after.bind(timers);
+    const { rounds } = deadlocksOf(commander);
+    await cluster.sleep(PERIOD_MS);
+    // Each slice of the confirmation's analysis starts late, as on an overloaded machine.
+    rounds.onConfirming = (): void => {
+      timers.after = (ms, run) => after(ms === 0 ? PERIOD_MS : ms, run);
+    };
+    const startMs = cluster.sim.world.nowMs;
+    const ended = crowd.blocker.waitFor(crowd.lastKey);
+    await cluster.until(() => rounds.found > 0);
+    t.true(cluster.sim.world.nowMs - startMs > 4 * PERIOD_MS);
+    await cluster.sleep(100);
+    t.is(deadlocksOf(primary).ended, 1);
+    t.is((await ended)?.code, 'KV_DEADLOCK');
+  },
+);
 
-scenario('a deadlock ends although the commander pauses briefly during every search', SETUP, async (t, cluster) => {
-  const crowd = await crowdIn(cluster, 'chain', 5000);
-  const commander = commanderOf(cluster);
-  let pauses = 0;
-  // A long search causes such pauses itself, because it makes the commander collect garbage.
-  deadlocksOf(commander).rounds.onConfirming = (): void => {
-    pauses += 1;
-    commander.process?.pause();
-    void cluster.sleep(SHORT_PAUSE_MS).then(() => commander.process?.resume());
-  };
-  const error = await Promise.race([crowd.blocker.waitFor(crowd.lastKey), cluster.sleep(10 * PERIOD_MS)]);
-  t.like(error, { code: 'KV_DEADLOCK' });
-  t.deepEqual([pauses, crowd.errors], [1, []]);
-  t.is(commanderOf(cluster), commander);
-});
+scenario(
+  'a deadlock is resolved even if the Raft leader pauses briefly during each search for deadlocks',
+  SETUP,
+  async (t, cluster) => {
+    const crowd = await crowdIn(cluster, 'chain', 5000);
+    const commander = commanderOf(cluster);
+    let pauses = 0;
+    // A long search causes such pauses itself, because it makes the commander collect garbage.
+    deadlocksOf(commander).rounds.onConfirming = (): void => {
+      pauses += 1;
+      commander.process?.pause();
+      void cluster.sleep(SHORT_PAUSE_MS).then(() => commander.process?.resume());
+    };
+    const error = await Promise.race([crowd.blocker.waitFor(crowd.lastKey), cluster.sleep(10 * PERIOD_MS)]);
+    t.like(error, { code: 'KV_DEADLOCK' });
+    t.deepEqual([pauses, crowd.errors], [1, []]);
+    t.is(commanderOf(cluster), commander);
+  },
+);
 
 /** Returns two keys whose primary is `seat`. */
 async function keysAt({ client }: StoredCluster, { node }: Seat): Promise<[string, string]> {
@@ -202,30 +214,26 @@ async function keysAt({ client }: StoredCluster, { node }: Seat): Promise<[strin
   }
 }
 
-scenario(
-  'deadlocks are resolved throughout a rolling upgrade, and incomplete detection is logged',
-  { ...SETUP, isUpgraded: true },
-  async (t, cluster) => {
-    await crowdIn(cluster, 'queue', 9000);
-    const client = clientOf(cluster, 'pair');
-    for (const seat of [...cluster.seats, null]) {
-      await cluster.sleep(4 * PERIOD_MS);
-      const errors = await withinPeriods(t, cluster, 2, deadlockPair(client, [crowdKey('a'), 'elsewhere']));
-      t.like(errors, [{ code: 'KV_DEADLOCK' }]);
-      if (seat === null) break;
-      await cluster.stop([seat]);
-      await cluster.start([seat]);
-    }
-    t.true(cluster.logged('deadlock detection is incomplete').some(({ reason }) => reason === 'older-member'));
-    const { gaps } = deadlocksOf(commanderOf(cluster));
-    const { total } = gaps;
-    await cluster.sleep(3 * PERIOD_MS);
-    t.is(gaps.total, total, 'searches are complete after the upgrade');
-  },
-);
+scenario('deadlocks are resolved throughout a rolling upgrade', { ...SETUP, isUpgraded: true }, async (t, cluster) => {
+  await crowdIn(cluster, 'queue', 9000);
+  const client = clientOf(cluster, 'pair');
+  for (const seat of [...cluster.seats, null]) {
+    await cluster.sleep(4 * PERIOD_MS);
+    const errors = await withinPeriods(t, cluster, 2, deadlockPair(client, [crowdKey('a'), 'elsewhere']));
+    t.like(errors, [{ code: 'KV_DEADLOCK' }]);
+    if (seat === null) break;
+    await cluster.stop([seat]);
+    await cluster.start([seat]);
+  }
+  t.true(cluster.logged('deadlock detection is incomplete').some(({ reason }) => reason === 'older-member'));
+  const { gaps } = deadlocksOf(commanderOf(cluster));
+  const { total } = gaps;
+  await cluster.sleep(3 * PERIOD_MS);
+  t.is(gaps.total, total, 'searches are complete after the upgrade');
+});
 
 scenario(
-  'L19: a small deadlock is resolved while the search through thousands of other waits is stuck',
+  'L19: a small deadlock is resolved while the analysis of thousands of other waiting requests is stuck',
   SETUP,
   async (t, cluster) => {
     const crowd = await crowdIn(cluster, 'chain', 6000);

@@ -38,5 +38,6 @@ for (const [title, opcode, body] of [
   ['DLKV without a cycle', op.DLKV, verdict],
   ['DLKV with an invalid cycle', op.DLKV, bytes(verdict, '[{}]')],
 ] as const) {
-  test(`a malformed deadlock frame closes the link: ${title}`, (t) => t.false(send(opcode, 1, body)));
+  test(`a node closes a peer connection on a malformed deadlock frame: ${title}`, (t) =>
+    t.false(send(opcode, 1, body)));
 }

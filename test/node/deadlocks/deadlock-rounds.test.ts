@@ -105,7 +105,7 @@ class Scene implements Inquiry {
 const mine = held(1, 1, 2, 900);
 const theirs = held(2, 2, 1, 600);
 
-test('a deadlock is sent to the node of its newest waiter once a second round has confirmed it', (t) => {
+test('a deadlock is reported to the node of its newest waiter only after a second search confirms it', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.start(theirs).answer(theirs);
@@ -118,7 +118,7 @@ test('a deadlock is sent to the node of its newest waiter once a second round ha
   t.deepEqual([scene.rounds.found, scene.rounds.dropped], [1, 0]);
 });
 
-test('a cycle is dropped if one of its waits has ended by the second round', (t) => {
+test('a suspected deadlock is dismissed if one of its requests stops waiting before the second check', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.start(theirs).answer(theirs);
@@ -127,7 +127,7 @@ test('a cycle is dropped if one of its waits has ended by the second round', (t)
   t.is(scene.rounds.dropped, 1);
 });
 
-test('a cycle is dropped if one of its locks has a new token by the second round', (t) => {
+test('a suspected deadlock is dismissed if one of its locks is granted anew before the second check', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.start(theirs);
@@ -137,7 +137,7 @@ test('a cycle is dropped if one of its locks has a new token by the second round
   t.deepEqual(scene.condemned, []);
 });
 
-test('without waits, deadlock detection runs one round per period', (t) => {
+test('deadlock detection queries the nodes once per interval while no lock request is waiting', (t) => {
   const scene = new Scene();
   for (let ticks = 0; ticks < 21; ticks += 1) {
     scene.after(100);
@@ -146,7 +146,7 @@ test('without waits, deadlock detection runs one round per period', (t) => {
   t.deepEqual(scene.asked, [1, 2, 3]);
 });
 
-test('an unresponsive member delays a deadlock search only once, and its late reports are ignored', (t) => {
+test('an unresponsive member delays a deadlock search only once', (t) => {
   const scene = new Scene();
   scene.members = [1, 2];
   scene.own = [mine];
@@ -162,7 +162,7 @@ test('an unresponsive member delays a deadlock search only once, and its late re
   t.like(scene.condemned, [{ by: 1 }]);
 });
 
-test('a deadlock search round does not time out while report pages keep arriving', (t) => {
+test('a deadlock search does not time out while a node keeps sending pages of its waiting requests', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.start(theirs);
@@ -173,7 +173,7 @@ test('a deadlock search round does not time out while report pages keep arriving
   t.is(scene.condemned.length, 1);
 });
 
-test('incomplete deadlock searches are counted, and logged once if they persist', (t) => {
+test('deadlock searches that repeatedly miss part of the cluster are logged once', (t) => {
   const scene = new Scene();
   const search = (isPartial: boolean): void =>
     scene.after(1000).rounds.onPage(1, scene.asked.at(-1) as number, { ...pageOf([]), isPartial });
@@ -184,7 +184,7 @@ test('incomplete deadlock searches are counted, and logged once if they persist'
   t.deepEqual(scene.logged, ['deadlock detection is incomplete unavailable', 'deadlock detection is complete again']);
 });
 
-test('a single-node cluster detects a local deadlock within one tick', (t) => {
+test('a single-node cluster detects a deadlock in one run of its periodic timer', (t) => {
   const scene = new Scene();
   scene.members = [];
   scene.own = [mine, theirs];
@@ -192,7 +192,7 @@ test('a single-node cluster detects a local deadlock within one tick', (t) => {
   t.is(scene.condemned.length, 1);
 });
 
-test('a paused commander aborts no deadlocked request until a majority confirms that it still leads', (t) => {
+test('a Raft leader that was paused resolves no deadlock until a majority confirms its leadership', (t) => {
   for (const remainsLeader of [true, false]) {
     const scene = new Scene();
     scene.own = [mine];
@@ -208,7 +208,7 @@ test('a paused commander aborts no deadlocked request until a majority confirms 
   }
 });
 
-test('only the commander searches for deadlocks, and only while detection is enabled', (t) => {
+test('only the Raft leader searches for deadlocks, and only while detection is enabled', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.after(100);

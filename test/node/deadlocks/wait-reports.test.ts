@@ -112,7 +112,7 @@ test('a waiter that holds another lock is reported together with the holder that
   ]);
 });
 
-test('a primary reports no waits without its read lease or while it is not serving', (t) => {
+test('a primary reports no waiting lock requests while it lacks a read lease or is not serving', (t) => {
   const scene = waiting();
   scene.leased = false;
   t.deepEqual(scene.report(), []);
@@ -121,7 +121,7 @@ test('a primary reports no waits without its read lease or while it is not servi
   t.deepEqual(scene.report(), []);
 });
 
-test('recent waits, waiters that hold no lock, and waiters without a flow ID are not reported', (t) => {
+test('a wait report omits waiters that are recent, hold no lock, or belong to no known async task', (t) => {
   t.deepEqual(waiting().report(501), []);
   for (const tag of [0, 4]) {
     const scene = new Scene();
@@ -131,7 +131,7 @@ test('recent waits, waiters that hold no lock, and waiters without a flow ID are
   }
 });
 
-test('holders without a flow ID or in null mode are not reported', (t) => {
+test('a wait report omits holders that block no request or belong to no known async task', (t) => {
   const scene = new Scene();
   scene.ask('k', 0, 0, protectedRead);
   scene.ask('k', 0, 2, nullMode);
@@ -165,7 +165,7 @@ test('a wait report merges the waiters that cannot be deadlocked into one entry 
   );
 });
 
-test('a wait report lists lock conversions before new requests, except conversions from null mode', (t) => {
+test('a wait report lists holders that wait to upgrade their lock before new lock requests', (t) => {
   const scene = new Scene();
   const nothing = scene.ask('k', 0, 2, nullMode);
   const reader = scene.ask('k', 1, 4, protectedRead);
@@ -186,7 +186,7 @@ test('a wait report lists lock conversions before new requests, except conversio
   );
 });
 
-test('a reported key is converted to printable text and truncated', (t) => {
+test('a wait report shows keys as printable, truncated text', (t) => {
   const scene = new Scene();
   for (const key of ['\xff\n', 'x'.repeat(300)]) {
     scene.ask(key, 0, 2);
@@ -216,13 +216,13 @@ function crowded(count: number): { scene: Scene; flows: number[] } {
   return { scene, flows };
 }
 
-test('the holders report lists only the holders of contended locks', (t) => {
+test('a report of lock holders includes only locks that have waiters', (t) => {
   const scene = waiting();
   scene.ask('uncontended', 2, 8);
   t.deepEqual([...holdersReport(scene.primaries(), 500)].at(-1)?.holders?.buckets, ownersOf(0, [1]).buckets);
 });
 
-test('a wait report reduces a long queue to the requested waiter and one entry for those ahead', (t) => {
+test('a wait report about one waiter summarizes the thousands queued ahead of it in one entry', (t) => {
   const { scene } = crowded(5000);
   const pages = [...waitsReport(scene.after(500).primaries(), 500, ownersOf(1, [4000]))];
   t.deepEqual(
@@ -249,7 +249,7 @@ test('a wait report for a lock that spans several pages is reassembled unchanged
   t.deepEqual(round.locks, scene.report());
 });
 
-test('a wait report is marked partial if the epoch ends between pages or the read lease has expired', (t) => {
+test('a wait report is marked as partial if the primary steps down or loses its read lease', (t) => {
   const { scene, flows } = crowded(3000);
   scene.ask('short', 0, 2);
   scene.ask('short', 1, 3);
@@ -267,7 +267,7 @@ test('a wait report is marked partial if the epoch ends between pages or the rea
   t.like([...waitsReport(scene.primaries(), 500, ownersOf(1, flows))], [{ isLast: true, isPartial: true, locks: [] }]);
 });
 
-test('a wait report for an older commander is marked as incomplete if a lock does not fit', (t) => {
+test('a single-page wait report for an older release is marked as incomplete if a lock does not fit', (t) => {
   const { scene } = crowded(5000);
   scene.ask('short', 0, 2);
   scene.ask('short', 1, 3);

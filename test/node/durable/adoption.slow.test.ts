@@ -72,7 +72,7 @@ for (const nodes of [1, 3]) {
     ['no', FLOOR_MS],
   ] as const) {
     for (const hasRosters of [true, false]) {
-      const title = `adopting a store waits for the files of members that joined later (${nodes} nodes, ${copies} copies)`;
+      const title = `--store-adopt waits for the store files of members that joined later (${nodes} nodes, ${copies} copies)`;
       scenario(
         `S29: ${title}${hasRosters ? '' : ' (no member lists stored)'}`,
         { ...SETUP, nodes, replicas: nodes },
@@ -101,7 +101,7 @@ for (const nodes of [1, 3]) {
 }
 
 scenario(
-  'S29: adoption needs --accept-loss while the file of a previous member is missing',
+  "S29: `--store-adopt` needs `--accept-loss` if the store file of one of the old cluster's nodes is missing",
   { ...SETUP, nodes: 1, replicas: 1 },
   async (t, c) => {
     await grow(c);
@@ -120,7 +120,7 @@ scenario(
 );
 
 scenario(
-  'S29: adopting a store without member lists waits for an operator if a partition looks outdated',
+  'S29: `--store-adopt` waits for an operator if a partition looks outdated and the store lists no members',
   { ...SETUP, nodes: 1 },
   async (t, c) => {
     await putAll(c, 'old');
@@ -141,7 +141,7 @@ scenario(
 );
 
 scenario(
-  'S29: the member lists of an adopted cluster are deleted once every partition is stored again',
+  "S29: a cluster that takes over another's store deletes the old member lists after storing every partition",
   SETUP,
   async (t, c) => {
     await putAll(c, 'old');

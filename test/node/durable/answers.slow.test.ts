@@ -19,7 +19,7 @@ const SHOWING: Readonly<Record<string, (client: Client) => Promise<unknown>>> = 
 };
 
 scenario(
-  'S11: no reply shows an unstored write; requests for other keys and locks do not wait',
+  'S11: no reply reveals a write before that write has reached the durable store',
   { stores: THROUGH },
   async (t, c) => {
     const { client } = c;
@@ -75,7 +75,7 @@ scenario('S11: a retried write also waits for the store, and is applied once', {
 });
 
 scenario(
-  'S11: a write that waits for the store when its primary dies is acknowledged by the next one',
+  'S11: a new primary acknowledges a write that was waiting for the store when the previous primary died',
   { stores: THROUGH },
   async (t, c) => {
     c.suffer('stalled', [c.primary]);
@@ -88,7 +88,7 @@ scenario(
 );
 
 scenario(
-  "S12: writes stop waiting for a backup's store while its disk is full",
+  'S12: writes do not wait for the store of a backup whose disk is full',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [full] = c.backups;
@@ -134,7 +134,7 @@ scenario(
 
 for (const trouble of ['down', 'stalled'] as const) {
   scenario(
-    `S12: a primary whose database connection is ${trouble} hands over to another node`,
+    `S12: a primary transfers its role to another node when its database connection is ${trouble}`,
     { stores: [SHARED_BEHIND, SHARED_THROUGH] },
     async (t, c) => {
       const former = c.primary;

@@ -21,29 +21,33 @@ async function batchOfPut(c: StoredCluster): Promise<Batch> {
 }
 
 scenario(
-  "S34: a batch may use the store's journal only in write-through mode",
+  "S34: a batch of writes is allowed to use the store's journal file only in write-through mode",
   { stores: [LOCAL_BEHIND, LOCAL_THROUGH] },
   async (t, c) => {
     t.is((await batchOfPut(c)).mayJournal, c.map.store?.mode === 'through');
   },
 );
 
-scenario('S34: no batch is journaled below cluster version 5', { stores: [LOCAL_THROUGH], nodes: 1 }, async (t, c) => {
-  const { context } = c.primary.node as Node;
-  // The simulator has no nodes of version 4, so the version is lowered in each cluster map that the node adopts.
-  const lowered = (map: ClusterMap): ClusterMap => ({ ...map, settings: { ...map.settings, clusterVersion: 4 } });
-  let clusterMap = lowered(context.clusterMap as ClusterMap);
-  Object.defineProperty(context, 'clusterMap', {
-    get: () => clusterMap,
-    set: (map: ClusterMap) => {
-      clusterMap = lowered(map);
-    },
-  });
-  t.false((await batchOfPut(c)).mayJournal);
-});
+scenario(
+  "S34: the store's journal file is not used while the cluster runs a protocol version below 5",
+  { stores: [LOCAL_THROUGH], nodes: 1 },
+  async (t, c) => {
+    const { context } = c.primary.node as Node;
+    // The simulator has no nodes of version 4, so the version is lowered in each cluster map that the node adopts.
+    const lowered = (map: ClusterMap): ClusterMap => ({ ...map, settings: { ...map.settings, clusterVersion: 4 } });
+    let clusterMap = lowered(context.clusterMap as ClusterMap);
+    Object.defineProperty(context, 'clusterMap', {
+      get: () => clusterMap,
+      set: (map: ClusterMap) => {
+        clusterMap = lowered(map);
+      },
+    });
+    t.false((await batchOfPut(c)).mayJournal);
+  },
+);
 
 scenario(
-  'a write-through batch holds only the changed partition',
+  'in write-through mode, a put sends only the changed partition to the store',
   { stores: [LOCAL_THROUGH], partitions: 8 },
   async (t, c) => {
     t.deepEqual(

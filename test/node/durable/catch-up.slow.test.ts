@@ -60,7 +60,7 @@ scenario(
 );
 
 scenario(
-  'S4: every partition is stored even if the node has no spare memory for change tracking',
+  'S4: every partition is stored even if the node has no memory left to track which keys changed',
   SETUP,
   async (t, c) => {
     await fill(c, MEMORY_BYTES / 4);
@@ -80,7 +80,7 @@ scenario(
 );
 
 scenario(
-  'S4: a partition is stored even if its keys are overwritten constantly on a full node',
+  'S4: a node at its memory limit stores a partition even if its keys are overwritten constantly',
   { store: LOCAL_BEHIND, nodes: 1, memoryBytesMax: MEMORY_BYTES },
   async (t, c) => {
     const count = 440;

@@ -3,7 +3,7 @@ import { LOCAL_BEHIND, LOCAL_THROUGH, SHARED_THROUGH, scenario, THROUGH } from '
 
 for (const store of [LOCAL_BEHIND, SHARED_THROUGH]) {
   scenario(
-    `S25: a rolling restart enables a ${store.kind} store when its last node has restarted`,
+    `S25: a rolling restart enables a ${store.kind} store once the last node has restarted`,
     { partitions: 2 },
     async (t, c) => {
       await c.client.put('a', '1');
@@ -20,7 +20,7 @@ for (const store of [LOCAL_BEHIND, SHARED_THROUGH]) {
 }
 
 scenario(
-  'S25: one rolling restart both upgrades from the oldest version and enables a store',
+  'S25: one rolling restart can both upgrade from the oldest release and enable a store',
   { isUpgraded: true },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -31,7 +31,7 @@ scenario(
   },
 );
 
-scenario('S25: a single node without a store can restart with one', { nodes: 1 }, async (t, c) => {
+scenario('S25: a single in-memory node can enable a store by restarting', { nodes: 1 }, async (t, c) => {
   await c.roll(LOCAL_THROUGH);
   await c.client.put('a', '1');
   await c.killAndStart();
@@ -39,7 +39,7 @@ scenario('S25: a single node without a store can restart with one', { nodes: 1 }
 });
 
 scenario(
-  'S25: rolling restarts change the store mode and kind, and an old store revives no deleted key',
+  'S25: a deleted key does not reappear when rolling restarts switch back to an earlier store',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -67,7 +67,7 @@ scenario('S25: the store mode can be changed during a full shutdown', { store: L
 });
 
 scenario(
-  'S25: a node without --store logs that, and the other nodes continue to store',
+  'S25: the other nodes continue to write to their stores when one node restarts without --store',
   { stores: THROUGH },
   async (t, c) => {
     const [other] = c.backups;
@@ -114,7 +114,7 @@ scenario(
 );
 
 scenario(
-  'S14, S25: a partition that exists only in the previous store does not start empty',
+  'S14, S25: a partition does not start empty if its data is only in a store that is no longer configured',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');

@@ -12,7 +12,7 @@ import {
 const PAGE = 'x'.repeat(60_000);
 
 scenario(
-  'S1: a multi-page batch stores one consistent state although its keys change meanwhile',
+  'S1: the store receives a consistent state even if keys change during a large write to it',
   { stores: BEHIND },
   async (t, c) => {
     const keys = Array.from({ length: 12 }, (_, index) => `k${index}`);
@@ -32,7 +32,7 @@ scenario(
 );
 
 scenario(
-  'S2: every replica writes its own file, but only the primary writes a shared store',
+  'S2: every replica writes to its own store file, but only the primary writes to a shared database',
   { stores: BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -59,7 +59,7 @@ scenario('S3: writes, deletions and TTL changes are stored incrementally', { sto
 });
 
 scenario(
-  'S3: a key that was deleted while a node was down is removed from its file after the restart',
+  'S3: a restarted node removes a key from its store file if the key was deleted while it was down',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [sleeper] = c.backups;
@@ -97,7 +97,7 @@ scenario(
 );
 
 scenario(
-  'S5: a new primary incrementally stores the writes that the crashed one had not stored',
+  'S5: a new primary stores the writes that the crashed primary had not stored, without a full rewrite',
   { store: SHARED_BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -114,7 +114,7 @@ scenario(
 );
 
 scenario(
-  'S10: the primary stores writes in one batch within a second, and backups store them later',
+  'S10: in write-behind mode, the primary stores a write within a second, before the backups do',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const { batches } = c.facts();
@@ -130,14 +130,18 @@ scenario(
   },
 );
 
-scenario("S10: backups store within a second while the primary's file fails", { store: LOCAL_BEHIND }, async (t, c) => {
-  c.suffer('full', [c.primary]);
-  await c.client.put('a', '1');
-  await c.until(() => !c.isDurable(c.primary));
-  await c.client.put('b', '1');
-  await c.sleep(1000);
-  for (const backup of c.backups) t.deepEqual(c.storedKeys(backup), ['a', 'b']);
-});
+scenario(
+  'S10: backups store writes within a second while the primary cannot write to its store file',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    c.suffer('full', [c.primary]);
+    await c.client.put('a', '1');
+    await c.until(() => !c.isDurable(c.primary));
+    await c.client.put('b', '1');
+    await c.sleep(1000);
+    for (const backup of c.backups) t.deepEqual(c.storedKeys(backup), ['a', 'b']);
+  },
+);
 
 for (const nodes of [1, 3]) {
   scenario(
@@ -175,7 +179,7 @@ scenario('S10: a full shutdown waits for a store that is temporarily down', { st
 });
 
 scenario(
-  'S10: a staggered shutdown stores the writes of partitions that were handed over',
+  'S10: no write is lost when nodes stop one after another during a temporary store outage',
   { store: SHARED_BEHIND },
   async (t, c) => {
     for (const apartMs of [0, 1, 3, 10, 100, 1000, 1100]) {
@@ -202,7 +206,7 @@ scenario(
 );
 
 scenario(
-  'S19: the stored copy of a moved replica is deleted only after a safety delay',
+  'S19: a node deletes its stored copy of a partition only some time after the partition has moved away',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     await c.sleep(FLOOR_MS);
@@ -218,7 +222,7 @@ scenario(
 );
 
 scenario(
-  'S20: store lag is 0 when idle, and is logged when it starts, every minute, and when it ends',
+  'S20: a node logs when its store starts to lag, once a minute while it lags, and when it catches up',
   { stores: BEHIND, nodes: 1 },
   async (t, c) => {
     const mend = c.suffer('full');

@@ -2,19 +2,23 @@
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { LOCAL_THROUGH, SHARED_THROUGH, type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
 
-scenario('S24: a stored copy with a flipped byte is skipped and rewritten', { store: LOCAL_THROUGH }, async (t, c) => {
-  await c.client.put('a', '1');
-  c.primary.store.local.flip('a');
-  for (let round = 0; round < 2; round += 1) {
-    await c.killAndStart();
-    t.deepEqual(await c.content(), { a: '1' });
-    await c.sleep(3000);
-  }
-  t.is(c.logged('copy is damaged').length, 1);
-});
+scenario(
+  'S24: a stored copy of a partition is skipped and rewritten if it has a flipped byte',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    c.primary.store.local.flip('a');
+    for (let round = 0; round < 2; round += 1) {
+      await c.killAndStart();
+      t.deepEqual(await c.content(), { a: '1' });
+      await c.sleep(3000);
+    }
+    t.is(c.logged('copy is damaged').length, 1);
+  },
+);
 
 scenario(
-  'S24: --accept-loss loads the intact rows of the only copy when it is damaged',
+  'S24: --accept-loss loads the intact rows when the only stored copy of a partition is damaged',
   { stores: THROUGH, replicas: 1 },
   async (t, c) => {
     for (const key of ['flipped', 'sound']) await c.client.put(key, '1');
@@ -53,16 +57,20 @@ scenario(
   },
 );
 
-scenario('S24: a damaged file is replaced from memory', { store: LOCAL_THROUGH, nodes: 1 }, async (t, c) => {
-  await c.client.put('a', '1');
-  c.primary.store.local.makeUnreadable();
-  await c.client.put('b', '1');
-  t.is(c.logged('a new file is filled from memory').length, 1);
-  t.deepEqual(c.storedKeys(), ['a', 'b']);
-});
+scenario(
+  'S24: a node rebuilds a damaged store file from the data in its memory',
+  { store: LOCAL_THROUGH, nodes: 1 },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    c.primary.store.local.makeUnreadable();
+    await c.client.put('b', '1');
+    t.is(c.logged('a new file is filled from memory').length, 1);
+    t.deepEqual(c.storedKeys(), ['a', 'b']);
+  },
+);
 
 scenario(
-  'S24: a damaged file is not replaced while a partition still waits to load from it',
+  'S24: a damaged store file is not replaced while a partition still waits to load from it',
   { store: LOCAL_THROUGH, nodes: 1 },
   async (t, c) => {
     const seat = c.primary;
@@ -107,7 +115,7 @@ scenario(
 );
 
 scenario(
-  'S19: a forced recovery sets aside the stored rows that the surviving node lacks',
+  'S19: a forced recovery saves stored rows separately if the surviving node does not have them',
   { stores: THROUGH, isObserved: false },
   async (t, c) => {
     const { primary } = c;
@@ -127,7 +135,7 @@ scenario(
 );
 
 scenario(
-  'R9: locks wait after a forced recovery, however long ago the last load was',
+  'R9: new locks are delayed after a forced recovery, even if the store was loaded long before',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');

@@ -86,7 +86,7 @@ scenario(
 );
 
 scenario(
-  'S18: no read shows a key that expired during the downtime, even before its removal commits',
+  'S18: a key that expired while the cluster was down is never readable after the restart',
   { stores: [LOCAL_BEHIND, SHARED_THROUGH] },
   async (t, c) => {
     await c.client.put('code', '1', { ttlMs: 10_000 });
@@ -138,7 +138,7 @@ scenario(
 );
 
 scenario(
-  'S18: an upgraded cluster pauses TTLs until the setting is changed',
+  'S18: a cluster upgraded from an older release pauses TTLs during downtime by default',
   { isUpgraded: true, prepare: exactClocks },
   async (t, c) => {
     await c.roll(null, c.seats.slice(0, 2));
@@ -162,7 +162,7 @@ scenario(
 );
 
 scenario(
-  'S18: adopting a store does not extend the TTLs in an idle partition',
+  'S18: TTLs in an idle partition are not extended when a new cluster takes over the store',
   { ...ONE_NODE, stores: BEHIND },
   async (t, c) => {
     const excessMs = await putLongKey(c);
@@ -217,7 +217,7 @@ for (const [name, errorMs] of [
   ['a year ahead', 365 * DAY_MS],
 ] as const) {
   scenario(
-    `S18: a clock that is ${name} delays the load until it is corrected`,
+    `S18: a node does not load its store while its clock is ${name}`,
     { ...ONE_NODE, stores: BEHIND },
     async (t, c) => {
       const excessMs = await putLongKey(c);
@@ -242,7 +242,7 @@ for (const [name, errorMs] of [
 
 for (const acceptsLoss of [false, true]) {
   scenario(
-    `S18: keyval cluster load${acceptsLoss ? ' --accept-loss' : ''} confirms a very long downtime`,
+    `S18: \`keyval cluster load${acceptsLoss ? ' --accept-loss' : ''}\` loads the store despite an apparent downtime of a year`,
     { store: SHARED_BEHIND },
     async (t, c) => {
       await c.client.put('kept', '1');
@@ -268,7 +268,7 @@ scenario(
 );
 
 scenario(
-  'S18: a wrong clock does not delay a partition without TTLs',
+  'S18: a partition without TTLs is loaded from the store even if the clock is wrong',
   { ...ONE_NODE, store: LOCAL_BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -282,7 +282,7 @@ scenario(
 );
 
 scenario(
-  'S18: a member with a plausible clock loads instead of one with a wrong clock',
+  "S18: TTLs stay correct after a full restart in which one node's clock is a year ahead",
   { store: SHARED_BEHIND, prepare: exactClocks },
   async (t, c) => {
     const excessMs = await putLongKey(c);

@@ -6,18 +6,22 @@ async function fill(c: StoredCluster): Promise<void> {
   for (let index = 0; index < 48; index += 1) await c.client.put(`k${index}`, 'v'.repeat(64_000));
 }
 
-scenario('S12: a restarted node is ready only when its file is up to date', { store: LOCAL_THROUGH }, async (t, c) => {
-  await fill(c);
-  const [first, second] = c.backups;
-  await c.stop([first]);
-  await c.client.put('missed', '1');
-  await c.sleep(10_000);
-  const speedUp = c.suffer('slow', [first]);
-  void c.until(() => c.storedKeys(first).includes('missed')).then(speedUp);
-  await c.start([first]);
-  await c.stop([second]);
-  await t.notThrowsAsync(c.client.put('next', '1', { timeoutMs: 3000 }));
-});
+scenario(
+  'S12: a restarted node is ready only when its store file is up to date',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    await fill(c);
+    const [first, second] = c.backups;
+    await c.stop([first]);
+    await c.client.put('missed', '1');
+    await c.sleep(10_000);
+    const speedUp = c.suffer('slow', [first]);
+    void c.until(() => c.storedKeys(first).includes('missed')).then(speedUp);
+    await c.start([first]);
+    await c.stop([second]);
+    await t.notThrowsAsync(c.client.put('next', '1', { timeoutMs: 3000 }));
+  },
+);
 
 scenario(
   'S12: a restarted node becomes ready even if its store file cannot be written',

@@ -18,7 +18,7 @@ function readyNodes({ seats }: StoredCluster): number {
 
 for (const nodes of [1, 3]) {
   scenario(
-    `S25: a new ${nodes}-node cluster holds requests until a slow store has opened`,
+    `S25: a new ${nodes}-node cluster delays requests until a slow store has opened`,
     { stores: THROUGH, nodes },
     async (t, c) => {
       const fresh = unstarted(c);
@@ -41,14 +41,18 @@ for (const nodes of [1, 3]) {
   );
 }
 
-scenario('S25: initial members report that another one lacks the store', { store: LOCAL_THROUGH }, async (t, c) => {
-  const fresh = unstarted(c);
-  const [first, second] = fresh.seats as [Seat, Seat];
-  first.store.choice = null;
-  fresh.boot();
-  t.regex(String((await fresh.untilLogged('store is not in use')).why), /the cluster has no --store/);
-  t.regex(String(second.node?.obstacles()[0]), /store is not active yet/);
-});
+scenario(
+  'S25: the nodes of a new cluster report that the store is inactive if one was started without --store',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const fresh = unstarted(c);
+    const [first, second] = fresh.seats as [Seat, Seat];
+    first.store.choice = null;
+    fresh.boot();
+    t.regex(String((await fresh.untilLogged('store is not in use')).why), /the cluster has no --store/);
+    t.regex(String(second.node?.obstacles()[0]), /store is not active yet/);
+  },
+);
 
 for (const index of [0, 1, 2]) {
   scenario(
@@ -73,7 +77,7 @@ for (const index of [0, 1, 2]) {
 }
 
 scenario(
-  'S25: a new cluster becomes ready once the only node with a store restarts without it',
+  'S25: a new cluster becomes ready once its only node with --store restarts without that option',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const fresh = unstarted(c);

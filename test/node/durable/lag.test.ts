@@ -50,7 +50,7 @@ scenario('S20: a new primary reports no lag if every change is stored', { store:
 });
 
 scenario(
-  'S37: a node that restarts in an outage includes the time before its restart in the lag',
+  'S37: the store lag that a node reports includes the part of an outage before the node restarted',
   { stores: BEHIND },
   async (t, c) => {
     const first = c.primary;

@@ -47,7 +47,7 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
 }
 
 scenario(
-  'S14: loading waits for a missing node for a limited time, then continues without it',
+  'S14: a restarting cluster waits only a limited time for a missing node before it loads its store',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -62,7 +62,7 @@ scenario(
 );
 
 scenario(
-  'S14: with on-loss=stop, nothing is loaded until an operator runs keyval cluster load',
+  'S14: with on-loss=stop, the store is not loaded until an operator runs `keyval cluster load`',
   { store: SHARED_THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -110,7 +110,7 @@ scenario(
 );
 
 scenario(
-  'S15: loading waits for the newest stored copy and merges no older copy into it',
+  'S15: a restarting cluster waits for the newest stored copy of a partition and ignores older copies',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await c.client.put('deleted', '1');
@@ -128,7 +128,7 @@ scenario(
 );
 
 scenario(
-  'S16: a copy that is older than the last recorded store position needs --accept-loss',
+  'S16: a store that was restored to an earlier state is loaded only with --accept-loss',
   { stores: BEHIND, nodes: 1 },
   async (t, c) => {
     await c.client.put('a', 'yesterday');
@@ -194,7 +194,7 @@ scenario(
 );
 
 scenario(
-  'S17: after a load, old locks are gone, new ones wait for old leases, and tokens increase',
+  'S17: fencing tokens still increase after the cluster restarts from its store',
   { stores: BEHIND },
   async (t, c) => {
     const { token } = await c.client.lock('a');
@@ -241,7 +241,7 @@ scenario(
 );
 
 scenario(
-  'S21: a load logs how many writes it lost and up to what time it is complete',
+  'S21: a cluster that restarts from its store logs how many writes were lost',
   { stores: BEHIND, nodes: 1 },
   async (t, c) => {
     await c.client.put('kept', '1');
@@ -260,7 +260,7 @@ scenario(
 );
 
 scenario(
-  'S21: a backup that receives entries late does not overstate how recent its copy is',
+  'S21: a backup that receives writes late does not overstate how recent its stored copy is',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const late = c.backups.find(({ node }) => !node?.context.control.isCommander) as Seat;
@@ -280,7 +280,7 @@ scenario(
 );
 
 scenario(
-  'S21: a load reports lost writes even if the disk has been full since the previous load',
+  'S21: a restart from the store reports lost writes even if the disk has been full since the previous restart',
   { store: LOCAL_BEHIND, nodes: 1 },
   async (t, c) => {
     for (let index = 0; index < 10; index += 1) await c.client.incr('kept');
@@ -299,7 +299,7 @@ scenario(
 );
 
 scenario(
-  'S17: a node that restarts long after a load grants locks immediately',
+  'S17: restarting one node does not delay locks if the cluster loaded its store long before',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');

@@ -13,7 +13,7 @@ async function loseFile(c: StoredCluster): Promise<void> {
   c.primary.store.database.makeUnreadable();
 }
 
-scenario('S8: an idle node notices a lost file and fills a new one', SETUP, async (t, c) => {
+scenario('S8: an idle node rebuilds its store file from memory when the file is lost', SETUP, async (t, c) => {
   await loseFile(c);
   await c.sleep(12_000);
   t.is(c.logged('store is damaged: a new file is filled from memory').length, 1);

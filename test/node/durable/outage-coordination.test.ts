@@ -14,18 +14,22 @@ async function stall(c: StoredCluster, change: (client: Client) => Promise<unkno
   return mend;
 }
 
-scenario('a candidate takes over from a leader during a store outage', { stores: THROUGH }, async (t, c) => {
-  const resign = Promise.withResolvers<void>();
-  const first = c.client.lead('indexer', { value: 'first' }, () => resign.promise);
-  await c.sleep(500);
-  const watch = await synced(c, { key: 'indexer' });
-  const second = c.sim.addClient().client.lead('indexer', { value: 'second' }, (term) => term.update('ready'));
-  await stall(c, (client) => client.put('data', 'x'));
-  resign.resolve();
-  await Promise.all([first, second]);
-  await c.sleep(500);
-  t.deepEqual(watch.take(), ['release indexer', 'write indexer=second', 'write indexer=ready', 'release indexer']);
-});
+scenario(
+  '`lead()` elects the next candidate when the leader resigns during a store outage',
+  { stores: THROUGH },
+  async (t, c) => {
+    const resign = Promise.withResolvers<void>();
+    const first = c.client.lead('indexer', { value: 'first' }, () => resign.promise);
+    await c.sleep(500);
+    const watch = await synced(c, { key: 'indexer' });
+    const second = c.sim.addClient().client.lead('indexer', { value: 'second' }, (term) => term.update('ready'));
+    await stall(c, (client) => client.put('data', 'x'));
+    resign.resolve();
+    await Promise.all([first, second]);
+    await c.sleep(500);
+    t.deepEqual(watch.take(), ['release indexer', 'write indexer=second', 'write indexer=ready', 'release indexer']);
+  },
+);
 
 scenario(
   'service discovery and pub/sub work during a store outage while other keys have unstored changes',
@@ -57,7 +61,7 @@ scenario(
 );
 
 scenario(
-  'a registration is not visible until the earlier delete of its key is stored',
+  'a key written by `register()` is not visible until an earlier delete of that key is stored',
   { stores: THROUGH },
   async (t, c) => {
     const { client } = c;
@@ -107,7 +111,7 @@ for (const [what, other] of [
 }
 
 scenario(
-  'S37: a node that restarts during a store outage rejects only range reads that cover unstored changes',
+  'S37: a node restarted during a store outage rejects only range reads that cover unstored changes',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('data/removed', 'x');
@@ -123,7 +127,7 @@ scenario(
 );
 
 scenario(
-  'a mirror can be opened during a store outage although many unrelated keys have expired',
+  '`mirror()` works during a store outage even if many unrelated keys have expired',
   { store: SHARED_THROUGH, memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     const { client } = c;

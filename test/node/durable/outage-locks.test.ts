@@ -15,7 +15,7 @@ async function changeDuringOutage(c: StoredCluster, key: string): Promise<() => 
 }
 
 scenario(
-  'S11: in an outage, unchanged keys stay readable and lockable after mass expiry and a failover',
+  'S11: unchanged keys stay readable and lockable during a store outage, even after mass expiry and a failover',
   { stores: THROUGH, memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     const { client } = c;
@@ -69,7 +69,7 @@ scenario(
 );
 
 scenario(
-  'S11: a lock is granted without its value when the store hangs beyond the timeout',
+  "S11: a lock is granted without the key's value when the store hangs beyond the timeout",
   { store: SHARED_THROUGH, nodes: 1 },
   async (t, c) => {
     c.suffer('stalled');
@@ -81,7 +81,7 @@ scenario(
 );
 
 scenario(
-  'S11: a release that writes a value fails during a store outage, and the lock stays held',
+  'S11: a lock stays held if `release({ value })` fails during a store outage',
   { store: SHARED_THROUGH, nodes: 1 },
   async (t, c) => {
     const mend = await changeDuringOutage(c, 'unrelated');

@@ -24,7 +24,7 @@ async function checkReads(t: ExecutionContext, { client }: StoredCluster): Promi
 }
 
 scenario(
-  'S37: after every node has restarted in an outage, only the keys that are not stored are unreadable',
+  'S37: after every node has restarted during a store outage, only keys with unstored changes are unreadable',
   { stores: THROUGH },
   async (t, c) => {
     const { client } = c;
@@ -45,7 +45,7 @@ scenario(
 );
 
 scenario(
-  'S37: a partition without unstored changes can be scanned after every node has restarted in an outage',
+  'S37: a fully stored partition can be scanned after every node has restarted during a store outage',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');

@@ -9,7 +9,7 @@ async function fill(c: StoredCluster): Promise<void> {
 }
 
 scenario(
-  'S6: a read-only store is loaded and served, and catches up when it takes writes again',
+  'S6: a cluster can load its data from a read-only store, and writes to it once it is writable again',
   { store: SHARED_BEHIND, partitions: 4 },
   async (t, c) => {
     await fill(c);
@@ -53,7 +53,7 @@ scenario(
 );
 
 scenario(
-  'S20: a store that comes back read-only is not logged as working, not even by a backup',
+  'S20: no node logs that the store works again while the store is still read-only',
   { store: SHARED_BEHIND },
   async (t, c) => {
     const mend = c.suffer('read-only');
@@ -90,7 +90,7 @@ scenario(
 );
 
 scenario(
-  'S9: a cloned cluster that loaded a read-only store never takes it over from the original',
+  "S9: a cloned cluster does not write to the original cluster's store once that store becomes writable",
   { store: SHARED_BEHIND, nodes: 1 },
   async (t, c) => {
     await c.client.put('a', '1');

@@ -31,7 +31,7 @@ async function stopDuringOutage(c: StoredCluster): Promise<void> {
 }
 
 scenario(
-  'S32: a rescue file restores overwrites, deletions and TTLs, and is removed once they are stored',
+  'S32: changes that were dumped to a file at shutdown during a store outage are restored at restart',
   { stores: BEHIND, partitions: 2 },
   async (t, c) => {
     const large = 'large'.repeat(60_000);
@@ -64,7 +64,7 @@ scenario(
 );
 
 scenario(
-  'S32: a rescue file survives a crash that happens before its rows are stored',
+  'S32: a shutdown dump of unstored writes survives a crash before its rows reach the store',
   { stores: BEHIND },
   async (t, c) => {
     await stopDuringOutage(c);
@@ -79,7 +79,7 @@ scenario(
 );
 
 scenario(
-  'S32: a second stop during the same outage saves the writes of both runs',
+  'S32: no write is lost when the cluster is stopped twice during one store outage',
   { stores: BEHIND },
   async (t, c) => {
     await c.client.put('deleted', '1');
@@ -96,7 +96,7 @@ scenario(
 );
 
 scenario(
-  'S32: the newest of several rescue files wins, even if its node is slow to reach the store',
+  'S32: the newest shutdown dump of unstored writes is used, even if its node is slow to reach the store',
   { stores: BEHIND },
   async (t, c) => {
     const [first, second] = c.backups;
@@ -115,28 +115,32 @@ scenario(
   },
 );
 
-scenario('S32: a stale rescue file never rolls a key back', { stores: BEHIND }, async (t, c) => {
-  const [seat] = c.backups;
-  const mend = c.suffer('down');
-  await c.client.put('a', 'old');
-  await c.client.put('deleted', '1');
-  await c.stop([seat]);
-  const stale = onlyFileOf(seat);
-  mend();
-  await c.client.put('a', 'new');
-  await c.client.delete('deleted');
-  await c.stored();
-  for (let restarts = 0; restarts < 2; restarts += 1) {
-    c.kill();
-    for (const one of c.seats) filesOf(one).set(...stale);
-    await c.start();
-    t.deepEqual(await c.content(), { a: 'new' });
-    await c.until(() => c.seats.every((one) => filesOf(one).size === 0));
-  }
-});
+scenario(
+  'S32: an outdated shutdown dump of unstored writes never reverts a key to an older value',
+  { stores: BEHIND },
+  async (t, c) => {
+    const [seat] = c.backups;
+    const mend = c.suffer('down');
+    await c.client.put('a', 'old');
+    await c.client.put('deleted', '1');
+    await c.stop([seat]);
+    const stale = onlyFileOf(seat);
+    mend();
+    await c.client.put('a', 'new');
+    await c.client.delete('deleted');
+    await c.stored();
+    for (let restarts = 0; restarts < 2; restarts += 1) {
+      c.kill();
+      for (const one of c.seats) filesOf(one).set(...stale);
+      await c.start();
+      t.deepEqual(await c.content(), { a: 'new' });
+      await c.until(() => c.seats.every((one) => filesOf(one).size === 0));
+    }
+  },
+);
 
 scenario(
-  'S32: a rescue file that appears after the load is converted to a backup file',
+  'S32: a shutdown dump of unstored writes becomes a backup file if it is found after the store was loaded',
   { store: SHARED_BEHIND },
   async (t, c) => {
     const [late] = c.backups;
@@ -173,7 +177,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   };
 
   scenario(
-    `S32: an adopted store stays closed if its rescue file is ${what}`,
+    `S32: \`--store-adopt\` serves no data if the shutdown dump of unstored writes is ${what}`,
     { store: SHARED_BEHIND, nodes: 1 },
     async (t, c) => {
       const { clusterId } = c.map.settings;
@@ -192,7 +196,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   );
 
   scenario(
-    `S32: if the only rescue file is ${what}, an operator must accept the loss`,
+    `S32: loading the store needs --accept-loss if the only shutdown dump of unstored writes is ${what}`,
     { store: SHARED_BEHIND, nodes: 1 },
     async (t, c) => {
       await stopDuringOutage(c);
@@ -209,7 +213,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   );
 
   scenario(
-    `S32: a rescue file that is ${what} is skipped in favour of an intact one`,
+    `S32: an intact shutdown dump of unstored writes is used instead of one that is ${what}`,
     { store: SHARED_BEHIND },
     async (t, c) => {
       await stopDuringOutage(c);
@@ -222,7 +226,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
 }
 
 scenario(
-  'S32: a rescue file is not applied to a database that was restored to an earlier state',
+  'S32: a shutdown dump of unstored writes is not applied to a database restored to an earlier state',
   { store: SHARED_BEHIND, nodes: 1 },
   async (t, c) => {
     const restore = c.sim.database.backUp();
@@ -236,7 +240,7 @@ scenario(
 );
 
 scenario(
-  'S31: a node at its memory limit saves its complete state and loads it again',
+  'S31: a node at its memory limit loses no data when it restarts during a store outage',
   { stores: BEHIND, nodes: 1, memoryBytesMax: 8 * 2 ** 20 },
   async (t, c) => {
     const keyOf = (index: number): string => `${index}`.padEnd(4000, '.');
@@ -263,7 +267,7 @@ scenario(
 );
 
 scenario(
-  'S32: an operator must act if the stored copy that a rescue file builds on is damaged',
+  'S32: a shutdown dump of unstored writes needs --accept-loss if the store that it extends is damaged',
   { store: SHARED_BEHIND },
   async (t, c) => {
     await c.client.put('b', 'stored');

@@ -44,7 +44,7 @@ function edit({ store: { database } }: Seat, key: string, fields: Partial<SimRow
 }
 
 scenario(
-  'S36: after a restart, identical stored copies are neither transferred nor compared',
+  'S36: a restart transfers no keys between nodes whose stored copies are identical',
   { stores: LOCAL, partitions: 2 },
   async (t, c) => {
     await fill(c);
@@ -62,7 +62,7 @@ scenario(
 );
 
 scenario(
-  'S36: after all nodes are killed, nodes with older stored copies receive only the difference',
+  'S36: after all nodes are killed, a node with an older stored copy receives only the changes that it lacks',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);
@@ -99,7 +99,7 @@ scenario(
   },
 );
 
-scenario('S36: a node that restarts alone gets only what it missed', { stores: LOCAL }, async (t, c) => {
+scenario('S36: a node that restarts alone receives only the writes that it missed', { stores: LOCAL }, async (t, c) => {
   await fill(c);
   const [seat] = c.backups;
   await c.stop([seat]);
@@ -167,7 +167,7 @@ scenario(
 );
 
 scenario(
-  'S19, S36: a rejoining node sets aside stored rows that the restarted cluster did not load',
+  'S19, S36: a rejoining node saves its stored rows separately if the cluster restarted without them',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);
@@ -188,18 +188,22 @@ scenario(
   },
 );
 
-scenario('S36: a snapshot does not wait for a store that hangs', { store: LOCAL_BEHIND }, async (t, c) => {
-  await fill(c);
-  const [seat] = c.backups;
-  await c.stop([seat]);
-  c.suffer('stalled', [seat]);
-  await c.start([seat]);
-  t.is(c.facts(seat).failure, null);
-  t.is(seat.node?.context.replicas[0]?.state.keys.size, KEYS);
-});
+scenario(
+  'S36: a restarted backup catches up from the primary even if its own store hangs',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await fill(c);
+    const [seat] = c.backups;
+    await c.stop([seat]);
+    c.suffer('stalled', [seat]);
+    await c.start([seat]);
+    t.is(c.facts(seat).failure, null);
+    t.is(seat.node?.context.replicas[0]?.state.keys.size, KEYS);
+  },
+);
 
 scenario(
-  'S35: a preloaded copy is not served if the file has changed',
+  'S35: a node does not serve data that it read at startup if the store file has changed since',
   { store: LOCAL_BEHIND, nodes: 1 },
   async (t, c) => {
     const [seat] = c.seats as [Seat];
@@ -234,7 +238,7 @@ scenario(
 );
 
 scenario(
-  'S35: preloaded copies that stay unused are freed from memory',
+  'S35: a node frees the data that it read from its store at startup if that data stays unused',
   { store: LOCAL_BEHIND, nodes: 1 },
   async (t, c) => {
     await fill(c);

@@ -29,7 +29,7 @@ function memberOf(c: StoredCluster, { address }: Seat): { role: string; assigned
 const SINGLE = { nodes: 1, replicas: 1, partitions: 4 };
 
 scenario(
-  'S27: a node that joins without the store gets no partitions until it has the store',
+  "S27: a node that joins without the cluster's --store option gets no partitions until it has that option",
   { ...SINGLE, stores: BEHIND },
   async (t, c) => {
     const choice = c.primary.store.choice;
@@ -45,7 +45,7 @@ scenario(
 );
 
 scenario(
-  'S27: a standby member gets no replicas, even when another node fails',
+  "S27: a member without the cluster's store gets no replicas, even when another node fails",
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const seat = await join(c, SHARED_BEHIND);
@@ -58,7 +58,7 @@ scenario(
 
 for (const choice of [null, SHARED_BEHIND]) {
   scenario(
-    `S27: a standby member is admitted when the cluster changes to ${choice?.kind ?? 'no'} store`,
+    `S27: a member with a mismatched --store gets partitions once the cluster also changes to ${choice?.kind ?? 'no'} store`,
     { store: LOCAL_BEHIND, partitions: 4 },
     async (t, c) => {
       const initial = c.seats;
@@ -73,7 +73,7 @@ for (const choice of [null, SHARED_BEHIND]) {
 }
 
 scenario(
-  'S27: nodes that restart without state directories can remove the store',
+  'S27: a rolling restart without --store disables the store even if the state directories are wiped',
   { store: SHARED_BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');

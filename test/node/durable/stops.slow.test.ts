@@ -45,7 +45,7 @@ async function restart(c: StoredCluster): Promise<Record<string, unknown>[]> {
 
 for (const isOutage of [false, true]) {
   scenario(
-    `S30: a staggered shutdown under load loses no write while the store is ${isOutage ? 'down' : 'healthy'}`,
+    `S30: stopping nodes one by one under load loses no write while the store is ${isOutage ? 'down' : 'healthy'}`,
     { stores: isOutage ? BEHIND : EVERY_STORE, partitions: 4 },
     async (t, c) => {
       for (const [round, gapMs] of [0, 1, 30, 400, 1500].entries()) {
@@ -65,7 +65,7 @@ for (const isOutage of [false, true]) {
 }
 
 scenario(
-  'S30: followers that are stopped after the primary crashed store its last writes',
+  'S30: backups store the last writes of a crashed primary when they are stopped',
   { stores: BEHIND },
   async (t, c) => {
     const { backups, primary } = c;
@@ -78,7 +78,7 @@ scenario(
 );
 
 scenario(
-  'S31: the last running backup saves a write that it does not know to be committed',
+  'S31: the last running backup saves a write at shutdown even if it is not known to be committed',
   { stores: BEHIND },
   async (t, c) => {
     const [survivor, other] = c.backups;
@@ -98,7 +98,7 @@ scenario(
 );
 
 scenario(
-  'S30: a rolling restart under load is quick and needs no rescue file',
+  'S30: a rolling restart under load is quick and leaves no dump file of unstored writes',
   { stores: EVERY_STORE, partitions: 4 },
   async (t, c) => {
     const { client } = c;
@@ -130,7 +130,7 @@ scenario('S30: keys that expire continuously do not delay a shutdown', { stores:
 });
 
 scenario(
-  'S30: stopping during a store outage writes no rescue file in write-through mode',
+  'S30: in write-through mode, a node that stops during a store outage writes no dump file',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -159,7 +159,7 @@ scenario(
 );
 
 scenario(
-  'S33: after a crash in write-behind mode, the loss is reported as unknown, not 0',
+  'S33: after a crash in write-behind mode, the number of lost writes is reported as unknown, not 0',
   { stores: BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -173,7 +173,7 @@ scenario(
 );
 
 scenario(
-  'S33: the loss is reported as unknown if one node stopped cleanly before the others crashed',
+  'S33: the number of lost writes is reported as unknown if one node stopped cleanly and the rest crashed later',
   { stores: BEHIND },
   async (t, c) => {
     await c.stop([c.backups[0]]);
@@ -190,7 +190,7 @@ scenario('S33: after a crash in write-through mode, nothing is lost', { stores: 
 });
 
 scenario(
-  'S31: a node that cannot write its rescue file reports the loss, and so does the load',
+  'S31: data loss is reported if a stopping node can neither store its writes nor dump them to a file',
   { stores: BEHIND, nodes: 1 },
   async (t, c) => {
     const mend = c.suffer('down');

@@ -42,7 +42,7 @@ for (const trouble of ['unanswered', 'cut'] as const) {
 }
 
 scenario(
-  'S8: an idle cluster detects that its database was restored, and rewrites it',
+  'S8: an idle cluster rewrites its database after that database is restored from a backup',
   { store: SHARED_THROUGH },
   async (t, c) => {
     await c.client.put('old', '1');
@@ -72,7 +72,7 @@ scenario(
 );
 
 scenario(
-  'S9, S17: revisions increase after a new cluster adopts a store, even if its clocks are behind',
+  'S9, S17: revisions increase after a new cluster takes over an existing store, even if its clocks are behind',
   { stores: THROUGH, partitions: 2 },
   async (t, c) => {
     const revision = await c.client.put('a', '1');
@@ -91,7 +91,7 @@ scenario(
 );
 
 scenario(
-  'S9: a cloned cluster loads nothing while the original is running',
+  'S9: a cloned cluster loads nothing from the store while the original cluster is running',
   { store: SHARED_THROUGH, nodes: 1 },
   async (t, c) => {
     const twin = c.another();
@@ -107,7 +107,7 @@ scenario(
 );
 
 scenario(
-  'S13: a row that the store rejects is reported, blocks no other row, and is retried on change',
+  'S13: a row that the store rejects does not keep other rows from being stored',
   { store: SHARED_THROUGH },
   async (t, c) => {
     await c.client.put('bad', 'former');

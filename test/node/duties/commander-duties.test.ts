@@ -10,7 +10,7 @@ import { contextOf } from '../support/context.ts';
 
 const addresses = ['10.0.0.1:1', '10.0.0.2:1', '10.0.0.3:1'];
 
-test('a pause of the commander does not cause a dead member to be marked as up', (t) => {
+test('a pause of the Raft leader does not cause a dead member to be marked as up', (t) => {
   const clusterMap = mapOf({ addresses });
   const peers = addresses.map((name, slot) => {
     const peer = new Peer(slot, name, { host: name, port: 1 }, null as unknown as Uploads);

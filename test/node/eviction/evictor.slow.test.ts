@@ -51,7 +51,7 @@ scenario('eviction is off by default, and the setting turns it on and off', { me
 });
 
 scenario(
-  'eviction=ttl: a partition with long TTLs loses no key while another primary has short ones',
+  'eviction=ttl: keys with long TTLs are not evicted while another node has keys with short TTLs',
   cacheWith('ttl'),
   async (t, c) => {
     await c.client.admin().changeSettings({ primaries: 'spread' });
@@ -90,7 +90,7 @@ cacheScenario('a key that changes while its eviction is in flight survives', { p
   t.is(evictedKeys(c), 1);
 });
 
-cacheScenario('a watch reports an eviction with its own cause', {}, async (t, c) => {
+cacheScenario('a watch reports an evicted key as a delete with the cause `evict`', {}, async (t, c) => {
   await c.client.put('first', 'x', { ttlMs: HOUR_MS / 2 });
   const causes: string[] = [];
   for await (const update of c.client.watch({ key: 'first' })) {

@@ -30,7 +30,7 @@ cacheScenario('a primary that crashes during eviction rejoins although the cache
 
 const STORED = { partitions: 1, stores: [LOCAL_BEHIND, SHARED_THROUGH] };
 
-cacheScenario('evicted keys leave the store, and the setting survives a restart', STORED, async (t, c) => {
+cacheScenario('evicted keys are also deleted from the durable store', STORED, async (t, c) => {
   await c.client.put('safe/.keep', 'x', { ttlMs: HOUR_MS / 2 });
   const written = await flood(c, 3 * LIMIT);
   await c.stored();
@@ -67,7 +67,7 @@ cacheScenario(
 );
 
 cacheScenario(
-  'nothing is evicted until the last old member is upgraded',
+  'nothing is evicted until every member runs a release that supports eviction',
   { isUpgraded: true },
   async (t, c, eviction) => {
     for (const seat of c.seats.slice(1)) await c.roll(null, [seat]);

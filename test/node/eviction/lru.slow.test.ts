@@ -55,17 +55,21 @@ scenario('every kind of request counts as a use that protects its key from LRU e
   t.regex(metricsText(nodeOf(c.primary)), /^keyval_lru_idle_seconds (0\.|[1-9])/m);
 });
 
-scenario('scans and watch listings do not protect keys from LRU eviction', LRU, async (t, c) => {
-  const kv = c.client;
-  await kv.put('listed/small', 'x', SHORT);
-  await kv.put('listed/large', 'x'.repeat(70_000), SHORT);
-  await churn(c, 2, 'cache/', async () => {
-    await Array.fromAsync(kv.scan({ prefix: 'listed/' }));
-    for (const range of [{ prefix: 'listed/' }, { key: 'listed/small' }])
-      for await (const update of kv.watch(range)) if (update.type === 'synced') break;
-  });
-  t.deepEqual(await keysOf(c, 'listed/'), []);
-});
+scenario(
+  'listing a key in a scan or at the start of a watch does not protect it from LRU eviction',
+  LRU,
+  async (t, c) => {
+    const kv = c.client;
+    await kv.put('listed/small', 'x', SHORT);
+    await kv.put('listed/large', 'x'.repeat(70_000), SHORT);
+    await churn(c, 2, 'cache/', async () => {
+      await Array.fromAsync(kv.scan({ prefix: 'listed/' }));
+      for (const range of [{ prefix: 'listed/' }, { key: 'listed/small' }])
+        for await (const update of kv.watch(range)) if (update.type === 'synced') break;
+    });
+    t.deepEqual(await keysOf(c, 'listed/'), []);
+  },
+);
 
 scenario(
   'stale reads on a backup protect a key from eviction, with few reports to the primary',
@@ -107,7 +111,7 @@ scenario(
 );
 
 scenario(
-  'after a failover, the keys that were read on the previous primary are not the first victims',
+  'after a failover, keys that were recently read on the previous primary are not evicted first',
   LRU,
   async (t, c) => {
     const hot = await putKeys(c.client, 'hot/', 20);
@@ -121,7 +125,7 @@ scenario(
 );
 
 scenario(
-  'after a load from the store, the keys that were written first are evicted first',
+  'after a restart from the store, the keys that were written first are evicted first',
   { ...LRU, partitions: 1, stores: [LOCAL_BEHIND] },
   async (t, c) => {
     await flood(c, LIMIT / 2, { prefix: 'old/' });
@@ -136,23 +140,19 @@ scenario(
   },
 );
 
-scenario(
-  'the eviction policy can change on a full cache, and only lru allocates a usage index',
-  cacheWith('ttl'),
-  async (t, c) => {
-    const kv = c.client;
-    await flood(c, LIMIT, { prefix: 'old/' });
-    t.true(c.seats.every((seat) => stateOf(seat).keys.uses === null));
-    await kv.admin().changeSettings({ eviction: 'lru' });
-    await c.sleep(200);
-    const hot = await putKeys(kv, 'hot/', 20);
-    await churn(c, 1, 'cache/', () => kv.getMany(hot));
-    t.deepEqual(await keysOf(c, 'hot/'), hot);
-    t.deepEqual(await keysOf(c, 'old/'), []);
-    t.deepEqual(c.logged('option not in effect'), []);
-    await kv.admin().changeSettings({ eviction: 'ttl' });
-    await churn(c, 0.2, 'later/', () => kv.getMany(hot));
-    t.deepEqual(await keysOf(c, 'hot/'), []);
-    t.true(c.seats.every((seat) => stateOf(seat).keys.uses === null));
-  },
-);
+scenario('the eviction policy can be changed while the cache is full', cacheWith('ttl'), async (t, c) => {
+  const kv = c.client;
+  await flood(c, LIMIT, { prefix: 'old/' });
+  t.true(c.seats.every((seat) => stateOf(seat).keys.uses === null));
+  await kv.admin().changeSettings({ eviction: 'lru' });
+  await c.sleep(200);
+  const hot = await putKeys(kv, 'hot/', 20);
+  await churn(c, 1, 'cache/', () => kv.getMany(hot));
+  t.deepEqual(await keysOf(c, 'hot/'), hot);
+  t.deepEqual(await keysOf(c, 'old/'), []);
+  t.deepEqual(c.logged('option not in effect'), []);
+  await kv.admin().changeSettings({ eviction: 'ttl' });
+  await churn(c, 0.2, 'later/', () => kv.getMany(hot));
+  t.deepEqual(await keysOf(c, 'hot/'), []);
+  t.true(c.seats.every((seat) => stateOf(seat).keys.uses === null));
+});

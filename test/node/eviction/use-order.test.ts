@@ -42,7 +42,7 @@ class Table {
   }
 }
 
-test('LRU victims are ordered by last use, whatever changes before and during the index build', (t) => {
+test('the LRU index orders keys by last use, even if keys change while it is being built', (t) => {
   const change = fc.record({
     name: fc.constantFrom(...'abcdefghijkl', 'a/.keep', 'vine/elections/a'),
     action: fc.constantFrom('put', 'put', 'putWithoutTtl', 'read', 'touch', 'persist', 'remove', 'build'),
@@ -77,7 +77,7 @@ test('LRU victims are ordered by last use, whatever changes before and during th
   fc.assert(property);
 });
 
-test('the LRU index sorts keys of earlier epochs first, and yields no victim until it is built', (t) => {
+test('a newly built LRU index puts keys that were written under earlier primaries first', (t) => {
   const table = new Table();
   table.epoch = 2 ** 31 + 1;
   table.put('newest');
@@ -146,7 +146,7 @@ test('LRU eviction takes from equally idle partitions in proportion to their siz
   ]);
 });
 
-test('an eviction of less than one value goes only to the partition with the oldest key', (t) => {
+test('an LRU eviction of a few bytes affects only the partition with the least recently used key', (t) => {
   t.deepEqual(sharesOf(100, [990, 2, 1e6], [1000, 2, 1e6], [980, 2, 1e6]), [[1, 100]]);
 });
 

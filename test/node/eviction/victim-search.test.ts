@@ -30,7 +30,7 @@ test('TTL eviction picks the shortest remaining TTLs across partitions, and skip
   ]);
 });
 
-test('TTL eviction yields evictable keys in deadline order, and expiry still sees protected keys', (t) => {
+test('TTL eviction picks keys in order of expiry and skips protected keys, which still expire normally', (t) => {
   const change = fc.record({
     name: fc.constantFrom(
       'a',

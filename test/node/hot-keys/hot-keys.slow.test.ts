@@ -85,14 +85,18 @@ scenario('P2: a cached copy also expires when the wall clock jumps ahead', APART
   t.deepEqual(await valuesOf(client), ['new']);
 });
 
-scenario('P1: a client rejects a cached copy that is older than its own write', APART, async (t, c) => {
-  const client = await spread(c);
-  deafen(c);
-  await client.delete('a');
-  for (let round = 0; round < 3; round += 1) t.deepEqual(await valuesOf(client), [null]);
-});
+scenario(
+  "P1: a client rejects a cached copy of a hot key that is older than the client's own write",
+  APART,
+  async (t, c) => {
+    const client = await spread(c);
+    deafen(c);
+    await client.delete('a');
+    for (let round = 0; round < 3; round += 1) t.deepEqual(await valuesOf(client), [null]);
+  },
+);
 
-scenario('P1: a lock holder rejects a cached copy from before its grant', APART, async (t, c) => {
+scenario('P1: a client rejects a cached copy of a hot key that predates the lock it holds', APART, async (t, c) => {
   const client = await spread(c);
   deafen(c);
   await c.client.put('a', 'new');
@@ -144,7 +148,7 @@ scenario(
 );
 
 scenario(
-  'older nodes get no hot-key copies, and serve cached reads as ordinary reads',
+  'nodes of an older release cache no hot keys, and return the current value instead',
   { ...HOT, isUpgraded: true },
   async (t, c) => {
     await c.client.put('a', 'old');
@@ -158,16 +162,12 @@ scenario(
   },
 );
 
-scenario(
-  'status shows a hot key, sanitized, only to users that may read it; metrics only count it',
-  HOT,
-  async (t, c) => {
-    await readFor(c, c.client, 2500, 'pay/\u001b[2J\n');
-    const node = c.primary.node as Node;
-    const told = (prefix: string): unknown => JSON.parse(node.status(new User('anna', { read: [prefix] }))).hot;
-    t.like(told('pay/'), [{ key: 'pay/\ufffd[2J\ufffd', role: 'primary', nodes: 0 }]);
-    t.is(told('shop/'), undefined);
-    t.regex(metricsText(node), /^keyval_hot_keys 1$/m);
-    t.notRegex(metricsText(node), /pay\//);
-  },
-);
+scenario('status shows a hot key only to users with permission to read it', HOT, async (t, c) => {
+  await readFor(c, c.client, 2500, 'pay/\u001b[2J\n');
+  const node = c.primary.node as Node;
+  const told = (prefix: string): unknown => JSON.parse(node.status(new User('anna', { read: [prefix] }))).hot;
+  t.like(told('pay/'), [{ key: 'pay/\ufffd[2J\ufffd', role: 'primary', nodes: 0 }]);
+  t.is(told('shop/'), undefined);
+  t.regex(metricsText(node), /^keyval_hot_keys 1$/m);
+  t.notRegex(metricsText(node), /pay\//);
+});

@@ -32,14 +32,14 @@ function login(version: number, named: string, members: readonly string[]): Said
   return { challenge, answer: `${answer?.opcode} ${text}` };
 }
 
-test('a peer with protocol version 2 must include the dialled address in its login proof', (t) => {
+test('a peer with protocol version 2 must include the address that it dialled in its authentication', (t) => {
   const { challenge, answer } = login(2, ADDRESS, [ADDRESS, OTHER]);
   t.deepEqual([...challenge.body.subarray(16)], [0, 2], 'who does not know the secret is told nothing more');
   t.regex(answer, /^WLCM/);
   t.regex(login(2, '', [ADDRESS, OTHER]).answer, /^FAIL the secret is wrong/);
 });
 
-test('a peer that dialled an address which the node does not advertise is rejected with the fix', (t) => {
+test('a node rejects a peer that dialled an address other than the advertised one, and suggests --advertise', (t) => {
   const { answer } = login(2, '10.0.0.3:6234', [ADDRESS, OTHER]);
   t.regex(
     answer,
@@ -47,7 +47,7 @@ test('a peer that dialled an address which the node does not advertise is reject
   );
 });
 
-test('a version 1 peer logs in without an address, but only until the cluster requires a newer version', (t) => {
+test('a peer with protocol version 1 can log in without the dialled address until the cluster is upgraded', (t) => {
   const { challenge, answer } = login(1, '', [ADDRESS, OTHER]);
   t.is(challenge.body.length, 16);
   t.regex(answer, /^WLCM/);

@@ -23,7 +23,7 @@ test('a rejected login is logged with its cause', (t) => {
   t.is(refusals(scripted).length, 1);
 });
 
-test('garbage instead of a login is logged', (t) => {
+test('a node logs a connection that sends invalid bytes instead of a login', (t) => {
   const scripted = new ScriptedNode();
   scripted.connect().send(Buffer.alloc(20, 0xff));
   t.like(refusals(scripted), [{ event: 'login refused', fields: { code: 'KV_BAD_FRAME' } }]);
@@ -37,7 +37,7 @@ test('repeated login rejections with the same cause are logged once', (t) => {
   t.is(refusals(scripted).length, 2, 'another cause');
 });
 
-test('log lines about rejected logins are rate-limited, and the rest are counted', (t) => {
+test('a node rate-limits log lines about rejected logins and counts the suppressed ones', (t) => {
   const scripted = new ScriptedNode();
   for (let one = 0; one < 500; one += 1) {
     scripted.connect().send(frame('HELO', 0, hello({ cluster: `c${one}` })));
@@ -128,7 +128,7 @@ function answerTo(peer: PeerParts, members: readonly string[] = [ADDRESS, OTHER]
     : said.opcode;
 }
 
-test('before bootstrap, a peer with a different --peers list is rejected with the difference', (t) => {
+test('a node that has not bootstrapped rejects a peer with a different --peers list and shows the difference', (t) => {
   const peer = { partitions: 4, address: OTHER, members: [OTHER, '10.0.0.9:6234'] };
   t.regex(answerTo(peer), /^KV_CONFIG_MISMATCH .*--peers of 127\.0\.0\.2:6234 also lists 10\.0\.0\.9:6234/);
   t.regex(answerTo(peer), /--peers of 127\.0\.0\.1:6234 also lists 127\.0\.0\.1:6234/);
@@ -141,7 +141,7 @@ test('the rejection of a peer lists every option that differs', (t) => {
   t.regex(said, /--replicas is 2 on 127\.0\.0\.2:\d+ and 3 on 127\.0\.0\.1:/);
 });
 
-test('a peer that advertises the address of this node is rejected, before and after bootstrap', (t) => {
+test("a node rejects a peer that advertises the node's own address", (t) => {
   const peer = { address: ADDRESS, members: [ADDRESS] };
   t.regex(answerTo(peer), /^KV_CONFIG_MISMATCH both nodes advertise the address 127\.0\.0\.1:6234/);
   t.regex(answerTo(peer, [ADDRESS]), /^KV_CONFIG_MISMATCH both nodes advertise the address/);

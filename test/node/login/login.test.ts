@@ -95,13 +95,13 @@ test('a node with a secret reveals no cluster name, address or version to an una
   for (const one of said) t.notRegex(describe(one), /vault|127\.0\.0\.1|this node supports \d/);
 });
 
-test('a client with the right secret and a wrong cluster name learns the right name', async (t) => {
+test('a client with the right secret but a wrong cluster name is told the correct cluster name', async (t) => {
   const error = await connectError(secured.address, { cluster: 'vaults', secret: SECRET });
   t.is(error.code, 'KV_WRONG_CLUSTER');
   t.regex(error.message, /'vault'.*'vaults'.*--cluster/);
 });
 
-test('client and node both prove the shared secret during login', async (t) => {
+test('client and node each prove during login that they know the shared secret', async (t) => {
   const client = await RawClient.connect(secured.address);
   const own = hello({ cluster: 'vault' });
   client.send('HELO', 0, own);
@@ -163,7 +163,7 @@ test('connect() with the right secret succeeds', async (t) => {
   await client.close();
 });
 
-test('a peer must prove the secret before its options are compared', async (t) => {
+test("a node compares a peer's options with its own only after the peer has authenticated", async (t) => {
   const peer = peerHello({ address: '10.0.0.9:6234', members: ['10.0.0.9:6234'] });
   const client = await RawClient.connect(secured.address);
   client.send('HELO', 0, hello({ cluster: 'vault', role: 1, peer }));
@@ -203,7 +203,7 @@ test('a client above --max-connections gets KV_OVERLOADED until another one disc
   await small.close();
 });
 
-test('the two connections of a lock holder count as one client toward --max-connections', async (t) => {
+test('a client that uses a second connection to renew its locks counts once toward --max-connections', async (t) => {
   const small = await startNode({ port: 0, logLevel: 'silent', maxConnections: 1 });
   await small.ready();
   const client = await connect(`keyval://${small.address}`);

@@ -44,72 +44,75 @@ function relayHello(target: string): Buffer {
   return Buffer.concat([hello({ version: 5, flags: 1 | 4, owner: OWNER }), text8(target)]);
 }
 
-test.serial('large values, scans, status, gossip and backup work through a relay', async (t) => {
-  const { primary, gateway } = await start(t);
-  await using kv = await connect(gateway, { ...RELAYED, codec: 'buffer' });
-  const large = randomBytes(24 * 1024 * 1024);
-  await kv.put('large', large);
-  t.is(relayTo(kv, primary), gateway);
-  t.true(large.equals((await kv.get('large')) as Uint8Array));
-  await kv.batch(Array.from({ length: 3000 }, (_, index) => ({ put: `key-${index}`, value: large.subarray(0, 10) })));
-  let scanned = 0;
-  for await (const _ of kv.scan({ prefix: 'key-' })) scanned += 1;
-  t.is(scanned, 3000);
-  t.deepEqual(
-    (await kv.status()).nodes.map(({ state }) => state),
-    ['up', 'up', 'up'],
-  );
-  await kv.vine.set('colour', 'green');
-  t.is(await kv.vine.get('colour'), 'green');
+test.serial(
+  "large values, scans, status, gossip and backup work when one node relays the client's connections",
+  async (t) => {
+    const { primary, gateway } = await start(t);
+    await using kv = await connect(gateway, { ...RELAYED, codec: 'buffer' });
+    const large = randomBytes(24 * 1024 * 1024);
+    await kv.put('large', large);
+    t.is(relayTo(kv, primary), gateway);
+    t.true(large.equals((await kv.get('large')) as Uint8Array));
+    await kv.batch(Array.from({ length: 3000 }, (_, index) => ({ put: `key-${index}`, value: large.subarray(0, 10) })));
+    let scanned = 0;
+    for await (const _ of kv.scan({ prefix: 'key-' })) scanned += 1;
+    t.is(scanned, 3000);
+    t.deepEqual(
+      (await kv.status()).nodes.map(({ state }) => state),
+      ['up', 'up', 'up'],
+    );
+    await kv.vine.set('colour', 'green');
+    t.is(await kv.vine.get('colour'), 'green');
 
-  const file = join(folderFor(t), 'all.backup');
-  t.like(await keyval(t, gateway, ['backup', file, '--direct-routing', 'off']), { code: 0 });
-  await kv.delete('large');
-  t.like(await keyval(t, gateway, ['restore', file, '--direct-routing', 'off']), { code: 0 });
-  t.true(large.equals((await kv.get('large')) as Uint8Array));
-});
+    const file = join(folderFor(t), 'all.backup');
+    t.like(await keyval(t, gateway, ['backup', file, '--direct-routing', 'off']), { code: 0 });
+    await kv.delete('large');
+    t.like(await keyval(t, gateway, ['restore', file, '--direct-routing', 'off']), { code: 0 });
+    t.true(large.equals((await kv.get('large')) as Uint8Array));
+  },
+);
 
-test.serial('the renewal thread keeps a lock through a relay while the main thread is blocked', async (t) => {
-  const { gateway, inside } = await start(t);
-  const entry = new URL('../../../src/index.ts', import.meta.url).href;
-  const program = `
+test.serial(
+  'a client that connects through a relaying node retains its lock while its main thread is blocked',
+  async (t) => {
+    const { gateway, inside } = await start(t);
+    const entry = new URL('../../../src/index.ts', import.meta.url).href;
+    const program = `
     const kv = await (await import('${entry}')).connect('${gateway}', { directRouting: false, leaseMs: 4000, hangBudgetMs: 60_000 });
     const lock = await kv.lock('k');
     await new Promise((resolve) => setTimeout(resolve, 1500));
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 7000);
     await kv.put('k', 'still held', { fence: lock });
     await kv.close();`;
-  const error = await new Promise((resolve) =>
-    execFile(process.execPath, ['--input-type=module', '-e', program], resolve),
-  );
-  t.is(error, null);
-  t.is(await inside.get('k'), 'still held');
-});
-
-test.serial(
-  'a relayed user keeps its permissions and its login, by password and by certificate over TLS',
-  async (t) => {
-    using certificates = new Certificates();
-    const users = join(certificates.folder, 'users.json');
-    writeFileSync(users, usersText([{ ...ANNA, certificate: 'anna' }]), { mode: 0o600 });
-    const { primary, gateway } = await start(t, { ...certificates.options, secret: SECRET, users });
-    const caFile = certificates.authority.cert;
-    const { cert: certFile, key: keyFile } = certificates.authority.client('anna', 1);
-    await using byPassword = await connect(gateway, { ...RELAYED, tls: { caFile }, user: 'anna', password: PASSWORD });
-    await using byCertificate = await connect(gateway, { ...RELAYED, tls: { caFile, certFile, keyFile } });
-    for (const kv of [byPassword, byCertificate]) {
-      await kv.withLock('a/job', (lock) => kv.put('a/job', 'done', { fence: lock }));
-      t.is(relayTo(kv, primary), gateway);
-      await t.throwsAsync(kv.put('b', 'x'), { code: 'KV_FORBIDDEN', message: /'anna' lacks the permission 'write'/ });
-      await t.throwsAsync(kv.connections(), { code: 'KV_FORBIDDEN' });
-    }
-    writeFileSync(users, usersText([{ ...ANNA, name: 'ben' }]));
-    await until(async () => !byPassword.dispatcher.links.some(({ up }) => up));
-    await t.throwsAsync(byPassword.get('a/job', { timeoutMs: 2000 }), { code: 'KV_UNAUTHORIZED' });
+    const error = await new Promise((resolve) =>
+      execFile(process.execPath, ['--input-type=module', '-e', program], resolve),
+    );
+    t.is(error, null);
+    t.is(await inside.get('k'), 'still held');
   },
 );
 
-test.serial('a node relays only to members, and only after the login', async (t) => {
+test.serial("a user's login and permissions also apply when a node relays the user's TLS connection", async (t) => {
+  using certificates = new Certificates();
+  const users = join(certificates.folder, 'users.json');
+  writeFileSync(users, usersText([{ ...ANNA, certificate: 'anna' }]), { mode: 0o600 });
+  const { primary, gateway } = await start(t, { ...certificates.options, secret: SECRET, users });
+  const caFile = certificates.authority.cert;
+  const { cert: certFile, key: keyFile } = certificates.authority.client('anna', 1);
+  await using byPassword = await connect(gateway, { ...RELAYED, tls: { caFile }, user: 'anna', password: PASSWORD });
+  await using byCertificate = await connect(gateway, { ...RELAYED, tls: { caFile, certFile, keyFile } });
+  for (const kv of [byPassword, byCertificate]) {
+    await kv.withLock('a/job', (lock) => kv.put('a/job', 'done', { fence: lock }));
+    t.is(relayTo(kv, primary), gateway);
+    await t.throwsAsync(kv.put('b', 'x'), { code: 'KV_FORBIDDEN', message: /'anna' lacks the permission 'write'/ });
+    await t.throwsAsync(kv.connections(), { code: 'KV_FORBIDDEN' });
+  }
+  writeFileSync(users, usersText([{ ...ANNA, name: 'ben' }]));
+  await until(async () => !byPassword.dispatcher.links.some(({ up }) => up));
+  await t.throwsAsync(byPassword.get('a/job', { timeoutMs: 2000 }), { code: 'KV_UNAUTHORIZED' });
+});
+
+test.serial('a node relays connections only to cluster members, and only for authenticated clients', async (t) => {
   const outsider = await readyNode(t);
   const { gateway } = await start(t);
   const raw = await RawClient.connect(gateway);
@@ -124,7 +127,7 @@ test.serial('a node relays only to members, and only after the login', async (t)
   t.is((await guarded.request('HELO', 0, relayHello(outsider.address))).opcode, 'CHAL');
 });
 
-test.serial('a client that does not read cannot make the relay buffer its replies', async (t) => {
+test.serial('a relaying node buffers only a limited amount of replies for a client that stops reading', async (t) => {
   const { primary, gateway, nodeAt } = await start(t);
   await using kv = await connect(gateway, { ...RELAYED, codec: 'buffer' });
   await kv.put('k', Buffer.alloc(500_000, 1));
@@ -141,15 +144,18 @@ test.serial('a client that does not read cannot make the relay buffer its replie
   t.deepEqual(new Set(await reads), new Set([500_000]));
 });
 
-test.serial('a client never switches to another cluster that has the advertised address', async (t) => {
-  const unrelated = await readyNode(t, { listen: '127.0.0.1:21751' });
-  const hidden = await readyNode(t, { listen: '127.0.0.1:21752', advertise: unrelated.address });
-  await using kv = await connect('127.0.0.1:21752', { timeoutMs: 30_000 });
-  await kv.withLock('k', (lock) => kv.put('k', 'mine', { fence: lock }));
-  await hidden.close();
-  await t.throwsAsync(kv.put('k', 'lost', { timeoutMs: 2000 }));
-  t.like(unrelated.status(), { keys: 0, sessions: 0 });
-});
+test.serial(
+  "a client does not switch to an unrelated cluster that listens on its node's advertised address",
+  async (t) => {
+    const unrelated = await readyNode(t, { listen: '127.0.0.1:21751' });
+    const hidden = await readyNode(t, { listen: '127.0.0.1:21752', advertise: unrelated.address });
+    await using kv = await connect('127.0.0.1:21752', { timeoutMs: 30_000 });
+    await kv.withLock('k', (lock) => kv.put('k', 'mine', { fence: lock }));
+    await hidden.close();
+    await t.throwsAsync(kv.put('k', 'lost', { timeoutMs: 2000 }));
+    t.like(unrelated.status(), { keys: 0, sessions: 0 });
+  },
+);
 
 test.serial('a client that reaches an HTTP server is told to use WebSocket', async (t) => {
   const server = createServer((socket) =>

@@ -109,7 +109,7 @@ class Subject {
   }
 }
 
-test('each change feed holds exactly the changes to its key or prefix since it was last registered', (t) => {
+test('the event buffer of a watched key or prefix holds exactly the changes made since watching began', (t) => {
   const step = fc.tuple(fc.oneof(anyRange, fc.constantFrom(...KEYS)), fc.constantFrom(true, true, false));
   const property = fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
     const subject = new Subject();

@@ -27,7 +27,7 @@ function batchesAfter(feed: Feed, operation: number): [number, Buffer][] {
   return batches;
 }
 
-test('a change feed returns exactly the batches after any retained cursor, and stays within its memory budget', (t) => {
+test('a watch event buffer returns exactly the events after a given position', (t) => {
   const size = fc.oneof(
     { weight: 6, arbitrary: fc.integer({ min: 1, max: 300 }) },
     fc.integer({ min: 1, max: 20_000 }),
@@ -60,7 +60,7 @@ test('a change feed returns exactly the batches after any retained cursor, and s
   fc.assert(property, { numRuns: 60 });
 });
 
-test('when change feeds exceed their memory budget, the largest feed loses its events first', (t) => {
+test('when watch event buffers exceed their memory budget, the largest buffer loses its events first', (t) => {
   const budget = new FeedBudget(200_000);
   const [quiet, busy] = [new Feed(0, EPOCH, 1), new Feed(1, EPOCH, 1)];
   append(budget, quiet, 2, 10, 0);
@@ -69,7 +69,7 @@ test('when change feeds exceed their memory budget, the largest feed loses its e
   t.true(busy.floorOperation > 3000 && busy.floorOperation < 4000, `${busy.floorOperation}`);
 });
 
-test('a full change feed buffer evicts old events of other feeds before a recent large batch', (t) => {
+test('when memory for watch events runs out, old events are dropped before a recent large batch', (t) => {
   const budget = new FeedBudget(1_000_000);
   const feeds = Array.from({ length: 1000 }, (_, id) => new Feed(id, EPOCH, 1));
   for (const feed of feeds) append(budget, feed, 2, 1000, 0);
@@ -83,7 +83,7 @@ test('a full change feed buffer evicts old events of other feeds before a recent
   t.deepEqual([large.floorOperation, batchesAfter(feeds[0] as Feed, 2).length], [3, 1]);
 });
 
-test("one user's many small change feeds do not evict the backlog of another user's feed", (t) => {
+test("one user's many small watches do not displace the buffered events of another user's watch", (t) => {
   const budget = new FeedBudget(1_000_000);
   const backlog = new Feed(0, EPOCH, 1, 1);
   const others = Array.from({ length: 500 }, (_, id) => new Feed(id, EPOCH, 1, 2));
@@ -95,7 +95,7 @@ test("one user's many small change feeds do not evict the backlog of another use
   t.true(budget.bytes > 900_000 && budget.bytes <= 1_000_000);
 });
 
-test("a full change feed buffer evicts other users' old events before one user's recent large batch", (t) => {
+test("when memory for watch events runs out, other users' old events are dropped before a recent large batch", (t) => {
   const budget = new FeedBudget(1_000_000);
   const feeds = Array.from({ length: 1000 }, (_, id) => new Feed(id, EPOCH, 1, id));
   for (const feed of feeds) append(budget, feed, 2, 1000, 0);
@@ -105,7 +105,7 @@ test("a full change feed buffer evicts other users' old events before one user's
   t.is(batchesAfter(large, 2).length, 1);
 });
 
-test('change feeds that share a small memory budget always retain their latest batches', (t) => {
+test('watch event buffers that share a small memory budget always retain their latest events', (t) => {
   const budget = new FeedBudget(512 * 1024);
   const feeds = Array.from({ length: 32 }, (_, id) => new Feed(id, EPOCH, 1));
   let fewest = Number.POSITIVE_INFINITY;
@@ -116,7 +116,7 @@ test('change feeds that share a small memory budget always retain their latest b
   t.true(fewest >= 40, `${fewest} batches`);
 });
 
-test('a change feed drops an oversized batch entirely, together with all earlier batches', (t) => {
+test('a watch event buffer drops all its events when one batch is too large for it', (t) => {
   const budget = new FeedBudget();
   const feed = new Feed(0, EPOCH, 1);
   append(budget, feed, 2, 10, 0);

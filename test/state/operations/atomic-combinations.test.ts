@@ -102,7 +102,7 @@ scenario(
 );
 
 scenario(
-  'C3: a strict multi-key read waits for the backups to confirm the primary, even while its lease is valid',
+  'C3: a strict multi-key read waits until the backups confirm the primary, even if its read lease is valid',
   {},
   async (t, c) => {
     const { client } = c.sim.addClient({ reads: 'strict' });
@@ -126,7 +126,7 @@ const CHANGES: Readonly<Record<string, (client: Client) => Promise<() => Promise
     await client.put('a', 'old');
     return () => client.atomic([{ put: 'b', value: 'new' }, { delete: 'a' }]);
   },
-  'the end of its registration': async (client) => {
+  'the removal of the key when its `register()` ends': async (client) => {
     const registration = await client.register('a', 'old');
     return () => registration.close();
   },

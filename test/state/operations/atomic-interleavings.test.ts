@@ -75,7 +75,7 @@ scenario(
 );
 
 scenario(
-  'C3: a commit between two reads of a transaction restarts its callback before the second read returns',
+  "C3: a transaction's callback restarts if another commit changes its keys between two reads",
   {},
   async (t, c) => {
     const setBalances = (a: string, b: string) =>

@@ -7,7 +7,7 @@ import { BEHIND, LOCAL_BEHIND, scenario } from '../../node/support/stored-cluste
 const LARGE = 'x'.repeat(20_000);
 
 scenario(
-  'C21: an ephemeral key never reaches the store, even if it is deleted during a store write',
+  'C21: an ephemeral (lock-bound) key is never written to the durable store',
   { stores: BEHIND },
   async (t, c) => {
     const { client, primary } = c;
@@ -46,7 +46,7 @@ scenario(
 );
 
 scenario(
-  'S36: a differential snapshot deletes the stored row of a key that has become ephemeral',
+  'S36: an incremental snapshot deletes a key from the durable store if the key has become ephemeral',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const others = Array.from({ length: 100 }, (_, index) => `other/${index}`).sort();
@@ -68,7 +68,7 @@ scenario(
 );
 
 scenario(
-  'S32: the rescue file of unstored writes contains complete transactions and no ephemeral keys',
+  'S32: a shutdown dump of unstored writes contains complete transactions and no ephemeral keys',
   { stores: BEHIND },
   async (t, c) => {
     const { client, process } = c.sim.addClient();

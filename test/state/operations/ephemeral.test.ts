@@ -3,7 +3,7 @@ import { beforeSending, rebuild, replicaVerdicts, synced } from '../../node/supp
 import { scenario } from '../../node/support/stored-cluster.ts';
 
 scenario(
-  "C20: a previous holder's ephemeral put fails with KV_FENCED if it arrives after the lock has a new holder",
+  "C20: a delayed put of an ephemeral key fails with KV_FENCED once another client holds the key's lock",
   {},
   async (t, c) => {
     const previous = c.sim.addClient();
@@ -30,7 +30,7 @@ scenario(
 );
 
 scenario(
-  'C19: an ephemeral key is deleted when its session expires, without waiting for the lock delay',
+  'C19: an ephemeral key is deleted as soon as its session expires, even if its lock stays blocked for longer',
   {},
   async (t, c) => {
     const holder = c.sim.addClient({ leaseMs: 2000 });
@@ -49,7 +49,7 @@ scenario(
 );
 
 scenario(
-  'C22: register waits until the session of a crashed client that registered the same key has expired',
+  "C22: `register()` of a key that a crashed client had registered waits until that client's session expires",
   {},
   async (t, c) => {
     const crashed = c.sim.addClient({ leaseMs: 2000 });
@@ -65,7 +65,7 @@ scenario(
 );
 
 scenario(
-  'C22: a registered key is restored with its latest value after a network partition heals',
+  'C22: a key written by `register()` is restored with its latest value after a network partition heals',
   {},
   async (t, c) => {
     const { client, process } = c.sim.addClient({ leaseMs: 2000 });

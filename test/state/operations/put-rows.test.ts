@@ -128,7 +128,7 @@ scenario(
 );
 
 scenario(
-  'a primary limits the bytes of uncommitted batch puts, and the excess succeeds on retry',
+  "batch puts beyond a primary's limit of uncommitted bytes succeed when they are retried",
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await c.client.put('a', 'v');

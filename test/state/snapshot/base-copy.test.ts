@@ -82,7 +82,7 @@ function changed(keys: Keys, list: readonly (readonly [string, Entry | null])[])
   return result;
 }
 
-test("a differential snapshot turns any outdated copy into the primary's state, even during writes", (t) => {
+test('an incremental snapshot brings any outdated replica up to date, even during writes', (t) => {
   const property = fc.property(changes, changes, fc.array(name), (first, second, later) => {
     const before = changed(manyKeys(100), first);
     const after = changed(before, second);
@@ -106,13 +106,13 @@ test("a differential snapshot turns any outdated copy into the primary's state, 
   fc.assert(property, { seed: 1, numRuns: 100 });
 });
 
-test('a differential snapshot stays small when one of 20,000 keys has changed', (t) => {
+test('an incremental snapshot stays small when one of 20,000 keys has changed', (t) => {
   const before = manyKeys(20_000);
   const slices = slicesOf(stateOf(changed(before, [['k7', null]])), offerOf(baseOf(new Arena(), before)));
   t.true(Buffer.concat(slices).length < bucketCountFor(20_000) / 8 + 1000);
 });
 
-test('a differential snapshot for a different base copy is rejected, and its memory is freed', (t) => {
+test("an incremental snapshot is rejected if the receiver's data is not the data that it was computed from", (t) => {
   const keys = manyKeys(100);
   const slices = slicesOf(stateOf(keys), offerOf(baseOf(new Arena(), keys)));
   const others = [changed(keys, [['k1', ['other', 1, 0]]]), manyKeys(1000), null];
@@ -124,7 +124,7 @@ test('a differential snapshot for a different base copy is rejected, and its mem
   }
 });
 
-test('a full snapshot is sent instead of a differential one if too many keys would have to be deleted', (t) => {
+test('a full snapshot is sent instead of an incremental one if too many keys would have to be deleted', (t) => {
   const offer = { ...offerOf(baseOf(new Arena(), manyKeys(100))), keys: 1_000_000 };
   const state = load(new Arena(), null, slicesOf(stateOf(manyKeys(3)), offer));
   t.deepEqual([state.keys.size, state.storedDifference], [3, null]);

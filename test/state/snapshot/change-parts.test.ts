@@ -32,17 +32,17 @@ function transfer(changes: UnsettledChanges | null): UnsettledChanges | null {
   return loader.unsettled;
 }
 
-test('the snapshot loader restores a list of not yet stored changes that spans several slices', (t) => {
+test('the snapshot loader restores a list of unstored changes that spans several chunks', (t) => {
   const received = transfer(CHANGES);
   t.deepEqual(received, CHANGES);
   t.deepEqual(received?.prefixes.listAfter(0), prefixes.listAfter(0));
 });
 
-test('the snapshot loader accepts a snapshot without a list of not yet stored changes', (t) => {
+test('the snapshot loader accepts a snapshot without a list of unstored changes', (t) => {
   t.is(transfer(null), null);
 });
 
-test('the snapshot loader rejects a list of not yet stored changes with inconsistent log positions', (t) => {
+test('the snapshot loader rejects a list of unstored changes with inconsistent log positions', (t) => {
   for (const wrong of [
     { settled: 101 },
     { lastChange: 101 },

@@ -41,7 +41,7 @@ function permitPart(...words: number[]): Buffer {
 const PARTS = sampleParts();
 const [FIRST = 0, SECOND = 0, WAITER = 0] = PARTS.flatMap((part, index) => (part[0] === Part.permits ? [index] : []));
 
-test('a snapshot lists the permit slots of each semaphore holder, and the loader restores them', (t) => {
+test('a snapshot preserves which semaphore permits each holder has', (t) => {
   t.deepEqual(
     [PARTS[FIRST], PARTS[SECOND], PARTS[WAITER]],
     [permitPart(4, 1, 0), permitPart(4, 2, 1, 2), permitPart(4, 2)],
@@ -52,7 +52,7 @@ test('a snapshot lists the permit slots of each semaphore holder, and the loader
   t.is(locks.permits.heldOf(lock), 3);
 });
 
-test('the snapshot loader restores a semaphore whose requests have different limits', (t) => {
+test('the snapshot loader restores a semaphore whose clients specified different permit limits', (t) => {
   const { locks } = load(PARTS.with(SECOND, permitPart(9, 2, 1, 8)).with(WAITER, permitPart(2, 2))).state();
   const lock = locks.next(0);
   t.deepEqual([locks.permits.limitOf(lock), locks.permits.otherLimitOf(lock, 9)], [9, 2]);
@@ -66,14 +66,14 @@ const MALFORMED: Readonly<Record<string, readonly [parts: Buffer[], message: Reg
   'has no permits': [PARTS.with(WAITER, permitPart(4, 0)), /invalid number of permits/],
   'has more permits than the limit': [PARTS.with(WAITER, permitPart(4, 5)), /invalid number of permits/],
   'has too high a limit': [PARTS.with(FIRST, permitPart(1025, 1, 0)), /invalid number of permits/],
-  'has a slot that only another limit allows': [
+  'uses a permit number that only a higher limit allows': [
     PARTS.with(FIRST, permitPart(9, 1, 0)).with(SECOND, permitPart(4, 2, 1, 5)),
     /invalid or held twice/,
   ],
-  'lacks a slot': [PARTS.with(SECOND, permitPart(4, 2, 1)), /wrong number of permit slots/],
-  'gives a slot to a waiter': [PARTS.with(WAITER, permitPart(4, 1, 3)), /wrong number of permit slots/],
-  'has a slot above the limit': [PARTS.with(FIRST, permitPart(4, 1, 4)), /invalid or held twice/],
-  'has the slot of another holder': [PARTS.with(SECOND, permitPart(4, 2, 0, 1)), /invalid or held twice/],
+  'lists too few permit numbers': [PARTS.with(SECOND, permitPart(4, 2, 1)), /wrong number of permit slots/],
+  'gives a permit to a waiter': [PARTS.with(WAITER, permitPart(4, 1, 3)), /wrong number of permit slots/],
+  'has a permit number above the limit': [PARTS.with(FIRST, permitPart(4, 1, 4)), /invalid or held twice/],
+  'has the permit of another holder': [PARTS.with(SECOND, permitPart(4, 2, 0, 1)), /invalid or held twice/],
   'is repeated': [PARTS.toSpliced(FIRST, 0, permitPart(4, 1, 3)), /do not follow their request/],
   'precedes all requests': [PARTS.toSpliced(FIRST - 1, 0, permitPart(4, 1, 3)), /do not follow their request/],
   'belongs to an exclusive request': [PARTS.with(WAITER - 1, otherMode), /do not follow their request/],

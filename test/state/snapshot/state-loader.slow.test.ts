@@ -130,7 +130,7 @@ test('R21: an incomplete snapshot cannot be used, and counts as used memory unti
   t.throws(() => loader.take(slices.at(-1) as Uint8Array), { code: 'KV_BAD_FRAME' });
 });
 
-test('R21: the loader rejects a slice that is missing, duplicated, out of order or from another snapshot', (t) => {
+test('R21: the loader rejects a snapshot chunk that is missing, duplicated, out of order or from another snapshot', (t) => {
   const slices = slicesOf(sample(), 3000);
   const others = slicesOf(sample(2), 3000);
   t.true(slices.length > 10);
@@ -143,7 +143,7 @@ test('R21: the loader rejects a slice that is missing, duplicated, out of order 
   }
 });
 
-test('R21: the loader rejects a snapshot slice that is truncated or has a trailing byte', (t) => {
+test('R21: the loader rejects a snapshot chunk that is truncated or has a trailing byte', (t) => {
   const slices = slicesOf(sample(), 300);
   for (let index = 0; index < 24; index += 1) {
     const slice = slices[index] as Uint8Array;
@@ -154,7 +154,7 @@ test('R21: the loader rejects a snapshot slice that is truncated or has a traili
   }
 });
 
-test('R21: the loader rejects a snapshot slice with a flipped bit', (t) => {
+test('R21: the loader rejects a snapshot chunk with a flipped bit', (t) => {
   const slices = slicesOf(sample(), 5000);
   const place = fc.record({ slice: fc.nat(slices.length - 1), byte: fc.nat(), bit: fc.nat(7) });
   fc.assert(
@@ -453,7 +453,7 @@ for (const [title, parts, isGood = false] of cases) {
   });
 }
 
-test('R21, L5: a snapshot preserves the queue position of a lock conversion from null mode', (t) => {
+test('R21, L5: a snapshot preserves the queue position of a request to upgrade a placeholder (null-mode) lock', (t) => {
   const history = new History();
   const take = (what: string, session: number, drawn: number, further: number): void =>
     void history.take({ what, session, key: 0, drawn, further });

@@ -139,7 +139,7 @@ test('R21: a snapshot captures the state at its start, even while writes continu
   for (const [what, count] of Object.entries(seen)) t.true(count > 0, `${what}: none in 150 histories`);
 });
 
-test('R21: snapshot slices stay close to the requested size, even with large values', (t) => {
+test('R21: snapshot chunks stay close to the requested size, even with large values', (t) => {
   const history = new History();
   const value = (session: number, what: string, key: number, drawn: number): Step => ({
     what,
@@ -167,7 +167,7 @@ test('R21: snapshot slices stay close to the requested size, even with large val
   }
 });
 
-test('R21: a value that spans snapshot slices is restored unchanged if its key is modified between slices', (t) => {
+test('R21: a snapshot preserves a value that spans several chunks even if its key is modified between chunks', (t) => {
   for (const drawn of [1, 0]) {
     const history = new History();
     history.take({ what: 'attach', session: 0, key: 0, drawn: 0, further: 0 });
@@ -186,7 +186,7 @@ test('R21: a value that spans snapshot slices is restored unchanged if its key i
   }
 });
 
-test('R21: the snapshot of an empty partition is one slice and can be loaded', (t) => {
+test('R21: the snapshot of an empty partition is one chunk and can be loaded', (t) => {
   const history = new History();
   history.take({ what: 'barrier', session: 0, key: 0, drawn: 0, further: 0 });
   const snapshot = new StateSnapshot(history.state, history.head);
@@ -217,7 +217,7 @@ test('R21: a snapshot fails if there is no memory to preserve the old value of a
   t.is(snapshot.bytes, 0);
 });
 
-test('a closed snapshot returns no more slices and no longer preserves the old values of changed keys', (t) => {
+test('a closed snapshot returns no more chunks and stops preserving the old values of changed keys', (t) => {
   const history = new History();
   history.take({ what: 'attach', session: 0, key: 0, drawn: 0, further: 0 });
   for (let key = 0; key < 6; key += 1) history.take({ what: 'put', session: 0, key, drawn: 10, further: 1 });

@@ -13,7 +13,7 @@ function bestOf(items: readonly Item[]): number | undefined {
   return items.length === 0 ? undefined : Math.max(...items.map(({ worth }) => worth));
 }
 
-test('PrefixBest returns the best item before, or up to and including, a given time', (t) => {
+test('`PrefixBest` returns the highest-ranked item up to a given time', (t) => {
   const property = fc.property(fc.array(item), fc.integer({ min: -1, max: 21 }), (items, moment) => {
     const index = new PrefixBest(
       items,
@@ -26,7 +26,7 @@ test('PrefixBest returns the best item before, or up to and including, a given t
   fc.assert(property);
 });
 
-test('PrefixBest supports infinite times', (t) => {
+test('`PrefixBest` accepts Infinity as a timestamp', (t) => {
   const index = new PrefixBest([-Infinity, 3, Infinity], (at) => at, order);
   t.is(index.before(0), -Infinity);
   t.is(index.upTo(Infinity), Infinity);

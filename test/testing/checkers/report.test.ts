@@ -33,7 +33,7 @@ test('the report of a valid history starts with a one-line verdict', (t) => {
   t.is(text.split('\n')[0], 'history: linearizable, 1 operation on 1 key');
 });
 
-test('a report explains the first ten violating keys and only lists the others', (t) => {
+test('a report explains the violations of the first ten keys and only lists the remaining keys', (t) => {
   const keys = Array.from({ length: 12 }, (_, i) => `key ${i}`);
   const phantoms = keys.map((k): Written => ({ f: 'get', k, call: 0, ret: 1, o: { v: 'x' } }));
   const text = formatVerdict(judgeHistory(linesOf(phantoms)));

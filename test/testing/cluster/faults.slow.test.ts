@@ -32,7 +32,7 @@ test('the fault planner produces every kind of fault within the time window, eac
   t.true(faults.every((fault) => /^\d+\.\d{3} s: \S/.test(faultText(fault, PLAN.nodes))));
 });
 
-test('the fault planner destroys the disks of at most a minority of nodes, and crashes nodes to do so', (t) => {
+test('the fault planner destroys the disks of at most a minority of nodes', (t) => {
   for (let seed = 0; seed < 200; seed += 1) {
     for (const nodes of [1, 2, 3, 4, 5]) {
       const faults = planFaults(new Prng(seed), { ...PLAN, nodes, crashable: nodes });

@@ -93,7 +93,7 @@ test('a simulated disk write stops while its process is paused and continues whe
   t.is(text(directory.read('a')), 'one two');
 });
 
-test('a crash preserves completed disk steps, and applies the step in flight fully, partly or not at all', async (t) => {
+test('a simulated crash preserves completed disk operations, but can lose all or part of the one in flight', async (t) => {
   const seen = new Set<string>();
   for (let seed = 1; seed <= 400; seed += 1) {
     const machine = new Machine(seed);

@@ -126,7 +126,7 @@ test('a simulated socket copies a written buffer only as space in its send buffe
   t.true(pair.near.channel?.write(new Uint8Array(10)));
 });
 
-test('the simulated network overwrites a received chunk after its handler returns', async (t) => {
+test('the simulated network overwrites a receive buffer after the data handler returns, to expose later use', async (t) => {
   const pair = await Pair.connected();
   pair.near.channel?.write(new Uint8Array([1, 2, 3]));
   await pair.world.run(100);

@@ -42,7 +42,7 @@ test('readHistory accepts lines in any order and ignores empty lines and notes',
   t.is(meta.lateNs, 7);
 });
 
-test('an operation with no reply or an unknown outcome may take effect at any later time', (t) => {
+test('readHistory gives an operation with an unknown outcome an infinite end time', (t) => {
   const unanswered = linesOf([{ f: 'put', a: { v: 'x' }, call: 1 }]);
   const unknown = linesOf([{ f: 'put', a: { v: 'x' }, call: 1, ret: 3, r: 'unknown' }]);
   for (const lines of [unanswered, unknown]) {
@@ -63,7 +63,7 @@ test('readHistory widens the time interval of an operation by the `late` and `sk
   t.like(get, { call: 90, ret: 210, sentAt: 100, answeredAt: 200 });
 });
 
-test('a history without a meta line defaults to no clock skew, no delay bound and no initial values', (t) => {
+test('a history without a metadata line defaults to no clock skew, no delay bound and no initial values', (t) => {
   const { meta } = readHistory([CALL], 'h');
   t.like(meta, { skewNs: 0, driftPpm: 0, lateNs: Number.POSITIVE_INFINITY, denyFree: false, ttlNs: undefined });
   t.is(meta.initial.size, 0);

@@ -29,7 +29,7 @@ test('the checker accepts random histories of a correct register', (t) => {
   fc.assert(property, { numRuns: 200 });
 });
 
-test('the checker accepts a correct history of 128 clients on one key, with and without versions', (t) => {
+test('the checker accepts a correct history of 128 clients on one key, with and without key revisions', (t) => {
   for (const versions of [false, true]) {
     const generated = generateHistory({
       seed: 1,
@@ -61,7 +61,7 @@ test('the checker rejects a history in which a read returns a value that was nev
   fc.assert(property);
 });
 
-test('the checker rejects a single-client history in which a read returns any other written value', (t) => {
+test('the checker rejects a single-client history in which a read returns a value other than the latest', (t) => {
   const alone = options.map((generated) => ({ ...generated, clients: 1, unknownShare: 0 }));
   const property = fc.property(alone, fc.nat(), fc.nat(), (generated, chosen, other) => {
     const history = [...generateHistory(generated)];
