@@ -4,29 +4,26 @@ import test from 'ava';
 import { connect } from '../../src/index.ts';
 import { readyNode } from '../helpers/node.ts';
 
-test.serial(
-  'the tracing channel publishes calls with their outcome and nests those made inside withLock',
-  async (t) => {
-    const { address } = await readyNode(t);
-    const calls = tracingChannel('keyval:call');
-    const span = new AsyncLocalStorage<{ name?: string }>();
-    const ended: unknown[] = [];
-    calls.start.bindStore(span, (call) => Object.assign(call as object, { parent: span.getStore()?.name }));
-    calls.asyncEnd.subscribe((call) => ended.push(call));
-    await using kv = await connect(address, { timeoutMs: 60_000 });
-    const revision = await kv.withLock('lock', () => kv.put('key', 'text'));
-    await t.throwsAsync(kv.incr('key'));
-    const attributes = { 'db.system.name': 'keyval', 'db.namespace': 'keyval', 'db.operation.name': 'put' };
-    t.is(ended.length, 3);
-    t.like(ended, [
-      { name: 'put', key: 'key', result: revision, parent: 'withLock', attributes },
-      { name: 'withLock', key: 'lock', parent: undefined },
-      { name: 'incr', error: { code: 'KV_NOT_INTEGER' } },
-    ]);
-  },
-);
+test.serial('the diagnostics tracing channel publishes each client call with its result or error', async (t) => {
+  const { address } = await readyNode(t);
+  const calls = tracingChannel('keyval:call');
+  const span = new AsyncLocalStorage<{ name?: string }>();
+  const ended: unknown[] = [];
+  calls.start.bindStore(span, (call) => Object.assign(call as object, { parent: span.getStore()?.name }));
+  calls.asyncEnd.subscribe((call) => ended.push(call));
+  await using kv = await connect(address, { timeoutMs: 60_000 });
+  const revision = await kv.withLock('lock', () => kv.put('key', 'text'));
+  await t.throwsAsync(kv.incr('key'));
+  const attributes = { 'db.system.name': 'keyval', 'db.namespace': 'keyval', 'db.operation.name': 'put' };
+  t.is(ended.length, 3);
+  t.like(ended, [
+    { name: 'put', key: 'key', result: revision, parent: 'withLock', attributes },
+    { name: 'withLock', key: 'lock', parent: undefined },
+    { name: 'incr', error: { code: 'KV_NOT_INTEGER' } },
+  ]);
+});
 
-test.serial('the calls of a semaphore are published once each, with its name as the key', async (t) => {
+test.serial('the tracing channel publishes each semaphore call once, with the semaphore name as the key', async (t) => {
   const { address } = await readyNode(t);
   const ended: unknown[] = [];
   tracingChannel('keyval:call').asyncEnd.subscribe((call) => ended.push(call));
@@ -42,7 +39,7 @@ test.serial('the calls of a semaphore are published once each, with its name as 
   ]);
 });
 
-test.serial('the calls of a namespace are published once each, with the full key', async (t) => {
+test.serial('the tracing channel publishes each namespace call once, with the full key', async (t) => {
   const { address } = await readyNode(t);
   const ended: unknown[] = [];
   tracingChannel('keyval:call').asyncEnd.subscribe((call) => ended.push(call));

@@ -74,7 +74,7 @@ test('with traceCalls, the error stack of connect includes the calling function'
   t.true((await callers(unreachable)).includes('unreachable'));
 });
 
-test('a traced error retains its code and fields, and each failed call gets its own error object', async (t) => {
+test('with traceCalls, each failed call gets its own error object with the original code and fields', async (t) => {
   const kv = await client(t, true);
   await kv.put('a', '1');
   const error = (await t.throwsAsync(kv.put('a', '2', { ifAbsent: true }))) as KeyvalError;

@@ -74,7 +74,7 @@ test('put and delete fail with KV_CONFLICT if their condition is not met', async
   t.true(await kv.delete('if', { ifRevision: revision }));
 });
 
-test('incr counts every concurrent call, and rejects non-integers and overflow', async (t) => {
+test('incr counts every concurrent call and rejects non-integers and overflow', async (t) => {
   await Promise.all(Array.from({ length: 500 }, () => kv.incr('count')));
   t.is(await kv.get('count'), '500');
   t.is(await kv.incr('count', -501n), -1n);
@@ -186,7 +186,7 @@ test('getMany rejects a non-array, invalid keys and more than 10,000 keys', asyn
   await t.throwsAsync(kv.getMany(['m:1'], { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
 });
 
-test('an aborted put fails with KV_ABORTED before it is sent and with KV_AMBIGUOUS afterwards', async (t) => {
+test('an aborted put fails with KV_ABORTED if it was not yet sent, and with KV_AMBIGUOUS if it was', async (t) => {
   await t.throwsAsync(kv.put('abort', 'v', { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
   t.is(await kv.get('abort'), null);
   await kv.put('aborted', '0'); // A write is sent immediately only if the session is attached to its partition.
@@ -235,7 +235,7 @@ test('status and ping report the running node, and ping rejects an unknown addre
   await t.throwsAsync(async () => kv.ping('127.0.0.1:1'), { code: 'KV_USAGE' });
 });
 
-test('set is an alias of put', async (t) => {
+test('set() is an alias of put()', async (t) => {
   const revision = await kv.set('set:a', 'one', { ttlMs: 600_000 });
   const entry = await kv.getEntry('set:a');
   t.like(entry, { value: 'one', revision });
@@ -243,7 +243,7 @@ test('set is an alias of put', async (t) => {
   await t.throwsAsync(kv.set('set:a', 'two', { ifAbsent: true }), { code: 'KV_CONFLICT' });
 });
 
-test('set and put reject Redis options, name the replacement and store nothing', async (t) => {
+test('set() and put() reject Redis-style options with an error that names the equivalent option', async (t) => {
   const untyped = kv as unknown as Record<'set' | 'put', (...args: unknown[]) => Promise<bigint>>;
   const seconds = 'is not supported; pass { ttlMs: seconds * 1000 } as the third argument';
   for (const [method, args, message] of [
@@ -286,7 +286,7 @@ test('deleteMany deletes nothing if its arguments are invalid', async (t) => {
   t.is(await kv.get('dm:stays'), 'v');
 });
 
-test('deleteMany fails with KV_FENCED once the fencing lock is released', async (t) => {
+test('deleteMany fails with KV_FENCED if the lock passed as its `fence` has been released', async (t) => {
   await Promise.all([kv.put('{dm}.a', '1'), kv.put('{dm}.b', '2')]);
   const lock = await kv.lock('{dm}');
   t.deepEqual(await kv.deleteMany(['{dm}.a'], { fence: lock }), [true]);

@@ -59,7 +59,7 @@ function expected(value: string): Record<string, string> {
 const RESUME_MS = 12_000 + 5000;
 
 for (const [name, begin] of Object.entries(OUTAGES)) {
-  scenario(`long-running calls resume by themselves after ${name}`, STORED, async (t, c) => {
+  scenario(`long-running calls such as watch() and lead() resume automatically after ${name}`, STORED, async (t, c) => {
     const added = c.sim.addClient();
     const { ended, observe } = startService(c, added.client);
     await c.sleep(1000);
@@ -73,7 +73,7 @@ for (const [name, begin] of Object.entries(OUTAGES)) {
     t.deepEqual(ended, {});
   });
 
-  scenario(`registrations, locks and the client close within one timeout when ${name}`, STORED, async (t, c) => {
+  scenario(`a client and its locks and registered keys close within one timeout when ${name}`, STORED, async (t, c) => {
     const added = c.sim.addClient({ leaseMs: 10_000 });
     const kv = added.client;
     const { ended } = startService(c, kv);
@@ -136,13 +136,13 @@ scenario(
   },
 );
 
-scenario('with startOffline, long-running calls fail if the nodes reject the client', STORED, async (t, c) => {
+scenario("with startOffline, long-running calls fail if the nodes reject the client's login", STORED, async (t, c) => {
   const { ended } = startService(c, c.sim.addClient({ startOffline: true, cluster: 'other' }).client);
   await c.sleep(6000);
   t.deepEqual(Object.values(ended), new Array(6).fill('KV_WRONG_CLUSTER'));
 });
 
-scenario('lead() campaigns again if its callback throws an error caused by an outage', {}, async (t, c) => {
+scenario('lead() runs for leader again if its callback throws an error caused by an outage', {}, async (t, c) => {
   const outage = new KeyvalError('KV_NO_QUORUM', 'no replicas');
   const errors = [
     outage,
@@ -164,7 +164,7 @@ scenario('lead() campaigns again if its callback throws an error caused by an ou
   t.deepEqual(warnings, ['KV_NO_QUORUM']);
 });
 
-scenario('aborting a mirror emits its `stale` and `close` events', {}, async (t, c) => {
+scenario('a mirror (a local copy of keys) emits `stale` and `close` when its signal is aborted', {}, async (t, c) => {
   const events: string[] = [];
   c.client.on('warning', ({ message }) => events.push(/pass timeoutMs/.test(message) ? 'warning' : message));
   for (const reason of [new Error('shutdown'), new DOMException('too late', 'TimeoutError')]) {
@@ -191,7 +191,7 @@ scenario('after an outage, registration.close() still waits until the key is del
 });
 
 for (const [name, begin] of Object.entries(OUTAGES)) {
-  scenario(`lead() resumes a callback that updates a registration after ${name}`, STORED, async (t, c) => {
+  scenario(`lead() reruns a callback that updates a registered key after ${name}`, STORED, async (t, c) => {
     const added = c.sim.addClient();
     const kv = added.client.on('warning', () => undefined);
     const registration = await kv.register('member', 'starting');

@@ -7,7 +7,7 @@ import { FileNode } from '../helpers/node.ts';
 const file = new FileNode();
 const LONG = '/'.repeat(70_000);
 
-test.serial('an oversized name is rejected without being escaped', async (t) => {
+test.serial('calls reject an oversized name with an error before they try to escape it', async (t) => {
   const kv = await file.client();
   const calls: Record<string, () => unknown> = {
     consume: () => kv.rateLimiter('limit', { limit: 1, windowMs: 1000 }).consume(LONG),
@@ -31,6 +31,6 @@ test.serial('an oversized name is rejected without being escaped', async (t) => 
   t.like(error, { name: 'NotSupportedError' });
 });
 
-test.serial('the description of a very long string shows no credentials', (t) => {
+test.serial('describeValue() does not reveal the credentials in a very long URL', (t) => {
   t.is(describeValue(`keyval://anna:secret@host${LONG}`), "'keyval…'");
 });

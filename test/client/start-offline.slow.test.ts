@@ -19,7 +19,7 @@ function run(t: ExecutionContext, port: number, body: string) {
   return { child, closed: once(child, 'close'), output: text(child.stdout) };
 }
 
-test('a process that waits for the connected event stays alive until a node starts, and then ends', async (t) => {
+test('a process that waits for the `connected` event stays alive until a node starts', async (t) => {
   const port = await reservePort();
   const body = `console.error(kv.connected);
     await new Promise((resolve) => kv.on('connected', resolve));
@@ -30,7 +30,7 @@ test('a process that waits for the connected event stays alive until a node star
   t.deepEqual([await output, await closed], ['true\n', [0, null]]);
 });
 
-test('a process whose calls have failed ends although its client still tries to connect', async (t) => {
+test('a process exits after its calls fail, even though its client is still trying to connect', async (t) => {
   const { closed, output } = run(t, await reservePort(), `console.log(await kv.get('a').catch(({ code }) => code));`);
   t.deepEqual([await output, await closed], ['KV_UNREACHABLE\n', [0, null]]);
 });
@@ -47,7 +47,7 @@ test('closing a client cancels a connection attempt that hangs', async (t) => {
   t.true((await Promise.all(closed)).length > 0);
 });
 
-test('with startOffline, connect returns a connected client if a node is up, and throws if it rejects the login', async (t) => {
+test('with startOffline, connect() still connects or reports a rejected login if a node is up', async (t) => {
   const { address } = await readyNode(t);
   await using kv = await connect(address, { startOffline: true });
   t.true(kv.connected);

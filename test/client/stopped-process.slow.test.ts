@@ -20,7 +20,7 @@ const program = `
   await kv.close();
 `;
 
-test('writes around a SIGSTOP count once, and the lock is reported as lost', async (t) => {
+test('a process paused with SIGSTOP beyond its lease loses its lock but applies each write exactly once', async (t) => {
   const { address } = await readyNode(t);
   const sockets: Socket[] = [];
   const relay = createServer((client) => {

@@ -38,7 +38,7 @@ test('contended transactions of two clients all commit over TLS', async (t) => {
   t.is(await first.get('counter'), '100');
 });
 
-test('the renewal thread connects over TLS with the previous CA if the CA file is partly written', async (t) => {
+test('the renewal thread uses the CA loaded at connect time if the CA file is later truncated', async (t) => {
   const { address } = await readyNode(t, { ...options, tls: 'allow' });
   const copy = join(own.folder, 'copy.pem');
   writeFileSync(copy, readFileSync(caFile));
@@ -53,7 +53,7 @@ test('the renewal thread connects over TLS with the previous CA if the CA file i
   t.deepEqual(await encrypted(), [true, true]);
 });
 
-test('a TLS-only node rejects plaintext clients with a code they know, but serves health probes', async (t) => {
+test('a TLS-only node rejects plaintext clients but still serves plaintext health probes', async (t) => {
   const { address } = await readyNode(t, options);
   const message = process.env.TEST_TRANSPORT === 'websocket' ? /accepts only TLS.*wss:/ : /accepts only TLS.*keyvals:/;
   await t.throwsAsync(client(address), { code: 'KV_TLS', message });

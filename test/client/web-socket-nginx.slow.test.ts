@@ -27,7 +27,7 @@ async function proxiedCluster(t: ExecutionContext, port: number, edits: NonNulla
   return { nginx, rival, url: `wss://${nginx.address}/keyval`, tls: { caFile } };
 }
 
-needs('nginx')('a lock and its connections outlast an idle period longer than the timeout of the proxy', async (t) => {
+needs('nginx')('an idle client retains its lock and connections for longer than the nginx idle timeout', async (t) => {
   const { rival, url, tls } = await proxiedCluster(t, 20_432, [['timeout 30s', `timeout ${PROXY_TIMEOUT_MS}ms`]]);
   // With this lease the client sends no renewal during the test.
   await using kv = await connect(url, { tls, leaseMs: 60_000, renewal: 'main' });
@@ -41,7 +41,7 @@ needs('nginx')('a lock and its connections outlast an idle period longer than th
   await t.notThrowsAsync(kv.put('job', 'done', { fence: lock }));
 });
 
-needs('nginx')('a lock is kept across a reload that closes every connection', async (t) => {
+needs('nginx')('a lock stays held when an nginx reload closes every connection', async (t) => {
   const { nginx, rival, url, tls } = await proxiedCluster(t, 20_433, [SHUTDOWN_TIMEOUT]);
   const leaseMs = 5000;
   await using kv = await connect(url, { tls, leaseMs });
@@ -58,7 +58,7 @@ needs('nginx')('a lock is kept across a reload that closes every connection', as
   await t.notThrowsAsync(kv.put('job', 'done', { fence: lock }));
 });
 
-needs('nginx')('the renewal thread reconnects after a reload while the main thread is blocked', async (t) => {
+needs('nginx')('the renewal thread reconnects after an nginx reload while the main thread is blocked', async (t) => {
   const { nginx, rival, url, tls } = await proxiedCluster(t, 20_434, [SHUTDOWN_TIMEOUT]);
   const options = { tls, leaseMs: 5000, hangBudgetMs: 60_000 };
   const holder = new HolderProcess(t, { endpoints: [url], key: 'job', connect: options, blockMs: 12_000, waits: true });
@@ -68,7 +68,7 @@ needs('nginx')('the renewal thread reconnects after a reload while the main thre
   t.like(await holder.tells('back'), { wrote: 'ok', held: true });
 });
 
-needs('nginx')('connect names the fix if the nodes do not know the host name of the proxy', async (t) => {
+needs('nginx')('connect() suggests --http-hosts if the nodes reject the host name of the proxy', async (t) => {
   const { url, tls } = await proxiedCluster(t, 20_435, [['Host $host', 'Host kv.example']]);
   await t.throwsAsync(connect(url, { tls }), { code: 'KV_FORBIDDEN', message: /kv\.example.*--http-hosts/ });
 });

@@ -10,12 +10,12 @@ import { LocalCluster } from '../helpers/local-cluster.ts';
 import { readyNode } from '../helpers/node.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
 
-test('WebSocket endpoints turn direct routing off, unless it is requested', (t) => {
+test('a client with WebSocket endpoints disables directRouting by default', (t) => {
   t.false(clientSettings('wss://a', {}, '').directRouting);
   t.true(clientSettings('ws://a', { directRouting: true }, '').directRouting);
 });
 
-test('one WebSocket endpoint serves all partitions, large values and locks, also after another node stops', async (t) => {
+test('a client reaches all partitions through one WebSocket endpoint, even after another node stops', async (t) => {
   const cluster = await LocalCluster.on(20_431, { partitions: 8 });
   t.teardown(() => cluster.close());
   await using kv = await connect(`ws://${cluster.addresses[0]}/kv`, { codec: 'buffer', timeoutMs: 30_000 });

@@ -47,7 +47,7 @@ async function verdictsOf(kv: Client): Promise<string[]> {
   return verdicts;
 }
 
-test('locate() returns the nodes that store a key, and status() agrees with it', async (t) => {
+test('locate() returns the nodes that store a key, in agreement with status()', async (t) => {
   const { kv, settle, pass } = await start(t, 5);
   await settle(kv.put('123456789', 'v'));
   await pass(1000);
@@ -87,7 +87,7 @@ for (const index of [0, 1, 2]) {
   }
 }
 
-test("the replica check reports 'unknown' for the partitions of a crashed node until it is replaced", async (t) => {
+test("the replica consistency check reports 'unknown' for partitions with a replica on a crashed node", async (t) => {
   const { cluster, kv, settle, pass, seatAt } = await start(t, 5);
   await settle(Promise.all(Array.from({ length: 40 }, (_, index) => kv.put(`k${index}`, 'v'))));
   const partitions = await settle(kv.admin().partitions());
@@ -106,7 +106,7 @@ test("the replica check reports 'unknown' for the partitions of a crashed node u
   t.is((await settle(verdictsOf(kv)))[0], 'unknown');
 });
 
-test('every node reports the current commander in its login reply', async (t) => {
+test('every node names the current Raft leader in its login reply', async (t) => {
   const { cluster, kv, settle, pass, seatAt } = await start(t, 3);
   const commander = async (): Promise<string | undefined> =>
     (await settle(kv.admin().members())).members.find(({ isCommander }) => isCommander)?.address;
@@ -128,7 +128,7 @@ test('every node reports the current commander in its login reply', async (t) =>
   t.deepEqual(await named(), ['']);
 });
 
-test('without a majority, locate() marks its result as stale', async (t) => {
+test('locate() marks its result as stale when a majority of the nodes is down', async (t) => {
   const { cluster, kv, settle, pass, seatAt } = await start(t, 3);
   await settle(kv.put('k', 'v'));
   const before = await settle(kv.locate('k'));

@@ -44,7 +44,7 @@ test('merged lock listings count each partition once, even if two nodes report i
   t.deepEqual(partitionsOf([[piece([[0, 3]])], [piece([[2, 1]])]]), [[0, 2], 4, 2]);
 });
 
-test('a partition is counted once if two nodes of the oldest release both list its locks', (t) => {
+test('a merged lock listing counts a partition once if two nodes running an old release both report it', (t) => {
   const first = released(
     piece([
       [0, 1],

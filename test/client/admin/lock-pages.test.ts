@@ -26,7 +26,7 @@ const listed: LockFacts = {
   waiterCount: 4,
 };
 
-test('when a node restarts a paged waiter list, the new pages replace the earlier ones', async (t) => {
+test("the client discards the pages it has fetched when a node restarts the listing of a lock's waiters", async (t) => {
   const pages: LockPage[] = [
     { entries: waiters('ab'), isFirst: true, next: 'c' },
     { entries: waiters('bd'), isFirst: true, next: 'e' },
@@ -36,7 +36,7 @@ test('when a node restarts a paged waiter list, the new pages replace the earlie
   t.deepEqual([lock.waiters, lock.waiterCount, isTruncated(lock)], [waiters('bde'), 3, false]);
 });
 
-test('a waiter list stays truncated if the node does not support paging or keeps restarting the list', async (t) => {
+test('a list of lock waiters is marked as truncated if the node cannot deliver all its pages', async (t) => {
   for (const page of [undefined, { entries: waiters('ab'), isFirst: true, next: 'c' }]) {
     const lock = await fetchFullLists(listed, async () => page);
     t.deepEqual([lock, isTruncated(lock)], [listed, true]);

@@ -26,7 +26,7 @@ const page: LocksAnswer = {
   next: null,
 };
 
-test('the client filters a lock listing itself if the node did not apply the search', (t) => {
+test('the client filters a lock listing itself if the node ignored the search filter', (t) => {
   t.deepEqual(searchPage(page, 'report'), {
     ...page,
     locks: locks.slice(0, 2),
@@ -39,6 +39,6 @@ test('the client filters a lock listing itself if the node did not apply the sea
   });
 });
 
-test('the client does not filter a lock listing again if the node has applied the search', (t) => {
+test('the client does not filter a lock listing that the node has already filtered', (t) => {
   t.deepEqual(searchPage({ ...page, searched: true }, 'report'), { ...page, searched: true });
 });

@@ -6,7 +6,7 @@ import { readyNode } from '../../helpers/node.ts';
 // biome-ignore lint/suspicious/noExplicitAny: programs without types pass anything
 const wrong = (value: unknown): any => value;
 
-test('load rejects input that is neither well-formed text nor bytes', async (t) => {
+test('load() rejects input that is neither well-formed text nor bytes', async (t) => {
   const node = await readyNode(t);
   await using kv = await connect([node.address]);
   for (const chunk of [null, undefined, 5, [{ key: 'a', value: 'b' }], { key: 'a' }]) {
@@ -17,7 +17,7 @@ test('load rejects input that is neither well-formed text nor bytes', async (t) 
   t.deepEqual(await kv.load('{"key":"a","value":"b"}'), { rows: 1, failed: 0, failures: [] });
 });
 
-test('scan and export reject a prefix that is neither well-formed text nor bytes', async (t) => {
+test('scan() and export() reject a prefix that is neither well-formed text nor bytes', async (t) => {
   const node = await readyNode(t);
   await using kv = await connect([node.address]);
   for (const walk of [kv.scan({ prefix: wrong(5) }), kv.export({ prefix: wrong(5) })]) {

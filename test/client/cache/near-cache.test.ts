@@ -7,7 +7,7 @@ import { hotKeysAt, nearClient, readsAt } from '../../node/support/readers.ts';
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
 
 scenario(
-  'P4, P6: the near cache stores a key on its third read and evicts the least recently read key',
+  'P4, P6: the client-side cache stores a key on its third read and evicts the least recently read key',
   {},
   async (t, c) => {
     const { client } = c.sim.addClient({ nearCache: { keys: 2 } });
@@ -21,7 +21,7 @@ scenario(
   },
 );
 
-scenario('P2: the primary pushes new values, TTLs and deletions to the near cache', {}, async (t, c) => {
+scenario('P2: the primary pushes new values, TTLs and deletions to the client-side cache', {}, async (t, c) => {
   const { client } = await nearClient(c);
   const after = (write: Promise<unknown>) => write.then(() => c.sleep(20)).then(() => client.getEntry('a'));
   t.like(await after(c.client.put('a', '1')), { value: '1', ttlMs: null });
@@ -84,7 +84,7 @@ scenario('P3: a value larger than one frame is read from the primary instead of 
 });
 
 scenario(
-  'P3, S11: a write reaches no near cache before the store has persisted it',
+  'P3, S11: a new value is not cached by any client until the backing store has persisted it',
   { store: LOCAL_THROUGH, hot: { hotCopyMs: 9000 } },
   async (t, c) => {
     const { client } = await nearClient(c);
@@ -101,7 +101,7 @@ scenario(
   },
 );
 
-scenario('P1: a client with a near cache reads its own writes of every kind', {}, async (t, c) => {
+scenario('P1: a client with a local cache reads its own writes of every kind', {}, async (t, c) => {
   const key = 'gr\u00fcn';
   const { client } = await nearClient(c, [key]);
   const release = async (value: string, leaseMs: number) => {
@@ -126,21 +126,25 @@ scenario('P1: a client with a near cache reads its own writes of every kind', {}
   }
 });
 
-scenario("P1: a value requested before the client's own write completed is not cached", {}, async (t, c) => {
-  const { client } = await nearClient(c);
-  hotKeysAt(c.primary).lender.newValues.add = (): void => undefined;
-  await client.put('a', '1');
-  const aborted = new AbortController();
-  const write = client.put('a', '2', { signal: aborted.signal });
-  const read = client.get('a');
-  aborted.abort();
-  await t.throwsAsync(write, { code: 'KV_AMBIGUOUS' });
-  t.is(await read, '1');
-  await c.sleep(20);
-  t.is(await client.get('a'), '2');
-});
+scenario(
+  'P1: the client does not cache the result of a read that started before its own write completed',
+  {},
+  async (t, c) => {
+    const { client } = await nearClient(c);
+    hotKeysAt(c.primary).lender.newValues.add = (): void => undefined;
+    await client.put('a', '1');
+    const aborted = new AbortController();
+    const write = client.put('a', '2', { signal: aborted.signal });
+    const read = client.get('a');
+    aborted.abort();
+    await t.throwsAsync(write, { code: 'KV_AMBIGUOUS' });
+    t.is(await read, '1');
+    await c.sleep(20);
+    t.is(await client.get('a'), '2');
+  },
+);
 
-scenario('P1: cached reads under a lock lose no update', {}, async (t, c) => {
+scenario('P1: read-modify-write under a lock loses no update when the client-side cache is on', {}, async (t, c) => {
   const clients = [(await nearClient(c)).client, (await nearClient(c)).client];
   const count = async (client: Client, index: number): Promise<void> => {
     for (let round = 0; round < 20; round += 1) {
@@ -155,7 +159,7 @@ scenario('P1: cached reads under a lock lose no update', {}, async (t, c) => {
 });
 
 scenario(
-  'P1: a value requested before a lock was granted is not cached',
+  'P1: the client does not cache the result of a read that started before it acquired a lock',
   { partitions: 8, replicas: 1 },
   async (t, c) => {
     const { client, process } = await nearClient(c);

@@ -73,7 +73,7 @@ test('a long-pending request retains its message ID, and no later request reuses
   t.is(wait.messageId, 1);
 });
 
-test('drain returns and removes all pending requests', (t) => {
+test('drain() returns and removes all pending requests', (t) => {
   const pending = new Pending();
   const operations = Array.from({ length: 1000 }, () => add(pending));
   t.deepEqual(new Set(pending.drain()), new Set(operations));
@@ -111,7 +111,7 @@ test('lookups of pending requests agree with a Map after random adds and removes
   fc.assert(run, { numRuns: 40 });
 });
 
-test('the deadline check does not iterate over pending requests until one is due', (t) => {
+test('the timeout check does not iterate over pending requests until one reaches its deadline', (t) => {
   const pending = new Pending();
   const [parked, short] = [newOperation(), newOperation()];
   let visits = 0;
@@ -134,7 +134,7 @@ test('the deadline check does not iterate over pending requests until one is due
   t.deepEqual([pending.due(10_000), visits], [[], 0]);
 });
 
-test('completed requests do not make later requests due for a deadline check', (t) => {
+test('the deadline of a completed request does not trigger a timeout check', (t) => {
   const pending = new Pending();
   pending.remove(add(pending));
   t.false(pending.mayBeDue(100));

@@ -58,7 +58,7 @@ function relayTo(kv: Client, { address }: Seat): string | null | undefined {
   return kv.dispatcher.links.find(({ endpoint, up }) => endpoint === address && up)?.relayedBy;
 }
 
-test('a client relays through a reachable node and returns to the direct route without losing a write', async (t) => {
+test('a client loses no write when it switches from relaying through another node to a direct connection', async (t) => {
   const { cluster, add, pass, settle, primary, backups } = await start(t);
   const { client: kv, process } = add([backups[0].address]);
   cluster.network.cut(process.host, primary.host);
@@ -80,7 +80,7 @@ test('a client relays through a reachable node and returns to the direct route w
   t.true(lock.held);
 });
 
-test('without direct routing a client never dials an advertised address', async (t) => {
+test('with directRouting: false, a client never connects to the addresses that nodes advertise', async (t) => {
   const { add, pass, settle, primary, backups } = await start(t);
   const { client: kv } = add([backups[0].address], { directRouting: false });
   await settle(kv.put('k', 'v'));
@@ -122,7 +122,7 @@ test('a client stops opening extra connections to an address that always reaches
 for (const fault of ['killed', 'frozen'] as const) {
   for (const victim of ['primary', 'first backup', 'second backup'] as const) {
     for (const earlier of [0, 1, 2]) {
-      test(`behind a balancer a lock survives when the ${victim} is ${fault} (rotation ${earlier})`, async (t) => {
+      test(`behind a load balancer, a lock stays held when the ${victim} is ${fault} (after ${earlier} other clients)`, async (t) => {
         const { cluster, observer, add, pass, settle, primary, backups } = await start(t);
         // Each earlier connection advances the balancer's rotation, so the client's links get other relays.
         for (let turn = 0; turn < earlier; turn += 1) await add([BALANCER]).client.close();
@@ -143,7 +143,7 @@ for (const fault of ['killed', 'frozen'] as const) {
 }
 
 for (const index of [0, 1, 2]) {
-  test(`a new client connects within 2 s although node ${index} behind the balancer is frozen`, async (t) => {
+  test(`a new client connects through a load balancer within 2 s although node ${index} is frozen`, async (t) => {
     const { cluster, add, pass } = await start(t);
     cluster.seats[index]?.process?.pause();
     const { client: kv } = add([BALANCER], { directRouting: false });
@@ -167,7 +167,7 @@ test('when the primary dies, clients open no extra connections to the other node
   );
 });
 
-test('a long wait for a lock does not replace the connection', async (t) => {
+test('a client does not reconnect just because it has waited a long time for a lock', async (t) => {
   const { cluster, observer, add, pass, settle } = await start(t);
   const held = await settle(observer.lock('k'));
   const { client: kv } = add(cluster.addresses);
@@ -191,7 +191,7 @@ test('a large write succeeds on a slow network although no reply arrives for sec
 });
 
 for (const seed of [2, 4]) {
-  test(`a run with faults behind a balancer passes every checker (seed ${seed})`, async (t) => {
+  test(`a simulated cluster behind a load balancer stays consistent under random faults (seed ${seed})`, async (t) => {
     t.is((await runScenario({ seed, seconds: 10, nodes: 3, viaBalancer: true })).breach, null);
   });
 }
@@ -200,7 +200,7 @@ for (const [seed, what] of [
   [31, 'the routing table of a dead node'],
   [47, 'an idle connection that died while a partition had no primary'],
 ] as const) {
-  test(`after disks are restored, a client stops using ${what} (seed ${seed})`, async (t) => {
+  test(`after the nodes' disks are restored, a client stops using ${what} (seed ${seed})`, async (t) => {
     t.is((await runScenario(runOptions(seed, { ...DEFAULT_MIX, routing: 'balancer' }))).breach, null);
   });
 }

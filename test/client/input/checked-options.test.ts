@@ -127,12 +127,12 @@ test('methods of a lock or lock group reject invalid options, and the locks stay
   t.is(await kv.get('{own}'), null);
 });
 
-test('put rejects a lock passed in place of the options', async (t) => {
+test('put() rejects a Lock object as its options argument', async (t) => {
   await using lock = await kv.lock('{place}');
   t.is(await refusal(() => kv.put('{place}', 'v', lock as Untyped)), 'put: options must be an object, got a Lock');
 });
 
-test('batch validates each operation separately', async (t) => {
+test('batch() validates each operation separately', async (t) => {
   const parts = [
     { put: 'b', value: 'v', fenc: 5 },
     { put: 'b', value: 'v', ifRevision: 1n },
@@ -196,7 +196,7 @@ test('keys, prefixes and tokens of the wrong type are rejected with KV_USAGE', a
   t.is(await refusal(() => client.incr('n', { fence: {} })), 'incr requires an integer amount, got an object');
 });
 
-test('scan with options returns a value that is too large for one page', async (t) => {
+test('scan() with options still returns a value that is larger than one result page', async (t) => {
   await kv.put('large page', 'x'.repeat(300_000));
   const sizes: (number | undefined)[] = [];
   for await (const { value } of kv.scan({ prefix: 'large page', pageSize: 10, values: true, timeoutMs: 5000 }))

@@ -22,7 +22,7 @@ test('KEYVAL_ENDPOINTS can select TLS and a user', (t) => {
   t.is(user?.name, 'anna');
 });
 
-test('explicit endpoints ignore KEYVAL_ENDPOINTS and its secret', (t) => {
+test('connect() ignores KEYVAL_ENDPOINTS and the secret in it when endpoints are passed explicitly', (t) => {
   for (const [target, endpoints] of [
     ['a', ['a:6234']],
     [new URL('keyval://a:7'), ['a:7']],
@@ -41,12 +41,12 @@ test('explicit endpoints ignore KEYVAL_ENDPOINTS and its secret', (t) => {
   }
 });
 
-test('options may accompany host and port, and the second argument overrides them', (t) => {
+test('options in the second argument of connect() override those passed next to host and port', (t) => {
   const settings = settingsOf({ host: 'a', timeoutMs: 5, name: 'one' }, { name: 'two', timeoutMs: undefined });
   t.like(settings, { timeoutMs: 5, name: 'two' });
 });
 
-test('an invalid target is rejected and never falls back to a default', (t) => {
+test('connect() rejects an invalid address instead of falling back to the default address', (t) => {
   for (const [target, message] of [
     ['', /'' is not a valid endpoint/],
     [null, /got null$/],

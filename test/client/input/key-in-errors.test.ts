@@ -11,7 +11,7 @@ test.before(async () => {
   kv = await file.client();
 });
 
-test('withKeyInMessage adds the key to the message once and preserves the other fields', (t) => {
+test('withKeyInMessage() adds the key to an error message only once', (t) => {
   const cause = new Error('why');
   const error = new KeyvalError('KV_CONFLICT', 'it was changed', { revision: 7n, outcome: 'unknown', cause });
   const named = withKeyInMessage(error, 'job');

@@ -54,7 +54,7 @@ test('the admin API lists the holders and waiters of a lock with their names and
   await (await waiting).release();
 });
 
-test('breakLock notifies the holder, fences its writes and grants the lock to the next waiter', async (t) => {
+test('breakLock() forcibly releases a lock, notifies its holder and grants it to the next waiter', async (t) => {
   const { holder, other } = await pair(t);
   const held = await holder.lock('job', { label: 'nightly' });
   const next = other.lock('job');
@@ -80,7 +80,7 @@ test('breakLock notifies the holder, fences its writes and grants the lock to th
   await taken.release();
 });
 
-test('breakLock fails for a free lock and for a token that no client holds', async (t) => {
+test('breakLock() fails for a free lock and for a fencing token that no client holds', async (t) => {
   const { holder } = await pair(t);
   const admin = holder.admin();
   t.is(await codeOf(() => admin.breakLock('free')), 'KV_NOT_FOUND');
@@ -88,7 +88,7 @@ test('breakLock fails for a free lock and for a token that no client holds', asy
   t.is(await codeOf(() => admin.lock('')), 'KV_BAD_KEY');
 });
 
-test('breakLock with a token breaks only that holder of a shared lock', async (t) => {
+test('breakLock() with a fencing token forcibly releases only one holder of a shared lock', async (t) => {
   const { holder, other } = await pair(t);
   const first = await holder.lock('shared', { mode: 'read' });
   const second = await other.lock('shared', { mode: 'read' });
@@ -126,7 +126,7 @@ function isAsked(t: ExecutionContext, world: ClientWorld, sequence: number): Ask
   return asked;
 }
 
-test('a LOST notification makes the client ask the node which of its locks are still held', async (t) => {
+test('the client asks the node which locks it still holds when it is notified of a lost lock', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: 3000 });
   await world.attach(A, 'job');
   const taking = world.client.lock('job');
@@ -154,7 +154,7 @@ test('a LOST notification makes the client ask the node which of its locks are s
   t.false(held.held);
 });
 
-test('after a reconnect the client verifies its locks and detects one that was broken meanwhile', async (t) => {
+test('after reconnecting, the client detects that one of its locks was forcibly released', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: 60_000 });
   await world.attach(A, 'job');
   const taking = world.client.lock('job');
@@ -175,7 +175,7 @@ test('after a reconnect the client verifies its locks and detects one that was b
   t.is((held.signal.reason as KeyvalError).code, 'KV_LOCK_LOST');
 });
 
-test('the client detects a broken lock if the notification arrives before the grant', async (t) => {
+test("the client detects a forced release even if the notification arrives before the lock's grant", async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] });
   await world.attach(A, 'job');
   const taking = world.client.lock('job');
@@ -190,7 +190,7 @@ test('the client detects a broken lock if the notification arrives before the gr
   t.false(held.held);
 });
 
-test('the client detects a lock that is broken during a failing release with a value', async (t) => {
+test('the client detects a forced release that happens while release({ value }) is failing', async (t) => {
   const token = ATTACHMENT + 5n;
   for (const isToldFirst of [true, false]) {
     const world = await ClientWorld.connected({ version: 1, primaries: [0] });
@@ -216,7 +216,7 @@ test('the client detects a lock that is broken during a failing release with a v
   }
 });
 
-test('breaking a lock during a mode conversion fails the conversion and emits `lost`', async (t) => {
+test('a pending change of lock mode fails if the lock is forcibly released', async (t) => {
   const { holder, other } = await pair(t);
   const lock = await holder.lock('converted', { mode: 'read' });
   const reader = await other.lock('converted', { mode: 'read' });

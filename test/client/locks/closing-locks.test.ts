@@ -24,7 +24,7 @@ async function closed(world: ClientWorld, closing: Promise<void>): Promise<void>
   await closing;
 }
 
-test('L4: a lock stops being held as soon as close is sent, without waiting for the reply', async (t) => {
+test('L4: a lock counts as not held as soon as the client sends its close request', async (t) => {
   const world = await connected();
   const taking = world.client.lock('key');
   await world.rest();
@@ -39,7 +39,7 @@ test('L4: a lock stops being held as soon as close is sent, without waiting for 
   await closed(world, closing);
 });
 
-test('L3: close cancels waiting lock requests and rejects new ones with KV_CLOSED', async (t) => {
+test('L3: closing the client cancels waiting lock requests and rejects new ones with KV_CLOSED', async (t) => {
   const world = await connected();
   const waiting = t.throwsAsync(world.client.lock('key'), { code: 'KV_CLOSED' });
   await world.rest();
@@ -55,7 +55,7 @@ test('L3: close cancels waiting lock requests and rejects new ones with KV_CLOSE
   await closed(world, closing);
 });
 
-test('L3: a lock granted during close fails with KV_CLOSED and ends with the session', async (t) => {
+test('L3: lock() fails with KV_CLOSED if the lock is granted while the client is closing', async (t) => {
   const world = await connected();
   const taking = t.throwsAsync(world.client.lock('key'), { code: 'KV_CLOSED' });
   await world.rest();

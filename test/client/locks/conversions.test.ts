@@ -101,7 +101,7 @@ test('a lock downgrade takes effect on the client immediately, before the node r
   t.is(lock.token, TOKEN);
 });
 
-test('a lock upgrade takes effect, with a new token, only when it is granted', async (t) => {
+test('a lock upgrade takes effect only when the node grants it with a new fencing token', async (t) => {
   const { world, lock } = await holder();
   const down = lock.convert('read');
   await world.rest();
@@ -126,7 +126,7 @@ test('a lock returns to its previous mode if the node rejects the downgrade', as
   t.is(lock.mode, 'exclusive');
 });
 
-test('a timed-out downgrade is resent until the node replies, and the weaker mode applies meanwhile', async (t) => {
+test('a lock downgrade that timed out is resent until the node replies', async (t) => {
   const { world, lock } = await holder({ leaseMs: 20_000 });
   const asked = await inDoubt(world, lock);
   t.is(lock.mode, 'protected-read');
@@ -140,7 +140,7 @@ test('a timed-out downgrade is resent until the node replies, and the weaker mod
   t.deepEqual(await comesBack(world), []);
 });
 
-test('an aborted downgrade still applies and is resent after a reconnect', async (t) => {
+test('an aborted lock downgrade is still resent after a reconnect', async (t) => {
   const { world, lock } = await holder({ leaseMs: 20_000 });
   const stop = new AbortController();
   const converting = codeOf(lock.convert('null', { signal: stop.signal }));
@@ -162,7 +162,7 @@ test('a lock returns to its previous mode if the node later rejects a timed-out 
   t.true(lock.held);
 });
 
-test('a new conversion is not sent until the node replies to a timed-out one', async (t) => {
+test('a change of lock mode is not sent until the node has replied to an earlier one that timed out', async (t) => {
   const { world, lock } = await holder();
   const asked = await inDoubt(world, lock);
   const stop = new AbortController();
@@ -185,7 +185,7 @@ test('a new conversion is not sent until the node replies to a timed-out one', a
   t.is(lock.mode, 'null');
 });
 
-test('release() cancels a lock conversion that is waiting for an earlier, timed-out conversion', async (t) => {
+test('release() cancels a change of lock mode that is queued behind a timed-out one', async (t) => {
   const { world, lock } = await holder();
   const asked = await inDoubt(world, lock);
   const waiting = codeOf(lock.convert('protected-write'));
@@ -197,7 +197,7 @@ test('release() cancels a lock conversion that is waiting for an earlier, timed-
   t.deepEqual(world.end(A).asked(), []);
 });
 
-test('a downgrade fails with KV_LOCK_LOST and is not resent once the lease expires', async (t) => {
+test('a lock downgrade fails with KV_LOCK_LOST when the lease expires', async (t) => {
   const { world, lock } = await holder({ leaseMs: 2000 });
   const converting = codeOf(lock.convert('read'));
   await world.pass(2000);
@@ -206,7 +206,7 @@ test('a downgrade fails with KV_LOCK_LOST and is not resent once the lease expir
   t.false((await comesBack(world)).some(({ opcode }) => opcode === 'LCKK'));
 });
 
-test('after downgrades, a release still identifies the lock by the request that acquired it', async (t) => {
+test('the release of a downgraded lock refers to the request that originally acquired the lock', async (t) => {
   const { world, lock } = await holder();
   const failed = codeOf(lock.convert('read'));
   await world.rest();
@@ -226,7 +226,7 @@ test('after downgrades, a release still identifies the lock by the request that 
   t.is(releasedGrant(released), writeIn(asked).sequence - 2, 'the request before the failed downgrade');
 });
 
-test('an aborted upgrade fails immediately, retains the old mode, and is cancelled on the node', async (t) => {
+test('an aborted lock upgrade fails immediately and leaves the lock in its old mode', async (t) => {
   const { world, lock } = await reader({ leaseMs: 20_000 });
   const stop = new AbortController();
   const converting = codeOf(lock.convert('exclusive', { signal: stop.signal }));
@@ -255,7 +255,7 @@ test('an aborted upgrade fails immediately, retains the old mode, and is cancell
   t.deepEqual([lock.mode, lock.token], ['protected-write', TOKEN + 3n]);
 });
 
-test('an upgrade that gets no reply fails with KV_AMBIGUOUS, is cancelled and retains the old mode', async (t) => {
+test('a lock upgrade that gets no reply fails with KV_AMBIGUOUS and leaves the lock in its old mode', async (t) => {
   const { world, lock } = await reader();
   const converting = codeOf(lock.convert('exclusive', { waitMs: 0 }));
   await world.rest();
@@ -278,7 +278,7 @@ test('a waiting upgrade fails with KV_LOCK_LOST when the lease expires', async (
   t.is(await converting, 'KV_LOCK_LOST');
 });
 
-test('the client subscribes to `wanted` events again after an upgrade is cancelled', async (t) => {
+test('a lock holder subscribes to waiter notifications again after its upgrade is cancelled', async (t) => {
   const { world, lock } = await reader();
   lock.on('wanted', () => undefined);
   const stop = new AbortController();
@@ -302,7 +302,7 @@ test('the client subscribes to `wanted` events again after an upgrade is cancell
   );
 });
 
-test('a release with a value aborts a pending upgrade, even if the value cannot be stored', async (t) => {
+test('release({ value }) aborts a pending lock upgrade, even if the value cannot be stored', async (t) => {
   const { world, lock } = await holder();
   await Promise.all([lock.convert('protected-write'), world.rest().then(() => granted(world, TOKEN))]);
   const converting = codeOf(lock.convert('exclusive'));
@@ -317,7 +317,7 @@ test('a release with a value aborts a pending upgrade, even if the value cannot 
   t.deepEqual([lock.mode, lock.held], ['protected-write', true]);
 });
 
-test('a pending downgrade rejects further conversions but does not delay a release', async (t) => {
+test('a lock with a pending downgrade can be released, but cannot change its mode again', async (t) => {
   const { world, lock } = await holder();
   const converting = lock.convert('read');
   await world.rest();
@@ -335,7 +335,7 @@ test('a pending downgrade rejects further conversions but does not delay a relea
   await again;
 });
 
-test('L6: a release in the middle of a two-step mode conversion aborts the conversion', async (t) => {
+test('L6: release() aborts a change of lock mode that is between its downgrade and upgrade steps', async (t) => {
   const { world, lock } = await reader();
   const converting = codeOf(lock.convert('concurrent-write'));
   await world.rest();
@@ -353,7 +353,7 @@ test('L6: a release in the middle of a two-step mode conversion aborts the conve
   );
 });
 
-test('an upgrade succeeds even if fetching the value is aborted', async (t) => {
+test("a granted lock upgrade succeeds even if the subsequent read of the key's value is aborted", async (t) => {
   const { world, lock } = await holder();
   await Promise.all([lock.convert('read'), world.rest().then(() => granted(world, TOKEN))]);
   const stop = new AbortController();
@@ -367,7 +367,7 @@ test('an upgrade succeeds even if fetching the value is aborted', async (t) => {
   t.is(lock.token, TOKEN + 1n);
 });
 
-test('an upgrade fails with KV_ABORTED if the lock is released while its value is fetched', async (t) => {
+test("a lock upgrade fails with KV_ABORTED if the lock is released while the key's value is being read", async (t) => {
   const { world, lock } = await holder();
   await Promise.all([lock.convert('read'), world.rest().then(() => granted(world, TOKEN))]);
   const converting = t.throwsAsync(lock.convert('exclusive'), {
@@ -382,7 +382,7 @@ test('an upgrade fails with KV_ABORTED if the lock is released while its value i
   await converting;
 });
 
-test('release() waits at most one lease for the node to cancel a pending upgrade', async (t) => {
+test('release() waits at most one lease duration for the node to cancel a pending upgrade', async (t) => {
   const leaseMs = 2000;
   const { world, lock } = await holder({ leaseMs });
   await Promise.all([lock.convert('read'), world.rest().then(() => granted(world, TOKEN))]);

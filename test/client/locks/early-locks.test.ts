@@ -57,7 +57,7 @@ class YoungNode {
 
 const spanOf = ({ body }: Asked): number => body.readUIntBE(WRITE_SPAN, 6);
 
-test('lock waits with few retries until a restarted cluster grants locks again', async (t) => {
+test('lock() needs only a few retries to wait until a restarted cluster grants locks again', async (t) => {
   const node = await YoungNode.granting(45_300);
   const lock = node.world.client.lock('first', { waitMs: 60_000 });
   const soon = node.world.client.withLock('second', async ({ held }) => held);
@@ -73,7 +73,7 @@ test('lock waits with few retries until a restarted cluster grants locks again',
   t.true(writeIn(last).lowestUnanswered > writeIn(first).sequence, 'later writes do not wait for the rejected request');
 });
 
-test('tryLock and short waits fail with an explanation while a restarted cluster grants no locks', async (t) => {
+test('tryLock() fails with an explanation while a restarted cluster does not grant locks yet', async (t) => {
   const node = await YoungNode.granting(60_000);
   const { client } = node.world;
   const tried = t.throwsAsync(client.tryLock('a'), { code: 'KV_NO_QUORUM', message: WHY });
@@ -88,7 +88,7 @@ test('tryLock and short waits fail with an explanation while a restarted cluster
   await waited;
 });
 
-test('an abort or close ends the wait for a restarted cluster to grant locks', async (t) => {
+test('a lock request that waits for a restarted cluster ends when it is aborted or the client closes', async (t) => {
   const node = await YoungNode.granting(60_000);
   const { client } = node.world;
   const stop = new AbortController();

@@ -12,30 +12,27 @@ test.before(async () => {
 });
 const ephemeral = { ephemeral: true } as const;
 
-test.serial(
-  'an ephemeral key is deleted when its lock is released, downgraded or broken, or its client closes',
-  async (t) => {
-    await using reader = new WatchReader(other.watch({ key: 'end' }));
-    await reader.untilSynced();
-    const leaving = await connect((await file.node()).address);
-    const ends: [Client, (lock: Lock) => Promise<unknown>][] = [
-      [kv, (lock) => lock.release()],
-      [kv, (lock) => lock.convert('protected-write').then(() => lock.release())],
-      [kv, (lock) => other.admin().breakLock('end', { token: lock.token })],
-      [leaving, () => leaving.close()],
-    ];
-    for (const [client, end] of ends) {
-      const lock = await client.lock('end');
-      t.is(lock.value, null);
-      await lock.put('here', ephemeral);
-      t.like(await other.getEntry('end'), { value: 'here', ttlMs: null });
-      await end(lock);
-      t.deepEqual((await reader.events(2)).map(lineOf), ['write end=here', 'release end']);
-    }
-  },
-);
+test.serial('an ephemeral key is deleted as soon as its owner no longer holds the exclusive lock on it', async (t) => {
+  await using reader = new WatchReader(other.watch({ key: 'end' }));
+  await reader.untilSynced();
+  const leaving = await connect((await file.node()).address);
+  const ends: [Client, (lock: Lock) => Promise<unknown>][] = [
+    [kv, (lock) => lock.release()],
+    [kv, (lock) => lock.convert('protected-write').then(() => lock.release())],
+    [kv, (lock) => other.admin().breakLock('end', { token: lock.token })],
+    [leaving, () => leaving.close()],
+  ];
+  for (const [client, end] of ends) {
+    const lock = await client.lock('end');
+    t.is(lock.value, null);
+    await lock.put('here', ephemeral);
+    t.like(await other.getEntry('end'), { value: 'here', ttlMs: null });
+    await end(lock);
+    t.deepEqual((await reader.events(2)).map(lineOf), ['write end=here', 'release end']);
+  }
+});
 
-test.serial('only the holder can change an ephemeral key, and it stays ephemeral', async (t) => {
+test.serial('an ephemeral key can be changed only by the client that holds its lock', async (t) => {
   await using lock = await kv.lock('{own}/key');
   await using unrelated = await other.lock('{own}/other');
   const revision = await lock.put('1', { ...ephemeral, ifAbsent: true });
@@ -70,7 +67,7 @@ test.serial('only the holder can change an ephemeral key, and it stays ephemeral
   await t.throwsAsync(lock.put('3', ephemeral), { code: 'KV_CONFLICT', message: /is persistent/ });
 });
 
-test.serial('a release with a value replaces the ephemeral key with a persistent one', async (t) => {
+test.serial('release({ value }) replaces an ephemeral key with a persistent one', async (t) => {
   const lock = await kv.lock('result');
   await lock.put('running', ephemeral);
   await lock.release({ value: 'done' });
@@ -78,7 +75,7 @@ test.serial('a release with a value replaces the ephemeral key with a persistent
   t.true(await other.delete('result'));
 });
 
-test.serial('an ephemeral key requires the exclusive mode, and is not exported', async (t) => {
+test.serial('an ephemeral key requires an exclusive lock and is omitted from exports', async (t) => {
   await using lock = await kv.lock('export/a', { mode: 'protected-write' });
   await t.throwsAsync(lock.put('1', ephemeral), { code: 'KV_USAGE', message: /exclusive lock/ });
   await t.throwsAsync(kv.atomic([{ put: 'export/a', value: '1', ephemeral: true }], { fence: lock }), {
@@ -92,21 +89,26 @@ test.serial('an ephemeral key requires the exclusive mode, and is not exported',
   t.is((await Array.fromAsync(kv.scan({ prefix: 'export/' }))).length, 2);
 });
 
-test.serial('a registered key is restored with its latest value after its lock is broken', async (t) => {
-  const me = await kv.register('svc/a', 'starting');
-  await Promise.all([me.update('warm'), me.update('ready')]);
-  t.deepEqual([me.registered, await other.get('svc/a')], [true, 'ready']);
-  await t.throwsAsync(other.register('svc/a', 'rival', { waitMs: 0 }), { code: 'KV_LOCK_BUSY' });
-  const restored = once(me, 'restored');
-  const update = new Promise((resolve) => me.once('lost', () => me.update('again').catch(({ code }) => resolve(code))));
-  await other.admin().breakLock('svc/a');
-  t.is(await update, 'KV_LOCK_LOST');
-  await restored;
-  t.is(await other.get('svc/a'), 'again');
-  await me.close();
-  t.deepEqual([me.registered, await other.get('svc/a')], [false, null]);
-  await t.throwsAsync(me.update('late'), { code: 'KV_CLOSED' });
-});
+test.serial(
+  'register() recreates its ephemeral key with the latest value after a forced release of its lock',
+  async (t) => {
+    const me = await kv.register('svc/a', 'starting');
+    await Promise.all([me.update('warm'), me.update('ready')]);
+    t.deepEqual([me.registered, await other.get('svc/a')], [true, 'ready']);
+    await t.throwsAsync(other.register('svc/a', 'rival', { waitMs: 0 }), { code: 'KV_LOCK_BUSY' });
+    const restored = once(me, 'restored');
+    const update = new Promise((resolve) =>
+      me.once('lost', () => me.update('again').catch(({ code }) => resolve(code))),
+    );
+    await other.admin().breakLock('svc/a');
+    t.is(await update, 'KV_LOCK_LOST');
+    await restored;
+    t.is(await other.get('svc/a'), 'again');
+    await me.close();
+    t.deepEqual([me.registered, await other.get('svc/a')], [false, null]);
+    await t.throwsAsync(me.update('late'), { code: 'KV_CLOSED' });
+  },
+);
 
 test.serial('register() waits while another client has registered the key', async (t) => {
   const first = await other.register('svc/b', 'first');
@@ -117,7 +119,7 @@ test.serial('register() waits while another client has registered the key', asyn
   await kv.withLock('svc/c', () => t.throwsAsync(kv.register('svc/c', '', { waitMs: 0 }), { code: 'KV_LOCK_BUSY' }));
 });
 
-test.serial('a rejected registration leaves no lock behind', async (t) => {
+test.serial('a failed register() call leaves no lock behind', async (t) => {
   await kv.put('svc/d', 'persistent');
   await t.throwsAsync(kv.register('svc/d', 'mine'), { code: 'KV_CONFLICT', message: /is persistent/ });
   await t.throwsAsync(kv.register('svc/d', 'x'.repeat(65_537)), { code: 'KV_TOO_LARGE', message: /ephemeral value/ });
@@ -126,7 +128,7 @@ test.serial('a rejected registration leaves no lock behind', async (t) => {
   t.is(lock.value, 'persistent');
 });
 
-test.serial('closing the client ends its registrations without a `lost` event', async (t) => {
+test.serial('closing the client ends its key registrations without a `lost` event', async (t) => {
   const own = await connect((await file.node()).address);
   const me = await own.register('svc/e', '1');
   me.on('lost', () => t.fail());
@@ -135,7 +137,7 @@ test.serial('closing the client ends its registrations without a `lost` event', 
   t.deepEqual([me.registered, await other.get('svc/e')], [false, null]);
 });
 
-test.serial('a client can have only one registration of a key', async (t) => {
+test.serial('a client cannot register() the same key twice', async (t) => {
   const opening = kv.register('svc/f', '1');
   const twice = { code: 'KV_USAGE', message: /call update\(\)/ };
   await t.throwsAsync(kv.register(Buffer.from('svc/f'), '2'), twice);
@@ -147,7 +149,7 @@ test.serial('a client can have only one registration of a key', async (t) => {
   t.is(await kv.get('svc/f'), '3');
 });
 
-test.serial('the value of a failed registration update is never written later', async (t) => {
+test.serial('a registered key is never set to the value of an update() call that failed', async (t) => {
   await using me = await kv.register('svc/g', 'old');
   const rejected = (): Promise<unknown> =>
     t.throwsAsync(me.update('rejected', { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });

@@ -17,7 +17,7 @@ const PROGRAM = `
   await registration.close();
 `;
 
-test('releases that no node can acknowledge do not keep the process alive', async (t) => {
+test('a process can exit during an outage although its lock releases are unacknowledged', async (t) => {
   const node = await readyNode(t);
   const child = spawn(process.execPath, ['--input-type=module', '--eval', PROGRAM, node.address], {
     stdio: ['pipe', 'pipe', 'inherit'],

@@ -101,7 +101,7 @@ class Holder {
   }
 }
 
-test("L6: a release rejected with KV_NOT_HELD emits `lost` with the cause 'broken'", async (t) => {
+test("L6: a lock emits `lost` with the cause 'broken' if the node rejects its release with KV_NOT_HELD", async (t) => {
   const holder = await Holder.of(t, 'taken');
   await holder.fails(await holder.release(), 'KV_NOT_HELD');
   holder.isTold(t, 'broken', /releasing the lock on 'taken' failed: an operator broke it before the release/);
@@ -117,7 +117,7 @@ test('L6: a failed release({ confirm: true }) throws and emits no `lost` event',
   holder.isNotTold(t);
 });
 
-test('L6: a release emits `lost` if the session ends before it is acknowledged', async (t) => {
+test('L6: a lock emits `lost` if the session ends before its release is acknowledged', async (t) => {
   const holder = await Holder.of(t, 'unanswered');
   await holder.release();
   await holder.comesBack();
@@ -125,7 +125,7 @@ test('L6: a release emits `lost` if the session ends before it is acknowledged',
   holder.isTold(t, 'session', /the session ended before a node acknowledged the release/);
 });
 
-test('L6: a release emits `lost` if the session ends before it can be sent', async (t) => {
+test('L6: a lock emits `lost` if the session ends before its release can be sent', async (t) => {
   const holder = await Holder.of(t, 'unsent');
   await holder.world.end(A).break();
   await holder.lock.release();
@@ -151,7 +151,7 @@ test('L6, R22: a release whose reply was lost is resent with the same sequence n
   holder.isNotTold(t);
 });
 
-test('L6: a release with an ambiguous result is retried once before it emits `lost`', async (t) => {
+test('L6: a release with an unknown outcome is retried once before the lock emits `lost`', async (t) => {
   const holder = await Holder.of(t, 'in doubt');
   await holder.fails(await holder.release(), 'KV_AMBIGUOUS');
   await holder.world.rest();
@@ -168,7 +168,7 @@ test('L6: a release with an ambiguous result is retried once before it emits `lo
   );
 });
 
-test('L6: a release that fails with a permanent error emits `lost`', async (t) => {
+test('L6: a lock emits `lost` if its release fails with a permanent error', async (t) => {
   const holder = await Holder.of(t, 'refused');
   await holder.fails(await holder.release(), 'KV_INTERNAL');
   holder.isTold(t, 'release', /the node returned an error \(KV_INTERNAL: /);
@@ -226,7 +226,7 @@ test('L6: a release with an unknown outcome emits no `lost` event if it raced wi
   holder.isNotTold(t);
 });
 
-test('L6: a release that raced with an upgrade emits `lost` if its retry is rejected too', async (t) => {
+test('L6: a lock emits `lost` if its release races with an upgrade and is rejected again on retry', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'converted and taken');
   await holder.fails(release, 'KV_NOT_HELD');
   await holder.world.end(A).done(cancel, TOKEN + 1n);
@@ -241,7 +241,7 @@ test('L6: an unacknowledged release emits no `lost` event if the node acknowledg
   holder.isNotTold(t);
 });
 
-test('L6: a release emits `lost` if the node acknowledges neither the release nor close()', async (t) => {
+test('L6: a lock emits `lost` if the node acknowledges neither its release nor close()', async (t) => {
   const holder = await Holder.of(t, 'no good-bye');
   await holder.release();
   await holder.close(false);
@@ -264,7 +264,7 @@ test('L6: an expired lock emits `lost` only once, even if its automatic release 
   );
 });
 
-test('L6: if the release of a re-entered lock fails, only the outermost handle emits `lost`', async (t) => {
+test('L6: only the outermost handle of a reentrant lock emits `lost` when the release fails', async (t) => {
   const holder = await Holder.of(t, 'handles');
   const { world } = holder;
   await holder.release().then((asked) => world.end(A).done(asked, TOKEN + 1n));

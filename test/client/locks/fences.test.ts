@@ -34,7 +34,7 @@ test('fenced writes succeed while the lock is held and fail once another client 
   await other.close();
 });
 
-test('a lock reads and writes its own key only while it is held', async (t) => {
+test('a lock object can read and write the locked key only while the lock is held', async (t) => {
   const lock = await kv.lock('own');
   await lock.put('mine', { ttlMs: 60_000 });
   t.is(await lock.get(), 'mine');
@@ -58,7 +58,7 @@ test('a large write with a stale fencing token is rejected', async (t) => {
   t.is(await kv.get('large'), value);
 });
 
-test('each operation of a batch is checked against its own fence', async (t) => {
+test('each operation of a batch is checked against its own fencing token', async (t) => {
   await using lock = await kv.lock('{b}');
   const stale = { key: '{b}', token: lock.token - 1n };
   const results = await kv.batch([
@@ -75,7 +75,7 @@ test('each operation of a batch is checked against its own fence', async (t) => 
   t.is(await kv.get('{b}2'), null);
 });
 
-test('a fence in another partition is rejected, and the error suggests a key with a matching hash tag', async (t) => {
+test('a write cannot be fenced by a lock in another partition, and the error suggests a hash tag', async (t) => {
   await using lock = await kv.lock('orders');
   const error = await t.throwsAsync(kv.put('total', '1', { fence: lock }), { code: 'KV_FENCE_PARTITION' });
   t.is(
@@ -86,7 +86,7 @@ test('a fence in another partition is rejected, and the error suggests a key wit
   await t.throwsAsync(kv.put(Buffer.from('bytes'), '1', { fence: lock }), { code: 'KV_FENCE_PARTITION' });
 });
 
-test('the key suggested by KV_FENCE_PARTITION retains the path prefix shared with the lock', async (t) => {
+test("a KV_FENCE_PARTITION error suggests a key name that preserves the lock's path prefix", async (t) => {
   for (const [name, key, suggested] of [
     ['shop/l', 'shop/l/x', 'shop/l/x{shop/l}'],
     ['shop/{gpu}', 'shop/{a}x', 'shop/x{gpu}'],

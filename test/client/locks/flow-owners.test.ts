@@ -30,7 +30,7 @@ async function section<T>(flows: Flows, body: (turn: FlowClaim) => Promise<T>, .
 
 const numberOf = (turn: FlowClaim | null): number | undefined => turn?.flow.number;
 
-test('nested and sequential lock sections have the same owner, but concurrent ones do not', async (t) => {
+test('nested and sequential critical sections share a reentrancy ID, but concurrent ones do not', async (t) => {
   const flows = new Flows(random);
   await section(flows, async ({ flow }) => {
     await section(flows, async (second) => t.is(second.flow, flow));
@@ -44,7 +44,7 @@ test('nested and sequential lock sections have the same owner, but concurrent on
   });
 });
 
-test('async work has no lock owner once the section that started it has ended', async (t) => {
+test('async work has no reentrancy ID after the critical section that started it has ended', async (t) => {
   const flows = new Flows(random);
   const begin = Promise.withResolvers<void>();
   const later = (): Promise<number | undefined>[] => [begin.promise.then(() => numberOf(flows.claim()))];
@@ -79,7 +79,7 @@ test('Flows.run passes on the result or rejection of its callback without awaiti
   );
 });
 
-test('a lock section that is not awaited keeps its owner, and its caller gets a new one', async (t) => {
+test('an unawaited critical section retains its reentrancy ID while its caller gets a new one', async (t) => {
   const flows = new Flows(random);
   const end = Promise.withResolvers<void>();
   await section(flows, async ({ flow }) => {

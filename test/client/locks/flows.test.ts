@@ -80,7 +80,7 @@ test('a lock acquired with lock() is not reentrant', async (t) => {
   await first.release();
 });
 
-test('re-entry in a weaker mode succeeds, and in a stronger mode fails with KV_DEADLOCK', async (t) => {
+test('re-entering a held lock in a stronger mode fails with KV_DEADLOCK, but a weaker mode succeeds', async (t) => {
   await kv.withLock('modes', async (exclusive) => {
     await using read = await kv.lock('modes', { mode: 'read' });
     t.is(read.token, exclusive.token);
@@ -94,7 +94,7 @@ test('re-entry in a weaker mode succeeds, and in a stronger mode fails with KV_D
   });
 });
 
-test('re-entry with a different leaseMs shares the existing lock', async (t) => {
+test('re-entering a held lock with a different leaseMs reuses the existing lock', async (t) => {
   await kv.withLock('leases', { leaseMs: 3000 }, async (outer) => {
     const inner = await kv.lock('leases');
     t.is(inner.token, outer.token);
@@ -107,7 +107,7 @@ test('re-entry with a different leaseMs shares the existing lock', async (t) => 
   t.truthy(await other.tryLock('leases'));
 });
 
-test('L4: re-entering a lock held with renew: false fails unless the inner call also passes renew: false', async (t) => {
+test('L4: a lock held with renew: false can be re-entered only with renew: false', async (t) => {
   await kv.withLock('not renewed', { renew: false }, async (outer) => {
     for (const options of [{}, { renew: true }, { waitMs: 0, fetch: false }])
       await t.throwsAsync(
@@ -131,7 +131,7 @@ test('L4: re-entering a lock held with renew: false fails unless the inner call 
   });
 });
 
-test('the locks of a group can be re-entered individually', async (t) => {
+test('each lock of a multi-key lock can be re-entered individually', async (t) => {
   await kv.withLock(['{both}1', '{both}2'], async ({ locks }) => {
     await kv.withLock('{both}2', async ({ token }) => t.is(token, locks[1]?.token as bigint));
     await kv.withLock(['{both}2', '{both}3'], async (group) =>
@@ -199,7 +199,7 @@ test('an unawaited nested withLock holds the lock until it finishes', async (t) 
   await Promise.all([left, next]);
 });
 
-test('a withLock callback cannot re-enter after it has released its own handle', async (t) => {
+test('a withLock callback cannot re-enter its lock after releasing it', async (t) => {
   await kv.withLock('let go', async (outer) => {
     await using inner = await kv.lock('let go');
     await outer.release();
@@ -208,7 +208,7 @@ test('a withLock callback cannot re-enter after it has released its own handle',
   });
 });
 
-test('a lost lock emits `lost` on every unreleased handle', async (t) => {
+test('a lost reentrant lock emits `lost` on each of its unreleased handles', async (t) => {
   const holder = await connect(node.address);
   const losses: string[] = [];
   const lost = holder.withLock('lost in a flow', async (first) => {

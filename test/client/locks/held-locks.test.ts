@@ -29,7 +29,7 @@ test('HeldLocks lists locks by partition and in total after adds and deletes', (
   t.deepEqual(new Set(held.all()), new Set([a, b]));
 });
 
-test('L4: the signal of a lost lock is aborted with the loss error, even if first accessed afterwards', (t) => {
+test("L4: a lost lock's AbortSignal is aborted even if it is first accessed after the lock was lost", (t) => {
   const lost = heldIn(1);
   lost.lose('lease', 'it ran out');
   t.true(lost.signal.aborted);

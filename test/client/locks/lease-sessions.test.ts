@@ -37,7 +37,7 @@ async function useExactSessions(client: Client): Promise<void> {
 }
 
 scenario(
-  'sequential locks with many different leases use few sessions, which close when idle',
+  'a client opens only a few sessions for 300 sequential locks with different lease durations',
   withLimit(60_000),
   async (t, c) => {
     const client = newClient(c);
@@ -57,7 +57,7 @@ scenario(
 );
 
 scenario(
-  'with many different leases in use, each is rounded up to less than twice its length',
+  'a lease is rounded up by less than a factor of two when a client uses many lease durations',
   withLimit(60_000),
   async (t, c) => {
     const client = newClient(c);
@@ -111,7 +111,7 @@ scenario(
 );
 
 scenario(
-  'a lock stays unavailable for its full delayMs even if its idle session is closed',
+  "an expired lock stays unavailable for its full delayMs even after its holder's session closes",
   withLimit(60_000),
   async (t, c) => {
     await newClient(c).lock('job', { leaseMs: 1000, renew: false, delayMs: 40_000 });
@@ -121,7 +121,7 @@ scenario(
   },
 );
 
-scenario("the default lease adapts to the cluster's limit", withLimit(1000), async (t, c) => {
+scenario("the default lease is shortened to the cluster's maximum lease duration", withLimit(1000), async (t, c) => {
   const { client, process } = c.sim.addClient();
   const [lock] = await Promise.all([client.lock('job'), client.put('key', 'value')]);
   await c.sleep(5000);
@@ -132,7 +132,7 @@ scenario("the default lease adapts to the cluster's limit", withLimit(1000), asy
   t.false(lock.held, 'the client applies the shorter lease');
 });
 
-scenario("a lease above the cluster's limit fails the first call", withLimit(5000), async (t, c) => {
+scenario("a client's first call fails if its leaseMs exceeds the cluster's maximum", withLimit(5000), async (t, c) => {
   const rejection = (leaseMs: number): object => ({
     code: 'KV_BAD_REQUEST',
     message: new RegExp(`^a lease of ${leaseMs} ms is above the cluster's limit of 5000 ms.*--max-lease.*leaseMs`),

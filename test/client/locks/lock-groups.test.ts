@@ -76,7 +76,7 @@ test('L11: groups that list the same keys in opposite orders do not deadlock', a
   t.is(sections, 100);
 });
 
-test('L11: a group that cannot acquire one key releases the others', async (t) => {
+test('L11: a lock group releases the keys that it has acquired if it cannot acquire another one', async (t) => {
   const [one, two] = [await client(t), await client(t)];
   const keys = ['p3', 'q3', 'r3'];
   for (const blocked of keys) {
@@ -104,7 +104,7 @@ test('L11: a group that exceeds waitMs on its second key fails and releases the 
   t.true((await two.lock(keys[0])).held, 'the group released the first key');
 });
 
-test('L11: finished groups leave no abort listeners on a lock that they re-entered', async (t) => {
+test('L11: a released lock group leaves no abort listeners on a lock that its caller already held', async (t) => {
   const kv = await client(t);
   await kv.withLock('long', async ({ signal }) => {
     await kv.withLock(['long', 'short'], () => undefined);

@@ -10,7 +10,7 @@ import { A, ATTACHMENT, ClientWorld, NOTHING_THERE } from '../support/world.ts';
 
 const LEASE_MS = 3000;
 
-test('L3: locks with the same lease share a session, which ends with the client', async (t) => {
+test('L3: locks with the same lease duration share one session until the client closes', async (t) => {
   await using node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
   await using other = await connect(node.address);

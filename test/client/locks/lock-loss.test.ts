@@ -84,7 +84,7 @@ test('a released lock emits no `lost` event when its lease would have expired', 
   t.deepEqual(held.published, []);
 });
 
-test('releasing an expired lock reports the loss even before the expiry timer fires', async (t) => {
+test('release() reports an expired lock as lost even before the expiry timer fires', async (t) => {
   for (const letGo of [(lock: Lock) => lock.release(), (lock: Lock) => lock.release({ confirm: true })]) {
     const held = await holder(t, 'late');
     standStill(held.world, LEASE_MS + 1);
@@ -125,7 +125,7 @@ test('a release request tells the node whether the lease had already expired on 
   t.deepEqual(saysLost(kept), [false]);
 });
 
-test('L3: lock() fails with KV_LOCK_LOST if the grant belongs to a session that has ended', async (t) => {
+test('L3: lock() fails with KV_LOCK_LOST if the lock was granted to a session that has since ended', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: LEASE_MS });
   await world.attach(A, 'job');
   const taking = world.client.lock('job');
@@ -148,7 +148,7 @@ test('L3: lock() fails with KV_LOCK_LOST if the grant belongs to a session that 
   t.is(await put, ATTACHMENT + 10n);
 });
 
-test('L4: the lock whose lease ends first is lost on time, even if it was acquired last', async (t) => {
+test('L4: a lock is reported as lost on time even if locks acquired earlier expire later', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0, 1] }, { leaseMs: LEASE_MS });
   const locked = async (endpoint: string, key: string): Promise<Lock> => {
     const taking = world.client.lock(key);

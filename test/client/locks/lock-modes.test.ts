@@ -23,7 +23,7 @@ const modes: readonly FullLockModeName[] = [
 /** The compatibility matrix, in the order of `modes`. */
 const together = ['111111', '111110', '111000', '110100', '110000', '100000'];
 
-test('L7: the six lock modes follow the VMS compatibility matrix', async (t) => {
+test('L7: the six lock modes conflict with each other as in the VMS distributed lock manager', async (t) => {
   for (const [row, held] of modes.entries()) {
     for (const [column, wanted] of modes.entries()) {
       const key = `pair ${held} ${wanted}`;
@@ -37,7 +37,7 @@ test('L7: the six lock modes follow the VMS compatibility matrix', async (t) => 
   }
 });
 
-test("the null lock mode must be the string 'null', and the value null is rejected", async (t) => {
+test("the `mode` option accepts the string 'null' but rejects the JavaScript value null", async (t) => {
   const message = "mode must be a string, got null; for the null lock mode, pass the string 'null'";
   await t.throwsAsync(kv.lock('no mode', { mode: null as never }), { code: 'KV_USAGE', message });
   await using lock = await kv.lock('no mode', { mode: 'null' });
@@ -46,7 +46,7 @@ test("the null lock mode must be the string 'null', and the value null is reject
   t.is(lock.mode, 'null');
 });
 
-test("the mode 'read' is an alias that locks and listings report as 'protected-read'", async (t) => {
+test("a lock requested in the mode 'read' is reported as 'protected-read'", async (t) => {
   await using lock = await kv.lock('said', { mode: 'read' });
   t.is(lock.mode, 'protected-read');
   // @ts-expect-error a lock never reports the alias
@@ -79,7 +79,7 @@ test('L7: readers share a lock, and a waiting writer is served before later read
   t.deepEqual(order, ['writer', 'late reader']);
 });
 
-test("L7: a reader's upgrade waits for other readers, then gets a new token and the current value", async (t) => {
+test('L7: upgrading a read lock waits until the other readers have released it', async (t) => {
   const lock = await kv.lock('converted', { mode: 'read' });
   const reader = await other.lock('converted', { mode: 'read' });
   await t.throwsAsync(lock.put('too early'), { code: 'KV_USAGE' });
@@ -103,7 +103,7 @@ test("L7: a reader's upgrade waits for other readers, then gets a new token and 
   await next.release();
 });
 
-test('L7: a timed-out or aborted conversion leaves the lock unchanged', async (t) => {
+test('L7: a change of lock mode that times out or is aborted leaves the lock unchanged', async (t) => {
   const lock = await kv.lock('given up', { mode: 'read' });
   const reader = await other.lock('given up', { mode: 'read' });
   const { token } = lock;
@@ -135,7 +135,7 @@ test('L7: if two readers both upgrade, the second fails with KV_DEADLOCK', async
   await first.release();
 });
 
-test('L7: releasing a lock during a conversion aborts the conversion and frees the lock', async (t) => {
+test('L7: releasing a lock aborts its pending mode change and frees the lock', async (t) => {
   const lock = await kv.lock('let go', { mode: 'read' });
   const reader = await other.lock('let go', { mode: 'read' });
   const converted = lock.convert('exclusive');
@@ -148,7 +148,7 @@ test('L7: releasing a lock during a conversion aborts the conversion and frees t
   await next?.release();
 });
 
-test('L7: a conversion from concurrent-write to read passes through concurrent-read', async (t) => {
+test("L7: a lock changes from the mode 'concurrent-write' to 'read' by way of 'concurrent-read'", async (t) => {
   const lock = await kv.lock('sideways', { mode: 'concurrent-write' });
   const writer = await other.lock('sideways', { mode: 'concurrent-write' });
   await t.throwsAsync(lock.convert('read', { waitMs: 20 }), { code: 'KV_LOCK_BUSY' });
@@ -159,7 +159,7 @@ test('L7: a conversion from concurrent-write to read passes through concurrent-r
   await lock.release();
 });
 
-test('L7: a holder gets a `wanted` event with the mode that each waiter requests', async (t) => {
+test('L7: a lock emits a `wanted` event with the requested mode when another client waits for it', async (t) => {
   const lock = await kv.lock('wanted', { mode: 'read' });
   const heard = new Promise<string>((resolve) => {
     lock.on('wanted', ({ key, mode }) => resolve(`${String(key)} ${mode}`));
@@ -189,7 +189,7 @@ test('L7: a `wanted` listener is notified of a client that was already waiting',
   await (await waiting).release();
 });
 
-test('L7: of two locks granted together, only the one that blocks a waiter gets a `wanted` event', async (t) => {
+test('L7: a shared lock emits `wanted` only if its own mode blocks the waiting client', async (t) => {
   const writer = await other.lock('batch wanted');
   const waiting = (['read', 'concurrent-read'] as const).map((mode) => kv.lock('batch wanted', { mode }));
   await kv.get('batch wanted');
@@ -221,7 +221,7 @@ test('L7: of two locks granted together, only the one that blocks a waiter gets 
   for (const lock of locks) await lock.release();
 });
 
-test('L7: two grants that share a session and token are released independently', async (t) => {
+test('L7: two shared locks with the same session and fencing token are released independently', async (t) => {
   const writer = await other.lock('batch');
   const waiting = [kv.lock('batch', { mode: 'read' }), kv.lock('batch', { mode: 'concurrent-read' })];
   await kv.get('batch');

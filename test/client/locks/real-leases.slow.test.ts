@@ -11,7 +11,7 @@ import { clusterFor } from '../../helpers/process-cluster.ts';
 /** Long enough that a busy machine does not miss a renewal. */
 const LEASE_MS = 3000;
 
-test('L3: a lock outlives several leases while its client renews it', async (t) => {
+test('L3: a lock stays held for several lease durations while its client renews it', async (t) => {
   const { address } = await readyNode(t);
   await using holder = await connect(address, { leaseMs: LEASE_MS });
   await using other = await connect(address);
@@ -23,7 +23,7 @@ test('L3: a lock outlives several leases while its client renews it', async (t) 
   await lock.release();
 });
 
-test('L4: the holder gives up its lock when the node is frozen, and the key does not stay locked', async (t) => {
+test('L4: a client treats its lock as lost when the node is frozen, and the key does not stay locked', async (t) => {
   const cluster = clusterFor(t, { addresses: [`127.0.0.1:${await reservePort()}`] });
   await cluster.node(0).start();
   const holder = await cluster.connect({ leaseMs: LEASE_MS });

@@ -76,13 +76,16 @@ test.serial('process.exit() cancels a waiting lock request', async (t) => {
   t.true(await isFree(t));
 });
 
-test.serial('L13: a lock released by process.exit() stays unavailable for its lock-delay', async (t) => {
-  t.is(await new Program(t, { how: 'exit', connect: {}, lock: { delayMs: 3_600_000 } }).end, 3);
-  let { losses } = await kv.admin().lock(t.title);
-  while (losses.length === 0) ({ losses } = await kv.admin().lock(t.title));
-  t.is(losses[0]?.cause, 'given-back');
-  t.is(await kv.tryLock(t.title), null);
-});
+test.serial(
+  'L13: a lock released by process.exit() stays unavailable to others for its configured delay',
+  async (t) => {
+    t.is(await new Program(t, { how: 'exit', connect: {}, lock: { delayMs: 3_600_000 } }).end, 3);
+    let { losses } = await kv.admin().lock(t.title);
+    while (losses.length === 0) ({ losses } = await kv.admin().lock(t.title));
+    t.is(losses[0]?.cause, 'given-back');
+    t.is(await kv.tryLock(t.title), null);
+  },
+);
 
 for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
   test.serial(`with releaseOnExit: true, ${signal} releases the lock and still terminates the process`, async (t) => {
@@ -120,10 +123,13 @@ test.serial('a program with its own signal handler retains its lock until it exi
   t.true(await isFree(t));
 });
 
-test.serial('releaseOnExit does not block a signal handler that exits only if it is the last listener', async (t) => {
-  const program = new Program(t, { how: 'cleanUp', connect: { releaseOnExit: true } });
-  await program.says();
-  program.child.kill('SIGTERM');
-  t.is(await program.says(), 'cleaned up');
-  t.is(await program.end, 'SIGTERM');
-});
+test.serial(
+  'releaseOnExit works with a signal handler that exits only when no other handler is installed',
+  async (t) => {
+    const program = new Program(t, { how: 'cleanUp', connect: { releaseOnExit: true } });
+    await program.says();
+    program.child.kill('SIGTERM');
+    t.is(await program.says(), 'cleaned up');
+    t.is(await program.end, 'SIGTERM');
+  },
+);

@@ -27,7 +27,7 @@ async function holder(options = {}): Promise<{ world: ClientWorld; lock: Lock }>
   return { world, lock: await asking(world, NOTHING_THERE) };
 }
 
-test('L8: a lock fetches its value with a strict read even if the client allows stale reads', async (t) => {
+test("L8: a lock reads its key's value with a strict read even if the client allows stale reads", async (t) => {
   const world = await ClientWorld.connected(table, { reads: 'stale' });
   await world.attach(A, 'key');
   const taking = world.client.lock('key');
@@ -48,7 +48,7 @@ test('L8: a lock fetches its value with a strict read even if the client allows 
   t.is(await reading, null);
 });
 
-test('L8: a granted lock is released if fetching its value is aborted', async (t) => {
+test("L8: a newly granted lock is released if the read of its key's value is aborted", async (t) => {
   const world = await ClientWorld.connected(table);
   await world.attach(A, 'key');
   const stop = new AbortController();
@@ -111,7 +111,7 @@ test('L8, R24: the lock is still released if release({ value }) times out and is
   );
 });
 
-test('L8: a lock rejects calls during a release with a value, and stays held if the write fails', async (t) => {
+test('L8: a lock rejects other calls while release({ value }) is in flight', async (t) => {
   const { world, lock } = await holder();
   const storing = lock.release({ value: 'v' });
   await world.rest();
@@ -128,7 +128,7 @@ test('L8: a lock rejects calls during a release with a value, and stays held if 
   await t.throwsAsync(async () => lock.assertHeld(), { code: 'KV_NOT_HELD', message: /was already released/ });
 });
 
-test('L8: a lock disposed during a release with a value is released even if the write fails', async (t) => {
+test('L8: a lock disposed during release({ value }) is released even if the write fails', async (t) => {
   const { world, lock } = await holder();
   const leaving = t.throwsAsync(
     async () => {
@@ -147,7 +147,7 @@ test('L8: a lock disposed during a release with a value is released even if the 
   t.is(released.body[FLAGS_AT], 0, 'a plain release');
 });
 
-test('L8: release with value: undefined is rejected, and the lock stays held', async (t) => {
+test('L8: release({ value: undefined }) is rejected and leaves the lock held', async (t) => {
   const { lock } = await holder();
   await t.throwsAsync(lock.release({ value: undefined } as never), { code: 'KV_USAGE' });
   t.true(lock.held);

@@ -12,7 +12,7 @@ test.before(async () => {
   kv = await file.client();
 });
 
-test('L8: a lock provides the value and revision of its key at the time of the grant', async (t) => {
+test('L8: a lock exposes the value and revision that its key had when the lock was granted', async (t) => {
   const empty = await kv.lock('fresh');
   t.is(empty.value, null);
   t.is(empty.revision, 0n);
@@ -43,7 +43,7 @@ test('L8: concurrent read-modify-write with lock and release({ value }) loses no
   await other.close();
 });
 
-test('L8: the next holder receives the value that was stored with the release', async (t) => {
+test('L8: the next holder of a lock receives the value written by release({ value })', async (t) => {
   const first = await kv.lock('handed on');
   const second = kv.lock('handed on');
   await first.release({ value: 'from the first', ttlMs: 60_000 });
@@ -54,7 +54,7 @@ test('L8: the next holder receives the value that was stored with the release', 
   await lock.release();
 });
 
-test('L8: release can store a 1 MB value or an empty value for the next holder', async (t) => {
+test('L8: release({ value }) can store a 1 MB value or an empty value for the next holder', async (t) => {
   const large = 'x'.repeat(1_000_000);
   const lock = await kv.lock('large');
   await lock.release({ value: large });

@@ -4,25 +4,29 @@ import { scenario } from '../../node/support/stored-cluster.ts';
 
 const binary = (text: string): Buffer => Buffer.from(text, 'latin1');
 
-scenario('a namespace reads and writes relative keys with its own codec', { partitions: 4 }, async (t, cluster) => {
-  const numbers = cluster.client.namespace<number>('n/', { codec: 'json' });
-  const revision = await numbers.put('a', 1, { ttlMs: 60_000 });
-  t.like(await numbers.getEntry('a'), { value: 1, revision });
-  t.like(await numbers.cas('a', revision, 2), { ok: true });
-  await numbers.set('b', 3);
-  t.is(await numbers.incr('b', 2), 5n);
-  t.deepEqual(await numbers.getMany(['a', Buffer.from('b'), 'c']), [2, 5, null]);
-  t.deepEqual([await numbers.touch('a'), await numbers.expire('c', 1000)], [true, false]);
-  t.like(await numbers.batch([{ put: 'c', value: 7 }, { get: 'c' }]), [{ ok: true }, { value: 7 }]);
-  await numbers.namespace('inner/').put('d', 8);
-  t.deepEqual(await cluster.content(), { 'n/a': '2', 'n/b': '5', 'n/c': '7', 'n/inner/d': '8' });
-  t.deepEqual([await numbers.getAndDelete('a'), await numbers.getAndDelete('a')], [2, null]);
-  t.deepEqual([await numbers.delete('b'), await numbers.deleteMany(['b', 'c'])], [true, [false, true]]);
-  t.is(await numbers.deletePrefix('inner/'), 1);
-  t.regex(inspect(numbers), /prefix: 'n\/'/);
-});
+scenario(
+  'a namespace reads and writes keys relative to its prefix, using its own codec',
+  { partitions: 4 },
+  async (t, cluster) => {
+    const numbers = cluster.client.namespace<number>('n/', { codec: 'json' });
+    const revision = await numbers.put('a', 1, { ttlMs: 60_000 });
+    t.like(await numbers.getEntry('a'), { value: 1, revision });
+    t.like(await numbers.cas('a', revision, 2), { ok: true });
+    await numbers.set('b', 3);
+    t.is(await numbers.incr('b', 2), 5n);
+    t.deepEqual(await numbers.getMany(['a', Buffer.from('b'), 'c']), [2, 5, null]);
+    t.deepEqual([await numbers.touch('a'), await numbers.expire('c', 1000)], [true, false]);
+    t.like(await numbers.batch([{ put: 'c', value: 7 }, { get: 'c' }]), [{ ok: true }, { value: 7 }]);
+    await numbers.namespace('inner/').put('d', 8);
+    t.deepEqual(await cluster.content(), { 'n/a': '2', 'n/b': '5', 'n/c': '7', 'n/inner/d': '8' });
+    t.deepEqual([await numbers.getAndDelete('a'), await numbers.getAndDelete('a')], [2, null]);
+    t.deepEqual([await numbers.delete('b'), await numbers.deleteMany(['b', 'c'])], [true, [false, true]]);
+    t.is(await numbers.deletePrefix('inner/'), 1);
+    t.regex(inspect(numbers), /prefix: 'n\/'/);
+  },
+);
 
-scenario('no key, bound or prefix reaches outside a namespace', { partitions: 4 }, async (t, cluster) => {
+scenario('a namespace cannot access keys outside its prefix', { partitions: 4 }, async (t, cluster) => {
   const kv = cluster.client;
   const outside = ['a', 'p', 'p.', 'p0', 'q', '{t}', binary('\xff')];
   for (const key of outside) await kv.put(key, 'outside');
@@ -68,29 +72,33 @@ scenario('a namespace rejects invalid arguments and touches no key', {}, async (
   t.deepEqual(await cluster.content(), { 'p/a': 'v' });
 });
 
-scenario('a transaction spans namespaces whose keys share a tag', { partitions: 4 }, async (t, cluster) => {
-  const stock = cluster.client.namespace<number>('stock/', { codec: 'json' });
-  const log = cluster.client.namespace('log/');
-  await stock.put('{tea}', 5);
-  const sell = (id: string): Promise<unknown> =>
-    stock.transaction(async (tx) => {
-      tx.put('{tea}', ((await tx.get('{tea}')) ?? 0) - 1);
-      tx.in(log).put(`{tea}/${id}`, 'sold');
-      t.is(await tx.in(log).get(`{tea}/${id}`), 'sold');
-    });
-  await Promise.all([sell('1'), sell('2')]);
-  t.deepEqual(await cluster.content(), { 'stock/{tea}': '3', 'log/{tea}/1': 'sold', 'log/{tea}/2': 'sold' });
-  const result = await stock.atomic([{ check: '{tea}', value: 3 }, { get: '{tea}' }, { incr: '{tea}/n' }]);
-  t.like(result, { values: [3], sum: 1n });
-  await t.throwsAsync(stock.atomic([{ delete: 'a' }, { delete: 'b' }]), { code: 'KV_CROSS_PARTITION' });
-  await t.throwsAsync(
-    stock.transaction((tx) => tx.in('log/' as never)),
-    { message: /^tx.in requires/ },
-  );
-});
+scenario(
+  'a transaction can span several namespaces if their keys share a hash tag',
+  { partitions: 4 },
+  async (t, cluster) => {
+    const stock = cluster.client.namespace<number>('stock/', { codec: 'json' });
+    const log = cluster.client.namespace('log/');
+    await stock.put('{tea}', 5);
+    const sell = (id: string): Promise<unknown> =>
+      stock.transaction(async (tx) => {
+        tx.put('{tea}', ((await tx.get('{tea}')) ?? 0) - 1);
+        tx.in(log).put(`{tea}/${id}`, 'sold');
+        t.is(await tx.in(log).get(`{tea}/${id}`), 'sold');
+      });
+    await Promise.all([sell('1'), sell('2')]);
+    t.deepEqual(await cluster.content(), { 'stock/{tea}': '3', 'log/{tea}/1': 'sold', 'log/{tea}/2': 'sold' });
+    const result = await stock.atomic([{ check: '{tea}', value: 3 }, { get: '{tea}' }, { incr: '{tea}/n' }]);
+    t.like(result, { values: [3], sum: 1n });
+    await t.throwsAsync(stock.atomic([{ delete: 'a' }, { delete: 'b' }]), { code: 'KV_CROSS_PARTITION' });
+    await t.throwsAsync(
+      stock.transaction((tx) => tx.in('log/' as never)),
+      { message: /^tx.in requires/ },
+    );
+  },
+);
 
 scenario(
-  'namespace locks use relative keys and the namespace codec, and can fence writes outside it',
+  "a lock acquired through a namespace uses the namespace's prefix and codec",
   { partitions: 4 },
   async (t, cluster) => {
     const kv = cluster.client;
@@ -156,7 +164,7 @@ scenario('a namespace and its client each decode a cached value with their own c
   t.is(await kv.get('p/a'), '[2]');
 });
 
-scenario('tx.in rejects a namespace of another client, and nothing is written', {}, async (t, cluster) => {
+scenario('tx.in() rejects a namespace that belongs to another client', {}, async (t, cluster) => {
   const foreign = cluster.sim.addClient().client.namespace('other/');
   const running = cluster.client.namespace('own/').transaction((tx) => {
     tx.put('a', '1');

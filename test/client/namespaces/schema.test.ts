@@ -53,7 +53,7 @@ for (const [name, schemaOf] of Object.entries(schemas)) {
     t.deepEqual(await cluster.content(), {});
   });
 
-  scenario(`no method returns or consumes a stored value that the schema rejects (${name})`, {}, async (t, cluster) => {
+  scenario(`no method returns or removes a stored value that fails the schema (${name})`, {}, async (t, cluster) => {
     const items = cluster.client.namespace('p/', { codec: 'json', schema: schemaOf(cluster) });
     const rejected = { code: 'KV_USAGE', message: /'p\/a'/ };
     cluster.client.on('warning', () => undefined);
@@ -80,49 +80,57 @@ for (const [name, schemaOf] of Object.entries(schemas)) {
     t.deepEqual(await items.getAndDelete('a'), { n: 2 });
   });
 
-  scenario(`operations on a key keep their order across views (${name})`, {}, async (t, cluster) => {
-    const kv = cluster.client;
-    const items = kv.namespace('p/', { codec: 'json', schema: schemaOf(cluster) });
-    const value = { n: 50 };
-    const first = items.put('a', value);
-    value.n = -1;
-    const [, one, , two, , , three] = await Promise.all([
-      first,
-      kv.get('p/a'),
-      items.atomic([{ put: 'a', value: { n: 20 } }]),
-      items.get('a'),
-      t.throwsAsync(items.put('a', { n: -30 })),
-      kv.put('p/a', '{"n":3}'),
-      items.get('a'),
-    ]);
-    t.deepEqual([one, two, three], ['{"n":50}', { n: 20 }, { n: 3 }]);
+  scenario(
+    `operations on a key stay in order when only some go through a namespace with a schema (${name})`,
+    {},
+    async (t, cluster) => {
+      const kv = cluster.client;
+      const items = kv.namespace('p/', { codec: 'json', schema: schemaOf(cluster) });
+      const value = { n: 50 };
+      const first = items.put('a', value);
+      value.n = -1;
+      const [, one, , two, , , three] = await Promise.all([
+        first,
+        kv.get('p/a'),
+        items.atomic([{ put: 'a', value: { n: 20 } }]),
+        items.get('a'),
+        t.throwsAsync(items.put('a', { n: -30 })),
+        kv.put('p/a', '{"n":3}'),
+        items.get('a'),
+      ]);
+      t.deepEqual([one, two, three], ['{"n":50}', { n: 20 }, { n: 3 }]);
 
-    await using subscription = await items.subscribe({ channel: 'news' });
-    const publishing = [items.publish('news', { n: 30 }), items.atomic([{ publish: 'news', value: { n: 20 } }])];
-    await Promise.all([...publishing, t.throwsAsync(items.publish('news', BAD)), items.publish('news', { n: 1 })]);
-    const received: number[] = [];
-    for await (const update of subscription)
-      if (update.type === 'message' && received.push(update.value.n) === 3) break;
-    t.deepEqual(received, [30, 20, 1]);
-  });
+      await using subscription = await items.subscribe({ channel: 'news' });
+      const publishing = [items.publish('news', { n: 30 }), items.atomic([{ publish: 'news', value: { n: 20 } }])];
+      await Promise.all([...publishing, t.throwsAsync(items.publish('news', BAD)), items.publish('news', { n: 1 })]);
+      const received: number[] = [];
+      for await (const update of subscription)
+        if (update.type === 'message' && received.push(update.value.n) === 3) break;
+      t.deepEqual(received, [30, 20, 1]);
+    },
+  );
 }
 
-scenario('the timeout and the signal end the wait for a validator', {}, async (t, cluster) => {
-  const items = cluster.client.namespace('p/', { codec: 'json', schema: slowSchema(cluster) });
-  await t.throwsAsync(items.put('a', { n: 500 }, { timeoutMs: 100 }), { code: 'KV_DEADLINE', message: /'p\/a'/ });
-  const aborter = new AbortController();
-  const writing = items.put('a', { n: 500 }, { signal: aborter.signal });
-  aborter.abort();
-  await t.throwsAsync(writing, { code: 'KV_ABORTED' });
-  await cluster.sleep(1000);
-  t.is(await items.get('a'), null);
-  await items.put('a', { n: 500 });
-  await t.throwsAsync(items.getAndDelete('a', { timeoutMs: 100 }), { code: 'KV_DEADLINE' });
-  await cluster.sleep(1000);
-  t.deepEqual(await items.get('a'), { n: 500 });
-});
+scenario(
+  'a call stops waiting for an async schema validator when it times out or is aborted',
+  {},
+  async (t, cluster) => {
+    const items = cluster.client.namespace('p/', { codec: 'json', schema: slowSchema(cluster) });
+    await t.throwsAsync(items.put('a', { n: 500 }, { timeoutMs: 100 }), { code: 'KV_DEADLINE', message: /'p\/a'/ });
+    const aborter = new AbortController();
+    const writing = items.put('a', { n: 500 }, { signal: aborter.signal });
+    aborter.abort();
+    await t.throwsAsync(writing, { code: 'KV_ABORTED' });
+    await cluster.sleep(1000);
+    t.is(await items.get('a'), null);
+    await items.put('a', { n: 500 });
+    await t.throwsAsync(items.getAndDelete('a', { timeoutMs: 100 }), { code: 'KV_DEADLINE' });
+    await cluster.sleep(1000);
+    t.deepEqual(await items.get('a'), { n: 500 });
+  },
+);
 
-scenario('a validator that never returns does not stall the holder of a lock', {}, async (t, cluster) => {
+scenario('a schema validator that never returns does not block withLock()', {}, async (t, cluster) => {
   const { client } = cluster.sim.addClient({ timeoutMs: 2000 });
   const schema = v.pipeAsync(
     v.string(),
@@ -163,7 +171,7 @@ scenario('an exception from a validator counts as a rejection of the value', {},
 
 for (const isAsync of [false, true]) {
   const kind = isAsync ? 'an asynchronous' : 'a synchronous';
-  scenario(`an atomic value check compares with the value as transformed by ${kind} schema`, {}, async (t, cluster) => {
+  scenario(`a value check in atomic() uses the value as transformed by ${kind} schema`, {}, async (t, cluster) => {
     const plain = z.object({ n: z.number().transform((n) => 2 * n), at: z.coerce.date().default(new Date(0)) });
     const schema = isAsync ? plain.refine(() => cluster.sleep(5).then(() => true)) : plain;
     const items = cluster.client.namespace('p/', { codec: 'json', schema });
@@ -183,23 +191,27 @@ for (const isAsync of [false, true]) {
   });
 }
 
-scenario('concurrent compare-and-set loops through a schema with defaults lose no update', {}, async (t, cluster) => {
-  const schema = z.object({ n: z.number(), label: z.string().default('none') });
-  await cluster.client.put('p/a', '{"n":0}');
-  const increment = async (): Promise<void> => {
-    const items = cluster.sim.addClient().client.namespace('p/', { codec: 'json', schema });
-    for (let attempt = 0; attempt < 20; attempt += 1) {
-      const value = (await items.get('a')) as z.output<typeof schema>;
-      const swapping = items.atomic([
-        { check: 'a', value },
-        { put: 'a', value: { n: value.n + 1 } },
-      ]);
-      if (await swapping.catch((error) => void t.is(error.code, 'KV_CONFLICT'))) return;
-    }
-  };
-  await Promise.all(Array.from({ length: 8 }, increment));
-  t.is(await cluster.client.get('p/a'), '{"n":8}');
-});
+scenario(
+  'concurrent compare-and-set loops lose no update when the schema fills in default values',
+  {},
+  async (t, cluster) => {
+    const schema = z.object({ n: z.number(), label: z.string().default('none') });
+    await cluster.client.put('p/a', '{"n":0}');
+    const increment = async (): Promise<void> => {
+      const items = cluster.sim.addClient().client.namespace('p/', { codec: 'json', schema });
+      for (let attempt = 0; attempt < 20; attempt += 1) {
+        const value = (await items.get('a')) as z.output<typeof schema>;
+        const swapping = items.atomic([
+          { check: 'a', value },
+          { put: 'a', value: { n: value.n + 1 } },
+        ]);
+        if (await swapping.catch((error) => void t.is(error.code, 'KV_CONFLICT'))) return;
+      }
+    };
+    await Promise.all(Array.from({ length: 8 }, increment));
+    t.is(await cluster.client.get('p/a'), '{"n":8}');
+  },
+);
 
 scenario(
   'an atomic value check fails with KV_USAGE if the schema returns values that cannot be compared',
@@ -232,18 +244,23 @@ scenario(
   },
 );
 
-scenario("a read of JSON that fails the schema as a string suggests codec 'json'", {}, async (t, cluster) => {
-  const kv = cluster.client;
-  await Promise.all([kv.put('p/object', '{"n":-1}'), kv.put('p/text', 'text')]);
-  for (const schema of Object.values(schemas).map((schemaOf) => schemaOf(cluster))) {
-    await t.throwsAsync(kv.namespace('p/', { schema }).get('object'), { message: /'p\/object'.*use codec 'json'/ });
-    const reads = [
-      kv.namespace('p/', { schema }).get('text'),
-      kv.namespace('p/', { schema, codec: 'json' }).get('object'),
-    ];
-    for (const error of await Promise.all(reads.map((read) => t.throwsAsync(read)))) t.notRegex(error.message, /codec/);
-  }
-});
+scenario(
+  "the error suggests codec 'json' when stored JSON is read as a string and fails the schema",
+  {},
+  async (t, cluster) => {
+    const kv = cluster.client;
+    await Promise.all([kv.put('p/object', '{"n":-1}'), kv.put('p/text', 'text')]);
+    for (const schema of Object.values(schemas).map((schemaOf) => schemaOf(cluster))) {
+      await t.throwsAsync(kv.namespace('p/', { schema }).get('object'), { message: /'p\/object'.*use codec 'json'/ });
+      const reads = [
+        kv.namespace('p/', { schema }).get('text'),
+        kv.namespace('p/', { schema, codec: 'json' }).get('object'),
+      ];
+      for (const error of await Promise.all(reads.map((read) => t.throwsAsync(read))))
+        t.notRegex(error.message, /codec/);
+    }
+  },
+);
 
 type Items = Namespace<Item>;
 const SLOW: Item = { n: 600 };
@@ -279,25 +296,33 @@ const unawaited: Readonly<Record<string, (items: Items, kv: Client) => Promise<P
 };
 
 for (const [name, schemaOf] of Object.entries(schemas))
-  scenario(`a release does not overtake a fenced write that was not awaited (${name})`, {}, async (t, cluster) => {
-    const kv = cluster.client;
-    const items = kv.namespace('p/', { codec: 'json', schema: schemaOf(cluster) });
-    for (const [title, program] of Object.entries(unawaited)) {
-      await t.notThrowsAsync(Promise.all(await program(items, kv)), title);
-      t.deepEqual(await items.getAndDelete('{t}a'), SLOW, title);
-      await kv.delete('{t}');
-      await kv.withLock(['{t}', 'p/{t}', 'p/{t}a'], { waitMs: 100 }, () => undefined);
-    }
-    const [rejected] = await items.withLock('a', (lock) => [t.throwsAsync(lock.put(BAD), { code: 'KV_USAGE' })]);
-    await rejected;
-    t.not(await items.tryLock('a'), null);
-  });
+  scenario(
+    `a lock release waits for an unawaited write that is fenced by the lock (${name})`,
+    {},
+    async (t, cluster) => {
+      const kv = cluster.client;
+      const items = kv.namespace('p/', { codec: 'json', schema: schemaOf(cluster) });
+      for (const [title, program] of Object.entries(unawaited)) {
+        await t.notThrowsAsync(Promise.all(await program(items, kv)), title);
+        t.deepEqual(await items.getAndDelete('{t}a'), SLOW, title);
+        await kv.delete('{t}');
+        await kv.withLock(['{t}', 'p/{t}', 'p/{t}a'], { waitMs: 100 }, () => undefined);
+      }
+      const [rejected] = await items.withLock('a', (lock) => [t.throwsAsync(lock.put(BAD), { code: 'KV_USAGE' })]);
+      await rejected;
+      t.not(await items.tryLock('a'), null);
+    },
+  );
 
-scenario('a lock that expires while its release waits for a schema is reported as lost', {}, async (t, cluster) => {
-  const items = cluster.client.namespace('p/', { codec: 'json', schema: slowSchema(cluster) });
-  const lock = await items.lock('a', { renew: false, leaseMs: 1000 });
-  const writing = t.throwsAsync(lock.put({ n: 3000 }), { code: 'KV_FENCED' });
-  await t.throwsAsync(lock.release({ confirm: true }), { code: 'KV_NOT_HELD', message: /is lost/ });
-  await writing;
-  t.is(await items.get('a'), null);
-});
+scenario(
+  'a lock is reported as lost if it expires while its release waits for schema validation',
+  {},
+  async (t, cluster) => {
+    const items = cluster.client.namespace('p/', { codec: 'json', schema: slowSchema(cluster) });
+    const lock = await items.lock('a', { renew: false, leaseMs: 1000 });
+    const writing = t.throwsAsync(lock.put({ n: 3000 }), { code: 'KV_FENCED' });
+    await t.throwsAsync(lock.release({ confirm: true }), { code: 'KV_NOT_HELD', message: /is lost/ });
+    await writing;
+    t.is(await items.get('a'), null);
+  },
+);

@@ -2,7 +2,7 @@
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
 
 scenario(
-  'queued atomic calls that read do not time out while the queue makes progress',
+  "queued atomic() calls do not time out as long as the client's queue makes progress",
   { stores: [LOCAL_THROUGH] },
   async (t, c) => {
     const { client } = c.sim.addClient();
@@ -14,7 +14,7 @@ scenario(
 );
 
 scenario(
-  'a lock is granted while a stalled store blocks other calls with the same hash tag',
+  'a lock is granted while a stalled backing store blocks other calls with the same hash tag',
   { stores: [LOCAL_THROUGH] },
   async (t, c) => {
     const { client } = c.sim.addClient();

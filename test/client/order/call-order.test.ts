@@ -33,7 +33,7 @@ scenario('calls that are not awaited take effect in order', {}, async (t, c) => 
   for (let round = 0; round < 2; round += 1) t.deepEqual(await callEverything(c.client), SEEN);
 });
 
-scenario('calls take effect in order if the primary fails at any point', { stores: [LOCAL_THROUGH] }, async (t, c) => {
+scenario('calls take effect in order no matter when the primary fails', { stores: [LOCAL_THROUGH] }, async (t, c) => {
   for (const afterMs of [0, 1, 3, 6, 10]) {
     await c.client.put('{t}c', '');
     const seen = callEverything(c.client);
@@ -62,7 +62,7 @@ scenario('pipelined increments return consecutive sums even if the primary is cu
   );
 });
 
-scenario('5,000 writes to one key take a few round trips', {}, async (t, c) => {
+scenario('5,000 writes to one key need only a few round trips', {}, async (t, c) => {
   await c.client.put('n', '0');
   const startMs = c.sim.world.nowMs;
   const sums = await Promise.all(Array.from({ length: 5000 }, () => c.client.incr('n')));
@@ -70,7 +70,7 @@ scenario('5,000 writes to one key take a few round trips', {}, async (t, c) => {
   t.true(c.sim.world.nowMs - startMs < 100, 'one round trip for each write would take 4 simulated seconds');
 });
 
-scenario('a release does not overtake a fenced write that waits for a read', {}, async (t, c) => {
+scenario('a lock release waits for a fenced write that is queued behind a read', {}, async (t, c) => {
   const lock = await c.client.lock('{t}');
   const calls = [c.client.get('{t}a'), c.client.put('{t}a', 'value', { fence: lock })];
   await lock.release();
@@ -79,7 +79,7 @@ scenario('a release does not overtake a fenced write that waits for a read', {},
   t.not(again, null);
 });
 
-scenario('a release does not overtake a queued write, even if the process pauses', {}, async (t, c) => {
+scenario('a lock release waits for a queued write, even if the process pauses', {}, async (t, c) => {
   const { client, process } = c.sim.addClient();
   const lock = await client.lock('{t}');
   const readAndWrite = (): Promise<unknown>[] => [client.get('{t}a'), client.put('{t}a', 'value', { fence: lock })];
@@ -126,7 +126,7 @@ scenario('a published message does not overtake a queued write or message with t
   );
 });
 
-scenario('a blocked request is not affected when the caller reuses its key and value buffers', {}, async (t, c) => {
+scenario('a queued request is not affected when the caller reuses its key and value buffers', {}, async (t, c) => {
   const client = c.sim.addClient({ codec: 'buffer' as never }).client as unknown as Client<Uint8Array>;
   const [key, value] = [Buffer.from('a'), Buffer.from('1')];
   await client.put('other', value);
@@ -148,7 +148,7 @@ scenario(
   },
 );
 
-scenario('the near cache does not serve a key that the client is writing', {}, async (t, c) => {
+scenario('the client-side cache does not serve a key that the client is writing', {}, async (t, c) => {
   const { client } = c.sim.addClient({ nearCache: {}, reads: 'cached' });
   await client.put('key', 'old');
   for (let read = 0; read < 50; read += 1) await client.get('key');
@@ -157,7 +157,7 @@ scenario('the near cache does not serve a key that the client is writing', {}, a
   await written;
 });
 
-scenario('close sends the requests that wait for earlier ones', {}, async (t, c) => {
+scenario('close() first sends the requests that are still queued in the client', {}, async (t, c) => {
   const { client } = c.sim.addClient();
   await client.put('key', '1');
   const calls = Promise.allSettled([client.get('key'), client.incr('key'), client.get('key'), client.incr('key')]);
@@ -168,7 +168,7 @@ scenario('close sends the requests that wait for earlier ones', {}, async (t, c)
 });
 
 scenario(
-  'a read queued behind a write fails with KV_NO_QUORUM while the store is down',
+  'a read queued behind a write fails with KV_NO_QUORUM while the backing store is down',
   { stores: [LOCAL_THROUGH] },
   async (t, c) => {
     const { client } = c.sim.addClient({ timeoutMs: 5000 });
@@ -184,7 +184,7 @@ scenario(
 );
 
 scenario(
-  'a fenced write warns once if the key and the lock share a partition but no hash tag',
+  "the client warns once if a fenced key is in its lock's partition only by chance",
   { partitions: 2 },
   async (t, c) => {
     const warnings: KeyvalError[] = [];
@@ -199,7 +199,7 @@ scenario(
   },
 );
 
-scenario('close sends a write whose schema is still checking the value', {}, async (t, c) => {
+scenario('close() waits for schema validation of a pending write and then sends it', {}, async (t, c) => {
   const { client } = c.sim.addClient();
   await client.put('app/key', 'old');
   const validate = (value: unknown): Promise<{ value: string }> => c.sleep(50).then(() => ({ value: String(value) }));

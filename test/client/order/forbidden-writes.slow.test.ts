@@ -35,7 +35,7 @@ function outcomesOf(calls: readonly Promise<unknown>[]): Promise<unknown[]> {
 for (const hasTls of [false, true]) {
   const transport = hasTls ? 'over TLS' : 'over TCP';
 
-  test.serial(`reads and writes of a key keep their order around forbidden writes ${transport}`, async (t) => {
+  test.serial(`calls on a key stay in order when some writes are denied permission ${transport}`, async (t) => {
     const { anna } = await start(t, hasTls);
     const fence = { key: 'other/{t}', token: 1n };
     const forbidden: (() => Promise<unknown>)[] = [
@@ -73,7 +73,7 @@ for (const hasTls of [false, true]) {
     t.deepEqual(await outcomesOf(calls), expected);
   });
 
-  test.serial(`the writes of a key that the user may not read keep their order ${transport}`, async (t) => {
+  test.serial(`writes to a key stay in order for a user without read permission ${transport}`, async (t) => {
     const { anna, admin } = await start(t, hasTls);
     const puts: Promise<bigint>[] = [];
     const rejected: Promise<unknown>[] = [];
@@ -90,20 +90,23 @@ for (const hasTls of [false, true]) {
     t.is(await admin.get('inbox/a'), '59');
   });
 
-  test.serial(`a release does not overtake a fenced write that follows a forbidden one ${transport}`, async (t) => {
-    const { anna } = await start(t, hasTls);
-    const fence = await anna.lock('own/{t}');
-    const calls = [
-      anna.incr(KEY, 1, { fence }),
-      anna.atomic([{ incr: KEY }, { delete: 'other/{t}' }], { fence }),
-      anna.incr(KEY, 1, { fence }),
-      anna.incr(KEY, 1, { fence }),
-      fence.release(),
-    ];
-    t.deepEqual(await outcomesOf(calls), [1n, FORBIDDEN, 2n, 3n, undefined]);
-  });
+  test.serial(
+    `a lock release waits for a fenced write that is queued behind a denied write ${transport}`,
+    async (t) => {
+      const { anna } = await start(t, hasTls);
+      const fence = await anna.lock('own/{t}');
+      const calls = [
+        anna.incr(KEY, 1, { fence }),
+        anna.atomic([{ incr: KEY }, { delete: 'other/{t}' }], { fence }),
+        anna.incr(KEY, 1, { fence }),
+        anna.incr(KEY, 1, { fence }),
+        fence.release(),
+      ];
+      t.deepEqual(await outcomesOf(calls), [1n, FORBIDDEN, 2n, 3n, undefined]);
+    },
+  );
 
-  test.serial(`close does not overtake a write that follows a forbidden one ${transport}`, async (t) => {
+  test.serial(`close() waits for a write that is queued behind a denied write ${transport}`, async (t) => {
     const { anna, admin } = await start(t, hasTls);
     await anna.put(KEY, '0');
     const outcomes = outcomesOf([anna.atomic([{ incr: KEY }, { delete: 'other/{t}' }]), anna.incr(KEY)]);

@@ -37,13 +37,13 @@ const distanceOf = ({ body }: Asked): number =>
 const reply = (world: ClientWorld, read: Asked | undefined, value: string): Promise<void> =>
   world.end(A).say(op.GOTK, (read as Asked).messageId, 1, number(8, 1n), number(6, 0), value);
 
-test('writes to one key are sent without waiting, and each refers to the previous one', async (t) => {
+test('pipelined writes to one key each carry a reference to the previous write', async (t) => {
   const world = await attached();
   for (const key of ['key', 'other', 'key', Buffer.from('key')]) ignore(world.client.put(key, 'value'));
   t.deepEqual((await sent(world)).map(distanceOf), [0, 0, 2, 1]);
 });
 
-test('with a node before version 6, a write waits for the previous write of its key', async (t) => {
+test('writes to one key are sent one at a time to a node older than protocol version 6', async (t) => {
   const world = await attached(5);
   for (const key of ['key', 'key', 'other']) ignore(world.client.put(key, 'value'));
   const first = await sent(world);
@@ -52,7 +52,7 @@ test('with a node before version 6, a write waits for the previous write of its 
   t.deepEqual((await sent(world)).map(distanceOf), [0]);
 });
 
-test('a read waits for a write of its key, but stale reads and reads of other keys do not', async (t) => {
+test('a read waits for an earlier write to the same key unless it allows stale data', async (t) => {
   const world = await attached();
   ignore(world.client.put('{tag}a', 'value'));
   ignore(world.client.get('{tag}a'));
@@ -85,7 +85,7 @@ test('two writes to one key are resent in order if the first is rejected as over
 });
 
 for (const isRetriedFirst of [false, true])
-  test(`a read is repeated if its reply arrives ${isRetriedFirst ? 'after' : 'before'} the retry of an earlier read`, async (t) => {
+  test(`two reads of a key stay in order if the second is answered ${isRetriedFirst ? 'after' : 'before'} the first is retried`, async (t) => {
     const world = await attached();
     const reads = [world.client.get('key'), world.client.get('key')];
     const [first, second] = await sent(world);
@@ -98,7 +98,7 @@ for (const isRetriedFirst of [false, true])
     t.deepEqual(await Promise.all(reads), ['new', 'new']);
   });
 
-test('a blocked request that is aborted or times out has no effect, and the next one proceeds', async (t) => {
+test('a queued request that is aborted or times out has no effect and does not block the next one', async (t) => {
   const world = await attached();
   const aborter = new AbortController();
   ignore(world.client.get('key'));
@@ -130,7 +130,7 @@ test('a lock request waits less than half a second behind a queued write with th
   t.true(opcodesOf(await sent(world, 450)).includes('LCKK'));
 });
 
-test('a release waits behind queued writes with the same hash tag as long as they make progress', async (t) => {
+test('a lock release waits for queued writes with the same hash tag as long as they make progress', async (t) => {
   const world = await attached(5);
   const locking = world.client.lock('{tag}', { fetch: false });
   await world.end(A).say(op.LKDK, ((await sent(world))[0] as Asked).messageId, number(8, 9n), NOTHING_THERE);
@@ -157,7 +157,7 @@ test('a queued write times out with KV_DEADLINE, not with the error of an earlie
 });
 
 for (const version of [5, 6])
-  test(`all blocked writes are sent in order to a node of version ${version} when the process exits`, async (t) => {
+  test(`on process exit, all queued writes are sent in order to a node with protocol version ${version}`, async (t) => {
     const world = await attached(version);
     ignore(world.client.getAndDelete('key'));
     ignore(world.client.put('key', 'first'));
@@ -170,7 +170,7 @@ for (const version of [5, 6])
     t.true(requests[1]?.body.includes('first'));
   });
 
-test("the node's internal client for HTTP requests sends calls for one key without queueing them", async (t) => {
+test("the HTTP API's internal client sends concurrent calls for one key without queueing them", async (t) => {
   const world = await attached();
   const context = { settings: { address: A }, clusterMap: {}, ports: { timers: world.time } } as unknown as NodeContext;
   const { keys } = new Clients(context, () => world.client as unknown as Client<Buffer>);
@@ -184,7 +184,7 @@ test("the node's internal client for HTTP requests sends calls for one key witho
   t.is(distanceOf(requests[4] as Asked), 0);
 });
 
-test('every key-writing operation accepts the flag that orders it after a previous write', (t) => {
+test('write operations accept the `follows` flag, which orders a write after the previous one', (t) => {
   const writes = operations.filter(
     ({ writesKey, payload, name }) => writesKey !== 'never' && payload !== null && name !== 'PUTS',
   );

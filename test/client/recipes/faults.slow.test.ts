@@ -49,7 +49,7 @@ function callsOf(client: Client, name: string, body: () => void): Record<string,
 
 for (const fault of ['killed', 'paused']) {
   scenario(
-    `C23: a leader candidate that is ${fault} at any step never leads at the same time as another`,
+    `C23: two leaders never overlap if a candidate is ${fault} at any point of the election`,
     {},
     async (t, c) => {
       const phases = new Set<boolean>();
@@ -74,23 +74,27 @@ for (const fault of ['killed', 'paused']) {
     },
   );
 
-  scenario(`C25: a participant that is ${fault} at any step neither opens nor blocks a barrier`, {}, async (t, c) => {
-    for (const stepMs of STEPS_MS) {
-      const [name, victim] = [`early-${stepMs}`, await connected(c)];
-      const first = victim.client.barrier(name, 2).wait();
-      await c.sleep(stepMs);
-      const disturbed = disturb(c, victim, fault);
-      await c.sleep(10);
-      const second = c.client.barrier(name, 2).wait();
-      await c.sleep(2 * LEASE_MS);
-      t.true(await c.waits(second));
-      await disturbed;
-      await Promise.all([second, fault === 'paused' ? first : c.client.barrier(name, 2).wait()]);
-      if (fault === 'paused') await victim.client.close();
-    }
-  });
+  scenario(
+    `C25: a participant that is ${fault} while joining a barrier neither opens it early nor blocks it`,
+    {},
+    async (t, c) => {
+      for (const stepMs of STEPS_MS) {
+        const [name, victim] = [`early-${stepMs}`, await connected(c)];
+        const first = victim.client.barrier(name, 2).wait();
+        await c.sleep(stepMs);
+        const disturbed = disturb(c, victim, fault);
+        await c.sleep(10);
+        const second = c.client.barrier(name, 2).wait();
+        await c.sleep(2 * LEASE_MS);
+        t.true(await c.waits(second));
+        await disturbed;
+        await Promise.all([second, fault === 'paused' ? first : c.client.barrier(name, 2).wait()]);
+        if (fault === 'paused') await victim.client.close();
+      }
+    },
+  );
 
-  scenario(`C28: a job whose runner is ${fault} at any step is completed once`, {}, async (t, c) => {
+  scenario(`C28: a oncePer() job is completed once even if its client is ${fault} at any point`, {}, async (t, c) => {
     for (const stepMs of STEPS_MS) {
       const [name, victim] = [`{once-${stepMs}}`, await connected(c)];
       const run = (client: Client, atMostOnce: boolean, job: string): Promise<boolean> =>
@@ -109,7 +113,7 @@ for (const fault of ['killed', 'paused']) {
   });
 }
 
-scenario('a barrier of 1,024 participants opens with one watch for each client', {}, async (t, c) => {
+scenario('a barrier of 1,024 participants needs only one watch per client', {}, async (t, c) => {
   const clients = (await Promise.all([connected(c, 10_000), connected(c, 10_000)])).map(({ client }) => client);
   const wait = (index: number): Promise<void> => (clients[index % 2] as Client).barrier('large', 1024).wait();
   const waits = Array.from({ length: 1023 }, (_, index) => wait(index));
@@ -122,7 +126,7 @@ scenario('a barrier of 1,024 participants opens with one watch for each client',
 
 for (const ending of ['times out', 'aborts']) {
   scenario(
-    `C25: a barrier group passes or fails together if a member ${ending} as the last one arrives`,
+    `C25: the participants of a barrier all pass or all fail if one ${ending} as the last one arrives`,
     {},
     async (t, c) => {
       const clients = (await Promise.all([connected(c), connected(c), connected(c)])).map(({ client }) => client);
@@ -149,29 +153,33 @@ for (const ending of ['times out', 'aborts']) {
   );
 }
 
-scenario('C25: the last participant of a barrier passes with the others, wherever it pauses', {}, async (t, c) => {
-  const phases = new Set<boolean>();
-  for (const stepMs of STEPS_MS) {
-    const [name, victim] = [`last-${stepMs}`, await connected(c)];
-    const first = c.client.barrier(name, 2).wait();
-    await c.sleep(100);
-    const last = victim.client.barrier(name, 2).wait();
-    await c.sleep(stepMs);
-    const disturbed = disturb(c, victim, 'paused');
-    phases.add(await c.waits(first));
-    // A participant that was counted before its pause must not be counted again for the next group.
-    await c.sleep(LEASE_MS);
-    const next = c.client.barrier(name, 2).wait();
-    await Promise.all([first, disturbed]);
-    const waiting = await Promise.all([c.waits(last), c.waits(next)]);
-    t.is(waiting.filter(Boolean).length, 1);
-    await Promise.all([last, next, c.client.barrier(name, 2).wait()]);
-    await victim.client.close();
-  }
-  t.is(phases.size, 2);
-});
+scenario(
+  'C25: a barrier releases complete groups even if its last participant pauses while joining',
+  {},
+  async (t, c) => {
+    const phases = new Set<boolean>();
+    for (const stepMs of STEPS_MS) {
+      const [name, victim] = [`last-${stepMs}`, await connected(c)];
+      const first = c.client.barrier(name, 2).wait();
+      await c.sleep(100);
+      const last = victim.client.barrier(name, 2).wait();
+      await c.sleep(stepMs);
+      const disturbed = disturb(c, victim, 'paused');
+      phases.add(await c.waits(first));
+      // A participant that was counted before its pause must not be counted again for the next group.
+      await c.sleep(LEASE_MS);
+      const next = c.client.barrier(name, 2).wait();
+      await Promise.all([first, disturbed]);
+      const waiting = await Promise.all([c.waits(last), c.waits(next)]);
+      t.is(waiting.filter(Boolean).length, 1);
+      await Promise.all([last, next, c.client.barrier(name, 2).wait()]);
+      await victim.client.close();
+    }
+    t.is(phases.size, 2);
+  },
+);
 
-scenario('aborting a recipe at any step leaves no lock or barrier entry behind', {}, async (t, c) => {
+scenario('an aborted coordination call leaves no lock or barrier participant behind', {}, async (t, c) => {
   const { client } = await connected(c, 10_000);
   for (const stepMs of STEPS_MS) {
     const holders = await c.client.lock(['lead', 'once']);
@@ -192,7 +200,7 @@ scenario('aborting a recipe at any step leaves no lock or barrier entry behind',
   }
 });
 
-scenario('waiting recipes, leaderships and rate limit counters survive a failover', {}, async (t, c) => {
+scenario('barriers, latches, leader elections and rate limit counters survive a failover', {}, async (t, c) => {
   const { client } = await connected(c, 10_000);
   const seen: (string | undefined)[] = [];
   const observing = (async () => {
@@ -214,7 +222,7 @@ scenario('waiting recipes, leaderships and rate limit counters survive a failove
 });
 
 scenario(
-  'recipes continue after a long outage and a restart from the store',
+  'coordination primitives resume after a long outage and a restart from the backing store',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const { client } = await connected(c);
@@ -242,28 +250,32 @@ scenario(
   },
 );
 
-scenario('a recipe that times out reports what it was waiting for', {}, async (t, c) => {
-  const { client } = c;
-  const busy = (call: Promise<unknown>, message: RegExp) => t.throwsAsync(call, { code: 'KV_LOCK_BUSY', message });
-  await client.latch('latch', 3).countDown('a');
-  for (const waitMs of [0, 500]) await busy(client.latch('latch', 3).wait({ waitMs }), /counted down: 1 of 3$/);
-  await Promise.all(
-    [500, 5000].map((waitMs, at) =>
-      busy(client.barrier('barrier', 3).wait({ waitMs }), at === 0 ? /arrived: 2 of 3$/ : /arrived: 1 of 3$/),
-    ),
-  );
-  await using _permit = await client.semaphore('gpu', 1).acquire();
-  await busy(client.semaphore('gpu', 1).acquire({ waitMs: 0 }), /keyval locks show 'gpu'/);
-  await using _leader = await client.lock('lead');
-  await busy(
-    client.lead('lead', { value: '', waitMs: 500 }, () => t.fail()),
-    /^(?!.*unavailable)/,
-  );
-});
+scenario(
+  'the timeout error of a latch, semaphore or similar primitive says what it was waiting for',
+  {},
+  async (t, c) => {
+    const { client } = c;
+    const busy = (call: Promise<unknown>, message: RegExp) => t.throwsAsync(call, { code: 'KV_LOCK_BUSY', message });
+    await client.latch('latch', 3).countDown('a');
+    for (const waitMs of [0, 500]) await busy(client.latch('latch', 3).wait({ waitMs }), /counted down: 1 of 3$/);
+    await Promise.all(
+      [500, 5000].map((waitMs, at) =>
+        busy(client.barrier('barrier', 3).wait({ waitMs }), at === 0 ? /arrived: 2 of 3$/ : /arrived: 1 of 3$/),
+      ),
+    );
+    await using _permit = await client.semaphore('gpu', 1).acquire();
+    await busy(client.semaphore('gpu', 1).acquire({ waitMs: 0 }), /keyval locks show 'gpu'/);
+    await using _leader = await client.lock('lead');
+    await busy(
+      client.lead('lead', { value: '', waitMs: 500 }, () => t.fail()),
+      /^(?!.*unavailable)/,
+    );
+  },
+);
 
 for (const isDownFirst of [true, false]) {
   scenario(
-    `waitMs limits the wait of a recipe that starts ${isDownFirst ? 'during' : 'before'} an outage`,
+    `a coordination call that starts ${isDownFirst ? 'during' : 'before'} an outage waits no longer than waitMs`,
     {},
     async (t, c) => {
       const { client } = await connected(c, 10_000);
@@ -304,7 +316,7 @@ for (const leaseMs of [LEASE_MS, 10_000]) {
   );
 }
 
-scenario('lead() gives up after the original waitMs if its lease expires during the campaign', {}, async (t, c) => {
+scenario('lead() does not restart its waitMs timeout if its lease expires during the election', {}, async (t, c) => {
   const candidate = await connected(c);
   beforeSending(c, candidate, 'ATOM', 1, () => c.sim.world.schedule(null, 0, () => candidate.process.pause()));
   const ended = t.throwsAsync(
@@ -320,19 +332,23 @@ scenario('lead() gives up after the original waitMs if its lease expires during 
   t.false(await c.waits(ended));
 });
 
-scenario('C23: a leader waits for old leases after a restart of all nodes', { store: LOCAL_THROUGH }, async (t, c) => {
-  const old = await connected(c, 10_000);
-  const term = await new Promise<{ readonly held: boolean }>((resolve) => {
-    void old.client.lead('lead', { value: 'old' }, (leadership) => new Promise(() => resolve(leadership)));
-  });
-  old.process.pause();
-  await c.killAndStart();
-  t.true(term.held);
-  t.false(await c.client.lead('lead', { value: 'new' }, () => term.held));
-});
+scenario(
+  "C23: after all nodes restart, a new leader starts only when the previous leader's lease has expired",
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const old = await connected(c, 10_000);
+    const term = await new Promise<{ readonly held: boolean }>((resolve) => {
+      void old.client.lead('lead', { value: 'old' }, (leadership) => new Promise(() => resolve(leadership)));
+    });
+    old.process.pause();
+    await c.killAndStart();
+    t.true(term.held);
+    t.false(await c.client.lead('lead', { value: 'new' }, () => term.held));
+  },
+);
 
 scenario(
-  'rate limit windows, oncePer periods and latches with a TTL reset after they expire',
+  'rate limiters, oncePer() jobs and latches with a TTL start afresh when their time is up',
   { partitions: 4 },
   async (t, c) => {
     const { client } = c;
@@ -358,7 +374,7 @@ scenario(
 );
 
 scenario(
-  'a node that is out of memory rejects countDown, consume and oncePer before any callback runs',
+  'countDown(), consume() and oncePer() fail on a node at its memory limit',
   { memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     const { client } = c;
@@ -383,7 +399,7 @@ scenario(
 const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));
 
 scenario(
-  'every recipe works for a user who has permissions only for its prefix',
+  'every coordination primitive works for a user with permissions only for its key prefix',
   { secret: Buffer.from('secret'), partitions: 4 },
   async (t, c) => {
     const users = [{ name: 'anna', passwordHash, read: ['own/', 'lock/'], write: ['own/'], lock: ['own/', 'lock/'] }];
@@ -401,7 +417,7 @@ scenario(
 );
 
 scenario(
-  'while one node runs an old version, every recipe except oncePer() fails with KV_VERSION',
+  'all coordination primitives except oncePer() fail with KV_VERSION while a node runs an old release',
   { isUpgraded: true },
   async (t, c) => {
     const { client } = c.sim.addClient();

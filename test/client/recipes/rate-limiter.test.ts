@@ -20,7 +20,7 @@ function inDays({ allowed, remaining, retryAfterMs }: RateLimitResult): [boolean
 for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
   const options = { ...BUCKET, algorithm };
 
-  test(`${algorithm}: peek predicts the result of consume without using any quota`, async (t) => {
+  test(`${algorithm}: peek() predicts the result of consume() without using any quota`, async (t) => {
     await using kv = await open();
     const limiter = kv.rateLimiter('peek', options);
     t.deepEqual(await limiter.peek('a', { cost: 3 }), { allowed: true, remaining: 3, retryAfterMs: 0 });
@@ -32,7 +32,7 @@ for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
     t.like(await limiter.consume('a'), { allowed: true, remaining: 0 });
   });
 
-  test(`${algorithm}: block() denies one ID until reset(), and never shortens an existing wait`, async (t) => {
+  test(`${algorithm}: block() denies the requests of one ID until reset() is called`, async (t) => {
     await using kv = await open();
     const limiter = kv.rateLimiter('block', options);
     await limiter.block('a', 100 * DAY_MS);

@@ -61,7 +61,7 @@ function useAll(client: Client, name: string): Record<string, () => Promise<unkn
   };
 }
 
-test('recipes accept a name with slashes or a hash tag and store all keys under that name', async (t) => {
+test('coordination primitives store their keys under their name, even if it has slashes or a hash tag', async (t) => {
   for (const name of ['n1/a/b/', 'n2/{t}/a', 'n3}{t}{', 'n4/é😀']) {
     for (const use of Object.values(useAll(kv, name))) await use();
     await untilKeys(name, 6); // These are a barrier gate, three latch keys, a counter and a marker.
@@ -70,14 +70,14 @@ test('recipes accept a name with slashes or a hash tag and store all keys under 
   }
 });
 
-test('every recipe rejects an invalid name', async (t) => {
+test('every coordination primitive rejects an invalid name', async (t) => {
   for (const name of ['', 'a{}b', '{}{a}', 'a{b', 'a}b', '\ud800', 'a/.keep', 'x'.repeat(1025)])
     for (const [call, use] of Object.entries(useAll(kv, name)))
       await t.throwsAsync(use, { code: 'KV_BAD_KEY', message: new RegExp(`^${call}: the name`) });
   for (const use of Object.values(useAll(kv, 7 as never))) await t.throwsAsync(use, USAGE);
 });
 
-test('different recipe names and IDs never map to the same key', (t) => {
+test('coordination primitives with different names or IDs never use the same key', (t) => {
   const names = ['a', 'a/{a}', '{a}', 'a/rate', 'a/rate/a', 'a/latch', 'a/latch{a}', 'a/latch{a}/a', '{a}/latch'];
   const keys = names.flatMap((name) =>
     ODD_IDS.flatMap((id) => [counterKey(name, id), `${statePrefix(name, 'latch')}${escapeId(id)}/.keep`]),
@@ -85,7 +85,7 @@ test('different recipe names and IDs never map to the same key', (t) => {
   t.is(new Set(keys.map((key) => key.toWellFormed())).size, keys.length);
 });
 
-test('recipes reject invalid arguments with KV_USAGE', async (t) => {
+test('coordination primitives reject invalid arguments with KV_USAGE', async (t) => {
   const body = (): void => t.fail();
   const calls: (() => unknown)[] = [
     () => kv.lead('bad', {} as never, body),
@@ -142,7 +142,7 @@ test("lead() publishes the leader's value, fences writes and returns the result 
   for (const [name, use] of Object.entries(useAll(json as Client, 'json'))) await t.notThrowsAsync(use, name);
 });
 
-test('lead() campaigns again after losing leadership, once its callback has finished', async (t) => {
+test('after losing leadership, lead() runs for leader again once its callback has finished', async (t) => {
   const tokens: bigint[] = [];
   const result = await kv.lead('lost', { value: 'me' }, async ({ token, signal }) => {
     if (tokens.push(token) === 3) return 'third';
@@ -178,7 +178,7 @@ test('lead() frees the lock and rethrows if its callback throws', async (t) => {
   );
 });
 
-test('closing the client ends every waiting or running recipe with KV_CLOSED', async (t) => {
+test('closing the client fails the pending calls of every coordination primitive with KV_CLOSED', async (t) => {
   const client = await connect((await file.node()).address);
   const ends = [
     client.lead('close/lead', { value: '' }, ({ signal }) => untilAborted(signal)),
@@ -193,7 +193,7 @@ test('closing the client ends every waiting or running recipe with KV_CLOSED', a
   t.deepEqual(await Promise.all(ends), Array(6).fill('KV_CLOSED'));
 });
 
-test('a barrier releases callers in groups of exactly its count and is reusable', async (t) => {
+test('a reusable barrier releases callers in groups of exactly the configured size', async (t) => {
   let passed = 0;
   const wait = (index: number) =>
     (index % 2 ? kv : other)
@@ -208,7 +208,7 @@ test('a barrier releases callers in groups of exactly its count and is reusable'
   await untilKeys('groups/', 1);
 });
 
-test('a barrier rejects a mismatched count and does not count callers that have aborted', async (t) => {
+test('a barrier does not count callers that have aborted or that expect a different group size', async (t) => {
   const stop = new AbortController();
   const first = kv.barrier('left', 2).wait({ signal: stop.signal });
   await untilKeys('left/', 1);
@@ -239,7 +239,7 @@ test('a latch counts each ID once, and stays open until it is reset', async (t) 
   t.is(await kv.latch('ids', 2).countDown('a'), 1);
 });
 
-test('a rate limiter allows exactly its limit per ID, and denials consume nothing', async (t) => {
+test('a rate limiter allows exactly the configured number of requests per ID', async (t) => {
   const limiter = kv.rateLimiter('exact', HOUR);
   for (const id of ODD_IDS)
     t.deepEqual(await limiter.consume(id, { cost: 2 }), { allowed: true, remaining: 1, retryAfterMs: 0 });
@@ -252,7 +252,7 @@ test('a rate limiter allows exactly its limit per ID, and denials consume nothin
   t.is(results.filter(({ allowed }) => allowed).length, 3);
 });
 
-test('oncePer runs the job for one of many callers, and for another if that run fails', async (t) => {
+test('oncePer() runs a job on only one caller, and on a second one if the first run fails', async (t) => {
   let runs = 0;
   const calls = [kv, other, kv, other].map((client) =>
     client
@@ -266,7 +266,7 @@ test('oncePer runs the job for one of many callers, and for another if that run 
   t.is(await kv.get('{once}/period'), `${Math.floor(Date.now() / DECADE.periodMs)}`);
 });
 
-test('oncePer() reruns an interrupted job in the same period, unless atMostOnce is set', async (t) => {
+test('oncePer() reruns an interrupted job within the same time interval unless atMostOnce is set', async (t) => {
   const stop = new AbortController();
   await t.throwsAsync(
     kv.oncePer('open', { ...DECADE, signal: stop.signal }, () => stop.abort()),

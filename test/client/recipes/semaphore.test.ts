@@ -42,7 +42,7 @@ test('lock listings show the limit of a semaphore and the permits held', async (
   t.like((await kv.admin().locks({ prefix: 'listed' })).locks, [expected]);
 });
 
-test('a higher semaphore limit applies immediately, and a lower one waits until usage fits within it', async (t) => {
+test('a semaphore request is granted only when the permits in use fit the limit that it specifies', async (t) => {
   await using kv = await open();
   kv.on('warning', () => undefined);
   const [lower, higher] = [kv.semaphore('limits', 2), kv.semaphore('limits', 4)];
@@ -61,7 +61,7 @@ test('a higher semaphore limit applies immediately, and a lower one waits until 
   t.deepEqual(indexesOf(await waiting), [0]);
 });
 
-test('a mismatched semaphore limit causes one warning, whether the request is granted, queued or busy', async (t) => {
+test('the client warns once for each semaphore limit that differs from the limit already in use', async (t) => {
   await using kv = await open();
   const warnings: string[] = [];
   kv.on('warning', ({ code, message }) => warnings.push(`${code} ${message.match(/'warned'|\d+/g)}`));
@@ -115,7 +115,7 @@ test('any valid key can name a semaphore, and different names never share permit
     await t.throwsAsync(async () => kv.semaphore(name, 1).acquire(), { code: 'KV_BAD_KEY' });
 });
 
-test('withPermit releases the permit if the body throws, and reports a loss', async (t) => {
+test('withPermit() fails if its callback throws or its permit is forcibly released', async (t) => {
   await using kv = await open();
   const semaphore = kv.semaphore('body', 1);
   const failure = new Error('the body failed');
@@ -132,7 +132,7 @@ test('withPermit releases the permit if the body throws, and reports a loss', as
   t.deepEqual(await semaphore.withPermit(indexesOf), [0]);
 });
 
-test('closing a client ends its waits and frees its permits', async (t) => {
+test('closing a client cancels its waiting semaphore requests and frees its permits', async (t) => {
   await using kv = await open();
   const closing = await open();
   await closing.semaphore('closed', 2).acquire();

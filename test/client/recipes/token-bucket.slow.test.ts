@@ -78,16 +78,20 @@ scenario("the test's rate limit check detects a bucket that is reset during a fa
   t.true(tightest.tokens > tightest.bound);
 });
 
-scenario('each concurrent consume call on one token bucket writes a single log entry', {}, async (t, c) => {
-  const limiter = hourly(c.client);
-  await limiter.consume('a');
-  const entries = (): number => nodeOf(c.primary).context.primaries[0]?.log.next ?? 0;
-  const before = entries();
-  const results = await Promise.all(Array.from({ length: 64 }, () => limiter.consume('a')));
-  t.deepEqual([results.filter(({ allowed }) => allowed).length, entries() - before], [2, 64]);
-});
+scenario(
+  'each concurrent consume() call on a token bucket writes exactly one replication log entry',
+  {},
+  async (t, c) => {
+    const limiter = hourly(c.client);
+    await limiter.consume('a');
+    const entries = (): number => nodeOf(c.primary).context.primaries[0]?.log.next ?? 0;
+    const before = entries();
+    const results = await Promise.all(Array.from({ length: 64 }, () => limiter.consume('a')));
+    t.deepEqual([results.filter(({ allowed }) => allowed).length, entries() - before], [2, 64]);
+  },
+);
 
-scenario('a bucket refills evenly, as retryAfterMs predicts, and its key expires when it is full', {}, async (t, c) => {
+scenario('a token bucket refills at the steady rate that retryAfterMs predicts', {}, async (t, c) => {
   const limiter = c.client.rateLimiter('even', { algorithm: 'token-bucket', limit: 3, windowMs: 10_000, capacity: 5 });
   await limiter.consume('a', { cost: 5 });
   const { retryAfterMs } = await limiter.consume('a', { cost: 2 });
@@ -104,7 +108,7 @@ scenario('a bucket refills evenly, as retryAfterMs predicts, and its key expires
 });
 
 scenario(
-  'when a block() period ends, a token bucket has its previous tokens and a fixed window starts anew',
+  'after block() expires, a token bucket has its previous tokens and a fixed window starts anew',
   {},
   async (t, c) => {
     const remaining: number[] = [];
@@ -156,7 +160,7 @@ for (const [fault, disturb] of Object.entries(FAILOVERS)) {
 }
 
 scenario(
-  'token bucket updates notify watches, invalidate cached copies and reject ephemeral keys',
+  "a token bucket's key behaves like any other key for watches, caches and ephemeral-key checks",
   {},
   async (t, c) => {
     const { client } = c.sim.addClient({ nearCache: true });
@@ -174,7 +178,7 @@ scenario(
 );
 
 const RESTARTS = [
-  ['a snapshot and a hand-over', {}, rebuildAndHandOver],
+  ['a primary change to a replica rebuilt from a snapshot', {}, rebuildAndHandOver],
   ['a crash of all nodes', { store: LOCAL_THROUGH }, (c: StoredCluster) => c.killAndStart()],
   ['a stop of all nodes', { store: LOCAL_BEHIND }, (c: StoredCluster) => c.stop().then(() => c.start())],
 ] as const;
@@ -186,7 +190,7 @@ async function rebuildAndHandOver(c: StoredCluster): Promise<void> {
 }
 
 for (const [event, setup, cause] of RESTARTS) {
-  scenario(`rate limit counts and blocks survive ${event}`, setup, async (t, c) => {
+  scenario(`rate limit counters and blocked IDs survive ${event}`, setup, async (t, c) => {
     for (const algorithm of ALGORITHMS) {
       await hourly(c.client, algorithm).consume('a', { cost: 2 });
       await hourly(c.client, algorithm).block('b', HOUR_MS);
@@ -202,7 +206,7 @@ for (const [event, setup, cause] of RESTARTS) {
 }
 
 scenario(
-  'a node that is out of memory rejects consume() and block(), but serves peek() and reset()',
+  'a node at its memory limit rejects consume() and block() but serves peek() and reset()',
   { memoryBytesMax: 2 ** 20 },
   async (t, c) => {
     const limiter = hourly(c.client);
@@ -250,7 +254,7 @@ const own = { ...defaultSettings.own, protocolVersion: VERSION_5 };
 const VERSION_5_NODES = { clusterMap: { ...defaultSettings, maxLeaseMs: 10_000, own } };
 
 scenario(
-  'token buckets, blocks and differing semaphore limits fail until every node has version 6',
+  'token buckets, block() and mixed semaphore limits require protocol version 6 on every node',
   VERSION_5_NODES,
   async (t, c) => {
     const { client } = c.sim.addClient({ timeoutMs: 20_000 });

@@ -40,12 +40,15 @@ async function isKept(t: ExecutionContext, holding: HolderProcess, key: string):
   t.true(next.token > BigInt(token));
 }
 
-test.serial('a lock survives blocking for several leases within hangBudgetMs, also in a worker thread', async (t) => {
-  const connect = { leaseMs: 4000, hangBudgetMs: LARGE_BUDGET_MS };
-  const main = holder(t, { key: 'kept', blockMs: 9000, asks: true, waits: true, connect });
-  const worker = holder(t, { key: 'worker', blockMs: 9000, inWorker: true, waits: true, connect });
-  await Promise.all([isKept(t, main, 'kept'), isKept(t, worker, 'worker')]);
-});
+test.serial(
+  'a lock stays held while its thread is blocked for longer than the lease but less than hangBudgetMs',
+  async (t) => {
+    const connect = { leaseMs: 4000, hangBudgetMs: LARGE_BUDGET_MS };
+    const main = holder(t, { key: 'kept', blockMs: 9000, asks: true, waits: true, connect });
+    const worker = holder(t, { key: 'worker', blockMs: 9000, inWorker: true, waits: true, connect });
+    await Promise.all([isKept(t, main, 'kept'), isKept(t, worker, 'worker')]);
+  },
+);
 
 test("with renewal: 'main', a blocked main thread loses its lock after one lease", async (t) => {
   const connect = { leaseMs: 1000, renewal: 'main' as const };
@@ -73,7 +76,7 @@ test('a main thread blocked beyond hangBudgetMs loses its lock before the lease 
   t.is(await holding.exit, 0);
 });
 
-test('code that checks its lock while blocking beyond hangBudgetMs sees the loss', async (t) => {
+test('synchronous code that runs longer than hangBudgetMs can detect that its lock is lost', async (t) => {
   const connect = { leaseMs: 60_000, hangBudgetMs: 500 };
   const holding = holder(t, { key: 'asking', blockMs: 60_000, asks: true, waits: true, connect });
   await holding.tells('noticed');

@@ -29,7 +29,7 @@ function keepAt(world: ClientWorld, endpoint: string): Asked {
   return keeps[0];
 }
 
-test('the client renews its session at a new primary immediately, which restarts the lease', async (t) => {
+test('the client renews its session immediately when a new primary takes over', async (t) => {
   const { world, lost } = await holder();
   await world.pass(900);
   await world.end(C).push(primaryB);
@@ -94,14 +94,14 @@ test('locks are lost if the primary does not know the session', async (t) => {
   t.true(lost());
 });
 
-test('locks are lost if an older node replies to a renewal without listing the partition', async (t) => {
+test('locks are lost if the renewal reply of a node on an old release omits their partition', async (t) => {
   const { world, lost } = await holder();
   await world.pass(LEASE_MS / 3);
   await world.end(A).say(op.KEPT, keepAt(world, A).messageId, number(2, 0));
   t.true(lost());
 });
 
-test('locks are not lost if only a previous primary fails to renew the session', async (t) => {
+test('locks stay held if a node fails to renew the session after it has stopped being the primary', async (t) => {
   const { world, lost } = await holder();
   await world.pass(LEASE_MS / 3);
   const asked = keepAt(world, A);
@@ -118,7 +118,7 @@ test('the client renews its session as soon as it reconnects to the primary', as
   t.is(keepAt(world, A).opcode, 'KEEP');
 });
 
-test('a lock stays held within its lease while its partition has no primary', async (t) => {
+test('a lock stays held until its lease ends even if its partition has no primary', async (t) => {
   const { world, lost } = await holder();
   await world.end(C).push({ version: 2, primaries: [NONE] });
   await world.pass(LEASE_MS - 1);
@@ -129,7 +129,7 @@ test('a lock stays held within its lease while its partition has no primary', as
   t.false(lost());
 });
 
-test('a closing client sends no renewal or close request to a later primary', async (t) => {
+test('a closing client sends no requests to a primary that takes over afterwards', async (t) => {
   const { world } = await holder();
   await world.end(C).push(primaryB);
   const closed = world.client.close();

@@ -13,7 +13,7 @@ function isAbout(ms: number, wantedMs: number): boolean {
   return ms <= wantedMs && ms > wantedMs - 2.5;
 }
 
-test('a new LeaseBoard has no leases and covers only its own partitions', (t) => {
+test('a new LeaseBoard (the lease table shared between threads) contains no leases', (t) => {
   const { main } = shared();
   t.is(main.untilMs(0), 0);
   t.deepEqual(main.endingBefore(Number.POSITIVE_INFINITY), []);
@@ -21,7 +21,7 @@ test('a new LeaseBoard has no leases and covers only its own partitions', (t) =>
   t.false(main.has(4));
 });
 
-test('each thread reads a lease written by the other thread in terms of its own clock', (t) => {
+test('a lease expiry written by one thread is converted to the clock of the thread that reads it', (t) => {
   const { main, thread } = shared();
   main.begin(2, 1000);
   t.true(isAbout(main.untilMs(2), 1000));
@@ -51,7 +51,7 @@ test('a late renewal reply does not extend a lease that has ended or been replac
   t.true(isAbout(main.untilMs(1), 2000), 'a new attachment has replaced it');
 });
 
-test('a lease that the node no longer knows stays expired until the main thread restores it', (t) => {
+test('a lease marked as unknown to the node stays expired until the main thread confirms it again', (t) => {
   const { main, thread } = shared();
   main.begin(0, 1000);
   thread.forget(0, thread.stamp(0));
@@ -72,7 +72,7 @@ test('a lease that the node no longer knows stays expired until the main thread 
   t.is(main.untilMs(0), 0, 'an ended lease cannot be confirmed again');
 });
 
-test('endingBefore lists the partitions whose leases expire before a given time', (t) => {
+test('endingBefore() lists the partitions whose leases expire before a given time', (t) => {
   const { main } = shared();
   main.begin(0, 1000);
   main.begin(1, 3000);

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { Pulse } from '../../../src/client/renewal/pulse.ts';
 
-test("both threads measure how long the main thread's heartbeat is overdue", (t) => {
+test("the main thread and the renewal thread both see how late the main thread's heartbeat is", (t) => {
   const main = Pulse.create(1000);
   const thread = new Pulse(main.cells, 1100);
   main.tick(350);

@@ -105,7 +105,7 @@ test("renewal: 'main' starts no renewal thread", async (t) => {
   t.is(thread.begun.length, 0);
 });
 
-test('a renewal by the renewal thread extends the lock immediately', async (t) => {
+test("a lock's expiry is extended as soon as the background thread renews its lease", async (t) => {
   const { world, thread, lock } = await holder();
   const { board } = thread;
   board.renew(0, board.stamp(0), 2 * LEASE_MS);
@@ -162,7 +162,7 @@ test('after a main-thread hang, the lock is released before a write fenced by it
   await t.throwsAsync(write);
 });
 
-test('a main-thread hang loses the locks held so far, but not one granted right afterwards', async (t) => {
+test('a main-thread hang invalidates the locks already held, but not a lock granted right afterwards', async (t) => {
   const { world, thread, lock, losses } = await holder();
   const taking = world.client.lock('other');
   await world.rest();
@@ -178,7 +178,7 @@ test('a main-thread hang loses the locks held so far, but not one granted right 
   t.true(other.held);
 });
 
-test('the heartbeat timer detects a hang and resets the stall time', async (t) => {
+test("the main thread's heartbeat timer reports locks as lost after the thread has hung", async (t) => {
   const { world, thread, losses } = await holder();
   thread.stall(BUDGET_MS + 1);
   await world.pass(BUDGET_MS / 10);
@@ -211,7 +211,7 @@ test('if the renewal thread fails, the client warns once and the main thread con
   t.true(lock.held);
 });
 
-test('a renewal thread failure for a lock with its own lease emits a warning on the client', async (t) => {
+test('the client emits a warning if the renewal thread fails for a lock with a custom leaseMs', async (t) => {
   const thread = new ScriptedThread();
   const table = { version: 1, primaries: [0] };
   const world = await ClientWorld.connected(table, { leaseMs: LEASE_MS, hangBudgetMs: BUDGET_MS }, thread);
@@ -230,7 +230,7 @@ test('a renewal thread failure for a lock with its own lease emits a warning on 
   t.true(lock.held);
 });
 
-test('a lock expires after the shorter lease if a new cluster lowers the maximum lease', async (t) => {
+test('a lock expires sooner if the client reconnects to a new cluster with a lower maximum lease', async (t) => {
   const thread = new ScriptedThread();
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, {}, thread);
   const node = world.end(A);
@@ -295,7 +295,7 @@ const overrun: Readonly<Record<string, [run: (thread: ScriptedThread, world: Cli
 };
 
 for (const [cause, [run, text]] of Object.entries(overrun)) {
-  test(`L4, L9: a fenced write is not sent if its lock, with a custom lease, was lost (cause: ${cause})`, async (t) => {
+  test(`L4, L9: a fenced write is not sent after its lock with a custom leaseMs is lost (cause: ${cause})`, async (t) => {
     for (const fenceOf of [(lock: Lock) => lock, ({ key, token }: Lock) => ({ key, token })]) {
       const { world, thread, lock, main } = await apart();
       const fence = fenceOf(lock);
@@ -318,7 +318,7 @@ for (const [cause, [run, text]] of Object.entries(overrun)) {
   });
 }
 
-test('L9: a write fenced by a lock that another session has released fails without being sent', async (t) => {
+test('L9: a fenced write is not sent after its lock with a custom leaseMs has been released', async (t) => {
   const { world, lock, main } = await apart();
   await lock.release();
   const late = world.client.put('key', 'late', { fence: lock });
@@ -340,7 +340,7 @@ test('an explicit hangBudgetMs also applies to a lock with a custom leaseMs', as
   t.like(thread.work, { leaseMs: 1000, hangBudgetMs: 5000 });
 });
 
-test('the measured main-thread stall is at most one heartbeat too short, and never too long', async (t) => {
+test('the measured duration of a main-thread stall is accurate to within one heartbeat interval', async (t) => {
   for (const hangBudgetMs of [100, 730, 5000, 20_000])
     for (const phaseMs of [0, 7, 19, 130, 249, 499]) {
       const { world, thread } = await holder({ leaseMs: 60_000, hangBudgetMs });

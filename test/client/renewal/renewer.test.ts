@@ -119,7 +119,7 @@ test('L3: the renewal thread retries an unanswered renewal well before the lease
   t.deepEqual(thread.world.end(A).asked(), [], 'no further renewal is due');
 });
 
-test('a renewal reply that arrives after the session has attached again is ignored', async (t) => {
+test('the renewal thread ignores a late reply for a lease that has since been replaced', async (t) => {
   const thread = await Thread.on(t);
   thread.attach(0);
   await thread.pass(LATE_MS + LOOK_MS);
@@ -149,7 +149,7 @@ test('the renewal thread contacts a new primary as soon as the routing table nam
   );
 });
 
-test('the renewal thread drops a lease only if the current primary does not know it', async (t) => {
+test('the renewal thread gives up a lease only if the current primary reports it as unknown', async (t) => {
   const thread = await Thread.on(t);
   thread.attach(0);
   thread.attach(1);
@@ -162,7 +162,7 @@ test('the renewal thread drops a lease only if the current primary does not know
   t.true(thread.board.isForgotten(1));
 });
 
-test('the renewal thread stops renewing during a hang and resumes with the next heartbeat', async (t) => {
+test('the renewal thread stops renewing leases while the main thread hangs, and resumes afterwards', async (t) => {
   const thread = await Thread.on(t);
   await thread.pass(BUDGET_MS + 2 * LOOK_MS, false);
   t.true(thread.pulse.stalledMs > BUDGET_MS);
@@ -173,7 +173,7 @@ test('the renewal thread stops renewing during a hang and resumes with the next 
   t.is(thread.keep(A).opcode, 'KEEP');
 });
 
-test('a pause of the entire process does not count as a hang', async (t) => {
+test('a pause of the entire process does not count as a main-thread hang', async (t) => {
   const thread = await Thread.on(t);
   await thread.pass(LOOK_MS);
   const { time } = thread.world;
@@ -183,7 +183,7 @@ test('a pause of the entire process does not count as a hang', async (t) => {
   t.true(thread.pulse.stalledMs <= BUDGET_MS / 2);
 });
 
-test('a hang is reported as soon as it exceeds the budget, also between two regular checks', async (t) => {
+test('the renewal thread reports a main-thread hang as soon as it exceeds hangBudgetMs', async (t) => {
   const thread = await Thread.on(t);
   await thread.world.pass(LOOK_MS / 4);
   thread.pulse.tick(thread.nowMs);

@@ -42,7 +42,7 @@ function startLoad(c: StoredCluster, kv: Client): () => Promise<{ code: string; 
 
 for (const [name, begin] of Object.entries(OUTAGES)) {
   scenario(
-    `R28: when ${name}, calls fail immediately without effect, and work again afterwards`,
+    `R28: when ${name}, calls fail immediately and have no effect until the cluster recovers`,
     STORED,
     async (t, c) => {
       const added = c.sim.addClient({ failFast: true });
@@ -123,7 +123,7 @@ for (const viaBalancer of [false, true]) {
 }
 
 scenario(
-  'R28: a write that was sent before the outage fails with KV_AMBIGUOUS before its timeout',
+  'R28: a write in flight when an outage starts fails with KV_AMBIGUOUS before its timeout',
   STORED,
   async (t, c) => {
     const added = c.sim.addClient({ failFast: true, timeoutMs: 60_000 });
@@ -150,7 +150,7 @@ scenario('without failFast, a call waits for its timeout, and its error names ev
 });
 
 scenario(
-  'adapters fail fast in an outage unless the client sets timeoutMs or failFast: false',
+  'library adapters fail fast in an outage unless the client sets timeoutMs or failFast: false',
   STORED,
   async (t, c) => {
     const options = [{}, { timeoutMs: 4000, failFast: true }, { timeoutMs: 4000 }, { failFast: false }];
@@ -218,7 +218,7 @@ scenario(
   },
 );
 
-scenario('R28: a release and a downgrade outlast an outage although the client fails fast', STORED, async (t, c) => {
+scenario('R28: with failFast, lock releases and downgrades still take effect after an outage', STORED, async (t, c) => {
   const added = c.sim.addClient({ failFast: true, leaseMs: 10_000 });
   const [released, downgraded] = [await added.client.lock('a'), await added.client.lock('b')];
   const end = await FULL_OUTAGES['the network drops all packets']?.(c, added);
@@ -234,7 +234,7 @@ scenario('R28: a release and a downgrade outlast an outage although the client f
 });
 
 scenario(
-  'R28: calls still fail immediately while restarted nodes wait for their store',
+  'R28: calls fail immediately while restarted nodes wait for their backing store',
   { store: SHARED_BEHIND },
   async (t, c) => {
     const kv = c.sim.addClient({ failFast: true }).client;
@@ -290,7 +290,7 @@ scenario('R28: a call succeeds as soon as a client that started offline emits `c
   await kv.client.put('key', 'value');
 });
 
-scenario('a long-idle client still reports connected when its connection state is first read', {}, async (t, c) => {
+scenario('a client that has been idle for a long time still reports that it is connected', {}, async (t, c) => {
   const kv = c.sim.addClient().client;
   await kv.get('key');
   await c.sleep(60_000);

@@ -9,7 +9,7 @@ import { A, B, C, ClientWorld } from '../support/world.ts';
 const D = '127.0.0.4:6234';
 const table = { version: 1, primaries: [0] };
 
-test('the client connects to a new member and disconnects from a removed one after its last reply', async (t) => {
+test('the client connects to nodes that join the cluster and disconnects from nodes that are removed', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [2] });
   const get = world.client.get('key');
   const ping = world.client.ping(C);
@@ -35,7 +35,7 @@ test('the client connects to a new member and disconnects from a removed one aft
   );
 });
 
-test('ping and status skip empty slots in the member list', async (t) => {
+test('ping() and status() skip vacant entries in the member list', async (t) => {
   const world = await ClientWorld.connected(table);
   await world.end(A).push({ version: 2, primaries: [0], members: [A, '', C] });
   const ping = world.client.ping();
@@ -108,7 +108,7 @@ test("after a reconnect, the client adopts the node's routing table only if it i
   t.is(world.end(B).only().opcode, 'GETK');
 });
 
-test('the client accepts a lower routing table version from a newly bootstrapped cluster', async (t) => {
+test('the client accepts a routing table with a lower version if the cluster has been recreated', async (t) => {
   const world = await ClientWorld.connected({ version: 900, primaries: [0] });
   for (const endpoint of [A, B, C]) await world.end(endpoint).break();
   await world.pass(1000);
@@ -118,7 +118,7 @@ test('the client accepts a lower routing table version from a newly bootstrapped
   t.is(world.end(B).only().opcode, 'GETK');
 });
 
-test('the client ignores an older routing table at first, even from the only reachable node', async (t) => {
+test('the client does not immediately adopt an older routing table from the only reachable node', async (t) => {
   const world = await ClientWorld.connected({ version: 900, primaries: [0] });
   for (const endpoint of [A, B, C]) await world.end(endpoint).break();
   await world.pass(1000);
@@ -128,7 +128,7 @@ test('the client ignores an older routing table at first, even from the only rea
   t.deepEqual(world.end(B).asked(), []);
 });
 
-test('the client accepts an older routing table if the nodes keep reporting it after a restore', async (t) => {
+test('the client adopts an older routing table if a node keeps reporting it, as after a restore', async (t) => {
   const world = await ClientWorld.connected({ version: 900, primaries: [0] });
   for (const endpoint of [A, B, C]) await world.end(endpoint).break();
   await world.pass(1000);
@@ -194,14 +194,14 @@ test('requests wait until the cluster is bootstrapped and are sent with its firs
   t.is(await get, null);
 });
 
-test("the replica check reports 'unknown' for a partition without a primary", async (t) => {
+test("the replica consistency check reports 'unknown' for a partition without a primary", async (t) => {
   const world = await ClientWorld.connected(table);
   await world.end(A).push({ version: 2, primaries: [0xffff] });
   const { first } = await world.startCheck();
   t.like((await first).value, { verdict: 'unknown', reason: 'the partition currently has no primary' });
 });
 
-test('the replica check restarts at the new primary after a redirect', async (t) => {
+test('the replica consistency check restarts at the new primary after a redirect', async (t) => {
   const world = await ClientWorld.connected(table);
   const { first: check } = await world.startCheck();
   await world.end(A).moved(world.end(A).only(), 1);
@@ -214,7 +214,7 @@ for (const [reads, flag] of [
   ['lease', 32],
   ['stale', 48],
 ] as const) {
-  test(`reads: '${reads}' sets its flag on get and scan requests, per client or per call`, async (t) => {
+  test(`reads: '${reads}' is sent with get and scan requests, whether it is set per client or per call`, async (t) => {
     const [plain, all] = [await ClientWorld.connected(table), await ClientWorld.connected(table, { reads })];
     void plain.client.get('key').catch(() => undefined);
     void plain.client.getEntry('other', { reads }).catch(() => undefined);
@@ -239,7 +239,7 @@ for (const [reads, flag] of [
   });
 }
 
-test('get rejects an unknown reads mode with KV_USAGE', async (t) => {
+test('get() rejects an unknown value of the `reads` option with KV_USAGE', async (t) => {
   const world = await ClientWorld.connected(table);
   await t.throwsAsync(world.client.get('key', { reads: 'dirty' as 'stale' }), { code: 'KV_USAGE' });
 });

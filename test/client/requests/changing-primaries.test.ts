@@ -234,7 +234,7 @@ test('a request fails with KV_NO_QUORUM if its partition has no primary by the d
   t.is(await get, 'KV_NO_QUORUM');
 });
 
-test('R24: a retry that gets no reply fails with KV_DEADLINE, with the previous error as its cause', async (t) => {
+test('R24: KV_DEADLINE for an unanswered retry has the error of the previous attempt as its cause', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const get = t.throwsAsync(world.client.get('key'), {
     code: 'KV_DEADLINE',
@@ -291,7 +291,7 @@ test('the client ignores a pushed routing table that is not newer than its own',
   t.deepEqual(world.end(B).asked(), []);
 });
 
-test('a pushed routing table triggers a waiting retry immediately', async (t) => {
+test('a request that is waiting to retry is resent as soon as a new routing table arrives', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const get = world.client.get('key');
   await world.rest();
@@ -327,7 +327,7 @@ test('retries are at most 100 ms apart for two seconds after a connection fails'
   t.true(later > 100 && later <= 300, `${later} ms`);
 });
 
-test('the client follows a redirect, and the next routing table overrides it', async (t) => {
+test('the client follows a redirect until it receives the next routing table', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const get = world.client.get('key');
   await world.rest();
@@ -459,7 +459,7 @@ test('R24: a queued lock request fails after timeoutMs if its session ends and c
   t.is(await wait, 'KV_NO_SESSION');
 });
 
-test('an unacknowledged session attach request is resent to the new primary', async (t) => {
+test('an unacknowledged request to open a session is resent to the new primary', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const put = world.client.put('key', 'value');
   await world.rest();
@@ -472,7 +472,7 @@ test('an unacknowledged session attach request is resent to the new primary', as
   t.is(await put, 3n);
 });
 
-test('an in-flight large value is resent to the new primary and dropped at the previous one', async (t) => {
+test('a partly sent large value is cancelled at the previous primary and resent to the new one', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const put = world.client.put('key', 'x'.repeat(100_000));
@@ -499,7 +499,7 @@ test('an in-flight large value is resent to the new primary and dropped at the p
   t.is(await put, 4n);
 });
 
-test('a digest request for a specific replica is not rerouted after a failover', async (t) => {
+test('a checksum request to a specific replica is not rerouted after a failover', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const { first: check } = await world.startCheck();
   const digest = [0, number(8, 5n), number(6, 1), new Uint8Array(32)];
@@ -527,7 +527,7 @@ for (const [title, body] of [
   ['that is truncated', number(4, 9)],
   ['whose primary is not a member', [number(4, 9), number(2, 1), number(2, 0), number(2, 0), number(2, 3)]],
 ] as const) {
-  test(`a pushed routing table ${title} closes only the connection to its sender`, async (t) => {
+  test(`the client disconnects only from the node that pushes a routing table ${title}`, async (t) => {
     const world = await ClientWorld.connected(primaryA);
     await world.end(C).say(op.TABL, 0, ...(Array.isArray(body) ? body : [body as Uint8Array]));
     t.true(world.end(C).channel.closed);
@@ -536,7 +536,7 @@ for (const [title, body] of [
   });
 }
 
-test('a session attach request that times out is retried until the deadline of the write', async (t) => {
+test('a write retries opening its session until its own deadline if the node does not reply', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] });
   const patient = world.client.put('key', 'v', { timeoutMs: 40_000 });
   const hasty = t.throwsAsync(world.client.put('other', 'v', { timeoutMs: 12_000 }), {

@@ -30,34 +30,38 @@ scenario('deletePrefix counts each key once across batches and a failover', {}, 
   t.deepEqual(await cluster.content(), {});
 });
 
-scenario('deletePrefix takes effect between the earlier and the later calls', { partitions: 4 }, async (t, cluster) => {
-  const kv = cluster.client;
-  for (const name of ['read', 'taken', 'counter', 'rewritten', 'cached', 'moved', 'idle'])
-    await kv.put(`a/{t}${name}`, '5');
-  await kv.get('a/{t}cached', { reads: 'cached' });
-  const writes = [
-    kv.put('a/large', 'v'.repeat(300_000)),
-    kv.atomic([
-      { put: '{t}other', value: 'v' },
-      { put: 'a/{t}new', value: 'v' },
-    ]),
-    kv.atomic([{ get: 'a/{t}read' }, { put: 'a/{t}reserved', value: 'v' }]),
-  ];
-  const results = [
-    kv.get('a/{t}read'),
-    kv.deletePrefix('a/'),
-    kv.get('a/{t}read'),
-    kv.get('a/{t}cached', { reads: 'cached' }),
-    kv.getAndDelete('a/{t}taken'),
-    kv.incr('a/{t}counter'),
-    kv.put('a/{t}rewritten', 'later', { ifAbsent: true }).then(() => 'stored'),
-    kv.transaction((tx) => tx.get('a/{t}moved')),
-    kv.get('a/\ud800').catch(({ code }) => code),
-  ];
-  await Promise.all(writes);
-  t.deepEqual(await Promise.all(results), ['5', 10, null, null, null, 1n, 'stored', null, 'KV_BAD_KEY']);
-  t.deepEqual(await cluster.content(), { '{t}other': 'v', 'a/{t}counter': '1', 'a/{t}rewritten': 'later' });
-});
+scenario(
+  "deletePrefix takes effect after the client's earlier calls and before its later ones",
+  { partitions: 4 },
+  async (t, cluster) => {
+    const kv = cluster.client;
+    for (const name of ['read', 'taken', 'counter', 'rewritten', 'cached', 'moved', 'idle'])
+      await kv.put(`a/{t}${name}`, '5');
+    await kv.get('a/{t}cached', { reads: 'cached' });
+    const writes = [
+      kv.put('a/large', 'v'.repeat(300_000)),
+      kv.atomic([
+        { put: '{t}other', value: 'v' },
+        { put: 'a/{t}new', value: 'v' },
+      ]),
+      kv.atomic([{ get: 'a/{t}read' }, { put: 'a/{t}reserved', value: 'v' }]),
+    ];
+    const results = [
+      kv.get('a/{t}read'),
+      kv.deletePrefix('a/'),
+      kv.get('a/{t}read'),
+      kv.get('a/{t}cached', { reads: 'cached' }),
+      kv.getAndDelete('a/{t}taken'),
+      kv.incr('a/{t}counter'),
+      kv.put('a/{t}rewritten', 'later', { ifAbsent: true }).then(() => 'stored'),
+      kv.transaction((tx) => tx.get('a/{t}moved')),
+      kv.get('a/\ud800').catch(({ code }) => code),
+    ];
+    await Promise.all(writes);
+    t.deepEqual(await Promise.all(results), ['5', 10, null, null, null, 1n, 'stored', null, 'KV_BAD_KEY']);
+    t.deepEqual(await cluster.content(), { '{t}other': 'v', 'a/{t}counter': '1', 'a/{t}rewritten': 'later' });
+  },
+);
 
 scenario('overlapping prefix deletions and writes keep their order through a failover', {}, async (t, cluster) => {
   const kv = cluster.client;
@@ -77,7 +81,7 @@ scenario('overlapping prefix deletions and writes keep their order through a fai
 });
 
 scenario(
-  'clear deletes an earlier write that is still being validated, but not a later write',
+  'namespace.clear() deletes the value of an earlier put that is still being validated',
   {},
   async (t, cluster) => {
     const validate = (value: unknown): Promise<{ value: unknown }> => cluster.sleep(100).then(() => ({ value }));
@@ -87,7 +91,7 @@ scenario(
   },
 );
 
-scenario('locks and close do not wait for a running deletePrefix', {}, async (t, cluster) => {
+scenario('lock requests and close() do not wait for a running deletePrefix', {}, async (t, cluster) => {
   const { client: kv } = cluster.sim.addClient();
   await kv.batch(Array.from({ length: 3000 }, (_, index) => ({ put: `a/${index}`, value: 'v' })));
   const deleting = kv.deletePrefix('a/').catch(({ code }) => code);

@@ -62,7 +62,7 @@ test('getAndDelete does not delete a value that the codec cannot decode', async 
   t.is(await kv.get('text'), 'no json');
 });
 
-test('L9: getAndDelete with a stale fence fails with KV_FENCED, even for a missing key', async (t) => {
+test('L9: getAndDelete with a stale fencing token fails with KV_FENCED, even for a missing key', async (t) => {
   const lock = await kv.lock('{job}');
   await kv.put('{job}.a', '1');
   const former = { key: '{job}', token: lock.token };

@@ -52,7 +52,7 @@ async function errorOf(t: ExecutionContext, world: ClientWorld, request: Promise
   return outcome as KeyvalError;
 }
 
-test('a scan page with fewer entries than announced fails with KV_BAD_FRAME', async (t) => {
+test('scan() fails with KV_BAD_FRAME if a page has fewer entries than its header declares', async (t) => {
   const world = await connected();
   const entries = world.client.scan()[Symbol.asyncIterator]();
   const first = entries.next();
@@ -62,7 +62,7 @@ test('a scan page with fewer entries than announced fails with KV_BAD_FRAME', as
   t.is((await errorOf(t, world, first)).code, 'KV_BAD_FRAME');
 });
 
-test('a get that receives a WAIT reply fails with KV_BAD_FRAME', async (t) => {
+test('get() fails with KV_BAD_FRAME if the node replies as if it had queued a lock request', async (t) => {
   const world = await connected();
   const get = world.client.get('key');
   await world.rest();
@@ -71,12 +71,12 @@ test('a get that receives a WAIT reply fails with KV_BAD_FRAME', async (t) => {
 });
 
 for (const [title, reply] of [
-  ['an echo', frame(op.PONG, 1)],
+  ['a ping reply', frame(op.PONG, 1)],
   ['a value', frame(op.GOTK, 1, 1, number(8, 1), number(6, 0), 'value')],
   ['an opcode of zeros', frame(0, 1)],
-  ['half a revision', frame(op.DONE, 1, 1, number(4, 1))],
+  ['a truncated revision number', frame(op.DONE, 1, 1, number(4, 1))],
 ] as const) {
-  test(`a write fails with a KeyvalError if the reply to its session attach request is ${title}`, async (t) => {
+  test(`a write fails with a KeyvalError if the request to open its session is answered with ${title}`, async (t) => {
     const world = await connected();
     const put = world.client.put('key', 'value');
     await world.rest();
@@ -85,7 +85,7 @@ for (const [title, reply] of [
   });
 }
 
-test('incr fails with KV_AMBIGUOUS if its reply lacks the sum', async (t) => {
+test('incr() fails with KV_AMBIGUOUS if the reply lacks the new value', async (t) => {
   const world = await connected();
   const sum = world.client.incr('n');
   await world.rest();
@@ -153,7 +153,7 @@ for (const [title, ask, opcode, length] of replies) {
   });
 }
 
-test('a load reply with fewer failures than announced fails with KV_BAD_FRAME', async (t) => {
+test('load() fails with KV_BAD_FRAME if the reply lists fewer failures than its header declares', async (t) => {
   const world = await connected();
   const asked = world.client.load('{"key":"a","value":"b"}');
   asked.catch(() => undefined);

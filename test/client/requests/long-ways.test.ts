@@ -47,7 +47,7 @@ class FarNode {
   }
 }
 
-test('a lock with a 100 ms lease is acquired and renewed over an 80 ms round trip', async (t) => {
+test('a lock with a 100 ms lease can be acquired and renewed when the round-trip time is 80 ms', async (t) => {
   const node = await FarNode.at(80);
   let lock: Lock | null = null;
   void node.world.client.lock('job').then((taken) => {
@@ -61,7 +61,7 @@ test('a lock with a 100 ms lease is acquired and renewed over an 80 ms round tri
   t.false(held?.signal.aborted);
 });
 
-test('lock fails and suggests a higher leaseMs if the round trip exceeds the lease', async (t) => {
+test('lock() fails and suggests a higher leaseMs if the round-trip time exceeds the lease', async (t) => {
   const node = await FarNode.at(120);
   const refused = t.throwsAsync(node.world.client.lock('job'), { code: 'KV_LOCK_LOST' });
   await node.pass(500);

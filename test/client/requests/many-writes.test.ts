@@ -5,7 +5,7 @@ import { connect, startNode } from '../../../src/index.ts';
 import { UNANSWERED_WRITES_MAX } from '../../../src/protocol/limits.ts';
 import { RECORDS_MAX } from '../../../src/replication/outcomes.ts';
 
-test('R22: the client has no more unacknowledged writes per partition than a node can deduplicate', (t) => {
+test('R22: the client limits its in-flight writes per partition to the number that a node can deduplicate', (t) => {
   t.is(UNANSWERED_WRITES_MAX, RECORDS_MAX);
   const told: number[] = [];
   const attachment = new Attachment(7, (partition) => told.push(partition));

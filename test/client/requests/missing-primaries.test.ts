@@ -1,21 +1,25 @@
 /** The advice that a client gives when a partition has no primary after a restart of all nodes. */
 import { SHARED_BEHIND, scenario } from '../../node/support/stored-cluster.ts';
 
-scenario('without a store, the error for a lost partition names the command that restarts it', {}, async (t, c) => {
-  const clients = [c.sim.addClient().client, c.sim.addClient({ failFast: true }).client];
-  await Promise.all(clients.map((kv) => kv.put('key', '')));
-  await c.stop();
-  c.boot();
-  await c.sleep(10_000);
-  for (const kv of clients) {
-    await t.throwsAsync(kv.put('key', ''), { code: 'KV_NO_QUORUM' });
-    await c.sleep(10);
-    await t.throwsAsync(kv.put('key', ''), { code: 'KV_NO_QUORUM', message: /is lost .*settings on-loss=empty/ });
-  }
-});
+scenario(
+  'without a backing store, the error for a lost partition names the command that restarts it',
+  {},
+  async (t, c) => {
+    const clients = [c.sim.addClient().client, c.sim.addClient({ failFast: true }).client];
+    await Promise.all(clients.map((kv) => kv.put('key', '')));
+    await c.stop();
+    c.boot();
+    await c.sleep(10_000);
+    for (const kv of clients) {
+      await t.throwsAsync(kv.put('key', ''), { code: 'KV_NO_QUORUM' });
+      await c.sleep(10);
+      await t.throwsAsync(kv.put('key', ''), { code: 'KV_NO_QUORUM', message: /is lost .*settings on-loss=empty/ });
+    }
+  },
+);
 
 scenario(
-  'with a store, the error for a partition without a primary never advises emptying it',
+  'with a backing store, the error for a partition without a primary never advises emptying it',
   { store: SHARED_BEHIND },
   async (t, c) => {
     const kv = c.sim.addClient().client;

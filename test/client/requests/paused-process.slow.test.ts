@@ -13,48 +13,54 @@ for (const kind of ['frozen', 'asleep'] as const) {
       const title = `client ${kind} for ${pauseMs} ms (other faults: ${faults.join(', ') || 'none'})`;
       for (const issued of ['before', 'around', 'after'] as const) {
         const ownSeed = ++seed;
-        test.serial(`${title}: increments issued ${issued} the pause count once, in order`, async (t) => {
-          const scene = await PausedClient.start(t, ownSeed);
-          const { kv, other } = scene;
-          await scene.settle(kv.incr('n'));
-          if (faults.includes('failover')) await scene.failPrimaryOf('n');
-          if (faults.includes('drop')) scene.dropConnections();
-          const calls = { before: 2, around: 1, after: 0 }[issued];
-          const increments = Array.from({ length: calls }, () => kv.incr('n'));
-          await scene.pause(kind, pauseMs);
-          while (increments.length < 2) increments.push(kv.incr('n'));
-          t.deepEqual(await scene.settle(Promise.all(increments)), [2n, 3n]);
-          await scene.pass(3000);
-          t.is(await scene.settle(other.incr('n', 0)), 3n);
-        });
+        test.serial(
+          `${title}: increments issued ${issued} a process pause are applied once and in order`,
+          async (t) => {
+            const scene = await PausedClient.start(t, ownSeed);
+            const { kv, other } = scene;
+            await scene.settle(kv.incr('n'));
+            if (faults.includes('failover')) await scene.failPrimaryOf('n');
+            if (faults.includes('drop')) scene.dropConnections();
+            const calls = { before: 2, around: 1, after: 0 }[issued];
+            const increments = Array.from({ length: calls }, () => kv.incr('n'));
+            await scene.pause(kind, pauseMs);
+            while (increments.length < 2) increments.push(kv.incr('n'));
+            t.deepEqual(await scene.settle(Promise.all(increments)), [2n, 3n]);
+            await scene.pass(3000);
+            t.is(await scene.settle(other.incr('n', 0)), 3n);
+          },
+        );
       }
     }
   }
 
-  test.serial(`all calls work after the client was ${kind} beyond its lease and lost its connections`, async (t) => {
-    const scene = await PausedClient.start(t, 100);
-    const { kv, other } = scene;
-    const revision = await scene.settle(kv.put('{a}swap', 'old'));
-    const lost = await scene.settle(kv.lock('{a}lost'));
-    scene.dropConnections();
-    await scene.pause(kind, EXPIRING_MS);
-    const large = 'x'.repeat(INLINE_VALUE_BYTES_MAX + 1);
-    const [read, swap, , batch, lock] = await scene.settle(
-      Promise.all([
-        kv.get('{a}absent'),
-        kv.cas('{a}swap', revision, 'new'),
-        kv.put('{a}large', large),
-        kv.batch([{ incr: '{a}n' }, { incr: 'elsewhere' }]),
-        kv.lock('{a}next'),
-      ]),
-    );
-    const one = { ok: true, value: 1n };
-    t.deepEqual([read, swap.ok, batch, lock.held], [null, true, [one, one], true]);
-    t.deepEqual([lost.held, lost.signal.reason.code], [false, 'KV_LOCK_LOST']);
-    t.true((await scene.settle(other.get('{a}large'))) === large);
-    t.not(await scene.settle(other.tryLock('{a}lost')), null);
-    t.is(await scene.settle(other.tryLock('{a}next')), null);
-  });
+  test.serial(
+    `a client works again after being ${kind} for longer than its lease and losing its connections`,
+    async (t) => {
+      const scene = await PausedClient.start(t, 100);
+      const { kv, other } = scene;
+      const revision = await scene.settle(kv.put('{a}swap', 'old'));
+      const lost = await scene.settle(kv.lock('{a}lost'));
+      scene.dropConnections();
+      await scene.pause(kind, EXPIRING_MS);
+      const large = 'x'.repeat(INLINE_VALUE_BYTES_MAX + 1);
+      const [read, swap, , batch, lock] = await scene.settle(
+        Promise.all([
+          kv.get('{a}absent'),
+          kv.cas('{a}swap', revision, 'new'),
+          kv.put('{a}large', large),
+          kv.batch([{ incr: '{a}n' }, { incr: 'elsewhere' }]),
+          kv.lock('{a}next'),
+        ]),
+      );
+      const one = { ok: true, value: 1n };
+      t.deepEqual([read, swap.ok, batch, lock.held], [null, true, [one, one], true]);
+      t.deepEqual([lost.held, lost.signal.reason.code], [false, 'KV_LOCK_LOST']);
+      t.true((await scene.settle(other.get('{a}large'))) === large);
+      t.not(await scene.settle(other.tryLock('{a}lost')), null);
+      t.is(await scene.settle(other.tryLock('{a}next')), null);
+    },
+  );
 
   test.serial(
     `a lock survives if the client is ${kind} for less than its lease and loses its connections`,
@@ -81,7 +87,7 @@ test.serial('calls succeed if their replies arrived while the process was paused
   t.is(await scene.settle(kv.incr('{a}n')), 3n);
 });
 
-test.serial('getAndDelete completes if a pause separates its two round trips', async (t) => {
+test.serial('getAndDelete completes if the process pauses between its read and its delete', async (t) => {
   const scene = await PausedClient.start(t, 107);
   await scene.settle(scene.kv.put('k', 'v'));
   const taken = scene.kv.getAndDelete('k');
@@ -91,7 +97,7 @@ test.serial('getAndDelete completes if a pause separates its two round trips', a
   t.is(await scene.settle(scene.other.get('k')), null);
 });
 
-test.serial('a wait for a lock continues in a new session after a pause', async (t) => {
+test.serial('a waiting lock request continues in a new session after a process pause', async (t) => {
   const scene = await PausedClient.start(t, 103);
   const held = await scene.settle(scene.other.lock('k'));
   const waiting = scene.kv.lock('k');

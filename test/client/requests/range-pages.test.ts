@@ -114,18 +114,18 @@ function agreesWithModel(key: fc.Arbitrary<string>, keysMax: number): fc.IAsyncP
   });
 }
 
-test('a range agrees with a sorted array while keys change between pages and partitions are skipped', async (t) => {
+test('range() returns keys in sorted order while keys change between pages', async (t) => {
   await t.notThrowsAsync(fc.assert(agreesWithModel(text, 150), { seed: 1, numRuns: 150 }));
 });
 
-test('a range resumes after keys of up to 65,535 bytes that share a long prefix', async (t) => {
+test('range() pages correctly through keys of up to 65,535 bytes that share a long prefix', async (t) => {
   const long = fc.tuple(fc.constantFrom(0, 20_000, 65_535), text).map(([length, end]) => end.padStart(length, 'a'));
   await t.notThrowsAsync(fc.assert(agreesWithModel(long, 20), { seed: 2, numRuns: 8 }));
 });
 
 const NUMBERED = Array.from({ length: 8000 }, (_, number) => `key:${String(number).padStart(5, '0')}`);
 
-test('a range with few matching keys takes one request per primary', async (t) => {
+test('range() sends only one request to each primary if few keys match', async (t) => {
   const cluster = new Cluster(32, 3, NUMBERED);
   t.deepEqual(await cluster.list({ prefix: 'key:0012' }), NUMBERED.slice(120, 130));
   t.like(cluster, { requests: 3, entriesSent: 10 });
@@ -149,7 +149,7 @@ test('a range queries only one partition if its prefix or bounds contain a compl
   t.deepEqual(await cluster.list({ prefix: 'a{}' }), ['a{}1']);
 });
 
-test('a range fails if the number of partitions changes', async (t) => {
+test('range() fails if the number of partitions changes while it runs', async (t) => {
   const cluster = new Cluster(4, 1, NUMBERED);
   const shrink = (): void => {
     cluster.partitions = 2;

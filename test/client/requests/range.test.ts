@@ -100,7 +100,7 @@ for (const reverse of [false, true]) {
 }
 
 scenario(
-  'a range resumes after all nodes restart from the store',
+  'range() resumes after all nodes restart from the backing store',
   { ...PARTITIONS, store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c.client);
@@ -109,12 +109,16 @@ scenario(
   },
 );
 
-scenario('a range on old nodes continues on upgraded ones', { ...PARTITIONS, isUpgraded: true }, async (t, c) => {
-  // The fallback returns about 2 MiB at a time, so these values need a second pass.
-  for (const key of KEYS) await c.client.put(key, 'x'.repeat(50_000));
-  t.deepEqual(await keysOf(c.client.range({ reverse: true })), KEYS.toReversed());
-  t.deepEqual(await listAround(c.client, {}, () => c.roll(null)), KEYS);
-});
+scenario(
+  'range() continues through a rolling upgrade of the nodes',
+  { ...PARTITIONS, isUpgraded: true },
+  async (t, c) => {
+    // The fallback returns about 2 MiB at a time, so these values need a second pass.
+    for (const key of KEYS) await c.client.put(key, 'x'.repeat(50_000));
+    t.deepEqual(await keysOf(c.client.range({ reverse: true })), KEYS.toReversed());
+    t.deepEqual(await listAround(c.client, {}, () => c.roll(null)), KEYS);
+  },
+);
 
 scenario('R23: a range returns no expired key from any partition', PARTITIONS, async (t, c) => {
   const isSecondHalf = async (key: string): Promise<boolean> => (await c.client.locate(key)).partition >= 4;
@@ -133,7 +137,7 @@ scenario('R23: a range returns no expired key from any partition', PARTITIONS, a
 });
 
 scenario(
-  'S11: a range waits for the store in every partition',
+  'S11: range() waits until the backing store has persisted pending writes, whatever their partition',
   { ...PARTITIONS, store: LOCAL_THROUGH },
   async (t, c) => {
     t.not((await c.client.locate('a')).partition, 0);
@@ -149,7 +153,7 @@ scenario(
 );
 
 scenario(
-  'R10: a range with strict reads verifies that the primary of each partition is current',
+  "R10: range() with reads: 'strict' verifies that each partition's primary is still the primary",
   PARTITIONS,
   async (t, c) => {
     const rounds = (): number => c.seats.reduce((sum, { node }) => sum + (node?.dataPlane.strictReads.rounds ?? 0), 0);

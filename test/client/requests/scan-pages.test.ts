@@ -148,7 +148,7 @@ test('a scan returns each unchanged key exactly once despite writes and failover
   );
 });
 
-test('a node rejects a scan cursor that it did not issue in its current epoch', (t) => {
+test('a node rejects a scan cursor that it did not issue during its current term as primary', (t) => {
   const partition = new Partition([false, false, false]);
   for (let index = 0; index < LASTING; index += 1) partition.put(`lasting-${index}`);
   const { cursor } = partition.read(0, 10);

@@ -49,7 +49,7 @@ test('R22: lowestUnacknowledged is correct for any order of acknowledgements', (
   fc.assert(run);
 });
 
-test('attaching a session again resets its sequence numbers to 1', (t) => {
+test('reopening a session on a partition resets its sequence numbers to 1', (t) => {
   const attachment = new Attachment();
   pass(attachment, 5);
   attachment.takeSequence();
@@ -63,7 +63,7 @@ test('attaching a session again resets its sequence numbers to 1', (t) => {
   t.is(attachment.lowestUnacknowledged, 12);
 });
 
-test('Attachment.is() matches only the log position at which the session was attached', (t) => {
+test('Attachment.is() identifies a session on a partition by the log position at which it was opened', (t) => {
   const attachment = new Attachment();
   t.false(attachment.is(0, 0));
   attachment.attaching = true;
@@ -78,7 +78,7 @@ test('Attachment.is() matches only the log position at which the session was att
   t.is(attachment.leaseUntilMs, 0);
 });
 
-test('a session has a random ID and tracks the partitions to which it is attached', (t) => {
+test('a session has a random ID and tracks the partitions on which it is open', (t) => {
   const random = { u32: () => 0, fill: (target: Uint8Array) => target.fill(0xab) };
   const owner = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
   const session = new Session(10_000, random, owner);

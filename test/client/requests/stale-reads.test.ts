@@ -66,7 +66,7 @@ test('R13: a stale read of a missing key returns null, and a normal read has no 
   t.is((await fresh)?.staleMs, null);
 });
 
-test('a stale read of a chunked value returns the complete value and its age', async (t) => {
+test('a stale read of a value sent in several chunks returns the complete value and its age', async (t) => {
   const world = await ClientWorld.connected(table);
   const entry = world.client.getEntry('key', { reads: 'stale' });
   await world.rest();
@@ -124,7 +124,7 @@ test('R13: a stale read is redirected to the primary by a node that has no repli
   t.is(await get, 'value');
 });
 
-test('a stale read needs no primary', async (t) => {
+test('a stale read succeeds while the partition has no primary', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [NONE] });
   const get = world.client.get('key', { reads: 'stale' });
   await world.rest();
@@ -132,7 +132,7 @@ test('a stale read needs no primary', async (t) => {
   t.is(await get, 'value');
 });
 
-test('R13: a stale read retries on another node if the first is silent, and ignores the late reply', async (t) => {
+test('R13: a stale read is retried on another node if the first node does not reply', async (t) => {
   const world = await ClientWorld.connected(table);
   const get = world.client.getEntry('key', { reads: 'stale' });
   await world.rest();
@@ -145,7 +145,7 @@ test('R13: a stale read retries on another node if the first is silent, and igno
   t.is((await get)?.staleMs, 2);
 });
 
-test('the client disconnects from a node that sends a stale reply to a normal read', async (t) => {
+test('the client disconnects from a node that returns stale data for a read that did not allow it', async (t) => {
   const world = await ClientWorld.connected(table);
   void world.client.get('key').catch(() => undefined);
   await world.rest();

@@ -35,7 +35,7 @@ async function reading() {
   return { world, flow, all };
 }
 
-test('a slow reader pauses the connection, and a streamed read times out if the node then stalls', async (t) => {
+test('a streamed read times out if the node stalls after backpressure has ended', async (t) => {
   const { world, flow, all } = await reading();
   t.deepEqual(flow, ['pause']);
   const failing = t.throwsAsync(all(), { code: 'KV_DEADLINE' });
@@ -95,7 +95,7 @@ test('a streamed write does not time out while it waits for its source', async (
   t.is(await result, 9n);
 });
 
-test('a streamed write whose source fails drops the staged chunks and writes nothing', async (t) => {
+test('a streamed write discards the chunks already sent if its source stream fails', async (t) => {
   const { world, node, last, result } = await writing();
   last.reject(new KeyvalError('KV_ABORTED', 'gone'));
   await world.rest();

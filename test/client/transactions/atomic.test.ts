@@ -51,7 +51,7 @@ test.serial('a failing atomic call writes nothing and reports the index of the f
   t.deepEqual(await kv.getMany(['{none}/before', '{none}/count', '{none}/missing']), [null, '5', null]);
 });
 
-test.serial('gets in an atomic call return the values from before its writes', async (t) => {
+test.serial("a get inside atomic() returns the value from before that call's writes", async (t) => {
   const revision = await kv.put('{get}/a', 'old');
   const gets = [{ get: '{get}/a' }, { get: '{get}/b' }, { get: '{get}/a' }];
   const read = await kv.atomic([...gets, { check: '{get}/a', revision }]);
@@ -63,7 +63,7 @@ test.serial('gets in an atomic call return the values from before its writes', a
   t.is(await kv.get('{get}/a'), 'new');
 });
 
-test.serial('atomic treats an expired key as missing', async (t) => {
+test.serial('atomic() treats an expired key as missing', async (t) => {
   const keys = ['{ttl}/a', '{ttl}/b', '{ttl}/c'];
   await kv.atomic(keys.map((put) => ({ put, value: '7', ttlMs: 1 })));
   await delay(3);
@@ -71,23 +71,20 @@ test.serial('atomic treats an expired key as missing', async (t) => {
   t.is((await kv.atomic([{ check: '{ttl}/b', exists: false }, { incr: '{ttl}/c' }])).sum, 1n);
 });
 
-test.serial(
-  'atomic rejects keys with different hash tags, even in the same partition, and suggests a fix',
-  async (t) => {
-    const message = /but 'a' and 'b' do not; use keys such as '\{app\}\/a' and '\{app\}\/b'$/;
-    await t.throwsAsync(kv.atomic([{ delete: 'a' }, { delete: 'b' }]), { code: 'KV_CROSS_PARTITION', message });
-    await t.throwsAsync(kv.atomic([{ get: '{u}/a' }, { delete: 'x/{v}' }]), {
-      message: /'\{u\}\/a' and 'x\/\{u\}\/v'$/,
-    });
-    const { partition } = await kv.locate('k0');
-    let other = 1;
-    while ((await kv.locate(`k${other}`)).partition !== partition) other += 1;
-    await t.throwsAsync(kv.atomic([{ delete: 'k0' }, { delete: `k${other}` }]), { code: 'KV_CROSS_PARTITION' });
-    await t.notThrowsAsync(kv.atomic([{ delete: 'grüße' }, { delete: Buffer.from('x{grüße}') }]));
-  },
-);
+test.serial('atomic() rejects keys with different hash tags, even if they are in the same partition', async (t) => {
+  const message = /but 'a' and 'b' do not; use keys such as '\{app\}\/a' and '\{app\}\/b'$/;
+  await t.throwsAsync(kv.atomic([{ delete: 'a' }, { delete: 'b' }]), { code: 'KV_CROSS_PARTITION', message });
+  await t.throwsAsync(kv.atomic([{ get: '{u}/a' }, { delete: 'x/{v}' }]), {
+    message: /'\{u\}\/a' and 'x\/\{u\}\/v'$/,
+  });
+  const { partition } = await kv.locate('k0');
+  let other = 1;
+  while ((await kv.locate(`k${other}`)).partition !== partition) other += 1;
+  await t.throwsAsync(kv.atomic([{ delete: 'k0' }, { delete: `k${other}` }]), { code: 'KV_CROSS_PARTITION' });
+  await t.notThrowsAsync(kv.atomic([{ delete: 'grüße' }, { delete: Buffer.from('x{grüße}') }]));
+});
 
-test.serial('atomic needs no hash tags in a cluster with one partition', async (t) => {
+test.serial('atomic() needs no hash tags in a cluster with one partition', async (t) => {
   await using single = await (await readyNode(t, { partitions: 1 })).client();
   await single.atomic([
     { put: 'a', value: '1' },
@@ -120,7 +117,7 @@ test.serial('invalid and oversized transactions are rejected before anything is 
   t.deepEqual(await Array.fromAsync(kv.scan({ prefix: '{bad}' })), []);
 });
 
-test.serial('a transaction at the limits commits, and can be read back in one call', async (t) => {
+test.serial('a transaction with 128 checks and 128 writes commits and can be read back in one call', async (t) => {
   const keys = Array.from({ length: 128 }, (_, index) => `{big}/${index}`);
   const values = keys.map((_, index) => `${index}`.padEnd(index < 15 ? 65_536 : 10, '.'));
   const checks = keys.map((check) => ({ check, exists: false }));
@@ -130,7 +127,7 @@ test.serial('a transaction at the limits commits, and can be read back in one ca
   await t.throwsAsync(kv.atomic([{ get: '{big}/large' }]), { code: 'KV_TOO_LARGE', message: /'\{big\}\/large'/ });
 });
 
-test.serial('an atomic call with a stale fence fails with KV_FENCED and writes nothing', async (t) => {
+test.serial('atomic() with a stale fencing token fails with KV_FENCED and writes nothing', async (t) => {
   const lock = await kv.lock('{fence}');
   const operations = [{ incr: '{fence}/a' }, { incr: '{fence}/b' }];
   await kv.atomic(operations, { fence: lock });
@@ -141,7 +138,7 @@ test.serial('an atomic call with a stale fence fails with KV_FENCED and writes n
   t.deepEqual(await kv.getMany(['{fence}/a', '{fence}/b']), ['1', '1']);
 });
 
-test.serial('a client with a near cache reads its own transaction', async (t) => {
+test.serial('a client with a local cache reads the values that its own transaction wrote', async (t) => {
   await using cached = await connect((await readyNode(t)).address, { reads: 'cached', nearCache: true });
   await cached.put('{c}/b', '0');
   for (let round = 1; round <= 5; round += 1) {
@@ -152,7 +149,7 @@ test.serial('a client with a near cache reads its own transaction', async (t) =>
 });
 
 test.serial(
-  'a node that is out of memory rejects an atomic call with puts, but accepts one that only deletes',
+  'a node at its memory limit accepts an atomic() call that only deletes, but not one with puts',
   async (t) => {
     await using full = await (await readyNode(t, { maxMemoryBytes: 4 * 1024 * 1024, partitions: 1 })).client();
     const value = 'x'.repeat(30_000);
@@ -172,7 +169,7 @@ test.serial(
   },
 );
 
-test.serial('the keys suggested by KV_CROSS_PARTITION retain their original prefix', async (t) => {
+test.serial('a KV_CROSS_PARTITION error suggests key names that preserve the original prefix', async (t) => {
   for (const [first, second, hint] of [
     ['shop/a', 'shop/b', "'shop/{app}/a' and 'shop/{app}/b'"],
     ['shop:eu:a1', 'shop:eu:a2', "'shop:eu:{app}:a1' and 'shop:eu:{app}:a2'"],
@@ -185,28 +182,25 @@ test.serial('the keys suggested by KV_CROSS_PARTITION retain their original pref
   }
 });
 
-test.serial('atomic errors name the unknown fields or the exceeded bounds of an operation', async (t) => {
+test.serial('an error for an invalid atomic() operation names the unknown field or the exceeded limit', async (t) => {
   await t.throwsAsync(kv.atomic([{ set: 'a', value: '1' } as never]), { message: /got the fields 'set', 'value'$/ });
   await t.throwsAsync(kv.atomic([{ incr: 'range', by: -3, min: -2, max: 5 }]), {
     message: /range \(min -2, max 5\) after adding -3/,
   });
 });
 
-test.serial(
-  'if atomic() times out because a key that it reads keeps changing, the error suggests removing the get',
-  async (t) => {
-    await kv.put('contended', '0');
-    const decode = (): string => {
-      // This is sent between the read and the commit, and its timeout is too short for a guard to delay it.
-      client.incr('contended', 1, { timeoutMs: 700 }).catch(() => undefined);
-      return '';
-    };
-    const codec = { encode: (text: string) => Buffer.from(text), decode };
-    await using client: Client = await connect((await file.node()).address, { codec });
-    // This lets the increments overtake the call, like those of another client.
-    client.dispatcher.order.isEnabled = false;
-    const run = client.atomic([{ get: 'contended' }, { incr: 'contended' }], { timeoutMs: 1000 });
-    const error = await t.throwsAsync(run, { code: 'KV_CONFLICT', message: /remove the get/ });
-    t.false('index' in error);
-  },
-);
+test.serial('atomic() suggests removing a get if it times out because that key keeps changing', async (t) => {
+  await kv.put('contended', '0');
+  const decode = (): string => {
+    // This is sent between the read and the commit, and its timeout is too short for a guard to delay it.
+    client.incr('contended', 1, { timeoutMs: 700 }).catch(() => undefined);
+    return '';
+  };
+  const codec = { encode: (text: string) => Buffer.from(text), decode };
+  await using client: Client = await connect((await file.node()).address, { codec });
+  // This lets the increments overtake the call, like those of another client.
+  client.dispatcher.order.isEnabled = false;
+  const run = client.atomic([{ get: 'contended' }, { incr: 'contended' }], { timeoutMs: 1000 });
+  const error = await t.throwsAsync(run, { code: 'KV_CONFLICT', message: /remove the get/ });
+  t.false('index' in error);
+});

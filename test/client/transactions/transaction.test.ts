@@ -8,7 +8,7 @@ test.before(async () => {
   kv = await file.client();
 });
 
-test.serial('concurrent transfers preserve the total balance, and every callback sees that total', async (t) => {
+test.serial('concurrent transfer transactions always see and preserve the same total balance', async (t) => {
   const accounts = ['{bank}/a', '{bank}/b', '{bank}/c'];
   await kv.atomic(accounts.map((put) => ({ put, value: '100' })));
   const totals = new Set<number>();
@@ -55,7 +55,7 @@ test.serial('a transaction restarts its callback if the keys change between two 
   t.deepEqual([runs, seen], [2, [['1', '1', null]]]);
 });
 
-test.serial('a callback that catches the conflict is still run again', async (t) => {
+test.serial('a transaction is retried after a conflict even if its callback catches the conflict error', async (t) => {
   let runs = 0;
   await kv.transaction(async (tx) => {
     await tx.get('{catch}/a');
@@ -105,7 +105,7 @@ test.serial('tx cannot be used after its callback has returned', async (t) => {
   await t.throwsAsync(kv.transaction([] as never), { code: 'KV_USAGE', message: /requires a function/ });
 });
 
-test.serial('too many writes or a different hash tag fail the entire transaction', async (t) => {
+test.serial('a transaction fails entirely if it has too many writes or mixes hash tags', async (t) => {
   const tooMany = kv.transaction((tx) => {
     for (let index = 0; index < 128; index += 1) tx.put(`{many}/${index}`, '');
     t.throws(() => tx.put('{many}/last', ''), { code: 'KV_TOO_LARGE' });
@@ -126,7 +126,7 @@ test.serial('tx methods reject extra options instead of silently ignoring a cond
   t.is(await kv.get('{extra}'), 'kept');
 });
 
-test.serial('an abort ends a transaction whose callback hangs, and nothing commits later', async (t) => {
+test.serial('aborting a transaction whose callback hangs ends it without a commit', async (t) => {
   const aborter = new AbortController();
   const gate = Promise.withResolvers<void>();
   let handle!: Transaction;

@@ -104,7 +104,7 @@ for (const count of [1, 8]) {
 }
 
 scenario(
-  'queued transactions may exceed the default timeout while others commit, but not an explicit one',
+  'a transaction queued behind others that commit times out only if timeoutMs is set explicitly',
   {},
   async (t, c) => {
     const body: Body = (tx) => increment(tx).then(() => c.sleep(100));
@@ -122,7 +122,7 @@ scenario('queued transactions end soon after all nodes have failed', {}, async (
   t.true((await msOf(c, () => Promise.allSettled(calls))) < 12_000);
 });
 
-scenario('transfers between overlapping pairs of keys need at most 3 runs each', {}, async (t, c) => {
+scenario('transfer transactions on overlapping pairs of keys need at most 3 attempts each', {}, async (t, c) => {
   const keys = Array.from({ length: 7 }, (_, index) => `{t}/${index}`);
   const runs = await burst(await clientsOf(c, 8), 600, async (tx, index) => {
     const from = index % 7;
@@ -135,7 +135,7 @@ scenario('transfers between overlapping pairs of keys need at most 3 runs each',
   t.true(runs <= 3, `${runs} runs per commit`);
 });
 
-scenario('transactions that share only a key that never changes do not wait for each other', {}, async (t, c) => {
+scenario('transactions do not wait for each other if their only common key never changes', {}, async (t, c) => {
   const clients = await clientsOf(c, 2);
   const body: Body = async (tx, index) => {
     await tx.get('{t}/settings');
@@ -196,7 +196,7 @@ scenario('a slow transaction that reads many keys finishes despite continuous wr
 for (const isSameClient of [false, true]) {
   const whose = isSameClient ? 'its own' : 'another';
   scenario(
-    `a transaction with dependent reads finishes although ${whose} client keeps overwriting the keys`,
+    `a transaction that follows a pointer key finishes although ${whose} client keeps overwriting it`,
     {},
     async (t, c) => {
       const [reader, other] = (await clientsOf(c, 2)) as [Client, Client];
@@ -249,7 +249,7 @@ scenario(
   },
 );
 
-scenario('a retried transaction never mixes older prefetched values with newer ones', {}, async (t, c) => {
+scenario('a retried transaction never sees a mix of old and new values', {}, async (t, c) => {
   let runs = 0;
   const [c1, b] = await c.client.transaction(async (tx) => {
     runs += 1;
@@ -262,7 +262,7 @@ scenario('a retried transaction never mixes older prefetched values with newer o
 });
 
 scenario(
-  'a retried transaction is not failed by a key that only its earlier attempt read',
+  'a retried transaction ignores changes to a key that only its earlier attempt read',
   { partitions: 4 },
   async (t, c) => {
     const grow = async (tx: Transaction): Promise<void> => {
@@ -390,22 +390,22 @@ for (const fault of ['killed', 'replaced by a hand-over']) {
 }
 
 for (const [where, setup] of Object.entries({
-  'with a store in through mode': { stores: THROUGH },
-  'through a relay': { viaBalancer: true },
+  'with a write-through store': { stores: THROUGH },
+  'through a load balancer': { viaBalancer: true },
 })) {
-  scenario(`contended transactions need at most 3 runs per commit ${where}`, setup, async (t, c) => {
+  scenario(`contended transactions need at most 3 attempts per commit ${where}`, setup, async (t, c) => {
     t.true((await burst(await clientsOf(c, 8), 100, (tx) => increment(tx), PATIENT)) <= 3);
     t.deepEqual(await c.client.getMany(PAIR), ['100', '100']);
   });
 }
 
-scenario('contended transactions with strict reads need at most 3 runs per commit', {}, async (t, c) => {
+scenario('contended transactions with strict reads need at most 3 attempts per commit', {}, async (t, c) => {
   const clients = Array.from({ length: 8 }, () => c.sim.addClient({ reads: 'strict' }).client);
   t.true((await burst(clients, 200, (tx) => increment(tx))) <= 3);
 });
 
 scenario(
-  'contended transactions that only delete keys commit on a node that is out of memory',
+  'contended transactions that only delete keys commit on a node at its memory limit',
   { memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     const clients = await clientsOf(c, 8);
@@ -440,23 +440,27 @@ scenario(
   },
 );
 
-scenario('a user who may only read cannot delay writers for long', { secret: Buffer.from('secret') }, async (t, c) => {
-  const readers = Array.from({ length: 4 }, () => logIn(c, 'reader'));
-  const stopWriting = repeat(1, () => c.client.incr('{t}/a').then(() => c.sleep(9)));
-  let reads = 0;
-  // Each run needs a new key, so only a guard lets it finish, and that guard lasts for most of a turn.
-  const slowRead = async (tx: Transaction): Promise<void> => {
-    const pointer = await tx.get('{t}/a');
-    await c.sleep(0.8 * TURN_MS);
-    await tx.get(`{t}/${pointer}/${c.sim.world.nowMs}`);
-    reads += 1;
-  };
-  const stopReading = repeat(8, (loop) => (readers[loop % 4] as Client).transaction(slowRead).catch(() => undefined));
-  await c.sleep(10_000);
-  const writes = await stopWriting();
-  await stopReading();
-  t.true(writes > 650 && reads > 0, `${writes} of about 1,000 writes, and ${reads} reads`);
-});
+scenario(
+  'the slow transactions of a read-only user cannot delay writers for long',
+  { secret: Buffer.from('secret') },
+  async (t, c) => {
+    const readers = Array.from({ length: 4 }, () => logIn(c, 'reader'));
+    const stopWriting = repeat(1, () => c.client.incr('{t}/a').then(() => c.sleep(9)));
+    let reads = 0;
+    // Each run needs a new key, so only a guard lets it finish, and that guard lasts for most of a turn.
+    const slowRead = async (tx: Transaction): Promise<void> => {
+      const pointer = await tx.get('{t}/a');
+      await c.sleep(0.8 * TURN_MS);
+      await tx.get(`{t}/${pointer}/${c.sim.world.nowMs}`);
+      reads += 1;
+    };
+    const stopReading = repeat(8, (loop) => (readers[loop % 4] as Client).transaction(slowRead).catch(() => undefined));
+    await c.sleep(10_000);
+    const writes = await stopWriting();
+    await stopReading();
+    t.true(writes > 650 && reads > 0, `${writes} of about 1,000 writes, and ${reads} reads`);
+  },
+);
 
 scenario('a large write does not overtake an earlier write that is waiting for a transaction', {}, async (t, c) => {
   const [reader, disturber, writer] = (await clientsOf(c, 3)) as [Client, Client, Client];
@@ -478,7 +482,7 @@ scenario('a large write does not overtake an earlier write that is waiting for a
 });
 
 scenario(
-  'a retried transaction does not wait for the store to persist a key that it no longer reads',
+  'a retried transaction does not wait for the persistence of a key that it no longer reads',
   { stores: THROUGH },
   async (t, c) => {
     const [reader, writer] = (await clientsOf(c, 2)) as [Client, Client];

@@ -51,7 +51,7 @@ function work({ process }: SimClient, ms: number): Promise<void> {
 }
 
 scenario(
-  'V23: an election expires without a winner if the majority needs duplicate or surplus votes',
+  "V23: duplicate votes and votes beyond the expected total do not count towards an election's majority",
   {},
   async (t, cluster) => {
     const poll = new Poll(cluster, { expire: 2000 });
@@ -102,14 +102,18 @@ for (const [how, lose] of Object.entries(losses)) {
   );
 }
 
-scenario('V24: no other voter takes over if the quorum listener closes its own client', {}, async (t, cluster) => {
-  const poll = new Poll(cluster);
-  poll.act = ({ client }) => client.close();
-  await poll.inTurn('a=x b=x');
-  await cluster.sleep(TAKE_OVER_MS);
-  t.deepEqual(poll.events, ['b: x']);
-  t.true(poll.told[0]?.hasFinished);
-});
+scenario(
+  'V24: the `quorum` event is not redelivered to another voter if its listener closes the client',
+  {},
+  async (t, cluster) => {
+    const poll = new Poll(cluster);
+    poll.act = ({ client }) => client.close();
+    await poll.inTurn('a=x b=x');
+    await cluster.sleep(TAKE_OVER_MS);
+    t.deepEqual(poll.events, ['b: x']);
+    t.true(poll.told[0]?.hasFinished);
+  },
+);
 
 scenario('a vote counts even if its client closes immediately afterwards', {}, async (t, cluster) => {
   const poll = new Poll(cluster);
@@ -135,7 +139,7 @@ scenario('V23: a slow voter overwrites no vote that was cast meanwhile', {}, asy
 });
 
 scenario(
-  'an election emits KV_USAGE if voters use different rules or its key holds unrelated data',
+  'an election reports KV_USAGE if voters pass different options or its key holds unrelated data',
   {},
   async (t, cluster) => {
     await cluster.client.put('vine/elections/taken', 'null');
@@ -206,18 +210,22 @@ scenario(
   },
 );
 
-scenario('an election whose deadline passes in an outage expires afterwards', { nodes: 1 }, async (t, cluster) => {
-  const poll = new Poll(cluster, { expire: 2000 });
-  await poll.inTurn('a=x');
-  cluster.kill();
-  await cluster.sleep(30_000);
-  t.deepEqual(poll.events, []);
-  cluster.boot();
-  await cluster.until(() => poll.events.length > 0);
-  t.deepEqual(poll.events, ['a expired']);
-});
+scenario(
+  'an election whose deadline passes during an outage expires when the cluster is back',
+  { nodes: 1 },
+  async (t, cluster) => {
+    const poll = new Poll(cluster, { expire: 2000 });
+    await poll.inTurn('a=x');
+    cluster.kill();
+    await cluster.sleep(30_000);
+    t.deepEqual(poll.events, []);
+    cluster.boot();
+    await cluster.until(() => poll.events.length > 0);
+    t.deepEqual(poll.events, ['a expired']);
+  },
+);
 
-scenario('voters repeat their votes if the cluster has lost an open election', {}, async (t, cluster) => {
+scenario('clients vote again if the cluster has lost the state of an open election', {}, async (t, cluster) => {
   const poll = new Poll(cluster, { expire: 60_000 });
   await poll.inTurn('a=x');
   await cluster.client.delete('vine/elections/mail');
@@ -226,7 +234,7 @@ scenario('voters repeat their votes if the cluster has lost an open election', {
   t.deepEqual(poll.events, ['b: x']);
 });
 
-scenario('votes for objects that differ only in the order of their properties agree', {}, async (t, cluster) => {
+scenario('votes for objects that differ only in property order count as the same choice', {}, async (t, cluster) => {
   const poll = new Poll(cluster);
   poll.vote('a', { id: 1, tag: 'x' });
   poll.vote('b', { tag: 'x', id: 1 });

@@ -2,30 +2,38 @@
 import { DELETIONS_RETAINED } from '../../../src/gossip/node/change-feed.ts';
 import { gossiping } from '../../gossip/node/support/gossiping-cluster.ts';
 
-gossiping('vine calls take effect in order, and keys() lists several pages', {}, async (t, { client: { vine } }) => {
-  const keys = Array.from({ length: 600 }, (_, index) => `k${index}`).sort();
-  for (const key of keys) vine.set(key, 0).set(key, key);
-  t.is(await vine.set('gone', 1).delete('gone').get('gone'), undefined);
-  t.is(await vine.get('k599'), 'k599');
-  t.deepEqual(await vine.keys(), keys);
-});
-
-gossiping('an isolated node serves plain vine calls but fails quorum writes', {}, async (t, cluster, gossip) => {
-  const { vine } = cluster.client;
-  const [own, other] = await gossip.seatsOf(cluster.client);
-  gossip.muted.add(own.host);
-  const heal = cluster.cutOff(own);
-  await cluster.sleep(30_000);
-  t.is(await vine.set('k', 1).on('data', 'k'), 1);
-  await t.throwsAsync(vine.set('k', 2, { n: 3, w: 2 }), { code: 'KV_NO_QUORUM' });
-  t.is(gossip.get(other, 'k'), undefined);
-  gossip.muted.clear();
-  heal();
-  await cluster.until(() => gossip.get(other, 'k') === 1);
-});
+gossiping(
+  'gossip map calls take effect in order, and keys() returns results that span several pages',
+  {},
+  async (t, { client: { vine } }) => {
+    const keys = Array.from({ length: 600 }, (_, index) => `k${index}`).sort();
+    for (const key of keys) vine.set(key, 0).set(key, key);
+    t.is(await vine.set('gone', 1).delete('gone').get('gone'), undefined);
+    t.is(await vine.get('k599'), 'k599');
+    t.deepEqual(await vine.keys(), keys);
+  },
+);
 
 gossiping(
-  'V19: a listener receives no older values after it fails over to a lagging node',
+  'an isolated node serves ordinary gossip map calls but fails quorum writes',
+  {},
+  async (t, cluster, gossip) => {
+    const { vine } = cluster.client;
+    const [own, other] = await gossip.seatsOf(cluster.client);
+    gossip.muted.add(own.host);
+    const heal = cluster.cutOff(own);
+    await cluster.sleep(30_000);
+    t.is(await vine.set('k', 1).on('data', 'k'), 1);
+    await t.throwsAsync(vine.set('k', 2, { n: 3, w: 2 }), { code: 'KV_NO_QUORUM' });
+    t.is(gossip.get(other, 'k'), undefined);
+    gossip.muted.clear();
+    heal();
+    await cluster.until(() => gossip.get(other, 'k') === 1);
+  },
+);
+
+gossiping(
+  'V19: a gossip map listener receives no outdated values after it fails over to a lagging node',
   {},
   async (t, cluster, gossip) => {
     const { vine } = cluster.client;
@@ -48,7 +56,7 @@ gossiping(
 );
 
 gossiping(
-  'V19: a listener receives a deletion from a node that never had the value',
+  'V19: a gossip map listener is notified of a deletion after failing over to a node that never had the key',
   {},
   async (t, cluster, gossip) => {
     const { client, process } = cluster.sim.addClient();
@@ -69,7 +77,7 @@ gossiping(
 );
 
 gossiping(
-  'V19: a slow listener receives the latest value, and deletions that its node no longer retains',
+  'V19: a slow gossip map listener is notified of a deletion even after the node has dropped its tombstone',
   { nodes: 1 },
   async (t, cluster, gossip) => {
     const { client, process } = cluster.sim.addClient();
@@ -90,7 +98,7 @@ gossiping(
 );
 
 gossiping(
-  'a vine write that a frozen node processes late does not overwrite later writes',
+  'a gossip map write that a frozen node processes late does not overwrite later writes',
   {},
   async (t, cluster, gossip) => {
     const { vine } = cluster.client;
@@ -108,7 +116,7 @@ gossiping(
 );
 
 gossiping(
-  'while all nodes are down, vine calls fail and listeners wait for recovery',
+  'while all nodes are down, gossip map calls fail and listeners wait for recovery',
   {},
   async (t, cluster, gossip) => {
     const { vine } = cluster.client;
@@ -126,7 +134,7 @@ gossiping(
 );
 
 gossiping(
-  'a member listener reports the death and return of the node that it was connected to',
+  "a `member` listener is notified when the client's own node dies and when it returns",
   {},
   async (t, cluster, gossip) => {
     const [own] = await gossip.seatsOf(cluster.client);
@@ -164,7 +172,7 @@ gossiping(
 );
 
 gossiping(
-  'V13: a listener receives new values after failing over from a node whose clock was a day ahead',
+  'V13: a gossip map listener receives new values after leaving a node whose clock was a day ahead',
   {},
   async (t, cluster, gossip) => {
     const { vine } = cluster.client;
@@ -188,23 +196,27 @@ gossiping(
   },
 );
 
-gossiping('writes that fail in an outage cause one warning if there is no error listener', {}, async (t, cluster) => {
-  const { client } = cluster;
-  const warnings: string[] = [];
-  const values: unknown[] = [];
-  client.on('warning', ({ code }) => warnings.push(code));
-  client.vine.set('k', 1).on('data', 'k', (value) => values.push(value));
-  await cluster.sleep(500);
-  cluster.kill();
-  await cluster.sleep(100);
-  client.vine.set('k', 2).delete('other');
-  await cluster.sleep(20_000);
-  t.deepEqual(warnings, ['KV_UNREACHABLE']);
-  cluster.boot();
-  client.vine.set('k', 3);
-  await cluster.until(() => values.length > 1);
-  t.deepEqual(values, [1, 3]);
-});
+gossiping(
+  'gossip map writes that fail in an outage cause one warning if there is no `error` listener',
+  {},
+  async (t, cluster) => {
+    const { client } = cluster;
+    const warnings: string[] = [];
+    const values: unknown[] = [];
+    client.on('warning', ({ code }) => warnings.push(code));
+    client.vine.set('k', 1).on('data', 'k', (value) => values.push(value));
+    await cluster.sleep(500);
+    cluster.kill();
+    await cluster.sleep(100);
+    client.vine.set('k', 2).delete('other');
+    await cluster.sleep(20_000);
+    t.deepEqual(warnings, ['KV_UNREACHABLE']);
+    cluster.boot();
+    client.vine.set('k', 3);
+    await cluster.until(() => values.length > 1);
+    t.deepEqual(values, [1, 3]);
+  },
+);
 
 gossiping('with failFast, calls fail immediately in an outage and work again after it', {}, async (t, cluster) => {
   const { client, process } = cluster.sim.addClient({ failFast: true });
@@ -219,25 +231,33 @@ gossiping('with failFast, calls fail immediately in an outage and work again aft
   t.is(await client.vine.set('k', 1).get('k'), 1);
 });
 
-gossiping('close sends all pending writes, even if that takes longer than the timeout', {}, async (t, cluster) => {
-  const { client } = cluster.sim.addClient({ timeoutMs: 20 });
-  await cluster.sleep(100);
-  await client.vine.get('first');
-  client.vine.on('error', (error) => t.fail(error.message));
-  for (let index = 0; index < 6000; index += 1) client.vine.set('k', index);
-  const startMs = cluster.sim.world.nowMs;
-  await client.close();
-  t.true(cluster.sim.world.nowMs - startMs > 20);
-  await cluster.sleep(2000);
-  t.is(await cluster.client.vine.get('k'), 5999);
-});
+gossiping(
+  'close() sends all pending gossip map writes, even if that takes longer than the timeout',
+  {},
+  async (t, cluster) => {
+    const { client } = cluster.sim.addClient({ timeoutMs: 20 });
+    await cluster.sleep(100);
+    await client.vine.get('first');
+    client.vine.on('error', (error) => t.fail(error.message));
+    for (let index = 0; index < 6000; index += 1) client.vine.set('k', index);
+    const startMs = cluster.sim.world.nowMs;
+    await client.close();
+    t.true(cluster.sim.world.nowMs - startMs > 20);
+    await cluster.sleep(2000);
+    t.is(await cluster.client.vine.get('k'), 5999);
+  },
+);
 
-gossiping('close does not wait for pending writes beyond the timeout during an outage', {}, async (t, cluster) => {
-  const { client } = cluster.sim.addClient();
-  await client.vine.get('first');
-  for (const seat of cluster.seats) cluster.sim.crashNode(seat, true);
-  client.vine.on('error', () => undefined).set('k', 1);
-  const startMs = cluster.sim.world.nowMs;
-  await client.close();
-  t.true(cluster.sim.world.nowMs - startMs <= 5000);
-});
+gossiping(
+  'during an outage, close() stops waiting for pending gossip map writes after the timeout',
+  {},
+  async (t, cluster) => {
+    const { client } = cluster.sim.addClient();
+    await client.vine.get('first');
+    for (const seat of cluster.seats) cluster.sim.crashNode(seat, true);
+    client.vine.on('error', () => undefined).set('k', 1);
+    const startMs = cluster.sim.world.nowMs;
+    await client.close();
+    t.true(cluster.sim.world.nowMs - startMs <= 5000);
+  },
+);

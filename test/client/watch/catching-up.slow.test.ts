@@ -94,7 +94,7 @@ class SlowReader {
 }
 
 scenario(
-  'C14: a watch needs no reset if the primary fails during a slow initial listing',
+  'C14: a watch does not start over if the primary fails while it is slowly listing the existing keys',
   { partitions: 4 },
   async (t, c) => {
     await putKeys(c, 6000);
@@ -111,7 +111,7 @@ scenario(
 );
 
 scenario(
-  'C14: a watch does not list a key again after it has delivered a newer change of that key',
+  "C14: a watch never delivers a key's initial value after a newer change of that key",
   { partitions: 4 },
   async (t, c) => {
     // With two primaries, their pages end at different keys.
@@ -125,7 +125,7 @@ scenario(
   },
 );
 
-scenario('C7: a watch and a subscription stay alive while their readers are busy', SINGLE, async (t, c) => {
+scenario('C7: watches and subscriptions stay open while their consumers are busy', SINGLE, async (t, c) => {
   await putKeys(c, 100);
   const news = await c.client.subscribe({ channel: 'news' });
   await c.client.publish('news', 'unread');
@@ -136,7 +136,7 @@ scenario('C7: a watch and a subscription stay alive while their readers are busy
 });
 
 scenario(
-  'C14: a watch retries its initial listing with smaller pages if it falls behind the writes',
+  'C14: a watch that falls behind while listing the existing keys retries with smaller pages',
   SINGLE,
   async (t, c) => {
     await putKeys(c, 1200);
@@ -151,7 +151,7 @@ scenario(
 );
 
 scenario(
-  'C14: a watch with strict reads also retries its initial listing with smaller pages',
+  'C14: a watch with strict reads that falls behind while listing keys retries with smaller pages',
   { ...SINGLE, partitions: 16 },
   async (t, c) => {
     await putKeys(c, 1200);
@@ -171,17 +171,21 @@ scenario(
   },
 );
 
-scenario('C14: a reader that is slower than the writers fails with KV_LAGGING', SINGLE, async (t, c) => {
-  await putKeys(c, 200);
-  limitBuffers(c, 5000);
-  const stop = keepWriting(c, 200, 20);
-  const message = /^the watch of 'doc\/' could not start within \d+ ms: its keys change faster than it reads them/;
-  await t.throwsAsync(new SlowReader(c, 50).untilSynced(), { code: 'KV_LAGGING', message });
-  await stop();
-});
+scenario(
+  'C14: a watch fails to start with KV_LAGGING if keys change faster than its consumer reads them',
+  SINGLE,
+  async (t, c) => {
+    await putKeys(c, 200);
+    limitBuffers(c, 5000);
+    const stop = keepWriting(c, 200, 20);
+    const message = /^the watch of 'doc\/' could not start within \d+ ms: its keys change faster than it reads them/;
+    await t.throwsAsync(new SlowReader(c, 50).untilSynced(), { code: 'KV_LAGGING', message });
+    await stop();
+  },
+);
 
 scenario(
-  'C14: a synced watch warns with KV_LAGGING if its reader is too slow, and catches up later',
+  'C14: a running watch warns with KV_LAGGING if its consumer is too slow, and catches up later',
   SINGLE,
   async (t, c) => {
     await putKeys(c, 200);
@@ -203,18 +207,26 @@ const SLOW_NETWORK: Setup = {
   network: { quality: { delayMs: 0.2, jitterMs: 0, bytesPerMs: 200, tears: 0 }, roomBytes: 2 ** 20, giveUpMs: 20_000 },
 };
 
-scenario("timeoutMs limits a mirror's start, and the client's timeout does not", SLOW_NETWORK, async (t, c) => {
-  await putKeys(c, 5000);
-  const { client } = c.sim.addClient({ timeoutMs: 2000 });
-  const { clock } = nodeOf(c.primary).context.ports;
-  const startedAtMs = clock.monotonicMs();
-  const error = (await t.throwsAsync(client.mirror(prefix, { timeoutMs: 1500 }))) as KeyvalError;
-  t.deepEqual([error.code, Math.round((clock.monotonicMs() - startedAtMs) / 100)], ['KV_DEADLINE', 15]);
-  t.is((await client.mirror(prefix)).size, 5000);
-  t.true(clock.monotonicMs() - startedAtMs > 1500 + 2000);
-});
+scenario(
+  "the initial load of mirror() is limited by its own timeoutMs, not by the client's timeout",
+  SLOW_NETWORK,
+  async (t, c) => {
+    await putKeys(c, 5000);
+    const { client } = c.sim.addClient({ timeoutMs: 2000 });
+    const { clock } = nodeOf(c.primary).context.ports;
+    const startedAtMs = clock.monotonicMs();
+    const error = (await t.throwsAsync(client.mirror(prefix, { timeoutMs: 1500 }))) as KeyvalError;
+    t.deepEqual([error.code, Math.round((clock.monotonicMs() - startedAtMs) / 100)], ['KV_DEADLINE', 15]);
+    t.is((await client.mirror(prefix)).size, 5000);
+    t.true(clock.monotonicMs() - startedAtMs > 1500 + 2000);
+  },
+);
 
-scenario("timeoutMs does not count the time that a watch's reader takes", SINGLE, async (t, c) => {
-  await putKeys(c, 2000);
-  await t.notThrowsAsync(new SlowReader(c, 5, { timeoutMs: 500 }).untilSynced());
-});
+scenario(
+  'the timeoutMs of a watch excludes the time that its consumer spends processing events',
+  SINGLE,
+  async (t, c) => {
+    await putKeys(c, 2000);
+    await t.notThrowsAsync(new SlowReader(c, 5, { timeoutMs: 500 }).untilSynced());
+  },
+);

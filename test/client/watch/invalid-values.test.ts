@@ -9,65 +9,77 @@ function jsonClient(cluster: StoredCluster): { kv: Client<unknown>; warnings: st
   return { kv, warnings };
 }
 
-scenario('a mirror reports an invalid value and keeps the last valid one, if there is any', {}, async (t, cluster) => {
-  const { kv, warnings } = jsonClient(cluster);
-  const operator = cluster.client;
-  await operator.batch(
-    Object.entries({ 'c/a': '1', 'c/b': 'bad', 'c/c': 'bad' }).map(([put, value]) => ({ put, value })),
-  );
-  await using mirror = await kv.mirror('c/');
-  t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['c/a', 1]], ['c/b', 'c/c']]);
-  t.regex(warnings.join('\n'), /^a mirror ignores 2 invalid values, .*'c\/b'.*$/);
-
-  const seen: unknown[] = [];
-  mirror.on('change', (events) => seen.push(events.map(({ key, value }) => [key, value])));
-  mirror.on('invalid', ({ code }, key) => seen.push(`${code} ${key}`));
-  await operator.put('c/a', 'bad');
-  await operator.delete('c/c');
-  await mirror.sync();
-  t.deepEqual([[...mirror], mirror.stale, seen.splice(0)], [[['c/a', 1]], false, ['KV_USAGE c/a']]);
-  await operator.atomic([{ delete: 'c/a' }, { put: 'c/b', value: '2' }]);
-  await mirror.sync();
-  t.deepEqual([[...mirror], mirror.invalid.size, seen.length, warnings.length], [[['c/b', 2]], 0, 1, 1]);
-});
-
-scenario('a mirror keeps the last valid value through a reset', { stores: [LOCAL_THROUGH] }, async (t, cluster) => {
-  const { kv, warnings } = jsonClient(cluster);
-  await kv.put('c/a', 1);
-  await using mirror = await kv.mirror('c/');
-  await cluster.client.put('c/a', 'bad');
-  await cluster.client.put('c/b', '2');
-  await mirror.sync();
-  await cluster.killAndStart();
-  await mirror.sync();
-  t.is(mirror.getEntry('c/b')?.cause, 'list');
-  t.deepEqual([mirror.get('c/a'), [...mirror.invalid.keys()], warnings.length], [1, ['c/a'], 1]);
-});
-
-scenario('watch events, messages and leaders with an undecodable value carry an error', {}, async (t, cluster) => {
-  const { kv } = jsonClient(cluster);
-  await cluster.client.register('a', 'bad');
-  await kv.put('b', 1);
-  for await (const update of kv.watch({ prefix: '' })) {
-    if (update.type !== 'changes') continue;
-    t.deepEqual(
-      update.events.map((event) => event.error?.code ?? event.value),
-      ['KV_USAGE', 1],
+scenario(
+  'a mirror (a local copy of keys) retains the last valid value when a key gets an invalid one',
+  {},
+  async (t, cluster) => {
+    const { kv, warnings } = jsonClient(cluster);
+    const operator = cluster.client;
+    await operator.batch(
+      Object.entries({ 'c/a': '1', 'c/b': 'bad', 'c/c': 'bad' }).map(([put, value]) => ({ put, value })),
     );
-    break;
-  }
-  for await (const leader of kv.leaders('a')) {
-    t.is(leader?.error?.code, 'KV_USAGE');
-    break;
-  }
-  const subscription = await kv.subscribe({ channel: 'news' });
-  for (const text of ['bad', '2']) await cluster.client.publish('news', text);
-  for await (const update of subscription) {
-    if (update.type !== 'message' || update.error) continue;
-    t.is(update.value, 2);
-    break;
-  }
-});
+    await using mirror = await kv.mirror('c/');
+    t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['c/a', 1]], ['c/b', 'c/c']]);
+    t.regex(warnings.join('\n'), /^a mirror ignores 2 invalid values, .*'c\/b'.*$/);
+
+    const seen: unknown[] = [];
+    mirror.on('change', (events) => seen.push(events.map(({ key, value }) => [key, value])));
+    mirror.on('invalid', ({ code }, key) => seen.push(`${code} ${key}`));
+    await operator.put('c/a', 'bad');
+    await operator.delete('c/c');
+    await mirror.sync();
+    t.deepEqual([[...mirror], mirror.stale, seen.splice(0)], [[['c/a', 1]], false, ['KV_USAGE c/a']]);
+    await operator.atomic([{ delete: 'c/a' }, { put: 'c/b', value: '2' }]);
+    await mirror.sync();
+    t.deepEqual([[...mirror], mirror.invalid.size, seen.length, warnings.length], [[['c/b', 2]], 0, 1, 1]);
+  },
+);
+
+scenario(
+  "a mirror retains a key's last valid value when it reloads after a cluster restart",
+  { stores: [LOCAL_THROUGH] },
+  async (t, cluster) => {
+    const { kv, warnings } = jsonClient(cluster);
+    await kv.put('c/a', 1);
+    await using mirror = await kv.mirror('c/');
+    await cluster.client.put('c/a', 'bad');
+    await cluster.client.put('c/b', '2');
+    await mirror.sync();
+    await cluster.killAndStart();
+    await mirror.sync();
+    t.is(mirror.getEntry('c/b')?.cause, 'list');
+    t.deepEqual([mirror.get('c/a'), [...mirror.invalid.keys()], warnings.length], [1, ['c/a'], 1]);
+  },
+);
+
+scenario(
+  'watch(), subscribe() and leaders() deliver an undecodable value as an event with an error',
+  {},
+  async (t, cluster) => {
+    const { kv } = jsonClient(cluster);
+    await cluster.client.register('a', 'bad');
+    await kv.put('b', 1);
+    for await (const update of kv.watch({ prefix: '' })) {
+      if (update.type !== 'changes') continue;
+      t.deepEqual(
+        update.events.map((event) => event.error?.code ?? event.value),
+        ['KV_USAGE', 1],
+      );
+      break;
+    }
+    for await (const leader of kv.leaders('a')) {
+      t.is(leader?.error?.code, 'KV_USAGE');
+      break;
+    }
+    const subscription = await kv.subscribe({ channel: 'news' });
+    for (const text of ['bad', '2']) await cluster.client.publish('news', text);
+    for await (const update of subscription) {
+      if (update.type !== 'message' || update.error) continue;
+      t.is(update.value, 2);
+      break;
+    }
+  },
+);
 
 const LARGE = 'x'.repeat(65_537);
 
@@ -88,7 +100,7 @@ scenario('a mirror treats a large invalid value like a small one', {}, async (t,
 });
 
 scenario(
-  'a mirror validates large values against its schema, unless they have been overwritten meanwhile',
+  'a mirror validates a large value against its schema unless the value was overwritten meanwhile',
   {},
   async (t, cluster) => {
     let whileChecking = async (): Promise<unknown> => undefined;
@@ -114,22 +126,26 @@ scenario(
   },
 );
 
-scenario('a mirror finishes checking large values after an outage', { stores: [LOCAL_THROUGH] }, async (t, cluster) => {
-  const { kv } = jsonClient(cluster);
-  let outage: Promise<unknown> | null = null;
-  const validate = (value: unknown): { value: unknown } => {
-    outage ??= cluster.killAndStart();
-    return { value };
-  };
-  await kv.put('c/a', LARGE);
-  await cluster.client.put('c/b', LARGE);
-  const schema = { '~standard': { version: 1, vendor: 'test', validate } } as const;
-  await using mirror = await kv.namespace('c/', { schema }).mirror();
-  await outage;
-  t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['a', null]], ['b']]);
-});
+scenario(
+  'a mirror resumes validating large values after an outage',
+  { stores: [LOCAL_THROUGH] },
+  async (t, cluster) => {
+    const { kv } = jsonClient(cluster);
+    let outage: Promise<unknown> | null = null;
+    const validate = (value: unknown): { value: unknown } => {
+      outage ??= cluster.killAndStart();
+      return { value };
+    };
+    await kv.put('c/a', LARGE);
+    await cluster.client.put('c/b', LARGE);
+    const schema = { '~standard': { version: 1, vendor: 'test', validate } } as const;
+    await using mirror = await kv.namespace('c/', { schema }).mirror();
+    await outage;
+    t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['a', null]], ['b']]);
+  },
+);
 
-scenario('a maximum-size message is still decoded, and a larger one cannot be published', {}, async (t, cluster) => {
+scenario('a message of the maximum size is delivered, but a larger one cannot be published', {}, async (t, cluster) => {
   const subscription = await jsonClient(cluster).kv.subscribe({ channel: 'news' });
   await t.throwsAsync(cluster.client.publish('news', LARGE), { code: 'KV_TOO_LARGE' });
   await cluster.client.publish('news', LARGE.slice(1));

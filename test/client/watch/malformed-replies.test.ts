@@ -60,7 +60,7 @@ function truncations(valid: Uint8Array, from = 1): Uint8Array[] {
   return [...valid.keys()].slice(from).map((length) => valid.subarray(0, length));
 }
 
-test('a poll reply that is truncated at any level is rejected', async (t) => {
+test('the client rejects a watch poll reply wherever it is truncated', async (t) => {
   t.is(await watchOutcome(section(0, BATCH)), 'done');
   const malformed = [
     ...truncations(section(0, BATCH)),
@@ -74,11 +74,11 @@ for (const [what, body] of Object.entries({
   'a partition that was not requested': section(1),
   'no section for a partition that it must confirm': bytes(),
   'two sections for one partition': bytes(section(0), section(0)),
-  'an unknown cause': section(0, batch(HEAD + 1n, bytes(9, EVENT.subarray(1)))),
+  'an unknown event type': section(0, batch(HEAD + 1n, bytes(9, EVENT.subarray(1)))),
   'a batch that was already received': section(0, batch(HEAD, EVENT)),
   'batches in the wrong order': section(0, batch(HEAD + 2n, EVENT), BATCH),
 })) {
-  test(`a poll reply with ${what} is rejected`, async (t) => {
+  test(`the client rejects a watch poll reply with ${what}`, async (t) => {
     t.is(await watchOutcome(body), 'KV_BAD_FRAME');
   });
 }

@@ -15,7 +15,7 @@ test.before(async () => {
   kv = await file.client();
 });
 
-test.serial('a mirror is a read-only map that has every acknowledged write after sync', async (t) => {
+test.serial('a mirror (a read-only local copy of keys) contains every acknowledged write after sync()', async (t) => {
   await kv.put('map/a', '1');
   await using mirror = await kv.mirror('map/');
   t.deepEqual([[...mirror], mirror.size, mirror.stale], [[['map/a', '1']], 1, false]);
@@ -52,25 +52,28 @@ test.serial('a mirror distinguishes keys that are not valid UTF-8', async (t) =>
   t.deepEqual([...mirror.keys()].sort(), ['bin/\udcff', 'bin/\ufffd']);
 });
 
-test.serial('after data loss, a mirror serves its old contents as stale and then emits the difference', async (t) => {
-  const options = { port: await reservePort(), logLevel: 'silent', data: 'none', new: true } as const;
-  const first = await startNode(options);
-  await first.ready();
-  await using client = await connect(first.address, { timeoutMs: 60_000 });
-  await client.put('loss/a', '1');
-  await using mirror = await client.mirror('loss/');
-  const stale = once(mirror, 'stale');
-  await first.close();
-  await stale;
-  t.deepEqual([[...mirror], mirror.stale], [[['loss/a', '1']], true]);
-  await t.throwsAsync(mirror.sync({ timeoutMs: 50 }), { code: 'KV_DEADLINE' });
-  const changed = once(mirror, 'change');
-  await readyNode(t, options);
-  t.deepEqual((await changed)[0].map(lineOf), ['reset loss/a']);
-  t.deepEqual([mirror.size, mirror.stale], [0, false]);
-});
+test.serial(
+  'a mirror serves its old contents as stale until it reconnects to a node that has lost its data',
+  async (t) => {
+    const options = { port: await reservePort(), logLevel: 'silent', data: 'none', new: true } as const;
+    const first = await startNode(options);
+    await first.ready();
+    await using client = await connect(first.address, { timeoutMs: 60_000 });
+    await client.put('loss/a', '1');
+    await using mirror = await client.mirror('loss/');
+    const stale = once(mirror, 'stale');
+    await first.close();
+    await stale;
+    t.deepEqual([[...mirror], mirror.stale], [[['loss/a', '1']], true]);
+    await t.throwsAsync(mirror.sync({ timeoutMs: 50 }), { code: 'KV_DEADLINE' });
+    const changed = once(mirror, 'change');
+    await readyNode(t, options);
+    t.deepEqual((await changed)[0].map(lineOf), ['reset loss/a']);
+    t.deepEqual([mirror.size, mirror.stale], [0, false]);
+  },
+);
 
-test.serial('a watch needs the permission for its whole prefix, and ends when that is revoked', async (t) => {
+test.serial('a watch requires permission for its entire prefix and ends when the permission is revoked', async (t) => {
   const users = join(folderFor(t), 'users.json');
   const grant = (...list: Parameters<typeof usersText>[0]) => writeFileSync(users, usersText(list), { mode: 0o600 });
   grant({ name: 'anna', read: ['a/', 'b/'] }, { name: 'bob', read: ['a/'] });
@@ -89,7 +92,7 @@ test.serial('a watch needs the permission for its whole prefix, and ends when th
   await t.notThrowsAsync(kept.sync());
 });
 
-test.serial('a mirror finds a key by its bytes', async (t) => {
+test.serial('a mirror can look up a key that is passed as bytes', async (t) => {
   const binary = Buffer.from('bytes/\xff', 'latin1');
   await Promise.all([kv.put(binary, 'binary'), kv.put('bytes/\ufffd', 'text')]);
   await using mirror = await kv.mirror('bytes/');

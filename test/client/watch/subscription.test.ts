@@ -26,7 +26,7 @@ async function lines(subscription: Subscription, count: number): Promise<string[
   return updates.map((update) => (update.type === 'message' ? `${update.channel}=${update.value}` : update.type));
 }
 
-test.serial('a subscription receives the later messages of its channel or prefix, and nothing is stored', async (t) => {
+test.serial('a subscription receives the messages published to its channel or prefix after it started', async (t) => {
   await using one = await kv.subscribe({ channel: '{room}/a' });
   const revision = await kv.publish('{room}/a', 'early');
   await using late = await kv.subscribe({ channel: '{room}/a' });
@@ -53,7 +53,7 @@ test.serial('channels and keys of the same name are separate, even if the key is
   t.deepEqual((await watch.events(3)).map(lineOf), ['write same=key', 'release same', 'write same=last']);
 });
 
-test.serial('only a transaction that commits publishes, and its messages keep their order', async (t) => {
+test.serial('messages in a transaction are published in order, and only if it commits', async (t) => {
   await using subscription = await kv.subscribe({ channel: '{tx}/c' });
   const rejected = kv.atomic([
     { publish: '{tx}/c', value: 'rejected' },
@@ -139,23 +139,26 @@ test.serial('a message that the codec cannot decode does not end the subscriptio
   t.like(intact, { value: [1] });
 });
 
-test.serial('a subscription ends with its signal, its client or close, even with unread messages', async (t) => {
-  const client = await connect((await file.node()).address, { traceCalls: true });
-  const aborter = new AbortController();
-  const aborted = await client.subscribe({ channel: 'end', signal: aborter.signal });
-  const [closed, orphaned] = [await client.subscribe({ channel: 'end' }), await client.subscribe({ channel: 'end' })];
-  await kv.atomic(['1', '2'].map((value) => ({ publish: 'end', value })));
-  for (const subscription of [aborted, closed, orphaned]) t.deepEqual(await lines(subscription, 1), ['end=1']);
-  aborter.abort();
-  await t.throwsAsync(take(aborted, 1), { code: 'KV_ABORTED' });
-  await t.throwsAsync(client.subscribe({ channel: 'end', signal: aborter.signal }), { code: 'KV_ABORTED' });
-  const iterator = closed[Symbol.asyncIterator]();
-  await closed.close();
-  t.true((await iterator.next()).done);
-  await client.close();
-  await t.throwsAsync(take(orphaned, 1), { code: 'KV_CLOSED' });
-  await t.throwsAsync(client.subscribe({ channel: 'end' }), { code: 'KV_CLOSED' });
-});
+test.serial(
+  'a subscription with unread messages ends when it is aborted or closed, or its client closes',
+  async (t) => {
+    const client = await connect((await file.node()).address, { traceCalls: true });
+    const aborter = new AbortController();
+    const aborted = await client.subscribe({ channel: 'end', signal: aborter.signal });
+    const [closed, orphaned] = [await client.subscribe({ channel: 'end' }), await client.subscribe({ channel: 'end' })];
+    await kv.atomic(['1', '2'].map((value) => ({ publish: 'end', value })));
+    for (const subscription of [aborted, closed, orphaned]) t.deepEqual(await lines(subscription, 1), ['end=1']);
+    aborter.abort();
+    await t.throwsAsync(take(aborted, 1), { code: 'KV_ABORTED' });
+    await t.throwsAsync(client.subscribe({ channel: 'end', signal: aborter.signal }), { code: 'KV_ABORTED' });
+    const iterator = closed[Symbol.asyncIterator]();
+    await closed.close();
+    t.true((await iterator.next()).done);
+    await client.close();
+    await t.throwsAsync(take(orphaned, 1), { code: 'KV_CLOSED' });
+    await t.throwsAsync(client.subscribe({ channel: 'end' }), { code: 'KV_CLOSED' });
+  },
+);
 
 test('parseAtomicJson accepts publish operations and rejects invalid ones', (t) => {
   t.deepEqual(parseAtomicJson('[{"publish":"c","value64":"/w=="}]'), [

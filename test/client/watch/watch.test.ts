@@ -30,7 +30,7 @@ test.serial('a watch lists the existing keys, and then reports writes, deletes a
   t.like(events, [{ type: 'put', revision, size: 1 }, { type: 'put' }, { type: 'delete', size: null }]);
 });
 
-test.serial('a watch of a key ignores longer keys, and nested prefixes each get their events', async (t) => {
+test.serial('a watch receives only the events for its exact key or its prefix', async (t) => {
   await kv.put('nest/a', '0');
   await using key = new WatchReader(kv.watch({ key: 'nest/a' }));
   await using outer = new WatchReader(kv.watch({ prefix: 'nest/' }));
@@ -56,27 +56,24 @@ test.serial('another client can resume a watch from its cursor without missing o
   t.deepEqual(await second.untilSynced(), []);
 });
 
-test.serial(
-  'a watch rejects a corrupt cursor, and starts with a reset if the cursor is from another cluster',
-  async (t) => {
-    await using reader = new WatchReader(kv.watch({ prefix: 'cursor/' }));
-    const { cursor: listing } = await reader.next();
-    await reader.untilSynced();
-    const { cursor } = reader;
-    const garbled = `${cursor.slice(0, 20)}${cursor[20] === 'A' ? 'B' : 'A'}${cursor.slice(21)}`;
-    for (const after of ['', 'x', garbled, cursor.slice(0, -11), 'A'.repeat(10_000_000)])
-      t.throws(() => kv.watch({ prefix: 'cursor/', after }), { code: 'KV_USAGE', message: /not a valid watch cursor/ });
-    t.throws(() => kv.watch({ prefix: 'cursor', after: cursor }), { message: /another key or prefix/ });
-    t.throws(() => kv.watch({ key: 'cursor/', after: cursor }), { message: /another key or prefix/ });
-    await using incomplete = new WatchReader(kv.watch({ prefix: 'cursor/', after: listing }));
-    t.deepEqual(await incomplete.untilSynced(), ['reset start']);
-    for (const partitions of [4, 32]) {
-      await using other = await (await readyNode(t, { partitions })).client();
-      await using foreign = new WatchReader(other.watch({ prefix: 'cursor/', after: cursor }));
-      t.deepEqual(await foreign.untilSynced(), ['reset data-loss']);
-    }
-  },
-);
+test.serial('a watch rejects a corrupt cursor, and starts over if the cursor is from another cluster', async (t) => {
+  await using reader = new WatchReader(kv.watch({ prefix: 'cursor/' }));
+  const { cursor: listing } = await reader.next();
+  await reader.untilSynced();
+  const { cursor } = reader;
+  const garbled = `${cursor.slice(0, 20)}${cursor[20] === 'A' ? 'B' : 'A'}${cursor.slice(21)}`;
+  for (const after of ['', 'x', garbled, cursor.slice(0, -11), 'A'.repeat(10_000_000)])
+    t.throws(() => kv.watch({ prefix: 'cursor/', after }), { code: 'KV_USAGE', message: /not a valid watch cursor/ });
+  t.throws(() => kv.watch({ prefix: 'cursor', after: cursor }), { message: /another key or prefix/ });
+  t.throws(() => kv.watch({ key: 'cursor/', after: cursor }), { message: /another key or prefix/ });
+  await using incomplete = new WatchReader(kv.watch({ prefix: 'cursor/', after: listing }));
+  t.deepEqual(await incomplete.untilSynced(), ['reset start']);
+  for (const partitions of [4, 32]) {
+    await using other = await (await readyNode(t, { partitions })).client();
+    await using foreign = new WatchReader(other.watch({ prefix: 'cursor/', after: cursor }));
+    t.deepEqual(await foreign.untilSynced(), ['reset data-loss']);
+  }
+});
 
 test.serial('invalid options are rejected when the watch is created', (t) => {
   for (const options of [undefined, {}, { key: 'a', prefix: 'a' }])
@@ -86,26 +83,23 @@ test.serial('invalid options are rejected when the watch is created', (t) => {
   t.throws(() => kv.watch({ key: 'a', timeoutMs: 0 }), { code: 'KV_USAGE' });
 });
 
-test.serial(
-  'a watch reports only the size of a large value, and an undecodable value throws only on access',
-  async (t) => {
-    await using json = await connect((await file.node()).address, { codec: 'json' });
-    const values = { large: `"${'x'.repeat(65_535)}"`, limit: `"${'x'.repeat(65_534)}"`, text: 'not JSON' };
-    for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
-    await using reader = new WatchReader(json.watch({ prefix: '{odd}/' }));
-    await reader.next();
-    const listed = await reader.events(3);
-    for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
-    for (const [large, limit, text] of [listed, await reader.events(3)]) {
-      t.like(large, { value: null, size: 65_537 });
-      t.is((limit?.value as string | undefined)?.length, 65_534);
-      t.throws(() => text?.value, { code: 'KV_USAGE', message: /\{odd\}\/text/ });
-    }
-  },
-);
+test.serial('a watch event omits a large value, and throws for an undecodable value only on access', async (t) => {
+  await using json = await connect((await file.node()).address, { codec: 'json' });
+  const values = { large: `"${'x'.repeat(65_535)}"`, limit: `"${'x'.repeat(65_534)}"`, text: 'not JSON' };
+  for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
+  await using reader = new WatchReader(json.watch({ prefix: '{odd}/' }));
+  await reader.next();
+  const listed = await reader.events(3);
+  for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
+  for (const [large, limit, text] of [listed, await reader.events(3)]) {
+    t.like(large, { value: null, size: 65_537 });
+    t.is((limit?.value as string | undefined)?.length, 65_534);
+    t.throws(() => text?.value, { code: 'KV_USAGE', message: /\{odd\}\/text/ });
+  }
+});
 
 test.serial(
-  'a write during the initial listing of a watch is delivered once, and never before an older value',
+  'a watch delivers a write exactly once and in order if it happens while existing keys are listed',
   async (t) => {
     const keys = Array.from({ length: 2500 }, (_, index) => `race/${`${index}`.padStart(4, '0')}`);
     await Promise.all(keys.map((key) => kv.put(key, 'old')));
@@ -127,7 +121,7 @@ test.serial(
   },
 );
 
-test.serial('a reader that stops reading gets a reset, and writers are not held back', async (t) => {
+test.serial('a watch whose consumer stops reading starts over instead of blocking writers', async (t) => {
   await using small = await (await readyNode(t, { maxMemoryBytes: 16 * 1024 * 1024 })).client();
   await using slow = new WatchReader(small.watch({ key: 'flood' }));
   await using quiet = new WatchReader(small.watch({ key: 'quiet' }));
@@ -159,7 +153,7 @@ test.serial('a watch loop ends normally on close(), but throws on an abort or wh
   await t.throwsAsync(Array.fromAsync(kv.watch({ key: 'end', signal: aborter.signal })), { code: 'KV_ABORTED' });
 });
 
-test.serial('a watch has one reader at a time, and cannot be iterated after its end', async (t) => {
+test.serial('a watch allows one consumer at a time and cannot be iterated after it has ended', async (t) => {
   const watch = kv.watch({ prefix: 'loops/', after: null });
   const second = { code: 'KV_USAGE', message: /another loop/ };
   const first = watch[Symbol.asyncIterator]();
@@ -174,6 +168,6 @@ test.serial('a watch has one reader at a time, and cannot be iterated after its 
   await t.throwsAsync(Array.fromAsync(watch), { code: 'KV_USAGE', message: /has ended/ });
 });
 
-test.serial('watch rejects a callback argument and suggests for await', (t) => {
+test.serial('watch() rejects a callback argument and suggests a `for await` loop', (t) => {
   t.throws(() => Reflect.apply(kv.watch, kv, [{ prefix: 'p/' }, () => undefined]), { message: /for await/ });
 });

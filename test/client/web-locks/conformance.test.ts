@@ -63,14 +63,14 @@ both('the mode is converted to a string, and may be inherited', async (t, locks,
     t.is(await untyped(locks, name, options, ({ mode }: { mode: string }) => mode), 'shared');
 });
 
-both('flags are converted to booleans', async (t, locks, name) => {
+both('boolean options accept any truthy or falsy value', async (t, locks, name) => {
   const holder = await held(locks, name);
   t.is(await untyped(locks, name, { ifAvailable: 'no', steal: 0 }, (lock: unknown) => lock), null);
   await untyped(locks, name, { ifAvailable: '', steal: {} }, nothing);
   await t.throwsAsync(holder.release(), ABORT_ERROR);
 });
 
-both('each option is read once, during the call', async (t, locks, name) => {
+both('request() reads each option once, synchronously', async (t, locks, name) => {
   const read: unknown[] = [];
   const request = locks.request(name, new Proxy({}, { get: (_, option) => void read.push(option) }), nothing);
   t.deepEqual(read.splice(0), ['ifAvailable', 'mode', 'signal', 'steal']);
@@ -100,7 +100,7 @@ both('request() rejects with the exception thrown while converting an argument',
   await t.throwsAsync(untyped(locks, name, { mode: throwing }, t.fail), { is: error });
 });
 
-both('a name is rejected if it starts with a hyphen, but may contain one elsewhere', async (t, locks) => {
+both('request() rejects a lock name that starts with a hyphen, but allows hyphens elsewhere', async (t, locks) => {
   for (const name of ['-', '-a', -1]) await t.throwsAsync(untyped(locks, name, t.fail), NOT_SUPPORTED);
   t.true(await isAvailable(locks, 'a-'));
 });
@@ -186,7 +186,7 @@ both('the callback is never called synchronously', async (t, locks, name) => {
   t.is(await request, 1);
 });
 
-both('request resolves with the result of the callback', async (t, locks, name) => {
+both('request() resolves with the result of the callback', async (t, locks, name) => {
   t.is(await locks.request(name, () => 1), 1);
   t.is(await locks.request(name, async () => 2), 2);
   t.is(await locks.request(name, nothing), undefined);
@@ -269,7 +269,7 @@ both('callbacks for different names start in the order of their requests', async
   t.deepEqual(started, numbers(8));
 });
 
-both('a waiting request does not delay another name', async (t, locks, name) => {
+both('a request that waits for one lock does not delay a request for another lock', async (t, locks, name) => {
   const holders = [hold(locks, name), hold(locks, name)];
   t.is(await locks.request(`${name} 2`, () => 'granted'), 'granted');
   await Promise.all(holders.map(({ release }) => release()));
@@ -300,7 +300,7 @@ both('a lock is available again as soon as the previous request has settled', as
 
 // ---- ifAvailable
 
-both('ifAvailable passes null for a busy lock and does not queue', async (t, locks, name) => {
+both('with ifAvailable, the callback receives null instead of waiting for a busy lock', async (t, locks, name) => {
   const holder = hold(locks, name);
   t.deepEqual(await locks.request(name, { ifAvailable: true }, async (lock) => [lock]), [null]);
   t.deepEqual(await modesOf(locks, name), { held: ['exclusive'], pending: [] });
@@ -323,7 +323,7 @@ both('with ifAvailable and a busy lock, request() rejects if the callback throws
   await holder.release();
 });
 
-both('ifAvailable respects the modes and the queue', async (t, locks, name) => {
+both('ifAvailable treats a lock as busy if a holder or a waiter has a conflicting mode', async (t, locks, name) => {
   const reader = await held(locks, name, SHARED);
   t.deepEqual([await isAvailable(locks, name, SHARED), await isAvailable(locks, name)], [true, false]);
   const writer = hold(locks, name);
@@ -340,7 +340,7 @@ both('ifAvailable finds the lock busy even if it is released right after the cal
 
 // ---- signal
 
-both('an aborted signal rejects with its reason', async (t, locks, name) => {
+both('request() rejects with the abort reason if its signal is already aborted', async (t, locks, name) => {
   await t.throwsAsync(
     locks.request(name, { signal: AbortSignal.abort() }, () => t.fail()),
     ABORT_ERROR,
@@ -348,7 +348,7 @@ both('an aborted signal rejects with its reason', async (t, locks, name) => {
   t.is(await reasonOf(locks.request(name, { signal: AbortSignal.abort('reason') }, () => t.fail())), 'reason');
 });
 
-both('an abort right after the request prevents the callback', async (t, locks, name) => {
+both('the callback is not called if the signal is aborted right after request()', async (t, locks, name) => {
   const controller = new AbortController();
   const request = locks.request(name, { signal: controller.signal }, () => t.fail());
   controller.abort();
@@ -369,14 +369,14 @@ both('an aborted waiter rejects with the reason, and the next waiter gets the lo
   t.is(await next, 'next');
 });
 
-both('a timeout signal rejects with a TimeoutError', async (t, locks, name) => {
+both('request() rejects with a TimeoutError when its timeout signal fires', async (t, locks, name) => {
   const holder = await held(locks, name);
   const request = locks.request(name, { signal: AbortSignal.timeout(1) }, () => t.fail());
   await t.throwsAsync(request, { ...ABORT_ERROR, name: 'TimeoutError' });
   await holder.release();
 });
 
-both('an abort after the grant has no effect', async (t, locks, name) => {
+both('aborting the signal has no effect once the lock is granted', async (t, locks, name) => {
   const controller = new AbortController();
   const holder = await held(locks, name, { signal: controller.signal });
   controller.abort();
@@ -393,19 +393,22 @@ both('a finished request leaves no listener on its signal', async (t, locks, nam
 
 // ---- steal
 
-both('steal acquires a free lock', async (t, locks, name) => {
+both('a request with `steal: true` (forced takeover) acquires a free lock', async (t, locks, name) => {
   t.is(await locks.request(name, STEAL, (lock) => lock?.mode), 'exclusive');
 });
 
-both('steal rejects the holder while its callback is still running', async (t, locks, name) => {
-  const holder = await held(locks, name);
-  const thief = await held(locks, name, STEAL);
-  await t.throwsAsync(holder.result, ABORT_ERROR);
-  await thief.release();
-  await t.throwsAsync(holder.release(), ABORT_ERROR);
-});
+both(
+  "a forced takeover with `steal` rejects the holder's promise while its callback is still running",
+  async (t, locks, name) => {
+    const holder = await held(locks, name);
+    const thief = await held(locks, name, STEAL);
+    await t.throwsAsync(holder.result, ABORT_ERROR);
+    await thief.release();
+    await t.throwsAsync(holder.release(), ABORT_ERROR);
+  },
+);
 
-both('steal rejects all shared holders', async (t, locks, name) => {
+both('a forced takeover with `steal` rejects the promises of all shared holders', async (t, locks, name) => {
   const readers = numbers(3).map(() => hold(locks, name, SHARED));
   const thief = await held(locks, name, STEAL);
   await Promise.all(readers.map(({ granted }) => granted));
@@ -413,16 +416,19 @@ both('steal rejects all shared holders', async (t, locks, name) => {
   await thief.release();
 });
 
-both('the end of a stolen callback does not release the new holder', async (t, locks, name) => {
-  const holder = await held(locks, name);
-  const thief = await held(locks, name, STEAL);
-  await t.throwsAsync(holder.release(), ABORT_ERROR);
-  await new Promise(setImmediate);
-  t.false(await isAvailable(locks, name));
-  await thief.release();
-});
+both(
+  "after a forced takeover, the lock stays held when the previous holder's callback ends",
+  async (t, locks, name) => {
+    const holder = await held(locks, name);
+    const thief = await held(locks, name, STEAL);
+    await t.throwsAsync(holder.release(), ABORT_ERROR);
+    await new Promise(setImmediate);
+    t.false(await isAvailable(locks, name));
+    await thief.release();
+  },
+);
 
-both('steal goes ahead of the waiters, which keep their order', async (t, locks, name) => {
+both('a forced takeover with `steal` bypasses the waiters without changing their order', async (t, locks, name) => {
   const holder = await held(locks, name);
   const started: unknown[] = [];
   const waiters = numbers(3).map((n) => locks.request(name, () => started.push(n)));
@@ -431,14 +437,14 @@ both('steal goes ahead of the waiters, which keep their order', async (t, locks,
   await t.throwsAsync(holder.release(), ABORT_ERROR);
 });
 
-both('the last of several steals wins', async (t, locks, name) => {
+both('the last of several forced takeovers with `steal` gets the lock', async (t, locks, name) => {
   const [first, last] = [hold(locks, name, STEAL), hold(locks, name, STEAL)];
   await t.throwsAsync(first.result, ABORT_ERROR);
   await last.release();
   await t.throwsAsync(first.release(), ABORT_ERROR);
 });
 
-both('a callback can steal its own lock', async (t, locks, name) => {
+both('a callback can forcibly take over its own lock with `steal`', async (t, locks, name) => {
   const inner = Promise.withResolvers<string>();
   const outer = locks.request(name, async () => {
     await null;
@@ -450,12 +456,12 @@ both('a callback can steal its own lock', async (t, locks, name) => {
 
 // ---- query
 
-both('query returns empty lists if no lock is held', async (t, locks, name) => {
+both('query() returns empty lists if no lock is held', async (t, locks, name) => {
   await locks.request(name, nothing);
   t.deepEqual({ ...(await locks.query()) }, FREE);
 });
 
-both('query reports the name, mode and client of each holder and waiter', async (t, locks, name) => {
+both('query() reports the name, mode and client of each holder and waiter', async (t, locks, name) => {
   const holders = [hold(locks, name), hold(locks, name, SHARED)];
   const snapshot = await locks.query();
   const clientId = snapshot.held[0]?.clientId as string;
@@ -467,14 +473,14 @@ both('query reports the name, mode and client of each holder and waiter', async 
   await Promise.all(holders.map(({ release }) => release()));
 });
 
-both('query does not see a later request', async (t, locks, name) => {
+both('query() does not report a lock request that was made after it was called', async (t, locks, name) => {
   const modes = modesOf(locks, name);
   const holder = hold(locks, name);
   t.deepEqual(await modes, FREE);
   await holder.release();
 });
 
-both('query reports hundreds of holders and waiters of one lock', async (t, locks, name) => {
+both('query() reports hundreds of holders and waiters of one lock', async (t, locks, name) => {
   const readers = numbers(120).map(() => hold(locks, name, SHARED));
   const modes = numbers(120).map((n) => (n % 3 === 0 ? 'exclusive' : 'shared'));
   const waiters = modes.map((mode) => hold(locks, name, { mode }));
@@ -482,7 +488,7 @@ both('query reports hundreds of holders and waiters of one lock', async (t, lock
   await Promise.all([...readers, ...waiters].map(({ release }) => release()));
 });
 
-both('query reports thousands of locks', async (t, locks) => {
+both('query() reports thousands of locks', async (t, locks) => {
   const names = numbers(2000).map(String);
   const holders = names.map((name) => hold(locks, name));
   t.is(

@@ -30,7 +30,7 @@ async function queryWith(...replies: unknown[]): Promise<WebLockSnapshot> {
   return result;
 }
 
-test('the waiters that an old node omits from its listing are fetched separately', async (t) => {
+test('query() fetches waiters separately if a node on an old release omits them from its listing', async (t) => {
   t.deepEqual(await queryWith(page([WAITED]), { lock: { ...WAITED, waiters: [OWNER] } }), {
     held: [INFO],
     pending: [INFO],
@@ -38,7 +38,7 @@ test('the waiters that an old node omits from its listing are fetched separately
   t.deepEqual(await queryWith(page([WAITED]), { lock: null }), { held: [], pending: [] });
 });
 
-test('query fails with KV_VERSION if an old node truncates the result', async (t) => {
+test('query() fails with KV_VERSION if a node on an old release truncates the result', async (t) => {
   for (const replies of [
     [page([LOCK], { matching: 1001 })],
     [page([{ ...LOCK, keyBytes: 2000 }])],
@@ -48,12 +48,12 @@ test('query fails with KV_VERSION if an old node truncates the result', async (t
     await t.throwsAsync(queryWith(...replies), { code: 'KV_VERSION', message: /upgrade every node/ });
 });
 
-test('query fails with KV_OVERLOADED if the paged waiter list keeps restarting', async (t) => {
+test('query() fails with KV_OVERLOADED if the node keeps restarting the paged list of waiters', async (t) => {
   const restarts = Array(4).fill({ page: { entries: [OWNER], isFirst: true, next: '1' } });
   await t.throwsAsync(queryWith(page([WAITED]), { lock: WAITED }, ...restarts), { code: 'KV_OVERLOADED' });
 });
 
-test('query restarts its listing if the node was not the primary throughout', async (t) => {
+test('query() restarts its listing if the node was not the primary for the entire listing', async (t) => {
   const first = page([LOCK], { next: { partition: 0, slot: 1 } });
   const skipped = [page([], { walked: [] }), { lock: null }];
   t.deepEqual(await queryWith(...skipped, first, EXPIRED_CURSOR, { lock: null }, page([LOCK])), {
@@ -63,7 +63,7 @@ test('query restarts its listing if the node was not the primary throughout', as
   await t.throwsAsync(queryWith(...skipped, ...skipped, ...skipped, ...skipped), { code: 'KV_NO_QUORUM' });
 });
 
-test('query fails with KV_BAD_FRAME on a malformed reply', async (t) => {
+test('query() fails with KV_BAD_FRAME on a malformed reply', async (t) => {
   for (const reply of [page([null]), page([], { walked: 1 }), page([], { next: { partition: 0, slot: 0 } })])
     await t.throwsAsync(queryWith(reply), { code: 'KV_BAD_FRAME' });
 });

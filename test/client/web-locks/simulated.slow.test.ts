@@ -64,7 +64,7 @@ scenario('holders, waiters, aborts and queries survive a failover', {}, async (t
   t.true(await isAvailable(other, 'a'));
 });
 
-scenario('a request settles only when its release has reached the new primary', {}, async (t, c) => {
+scenario('during a failover, request() settles only after the new primary has released the lock', {}, async (t, c) => {
   const holder = await held(c.client.locks, 'a');
   const { primary } = c;
   c.kill([primary]);
@@ -73,7 +73,7 @@ scenario('a request settles only when its release has reached the new primary', 
   t.true(await isAvailable(c.sim.addClient().client.locks, 'a'));
 });
 
-scenario('an abort at any moment around the grant leaks no lock', {}, async (t, c) => {
+scenario('aborting a request just before or after it is granted never leaves the lock held', {}, async (t, c) => {
   const { locks } = c.client;
   const outcomes = new Set<string>();
   for (const step of numbers(60)) {
@@ -103,7 +103,7 @@ scenario('in an outage, 100 queued calls fail within a few timeouts instead of o
 });
 
 scenario(
-  'after a restart from the store, requests wait in order for old leases',
+  'after a cluster restart, lock requests wait in order until earlier leases have expired',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const holder = await held(c.client.locks, 'a');
@@ -123,7 +123,7 @@ scenario(
 );
 
 scenario(
-  'a user with the `lock` permission can use every Web Locks feature except `steal`',
+  'the `lock` permission allows every Web Locks feature except a forced takeover with `steal`',
   { secret: Buffer.from('secret') },
   async (t, c) => {
     const users = [
@@ -155,24 +155,28 @@ scenario(
 );
 
 for (const role of ['the primary', 'a backup']) {
-  scenario(`only \`steal\` fails with KV_VERSION until ${role} is upgraded`, { isUpgraded: true }, async (t, c) => {
-    const [old] = c.backups;
-    const others = c.seats.filter((seat) => seat !== old);
-    await c.roll(null, others);
-    await handOver(c, role === 'the primary' ? old : (others[0] as typeof old));
-    await c.sleep(1000);
-    const { locks } = c.client;
-    t.deepEqual(await orderOfGrants(c.client), numbers(40));
-    const [holder, waiter] = [hold(locks, 'a'), hold(locks, 'a', { mode: 'shared' })];
-    await t.throwsAsync(
-      locks.request('a', { steal: true }, () => t.fail()),
-      { code: 'KV_VERSION' },
-    );
-    t.deepEqual(await modesOf(locks, 'a'), { held: ['exclusive'], pending: ['shared'] });
-    await c.roll(null, [old]);
-    await c.sleep(3000);
-    await locks.request('a', { steal: true }, () => undefined);
-    await t.throwsAsync(holder.result, ABORT_ERROR);
-    await waiter.release();
-  });
+  scenario(
+    `only a forced takeover with \`steal\` fails with KV_VERSION until ${role} is upgraded`,
+    { isUpgraded: true },
+    async (t, c) => {
+      const [old] = c.backups;
+      const others = c.seats.filter((seat) => seat !== old);
+      await c.roll(null, others);
+      await handOver(c, role === 'the primary' ? old : (others[0] as typeof old));
+      await c.sleep(1000);
+      const { locks } = c.client;
+      t.deepEqual(await orderOfGrants(c.client), numbers(40));
+      const [holder, waiter] = [hold(locks, 'a'), hold(locks, 'a', { mode: 'shared' })];
+      await t.throwsAsync(
+        locks.request('a', { steal: true }, () => t.fail()),
+        { code: 'KV_VERSION' },
+      );
+      t.deepEqual(await modesOf(locks, 'a'), { held: ['exclusive'], pending: ['shared'] });
+      await c.roll(null, [old]);
+      await c.sleep(3000);
+      await locks.request('a', { steal: true }, () => undefined);
+      await t.throwsAsync(holder.result, ABORT_ERROR);
+      await waiter.release();
+    },
+  );
 }

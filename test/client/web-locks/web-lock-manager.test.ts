@@ -61,7 +61,7 @@ test('two clients exclude each other, and each sees the releases of the other', 
   for (const n of numbers(40)) t.true(await isAvailable((n % 2 === 0 ? other : one).locks, 'two'));
 });
 
-test('query reports the same session ID as clientId that the admin API shows', async (t) => {
+test('the clientId in a query() result equals the session ID in the admin API', async (t) => {
   const [one, other] = [await node.client(), await node.client()];
   const holder = await held(one.lockManager('ids'), 'a');
   const waiter = hold(other.lockManager('ids'), 'a');
@@ -75,7 +75,7 @@ test('query reports the same session ID as clientId that the admin API shows', a
   await Promise.all([holder.release(), waiter.release()]);
 });
 
-test('a stolen lock aborts its signal and no longer works as a fence', async (t) => {
+test('a lock that is forcibly taken over aborts its signal and can no longer fence writes', async (t) => {
   const [one, other] = [await node.client(), await node.client()];
   const holder = await held(one.locks, 'fence');
   const fence = await holder.granted;
@@ -92,13 +92,13 @@ test('a stolen lock aborts its signal and no longer works as a fence', async (t)
   t.is(await one.get('{web-locks}/data'), 'first');
 });
 
-test('when a client steals its own lock, the old holder is aborted before the new callback starts', async (t) => {
+test('a forced takeover within one client aborts the old holder before the new callback starts', async (t) => {
   const { locks } = await node.client();
   const lock = await hold(locks, 'own').granted;
   t.true(await locks.request('own', { steal: true }, () => lock.signal.aborted));
 });
 
-test('a lock that an operator breaks rejects with an AbortError', async (t) => {
+test('request() rejects with an AbortError when an operator forcibly releases the lock', async (t) => {
   const client = await node.client();
   const holder = await held(client.locks, 'broken');
   await client.admin().breakLock((await holder.granted).key);
@@ -162,7 +162,7 @@ test('Web Lock names of the maximum length are reported intact, and longer ones 
   await Promise.all(holders.map(({ release }) => release()));
 });
 
-test('Web Lock names map to distinct well-formed keys and back', (t) => {
+test('each Web Lock name maps to a distinct valid key and can be recovered from it', (t) => {
   const parts = ['', '%', '/', '2F', 'u', 'D800', '\0', '\x9f', '\ud800', '\udc00', '{', '}'];
   const names = parts.flatMap((a) => parts.flatMap((b) => parts.map((c) => a + b + c)));
   const keys = names.map((name) => keyOfName('{p}/', name));
