@@ -86,7 +86,7 @@ function withBound(leaseMs: number): { scene: Scene; session: TestSession } {
   return { scene, session };
 }
 
-test('a lock is granted only after the cluster map records an upper bound for its lease', (t) => {
+test('a lock is granted only after the cluster has recorded a lease limit that covers its lease', (t) => {
   const scene = new Scene();
   const session = scene.session(10_000);
   t.false(scene.admitsLock(session));
@@ -99,7 +99,7 @@ test('a lock is granted only after the cluster map records an upper bound for it
   t.deepEqual(decodeMap(encodeMap(scene.map))?.leases, scene.map.leases);
 });
 
-test('a delayed duplicate proposal cannot lower the upper bound on leases again', (t) => {
+test('a delayed duplicate of a proposal cannot lower the recorded lease limit after it was raised again', (t) => {
   const { scene, session } = withBound(10_000);
   scene.idle();
   const lowering = scene.proposed.splice(0);
@@ -110,7 +110,7 @@ test('a delayed duplicate proposal cannot lower the upper bound on leases again'
   t.is(scene.boundMs, 10_000);
 });
 
-test('a previous primary cannot lower the upper bound on leases', (t) => {
+test('a deposed primary cannot lower the recorded limit on lock leases', (t) => {
   const { scene } = withBound(10_000);
   scene.idle();
   t.not(scene.proposed.length, 0);
@@ -119,7 +119,7 @@ test('a previous primary cannot lower the upper bound on leases', (t) => {
   t.is(scene.boundMs, 10_000);
 });
 
-test('the upper bound on leases is not lowered while a lock request is uncommitted', (t) => {
+test('the recorded limit on lock leases is not lowered while a lock request is uncommitted', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsLock(session));
   session.lock('job', 0);
@@ -127,7 +127,7 @@ test('the upper bound on leases is not lowered while a lock request is uncommitt
   t.deepEqual(scene.proposed, []);
 });
 
-test('a session can extend its lease only after the upper bound on leases has been raised', (t) => {
+test('a session can lengthen its lease only after the cluster has recorded a higher lease limit', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsAttach(session.id, 10_000));
   t.false(scene.admitsAttach(session.id, 30_000));
@@ -142,14 +142,14 @@ test("new locks wait while a session's request for a longer lease is pending", (
   t.false(scene.admitsLock(session));
 });
 
-test('below cluster version 5, locks are granted without recording an upper bound on leases', (t) => {
+test('below protocol version 5, locks are granted without recording a limit on their leases', (t) => {
   const scene = new Scene(STORE_VERSION);
   t.true(scene.admitsLock(scene.session(60_000)));
   scene.idle();
   t.deepEqual(scene.proposed, []);
 });
 
-test('adopting a store resets the upper bound on leases to the maximum lease', (t) => {
+test('taking over an existing store resets the recorded limit on lock leases to the maximum lease', (t) => {
   const { scene } = withBound(10_000);
   scene.commit([
     { kind: 'use-store', choice: { kind: 'local', mode: 'behind' }, adopts: true, onLoss: 'auto', nowMs: 1 },

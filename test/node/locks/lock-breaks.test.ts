@@ -43,7 +43,7 @@ function isSameEverywhere(t: ExecutionContext, world: PartitionWorld): void {
   for (const other of others) t.deepEqual(other, first);
 }
 
-test('a broken lock goes to the next waiter after commit, and the old holder gets KV_NOT_HELD', (t) => {
+test('a forced release passes the lock to the next waiter once it commits', (t) => {
   const world = new PartitionWorld({ backups: 2 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   const token = take(world, anna);
@@ -63,7 +63,7 @@ test('a broken lock goes to the next waiter after commit, and the old holder get
   t.deepEqual(causes(world, 2), [`${LossCause.broken} job host:${anna.hex} ops:1`]);
 });
 
-test('a break removes only the grant with the given token, and nothing for an unknown token', (t) => {
+test('a forced release affects only the holder with the given fencing token', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   const read = { payload: lockPayload(3, 0, 0, 'reads') };
@@ -83,7 +83,7 @@ test('a break removes only the grant with the given token, and nothing for an un
   t.is(locks.grantedAfter(held), -1);
 });
 
-test('breaking a lock also cancels its pending conversion', (t) => {
+test("a forced release also cancels the holder's pending change of lock mode", (t) => {
   const world = new PartitionWorld();
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   const read = { payload: lockPayload(3, 0, 0, '') };
@@ -116,7 +116,7 @@ function shown(told: readonly (readonly Loss[] | null)[]): unknown {
   return told.map((losses) => losses?.map(({ operation, mode, label }) => [`9.${operation}`, mode, label]));
 }
 
-test("a forced release succeeds even if a concurrent conversion changes the lock's token", (t) => {
+test('a forced release succeeds even if a concurrent mode change gives the lock a new token', (t) => {
   const { world, anna, bert, token } = converting();
   const told = broken(world, [token]);
   world.settle();
@@ -136,7 +136,7 @@ test("a forced release succeeds even if a concurrent conversion changes the lock
   isSameEverywhere(t, world);
 });
 
-test('a converted lock can be broken with its token from before the conversion', (t) => {
+test('a forced release accepts the token that the lock had before its mode was changed', (t) => {
   const { world, bert, token } = converting();
   world.settle();
   bert.read();
@@ -147,7 +147,7 @@ test('a converted lock can be broken with its token from before the conversion',
   isSameEverywhere(t, world);
 });
 
-test('a break still applies if the conversion of the lock is cancelled first', (t) => {
+test('a forced release succeeds even if the holder has just cancelled a change of lock mode', (t) => {
   for (const named of ['before', 'after']) {
     const { world, anna, bert, token } = converting();
     world.settle();
@@ -163,7 +163,7 @@ test('a break still applies if the conversion of the lock is cancelled first', (
   }
 });
 
-test('a break still applies if the lock is converted to a weaker mode first', (t) => {
+test('a forced release succeeds even if the holder has just downgraded the lock', (t) => {
   for (const named of ['before', 'after']) {
     const { world, anna, bert, token } = converting();
     world.settle();
@@ -179,7 +179,7 @@ test('a break still applies if the lock is converted to a weaker mode first', (t
   }
 });
 
-test('L14: a forced release is recorded under the token that it named, even after two conversions', (t) => {
+test('L14: a forced release is recorded under the token in the request, even after two lock upgrades', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a') as [TestSession];
   const token = take(world, anna, 'job', { payload: lockPayload(1, 0, 0, '') });
@@ -197,7 +197,7 @@ test('L14: a forced release is recorded under the token that it named, even afte
   t.is(world.primary.state.locks.size, 0);
 });
 
-test('a break does not affect a lock that was released and acquired again before it is applied', (t) => {
+test('a forced release does not affect a lock that was released and acquired again in the meantime', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a') as [TestSession];
   const token = take(world, anna);
@@ -209,7 +209,7 @@ test('a break does not affect a lock that was released and acquired again before
   t.is(world.primary.state.locks.size, 1);
 });
 
-test('breaking a lock ends its lock-delay', (t) => {
+test('a forced release frees an expired lock without waiting for its post-expiry delay', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a', 'b') as [TestSession];
   const token = take(world, anna, 'job', { payload: lockPayload(5, 0, 600_000, '') });
@@ -228,7 +228,7 @@ test('breaking a lock ends its lock-delay', (t) => {
   t.is([...world.primary.state.losses.from(0)][0]?.delayMs, 600_000);
 });
 
-test('each lost lock is recorded with its cause, and a normal release is not recorded', (t) => {
+test('the history of lost locks records the cause of each loss, and omits normal releases', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert, carl, dora] = sessions(world, 'a', 'b', 'c', 'd') as [
     TestSession,
@@ -253,7 +253,7 @@ test('each lost lock is recorded with its cause, and a normal release is not rec
   ]);
 });
 
-test('lost-lock records survive a failover, and a pending break reports an unknown outcome', (t) => {
+test('the history of lost locks survives a failover', (t) => {
   const world = new PartitionWorld({ backups: 2 });
   const [anna] = sessions(world, 'a') as [TestSession];
   const token = take(world, anna);
@@ -268,7 +268,7 @@ test('lost-lock records survive a failover, and a pending break reports an unkno
   t.deepEqual(causes(world, 1), [`${LossCause.broken} job host:${anna.hex} ops:1`]);
 });
 
-test('lost-lock records survive a snapshot round trip', (t) => {
+test('the history of lost locks is restored from a snapshot', (t) => {
   const world = new PartitionWorld();
   for (let round = 0; round < 70; round += 1) {
     const session = new TestSession(world, String.fromCharCode(200 + round));
@@ -293,7 +293,7 @@ test('lost-lock records survive a snapshot round trip', (t) => {
   t.is(copy.sinceMs, losses.sinceMs);
 });
 
-test('malformed lost-lock records in a snapshot are rejected', (t) => {
+test('a snapshot with a malformed history of lost locks is rejected', (t) => {
   const head = (added: number): Uint8Array => {
     const writer = new ByteWriter();
     writer.u48(added);
@@ -311,7 +311,7 @@ test('malformed lost-lock records in a snapshot are rejected', (t) => {
   }
 });
 
-test('a cancel log entry is valid in its short and long formats, but not at lengths in between', (t) => {
+test('a log entry that cancels a lock request is invalid if its length matches neither of its two formats', (t) => {
   const cancel = (length: number): boolean => {
     const bytes = new Uint8Array(length + 100);
     bytes[0] = 10;

@@ -17,7 +17,7 @@ test('only an expired session that held locks is reported as having lost locks',
   t.deepEqual(world.losses, [`7 host:${anna.hex} 2 one`]);
 });
 
-test('the lost locks of one event-loop turn are logged in one line that names the first few', (t) => {
+test('locks that are lost in one event-loop iteration are logged in one line that names the first few', (t) => {
   const lines: unknown[] = [];
   const losses = new LockLosses(contextOf({ log: { write: (...line) => void lines.push(line) } }));
   losses.endOfTurn();

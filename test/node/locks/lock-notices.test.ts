@@ -57,7 +57,7 @@ function heard({ frames }: Connection | Caller): string[] {
   });
 }
 
-test('a holder is notified once for each mode in which other clients wait', (t) => {
+test('a lock holder is notified once for each lock mode that other clients are waiting for', (t) => {
   const [anna, bert, carl, world] = three();
   anna.share('l', protectedRead, 0);
   const listener = want(world, anna, FIRST);
@@ -84,7 +84,7 @@ test('a holder that blocks no waiter is not notified', (t) => {
   t.deepEqual(heard(reader), [], 'a request that does not wait causes no notice');
 });
 
-test('a holder that subscribes is notified immediately of existing waiters and conversions', (t) => {
+test('a holder that asks to be notified of waiters is told immediately about existing ones', (t) => {
   const [anna, bert, carl, world] = three();
   anna.share('l', protectedRead, 0);
   bert.share('l', protectedRead, 0);
@@ -93,7 +93,7 @@ test('a holder that subscribes is notified immediately of existing waiters and c
   t.deepEqual(heard(want(world, anna, FIRST)), ['DONE', `9.5 in ${protectedWrite}`, `9.5 in ${exclusive}`]);
 });
 
-test('a waiting conversion notifies the other holders, but not the converting one', (t) => {
+test('a holder that waits to upgrade a lock causes a notification to the other holders, but not to itself', (t) => {
   const [anna, bert, , world] = three();
   anna.share('l', protectedRead, 0);
   bert.share('l', protectedRead, 0);
@@ -117,7 +117,7 @@ test('a holder is notified again when a new waiter arrives after the queue was e
   t.deepEqual(heard(listener), [`9.5 in ${exclusive}`]);
 });
 
-test('only the holder can subscribe to waiter notices, which go to its latest open connection', (t) => {
+test('only the holder of a lock can ask to be notified of waiters', (t) => {
   const [anna, bert, carl, world] = three();
   anna.lock('l', 0);
   t.deepEqual(heard(want(world, bert, FIRST)), ['FAIL']);
@@ -134,7 +134,7 @@ test('only the holder can subscribe to waiter notices, which go to its latest op
   t.deepEqual(heard(present), []);
 });
 
-test('a subscription to waiter notices ends when the lock is released', (t) => {
+test('notifications about waiters stop when the holder releases the lock', (t) => {
   const [anna, bert, carl, world] = three();
   anna.lock('l', 0);
   const listener = want(world, anna, FIRST);
@@ -145,7 +145,7 @@ test('a subscription to waiter notices ends when the lock is released', (t) => {
   t.deepEqual(heard(listener), []);
 });
 
-test('a client that subscribes through a forwarding node or does not route gets no waiter notices', (t) => {
+test('notifications about waiters go only to cluster-aware clients that are connected to the primary', (t) => {
   const [anna, bert, , world] = three();
   anna.lock('l', 0);
   const own = want(world, anna, FIRST);
@@ -157,7 +157,7 @@ test('a client that subscribes through a forwarding node or does not route gets 
   t.deepEqual(heard(own), [`9.5 in ${exclusive}`], 'they have not taken its place');
 });
 
-test('L12: subscribing to a lock with 4096 waiters sends only one notice', (t) => {
+test('L12: a holder that asks to be notified of waiters gets one notification for 4096 waiters', (t) => {
   const [anna, bert, , world] = three();
   anna.lock('l', 0);
   for (let wait = 0; wait < 4096; wait += 1) bert.lock('l', 1000);
@@ -166,7 +166,7 @@ test('L12: subscribing to a lock with 4096 waiters sends only one notice', (t) =
   t.is(listener.units, 0);
 });
 
-test('L12: a cancel, retry or subscription is not charged extra work on a lock with thousands of requests', (t) => {
+test('L12: a long lock queue does not make a cancel, retry or subscription count as extra work for the client', (t) => {
   const [anna, bert, , world] = three();
   const { locks } = world.primary.state;
   anna.lock('l', 0);
@@ -181,7 +181,7 @@ test('L12: a cancel, retry or subscription is not charged extra work on a lock w
   t.deepEqual([locks.size, locks.waiting], [2, 4095]);
 });
 
-test('a subscribed connection is forgotten when it closes or the lock is released', (t) => {
+test('a node stops tracking a connection for waiter notifications once it closes or the lock is released', (t) => {
   for (const isClosed of [true, false]) {
     const [anna, bert, carl, world] = three();
     anna.lock('l', 0);

@@ -54,13 +54,13 @@ function isLost(t: ExecutionContext, frames: readonly RawFrame[], token: bigint)
   t.is(body[10], 1);
 }
 
-test('the holder of a broken lock receives LOST on its connection', async (t) => {
+test('a holder receives a LOST message when its lock is forcibly released', async (t) => {
   const { operator, holder, token } = await holding(t, ROUTES);
   await operator.admin().breakLock('job');
   isLost(t, await unasked(holder), token);
 });
 
-test('a client that does not route to primaries itself receives no LOST frame', async (t) => {
+test('a client that relies on forwarding receives no LOST message when its lock is forcibly released', async (t) => {
   const { operator, holder, session } = await holding(t, 0);
   await operator.admin().breakLock('job');
   t.deepEqual(await unasked(holder), []);
@@ -68,7 +68,7 @@ test('a client that does not route to primaries itself receives no LOST frame', 
   t.deepEqual(await unasked(holder), []);
 });
 
-test('a holder that reconnects after its lock was broken receives LOST once', async (t) => {
+test('a holder receives one LOST message when it reconnects after its lock was forcibly released', async (t) => {
   const { node, operator, holder, session, token } = await holding(t, ROUTES);
   const { lock } = await operator.admin().lock('job');
   t.regex(lock?.holders[0]?.from ?? '', /^127\.0\.0\.1:/);

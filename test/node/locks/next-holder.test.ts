@@ -5,7 +5,7 @@ import { WriteKind } from '../../../src/protocol/operations.ts';
 import { Planes } from '../support/planes.ts';
 import { sessions, type TestSession } from '../support/session.ts';
 
-test('one log entry releases and regrants a lock, and the waiter is notified when it commits', (t) => {
+test('a single log entry releases a lock and grants it to the next waiter', (t) => {
   const planes = new Planes(3, 2);
   const [anna, bert] = sessions(planes, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);

@@ -32,19 +32,23 @@ async function queue(c: StoredCluster, count: number): Promise<Promise<Permit>[]
   return waits;
 }
 
-scenario("a crashed holder's permits go to waiters after its lease and lock-delay have passed", {}, async (t, c) => {
-  const holder = c.sim.addClient({ leaseMs: 2000 });
-  const dead = await gpus(holder).acquire({ permits: LIMIT, delayMs: 10_000 });
-  const all = Promise.all(await queue(c, LIMIT));
-  holder.process.crash(true);
-  await c.sleep(9000);
-  t.true(await c.waits(all));
-  const permits = await all;
-  t.deepEqual(permits.map(indexesOf), [[0], [1], [2]]);
-  t.is(new Set(permits.map(({ token }) => token).filter((token) => token > dead.token)).size, LIMIT);
-});
+scenario(
+  "a crashed holder's semaphore permits go to waiters after its lease and post-expiry delay",
+  {},
+  async (t, c) => {
+    const holder = c.sim.addClient({ leaseMs: 2000 });
+    const dead = await gpus(holder).acquire({ permits: LIMIT, delayMs: 10_000 });
+    const all = Promise.all(await queue(c, LIMIT));
+    holder.process.crash(true);
+    await c.sleep(9000);
+    t.true(await c.waits(all));
+    const permits = await all;
+    t.deepEqual(permits.map(indexesOf), [[0], [1], [2]]);
+    t.is(new Set(permits.map(({ token }) => token).filter((token) => token > dead.token)).size, LIMIT);
+  },
+);
 
-scenario('a paused semaphore holder loses its permit, and its token is fenced off', {}, async (t, c) => {
+scenario('a paused semaphore holder loses its permit, and its fencing token is rejected', {}, async (t, c) => {
   const first = await gpus(c).acquire({ permits: LIMIT });
   const holder = c.sim.addClient({ leaseMs: 2000 });
   const wanted = gpus(holder).acquire();
@@ -62,7 +66,7 @@ scenario('a paused semaphore holder loses its permit, and its token is fenced of
   t.throws(() => paused.assertHeld(), { code: 'KV_LOCK_LOST' });
 });
 
-scenario('a new primary grants the permits that its predecessor had freed but not passed on', {}, async (t, c) => {
+scenario('a new primary gives waiters the permits that were released just before the failover', {}, async (t, c) => {
   const held = await gpus(c).acquire({ permits: LIMIT });
   const waits = await queue(c, LIMIT);
   const { primary, backups } = c;
@@ -122,19 +126,23 @@ scenario('aborting a semaphore acquire at any moment leaks no permit', {}, async
   await c.until(() => stateOf(c.primary).locks.size === 0);
 });
 
-scenario('semaphore holders, slots and waiters survive a snapshot and a hand-over', {}, async (t, c) => {
-  const [lowest, rest] = [await gpus(c).acquire(), await gpus(c).acquire({ permits: 2 })];
-  const waits = await queue(c, 2);
-  const [backup] = c.backups;
-  await rebuild(c, backup);
-  await handOver(c, backup);
-  await rest.release();
-  t.deepEqual([lowest, ...(await Promise.all(waits))].map(indexesOf), [[0], [1], [2]]);
-  t.deepEqual(await replicaVerdicts(c), ['same']);
-});
+scenario(
+  'semaphore holders and waiters survive a move to a primary that was rebuilt from a snapshot',
+  {},
+  async (t, c) => {
+    const [lowest, rest] = [await gpus(c).acquire(), await gpus(c).acquire({ permits: 2 })];
+    const waits = await queue(c, 2);
+    const [backup] = c.backups;
+    await rebuild(c, backup);
+    await handOver(c, backup);
+    await rest.release();
+    t.deepEqual([lowest, ...(await Promise.all(waits))].map(indexesOf), [[0], [1], [2]]);
+    t.deepEqual(await replicaVerdicts(c), ['same']);
+  },
+);
 
 scenario(
-  'semaphore requests with different limits retain limit and order across a snapshot and a failover',
+  'semaphore requests with different permit limits keep their limits and order after a failover',
   {},
   async (t, c) => {
     const acquire = (limit: number): Promise<Permit> =>
@@ -164,7 +172,7 @@ scenario(
 );
 
 scenario(
-  'the warning about different semaphore limits repeats once a minute, and ends when they agree',
+  'a client warns once a minute while its semaphore limit differs from that of another holder',
   {},
   async (t, c) => {
     let warnings = 0;
@@ -185,7 +193,7 @@ scenario(
 
 for (const version of [VERSION_5, VERSION_6]) {
   for (const mixesLimits of [false, true]) {
-    test(`semaphore requests may use different limits only from cluster version 6 (version ${version}, flag: ${mixesLimits})`, (t) => {
+    test(`clients can use different limits for one semaphore only from protocol version 6 (version ${version}, flag: ${mixesLimits})`, (t) => {
       const own = { ...defaultSettings.own, protocolVersion: version };
       const node = new ScriptedNode({ partitions: 1, own });
       const connection = node.connect();
@@ -206,7 +214,7 @@ for (const version of [VERSION_5, VERSION_6]) {
 }
 
 scenario(
-  'after a restart from the store, permits wait until earlier ones have expired',
+  'after a cluster restart, no permit is granted until the permits from before it have expired',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const before = await gpus(c.sim.addClient({ leaseMs: 10_000 })).acquire({ permits: LIMIT });
@@ -218,7 +226,7 @@ scenario(
   },
 );
 
-scenario('a full node grants permits and passes them on', { memoryBytesMax: 2 ** 20 }, async (t, c) => {
+scenario('semaphores keep working on a node at its memory limit', { memoryBytesMax: 2 ** 20 }, async (t, c) => {
   const fill = async (): Promise<void> => {
     for (let index = 0; ; index += 1) await c.client.put(`filler ${index}`, 'x'.repeat(10_000));
   };
@@ -230,7 +238,7 @@ scenario('a full node grants permits and passes them on', { memoryBytesMax: 2 **
 });
 
 for (const role of ['the primary', 'a backup']) {
-  scenario(`permits fail with KV_VERSION until ${role} is upgraded`, { isUpgraded: true }, async (t, c) => {
+  scenario(`semaphore requests fail with KV_VERSION until ${role} is upgraded`, { isUpgraded: true }, async (t, c) => {
     const caller = c.sim.addClient();
     const [old] = c.backups;
     const others = c.seats.filter((seat) => seat !== old);
@@ -255,21 +263,25 @@ scenario('a semaphore needs only the lock permission for its name', { secret: Bu
     await t.throwsAsync(client.semaphore(name, 2).acquire(), { code: 'KV_FORBIDDEN' });
 });
 
-scenario('a wait for a permit is no deadlock while another holder can free one', {}, async (t, c) => {
-  const bystander = await gpus(c).acquire({ permits: 2 });
-  const [one, other] = [c.sim.addClient(), c.sim.addClient()];
-  const holdsLock = one.client.withLock('a', async () => {
-    await c.sleep(200);
-    return gpus(one).withPermit(indexesOf);
-  });
-  const holdsPermit = other.client.withLock('b', () =>
-    gpus(other).withPermit(async () => {
+scenario(
+  'waiting for a permit is not reported as a deadlock while another holder could still release one',
+  {},
+  async (t, c) => {
+    const bystander = await gpus(c).acquire({ permits: 2 });
+    const [one, other] = [c.sim.addClient(), c.sim.addClient()];
+    const holdsLock = one.client.withLock('a', async () => {
       await c.sleep(200);
-      return other.client.withLock('a', () => 'locked');
-    }),
-  );
-  await c.sleep(20_000);
-  t.is(stateOf(c.primary).locks.waiting, 2);
-  await bystander.release();
-  t.deepEqual(await Promise.all([holdsLock, holdsPermit]), [[0], 'locked']);
-});
+      return gpus(one).withPermit(indexesOf);
+    });
+    const holdsPermit = other.client.withLock('b', () =>
+      gpus(other).withPermit(async () => {
+        await c.sleep(200);
+        return other.client.withLock('a', () => 'locked');
+      }),
+    );
+    await c.sleep(20_000);
+    t.is(stateOf(c.primary).locks.waiting, 2);
+    await bystander.release();
+    t.deepEqual(await Promise.all([holdsLock, holdsPermit]), [[0], 'locked']);
+  },
+);

@@ -82,14 +82,18 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
   );
 
   for (const end of ['kill', 'stop'] as const) {
-    scenario(`L15: new locks wait for a lease that was held at a ${end}, with ${shape}`, setup, async (t, c) => {
-      const held = await otherClient(c).lock('job', { leaseMs: 10_000, renew: false });
-      await c[end]();
-      await c.start();
-      t.true(isWaitFor(await waitSeconds(c, 'job'), 10_000));
-      await c.client.lock('job');
-      t.false(held.held);
-    });
+    scenario(
+      `L15: after a cluster ${end} and restart, new locks wait until old leases expire, with ${shape}`,
+      setup,
+      async (t, c) => {
+        const held = await otherClient(c).lock('job', { leaseMs: 10_000, renew: false });
+        await c[end]();
+        await c.start();
+        t.true(isWaitFor(await waitSeconds(c, 'job'), 10_000));
+        await c.client.lock('job');
+        t.false(held.held);
+      },
+    );
   }
 }
 
@@ -122,7 +126,7 @@ scenario(
 );
 
 scenario(
-  'L15: the wait after a restart covers a lock-delay, up to the maximum lease',
+  'L15: after a restart, new locks also wait out the post-expiry delay of old locks, up to the maximum lease',
   { ...STORED, nodes: 1 },
   async (t, c) => {
     await c.client.lock('job', { leaseMs: 1000, delayMs: 20_000, renew: false });
@@ -136,7 +140,7 @@ scenario(
 );
 
 scenario(
-  'L15: the recorded upper bound on leases falls to the longest lease that is still in use',
+  'L15: the recorded limit on lock leases falls to the longest lease that is still in use',
   { ...STORED, nodes: 1 },
   async (t, c) => {
     await c.client.lock('short', { leaseMs: 5000 });
@@ -150,7 +154,7 @@ scenario(
 );
 
 scenario(
-  'L15: the recorded upper bound on leases includes the leases of waiting clients',
+  'L15: the recorded limit on lock leases also covers the leases of queued clients',
   { ...STORED, nodes: 1 },
   async (t, c) => {
     await c.client.lock('job', { leaseMs: 5000 });
@@ -173,7 +177,7 @@ scenario(
   },
 );
 
-scenario('L15: no lock is granted before an upper bound for its lease is committed', IN_MEMORY, async (t, c) => {
+scenario('L15: a lock is granted only after a lease limit that covers it is committed', IN_MEMORY, async (t, c) => {
   await c.client.put('a', '1');
   const ends = c.seats.map(({ disk }) => disk.slowDown(200));
   await c.client.lock('job');
@@ -190,16 +194,20 @@ scenario(
   },
 );
 
-scenario('L15: a second restart does not end the wait for old leases', { ...STORED, nodes: 1 }, async (t, c) => {
-  await otherClient(c).lock('job', { leaseMs: 30_000 });
-  await c.killAndStart();
-  await c.stop();
-  await c.start();
-  t.true(isWaitFor(await waitSeconds(c), 30_000));
-});
+scenario(
+  'L15: new locks still wait for old leases to expire if the cluster restarts a second time',
+  { ...STORED, nodes: 1 },
+  async (t, c) => {
+    await otherClient(c).lock('job', { leaseMs: 30_000 });
+    await c.killAndStart();
+    await c.stop();
+    await c.start();
+    t.true(isWaitFor(await waitSeconds(c), 30_000));
+  },
+);
 
 scenario(
-  'L15: after the first restart following an upgrade, locks wait for the maximum lease',
+  'L15: after the first restart following an upgrade, new locks wait for the longest possible lease',
   { ...IN_MEMORY, nodes: 1, isUpgraded: true },
   async (t, c) => {
     await c.stop();
@@ -216,31 +224,39 @@ scenario(
 
 const RESTORED: Setup = { ...STORED, nodes: 1, isObserved: false };
 
-scenario('L15: on a copied state directory, locks wait for the maximum lease', RESTORED, async (t, c) => {
-  await c.stop();
-  const restore = snapshotVolumes(c.seats);
-  await c.start();
-  await otherClient(c).lock('job', { leaseMs: MAX_LEASE_MS });
-  c.kill();
-  restore();
-  for (const { disk } of c.seats) disk.wasCopied = true;
-  await c.start();
-  t.true(isWaitFor(await waitSeconds(c), MAX_LEASE_MS));
-});
-
-scenario('L15: if the store is ahead of the cluster map, locks wait for the maximum lease', RESTORED, async (t, c) => {
-  await c.stop();
-  const restore = snapshotDirectory(c.seats[0] as Seat);
-  await c.start();
-  await otherClient(c).lock('job', { leaseMs: MAX_LEASE_MS });
-  c.kill();
-  restore();
-  await c.start();
-  t.true(isWaitFor(await waitSeconds(c), MAX_LEASE_MS));
-});
+scenario(
+  'L15: after a start from a copied state directory, new locks wait for the longest possible lease',
+  RESTORED,
+  async (t, c) => {
+    await c.stop();
+    const restore = snapshotVolumes(c.seats);
+    await c.start();
+    await otherClient(c).lock('job', { leaseMs: MAX_LEASE_MS });
+    c.kill();
+    restore();
+    for (const { disk } of c.seats) disk.wasCopied = true;
+    await c.start();
+    t.true(isWaitFor(await waitSeconds(c), MAX_LEASE_MS));
+  },
+);
 
 scenario(
-  'L15: after the Raft log is truncated, locks wait for the maximum lease',
+  "L15: if the store is newer than the node's state directory, new locks wait for the longest possible lease",
+  RESTORED,
+  async (t, c) => {
+    await c.stop();
+    const restore = snapshotDirectory(c.seats[0] as Seat);
+    await c.start();
+    await otherClient(c).lock('job', { leaseMs: MAX_LEASE_MS });
+    c.kill();
+    restore();
+    await c.start();
+    t.true(isWaitFor(await waitSeconds(c), MAX_LEASE_MS));
+  },
+);
+
+scenario(
+  'L15: after the Raft log is truncated, new locks wait for the longest possible lease',
   { ...IN_MEMORY, nodes: 1, isObserved: false },
   async (t, c) => {
     await otherClient(c).lock('job', { leaseMs: MAX_LEASE_MS });
@@ -254,19 +270,23 @@ scenario(
 // ---- rolling restarts
 
 for (const [shape, setup] of [
-  ['a load', STORED],
+  ['a start from the store', STORED],
   ['an empty start', IN_MEMORY],
 ] as const) {
-  scenario(`R9: a rolling restart does not repeat the wait for old leases after ${shape}`, setup, async (t, c) => {
-    await c.client.lock('job', { renew: false });
-    await c.killAndStart();
-    await c.sleep(15_000);
-    for (const seat of c.seats) {
-      await c.stop([seat]);
-      t.is(await waitSeconds(c), 0);
-      await c.start();
-      await c.sleep(5000);
-      t.is(await waitSeconds(c), 0);
-    }
-  });
+  scenario(
+    `R9: a rolling restart after ${shape} does not make new locks wait for old leases again`,
+    setup,
+    async (t, c) => {
+      await c.client.lock('job', { renew: false });
+      await c.killAndStart();
+      await c.sleep(15_000);
+      for (const seat of c.seats) {
+        await c.stop([seat]);
+        t.is(await waitSeconds(c), 0);
+        await c.start();
+        await c.sleep(5000);
+        t.is(await waitSeconds(c), 0);
+      }
+    },
+  );
 }

@@ -29,7 +29,7 @@ async function queue(c: StoredCluster, ...modes: ('read' | 'exclusive')[]): Prom
   return { order: Promise.all(waiters).then(() => order) };
 }
 
-scenario('a steal notifies all 70 sessions that hold the lock', {}, async (t, c) => {
+scenario('taking a shared lock by force (`steal`) notifies all 70 sessions that held it', {}, async (t, c) => {
   const readers = await Promise.all(Array.from({ length: 70 }, () => newClient(c).lock('k', { mode: 'read' })));
   const causes: string[] = [];
   for (const reader of readers) reader.on('lost', ({ cause }) => causes.push(cause));
@@ -41,7 +41,7 @@ scenario('a steal notifies all 70 sessions that hold the lock', {}, async (t, c)
   t.like((await c.client.admin().lock('k')).losses[0], { cause: 'broken', by: 'thief' });
 });
 
-scenario('waiters retain their order and stay queued until a stolen lock is released', {}, async (t, c) => {
+scenario('waiters stay queued in order when another client takes the lock by force', {}, async (t, c) => {
   await c.client.lock('k');
   const { order } = await queue(c, 'read', 'exclusive', 'read', 'exclusive');
   const thief = await steal(newClient(c));
@@ -51,7 +51,7 @@ scenario('waiters retain their order and stay queued until a stolen lock is rele
   t.deepEqual(await order, [0, 1, 2, 3]);
 });
 
-scenario('a steal fails a pending conversion, and leaves a null-mode holder in place', {}, async (t, c) => {
+scenario("taking a lock by force makes a reader's pending upgrade fail with KV_LOCK_BUSY", {}, async (t, c) => {
   const [reader, converter, placeholder] = [
     await newClient(c).lock('k', { mode: 'read' }),
     await newClient(c).lock('k', { mode: 'read' }),
@@ -71,7 +71,7 @@ scenario('a steal fails a pending conversion, and leaves a null-mode holder in p
 });
 
 for (const how of ['broken', 'stolen']) {
-  scenario(`a lock that is ${how} during a conversion ends the wait and reports its loss`, {}, async (t, c) => {
+  scenario(`a holder that waits to upgrade its lock gets a 'lost' event when the lock is ${how}`, {}, async (t, c) => {
     await c.client.lock('k', { mode: 'read' });
     const lock = await newClient(c).lock('k', { mode: 'read' });
     const lost = new Promise((resolve) => lock.on('lost', resolve));
@@ -84,7 +84,7 @@ for (const how of ['broken', 'stolen']) {
   });
 }
 
-scenario('a lock that is stolen during its lock-delay stays held when the delay would have ended', {}, async (t, c) => {
+scenario('a lock that is taken by force during its post-expiry delay stays held after that delay', {}, async (t, c) => {
   await newClient(c).lock('k', { delayMs: 3000, renew: false, leaseMs: 200 });
   await c.sleep(500);
   const { order } = await queue(c, 'exclusive');
@@ -96,14 +96,14 @@ scenario('a lock that is stolen during its lock-delay stays held when the delay 
   t.deepEqual(await order, [0]);
 });
 
-scenario('stealing from a live holder does not start its lock-delay', {}, async (t, c) => {
+scenario("taking a lock by force does not trigger the previous holder's post-expiry delay", {}, async (t, c) => {
   await newClient(c).lock('k', { delayMs: 3000 });
   await (await steal(c.client)).release({ confirm: true });
   t.deepEqual(await holderTokens(c), []);
 });
 
 scenario(
-  'a steal deletes the ephemeral key of the previous holder before the new holder reads it',
+  "taking a lock by force deletes the previous holder's ephemeral key before the new holder can read it",
   {},
   async (t, c) => {
     const holder = await newClient(c).lock('k');
@@ -117,7 +117,7 @@ scenario(
   },
 );
 
-scenario('a steal takes all permits of a semaphore, and its waiter continues afterwards', {}, async (t, c) => {
+scenario('taking a semaphore by force revokes the permits of all its holders', {}, async (t, c) => {
   const semaphore = c.client.semaphore('k', 2);
   const permits = [await semaphore.acquire(), await semaphore.acquire()];
   const waiter = semaphore.acquire({ permits: 2 });
@@ -129,25 +129,29 @@ scenario('a steal takes all permits of a semaphore, and its waiter continues aft
   t.is((await waiter).slots.length, 2);
 });
 
-scenario('a retried steal does not take the lock back from a client that stole it later', {}, async (t, c) => {
-  const slow = c.sim.addClient({ timeoutMs: 20_000 });
-  await slow.client.put('attach', '');
-  await c.client.lock('k');
-  const { primary } = c;
-  c.sim.network.cut(primary.host, slow.process.host);
-  const first = steal(slow.client, { fetch: false });
-  await c.sleep(50);
-  const [firstToken] = await holderTokens(c);
-  const later = await steal(newClient(c));
-  c.kill([primary]);
-  const retried = await first;
-  await c.sleep(500);
-  t.deepEqual([retried.token, retried.held, later.held], [firstToken, false, true]);
-  t.deepEqual(await holderTokens(c), [later.token]);
-});
+scenario(
+  'retrying a forced acquisition does not take the lock back from a client that took it later',
+  {},
+  async (t, c) => {
+    const slow = c.sim.addClient({ timeoutMs: 20_000 });
+    await slow.client.put('attach', '');
+    await c.client.lock('k');
+    const { primary } = c;
+    c.sim.network.cut(primary.host, slow.process.host);
+    const first = steal(slow.client, { fetch: false });
+    await c.sleep(50);
+    const [firstToken] = await holderTokens(c);
+    const later = await steal(newClient(c));
+    c.kill([primary]);
+    const retried = await first;
+    await c.sleep(500);
+    t.deepEqual([retried.token, retried.held, later.held], [firstToken, false, true]);
+    t.deepEqual(await holderTokens(c), [later.token]);
+  },
+);
 
 scenario(
-  'a lock request fails with AbortError if the lock is stolen before the grant reaches the client',
+  'a lock request fails with AbortError if another client takes the lock by force before the reply arrives',
   {},
   async (t, c) => {
     const slow = c.sim.addClient({ timeoutMs: 20_000 });
@@ -168,32 +172,36 @@ scenario(
   },
 );
 
-scenario('aborting a steal at any moment never leaves the lock with the aborted client', {}, async (t, c) => {
-  const [thief, waiter] = [newClient(c), newClient(c)];
-  const outcomes = new Set<string>();
-  for (let step = 0; step < 20; step += 1) {
-    const holder = await c.client.lock('k');
-    const next = waiter.lock('k');
-    await c.sleep(50);
-    const controller = new AbortController();
-    const stealing = steal(thief, { signal: controller.signal }).then(
-      (lock) => lock.release().then(() => 'granted'),
-      ({ code }) => code,
-    );
-    if (step > 0) await c.sleep(step * 0.15);
-    controller.abort();
-    const outcome = await stealing;
-    await c.sleep(50);
-    outcomes.add(`${outcome}, ${holder.held ? 'not stolen' : 'stolen'}`);
-    await holder[Symbol.asyncDispose]();
-    t.deepEqual([(await next).token], await holderTokens(c));
-    await (await next).release();
-  }
-  t.deepEqual([...outcomes].sort(), ['KV_ABORTED, not stolen', 'KV_ABORTED, stolen', 'granted, stolen']);
-});
+scenario(
+  'aborting a forced acquisition at any moment never leaves the lock with the aborted client',
+  {},
+  async (t, c) => {
+    const [thief, waiter] = [newClient(c), newClient(c)];
+    const outcomes = new Set<string>();
+    for (let step = 0; step < 20; step += 1) {
+      const holder = await c.client.lock('k');
+      const next = waiter.lock('k');
+      await c.sleep(50);
+      const controller = new AbortController();
+      const stealing = steal(thief, { signal: controller.signal }).then(
+        (lock) => lock.release().then(() => 'granted'),
+        ({ code }) => code,
+      );
+      if (step > 0) await c.sleep(step * 0.15);
+      controller.abort();
+      const outcome = await stealing;
+      await c.sleep(50);
+      outcomes.add(`${outcome}, ${holder.held ? 'not stolen' : 'stolen'}`);
+      await holder[Symbol.asyncDispose]();
+      t.deepEqual([(await next).token], await holderTokens(c));
+      await (await next).release();
+    }
+    t.deepEqual([...outcomes].sort(), ['KV_ABORTED, not stolen', 'KV_ABORTED, stolen', 'granted, stolen']);
+  },
+);
 
 scenario(
-  'a replica that is rebuilt from a snapshot has the holder and the queue of a stolen lock',
+  'a replica that is rebuilt from a snapshot has the holder and waiters of a lock that was taken by force',
   {},
   async (t, c) => {
     const holder = await c.client.lock('k');

@@ -21,7 +21,7 @@ function heldLock(): { locks: LockTable; wait: (session: number) => void } {
   return { locks, wait };
 }
 
-test('L12: lock waits are limited per session, without affecting other sessions', (t) => {
+test('L12: one session cannot queue more lock requests than its limit, while other sessions still can', (t) => {
   const { locks, wait } = heldLock();
   for (let waits = 0; waits < WAITS_PER_SESSION_MAX; waits += 1) {
     if (hasTooManyWaits(locks, 1)) t.fail(`after ${waits} waits`);
@@ -31,7 +31,7 @@ test('L12: lock waits are limited per session, without affecting other sessions'
   t.false(hasTooManyWaits(locks, 2));
 });
 
-test('L12: the total number of lock waits in a partition is limited', (t) => {
+test('L12: a partition limits the total number of queued lock requests', (t) => {
   const { locks, wait } = heldLock();
   const sessions = 2 * Math.ceil(WAITS_MAX / WAITS_PER_SESSION_MAX);
   for (let waits = 0; waits < WAITS_MAX; waits += 1) {

@@ -27,7 +27,7 @@ async function fill(c: StoredCluster): Promise<void> {
   }
 }
 
-scenario('a full cluster elects leaders and registers services, also after a failover', LIMITED, async (t, c) => {
+scenario('leader election and service registration work on a cluster at its memory limit', LIMITED, async (t, c) => {
   await fill(c);
   for (const value of ['before', 'after']) {
     t.is(await c.client.lead('cleaner', { value, waitMs: 0 }, () => c.client.get('cleaner')), value);
@@ -39,7 +39,7 @@ scenario('a full cluster elects leaders and registers services, also after a fai
 });
 
 scenario(
-  'large ephemeral keys have a bounded reserve of their own, so they cannot block an election',
+  'service registrations with large values cannot use up the memory that leader election needs',
   LIMITED,
   async (t, c) => {
     await fill(c);
@@ -51,32 +51,28 @@ scenario(
   },
 );
 
-scenario(
-  'an election candidate on a full cluster retries until the memory reserve has space again',
-  LIMITED,
-  async (t, c) => {
-    await fill(c);
-    const { client } = c.sim.addClient();
-    const value = 'x'.repeat(4000);
-    const registrations = await untilFull((index) => c.client.register(`large/${index}`, value));
-    const warnings: string[] = [];
-    client.on('warning', ({ code }) => warnings.push(code));
-    for (const waitMs of [0, 1000])
-      await t.throwsAsync(
-        client.lead('cleaner', { value, waitMs }, () => t.fail()),
-        FULL,
-      );
-    warnings.length = 0;
-    const leading = client.lead('cleaner', { value }, () => 'led');
-    await c.sleep(10_000);
-    t.deepEqual(warnings, [FULL.code]);
-    await registrations[0]?.close();
-    t.is(await leading, 'led');
-  },
-);
+scenario('a leader election that runs out of memory retries until memory is freed', LIMITED, async (t, c) => {
+  await fill(c);
+  const { client } = c.sim.addClient();
+  const value = 'x'.repeat(4000);
+  const registrations = await untilFull((index) => c.client.register(`large/${index}`, value));
+  const warnings: string[] = [];
+  client.on('warning', ({ code }) => warnings.push(code));
+  for (const waitMs of [0, 1000])
+    await t.throwsAsync(
+      client.lead('cleaner', { value, waitMs }, () => t.fail()),
+      FULL,
+    );
+  warnings.length = 0;
+  const leading = client.lead('cleaner', { value }, () => 'led');
+  await c.sleep(10_000);
+  t.deepEqual(warnings, [FULL.code]);
+  await registrations[0]?.close();
+  t.is(await leading, 'led');
+});
 
 scenario(
-  'a transaction with a persistent key cannot use the memory reserve for ephemeral keys',
+  'a transaction that writes a persistent key cannot use the memory set aside for ephemeral keys',
   LIMITED,
   async (t, c) => {
     await fill(c);
@@ -90,7 +86,7 @@ scenario(
 const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16)));
 
 scenario(
-  'one user cannot take the entire memory reserve for ephemeral keys',
+  'one user cannot take all of the memory that is set aside for ephemeral keys',
   { ...LIMITED, secret: Buffer.from('secret') },
   async (t, c) => {
     const users = ['anna', 'ben'].map((name) => ({ name, passwordHash, write: [name], lock: [name] }));

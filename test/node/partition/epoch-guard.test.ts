@@ -26,7 +26,7 @@ function nextToken(c: StoredCluster): Promise<bigint> {
 
 for (const [name, setup] of Object.entries(SETUPS))
   scenario(
-    `L2: tokens still increase after two restores of a backup taken with fast clocks (${name})`,
+    `L2: fencing tokens keep increasing when a disk backup made with fast clocks is restored twice (${name})`,
     { ...setup, isObserved: false },
     async (t, c) => {
       await runWithClocksAhead(c);
@@ -45,7 +45,7 @@ for (const [name, setup] of Object.entries(SETUPS))
   );
 
 scenario(
-  'L2: a restore skips no epochs if the clocks were always right',
+  'L2: restoring a disk backup does not push epoch numbers ahead of a correct wall clock',
   { store: LOCAL_THROUGH, nodes: 1 },
   async (t, c) => {
     await c.stop();
@@ -57,7 +57,7 @@ scenario(
 );
 
 scenario(
-  'L2: a node logs a load with a clock that is a month ahead',
+  'L2: a node logs a warning at startup if its clock is a month ahead of its stored data',
   { store: LOCAL_THROUGH, nodes: 1 },
   async (t, c) => {
     await runWithClocksAhead(c);

@@ -46,7 +46,7 @@ const scenarios: Record<string, Scenario> = {
 
 for (const [name, { block, unblock, send, rejection }] of Object.entries(scenarios)) {
   for (const failover of [false, true]) {
-    test(`R24: ${name} whose retry was rejected is rejected again when the delayed original arrives${failover ? ' at a new primary' : ''}`, (t) => {
+    test(`R24: ${name} has no effect if it arrives late${failover ? ' at a new primary' : ''}, after its retry was rejected`, (t) => {
       const world = new PartitionWorld({ backups: 2 });
       const [session, other] = [new TestSession(world, 'a'), new TestSession(world, 'b')];
       const replyTo = (options: WriteOptions): string => {
@@ -69,7 +69,7 @@ for (const [name, { block, unblock, send, rejection }] of Object.entries(scenari
     });
   }
 
-  test(`R24: ${name} is rejected without a log entry only if it is marked as the only attempt`, (t) => {
+  test(`R24: rejecting ${name} needs no log entry if the client promises not to retry it`, (t) => {
     const world = new PartitionWorld();
     const [session, other] = [new TestSession(world, 'a'), new TestSession(world, 'b')];
     block(other);

@@ -33,7 +33,7 @@ class World {
   }
 }
 
-test('R12: a read reply is sent if the lease still holds at the end of the turn', (t) => {
+test('R12: a read reply is sent if the read lease is still valid at the end of the event-loop iteration', (t) => {
   const world = new World();
   const caller = new Caller();
   t.true(world.answers.may(world.lease, caller));
@@ -43,7 +43,7 @@ test('R12: a read reply is sent if the lease still holds at the end of the turn'
   t.false(caller.leased);
 });
 
-test('R12: if the lease expires during a turn, connections with pending read replies are closed', (t) => {
+test('R12: a node closes a connection if the read lease expires before its read reply is sent', (t) => {
   const world = new World();
   const asked = new Caller();
   const other = new Caller();
@@ -70,7 +70,7 @@ test('R12: read replies are not sent if any read lease that they relied on has e
   t.true(caller.closed);
 });
 
-test('R12: a clock jump discards the read replies of the current turn only', (t) => {
+test('R12: a clock jump discards only the read replies of the current event-loop iteration', (t) => {
   const world = new World();
   const asked = new Caller();
   t.true(world.answers.may(world.lease, asked));
@@ -97,7 +97,7 @@ test('R12: near the end of a read lease, the clock is checked for each read', (t
   t.false(caller.closed);
 });
 
-test('R12: no read is served if the lease has expired at the start of the turn', (t) => {
+test('R12: no read is served if the read lease expired before the event-loop iteration began', (t) => {
   const world = new World();
   world.untilMs = 100;
   t.false(world.answers.may(world.lease, new Caller()));

@@ -67,7 +67,7 @@ for (const [when, waitMs] of [
   ['after', 11_000],
 ] as const) {
   scenario(
-    `R23, S18: a previous primary's fast clock does not shorten TTLs on a restart ${when} the next checkpoint`,
+    `R23, S18: an old primary's fast clock does not shorten TTLs if the cluster restarts ${when} the next checkpoint`,
     { ...EXACT_CLOCKS, store: SHARED_BEHIND },
     async (t, c) => {
       await c.client.admin().changeSettings({ ttlDowntime: 'pause' });

@@ -24,7 +24,7 @@ class ElectedNode {
   }
 }
 
-test('L6: a forwarded request that had to wait still runs on behalf of its original client', (t) => {
+test('L6: a forwarded request is still attributed to its original client after it has waited at the node', (t) => {
   const node = new ElectedNode();
   const link = new Caller();
   for (const [messageId, owner] of [
@@ -44,7 +44,7 @@ test('L6: a forwarded request that had to wait still runs on behalf of its origi
   t.is(link.owner, 'cc');
 });
 
-test('deferred reads fail with KV_OVERLOADED if their connection has too many unsent replies', (t) => {
+test('a read that had to wait fails with KV_OVERLOADED if its connection has too many unsent replies', (t) => {
   const context = contextOf({ primaries: [null] });
   const caller = new Caller();
   const served: number[] = [];
@@ -57,7 +57,7 @@ test('deferred reads fail with KV_OVERLOADED if their connection has too many un
   t.deepEqual(caller.read(), ['3 FAIL KV_OVERLOADED']);
 });
 
-test('a deferred request without a deadline does not gain one through a rounding error', (t) => {
+test('rounding errors do not give a deadline to a waiting request that has none', (t) => {
   // For about a quarter of these readings, (nowMs + 0xffffffff) - nowMs is slightly more than 0xffffffff.
   for (let step = 1; step <= 100; step += 1) {
     const context = contextOf({ primaries: [null], nowMs: 1000 + step / 7 });

@@ -98,7 +98,7 @@ test('R16: a backup applies only committed entries', (t) => {
   t.deepEqual([replica.applied, replica.log.first, replica.log.next], [4, 4, 5]);
 });
 
-test('R6: after a gap in the log, a backup reports where the primary must resume', (t) => {
+test('R6: a backup that has missed log entries tells the primary where to resume', (t) => {
   const partition = newBackup();
   take(partition, [barrier(), attached, put(4, 'b')]);
   t.is(partition.ackStatus, AckStatus.mismatch);
@@ -107,7 +107,7 @@ test('R6: after a gap in the log, a backup reports where the primary must resume
   t.is(partition.ackStatus, AckStatus.held);
 });
 
-test('R2: a backup promises the epoch that it follows, and cannot follow an older one', (t) => {
+test('R2: a backup refuses to follow a primary of an older epoch than it has already accepted', (t) => {
   const { replica } = newBackup(newKept(), 9);
   t.is(replica.core.promised, 9);
   t.throws(() => newBackup(replica, 8), { name: 'AssertionError', message: /R2/ });
@@ -134,7 +134,7 @@ test('R16: under a new primary, a backup truncates only the entries that diverge
   t.is(next.replica.log.next, 4);
 });
 
-test('R15: a backup rejects a record that would truncate committed entries', (t) => {
+test('R15: a backup rejects a log entry that would truncate committed entries', (t) => {
   const partition = newBackup();
   take(partition, [barrier(), attached, put(3, 'a', 2)]);
   t.false(canTake(partition, barrier(6, 5, 1)));
@@ -142,7 +142,7 @@ test('R15: a backup rejects a record that would truncate committed entries', (t)
   t.true(canTake(partition, put(4, 'b')));
 });
 
-test('R23: a backup records the log time and the arrival time of its last entry', (t) => {
+test('R23: a backup records the timestamp and the local arrival time of its last log entry', (t) => {
   const { replica } = newBackup();
   take(newBackup(replica), [barrier()]);
   t.deepEqual([replica.core.lastTimeMs, replica.core.lastTakenAtMs], [1000, NOW_MS]);
@@ -161,7 +161,7 @@ function uploaded(number: number): Uploads {
   return uploads;
 }
 
-test('a backup claims an uploaded value when its entry arrives, and stores it on commit', (t) => {
+test('a backup stores a large value that was sent in advance only when its log entry commits', (t) => {
   const partition = newBackup();
   const { replica } = partition;
   take(partition, [barrier(), attached]);
@@ -198,7 +198,7 @@ test('R15: a backup stores the large value of an entry that replaces divergent l
   t.is(replica.state.keys.size, 1);
 });
 
-test('R15: truncating an entry frees its uploaded value', (t) => {
+test('R15: truncating a log entry frees the large value that was uploaded for it', (t) => {
   const partition = newBackup();
   const { replica } = partition;
   take(partition, [barrier(), attached]);
@@ -235,13 +235,13 @@ test('a backup applies committed entries and trims its log in batches (R27)', (t
   t.is(replica.log.usedBytes, 0);
 });
 
-test('large entries make a backup apply its batch early (R27)', (t) => {
+test('a backup applies committed entries without waiting for a full batch if they are large (R27)', (t) => {
   const { partition, keys } = attachedBackup();
   take(partition, committedPuts(2, 'k'.repeat(GROUP_BYTES / 2)));
   t.is(keys.size, 2);
 });
 
-test('reading the state of a backup first applies its deferred committed entries (R27)', (t) => {
+test('a backup applies all committed entries before its state is read (R27)', (t) => {
   const { partition, replica, keys } = attachedBackup();
   take(partition, [put(3, 'a'), put(4, 'b', 3)]);
   t.is(replica.state.keys.size, 1);
@@ -250,7 +250,7 @@ test('reading the state of a backup first applies its deferred committed entries
   t.is(keys.size, 2);
 });
 
-test('a backup applies entries without batching for write-through, hash requests and large values (R27)', (t) => {
+test('a backup applies each entry immediately during write-through, hash checks or large uploads (R27)', (t) => {
   for (const prepare of [
     (replica: PartitionReplica) => Object.assign(replica, { gate: {} as DurablePartition }),
     (replica: PartitionReplica) => Object.assign(replica.state, { onApplied: () => undefined }),
@@ -263,7 +263,7 @@ test('a backup applies entries without batching for write-through, hash requests
   }
 });
 
-test('a backup discards its deferred entries when its state is reset (R27)', (t) => {
+test('resetting a backup discards the committed entries that it has not applied yet (R27)', (t) => {
   const { partition, replica } = attachedBackup();
   take(partition, committedPuts(3));
   replica.forget();

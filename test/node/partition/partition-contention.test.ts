@@ -38,7 +38,7 @@ function asked(world: PartitionWorld, session: TestSession, key: string): string
   return session.read();
 }
 
-test('L12: passing a lock on costs one log entry and two frames, with 64 or 10,000 waiters', (t) => {
+test('L12: granting a released lock to the next waiter takes one log entry and two messages, even with 10,000 waiters', (t) => {
   const expected = { frames: HAND_OVERS * 2, entries: HAND_OVERS };
   t.deepEqual(costWith(64), expected, '64');
   t.deepEqual(costWith(10_000), expected, '10,000');

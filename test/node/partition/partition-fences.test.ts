@@ -40,7 +40,7 @@ test('L9: fenced put, delete and incr succeed only with the current token of the
   t.regex(bert.del('k', under('9.4', 'l')).join(), /DONE applied/, 'any session may use the token of the holder');
 });
 
-test('L9: a fence without a lock key refers to the lock on the written key', (t) => {
+test('L9: a fencing token without a lock name is checked against the lock on the key being written', (t) => {
   const { anna } = held();
   t.deepEqual(anna.put('l', '', under('9.4', '', Buffer.from('v'))), ['3 DONE applied 9.5']);
   t.deepEqual(anna.put('k', '', under('9.4', '', Buffer.from('v'))), ['4 FAIL KV_FENCED']);
@@ -58,7 +58,7 @@ test('L9: a fencing token is rejected after its lock is released', (t) => {
   t.deepEqual(bert.get('k'), ["6 GOTK 'in time' 9.8"]);
 });
 
-test('L9: a fence is checked when the write is applied, after all earlier entries', (t) => {
+test('L9: the fencing token of a write is checked only after all earlier log entries are applied', (t) => {
   const { world, anna } = held(1);
   t.deepEqual(anna.unlock('l', '9.4'), []);
   t.deepEqual(anna.put('k', '', under('9.4', 'l', Buffer.from('too late'))), []);
@@ -67,14 +67,14 @@ test('L9: a fence is checked when the write is applied, after all earlier entrie
   t.is(world.backups[0]?.replica.state.keys.size, 0, 'on every replica alike');
 });
 
-test('L9, R22: the retry of a fenced-off write is rejected again', (t) => {
+test('L9, R22: a write that was rejected for a stale fencing token is rejected again on retry', (t) => {
   const { anna } = held();
   const late = { ...under('9.3', 'l', Buffer.from('v')), sequence: 3, lowestUnanswered: 3 };
   t.deepEqual(anna.put('k', '', late), ['3 FAIL KV_FENCED']);
   t.deepEqual(anna.put('k', '', late), ['4 FAIL KV_FENCED']);
 });
 
-test('L9: a fenced conditional write checks the fence first, then the condition', (t) => {
+test('L9: a conditional write checks its fencing token before its condition', (t) => {
   const { anna } = held();
   const conditional = (token: string, revision: string): string[] =>
     anna.put('k', '', { ...under(token, 'l', Buffer.from('v'), bodies.IF_REVISION), revision });

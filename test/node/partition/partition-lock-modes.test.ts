@@ -60,7 +60,7 @@ test('L7: readers share a lock with separate tokens, and a writer waits for all 
   t.deepEqual(carl.read(), ['3 LKDK 9.9']);
 });
 
-test('L7: queued readers are granted together, with the same token', (t) => {
+test('L7: queued readers get the lock together, with the same fencing token', (t) => {
   const { anna, bert, carl } = three();
   anna.lock('l', 0);
   bert.share('l', protectedRead, 1000);
@@ -77,7 +77,7 @@ test('L5: a reader does not overtake a queued writer', (t) => {
   t.deepEqual(carl.share('l', NULL, 0), ['3 LKDK 9.7']);
 });
 
-test('L5: when a queued writer times out, the readers behind it are granted', (t) => {
+test('L5: when a queued writer times out, the readers behind it get the lock', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', protectedRead, 0);
   bert.lock('l', 100);
@@ -86,7 +86,7 @@ test('L5: when a queued writer times out, the readers behind it are granted', (t
   t.deepEqual([bert.read(), carl.read()], [['2 FAIL KV_LOCK_BUSY'], ['2 LKDK 9.8']]);
 });
 
-test('L6: a release must specify which of two grants with the same token it ends', (t) => {
+test('L6: a session that holds a read lock twice with one token must say which of the two it releases', (t) => {
   const { world, anna, bert } = three();
   bert.lock('l', 0);
   anna.share('l', protectedRead, 1000);
@@ -104,7 +104,7 @@ test('L6: a release must specify which of two grants with the same token it ends
 
 // ---- conversions
 
-test('L7: an upgrade to exclusive waits for the other reader, and gets a new token', (t) => {
+test('L7: upgrading a read lock to exclusive waits until the other reader has released it', (t) => {
   const { anna, bert } = readers();
   t.deepEqual(anna.convert('l', FIRST, exclusive, 1000), ['3 WAIT']);
   t.deepEqual(bert.unlockGrant('l', SECOND), ['3 DONE applied 9.8']);
@@ -113,7 +113,7 @@ test('L7: an upgrade to exclusive waits for the other reader, and gets a new tok
   t.deepEqual(anna.unlock('l', '9.8'), ['5 DONE applied 9.10']);
 });
 
-test('L7: a downgrade retains its token and grants compatible waiters', (t) => {
+test('L7: downgrading a lock admits compatible waiters without changing the token of the holder', (t) => {
   const { anna, bert } = three();
   anna.lock('l', 0);
   bert.share('l', protectedRead, 1000);
@@ -131,7 +131,7 @@ test('L7, L10: when two readers both upgrade, the second gets KV_DEADLOCK', (t) 
   t.deepEqual(anna.read(), ['3 LKDK 9.9']);
 });
 
-test('L7: only the holder can convert a lock, one conversion at a time', (t) => {
+test('L7: only the holder can change the mode of a lock, with one change pending at a time', (t) => {
   const { anna, bert, carl } = readers();
   t.deepEqual(carl.convert('l', FIRST, exclusive, 0), ['2 FAIL KV_NOT_HELD']);
   t.deepEqual(anna.convert('l', SECOND, exclusive, 0), ['3 FAIL KV_NOT_HELD']);
@@ -144,7 +144,7 @@ test('L7: only the holder can convert a lock, one conversion at a time', (t) => 
   t.regex(anna.read().join(), /^7 LKDK/);
 });
 
-test('L5, L7: a conversion that times out leaves the lock unchanged', (t) => {
+test('L5, L7: a lock stays held in its old mode when a request to change the mode times out', (t) => {
   const { world, anna, bert } = readers();
   anna.convert('l', FIRST, exclusive, 100);
   world.pass(100);
@@ -155,7 +155,7 @@ test('L5, L7: a conversion that times out leaves the lock unchanged', (t) => {
   t.deepEqual(anna.unlockGrant('l', FIRST), ['4 DONE applied 9.10']);
 });
 
-test('R22, L7: the retry of a waiting conversion joins the existing wait', (t) => {
+test('R22, L7: retrying a queued change of lock mode does not queue it twice', (t) => {
   const { world, anna, bert } = readers();
   anna.convert('l', FIRST, exclusive, 1000);
   anna.reconnect();
@@ -165,7 +165,7 @@ test('R22, L7: the retry of a waiting conversion joins the existing wait', (t) =
   t.deepEqual(anna.read(), ['4 LKDK 9.8']);
 });
 
-test('R22, L7: the retry of a granted conversion gets the same reply and has no second effect', (t) => {
+test('R22, L7: retrying a completed change of lock mode returns the same reply and has no second effect', (t) => {
   const { world, anna, bert } = readers();
   bert.unlockGrant('l', SECOND);
   t.deepEqual(anna.convert('l', FIRST, protectedWrite, 0), ['3 LKDK 9.8']);
@@ -178,7 +178,7 @@ test('R22, L7: the retry of a granted conversion gets the same reply and has no 
   t.deepEqual(bert.lock('l', 0), ['4 LKDK 9.10'], 'null keeps nobody out');
 });
 
-test('R22, L7: a waiting conversion survives a failover', (t) => {
+test('R22, L7: a queued change of lock mode survives a failover', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.share('l', protectedRead, 0);
@@ -197,7 +197,7 @@ test('R22, L7: a waiting conversion survives a failover', (t) => {
   t.deepEqual(describeReplica(world.backups[0]?.replica.state ?? t.fail()), describeReplica(world.primary.state));
 });
 
-test('L5, L7: cancelling a waiting conversion leaves the lock held in its previous mode', (t) => {
+test('L5, L7: cancelling a queued change of lock mode leaves the lock held in its old mode', (t) => {
   const { anna, bert, carl } = readers();
   anna.convert('l', FIRST, exclusive, 1000);
   carl.share('l', protectedRead, 1000);
@@ -207,7 +207,7 @@ test('L5, L7: cancelling a waiting conversion leaves the lock held in its previo
   t.deepEqual(anna.unlockGrant('l', FIRST), ['5 DONE applied 9.11']);
 });
 
-test('L5, L7: cancelling a granted conversion restores the previous mode and token', (t) => {
+test('L5, L7: cancelling a completed change of lock mode restores the old mode and token', (t) => {
   const { world, anna, bert, carl } = readers();
   anna.convert('l', FIRST, exclusive, 1000);
   carl.share('l', protectedRead, 1000);
@@ -226,7 +226,7 @@ test('L5, L7: cancelling a granted conversion restores the previous mode and tok
   t.deepEqual(anna.unlockGrant('l', FIRST), ['8 DONE applied 9.13']);
 });
 
-test('L5, L7: a conversion that arrives after its cancellation has no effect', (t) => {
+test('L5, L7: a request to change the lock mode has no effect if its cancellation arrived first', (t) => {
   const { anna, bert } = three();
   anna.share('l', protectedRead, 0);
   anna.cancel('l', 2);
@@ -234,7 +234,7 @@ test('L5, L7: a conversion that arrives after its cancellation has no effect', (
   t.deepEqual(bert.share('l', protectedRead, 0), ['2 LKDK 9.7']);
 });
 
-test('L5, L7: cancelling an upgrade has no effect after a later downgrade', (t) => {
+test('L5, L7: cancelling a lock upgrade has no effect once the lock has been downgraded again', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', protectedRead, 0);
   anna.convert('l', FIRST, exclusive, 0);
@@ -250,7 +250,7 @@ test('L5, L7: cancelling an upgrade has no effect after a later downgrade', (t) 
   t.regex(anna.unlockGrant('l', granted).join(), /^7 DONE applied/);
 });
 
-test('L5, L7: cancelling two successive conversions of a null-mode lock does not affect other waiters', (t) => {
+test('L5, L7: cancelling two successive upgrades of a placeholder lock (mode `null`) does not affect other waiters', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', NULL, 0);
   t.deepEqual(anna.convert('l', FIRST, protectedRead, 0), ['3 LKDK 9.6']);
@@ -267,7 +267,7 @@ test('L5, L7: cancelling two successive conversions of a null-mode lock does not
   t.is(holders(world).length, 1);
 });
 
-test('L7: a direct conversion between concurrent-write and protected-read is rejected', (t) => {
+test('L7: a lock cannot change directly between the modes `concurrent-write` and `protected-read`', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', concurrentWrite, 0);
   bert.share('m', protectedRead, 0);
@@ -282,7 +282,7 @@ test('L7: a direct conversion between concurrent-write and protected-read is rej
   t.deepEqual(anna.convert('m', FIRST, protectedRead, 0), ['6 FAIL KV_NOT_HELD']);
 });
 
-test('L5, L7: a conversion from null mode queues like a new request, also across a failover', (t) => {
+test('L5, L7: upgrading a placeholder lock (mode `null`) queues behind earlier waiters, even across a failover', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert, carl] = sessions(world, 'a', 'b', 'c') as [TestSession, TestSession, TestSession];
   const all = [anna, bert, carl];
@@ -309,7 +309,7 @@ test('L5, L7: a conversion from null mode queues like a new request, also across
   t.deepEqual(describeReplica(world.backups[0]?.replica.state ?? t.fail()), describeReplica(world.primary.state));
 });
 
-test('L5, L7: a conversion from null mode leaves the queue when it times out', (t) => {
+test('L5, L7: an upgrade of a placeholder lock (mode `null`) leaves the queue when it times out', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', protectedRead, 0);
   bert.share('l', NULL, 0);
@@ -320,7 +320,7 @@ test('L5, L7: a conversion from null mode leaves the queue when it times out', (
   t.deepEqual(holders(world), ['9.5 in 3', '9.6 in 0', '9.9 in 3']);
 });
 
-test('L12: conversions work when memory is full and while new locks are delayed after a restart', (t) => {
+test('L12: a holder can change its lock mode even while new locks are refused for memory or after a restart', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', protectedRead, 0);
   bert.share('l', protectedRead, 0);
@@ -334,7 +334,7 @@ test('L12: conversions work when memory is full and while new locks are delayed 
   t.deepEqual(anna.convert('l', FIRST, exclusive, 1000), ['3 WAIT']);
 });
 
-test('L12: a conversion works when the session has reached its limit of waits', (t) => {
+test('L12: a session can change the mode of a held lock even at its limit of queued lock requests', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', protectedRead, 0);
   bert.lock('m', 0);
@@ -348,7 +348,7 @@ test('L12: a conversion works when the session has reached its limit of waits', 
   t.regex(anna.convert('l', FIRST, exclusive, 0).join(), /LKDK/);
 });
 
-test('L9: after an upgrade, a fenced write needs the new token, not the read token', (t) => {
+test('L9: after a read lock is upgraded, a fenced write needs the new token instead of the old one', (t) => {
   const { anna, bert } = readers();
   bert.unlockGrant('l', SECOND);
   anna.convert('l', FIRST, exclusive, 0);
@@ -358,7 +358,7 @@ test('L9: after an upgrade, a fenced write needs the new token, not the read tok
   t.deepEqual(under('9.5'), ['5 FAIL KV_FENCED']);
 });
 
-test('L9: a concurrent-write token still passes the fence after an upgrade, but not after a downgrade', (t) => {
+test('L9: the token of a shared write lock stays valid for writes until the lock is downgraded to read mode', (t) => {
   const { anna } = three();
   anna.share('l', concurrentWrite, 0);
   anna.convert('l', FIRST, exclusive, 0);
@@ -371,7 +371,7 @@ test('L9: a concurrent-write token still passes the fence after an upgrade, but 
   t.regex(under('9.6'), /KV_FENCED/);
 });
 
-test('L8, L9: a release with a value fails in a read-only mode, and the lock stays held', (t) => {
+test('L8, L9: the holder of a read lock cannot write a value as part of releasing the lock', (t) => {
   for (const mode of Object.values(LockMode)) {
     const { world, anna } = three();
     anna.share('l', mode, 0);
@@ -388,7 +388,7 @@ test('L8, L9: a release with a value fails in a read-only mode, and the lock sta
 
 // ---- the end of a session, and lock-delay
 
-test('L5: when a session ends, conversions and waiters are granted in order', (t) => {
+test('L5: when the session of a holder ends, queued mode changes and lock requests are granted in order', (t) => {
   const { world, anna, bert, carl } = readers();
   anna.convert('l', FIRST, exclusive, 1000);
   carl.share('l', protectedRead, 1000);
@@ -401,7 +401,7 @@ test('L5: when a session ends, conversions and waiters are granted in order', (t
   t.deepEqual(carl.read(), ['2 LKDK 9.11']);
 });
 
-test('L5: when a session ends, its waits and conversions fail with KV_NO_SESSION', (t) => {
+test('L5: when a session ends, its queued lock requests and mode changes fail with KV_NO_SESSION', (t) => {
   const { world, anna, bert, carl } = readers();
   carl.share('l', NULL, 0);
   anna.convert('l', FIRST, exclusive, 1000);
@@ -429,7 +429,7 @@ function lose({ world, anna }: Pick<Three, 'world' | 'anna'>, ...others: TestSes
   return passedMs;
 }
 
-test('L13: an expired lock stays locked for its lock-delay, then goes to the next waiter', (t) => {
+test('L13: an expired lock goes to the next waiter only after its configured delay (lock-delay)', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.lock('l', 60_000);
@@ -443,7 +443,7 @@ test('L13: an expired lock stays locked for its lock-delay, then goes to the nex
   t.is(world.primary.state.locks.requests.abandonedCount, 0);
 });
 
-test('L13: a lock-delay ends on time even if another wait times out in the same tick', (t) => {
+test('L13: the delay after a lock expires ends on time even if another lock request times out at that moment', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.share('m', exclusive, 0);
@@ -455,7 +455,7 @@ test('L13: a lock-delay ends on time even if another wait times out in the same 
   t.regex(bert.read().join(), /LKDK/);
 });
 
-test('L9, L13: the token of an expired lock is fenced off during its lock-delay', (t) => {
+test('L9, L13: the token of an expired lock is rejected even before the lock becomes available again', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   const fenced = { flags: FENCED, payload: fence(revisionOf('9.5')) };
@@ -464,7 +464,7 @@ test('L9, L13: the token of an expired lock is fenced off during its lock-delay'
   t.regex(bert.put('l', '', fenced).join(), /KV_FENCED/);
 });
 
-test('L13: closing a session releases its locks without a lock-delay', (t) => {
+test('L13: closing a session frees its locks immediately, without the delay that follows an expiry', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.lock('l', 1000);
@@ -472,7 +472,7 @@ test('L13: closing a session releases its locks without a lock-delay', (t) => {
   t.deepEqual(bert.read(), ['2 LKDK 9.7']);
 });
 
-test('L13: a lock that its client gives up as lost stays locked for its lock-delay', (t) => {
+test('L13: a lock that its client reports as lost is unavailable for the same delay as an expired lock', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.lock('l', 60_000);
@@ -485,7 +485,7 @@ test('L13: a lock that its client gives up as lost stays locked for its lock-del
   t.regex(bert.read().join(), /^2 LKDK/);
 });
 
-test('L7, L13: giving up a read lock during its upgrade grants the queued readers', (t) => {
+test('L7, L13: queued readers get the lock when a reader that waits to upgrade reports its lock as lost', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', protectedRead, 0, { lock: { delayMs: 700 } });
   bert.share('l', protectedRead, 0);
@@ -496,14 +496,14 @@ test('L7, L13: giving up a read lock during its upgrade grants the queued reader
   t.is(holders(world).length, 3);
 });
 
-test('L13: a normal release starts no lock-delay', (t) => {
+test('L13: a normal release frees the lock immediately, without the delay that follows an expiry', (t) => {
   const { anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   anna.unlock('l', '9.5');
   t.deepEqual(bert.lock('l', 0), ['2 LKDK 9.7']);
 });
 
-test('L13: a lock-delay continues with its remaining time after a failover', (t) => {
+test('L13: the delay after a lock expires continues with its remaining time after a failover', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.share('l', exclusive, 0, { lock: { delayMs: 700, label: 'nightly' } });
@@ -528,7 +528,7 @@ test('L13: a lock-delay continues with its remaining time after a failover', (t)
   t.deepEqual(describeReplica(world.backups[0]?.replica.state ?? t.fail()), describeReplica(world.primary.state));
 });
 
-test('L13: a lock-delay that ends during a failover frees the lock once', (t) => {
+test('L13: an expired lock is freed exactly once if its post-expiry delay ends during a failover', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
@@ -545,7 +545,7 @@ test('L13: a lock-delay that ends during a failover frees the lock once', (t) =>
   t.regex(bert.read().join(), /LKDK 12\./);
 });
 
-test('L13: grants that share a token each have their own lock-delay', (t) => {
+test('L13: two expired read locks with the same token each observe their own post-expiry delay', (t) => {
   const { world, anna, bert, carl } = three();
   bert.lock('l', 0);
   for (const delayMs of [5000, 700]) anna.share('l', protectedRead, 1000, { lock: { delayMs } });
@@ -568,7 +568,7 @@ test('L13: grants that share a token each have their own lock-delay', (t) => {
   t.regex(carl.read().join(), /^2 LKDK/);
 });
 
-test('L13: equal lock-delays of grants that share a token end together', (t) => {
+test('L13: expired read locks with the same token and post-expiry delay are freed together', (t) => {
   const { world, anna, bert, carl } = three();
   bert.lock('l', 0);
   for (let count = 0; count < 3; count += 1) anna.share('l', protectedRead, 1000, { lock: { delayMs: 700 } });

@@ -58,7 +58,7 @@ test('R11: a new primary serves nothing until its first entry has reached every 
   t.deepEqual(session.get('k'), ['7 GOTK nothing']);
 });
 
-test('R7: with fewer than min replicas in sync, writes are rejected before they are logged', (t) => {
+test('R7: writes are rejected before they are logged if too few replicas are in sync', (t) => {
   const { world, session } = cluster();
   session.put('k', 'one');
   world.settle();
@@ -82,7 +82,7 @@ test('R7: with fewer than min replicas in sync, writes are rejected before they 
   t.deepEqual(session.get('k'), ["10 GOTK 'one' 9.3"]);
 });
 
-test('R12: with fewer than min replicas in sync, reads are rejected despite a valid lease', (t) => {
+test('R12: reads are rejected if too few replicas are in sync, even with a valid read lease', (t) => {
   const { world, session } = cluster();
   world.freeze();
   for (const refused of [session.get('k'), session.scan(), session.get('k', ReadsFlag.strict)]) {
@@ -91,7 +91,7 @@ test('R12: with fewer than min replicas in sync, reads are rejected despite a va
   t.deepEqual([world.parked.length, world.confirming.length], [0, 0]);
 });
 
-test('R5, R7: a pending write commits only when min replicas are in sync again', (t) => {
+test('R5, R7: a pending write commits only once the minimum number of replicas is in sync again', (t) => {
   const { world, session } = cluster();
   session.put('k', 'one');
   world.freeze();
@@ -134,7 +134,7 @@ test('R18: a write commits once the unresponsive backup is removed from the in-s
   t.deepEqual(session.read(), ['2 DONE applied 9.3']);
 });
 
-test('R19: writes also wait for a backup that is proposed for the in-sync set', (t) => {
+test('R19: writes also wait for a backup that is about to join the in-sync set', (t) => {
   const { world, session } = cluster();
   const candidate = world.follower(0);
   candidate.inSync = false;
@@ -146,7 +146,7 @@ test('R19: writes also wait for a backup that is proposed for the in-sync set', 
   t.deepEqual(session.read(), ['2 DONE applied 9.3']);
 });
 
-test('the primary retains log entries for a lagging backup until it gives up on that backup', (t) => {
+test('the primary retains log entries for a lagging backup until it stops replicating to that backup', (t) => {
   const { world, session } = cluster();
   world.silent.add(0);
   world.follower(0).inSync = false;
@@ -160,7 +160,7 @@ test('the primary retains log entries for a lagging backup until it gives up on 
   t.is(world.primary.log.first, world.primary.log.next);
 });
 
-test('R24: errors that are raised before a write is logged have the outcome not-done', (t) => {
+test('R24: an error that occurs before a write is logged tells the client that the write had no effect', (t) => {
   const refusals = ['KV_NO_QUORUM', 'KV_OUT_OF_MEMORY', 'KV_OVERLOADED', 'KV_NO_SESSION', 'KV_LOCK_BUSY'] as const;
   for (const code of refusals) t.is(codes[code].outcome, 'not-done');
   t.is(codes.KV_AMBIGUOUS.outcome, 'unknown');
@@ -198,7 +198,7 @@ test('at the memory limit, writes and locks are rejected while reads, deletes an
   t.deepEqual(session.read(), ['9 DONE applied 9.5', '10 DONE applied 9.6']);
 });
 
-test('R22: a request with a far-ahead sequence number is rejected if there is no memory to track it', (t) => {
+test('R22: a request whose sequence number skips far ahead is rejected if there is no memory to track the gap', (t) => {
   const { world, session } = cluster();
   const other = new TestSession(world, 'b');
   const { bytes } = world.primary.state;
@@ -230,7 +230,7 @@ test('R22: a request with a far-ahead sequence number is rejected if there is no
   );
 });
 
-test('a session with too many unacknowledged requests gets KV_OVERLOADED until it confirms replies', (t) => {
+test('a session gets KV_OVERLOADED while it has too many replies that it has not acknowledged', (t) => {
   const { world, session } = cluster();
   for (let count = 0; count < RECORDS_MAX - 1; count += 1) session.put('k', '');
   // Sequences begin at 1, the window of a new attachment at 0.
@@ -297,7 +297,7 @@ test('a conditional write is evaluated after all earlier log entries', (t) => {
   t.deepEqual(session.get('k'), ["9 GOTK 'five' 9.9"]);
 });
 
-test('R16: backups apply what is committed, and nothing else', (t) => {
+test('R16: backups apply exactly the committed log entries', (t) => {
   const { world, session } = cluster();
   session.put('k', 'one');
   world.send(0);

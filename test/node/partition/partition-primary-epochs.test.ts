@@ -11,7 +11,7 @@ function withSession(backups: number): { world: PartitionWorld; session: TestSes
 
 // ---- R16
 
-test('R16: on failover, pending writes are redirected with an unknown outcome', (t) => {
+test('R16: on failover, a pending write gets a redirect that says it may or may not have been applied', (t) => {
   const { world, session } = withSession(1);
   session.put('k', 'one');
   session.cancel('l', 9);
@@ -87,7 +87,7 @@ test('R11: a new primary rejects reads and writes until its first log entry is c
 
 // ---- R22
 
-test('R22: a retry after a failover gets the recorded outcome', (t) => {
+test('R22: a write that is retried after a failover returns the result of its first attempt', (t) => {
   const { world, session } = withSession(1);
   session.incr('n', 5n);
   world.settle();
@@ -98,7 +98,7 @@ test('R22: a retry after a failover gets the recorded outcome', (t) => {
   t.deepEqual(session.get('n'), ["4 GOTK '5' 9.3"]);
 });
 
-test('R22: a write that a failover discarded is applied once when it is retried at the original node', (t) => {
+test('R22: a write that was lost in a failover is applied once when the client retries it', (t) => {
   const { world, session } = withSession(1);
   session.incr('n', 5n);
   world.elect(1, 12);
@@ -133,7 +133,7 @@ test('R22: a session survives a failover, and its lease restarts', (t) => {
   t.true(world.primary.sessions.renew(session.id));
 });
 
-test('R22: a session stays usable if a failover discards its uncommitted close', (t) => {
+test('R22: a session stays usable if the request to close it is lost in a failover', (t) => {
   const { world, session } = withSession(1);
   t.true(world.primary.sessions.leave(session.id));
   world.elect(1, 12);
@@ -145,7 +145,7 @@ test('R22: a session stays usable if a failover discards its uncommitted close',
   t.deepEqual(session.read(), ['2 DONE applied 15.2']);
 });
 
-test('R22: a lock wait that is retried after a failover times out at the new primary', (t) => {
+test('R22: a queued lock request still times out when it is retried at the new primary after a failover', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -164,7 +164,7 @@ test('R22: a lock wait that is retried after a failover times out at the new pri
   t.deepEqual(bert.read(), ['3 FAIL KV_LOCK_BUSY']);
 });
 
-test('R22: a lock wait that is retried after a failover is granted by the new primary', (t) => {
+test('R22: a queued lock request is granted when it is retried at the new primary after a failover', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -179,7 +179,7 @@ test('R22: a lock wait that is retried after a failover is granted by the new pr
   t.deepEqual(bert.read(), ['3 LKDK 12.2']);
 });
 
-test('R22: a waiter is granted after a failover even before its retry, which returns the grant', (t) => {
+test('R22: after a failover, a waiter can get the lock even before it retries its request', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -196,7 +196,7 @@ test('R22: a waiter is granted after a failover even before its retry, which ret
 
 // ---- R23
 
-test('R23: after a failover, log time continues monotonically and ignores the wall clock', (t) => {
+test('R23: after a failover, log timestamps keep increasing regardless of the wall clock', (t) => {
   const { world, session } = withSession(1);
   world.nowMs += 100;
   session.put('k', 'one', { span: 1000 });
@@ -210,7 +210,7 @@ test('R23: after a failover, log time continues monotonically and ignores the wa
   t.deepEqual(session.get('k'), ["3 GOTK 'one' 9.3 for 700"]);
 });
 
-test('R23: a re-elected primary continues log time from its own monotonic clock', (t) => {
+test('R23: a re-elected primary continues the log timestamps from its own monotonic clock', (t) => {
   const { world, session } = withSession(0);
   world.nowMs += 100;
   session.put('k', 'one', { span: 1000 });
@@ -250,7 +250,7 @@ test('R12: a read waits until all required backups have granted the read lease',
   t.deepEqual(session.read(), ['2 GOTK nothing', '3 SCND 7 at 9.2 done:']);
 });
 
-test('R12: a primary that was paused past its read lease serves no read until it is renewed', (t) => {
+test('R12: a primary that was paused until its read lease expired serves no read before the lease is renewed', (t) => {
   const { world, session } = withSession(1);
   world.lease(1, 6000);
   t.deepEqual(session.get('k'), ['2 GOTK nothing']);
@@ -261,7 +261,7 @@ test('R12: a primary that was paused past its read lease serves no read until it
   t.deepEqual(session.read(), ['3 GOTK nothing']);
 });
 
-test('R12: a voided read lease must be granted again before reads resume', (t) => {
+test('R12: a primary whose read lease was invalidated serves no read until it gets a new lease', (t) => {
   const { world, session } = withSession(1);
   world.lease(1, 6000);
   session.get('k');
@@ -280,7 +280,7 @@ test('R12: a joining backup must grant the read lease before reads resume', (t) 
   t.deepEqual(session.get('k'), []);
 });
 
-test('R10: a strict read waits for a confirmation round, regardless of the read lease', (t) => {
+test('R10: a strict read waits for the backups to confirm the primary, even with a valid read lease', (t) => {
   const { world, session } = withSession(1);
   t.deepEqual(session.get('k', ReadsFlag.strict), []);
   t.is(world.parked.length, 0);
@@ -297,7 +297,7 @@ test('R10: a strict read waits for a confirmation round, regardless of the read 
 
 // ---- other blocking reasons
 
-test('R9: a primary without a commander rejects requests with that reason', (t) => {
+test('R9: a primary rejects requests with KV_NO_QUORUM while the cluster has no Raft leader', (t) => {
   const { world, session } = withSession(1);
   world.primary.lacksCommander = true;
   t.deepEqual([...session.put('k', 'v'), ...session.get('k')], ['2 FAIL KV_NO_QUORUM', '3 FAIL KV_NO_QUORUM']);
@@ -305,7 +305,7 @@ test('R9: a primary without a commander rejects requests with that reason', (t) 
   t.false(world.primary.starting);
 });
 
-test('R9: after a partition is reset, locks are rejected for a while but writes succeed', (t) => {
+test('R9: a partition that restarts empty rejects lock requests for a while, but accepts writes', (t) => {
   const { world, session } = withSession(0);
   world.primary.locksFromMs = world.nowMs + 1000;
   t.deepEqual(session.lock('l', 5000), ['2 FAIL KV_NO_QUORUM']);
@@ -315,7 +315,7 @@ test('R9: after a partition is reset, locks are rejected for a while but writes 
   t.deepEqual(session.lock('l', 5000), ['4 LKDK 9.4']);
 });
 
-test('R17: during a hand-over, writes are rejected before they are logged, and reads continue', (t) => {
+test('R17: during a planned change of primary, writes are rejected while reads continue', (t) => {
   const { world, session } = withSession(1);
   world.primary.closedFor = 'it is being handed over';
   const { next } = world.primary.log;
@@ -324,7 +324,7 @@ test('R17: during a hand-over, writes are rejected before they are logged, and r
   t.true(world.primary.starting);
 });
 
-test('a write that exceeds the operation limit of an epoch succeeds in the next epoch', (t) => {
+test('a write that is rejected because the epoch has run out of log indexes succeeds in the next epoch', (t) => {
   const world = new PartitionWorld({ operationsMax: 4 });
   const session = new TestSession(world);
   t.deepEqual(

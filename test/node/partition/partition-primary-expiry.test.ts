@@ -4,7 +4,7 @@ import { EXPIRIES_IN_FLIGHT_MAX } from '../../../src/node/partition/key-expiry.t
 import { PartitionWorld, UNIX_MS } from '../support/partition.ts';
 import { sessions, TestSession } from '../support/session.ts';
 
-test('R23: a read reports the remaining TTL, and finds nothing once it has elapsed', (t) => {
+test('R23: a read reports the remaining TTL of a key, and finds no key once the TTL has elapsed', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.put('k', 'one', { span: 1000 });
@@ -33,7 +33,7 @@ test('R23: a read of an expired key waits until the expiry has committed', (t) =
   t.deepEqual(session.read(), ['3 GOTK nothing', '4 GOTK nothing']);
 });
 
-test('R23: concurrent reads of an expired key cause only one expiry entry', (t) => {
+test('R23: concurrent reads of an expired key add only one log entry to remove it', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -62,7 +62,7 @@ test('R23: a scan waits until the expiries of its expired keys have committed', 
   t.deepEqual(session.read(), ['5 SCND 7 at 9.7 done: kept=…']);
 });
 
-test('R23: with fewer than min replicas in sync, an expired key is neither read nor removed', (t) => {
+test('R23: an expired key is neither read nor removed while too few replicas are in sync', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -117,7 +117,7 @@ test('R23: a key that is overwritten before it expires survives its old deadline
   t.deepEqual(session.get('k'), ["4 GOTK 'two' 9.4 for 9"]);
 });
 
-test('R23: a pending expiry does not remove a value that was written before it in the log', (t) => {
+test('R23: a key that is overwritten just before its expiry is logged keeps its new value', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -129,7 +129,7 @@ test('R23: a pending expiry does not remove a value that was written before it i
   t.deepEqual(session.get('k'), ["4 GOTK 'two' 9.4"]);
 });
 
-test('R23: a pending expiry does not remove a key whose TTL was extended before it in the log', (t) => {
+test('R23: a key survives if its TTL is extended just before its expiry is logged', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -160,7 +160,7 @@ test('R23: the TTL of an expired key cannot be extended', (t) => {
   t.is(session.read().at(-1), '3 DONE applied 0.0');
 });
 
-test('R22: retrying an expire request does not restart the TTL', (t) => {
+test('R22: retrying a request that sets a TTL does not restart the TTL', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.put('k', 'one');
@@ -171,7 +171,7 @@ test('R22: retrying an expire request does not restart the TTL', (t) => {
   t.deepEqual(session.get('k'), ["5 GOTK 'one' 9.3 for 40"]);
 });
 
-test('R23: a pending expiry does not remove another key that reuses the same slot', (t) => {
+test('R23: the pending expiry of a deleted key does not remove a new key that reuses its memory', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });
@@ -200,7 +200,7 @@ test('R23: 500 keys that expire together are removed from primary and backup', (
   t.is(world.backups[0]?.replica.state.keys.size, 0);
 });
 
-test('R23: the number of expiry entries in flight is bounded', (t) => {
+test('R23: the primary limits the number of uncommitted log entries that remove expired keys', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   for (let count = 0; count < 3000; count += 1) {
@@ -265,13 +265,13 @@ test('R23: a put without a TTL removes the previous TTL', (t) => {
   t.deepEqual(session.get('k'), ["4 GOTK 'two' 9.4"]);
 });
 
-test('R23: log time is the initial wall time plus the elapsed monotonic time', (t) => {
+test('R23: a log timestamp is the initial wall-clock time plus the elapsed monotonic time', (t) => {
   const world = new PartitionWorld();
   world.nowMs += 123.9;
   t.is(world.primary.logTimeMs(), UNIX_MS + 123);
 });
 
-test('R23: log time never decreases, and backups derive the same deadlines from the log', (t) => {
+test('R23: backups derive the same expiry times as the primary from the timestamps in the log', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   world.nowMs += 500;

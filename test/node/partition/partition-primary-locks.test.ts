@@ -25,7 +25,7 @@ test('L1: a grant is sent only after every replica has the lock', (t) => {
   t.deepEqual(anna.read(), ['2 LKDK 9.3']);
 });
 
-test('L1: WAIT is sent only after every replica has the queued request', (t) => {
+test('L1: a client is told that it is queued for a lock only after every replica has its request', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -44,7 +44,7 @@ test('L2: fencing tokens of a key increase across releases and deletion of the k
   t.deepEqual(anna.lock('l', 0), ['4 LKDK 9.10']);
 });
 
-test('L2: the token of a waiter is the revision of the release that granted it', (t) => {
+test("L2: a waiter's fencing token is the revision at which the previous holder released the lock", (t) => {
   const { anna, bert } = three();
   t.deepEqual(bert.lock('l', 1000), ['2 WAIT']);
   t.deepEqual(anna.unlock('l', '9.5'), ['3 DONE applied 9.7']);
@@ -62,7 +62,7 @@ test('L5: waiters are granted in FIFO order, and a new request cannot overtake t
   t.deepEqual(bert.read(), ['2 LKDK 9.9']);
 });
 
-test('L5: a wait that times out fails with KV_LOCK_BUSY and leaves the queue', (t) => {
+test('L5: a queued lock request fails with KV_LOCK_BUSY when it times out', (t) => {
   const { world, anna, bert } = three();
   bert.lock('l', 1000);
   world.pass(999);
@@ -74,7 +74,7 @@ test('L5: a wait that times out fails with KV_LOCK_BUSY and leaves the queue', (
   t.deepEqual(bert.read(), []);
 });
 
-test('L5: waits time out in deadline order, not arrival order', (t) => {
+test('L5: queued lock requests time out in deadline order, not arrival order', (t) => {
   const { world, bert, carl } = three();
   bert.lock('l', 500);
   carl.lock('l', 200);
@@ -84,7 +84,7 @@ test('L5: waits time out in deadline order, not arrival order', (t) => {
   t.deepEqual(bert.read(), ['2 FAIL KV_LOCK_BUSY']);
 });
 
-test('L5: the timeout of a granted wait does not end a later wait', (t) => {
+test('L5: the timeout of an already granted lock request does not end a later request', (t) => {
   const { world, anna, bert, carl } = three();
   bert.lock('l', 100);
   anna.unlock('l', '9.5');
@@ -95,7 +95,7 @@ test('L5: the timeout of a granted wait does not end a later wait', (t) => {
   t.deepEqual(carl.read(), ['2 FAIL KV_LOCK_BUSY']);
 });
 
-test('L5: a wait without a timeout stays queued until it is granted', (t) => {
+test('L5: a lock request without a timeout stays queued until it is granted', (t) => {
   const { world, anna, bert } = three();
   bert.lock('l', WAIT_FOREVER);
   for (let hour = 0; hour < 100; hour += 1) {
@@ -108,7 +108,7 @@ test('L5: a wait without a timeout stays queued until it is granted', (t) => {
   t.regex(bert.read().join(), /^2 LKDK/);
 });
 
-test('L5: a waiter is granted if the release was logged before its timeout', (t) => {
+test("L5: a waiter gets the lock if the holder's release was logged before the waiter's timeout", (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -125,7 +125,7 @@ test('L5: a waiter is granted if the release was logged before its timeout', (t)
   t.deepEqual(bert.read(), []);
 });
 
-test('L5: a wait times out only after the partition is writable again', (t) => {
+test('L5: a queued lock request does not time out while its partition cannot accept writes', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -165,7 +165,7 @@ test('L5: cancelling a granted lock request releases the lock to the next waiter
   t.deepEqual(carl.read(), ['2 LKDK 9.9']);
 });
 
-test('L5: a repeated cancel, or one for an unknown request, changes nothing', (t) => {
+test('L5: cancelling an unknown or already cancelled lock request changes nothing', (t) => {
   const { world, anna, bert } = three();
   bert.lock('l', 1000);
   bert.cancel('l', 1);

@@ -34,7 +34,7 @@ test('R22: the retry of a failed conditional write returns the original result',
   t.deepEqual(session.cas('k', '9.9', 'two', { sequence: 2 }), ['5 DONE refused 9.3']);
 });
 
-test('R22: a retry joins its uncommitted first attempt, and only the retry gets a reply', (t) => {
+test('R22: if a retry arrives while the first attempt is uncommitted, only the retry gets a reply', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.incr('n', 5n);
@@ -57,7 +57,7 @@ test('R22: a retry on a new connection gets its reply on that connection', (t) =
   t.deepEqual(broken.read(), []);
 });
 
-test('R22: when a delayed duplicate arrives on an old connection, the new connection is told to retry', (t) => {
+test('R22: a client is told to retry if a delayed duplicate of its pending request arrives on its old connection', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [holder, session] = [new TestSession(world, 'a'), new TestSession(world, 'b')];
   holder.lock('l', 0);
@@ -80,7 +80,7 @@ test('R22: when a delayed duplicate arrives on an old connection, the new connec
   t.regex(session.incr('n', 5n, { sequence: 2 }).join(), /DONE applied .* = 5$/);
 });
 
-test('R22: a retry whose outcome has been discarded fails with KV_AMBIGUOUS', (t) => {
+test('R22: a retry fails with KV_AMBIGUOUS if the result of its first attempt is no longer stored', (t) => {
   const session = new TestSession(new PartitionWorld());
   session.incr('n');
   session.incr('n', 1n, { lowestUnanswered: 2 });
@@ -88,7 +88,7 @@ test('R22: a retry whose outcome has been discarded fails with KV_AMBIGUOUS', (t
   t.deepEqual(session.get('n'), ["5 GOTK '2' 9.4"]);
 });
 
-test('R22: a write fails with KV_AMBIGUOUS if an earlier log entry has marked it as already answered', (t) => {
+test('R22: a delayed write fails with KV_AMBIGUOUS if the client has already declared it finished', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'v', { sequence: 2, lowestUnanswered: 2 });
@@ -123,7 +123,7 @@ test('R22, L5: a cancelled lock request is not granted even after many failed `t
   t.regex(session.lock('l', 1000, next).join(), /LKDK/, 'the next request is granted');
 });
 
-test('R22: a request with an unknown or closed attachment fails with KV_NO_SESSION', (t) => {
+test('R22: a request fails with KV_NO_SESSION if its session handle is unknown or closed', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   const { attachment } = session;
@@ -137,7 +137,7 @@ test('R22: a request with an unknown or closed attachment fails with KV_NO_SESSI
   t.deepEqual(session.put('k', 'v'), ['8 FAIL KV_NO_SESSION']);
 });
 
-test('R22: attaching a session twice reuses its attachment', (t) => {
+test('R22: registering a session with a partition twice returns the same session handle', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.incr('n');
@@ -146,7 +146,7 @@ test('R22: attaching a session twice reuses its attachment', (t) => {
   t.deepEqual(session.incr('n', 1n, { sequence: 1 }), ['4 DONE applied 9.3 = 1']);
 });
 
-test('R22: a session that reattaches after closing has no retry records', (t) => {
+test('R22: requests from before a session was closed are not deduplicated after it is reopened', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.incr('n');
@@ -171,7 +171,7 @@ test('R22: retries are deduplicated when sequence numbers pass 2³¹ and wrap to
   t.regex(session.get('n').join(), /'24'/);
 });
 
-test('R22: the retry of a queued lock request joins the existing wait', (t) => {
+test('R22: retrying a queued lock request does not queue it twice', (t) => {
   const [anna, bert] = sessions(new PartitionWorld(), 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
   t.deepEqual(bert.lock('l', 1000), ['2 WAIT']);
@@ -194,7 +194,7 @@ test('R22: retrying a lock request returns its current status even after later r
   t.deepEqual(bert.lock('l', 1000, { sequence: 1 }), ['7 FAIL KV_LOCK_BUSY']);
 });
 
-test('R22: a lock wait that is retried on a new connection is granted on that connection', (t) => {
+test('R22: a queued lock request that is retried on a new connection is granted on that connection', (t) => {
   const [anna, bert] = sessions(new PartitionWorld(), 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
   bert.lock('l', 1000);
@@ -205,7 +205,7 @@ test('R22: a lock wait that is retried on a new connection is granted on that co
   t.deepEqual(broken.read(), []);
 });
 
-test('R22: the retry of a large write succeeds without its uploaded value', (t) => {
+test('R22: retrying a large write succeeds without uploading the value again', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   world.uploads.set(5, Buffer.from('uploaded'));

@@ -50,7 +50,7 @@ test('L3: a short session lease expires on time next to a long one', (t) => {
   );
 });
 
-test('L3: attaching again renews the session', (t) => {
+test('L3: registering a session with a partition again renews its lease', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   world.pass(LEASE_MS);
@@ -59,7 +59,7 @@ test('L3: attaching again renews the session', (t) => {
   t.is(world.primary.state.attachments.size, 1);
 });
 
-test('L3: a session does not expire while its timely reattach is uncommitted', (t) => {
+test('L3: a session that registers again in time does not expire while that request is uncommitted', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.lock('l', 0);
@@ -80,7 +80,7 @@ test('L3: a session does not expire while its timely reattach is uncommitted', (
   t.is(world.primary.state.locks.size, 0);
 });
 
-test('L3: attaching again can lengthen the session lease but never shorten it', (t) => {
+test('L3: registering a session again can lengthen its lease but never shorten it', (t) => {
   const world = new PartitionWorld();
   for (const leaseMs of [200, LEASE_MS, 300]) new TestSession(world, 'a', leaseMs);
   t.deepEqual(
@@ -107,7 +107,7 @@ test('L3: a session cannot renew or write once its expiry is logged, even before
   t.is(world.primary.state.attachments.size, 0);
 });
 
-test('L3: without a quorum no session expires, and unrenewed ones expire when it returns', (t) => {
+test('L3: session expiry is postponed until the partition has a quorum again', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   world.freeze();
@@ -125,7 +125,7 @@ test('L3: without a quorum no session expires, and unrenewed ones expire when it
   );
 });
 
-test('L3, R12: session time does not advance while the primary lacks its read lease', (t) => {
+test('L3, R12: session leases do not count down while the primary has no read lease', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   new TestSession(world);
   world.pass(3000);
@@ -157,7 +157,7 @@ test('L3: a dead session still expires when the primary repeatedly loses its rea
   t.true(servedMs <= END_MS + 2 * 470);
 });
 
-test('L3, R12: a primary without its read lease renews no session and reports it is not serving', (t) => {
+test('L3, R12: a primary without a read lease refuses to renew sessions', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   const primaries = Array.from({ length: PARTITION + 1 }, (_, id) => (id === PARTITION ? world.primary : null));
@@ -202,7 +202,7 @@ test('L3: a pause of the node does not expire sessions', (t) => {
   t.is(world.primary.state.attachments.size, 0);
 });
 
-test('L5: the end of a session passes on its locks and ends its waits', (t) => {
+test('L5: when a session ends, its locks go to the next waiters and its queued requests fail', (t) => {
   const world = new PartitionWorld();
   const [anna, bert, carl] = sessions(world, 'a', 'b', 'c') as [TestSession, TestSession, TestSession];
   anna.lock('one', 0);
@@ -222,7 +222,7 @@ test('L5: the end of a session passes on its locks and ends its waits', (t) => {
   t.deepEqual([locks.size, locks.waiting], [3, 1]);
 });
 
-test('L5: a session that ends is not granted its own lock that it was waiting for', (t) => {
+test('L5: a session that ends while queued for a lock that it already holds does not get the lock again', (t) => {
   const world = new PartitionWorld();
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.lock('l', 0);
@@ -256,7 +256,7 @@ test('closing a session is acknowledged immediately and is idempotent', (t) => {
   t.true(world.primary.sessions.leave(session.id));
 });
 
-test('R7: with fewer than min replicas in sync, a session can renew but not close', (t) => {
+test('R7: a session can be renewed but not closed while too few replicas are in sync', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   world.freeze();
@@ -264,7 +264,7 @@ test('R7: with fewer than min replicas in sync, a session can renew but not clos
   t.true(world.primary.sessions.renew(session.id));
 });
 
-test('a session that reattaches while its close is uncommitted can write again', (t) => {
+test('a session can write again if it is reopened before its close has committed', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   world.primary.sessions.leave(session.id);
@@ -273,7 +273,7 @@ test('a session that reattaches while its close is uncommitted can write again',
   t.deepEqual(session.put('k', 'v'), []);
 });
 
-test('an attached session records its client name and lease', (t) => {
+test('a partition records the client name and the lease of each session', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   const [shown] = world.primary.state.attachments;

@@ -9,13 +9,13 @@ import { Planes } from '../support/planes.ts';
 const KEY = Buffer.from('key');
 
 const obstacles: Record<string, (planes: Planes) => unknown> = {
-  'R12: the lease has run out': (planes) => Object.assign(planes, { nowMs: planes.nowMs + 60_000 }),
+  'R12: the read lease has expired': (planes) => Object.assign(planes, { nowMs: planes.nowMs + 60_000 }),
   'R10: reads are strict': (planes) => Object.assign(planes.node(0).context.settings, { reads: 'strict' }),
   'R23: the key has expired': ({ primary }) => primary.state.keys.putLarge(KEY, 0, 3, KEY, 1, 2, primary.logTimeMs()),
 };
 
 for (const [name, bringAbout] of Object.entries(obstacles)) {
-  test(`${name}, so the in-process fast path declines the read`, (t) => {
+  test(`${name}, so an in-process read cannot take the fast path`, (t) => {
     const planes = new Planes(3, 2);
     const { reads, state } = planes.primary;
     t.is(reads.slotNow(KEY), -1);

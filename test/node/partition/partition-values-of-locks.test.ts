@@ -23,7 +23,7 @@ function storing(value: string): { flags: number; payload: Uint8Array } {
   return { flags: STORE, payload: Buffer.from(value) };
 }
 
-test('L8: a grant includes the value of the key if the request asks for it', (t) => {
+test('L8: a lock request can ask for the value of the key to be returned with the lock', (t) => {
   const { anna, bert } = two();
   t.deepEqual(anna.lock('l', 0, fetching), ['2 LKDK 9.4, nothing']);
   anna.put('l', 'value');
@@ -33,7 +33,7 @@ test('L8: a grant includes the value of the key if the request asks for it', (t)
   t.deepEqual(bert.lock('l', 0), ['4 LKDK 9.9'], 'only for those who ask for it');
 });
 
-test('L8: a release stores its value atomically, and the next waiter receives that value', (t) => {
+test('L8: a value that is written atomically with a lock release reaches the next waiter', (t) => {
   const { anna, bert } = two();
   anna.lock('l', 0);
   t.deepEqual(bert.lock('l', 1000, fetching), ['2 WAIT']);
@@ -61,7 +61,7 @@ test('L8: a value that is stored with a release can have a TTL', (t) => {
   t.regex(anna.get('l').join(), /'short' 9\.5 for 500/);
 });
 
-test('L8: a release and its value commit together on every replica', (t) => {
+test('L8: a lock release and the value that is written with it commit together on every replica', (t) => {
   const { world, anna } = two(1);
   anna.lock('l', 0);
   world.settle();
@@ -78,7 +78,7 @@ test('L8: a release and its value commit together on every replica', (t) => {
   }
 });
 
-test('L8, R22: a retried grant returns the current value, and a retried release does not store twice', (t) => {
+test('L8, R22: retrying a lock release that writes a value does not write the value twice', (t) => {
   const { anna, bert } = two();
   anna.lock('l', 0, { ...fetching, sequence: 7, lowestUnanswered: 1 });
   anna.put('l', 'since', { sequence: 8, lowestUnanswered: 1 });
@@ -96,7 +96,7 @@ test('L8, R22: a retried grant returns the current value, and a retried release 
   );
 });
 
-test('L8, L5: a grant includes the value if the latest retry of the lock request asked for it', (t) => {
+test('L8, L5: a waiter receives the value of the key with the lock if its latest retry asked for it', (t) => {
   const { anna, bert } = two();
   anna.lock('l', 0);
   bert.lock('l', 60_000, { sequence: 5, lowestUnanswered: 5 });
@@ -105,7 +105,7 @@ test('L8, L5: a grant includes the value if the latest retry of the lock request
   t.deepEqual(bert.read(), ["3 LKDK 9.6, 'v' 9.6"]);
 });
 
-test('L8: a release can store an uploaded large value, which the next grant omits', (t) => {
+test('L8: a large value can be written with a lock release, but is not sent to the next holder', (t) => {
   const { world, anna, bert } = two();
   anna.lock('l', 0);
   const large = new Uint8Array(100_000).fill(1);
@@ -118,7 +118,7 @@ test('L8: a release can store an uploaded large value, which the next grant omit
   t.deepEqual(bert.lock('l', 0, fetching), ['3 LKDK 9.7, ask for it']);
 });
 
-test('L8, R23: a grant does not include an expired value', (t) => {
+test('L8, R23: an expired value is not returned with the lock', (t) => {
   const { world, anna } = two();
   anna.put('l', 'v', { span: 100 });
   world.nowMs += 100;
@@ -126,7 +126,7 @@ test('L8, R23: a grant does not include an expired value', (t) => {
   t.regex(lines, /LKDK 9\.\d, (nothing|ask for it)/);
 });
 
-test('L8: when a session end passes many locks on, the grants include only about 1 MiB of values', (t) => {
+test('L8: when a session with many locks ends, the next holders receive only about 1 MiB of values in total', (t) => {
   const { world, anna, bert } = two();
   const keys = Array.from({ length: 40 }, (_, index) => `l${index}`);
   for (const key of keys) {

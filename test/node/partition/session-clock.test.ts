@@ -14,7 +14,7 @@ test('L3: the primary expires a lease only after the margin for clock drift has 
   }
 });
 
-test('L3: the session clock advances only while sessions can be renewed', (t) => {
+test('L3: session leases count down only while the primary is able to renew them', (t) => {
   const clock = new SessionClock(1000);
   clock.advance(1100, 0, ALWAYS);
   t.is(clock.nowMs, 100);
@@ -28,7 +28,7 @@ test('L3: the session clock advances only while sessions can be renewed', (t) =>
   t.is(clock.nowMs, 170);
 });
 
-test('L3: a long pause of the node advances the session clock by at most 500 ms', (t) => {
+test('L3: a long pause of the node takes at most 500 ms off session leases', (t) => {
   const clock = new SessionClock(0);
   clock.advance(60_000, 0, ALWAYS);
   t.true(clock.nowMs > 0);

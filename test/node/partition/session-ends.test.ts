@@ -69,7 +69,7 @@ test('L3: a session with few locks releases them in one log entry', (t) => {
   );
 });
 
-test('L3: a lock of a closed session is available immediately, before its batch is released', (t) => {
+test('L3: a lock of a closed session can be acquired before the background cleanup reaches it', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [session, other] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   holdMany(world, session);
@@ -104,7 +104,7 @@ test('L5: the locks of a closed session go to other waiters in order, never to t
   t.is(world.primary.state.locks.waiting, 1);
 });
 
-test('L12: ending a session with many locks and many waits takes linear work', (t) => {
+test('L12: the work to end a session is linear in the number of its held and queued locks', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [session, other] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   holdMany(world, session);
@@ -125,7 +125,7 @@ test('L12: ending a session with many locks and many waits takes linear work', (
   t.true(visits <= 1000, `${visits} visits`);
 });
 
-test('L13: a lock-delay applies when a session with many locks expires', (t) => {
+test('L13: locks observe their post-expiry delay even when the expired session held many of them', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   holdMany(world, session, 500);
@@ -137,7 +137,7 @@ test('L13: a lock-delay applies when a session with many locks expires', (t) => 
   t.is(world.primary.state.locks.requests.abandonedCount, 1);
 });
 
-test('R22: a session that reattaches during its cleanup holds none of its old locks', (t) => {
+test('R22: a session that is reopened while its locks are being released holds none of them', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   holdMany(world, session);

@@ -30,7 +30,7 @@ for (const [names, share] of [
   [['anna', 'ben'], 7 / 8],
   [['anna'], 1],
 ] as const) {
-  test(`with ${names.length} users, one user can queue ${share} of a partition's waits over many sessions`, (t) => {
+  test(`with ${names.length} users, one user can fill ${share} of a partition's limit of queued lock requests`, (t) => {
     const { context, state } = setUp(names);
     const { locks } = state;
     const slots = Array.from({ length: 16 }, () => attach(state, 1));
@@ -42,7 +42,7 @@ for (const [names, share] of [
     t.true(context.shares.admitWait(2, state, 0));
   });
 
-  test(`with ${names.length} users, one user can attach ${share} of a partition's sessions`, (t) => {
+  test(`with ${names.length} users, one user can open ${share} of the sessions that a partition allows`, (t) => {
     const { context, state } = setUp(names);
     while (state.attachments.size < ATTACHMENTS_MAX && context.shares.admitSession(1, state, 0)) attach(state, 1);
     t.is(state.attachments.size, ATTACHMENTS_MAX * share);
@@ -50,7 +50,7 @@ for (const [names, share] of [
   });
 }
 
-test('expired locks in their lock-delay count against the memory limit, but leave room for other users', (t) => {
+test("expired locks that are not yet freed count against one user's memory share without blocking others", (t) => {
   const context = contextOf({ settings: { memoryBytesMax: 2 ** 20 } });
   context.access.replace({ users: ['anna', 'ben'].map((name) => ({ name, certificate: name })) });
   const state = new PartitionState(context.arena, () => KEY, context.feedBudget);

@@ -94,13 +94,13 @@ function worldWith(...pairs: readonly (readonly [key: string, value: string])[])
   return world;
 }
 
-test('R13: a primary with a valid lease serves stale reads with age 0', (t) => {
+test('R13: a primary with a valid read lease answers a stale read with a staleness of 0', (t) => {
   const member = new Member(worldWith(['k', 'one']), 0);
   t.deepEqual(member.get('k'), { value: 'one', ttlMs: 0, ageMs: 0 });
   t.deepEqual(member.get('none'), { value: null, ttlMs: 0, ageMs: 0 });
 });
 
-test('R13: a primary with an expired lease reports the time since the expiry as the age', (t) => {
+test('R13: a primary reports the time since its read lease expired as the staleness of a read', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 0);
   world.leases.set(1, world.nowMs + 100);
@@ -109,7 +109,7 @@ test('R13: a primary with an expired lease reports the time since the expiry as 
   t.is(member.get('k')?.ageMs, 2000);
 });
 
-test('R9, R11, R13: a stale read has an unknown age if the primary is starting or has no commander', (t) => {
+test('R9, R11, R13: a primary reports unknown staleness while it is starting or the cluster has no Raft leader', (t) => {
   const world = worldWith(['k', 'one']);
   world.primary.lacksCommander = true;
   t.deepEqual(new Member(world, 0).get('k'), { value: 'one', ttlMs: 0, ageMs: AGE_UNKNOWN });
@@ -117,7 +117,7 @@ test('R9, R11, R13: a stale read has an unknown age if the primary is starting o
   t.is(new Member(starting, 0).get('k')?.ageMs, AGE_UNKNOWN);
 });
 
-test('R13: a backup reports an unknown age for stale reads until its primary confirms it is current', (t) => {
+test('R13: a backup reports unknown staleness until its primary confirms that the backup is up to date', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 1);
   t.deepEqual(member.get('k'), { value: 'one', ttlMs: 0, ageMs: AGE_UNKNOWN });
@@ -137,7 +137,7 @@ test('R5, R13: a stale read never returns an uncommitted write', (t) => {
   t.is(new Member(world, 2).get('k')?.value, 'one');
 });
 
-test("R13: after the in-sync set changes, a stale read's age is based only on what was known before", (t) => {
+test('R13: after the in-sync set changes, a backup reports staleness from its last confirmation before the change', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 1);
   member.vouchedFor();
@@ -166,7 +166,7 @@ test('R4, R13: a node that is not in the cluster map serves no stale read', (t) 
   t.is(member.get('k'), null);
 });
 
-test('R23: a stale read returns an expired key with a TTL of 1 ms until its expiry has committed', (t) => {
+test('R23: a stale read returns an expired key with a TTL of 1 ms until the removal of the key commits', (t) => {
   const world = new PartitionWorld({ backups: 2 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 1000 });
@@ -184,14 +184,14 @@ test('R23: a stale read returns an expired key with a TTL of 1 ms until its expi
   t.is(member.get('k')?.value, null);
 });
 
-test('R12, R13: after a clock jump, stale reads report an unknown age', (t) => {
+test('R12, R13: stale reads report unknown staleness after a clock jump', (t) => {
   const member = new Member(worldWith(['k', 'one']), 1);
   member.vouchedFor();
   member.reads.void();
   t.is(member.get('k')?.ageMs, AGE_UNKNOWN);
 });
 
-test('R9, R13: a replica that is reset discards its freshness timestamp', (t) => {
+test('R9, R13: a replica that is reset forgets when it was last known to be up to date', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 1);
   member.vouchedFor();
@@ -200,7 +200,7 @@ test('R9, R13: a replica that is reset discards its freshness timestamp', (t) =>
   t.is(world.keptBy(1).latestMs, Number.NEGATIVE_INFINITY);
 });
 
-test('R19, R13: a freshness confirmation is ignored while the replica is out of sync', (t) => {
+test('R19, R13: a replica outside the in-sync set ignores a confirmation that it is up to date', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 1);
   member.context.clusterMap = withPartition(member.context.clusterMap as ClusterMap, PARTITION, { isr: [0, 2] });
@@ -232,7 +232,7 @@ test('R13: a primary tells a backup that it is up to date only while the read le
   t.deepEqual(vouches(member), [false, false]);
 });
 
-test('R8, R13: a primary confirms no freshness without a quorum or commander, or before it serves', (t) => {
+test('R8, R13: a primary does not tell backups that they are up to date while it cannot serve requests', (t) => {
   const world = worldWith();
   const member = new Member(world, 0);
   world.freeze();
@@ -244,7 +244,7 @@ test('R8, R13: a primary confirms no freshness without a quorum or commander, or
   t.deepEqual(vouches(new Member(new PartitionWorld({ backups: 2, opens: false }), 0)), [false, false]);
 });
 
-test('R12, R13: a node that is elected but not yet primary confirms no freshness', (t) => {
+test('R12, R13: an elected primary does not tell backups that they are up to date before it has taken over', (t) => {
   const member = new Member(worldWith(), 1);
   t.deepEqual(vouches(member), [true, true], 'primary of nothing');
   member.context.elected.add(PARTITION);

@@ -52,7 +52,7 @@ test('R10: a strict read is served once all other in-sync replicas have confirme
   t.is(subject.reads.rounds, 1);
 });
 
-test('a confirmed read is rejected if its connection has too many unsent replies', (t) => {
+test('a strict read fails with KV_OVERLOADED if its connection has too many unsent replies', (t) => {
   const subject = new Subject();
   Object.defineProperty(subject.caller.frames, 'queuedBytes', { value: DEFERRED_REPLY_BYTES_MAX + 1 });
   subject.scan();
@@ -62,7 +62,7 @@ test('a confirmed read is rejected if its connection has too many unsent replies
   t.deepEqual(subject.caller.read(), ['1 FAIL KV_OVERLOADED']);
 });
 
-test('R10: a strict read that arrives during a confirmation round waits for the next round', (t) => {
+test('R10: a strict read does not rely on a leadership check that started before the read arrived', (t) => {
   const subject = new Subject();
   subject.get();
   subject.reads.endOfTurn();
@@ -83,7 +83,7 @@ test('R10: a strict read that arrives during a confirmation round waits for the 
   t.deepEqual(subject.caller.read(), ['2 GOTK nothing']);
 });
 
-test('R10: a strict read returns what is committed when its confirmation round completes', (t) => {
+test('R10: a strict read returns the data that is committed when the backups have confirmed the primary', (t) => {
   const subject = new Subject();
   const session = new TestSession(subject.world);
   subject.get();
@@ -95,7 +95,7 @@ test('R10: a strict read returns what is committed when its confirmation round c
   t.deepEqual(subject.caller.read(), ["1 GOTK 'late' 9.3"]);
 });
 
-test('R10: confirmations of another epoch are ignored', (t) => {
+test('R10: a strict read ignores confirmations from backups for a different epoch', (t) => {
   const subject = new Subject();
   subject.get();
   subject.reads.endOfTurn();
@@ -103,7 +103,7 @@ test('R10: confirmations of another epoch are ignored', (t) => {
   t.deepEqual(subject.caller.read(), []);
 });
 
-test('R10: a confirmation round that times out is restarted for all waiting reads', (t) => {
+test('R10: the leadership check for waiting strict reads is repeated if it times out', (t) => {
   const subject = new Subject();
   subject.get();
   subject.reads.endOfTurn();
@@ -119,7 +119,7 @@ test('R10: a confirmation round that times out is restarted for all waiting read
   t.deepEqual(subject.caller.read(), ['1 GOTK nothing', '2 GOTK nothing']);
 });
 
-test('R10: a change of the in-sync set restarts the confirmation round', (t) => {
+test('R10: the leadership check for strict reads starts again when the in-sync set changes', (t) => {
   const subject = new Subject();
   subject.get();
   subject.reads.endOfTurn();
@@ -133,14 +133,14 @@ test('R10: a change of the in-sync set restarts the confirmation round', (t) => 
   t.deepEqual(subject.caller.read(), ['1 GOTK nothing']);
 });
 
-test('R10: a primary without backups serves strict reads without a confirmation round', (t) => {
+test('R10: a primary without backups serves strict reads without a leadership check', (t) => {
   const subject = new Subject({ others: 0, min: 1 });
   subject.get();
   subject.reads.endOfTurn();
   t.deepEqual(subject.caller.read(), ['1 GOTK nothing']);
 });
 
-test('R10: strict reads are dispatched again if the epoch ends before their round completes', (t) => {
+test('R10: a strict read is routed again if the primary is deposed before the backups confirm it', (t) => {
   const subject = new Subject();
   subject.get();
   subject.reads.endOfTurn();
@@ -153,7 +153,7 @@ test('R10: strict reads are dispatched again if the epoch ends before their roun
   t.deepEqual(subject.again, [1, 2]);
 });
 
-test('a waiting strict read fails at its deadline, and a closed connection gets no reply', (t) => {
+test('a strict read fails at its deadline if the backups have not confirmed the primary', (t) => {
   const subject = new Subject();
   subject.cut(1);
   subject.get(300);

@@ -37,9 +37,9 @@ test('R13: a single heartbeat does not prove that a backup is up to date', (t) =
 });
 
 for (const [title, first, second] of [
-  ['the first heartbeat does not confirm freshness', { sent: 1, vouches: false }, { sent: 2, asked: 500 }],
-  ['the second heartbeat does not confirm freshness', { sent: 1 }, { sent: 2, asked: 500, vouches: false }],
-  ['the heartbeats echo no local time', { sent: 1 }, { sent: 2 }],
+  ['the first one lacks the up-to-date flag', { sent: 1, vouches: false }, { sent: 2, asked: 500 }],
+  ['the second one lacks the up-to-date flag', { sent: 1 }, { sent: 2, asked: 500, vouches: false }],
+  ['they do not echo a timestamp of the backup', { sent: 1 }, { sent: 2 }],
   ['the peer has a newer cluster map than this node', { sent: 1 }, { sent: 2, asked: 500, version: VERSION + 1 }],
   ['the clock of the peer went back', { sent: 9 }, { sent: 2, asked: 500 }],
 ] as const) {
@@ -53,7 +53,7 @@ test('R13: a backup does not count as up to date for the time that its primary w
   t.is(time.untilMs, 1000 - 120, 'what was committed before it slept may not have been told');
 });
 
-test('R13: the proof that a backup is up to date uses the cluster map version of the earlier heartbeat', (t) => {
+test('R13: a backup counts as up to date only for the cluster map version in the first of two heartbeats', (t) => {
   const time = heard([
     { sent: 0, version: 1 },
     { sent: 100, asked: 1000, version: 2 },

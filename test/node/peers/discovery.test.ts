@@ -114,7 +114,7 @@ test('discovery retries with a backoff from 1 to 30 s, and pauses while all memb
   t.is(scene.askedMs.length, 3);
 });
 
-test('discovery links to the address that a node advertises, not the one that was probed', async (t) => {
+test('discovery connects to the address that a node advertises, not the one that was probed', async (t) => {
   const scene = new Scene('dns:kv', '10.0.0.3');
   scene.hosts.set('kv', ['10.0.0.1', '10.0.0.9']);
   scene.node('kv-1.example:6234', 1, X, '10.0.0.1:6234');
@@ -136,7 +136,7 @@ test('a node that discovers two clusters joins neither and reports both', async 
   t.regex(scene.searchReport, new RegExp(`10.0.0.1:6234 belongs to ${X}, 10.0.0.2:6234 belongs to ${Y}`));
 });
 
-test('a member links only to discovered members of its own cluster', async (t) => {
+test('a member connects only to discovered members of its own cluster', async (t) => {
   const scene = new Scene('dns:kv');
   scene.clusterId = X;
   scene.hosts.set('kv', ['10.0.0.1', '10.0.0.2', '10.0.0.3']);
@@ -151,7 +151,7 @@ test('a member links only to discovered members of its own cluster', async (t) =
   );
 });
 
-test('a shorter DNS reply removes no link, but unreachable nodes are eventually forgotten', async (t) => {
+test('discovery forgets a node that has disappeared from DNS only once the node is unreachable', async (t) => {
   const scene = new Scene('dns:kv');
   scene.hosts.set('kv', ['10.0.0.1', '10.0.0.2']);
   scene.node('10.0.0.1:6234', 1);
@@ -166,7 +166,7 @@ test('a shorter DNS reply removes no link, but unreachable nodes are eventually 
   t.is(scene.links.size, 0);
 });
 
-test('discovery reports nodes that advertise a loopback address or the address of this node', async (t) => {
+test("discovery reports a node whose advertised address is loopback or equals the local node's address", async (t) => {
   const scene = new Scene('10.0.0.1', '10.0.0.2');
   scene.node('127.0.0.1:6234', 1, X, '10.0.0.1:6234');
   scene.node('10.0.0.9:6234', 2, X, '10.0.0.2:6234');

@@ -76,7 +76,7 @@ test('a forwarded reply reaches its client under the original message ID', (t) =
   t.is(forwarding.caller.failure, 'why');
 });
 
-test('many pending forwarded requests count as congestion, until a reply or the next tick', (t) => {
+test('a node reports congestion when many of its forwarded requests are waiting for replies', (t) => {
   const forwarding = new Forwarding();
   const { forwarder } = forwarding;
   for (let id = 1; id < FORWARDS_CONGESTED; id += 1) forwarding.forward(id, op.PUTK, put);
@@ -97,7 +97,7 @@ test('a duplicate reply to a forwarded request is dropped', (t) => {
   t.deepEqual(forwarding.caller.read(), []);
 });
 
-test('a forwarded lock request stays open after WAIT, and receives its grant', (t) => {
+test('a forwarded lock request receives the lock after the interim reply that it is queued', (t) => {
   const forwarding = new Forwarding();
   forwarding.forward(7, op.LCKK, put);
   forwarding.reply(forwarding.last(), 'WAIT', Buffer.alloc(0));
@@ -133,7 +133,7 @@ test('a reply for a closed connection is dropped, and its message ID is reused',
   t.is(forwarding.numbers[1], forwarding.numbers[0]);
 });
 
-test('R24: when the link breaks, forwarded reads fail with KV_NO_QUORUM and writes with KV_AMBIGUOUS', (t) => {
+test('R24: when the peer connection breaks, forwarded reads fail with KV_NO_QUORUM and writes with KV_AMBIGUOUS', (t) => {
   const forwarding = new Forwarding();
   const opcodes = [op.GETK, op.SCAN, op.PUTK, op.CASK, op.DELK, op.INCR, op.TTLK, op.LCKK, op.ULKK, op.ATCH];
   for (const [index, opcode] of opcodes.entries()) forwarding.forward(index, opcode, put);
@@ -148,7 +148,7 @@ test('R24: when the link breaks, forwarded reads fail with KV_NO_QUORUM and writ
   t.regex(forwarding.caller.failure, /10\.0\.0\.2:6234/);
 });
 
-test('a broken link does not fail requests that were forwarded to other members', (t) => {
+test('losing the connection to one member does not fail requests that were forwarded to other members', (t) => {
   const forwarding = new Forwarding();
   const other = new Caller();
   forwarding.forward(7, op.PUTK, put);

@@ -81,13 +81,13 @@ for (const [title, kind, make] of [
   ['an unknown entry kind', 99, (links) => links.put()],
   ['a reference to a missing upload', WriteKind.put, (links) => links.put({ flags: 2, payload: number(8, 9) })],
 ] as const satisfies readonly (readonly [string, number, (links: Links) => Uint8Array])[]) {
-  test(`a malformed log entry closes the peer link: ${title}`, (t) => {
+  test(`a malformed log entry closes the peer connection: ${title}`, (t) => {
     const links = new Links().begin();
     t.false(links.entry(kind, make(links)));
   });
 }
 
-test('DROP does not discard an uploaded value that a log entry already refers to', (t) => {
+test('a peer cannot cancel the upload of a value that a log entry already refers to', (t) => {
   const links = new Links().begin();
   links.send('bulk', 1, frame(op.STGE, 9, number(4, 9), number(4, 4), number(4, 0), 'abcd'));
   t.true(links.entry(WriteKind.put, links.put({ flags: 2, payload: bytes(number(4, 9), number(4, 4)) })));
@@ -97,7 +97,7 @@ test('DROP does not discard an uploaded value that a log entry already refers to
   t.is(links.keys, 2);
 });
 
-test('R15: a barrier that would truncate committed entries closes the link', (t) => {
+test('R15: a peer is disconnected if its first entry of a new epoch would truncate committed entries', (t) => {
   const links = new Links().begin();
   links.entry(WriteKind.put, links.put());
   links.entry(WriteKind.put, links.put({ sequence: 2 }));
@@ -114,7 +114,7 @@ test('R15: an old entry that conflicts with the committed log truncates nothing'
   t.deepEqual([links.planes.node(1).replica?.log.next, links.planes.node(1).replica?.core.commit], [next, next]);
 });
 
-test('R2: entries from a primary of another epoch are ignored without closing the link', (t) => {
+test('R2: log entries from a primary of another epoch are ignored without closing the connection', (t) => {
   const links = new Links().begin();
   const { epoch } = links;
   const next = links.planes.node(1).replica?.log.next;
@@ -133,14 +133,14 @@ function acknowledgement(
   return frame(op.ACKN, 0, incarnation, number(2, PARTITION), 0, ...numbers);
 }
 
-test('an acknowledgement of an entry that was never sent closes the link', (t) => {
+test('a peer is disconnected if it acknowledges a log entry that was never sent', (t) => {
   const links = new Links();
   const { incarnation } = links.planes.node(1);
   t.true(links.send('control', 0, acknowledgement(links, incarnation, 1)));
   t.false(links.send('control', 0, acknowledgement(links, incarnation, 2)));
 });
 
-test('R2, R3: acknowledgements from another incarnation or epoch are ignored', (t) => {
+test('R2, R3: acknowledgements from another epoch or another run of the peer process are ignored', (t) => {
   const links = new Links();
   const { incarnation } = links.planes.node(1);
   t.true(links.send('control', 0, acknowledgement(links, new Uint8Array(8).fill(99), 2)));
@@ -154,12 +154,12 @@ for (const [title, kind, sent] of [
   ['a snapshot slice without a header', 'bulk', frame(op.SNAP, 0, number(4, 1))],
   ['a truncated reply to a snapshot slice', 'bulk', frame(op.SNPD, 0, number(4, 1))],
 ] as const) {
-  test(`a malformed frame closes the peer link: ${title}`, (t) => {
+  test(`a malformed frame closes the peer connection: ${title}`, (t) => {
     t.false(new Links().send(kind, 1, sent));
   });
 }
 
-test('R21: invalid snapshot slices are discarded, and nothing is installed', (t) => {
+test('R21: invalid snapshot chunks are discarded, and nothing is installed', (t) => {
   const links = new Links().begin();
   const next = links.planes.node(1).replica?.log.next;
   const head = bytes(number(2, PARTITION), number(4, links.epoch), number(4, 77));
@@ -170,7 +170,7 @@ test('R21: invalid snapshot slices are discarded, and nothing is installed', (t)
   t.true(links.entry(WriteKind.put, links.put()));
 });
 
-test('S36: digests that were not requested or have an invalid length are ignored', (t) => {
+test('S36: replica checksums from a peer are ignored if they were not requested or have an invalid length', (t) => {
   const links = new Links().begin();
   for (const partition of [PARTITION, 65_535]) {
     const head = bytes(number(2, partition), number(4, links.epoch), number(4, 0), 0);

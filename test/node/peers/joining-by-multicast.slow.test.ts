@@ -44,7 +44,7 @@ test('nodes with --expect and a shared secret bootstrap by multicast, and a late
   );
 });
 
-test('a node finds a cluster that is at an adjacent step of a secret rotation', async (t) => {
+test('a node joins by multicast during a secret rotation, while the cluster still prefers the old secret', async (t) => {
   const join = ['multicast:239.255.62.49:26949'];
   const first = {
     join,

@@ -27,7 +27,7 @@ class Clocks {
   }
 }
 
-test('R12: a slewed wall clock never voids read leases', (t) => {
+test('R12: a gradual adjustment of the wall clock never invalidates read leases', (t) => {
   for (const rate of [1 + 1 / 6, 1 - 1 / 6]) {
     const clocks = new Clocks();
     clocks.pass(600_000, rate);
@@ -35,7 +35,7 @@ test('R12: a slewed wall clock never voids read leases', (t) => {
   }
 });
 
-test('R12: a wall clock jump voids read leases once', (t) => {
+test('R12: a jump of the wall clock invalidates read leases once', (t) => {
   const clocks = new Clocks();
   clocks.pass(1000, 1);
   clocks.unixMs += 2000;

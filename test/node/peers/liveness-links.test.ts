@@ -72,7 +72,7 @@ function linked(): { bench: Bench; link: ScriptedConnection } {
   return { bench, link };
 }
 
-test('a stall report is valid for 300 ms, and each repeat extends it', (t) => {
+test('a peer counts as stalled for 300 ms after each report that its event loop is blocked', (t) => {
   const { bench, link } = linked();
   t.false(bench.isStalled);
   link.send(stall());
@@ -92,7 +92,7 @@ test('a stall report is valid for 300 ms, and each repeat extends it', (t) => {
   );
 });
 
-test('a stall report does not count as a heartbeat of the peer', (t) => {
+test('a report that the event loop of a peer is blocked does not count as a heartbeat', (t) => {
   const { bench, link } = linked();
   const { heardAtMs } = bench.peer;
   for (let at = 0; at < 7; at += 1) {
@@ -104,7 +104,7 @@ test('a stall report does not count as a heartbeat of the peer', (t) => {
   t.true(bench.isStalled);
 });
 
-test('R3: a stall report from another incarnation or node is ignored', (t) => {
+test('R3: a report of a blocked event loop is ignored if it names another node or another run of the process', (t) => {
   const { bench, link } = linked();
   link.send(stall({ incarnation: NEXT_LIFE }));
   link.send(stall({ nodeId: NODE_ID + 1 }));
@@ -120,7 +120,7 @@ test('R3: a stall report from another incarnation or node is ignored', (t) => {
   t.false(bench.isStalled);
 });
 
-test('a liveness link is rejected unless the same incarnation has a control link', (t) => {
+test('a peer can open a health-check connection only after the same process has opened its main connection', (t) => {
   const bench = new Bench();
   const refusal = /^FAIL HELO: 127\.0\.0\.1:6234 must open a control connection/;
   t.regex(bench.login(Role.liveness).said, refusal);
@@ -130,7 +130,7 @@ test('a liveness link is rejected unless the same incarnation has a control link
   t.regex(bench.login(Role.liveness + 1).said, /^FAIL HELO: unknown role 4/);
 });
 
-test('control and liveness links both require the secret', (t) => {
+test('both the main and the health-check connection of a peer require the cluster secret', (t) => {
   const bench = new Bench(new TextEncoder().encode('the secret'));
   for (const role of [Role.control, Role.liveness]) {
     const { link, said } = bench.login(role);
@@ -150,7 +150,7 @@ for (const [what, bytes] of [
   ['a stall that is cut short', frame('STLL', 0, new Uint8Array(STALL_BYTES - 1))],
   ['a frame that is too long', u32(LOGIN_FRAME_LENGTH_MAX + 1)],
 ] as const) {
-  test(`${what} on a liveness link closes only that link`, async (t) => {
+  test(`${what} on a health-check connection closes only that connection`, async (t) => {
     const { bench, link } = linked();
     const answer = link.send(bytes);
     await new Promise((resolve) => setImmediate(resolve));
@@ -161,7 +161,7 @@ for (const [what, bytes] of [
   });
 }
 
-test('a new liveness link from a member replaces its previous one', (t) => {
+test('a new health-check connection from a member replaces its previous one', (t) => {
   const { bench, link } = linked();
   const { link: second } = bench.login(Role.liveness);
   t.true(link.channel.destroyed);
@@ -175,7 +175,7 @@ test('a new liveness link from a member replaces its previous one', (t) => {
 
 // ---- this node's own stalls
 
-test('the liveness thread is notified of each tick, of peer changes, and of shutdown', (t) => {
+test('the health-check thread is told of main-thread activity, peer changes and shutdown', (t) => {
   const said: string[] = [];
   const liveness = {
     ticked: () => void said.push('ticked'),

@@ -9,7 +9,7 @@ import { ScriptedNode } from '../../helpers/scripted-node.ts';
 const session = Buffer.alloc(16, 7);
 const VERSION = 7;
 
-test('a node rejects requests that need a newer version than the cluster has', (t) => {
+test('a node rejects requests that need a newer protocol version than the cluster uses', (t) => {
   const own = { ...defaultSettings.own, protocolVersion: 1 };
   const connection = new ScriptedNode({ partitions: 1, own }).connect();
   connection.send(bodies.frame('HELO', 0, bodies.hello()));
@@ -26,7 +26,7 @@ test('a node rejects requests that need a newer version than the cluster has', (
   t.is(answer('INCR', 2, { payload: bodies.i64(1n) }), 'DONE');
 });
 
-test('a client does not send newer requests to a version 1 node, and fails with KV_VERSION', async (t) => {
+test('`expire()` and `incr()` with a TTL fail in the client with KV_VERSION on protocol version 1', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] });
   await world.attach(A, 'k');
   const refused = { code: 'KV_VERSION', message: /127\.0\.0\.1:6234 is too old.*upgrade.*'k'/ };

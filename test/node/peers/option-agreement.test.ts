@@ -28,18 +28,22 @@ function differingOptions({ seats }: StoredCluster): string[] {
   );
 }
 
-scenario('H25: nodes with equal options report nothing, even after restarts', { stores: EVERY_STORE }, async (t, c) => {
-  await c.roll(c.primary.store.choice);
-  await c.killAndStart();
-  const resume = c.suffer('stalled');
-  await c.sleep(8000);
-  resume();
-  await c.sleep(8000);
-  t.deepEqual([differingOptions(c), c.logged(EVENT)], [['', '', ''], []]);
-});
+scenario(
+  'H25: nodes with equal options report no mismatch, even after restarts',
+  { stores: EVERY_STORE },
+  async (t, c) => {
+    await c.roll(c.primary.store.choice);
+    await c.killAndStart();
+    const resume = c.suffer('stalled');
+    await c.sleep(8000);
+    resume();
+    await c.sleep(8000);
+    t.deepEqual([differingOptions(c), c.logged(EVENT)], [['', '', ''], []]);
+  },
+);
 
 scenario(
-  'H25: a different store mode is reported until the rolling change ends',
+  'H25: a mismatch of --store-mode is reported until all nodes have restarted with the new mode',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const [first, ...others] = c.seats as [Seat, Seat, Seat];
@@ -54,26 +58,34 @@ scenario(
   },
 );
 
-scenario('H25: a node that uses another shared database is reported', { store: SHARED_BEHIND }, async (t, c) => {
-  const [odd] = c.backups;
-  const { shared } = odd.store;
-  const restartWith = async (database: SimDatabase): Promise<void> => {
-    await c.stop([odd]);
-    odd.store.shared = database;
-    await c.start([odd]);
-  };
-  await restartWith(new SimDatabase());
-  t.regex(String((await c.untilLogged(EVENT)).effect), /different databases/);
-  t.like(mismatchesOf(c.primary), [{ option: '--store', peer: odd.address }]);
-  await restartWith(shared);
-  await c.sleep(5000);
-  t.deepEqual(differingOptions(c), ['', '', '']);
-});
+scenario(
+  'H25: a node is reported if it uses a different shared database than its peers',
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    const [odd] = c.backups;
+    const { shared } = odd.store;
+    const restartWith = async (database: SimDatabase): Promise<void> => {
+      await c.stop([odd]);
+      odd.store.shared = database;
+      await c.start([odd]);
+    };
+    await restartWith(new SimDatabase());
+    t.regex(String((await c.untilLogged(EVENT)).effect), /different databases/);
+    t.like(mismatchesOf(c.primary), [{ option: '--store', peer: odd.address }]);
+    await restartWith(shared);
+    await c.sleep(5000);
+    t.deepEqual(differingOptions(c), ['', '', '']);
+  },
+);
 
-scenario('H25: a witness needs no store', { store: LOCAL_THROUGH, prepare: makeWitness }, async (t, c) => {
-  await c.client.put('key', 'value');
-  t.deepEqual([differingOptions(c), c.logged(EVENT)], [['', '', ''], []]);
-});
+scenario(
+  'H25: a voting-only node (witness) is not reported for having no persistent store',
+  { store: LOCAL_THROUGH, prepare: makeWitness },
+  async (t, c) => {
+    await c.client.put('key', 'value');
+    t.deepEqual([differingOptions(c), c.logged(EVENT)], [['', '', ''], []]);
+  },
+);
 
 function makeWitness({ seats }: StoredCluster): void {
   const witness = seats[2] as Seat;

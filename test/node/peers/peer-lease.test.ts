@@ -3,7 +3,7 @@ import test from 'ava';
 import { grantorWaitMs } from '../../../src/base/clock-drift.ts';
 import { GRACE_MS, LEASE_MS, PeerLease } from '../../../src/node/peers/peer-lease.ts';
 
-test('R12: a read lease expires at its holder before it expires at its grantor', (t) => {
+test('R12: a read lease expires on the node that holds it before it expires on the node that granted it', (t) => {
   t.true(GRACE_MS >= grantorWaitMs(LEASE_MS));
   const [holder, grantor] = [new PeerLease(), new PeerLease()];
   holder.received(1000, 7, 7, 1000);
@@ -23,7 +23,7 @@ test('R12: a read lease is valid only once its holder has the same cluster map v
   t.is(lease.untilMs, 1000 + LEASE_MS);
 });
 
-test('neither a pending grant nor a delayed older one shortens the current read lease', (t) => {
+test('a read lease is not shortened by a renewal that arrives out of order or is not yet valid', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 7, 7, 1000);
   lease.received(1100, 8, 7, 1100);
@@ -34,7 +34,7 @@ test('neither a pending grant nor a delayed older one shortens the current read 
   t.is(lease.untilMs, 1100 + LEASE_MS);
 });
 
-test('R12: an invalidated read lease becomes valid again only with a new grant', (t) => {
+test('R12: an invalidated read lease becomes valid again only when a peer grants it again', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 7, 7, 1000);
   lease.received(1100, 8, 7, 1100);
@@ -55,7 +55,7 @@ test('R3, R12: a peer restart cancels the read lease from that peer, but not the
   t.is(lease.grantedUntilMs, 1000 + GRACE_MS);
 });
 
-test('L3: the start time of a read lease resets whenever the lease has lapsed', (t) => {
+test('L3: the start time of a read lease is reset when the lease is renewed after it has expired', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 7, 7, 1002);
   lease.received(1100, 7, 7, 1102);

@@ -34,7 +34,7 @@ class Link {
 
 const steps = fc.array(fc.tuple(fc.constantFrom('value', 'carry', 'break'), fc.nat(4)), { maxLength: 60 });
 
-test('a peer discards the chunks of every abandoned write, however its links break', (t) => {
+test('a peer discards the chunks of every abandoned upload, even if its connections break at random', (t) => {
   fc.assert(
     fc.property(steps, (all) => {
       const peer = new Set<number>();
@@ -64,7 +64,7 @@ test('a peer discards the chunks of every abandoned write, however its links bre
   t.pass();
 });
 
-test('an upload that is sent again is not dropped when the link reconnects', (t) => {
+test('restarting an upload withdraws the pending message that would cancel it at the peer', (t) => {
   const peer = new Set([7, 8]);
   const drops = new ChunkDrops();
   drops.add(7, null);

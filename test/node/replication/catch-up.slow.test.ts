@@ -78,7 +78,7 @@ class Fill {
   }
 }
 
-test('H6: a member without memory rejects a snapshot, which is retried with backoff until it fits', (t) => {
+test('H6: a member rejects a snapshot that does not fit in memory, and the primary retries with backoff', (t) => {
   const fill = new Fill();
   const { context } = fill.planes.node(2);
   const { memory, arena } = context;
@@ -104,7 +104,7 @@ test('H6: a member without memory rejects a snapshot, which is retried with back
   );
 });
 
-test('H7: writes that outrun a snapshot transfer are throttled, longer on each attempt, until it completes', (t) => {
+test('H7: the primary throttles writes that outpace a snapshot transfer until the transfer completes', (t) => {
   const fill = new Fill();
   t.regex(fill.flood(), /KV_OVERLOADED/);
   t.is(
@@ -146,7 +146,7 @@ test('H8: a snapshot transfer slows down when latency rises, unless writes are w
   t.true(delayed.beatsUntil(() => delayed.isDone) > 0);
 });
 
-test('H8: a joining member receives at most four snapshots at a time, and eventually all', (t) => {
+test('H8: a joining member receives its partition snapshots at most four at a time', (t) => {
   const planes = new Planes(4, 1);
   const epoch = planes.entry.epoch + 5;
   const partitions = [0, 1, 2, 3, 4];

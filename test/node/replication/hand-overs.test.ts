@@ -24,7 +24,7 @@ function proposal(primaryEpoch: EpochSubject, to: number): object {
   return { kind: 'hand-over', partition: PARTITION, version: primaryEpoch.entry.version, epoch: EPOCH, by: 0, to };
 }
 
-test('R17: a hand-over to an up-to-date target is proposed once, and blocks further writes', (t) => {
+test('R17: transferring the primary role to an up-to-date backup blocks further writes', (t) => {
   const { primaryEpoch, handOvers, session } = subject();
   t.is(handOvers.begin(PARTITION, 1), null);
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 1)]);
@@ -35,7 +35,7 @@ test('R17: a hand-over to an up-to-date target is proposed once, and blocks furt
   t.true(primaryEpoch.primary.starting);
 });
 
-test('R17: a hand-over is proposed only when the target has all entries and they are committed', (t) => {
+test('R17: a transfer of the primary role is proposed only once all entries are committed and on the target', (t) => {
   const { primaryEpoch, handOvers, session } = subject();
   const { world } = primaryEpoch;
   session.put('k', 'v');
@@ -51,7 +51,7 @@ test('R17: a hand-over is proposed only when the target has all entries and they
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 1)]);
 });
 
-test('R17: a hand-over is abandoned if its target does not catch up in time', (t) => {
+test('R17: a transfer of the primary role is abandoned if the target does not catch up in time', (t) => {
   const { primaryEpoch, handOvers, session } = subject();
   primaryEpoch.world.silent.add(0);
   session.put('k', 'v');
@@ -63,7 +63,7 @@ test('R17: a hand-over is abandoned if its target does not catch up in time', (t
   t.true(primaryEpoch.primary.writable);
 });
 
-test('R17: a hand-over is complete when the epoch ends', (t) => {
+test('R17: a transfer of the primary role is complete when the epoch of the old primary ends', (t) => {
   const { primaryEpoch, handOvers } = subject();
   handOvers.begin(PARTITION, 1);
   primaryEpoch.primary.end();
@@ -71,7 +71,7 @@ test('R17: a hand-over is complete when the epoch ends', (t) => {
   t.deepEqual([handOvers.size, handOvers.done], [0, 1]);
 });
 
-test('R17: a hand-over that does not commit is retried and then cancelled, so that writes resume', (t) => {
+test('R17: writes resume after a transfer of the primary role fails to commit and is cancelled', (t) => {
   const { primaryEpoch, handOvers } = subject();
   handOvers.begin(PARTITION, 1);
   const [first] = primaryEpoch.takeProposed();
@@ -95,7 +95,7 @@ test('R17: a hand-over that does not commit is retried and then cancelled, so th
   t.deepEqual(primaryEpoch.takeProposed(), []);
 });
 
-test('R17: a hand-over is rejected with a reason if the primary or the target is not ready', (t) => {
+test('R17: a transfer of the primary role is rejected with a reason if the primary or the target is not ready', (t) => {
   const { primaryEpoch, handOvers } = subject();
   t.regex(handOvers.begin(PARTITION - 1, 1) ?? '', /not the primary of the partition/);
   primaryEpoch.proposing = true;
@@ -112,7 +112,7 @@ test('R17: a hand-over is rejected with a reason if the primary or the target is
   t.regex(handOvers.begin(PARTITION, 2) ?? '', /already/);
 });
 
-test('a primary can hand a partition over to itself to start a new epoch', (t) => {
+test('a primary can transfer the primary role to itself to start a new epoch', (t) => {
   const { primaryEpoch, handOvers } = subject();
   t.is(handOvers.begin(PARTITION, 0), null);
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 0)]);

@@ -26,7 +26,7 @@ test('no in-sync set change is proposed while all members are up', (t) => {
   t.false(keeper.isProposing(PARTITION));
 });
 
-test('R18: the primary proposes to remove an unresponsive backup, and waits for it until that is decided', (t) => {
+test('R18: the primary proposes to remove an unresponsive backup from the in-sync set', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   keeper.tick();
@@ -41,7 +41,7 @@ test('R18: the primary proposes to remove an unresponsive backup, and waits for 
   t.deepEqual(primaryEpoch.takeProposed(), []);
 });
 
-test('R18: a backup whose link breaks gets a grace period before its removal is proposed', (t) => {
+test('R18: the primary waits briefly before it proposes to remove a disconnected backup', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.cut(2);
   keeper.tick();
@@ -51,7 +51,7 @@ test('R18: a backup whose link breaks gets a grace period before its removal is 
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 'shrink', 2)]);
 });
 
-test('R18: the removal of a backup that reports a stall is delayed for a limited time', (t) => {
+test('R18: the primary waits longer, but not forever, to remove a backup that reports a blocked event loop', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   primaryEpoch.peer(2).stalledUntilMs = primaryEpoch.nowMs + 60_000;
@@ -73,7 +73,7 @@ test('R3: the primary proposes to remove a restarted backup that does not rejoin
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 'shrink', 2)]);
 });
 
-test('R18: the primary does not shrink the in-sync set below min, but reports unreachable members', (t) => {
+test('R18: the primary does not shrink the in-sync set below the minimum number of replicas', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.change({ isr: [0, 1] });
   primaryEpoch.silence(1);
@@ -88,7 +88,7 @@ test('R18: the primary does not shrink the in-sync set below min, but reports un
   t.is(primaryEpoch.reports.length, 2);
 });
 
-test('an undecided in-sync proposal is repeated unchanged', (t) => {
+test('a proposed change of the in-sync set is resent unchanged until it is decided', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   keeper.tick();
@@ -99,7 +99,7 @@ test('an undecided in-sync proposal is repeated unchanged', (t) => {
   t.deepEqual(primaryEpoch.takeProposed(), [first]);
 });
 
-test('R18: a pending removal is revoked if the backup returns before it is decided', (t) => {
+test('R18: the primary withdraws its proposal to remove a backup if the backup returns in time', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   keeper.tick();
@@ -131,7 +131,7 @@ test('R18: if one of two unresponsive backups returns, only the other is propose
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 'shrink', 2)]);
 });
 
-test('R1: a proposal is made again for the new version after the cluster map has changed', (t) => {
+test('R1: a pending change of the in-sync set is proposed again after the cluster map has changed', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   keeper.tick();
@@ -157,7 +157,7 @@ test('R19: the primary proposes to add a backup to the in-sync set once it has c
   t.deepEqual(primaryEpoch.primary.lease.grantors, [1, 2]);
 });
 
-test('R19: a proposal to add a backup includes its current incarnation', (t) => {
+test('R19: a proposal to add a backup to the in-sync set identifies the current run of its process', (t) => {
   const { primaryEpoch, keeper } = withCandidate();
   primaryEpoch.context.clusterMap = withMember(primaryEpoch.clusterMap, 2, { incarnation: 'feedfeedfeedfeed' });
   keeper.tick();
@@ -177,7 +177,7 @@ test('R19: a backup that lacks a committed entry is not proposed for the in-sync
   t.is(primaryEpoch.takeProposed().length, 1);
 });
 
-test('R19: a backup is not proposed until it has acknowledged the first entry of the current epoch', (t) => {
+test('R19: a backup can join the in-sync set only after it has acknowledged the first entry of the epoch', (t) => {
   const { primaryEpoch, keeper } = withCandidate();
   const candidate = primaryEpoch.world.follower(1);
   const { match } = candidate;
@@ -193,7 +193,7 @@ test('R19: a backup is not proposed until it has acknowledged the first entry of
   t.is(primaryEpoch.takeProposed().length, 1);
 });
 
-test('R19: a backup is not proposed until it has applied the cluster map that assigns it the partition', (t) => {
+test('R19: a backup can join the in-sync set only after it has learned that the partition is assigned to it', (t) => {
   const { primaryEpoch, keeper } = withCandidate();
   const peer = primaryEpoch.peer(2);
   const { version } = primaryEpoch.entry;
@@ -222,7 +222,7 @@ test('an unresponsive, restarted or unassigned member is not proposed for the in
   t.deepEqual(primaryEpoch.takeProposed(), []);
 });
 
-test('R8: an eligible replica is proposed for the in-sync set even if it is no longer assigned', (t) => {
+test('R8: a replica with all committed writes can rejoin the in-sync set even if it is no longer assigned', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.change({ isr: [0], eligible: [1], target: [0, 2] });
   primaryEpoch.peer(2).state = 'silent';
@@ -230,7 +230,7 @@ test('R8: an eligible replica is proposed for the in-sync set even if it is no l
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 'expand', 1)]);
 });
 
-test('no in-sync set change is proposed during a hand-over', (t) => {
+test('no change of the in-sync set is proposed while the primary role is being transferred', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   primaryEpoch.primary.closedFor = 'it is being handed over';

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { SLICES_MAX, SliceWindow } from '../../../src/node/replication/slice-window.ts';
 
-test('H8: fewer snapshot slices are sent at a time when queueing delay rises', (t) => {
+test('H8: fewer snapshot chunks are sent at a time when queueing delay rises', (t) => {
   const window = new SliceWindow();
   const after = (slices: number, tookMs: number): number[] => {
     for (let slice = 0; slice < slices; slice += 1) window.answered(tookMs);

@@ -11,7 +11,7 @@ function filledLog(bytes: number): ReplicationLog {
   return log;
 }
 
-test('a follower is too slow after a second above the backlog limit, and recovers by catching up', (t) => {
+test('a follower counts as too slow after its backlog has exceeded the limit for one second', (t) => {
   const slow = new SlowFollowers();
   const log = filledLog(IN_FLIGHT_PER_FOLLOWER_MAX + 1);
   const follower = new Follower(3);

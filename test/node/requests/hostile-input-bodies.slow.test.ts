@@ -113,7 +113,7 @@ for (const opcode of ['PUTK', 'CASK', 'DELK', 'INCR', 'TTLK', 'LCKK', 'ULKK', 'C
   });
 }
 
-test('ATCH and SCAN reject a partition that does not exist, and KEEP skips it', (t) => {
+test('a nonexistent partition is rejected when a session registers or scans, and skipped when it renews', (t) => {
   const connection = attached();
   t.is(answer(connection, 'ATCH', bodies.attach({ partition: PARTITIONS, session })), BAD_REQUEST);
   t.is(answer(connection, 'SCAN', bodies.scan({ partition: 65_535 })), BAD_REQUEST);
@@ -121,7 +121,7 @@ test('ATCH and SCAN reject a partition that does not exist, and KEEP skips it', 
   t.deepEqual(Buffer.from(kept.body), Buffer.concat([bodies.u16(1), bodies.u16(1), bodies.u16(0)]));
 });
 
-test('a range with invalid partitions, limits or flags is rejected', (t) => {
+test('a range read with invalid partitions, limits or flags is rejected', (t) => {
   const connection = attached();
   const invalid: bodies.RangeParts[] = [
     ...[[], [0, 0], [1, 0], [0, PARTITIONS]].map((partitions) => ({ partitions })),
@@ -134,7 +134,7 @@ test('a range with invalid partitions, limits or flags is rejected', (t) => {
   t.deepEqual([...decodeOne(connection.send(bodies.frame('RNGE', 1, backwards))).body], [0, 0, 0, 0, 0]);
 });
 
-test('attaching with a lease that is too short or too long fails with KV_BAD_REQUEST', (t) => {
+test('opening a session with a lease that is too short or too long fails with KV_BAD_REQUEST', (t) => {
   const connection = attached();
   for (const leaseMs of [0, 99, 60_001, 0xffff_ffff]) {
     t.is(answer(connection, 'ATCH', bodies.attach({ partition: 0, session, leaseMs })), BAD_REQUEST);

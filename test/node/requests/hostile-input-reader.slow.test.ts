@@ -10,7 +10,7 @@ const MIB = 1024 * 1024;
 /** Far more than the node queues and the kernels of both sides hold. */
 const ASKED_BYTES = 64 * MIB;
 
-test('a client that does not read is paused, and receives every reply once it reads', async (t) => {
+test('a node pauses a client that does not read its replies, without losing any reply', async (t) => {
   const node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
   const witness = await Witness.of(node.address);

@@ -10,7 +10,7 @@ import { scenario } from '../support/stored-cluster.ts';
 
 for (const version of [VERSION_5, VERSION_6]) {
   const isOlder = version < VERSION_6;
-  const title = `a write that depends on an earlier write is ${isOlder ? 'not ' : ''}forwarded to a primary of version ${version}`;
+  const title = `a write that depends on an earlier write is ${isOlder ? 'not ' : ''}forwarded to a primary with protocol version ${version}`;
   scenario(title, {}, async (t, c) => {
     const node = nodeOf(c.backups[0]);
     const connection = new ScriptedConnection(node, () => undefined);

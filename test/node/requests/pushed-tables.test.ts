@@ -7,7 +7,7 @@ const PARTITIONS = 16;
 const ROUTES = 1;
 const CLIENTS = 150;
 
-test('when a node leaves, every idle client receives the new routing table in a bounded number of pushes', async (t) => {
+test('when a node leaves, every idle client receives the new routing table in a bounded number of messages', async (t) => {
   const cluster = await LocalCluster.on(24_210, { partitions: PARTITIONS });
   const [near = ''] = cluster.addresses;
   const clients = await Promise.all(Array.from({ length: CLIENTS }, () => RawClient.login(near, { flags: ROUTES })));

@@ -38,7 +38,7 @@ test('fenced writes succeed with the current token, and fail with KV_FENCED with
   }
 });
 
-test('a fence works with the largest inline value and with an uploaded value', async (t) => {
+test('a fencing token can accompany both the largest single-frame value and a value uploaded in chunks', async (t) => {
   const longest = Buffer.alloc(INLINE_VALUE_BYTES_MAX, 1);
   t.is(await fenced('PUTK', Buffer.concat([longest, fence(TOKEN, '{job}')])), 'DONE');
   t.is(await fenced('PUTK', Buffer.concat([longest, Buffer.alloc(1), fence(TOKEN, '{job}')])), 'KV_TOO_LARGE');
@@ -57,7 +57,7 @@ test('a fence works with the largest inline value and with an uploaded value', a
   await reader.close();
 });
 
-test('a fence on a lock in another partition fails with KV_FENCE_PARTITION', async (t) => {
+test('a write fails with KV_FENCE_PARTITION if its fencing lock is in another partition', async (t) => {
   const elsewhere = Array.from({ length: 99 }, (_, index) => `k${index}`).find(
     (key) => partitionOf(key, PARTITIONS) !== partitionOf('{job}', PARTITIONS),
   );
@@ -65,7 +65,7 @@ test('a fence on a lock in another partition fails with KV_FENCE_PARTITION', asy
   t.is(await fenced('DELK', fence(TOKEN, elsewhere)), 'KV_FENCE_PARTITION');
 });
 
-test('a malformed fence fails with KV_BAD_REQUEST, and the connection stays open', async (t) => {
+test('a write with a malformed fencing field fails with KV_BAD_REQUEST, and the connection stays open', async (t) => {
   const bad: readonly [string, string, Uint8Array][] = [
     ['none', 'PUTK', Buffer.alloc(0)],
     ['too short', 'PUTK', Buffer.alloc(9)],

@@ -50,7 +50,7 @@ async function getLarge(client: RawClient, key: string): Promise<Buffer> {
   return value;
 }
 
-test('an inline value over 64 KiB fails with KV_TOO_LARGE, and the connection stays open', async (t) => {
+test('a value over 64 KiB in a single frame fails with KV_TOO_LARGE, and the connection stays open', async (t) => {
   const { client, session } = await peer();
   const refused = await session.write('PUTK', { key: 'inline', payload: Buffer.alloc(INLINE_VALUE_BYTES_MAX + 1) });
   t.is(codeIn(refused), 'KV_TOO_LARGE');
@@ -72,7 +72,7 @@ test('an uploaded value is stored intact and read back in fragments', async (t) 
   client.destroy();
 });
 
-test('L8: a release can store an uploaded value, but rejects the upload flag without the store flag', async (t) => {
+test('L8: a lock release can write a large value that was uploaded in chunks', async (t) => {
   const { client, session } = await peer();
   const value = numbered(2 * PIECE_BYTES);
   const token = revisionIn(await session.write('LCKK', { key: 'released' }));
@@ -195,7 +195,7 @@ test('a rejected write frees its upload', async (t) => {
   client.destroy();
 });
 
-test('DROP discards an upload', async (t) => {
+test('a DROP request discards the chunks of an upload', async (t) => {
   const { client, session } = await peer();
   for (let number = 1; number <= 10; number += 1) {
     t.is(await sendUpload(client, number, Buffer.alloc(70_000)), 'STGD');
@@ -217,7 +217,7 @@ test('an upload that exceeds the memory limit fails with KV_OUT_OF_MEMORY at its
   await small.close();
 });
 
-test('replies that exceed the output queue all arrive, over a socket and in process', async (t) => {
+test('all replies arrive even if their total size exceeds the output queue', async (t) => {
   const remote = await connect(`keyval://${node.address}`, { codec: 'buffer' });
   const local = await node.client<Uint8Array>({ codec: 'buffer' });
   const value = Buffer.alloc(60_000, 1);

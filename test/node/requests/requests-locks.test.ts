@@ -42,7 +42,7 @@ function release(session: RawSession, key: string, token: bigint): Promise<RawFr
   return session.write('ULKK', { key, revision: token });
 }
 
-test('a free lock is granted, a held one is busy, a released one is free', async (t) => {
+test('a lock can be acquired only while no other session holds it', async (t) => {
   const [one, other] = [newSession(), newSession()];
   const token = await taken(one, 'free');
   t.is(codeIn(await other.write('LCKK', { key: 'free' })), 'KV_LOCK_BUSY');
@@ -50,7 +50,7 @@ test('a free lock is granted, a held one is busy, a released one is free', async
   t.true((await taken(other, 'free')) > token, 'tokens grow');
 });
 
-test('L13: a lock request with a lock-delay above one hour fails with KV_BAD_REQUEST', async (t) => {
+test('L13: a lock request fails with KV_BAD_REQUEST if its post-expiry delay exceeds one hour', async (t) => {
   const session = newSession();
   const [longest, longer] = [3_600_000, 3_600_001].map((delayMs) => bodies.lockOf(5, { delayMs }));
   for (const span of [0, FOREVER_MS]) {
@@ -69,7 +69,7 @@ test('acquiring a lock does not create a value for its key', async (t) => {
   t.is(body.readUInt8(0), 0);
 });
 
-test('a queued lock request gets WAIT, then its grant under the same message ID, in FIFO order', async (t) => {
+test('queued lock requests get an interim WAIT reply, and are then granted in FIFO order', async (t) => {
   const [holder, first, second] = [newSession(), newSession(), newSession()];
   const token = await taken(holder, 'line');
   const [one, other] = [await queued(first, 'line'), await queued(second, 'line')];
@@ -81,7 +81,7 @@ test('a queued lock request gets WAIT, then its grant under the same message ID,
   t.true(revisionIn(await client.reply(other.id)) > revisionIn(granted));
 });
 
-test('a lock wait that times out fails with KV_LOCK_BUSY under its message ID', async (t) => {
+test('a queued lock request fails with KV_LOCK_BUSY when it times out', async (t) => {
   const holder = newSession();
   await taken(holder, 'short');
   const { id } = await queued(newSession(), 'short', 1);
@@ -97,7 +97,7 @@ test('a lock is not re-entrant', async (t) => {
   t.is((await client.reply(id)).opcode, 'LKDK');
 });
 
-test('only the holder releases, and only with its token', async (t) => {
+test('a lock can be released only by its holder with the right token', async (t) => {
   const [holder, other] = [newSession(), newSession()];
   const token = await taken(holder, 'mine');
   t.is(codeIn(await release(other, 'mine', token)), 'KV_NOT_HELD');
@@ -108,7 +108,7 @@ test('only the holder releases, and only with its token', async (t) => {
   t.is(codeIn(await release(holder, 'mine', token)), 'KV_NOT_HELD');
 });
 
-test('a retried lock request returns the same grant', async (t) => {
+test('a retried lock request returns the same fencing token', async (t) => {
   const session = newSession();
   const body = await session.body({ key: 'granted', span: FOREVER_MS });
   const first = await client.request('LCKK', nextMessageId(), body);
@@ -117,7 +117,7 @@ test('a retried lock request returns the same grant', async (t) => {
   t.deepEqual(second.body, first.body);
 });
 
-test('a lock wait can be resumed on a new connection, even after the retry window has passed it', async (t) => {
+test('a queued lock request can be resumed on a new connection, even after later requests have completed', async (t) => {
   const [holder, waiter] = [newSession(), newSession()];
   const token = await taken(holder, 'moved');
   const { body } = await queued(waiter, 'moved');
@@ -132,7 +132,7 @@ test('a lock wait can be resumed on a new connection, even after the retry windo
   other.destroy();
 });
 
-test('cancelling a lock wait fails it with KV_LOCK_BUSY, and the next waiter moves up', async (t) => {
+test('a queued lock request fails with KV_LOCK_BUSY when it is cancelled, and the next waiter moves up', async (t) => {
   const [holder, waiter, next] = [newSession(), newSession(), newSession()];
   const token = await taken(holder, 'cancelled');
   const { id, body } = await queued(waiter, 'cancelled');
@@ -155,7 +155,7 @@ test('cancelling a lock request that was already granted releases the lock', asy
   t.is((await client.reply(id)).opcode, 'LKDK');
 });
 
-test('the end of a session passes its locks on and ends its waits', async (t) => {
+test('when a session ends, its locks go to the next waiters and its queued requests fail', async (t) => {
   const [holder, waiter, next] = [newSession(), newSession(), newSession()];
   await taken(holder, 'ends');
   const first = await queued(waiter, 'ends');

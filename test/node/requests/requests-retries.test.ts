@@ -97,7 +97,7 @@ test('a request that was rejected before it was logged is executed when it is re
   t.is((await client.request('INCR', nextMessageId(), bodies.write(parts))).opcode, 'DONE');
 });
 
-test('a retry of a request whose reply the client has acknowledged fails with KV_AMBIGUOUS', async (t) => {
+test('a retry fails with KV_AMBIGUOUS if the client has already acknowledged the reply', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('forgotten');
   const increment = (sequence: number, lowestUnanswered: number): Promise<RawFrame> => {
@@ -124,7 +124,7 @@ test('a client cannot take back its acknowledgement of earlier replies', async (
   t.is(codeIn(await put(9, 1)), 'KV_AMBIGUOUS');
 });
 
-test('requests within the retry window may arrive in any order, and each is applied once', async (t) => {
+test('requests that arrive out of order or repeatedly are each applied once', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('order');
   const replies: string[] = [];
@@ -152,7 +152,7 @@ test('sequence numbers wrap around at 32 bits', async (t) => {
   t.is(codeIn(await increment(0xffff_fffd, 0xffff_fffe)), 'KV_AMBIGUOUS');
 });
 
-test('a sequence number beyond the retry window fails with KV_OVERLOADED', async (t) => {
+test('a request fails with KV_OVERLOADED if its sequence number is too far ahead of the oldest pending one', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('ahead');
   const put = (sequence: number, lowestUnanswered: number): Promise<RawFrame> =>
@@ -167,7 +167,7 @@ test('a sequence number beyond the retry window fails with KV_OVERLOADED', async
   t.is((await put(WINDOW + 1, 2)).opcode, 'DONE');
 });
 
-test('a write with an unknown attachment fails with KV_NO_SESSION', async (t) => {
+test('a write with an unknown session handle fails with KV_NO_SESSION', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('unknown');
   for (const wrong of [0n, attachment + 1_000_000n, attachment + (1n << 32n), 2n ** 64n - 1n]) {
@@ -186,7 +186,7 @@ test('a retry after its session has closed fails with KV_NO_SESSION', async (t) 
   t.is(await storedAt('ended'), '1');
 });
 
-test('attaching twice returns the same attachment, and attaching after a close returns a new one', async (t) => {
+test('registering a session again returns the same handle unless the session was closed in between', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const partition = partitionOf('again', PARTITIONS);
   const attach = bodies.attach({ partition, session: session.id });
@@ -196,7 +196,7 @@ test('attaching twice returns the same attachment, and attaching after a close r
   t.true(revisionIn(await client.request('ATCH', nextMessageId(), attach)) > first);
 });
 
-test('KEEP and CLOS reply with the partitions in which the session is renewed or closed', async (t) => {
+test('the reply to a session renewal or close lists the partitions in which it took effect', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const partition = partitionOf('kept', PARTITIONS);
   await session.attachment('kept');

@@ -70,7 +70,7 @@ test('each of the three nodes is primary of at least one partition', (t) => {
 for (const member of [0, 1, 2]) {
   const where = member === 0 ? 'of this node' : `of member ${member}`;
 
-  test(`a non-routing client can write and read a key ${where}`, async (t) => {
+  test(`a client that relies on forwarding can write and read a key ${where}`, async (t) => {
     const key = keyAt(member, 'plain');
     t.is((await write(session, 'PUTK', { key, payload: 'value' })).opcode, 'DONE');
     t.is((await get(plain, key)).body.toString('utf8', 15), 'value');
@@ -80,7 +80,7 @@ for (const member of [0, 1, 2]) {
     t.is((await get(plain, key)).body.readUInt8(0), 0);
   });
 
-  test(`a non-routing client can run a transaction and a multi-get on keys ${where}`, async (t) => {
+  test(`a client that relies on forwarding can run a transaction and a multi-get on keys ${where}`, async (t) => {
     const key = keyAt(member, 'atomic');
     const tagged = `{${key}}2`;
     const argument = Buffer.concat([bodies.u48(0), Buffer.from('v')]);
@@ -106,7 +106,7 @@ for (const member of [0, 1, 2]) {
     t.is(codeIn(await ask(() => routing.request('MGET', nextMessageId(), gets))), member === 0 ? 'MGOT' : 'MOVD');
   });
 
-  test(`a non-routing client can acquire and wait for a lock on a key ${where}`, async (t) => {
+  test(`a client that relies on forwarding can acquire and wait for a lock on a key ${where}`, async (t) => {
     const key = keyAt(member, 'lock');
     const held = await write(session, 'LCKK', { key });
     t.is(held.opcode, 'LKDK');
@@ -117,7 +117,7 @@ for (const member of [0, 1, 2]) {
     t.is((await plain.reply(id)).opcode, 'LKDK');
   });
 
-  test(`a non-routing client can scan a partition ${where}`, async (t) => {
+  test(`a client that relies on forwarding can scan a partition ${where}`, async (t) => {
     const key = keyAt(member, 'scan');
     await write(session, 'PUTK', { key, payload: 'value' });
     const partition = partitionOf(key, PARTITIONS);
@@ -126,7 +126,7 @@ for (const member of [0, 1, 2]) {
     t.true(page.body.readUInt32BE(14) >= 1);
   });
 
-  test(`a non-routing client receives the errors for a key ${where}`, async (t) => {
+  test(`a client that relies on forwarding receives the errors for a key ${where}`, async (t) => {
     const key = keyAt(member, 'text');
     await write(session, 'PUTK', { key, payload: 'text' });
     t.is(codeIn(await write(session, 'INCR', { key, payload: bodies.i64(1n) })), 'KV_NOT_INTEGER');
@@ -135,7 +135,7 @@ for (const member of [0, 1, 2]) {
 }
 
 for (const member of [1, 2]) {
-  test(`a routing client is redirected with MOVD for a key of member ${member}, without effect`, async (t) => {
+  test(`a cluster-aware client is redirected if it asks the wrong node for a key of member ${member}`, async (t) => {
     const key = keyAt(member, 'routes');
     const partition = partitionOf(key, PARTITIONS);
     const attachment = await session.attachment(key);
@@ -155,7 +155,7 @@ for (const member of [1, 2]) {
   });
 }
 
-test('a routing client is served directly by the primary of its key', async (t) => {
+test('a cluster-aware client is served directly by the primary of its key', async (t) => {
   t.is((await get(routing, keyAt(0, 'served'))).opcode, 'GOTK');
 });
 
@@ -169,7 +169,7 @@ test('a forwarded write that is retried directly at the primary is applied once'
   direct.destroy();
 });
 
-test('a write with an uploaded value is redirected with MOVD instead of being forwarded', async (t) => {
+test('a write of a value uploaded in chunks is redirected to the primary instead of being forwarded', async (t) => {
   const key = keyAt(1, 'uploaded');
   const id = nextMessageId();
   plain.send('STGE', id, bodies.upload(1, 70_000, 0, Buffer.alloc(70_000)));
@@ -193,7 +193,7 @@ test('a large value can be read only at its primary; a forwarded read fails with
   direct.destroy();
 });
 
-test('KEEP renews a session only in the partitions whose primary is the receiving node', async (t) => {
+test('a node renews a session only in the partitions of which it is the primary', async (t) => {
   const own = new RawSession(plain, PARTITIONS);
   for (const member of [0, 1, 2]) await own.attachment(keyAt(member, 'keep'));
   const partitions = [0, 1, 2].map((member) => partitionOf(keyAt(member, 'keep'), PARTITIONS));

@@ -58,7 +58,7 @@ const transactions: fc.Arbitrary<OperationParts[]> = fc
   .tuple(fc.array(checks, { maxLength: 2 }), fc.uniqueArray(writes, { minLength: 1, selector: ([, key]) => key }))
   .map((lists) => lists.flat(1));
 
-test('transaction operations survive an encoding round trip; truncated or extended ones are invalid', (t) => {
+test('transaction operations decode to what was encoded, unless bytes are removed or appended', (t) => {
   const property = fc.property(transactions, (operations) => {
     const payload = operationsPayload(operations);
     const padded = Buffer.concat([u8(9), payload, u8(0)]);
@@ -72,7 +72,7 @@ test('transaction operations survive an encoding round trip; truncated or extend
   fc.assert(property);
 });
 
-test('a truncated or corrupted transaction changes nothing unless it commits', (t) => {
+test('a truncated or corrupted transaction has no effect when it is rejected', (t) => {
   const kinds = new Set<string>();
   const property = fc.property(transactions, fc.nat(), fc.integer({ min: 1, max: 255 }), (operations, where, mask) => {
     const payload = operationsPayload(operations);
@@ -126,13 +126,13 @@ test('a transaction or multi-get across partitions fails with KV_CROSS_PARTITION
   t.deepEqual(digests(), before);
 });
 
-test('128 checks and 128 writes commit with one revision', (t) => {
+test('a transaction with 128 checks and 128 writes commits under one revision', (t) => {
   const revision = atomic([...several(128, absent), ...several(128, put)]).body.subarray(1, 9);
   const entry = Buffer.concat([revision, u32(1), Buffer.from('v')]);
   t.deepEqual(multiGet(several(128, get)).body, Buffer.concat([u8(1), revision, ...Array(128).fill(entry)]));
 });
 
-test('a transaction reply contains the first sum, or the failed operation and its reason', (t) => {
+test('a transaction reply contains the result of its first increment, or which operation failed and why', (t) => {
   const { body } = atomic([put('{k}text'), increment('{k}n', -7n), increment('{k}m', 1n)]);
   t.deepEqual([body[0], body.readBigInt64BE(9)], [1, -7n]);
   const failure = (reason: number): Buffer => Buffer.concat([u8(0), body.subarray(1, 9), u32(reason), u32(1)]);
@@ -143,14 +143,14 @@ test('a transaction reply contains the first sum, or the failed operation and it
   t.deepEqual(multiGet([get('{k}x'), absent('{k}n')]).body, failure(1));
 });
 
-test('a multi-get rejects writes, 129 gets and every truncation', (t) => {
+test('a multi-get is rejected if it contains a write, has 129 keys or is truncated', (t) => {
   const valid = bodies.multiGet([absent('{k}x'), get('{k}y')]);
   for (const length of valid.keys()) t.is(client.request('MGET', valid.subarray(0, length)).kind, 'KV_BAD_REQUEST');
   t.is(multiGet([put('{k}x')]).kind, 'KV_BAD_REQUEST');
   t.is(multiGet(several(129, get)).kind, 'KV_BAD_REQUEST');
 });
 
-test('a multi-get returns only the values that fit a page', (t) => {
+test('a multi-get returns only as many values as fit the size limit of a reply', (t) => {
   const own = new ScriptedClient(new ScriptedNode());
   own.write('PUTK', { key: 'large', payload: Buffer.alloc(65_536) });
   t.is(own.request('MGET', bodies.multiGet(Array(128).fill(get('large')))).body.length, 9 + 4 * (12 + 65_536));
@@ -160,13 +160,13 @@ function readInTurn(id: number, key: string): Uint8Array {
   return withTurn(bodies.multiGet([get(key)], TurnFlag.named), id, [0]);
 }
 
-test('a truncated multi-get from a contending transaction fails with KV_BAD_REQUEST', (t) => {
+test('a truncated multi-get fails with KV_BAD_REQUEST even if it asks to queue behind other transactions', (t) => {
   const body = readInTurn(1, '{k}cut');
   for (let length = 0; length < body.length; length += 1)
     t.is(client.request('MGET', body.subarray(0, length)).kind, 'KV_BAD_REQUEST');
 });
 
-test('contending transaction reads are served in order, and wait for at most a second', (t) => {
+test('transactions that compete for a key get to read it in order, each within one second', (t) => {
   const own = new ScriptedNode();
   const reader = new ScriptedClient(own);
   const ids = (replies: Reply[]): number[] => replies.map(({ messageId }) => messageId);
@@ -182,7 +182,7 @@ test('contending transaction reads are served in order, and wait for at most a s
   t.is(own.node.dataPlane.turns.bytes, 0);
 });
 
-test('contending transaction reads are served without waiting when their queue is out of memory', (t) => {
+test('transactions that compete for a key read it without queueing once the queue is at its memory limit', (t) => {
   const own = new ScriptedNode();
   const reader = new ScriptedClient(own);
   const frames = Array.from({ length: 100 }, (_, id) =>

@@ -132,7 +132,7 @@ test('INCR of a non-integer or beyond 64 bits fails with KV_NOT_INTEGER and chan
   t.is((await get('most')).value.toString(), String(2n ** 63n - 1n));
 });
 
-test('TTLK changes the TTL of a key, but not its value or revision', async (t) => {
+test('setting the TTL of a key does not change its value or revision', async (t) => {
   const { revision } = done(await session.write('PUTK', { key: 'live', payload: 'x' }));
   t.deepEqual(done(await session.write('TTLK', { key: 'live', span: 60_000 })), { applied: true, revision });
   const { ttlMs, value } = await get('live');
@@ -246,7 +246,7 @@ test('PING echoes its body', async (t) => {
   t.deepEqual(body, everyByte);
 });
 
-test('STAT returns the node status as JSON, and TABL returns the routing table', async (t) => {
+test('STAT returns the node status as JSON, and TABL returns the partition routing table', async (t) => {
   const stat = await request('STAT');
   t.like(JSON.parse(stat.body.toString()), { cluster: 'keyval', keptIn: 'memory' });
   const table = await request('TABL');

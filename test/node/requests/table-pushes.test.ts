@@ -119,7 +119,7 @@ class Scene {
   }
 }
 
-test('a few routing clients receive the new table in the same turn in which a primary changes', (t) => {
+test('with few clients connected, a new routing table is sent immediately when a primary changes', (t) => {
   const scene = new Scene(3);
   scene.one(2).connection.routes = false;
   scene.change(2, 1, 1);
@@ -128,7 +128,7 @@ test('a few routing clients receive the new table in the same turn in which a pr
   t.deepEqual(scene.told(), { '': 3 });
 });
 
-test('if no primary has moved, a new routing table goes only to clients that were redirected or rejected', (t) => {
+test('if no primary has changed, a new routing table goes only to clients that were redirected or rejected', (t) => {
   const scene = new Scene(4);
   replyMoved(scene.one(0).connection, 1, 0, 1);
   replyFail(scene.one(1).connection, 1, 'KV_NO_QUORUM', 'too few copies');
@@ -142,7 +142,7 @@ test('if no primary has moved, a new routing table goes only to clients that wer
   t.deepEqual(scene.told(), { '': 4 });
 });
 
-test('tables are pushed to many clients in batches, to active and redirected clients first', (t) => {
+test('a new routing table is sent to many clients in batches, starting with active and redirected ones', (t) => {
   const scene = new Scene(3 * TABLES_AT_A_TIME);
   const last = 3 * TABLES_AT_A_TIME - 1;
   scene.ask(last);
@@ -158,7 +158,7 @@ test('tables are pushed to many clients in batches, to active and redirected cli
   t.deepEqual(scene.told(), { '': 3 * TABLES_AT_A_TIME });
 });
 
-test('a client that still waits for its push receives only the newest table', (t) => {
+test('a client receives only the newest routing table if several changes occur before one is sent to it', (t) => {
   const scene = new Scene(2 * TABLES_AT_A_TIME);
   scene.change(2, 1, 1);
   scene.change(3, 0, 0);
@@ -167,7 +167,7 @@ test('a client that still waits for its push receives only the newest table', (t
   t.deepEqual(scene.told(), { '2 4': TABLES_AT_A_TIME, 4: TABLES_AT_A_TIME });
 });
 
-test('a client that does not read has one table queued, and gets the newest when it reads again', (t) => {
+test('at most one routing table is queued for a client that is not reading from its connection', (t) => {
   const scene = new Scene(1);
   const { channel } = scene.one(0);
   channel.holds = true;
@@ -183,7 +183,7 @@ test('a client that does not read has one table queued, and gets the newest when
   t.deepEqual(scene.one(0).versions(), [2, 49]);
 });
 
-test('table pushes skip closed connections', (t) => {
+test('routing tables are not sent to closed connections', (t) => {
   const scene = new Scene(2 * TABLES_AT_A_TIME);
   scene.change(2, 1, 1);
   for (const { connection } of scene.clients) connection.ended(null);

@@ -176,13 +176,16 @@ test.serial('a user cannot use the session of another user, even with its ID', a
   t.is(await answer(await as(t, 'tenant', addresses[1]), 'ULKK', release), 'DONE', 'the user itself can, at any node');
 });
 
-test.serial('a grant omits a value that the user may not read, even on a retry with another key', async (t) => {
-  await root.put('unread', 'classified');
-  const session = new RawSession(await as(t, 'no-read'), 1);
-  const first = await session.write('LCKK', { key: 'unread', sequence: 1, flags: b.FETCH });
-  const again = await session.write('LCKK', { key: 'own/x', sequence: 1, flags: b.FETCH });
-  for (const { opcode, body } of [first, again]) t.deepEqual([opcode, body.length], ['LKDK', 8]);
-});
+test.serial(
+  'a user without read permission gets a lock without its value, even by retrying under a readable key',
+  async (t) => {
+    await root.put('unread', 'classified');
+    const session = new RawSession(await as(t, 'no-read'), 1);
+    const first = await session.write('LCKK', { key: 'unread', sequence: 1, flags: b.FETCH });
+    const again = await session.write('LCKK', { key: 'own/x', sequence: 1, flags: b.FETCH });
+    for (const { opcode, body } of [first, again]) t.deepEqual([opcode, body.length], ['LKDK', 8]);
+  },
+);
 
 test.serial('a deadlock error hides keys that the user may not see, even when it is forwarded', async (t) => {
   for (const [round, address] of addresses.entries()) {

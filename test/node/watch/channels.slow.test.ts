@@ -24,7 +24,7 @@ function newClient(c: StoredCluster): Client {
 }
 
 scenario(
-  'C31: every message arrives once and in order across the death of a primary',
+  'C31: every published message arrives once and in order even if the primary dies',
   { partitions: 4 },
   async (t, c) => {
     const reading = through(await newClient(c).subscribe({ prefix: 'c' }), 'end');
@@ -71,7 +71,7 @@ scenario('C31: a publish whose reply is lost is retried without a second message
 });
 
 scenario(
-  'C31: a current subscription cursor resumes on a replica that was rebuilt from a snapshot',
+  'C31: a subscriber that has missed nothing can resume on a replica that was rebuilt from a snapshot',
   {},
   async (t, c) => {
     const subscription = await c.client.subscribe({ channel });
@@ -91,7 +91,7 @@ scenario(
 );
 
 scenario(
-  'C31: subscribers see a gap after a restart from the store, and no message is stored',
+  'C31: subscribers are told that they may have missed messages after the cluster restarts from its store',
   { stores: EVERY_STORE },
   async (t, c) => {
     const subscription = await newClient(c).subscribe({ channel });
@@ -111,7 +111,7 @@ scenario(
 );
 
 scenario(
-  'C31: a message that is published together with a write is delivered only once the write is stored',
+  'C31: a message in a transaction is delivered only once the write in that transaction is persisted',
   { stores: THROUGH },
   async (t, c) => {
     const subscription = await newClient(c).subscribe({ channel });
@@ -132,7 +132,7 @@ scenario(
 );
 
 scenario(
-  'C31: a node at its memory limit still publishes, and a slow subscriber gets a gap',
+  'C31: a node at its memory limit still publishes, and tells a slow subscriber that it missed messages',
   { memoryBytesMax: 2 ** 20 },
   async (t, c) => {
     const { client } = c;
@@ -156,7 +156,7 @@ scenario(
   },
 );
 
-scenario('C31: a message neither changes nor invalidates the key with its name', {}, async (t, c) => {
+scenario('C31: publishing to a channel does not affect a key with the same name', {}, async (t, c) => {
   await c.client.put(channel, 'value');
   await c.client.subscribe({ prefix: '' });
   let changes = 0;

@@ -41,7 +41,7 @@ const FAULTS: Readonly<Record<string, { statuses: string[]; cause(c: StoredClust
 for (const [name, { statuses, cause }] of Object.entries(FAULTS)) {
   for (const primaries of ['together', 'spread'] as const) {
     scenario(
-      `C8: every change arrives once across ${name}, with primaries ${primaries}`,
+      `C8: a watch delivers every change once across ${name}, with primaries ${primaries}`,
       { partitions: 8 },
       async (t, c) => {
         await c.client.admin().changeSettings({ primaries });
@@ -78,34 +78,38 @@ for (const [name, { statuses, cause }] of Object.entries(FAULTS)) {
   }
 }
 
-scenario('C13: a watcher that is isolated with the old primary reports stale, and misses nothing', {}, async (t, c) => {
-  const { network, world } = c.sim;
-  const { client, process } = c.sim.addClient();
-  const watch = await synced(c, { prefix }, client);
-  const { primary, backups } = c;
-  const heal = c.cutOff(primary);
-  for (const { host } of backups) network.cut(process.host, host);
-  const cutAtMs = world.nowMs;
-  const writer = c.sim.addClient(
-    { timeoutMs: 20_000 },
-    undefined,
-    backups.map(({ address }) => address),
-  );
-  network.cut(writer.process.host, primary.host);
-  const writing = writer.client.put('app/a', '1').then(() => writer.client.delete('app/a'));
-  t.deepEqual(await watch.through('stale'), ['stale']);
-  t.true(world.nowMs - cutAtMs < 5000);
-  await writing;
-  await c.sleep(5000);
-  t.not(c.primary.host, primary.host);
-  t.is((await client.ping(primary.address)).length, 1);
-  t.deepEqual(watch.take(), []);
-  heal();
-  for (const { host } of backups) network.heal(process.host, host);
-  t.deepEqual(await watch.through('synced'), ['write app/a=1', 'delete app/a', 'synced']);
-});
+scenario(
+  'C13: a watcher reports `stale` and misses no change when it is cut off together with the old primary',
+  {},
+  async (t, c) => {
+    const { network, world } = c.sim;
+    const { client, process } = c.sim.addClient();
+    const watch = await synced(c, { prefix }, client);
+    const { primary, backups } = c;
+    const heal = c.cutOff(primary);
+    for (const { host } of backups) network.cut(process.host, host);
+    const cutAtMs = world.nowMs;
+    const writer = c.sim.addClient(
+      { timeoutMs: 20_000 },
+      undefined,
+      backups.map(({ address }) => address),
+    );
+    network.cut(writer.process.host, primary.host);
+    const writing = writer.client.put('app/a', '1').then(() => writer.client.delete('app/a'));
+    t.deepEqual(await watch.through('stale'), ['stale']);
+    t.true(world.nowMs - cutAtMs < 5000);
+    await writing;
+    await c.sleep(5000);
+    t.not(c.primary.host, primary.host);
+    t.is((await client.ping(primary.address)).length, 1);
+    t.deepEqual(watch.take(), []);
+    heal();
+    for (const { host } of backups) network.heal(process.host, host);
+    t.deepEqual(await watch.through('synced'), ['write app/a=1', 'delete app/a', 'synced']);
+  },
+);
 
-scenario('C13: a watcher whose packets are all dropped reports stale within five seconds', {}, async (t, c) => {
+scenario('C13: a watcher reports `stale` within five seconds when all its packets are dropped', {}, async (t, c) => {
   const { network, world } = c.sim;
   const { client, process } = c.sim.addClient();
   const watch = await synced(c, { prefix }, client);
@@ -125,7 +129,7 @@ scenario('C13: a watcher whose packets are all dropped reports stale within five
 });
 
 scenario(
-  "C13: with strict reads, a mirror's `sync()` waits until the backups confirm the primary",
+  'C13: with strict reads, `sync()` on a local copy of keys waits until the backups confirm the primary',
   {},
   async (t, c) => {
     const strict = await c.sim.addClient({ reads: 'strict' }).client.mirror(prefix);

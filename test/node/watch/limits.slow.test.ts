@@ -44,26 +44,30 @@ async function fill(c: StoredCluster): Promise<void> {
   }
 }
 
-scenario('C7: watches, mirrors and subscriptions start on a full cluster', { memoryBytesMax: MIB }, async (t, c) => {
-  const { client } = c;
-  await client.put('app/a', '1');
-  await client.put('app/b', '2');
-  await fill(c);
-  const watch = await synced(c, { prefix: 'app/' });
-  const mirror = await client.mirror('app');
-  const news = await client.subscribe({ channel: 'news'.repeat(500) });
-  await client.publish('news'.repeat(500), 'full');
-  t.like((await news[Symbol.asyncIterator]().next()).value, { value: 'full' });
-  c.kill([c.primary]);
-  await client.delete('app/a');
-  await mirror.sync();
-  t.deepEqual([...mirror], [['app/b', '2']]);
-  t.false((await watch.through('delete app/a')).includes('reset lagged'));
-  t.is((await client.mirror('app/b')).size, 1);
-});
+scenario(
+  'C7: watches, local key mirrors and subscriptions can start on a cluster at its memory limit',
+  { memoryBytesMax: MIB },
+  async (t, c) => {
+    const { client } = c;
+    await client.put('app/a', '1');
+    await client.put('app/b', '2');
+    await fill(c);
+    const watch = await synced(c, { prefix: 'app/' });
+    const mirror = await client.mirror('app');
+    const news = await client.subscribe({ channel: 'news'.repeat(500) });
+    await client.publish('news'.repeat(500), 'full');
+    t.like((await news[Symbol.asyncIterator]().next()).value, { value: 'full' });
+    c.kill([c.primary]);
+    await client.delete('app/a');
+    await mirror.sync();
+    t.deepEqual([...mirror], [['app/b', '2']]);
+    t.false((await watch.through('delete app/a')).includes('reset lagged'));
+    t.is((await client.mirror('app/b')).size, 1);
+  },
+);
 
 scenario(
-  'C32: the memory reserve for watches is bounded, and one user cannot exhaust it',
+  'C32: one user cannot take all of the memory that is set aside for watches',
   { memoryBytesMax: MIB },
   async (t, c) => {
     const { client } = c.sim.addClient();
@@ -78,7 +82,7 @@ scenario(
 );
 
 scenario(
-  'C32: watches that were opened before the node was full do not use up the watch reserve',
+  'C32: existing watches do not prevent new ones once the node has reached its memory limit',
   { memoryBytesMax: MIB },
   async (t, c) => {
     const { client } = c.sim.addClient();
@@ -89,7 +93,7 @@ scenario(
 );
 
 scenario(
-  "C32: one user at a partition's watch limit does not block other users, even after a hand-over",
+  "C32: one user at a partition's watch limit does not block other users, even after the primary changes",
   {},
   async (t, c) => {
     const { client } = c.sim.addClient();
@@ -114,7 +118,7 @@ scenario(
 );
 
 scenario(
-  "C32: one user at a node's limit of watch polls does not block other users' watches",
+  "C32: one user at a node's limit of pending watch requests does not block other users' watches",
   { memoryBytesMax: MIB },
   async (t, c) => {
     const { client } = c.sim.addClient();

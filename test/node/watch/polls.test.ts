@@ -66,7 +66,7 @@ function idsOf(replies: readonly Reply[]): number[] {
   return replies.map(({ messageId }) => messageId);
 }
 
-test('a malformed poll is rejected and registers nothing', (t) => {
+test('a malformed watch poll is rejected without starting a watch', (t) => {
   const { writer, polls, node } = new World();
   const valid = bodies.firstPoll('p', [0, 1]);
   const malformed = [
@@ -83,7 +83,7 @@ test('a malformed poll is rejected and registers nothing', (t) => {
   t.deepEqual([polls.size, node.node.context.primaries[0]?.state.feeds.size], [0, 0]);
 });
 
-test('a watch poll that cannot resume from its position gets a status code for the reason', (t) => {
+test('a watch poll that cannot resume from its position gets a status code that says why', (t) => {
   const world = new World();
   const parts = world.start('p');
   const head = parts.positions[0]?.[1] as bigint;
@@ -111,7 +111,7 @@ test('watch events have the documented layout, with and without values', (t) => 
   t.deepEqual(eventsOf(2), [event(0, 5, ''), event(1, 0, '')]);
 });
 
-test('a poll without a change gets an empty reply after its wait', (t) => {
+test('a watch poll gets an empty reply if nothing changes before its timeout', (t) => {
   const world = new World();
   const client = world.client();
   client.send(many(1, { ...world.start('p'), waitMs: 3000 }));
@@ -121,7 +121,7 @@ test('a poll without a change gets an empty reply after its wait', (t) => {
   t.deepEqual(client.take().map(sectionsIn), [[]]);
 });
 
-test('UNPL cancels only the poll with its message ID on its own connection', (t) => {
+test('cancelling a watch poll affects only the poll with the same message ID and connection', (t) => {
   const world = new World();
   const [one, other] = [world.client(), world.client()];
   const parts = world.start('p');
@@ -131,7 +131,7 @@ test('UNPL cancels only the poll with its message ID on its own connection', (t)
   t.deepEqual([idsOf(one.take()), idsOf(other.take())], [[2], [1, 2]]);
 });
 
-test('a poll replaces a waiting one with the same message ID', (t) => {
+test('a watch poll replaces a waiting poll with the same message ID', (t) => {
   const world = new World();
   const client = world.client();
   client.send(many(1, world.start('old')), many(1, world.start('new')));
@@ -167,7 +167,7 @@ test("waiting polls use at most a sixteenth of the node's memory", (t) => {
   t.deepEqual(other.send(many(1, parts)), []);
 });
 
-test("watches may use only a quarter of the node's memory, and idle ones are evicted for new ones", (t) => {
+test("idle watches are evicted for new ones when watches use a quarter of the node's memory", (t) => {
   const world = new World({ memoryBytesMax: 16 * MIB });
   const register = (number: number): string =>
     world.writer.request('POLL', bodies.firstPoll(`${number}`.padEnd(60_000), [0, 1, 2, 3])).kind;
@@ -180,7 +180,7 @@ test("watches may use only a quarter of the node's memory, and idle ones are evi
   t.is(register(19), 'PLLD');
 });
 
-test('a write reaches the polls of hundreds of nested prefixes', (t) => {
+test('one write is delivered to hundreds of watches on nested prefixes of its key', (t) => {
   const world = new World({ partitions: 1 });
   const client = world.client();
   for (let length = 0; length < 300; length += 1)
@@ -202,7 +202,7 @@ test('a large write is delivered to at most 64 nested prefix watches, and the ot
   );
 });
 
-test('starting a watch on a very long prefix is spread over several event-loop turns', (t) => {
+test('starting a watch on a very long prefix is spread over several event-loop iterations', (t) => {
   const partitions = [...Array(64).keys()];
   const world = new World({ partitions: partitions.length });
   const { context } = world.node.node;
@@ -215,7 +215,7 @@ test('starting a watch on a very long prefix is spread over several event-loop t
   );
 });
 
-test('one event-loop turn answers a bounded number of polls, and later turns answer the rest', (t) => {
+test('a node answers a bounded number of watch polls per event-loop iteration', (t) => {
   const world = new World();
   const client = world.client();
   client.send(many(8000, world.start('p')));
@@ -226,7 +226,7 @@ test('one event-loop turn answers a bounded number of polls, and later turns ans
   t.is(new Set(idsOf(client.take())).size, 8000);
 });
 
-test('writes cause no work for a watcher that is not reading, and it is served when it reads again', (t) => {
+test('writes cause no work for a watcher while it is not reading from its connection', (t) => {
   const world = new World();
   const client = world.client();
   const key = keyIn(0, 'p');
@@ -247,7 +247,7 @@ test('writes cause no work for a watcher that is not reading, and it is served w
   t.is(new Set(idsOf(client.take())).size, 100);
 });
 
-test('poll replies are bounded in size, and no partition with a backlog starves', (t) => {
+test('size-limited watch replies eventually deliver the changes of every partition', (t) => {
   const world = new World();
   const parts = world.start('p', [0, 1, 2, 3]);
   for (let write = 0; write < 12; write += 1) world.put(keyIn(write % 2, 'p'), Buffer.alloc(60_000));

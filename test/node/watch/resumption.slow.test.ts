@@ -4,29 +4,25 @@ import { BEHIND, scenario } from '../support/stored-cluster.ts';
 
 const prefix = 'app/';
 
-scenario(
-  'C9: a watch resumes only if all changes after its cursor are still buffered, and otherwise resets',
-  {},
-  async (t, c) => {
-    const watch = await synced(c, { prefix });
-    await c.client.put('app/a', '1');
-    await watch.through('write app/a=1');
-    const below = watch.cursor;
-    const { revision } = await c.client.atomic([{ delete: 'app/a' }]);
-    await watch.through('delete app/a');
-    const at = watch.cursor;
-    // The buffer has room for the next batch only.
-    nodeOf(c.primary).context.feedBudget.bytesMax = 1500;
-    const value = 'x'.repeat(1000);
-    await c.client.put('app/b', value);
-    t.like(feedOf(c.primary, prefix), { floorOperation: Number(BigInt.asUintN(32, revision)) });
-    t.deepEqual(await linesUntilSynced(c, { prefix, after: at }), [`write app/b=${value}`, 'synced']);
-    t.deepEqual(await linesUntilSynced(c, { prefix, after: below }), ['reset lagged', `list app/b=${value}`, 'synced']);
-  },
-);
+scenario('C9: a watch resumes from its cursor only if the node still has all later changes', {}, async (t, c) => {
+  const watch = await synced(c, { prefix });
+  await c.client.put('app/a', '1');
+  await watch.through('write app/a=1');
+  const below = watch.cursor;
+  const { revision } = await c.client.atomic([{ delete: 'app/a' }]);
+  await watch.through('delete app/a');
+  const at = watch.cursor;
+  // The buffer has room for the next batch only.
+  nodeOf(c.primary).context.feedBudget.bytesMax = 1500;
+  const value = 'x'.repeat(1000);
+  await c.client.put('app/b', value);
+  t.like(feedOf(c.primary, prefix), { floorOperation: Number(BigInt.asUintN(32, revision)) });
+  t.deepEqual(await linesUntilSynced(c, { prefix, after: at }), [`write app/b=${value}`, 'synced']);
+  t.deepEqual(await linesUntilSynced(c, { prefix, after: below }), ['reset lagged', `list app/b=${value}`, 'synced']);
+});
 
 scenario(
-  'C9, C10: a quiet watch stays resumable across heavy writes elsewhere and a rolling restart',
+  'C9, C10: a watch on an unchanged prefix can resume after many other writes and a rolling restart',
   { memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     const quiet = await synced(c, { prefix });
@@ -46,7 +42,7 @@ scenario(
 );
 
 scenario(
-  'C7: an unwatched change feed is dropped after five minutes, and its old cursors then reset',
+  'C7: a node discards the change history of a prefix five minutes after its last watch closes',
   { nodes: 1 },
   async (t, c) => {
     await c.client.put('app/a', '1');
@@ -68,7 +64,7 @@ scenario(
 );
 
 scenario(
-  'C11: a watch resets with data-loss if a load from the store lacks a delivered change',
+  'C11: a watch reports `data-loss` if a restart from the store loses a change that it has delivered',
   { stores: BEHIND },
   async (t, c) => {
     await c.client.put('app/a', '90');
@@ -91,7 +87,7 @@ scenario(
 );
 
 scenario(
-  'C11: a watch resets with data-loss if a forced recovery lacks a delivered change',
+  'C11: a watch reports `data-loss` if recovery from a minority of nodes loses a change that it has delivered',
   { isObserved: false },
   async (t, c) => {
     const watch = await synced(c, { prefix });

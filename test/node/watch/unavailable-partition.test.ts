@@ -20,7 +20,7 @@ function lapseLease(c: StoredCluster): () => void {
 }
 
 scenario(
-  'C13: a watch reports stale for an unavailable partition although another one is busy',
+  'C13: a watch reports `stale` when one partition is unavailable, even while another delivers changes',
   SETUP,
   async (t, c) => {
     const watch = await synced(c, { prefix: 'app/' });
@@ -33,7 +33,7 @@ scenario(
   },
 );
 
-scenario('C13: an unavailable partition does not delay the changes of the others', SETUP, async (t, c) => {
+scenario('C13: an unavailable partition does not delay watch events from other partitions', SETUP, async (t, c) => {
   const watch = await synced(c, { prefix: 'app/' });
   const renew = lapseLease(c);
   await watch.through('stale');
