@@ -110,12 +110,15 @@ const bashCases: readonly (readonly [string, readonly string[]])[] = [
   ['keyval-node ', []],
 ];
 
-needs('bash')('bash completes commands, options, option values and file names by position', async (t) => {
-  const found = await offered(bashCases.map(([line]) => line.split(' ')));
-  for (const [index, [line, expected]] of bashCases.entries()) {
-    t.deepEqual(found[index]?.sort(), [...expected].sort(), line);
-  }
-});
+needs('bash')(
+  'bash completion offers commands, options, values or file names, depending on the cursor position',
+  async (t) => {
+    const found = await offered(bashCases.map(([line]) => line.split(' ')));
+    for (const [index, [line, expected]] of bashCases.entries()) {
+      t.deepEqual(found[index]?.sort(), [...expected].sort(), line);
+    }
+  },
+);
 
 needs('bash')('bash completes executable names after `keyval lock KEY --`', async (t) => {
   const [found = []] = await offered([['keyval', 'lock', 'k', '--', 'ech']]);

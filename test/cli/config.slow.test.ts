@@ -104,7 +104,7 @@ test.serial('keyval --print-config needs no command', async (t) => {
   });
 });
 
-test('keyval prefers flags to environment variables, and those to the configuration file', async (t) => {
+test("keyval's flags override environment variables, which override the configuration file", async (t) => {
   const config = configFile(t, {
     endpoints: ['a', 'b'],
     cluster: 'file',
@@ -142,7 +142,7 @@ test('keyval passes a secret in a URL to the client unchanged and never prints i
   t.notRegex((await t.throwsAsync(wrong, { code: 'KV_USAGE' }))?.message ?? '', /sword|fish/);
 });
 
-test('keyval reads KEYVAL_CLIENT_CONFIG, not KEYVAL_CONFIG, and reports all errors in the file', async (t) => {
+test('the keyval CLI takes its configuration file from KEYVAL_CLIENT_CONFIG, not KEYVAL_CONFIG', async (t) => {
   const nodes = configFile(t, { peers: ['a'], replicas: 1 });
   const { values } = await clientConfiguration({ _: [] }, { KEYVAL_CONFIG: nodes });
   t.is(values.text('cluster'), undefined, 'the client ignores the configuration file of the nodes');

@@ -136,33 +136,30 @@ needs('linux', 'script').serial('on a terminal, values are escaped unless --raw 
   t.is(await onTerminal('del k --print'), 'a\nb\\x1b\\u202e\n');
 });
 
-needs('linux').serial(
-  'invalid UTF-8 is stored unchanged in keys and values, and rejected in other arguments',
-  async (t) => {
-    const { address } = await readyNode(t);
-    const folder = folderFor(t);
-    const run = (script: string): Promise<string> => bash(script, { KEYVAL_ENDPOINTS: address }, folder);
-    await run(
-      String.raw`for byte in $'\xfc' $'\xf6' $'\xef\xbf\xbd'; do keyval put --timeout 30s "m$byte" "é$byte"; done`,
-    );
-    await using kv = await connect(address, { codec: 'buffer' });
-    for (const bytes of ['fc', 'f6', 'efbfbd'])
-      t.deepEqual(await kv.get(Buffer.from(`6d${bytes}`, 'hex')), Buffer.from(`c3a9${bytes}`, 'hex'));
-    for (const [script, expected] of [
-      [String.raw`keyval export $'\xe9'`, String.raw`FILE is not valid UTF-8: '\xe9'`],
-      [String.raw`keyval scan --prefix=$'\xe9'`, '--prefix is not valid UTF-8'],
-      [String.raw`keyval lock $'\xe9' -- touch ran`, 'KEY is not valid UTF-8'],
-      [String.raw`keyval lock job -- touch $'\xe9'`, 'an argument of COMMAND is not valid UTF-8'],
-      [String.raw`KEYVAL_PASSWORD=$'\xe9' keyval ping --user anna`, 'KEYVAL_PASSWORD is not valid UTF-8'],
-      [String.raw`keyval_node --check-config --data $'\xe9'`, '--data is not valid UTF-8'],
-      [String.raw`KEYVAL_DATA=$'\xe9' keyval_node --check-config`, 'KEYVAL_DATA is not valid UTF-8'],
-    ] as const) {
-      const output = await run(`${script}; echo "exit $?"`);
-      t.true(output.includes(`KV_USAGE: ${expected}`) && output.endsWith('exit 2\n'), output);
-    }
-    t.deepEqual(readdirSync(folder), []);
-  },
-);
+needs('linux').serial('invalid UTF-8 is accepted in keys and values, but rejected in other arguments', async (t) => {
+  const { address } = await readyNode(t);
+  const folder = folderFor(t);
+  const run = (script: string): Promise<string> => bash(script, { KEYVAL_ENDPOINTS: address }, folder);
+  await run(
+    String.raw`for byte in $'\xfc' $'\xf6' $'\xef\xbf\xbd'; do keyval put --timeout 30s "m$byte" "é$byte"; done`,
+  );
+  await using kv = await connect(address, { codec: 'buffer' });
+  for (const bytes of ['fc', 'f6', 'efbfbd'])
+    t.deepEqual(await kv.get(Buffer.from(`6d${bytes}`, 'hex')), Buffer.from(`c3a9${bytes}`, 'hex'));
+  for (const [script, expected] of [
+    [String.raw`keyval export $'\xe9'`, String.raw`FILE is not valid UTF-8: '\xe9'`],
+    [String.raw`keyval scan --prefix=$'\xe9'`, '--prefix is not valid UTF-8'],
+    [String.raw`keyval lock $'\xe9' -- touch ran`, 'KEY is not valid UTF-8'],
+    [String.raw`keyval lock job -- touch $'\xe9'`, 'an argument of COMMAND is not valid UTF-8'],
+    [String.raw`KEYVAL_PASSWORD=$'\xe9' keyval ping --user anna`, 'KEYVAL_PASSWORD is not valid UTF-8'],
+    [String.raw`keyval_node --check-config --data $'\xe9'`, '--data is not valid UTF-8'],
+    [String.raw`KEYVAL_DATA=$'\xe9' keyval_node --check-config`, 'KEYVAL_DATA is not valid UTF-8'],
+  ] as const) {
+    const output = await run(`${script}; echo "exit $?"`);
+    t.true(output.includes(`KV_USAGE: ${expected}`) && output.endsWith('exit 2\n'), output);
+  }
+  t.deepEqual(readdirSync(folder), []);
+});
 
 test('only the CLI modules that escape their output write to stdout or stderr', (t) => {
   const writes = /process\.std(out|err)(\.write\(|\)? ?[,;)])|console\.\w+\(/;

@@ -93,7 +93,7 @@ test.serial('keyval-node without --peers starts a single-node cluster and logs i
   t.like(JSON.parse(stdout).memory, { maxBytes: 64 * 1024 * 1024 });
 });
 
-test.serial('a --max-memory above the memory of the machine is accepted with a warning', async (t) => {
+test.serial('keyval-node warns but starts if --max-memory exceeds the memory of the machine', async (t) => {
   const node = startKeyvalNode(t, ['--port', '0', '--max-memory', '4000000G']);
   await node.logged('serving');
   const warnings = node.log.filter(({ level }) => level === 'warn');

@@ -139,34 +139,37 @@ test.serial('one reachable endpoint is enough, and --endpoints overrides KEYVAL_
   for (const end of [several, option, empty]) t.deepEqual([end.code, end.stdout, end.stderr], [0, 'v\n', '']);
 });
 
-test.serial('a wrong cluster name, a wrong secret and a missing secret file have different error codes', async (t) => {
-  const node = await startedNode(t, { cluster: 'blue', secret: 'swordfish' });
-  await node.ready();
-  const right = secretFile(t, 'swordfish\n');
-  const wrong = secretFile(t, 'herring');
-  const cases: readonly (readonly [readonly string[], Readonly<Record<string, string>>])[] = [
-    [['--cluster', 'blue', '--secret-file', right], {}],
-    [[], { KEYVAL_CLUSTER: 'blue', KEYVAL_SECRET_FILE: right }],
-    [['--cluster', 'red', '--secret-file', right], {}],
-    [['--cluster', 'blue'], {}],
-    [['--cluster', 'blue', '--secret-file', wrong], {}],
-    [['--cluster', 'blue', '--secret-file', `${right}-not`], {}],
-  ];
-  const ends = await Promise.all(cases.map(([args, env]) => keyval(t, node.address, ['ping', ...args], { env })));
-  t.deepEqual(
-    ends.map(({ code, stderr }) => [code, /^keyval: (KV_\w+): /.exec(stderr)?.[1]]),
-    [
-      [0, undefined],
-      [0, undefined],
-      [1, 'KV_WRONG_CLUSTER'],
-      [1, 'KV_UNAUTHORIZED'],
-      [1, 'KV_UNAUTHORIZED'],
-      [2, 'KV_USAGE'],
-    ],
-  );
-  t.regex(ends[2]?.stderr ?? '', /'blue'.*'red'/);
-  for (const { stderr } of ends) t.notRegex(stderr, /\n\s+at /, 'no stack');
-});
+test.serial(
+  'keyval reports distinct error codes for a wrong cluster name, a wrong secret and a missing secret file',
+  async (t) => {
+    const node = await startedNode(t, { cluster: 'blue', secret: 'swordfish' });
+    await node.ready();
+    const right = secretFile(t, 'swordfish\n');
+    const wrong = secretFile(t, 'herring');
+    const cases: readonly (readonly [readonly string[], Readonly<Record<string, string>>])[] = [
+      [['--cluster', 'blue', '--secret-file', right], {}],
+      [[], { KEYVAL_CLUSTER: 'blue', KEYVAL_SECRET_FILE: right }],
+      [['--cluster', 'red', '--secret-file', right], {}],
+      [['--cluster', 'blue'], {}],
+      [['--cluster', 'blue', '--secret-file', wrong], {}],
+      [['--cluster', 'blue', '--secret-file', `${right}-not`], {}],
+    ];
+    const ends = await Promise.all(cases.map(([args, env]) => keyval(t, node.address, ['ping', ...args], { env })));
+    t.deepEqual(
+      ends.map(({ code, stderr }) => [code, /^keyval: (KV_\w+): /.exec(stderr)?.[1]]),
+      [
+        [0, undefined],
+        [0, undefined],
+        [1, 'KV_WRONG_CLUSTER'],
+        [1, 'KV_UNAUTHORIZED'],
+        [1, 'KV_UNAUTHORIZED'],
+        [2, 'KV_USAGE'],
+      ],
+    );
+    t.regex(ends[2]?.stderr ?? '', /'blue'.*'red'/);
+    for (const { stderr } of ends) t.notRegex(stderr, /\n\s+at /, 'no stack');
+  },
+);
 
 test.serial('put exits with 5 if the cluster has no quorum', async (t) => {
   const [listen, missing] = ['127.0.0.1:21002', '127.0.0.2:21002'];

@@ -39,7 +39,7 @@ test.serial('a node on a wildcard address with port 0 advertises the port that i
   t.regex(node.output, /"address":"127\.0\.0\.1:[1-9]\d*","msg":"serving"/);
 });
 
-test.serial('nodes that try to join a node that advertises loopback log how to fix it', async (t) => {
+test.serial('a joining node logs how to fix the configuration if its peer advertises a loopback address', async (t) => {
   const network = await ContainerNetwork.create(t);
   const [lone, byJoin, byPeers] = await Promise.all([network.add(), network.add(), network.add()]);
   writeFileSync(join(network.folder, 'secret'), randomBytes(32).toString('base64'));
@@ -50,7 +50,7 @@ test.serial('nodes that try to join a node that advertises loopback log how to f
   await t.notThrowsAsync(byPeers.startNode(['--peers', `${lone.ip},${byPeers.ip}`], env).printed(advice));
 });
 
-test.serial('multicast finds a node whose interface has two addresses', async (t) => {
+test.serial('multicast discovery finds a node whose network interface has two addresses', async (t) => {
   const network = await ContainerNetwork.create(t);
   const machines = await Promise.all([network.add(), network.add()]);
   await Promise.all(machines.map((machine, index) => machine.sh(`ip address add 192.0.2.10${index}/24 dev eth0`)));

@@ -57,7 +57,7 @@ test('nodes with different --session-key-file contents report the mismatch witho
   t.deepEqual(Object.keys(mismatch), ['option', 'peer', 'effect', 'fix']);
 });
 
-test('nodes at different steps of a secret rotation report no mismatch', async (t) => {
+test('nodes report no configuration mismatch while they are at different steps of a secret rotation', async (t) => {
   for (const common of [{}, { users: usersFile(t, [ANNA]), sessionKey: OLD }]) {
     const rotated = { ...common, secret: NEW, acceptSecret: OLD };
     t.deepEqual(differing(await startPair(t, { ...common, secret: OLD, acceptSecret: NEW }, rotated)), ['', '']);
@@ -77,7 +77,7 @@ test('a mismatch is reported if only one of two nodes has a users file', async (
   t.deepEqual(differing(nodes), ['--users', '--users']);
 });
 
-test('a mismatch of an option is no longer reported once a cluster setting overrides that option', async (t) => {
+test('nodes stop reporting that an option differs between them once a cluster-wide setting overrides it', async (t) => {
   const nodes = await startPair(t, {}, { reads: 'strict', eviction: 'ttl', zone: 'east', maxMemoryBytes: 2 ** 26 });
   t.deepEqual(differing(nodes), ['--reads,--eviction', '--reads,--eviction']);
   await using client = await connect(nodes[0].address);

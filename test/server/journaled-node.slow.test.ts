@@ -31,14 +31,14 @@ async function crashed(t: ExecutionContext, suffixes: readonly string[]): Promis
   return options;
 }
 
-test('acknowledged writes are loaded from the journal', async (t) => {
+test('a restarted node loads acknowledged writes from the journal file of its SQLite store', async (t) => {
   await using node = await readyNode(t, await crashed(t, ['.journal', '', '-wal']));
   await using kv = await node.client({ timeoutMs: 60_000 });
   t.deepEqual([await kv.get('overwritten'), await kv.get('deleted')], ['new', null]);
   await kv.put('later', 'value');
 });
 
-test('a store without its journal is loaded only if an operator accepts the loss', async (t) => {
+test('a SQLite store whose journal file is missing loads only after an operator accepts the data loss', async (t) => {
   await using node = await readyNode(t, await crashed(t, ['', '-wal']));
   await using kv = await node.client({ timeoutMs: 60_000 });
   t.regex(`${node.status().obstacle}`, /every copy is damaged.*--accept-loss/);

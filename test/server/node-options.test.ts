@@ -100,7 +100,7 @@ test('an address without a port gets the value of --port', (t) => {
   t.is(listen.port, 9000);
 });
 
-test('a node listens on the only peer address that belongs to its machine', (t) => {
+test('a node listens on the address in --peers that belongs to its machine', (t) => {
   t.like(check({ peers: ['127.0.0.1', ...STRANGERS] }), { listen: { host: '127.0.0.1', port: 6234 } });
   t.like(check({ peers: ['[::1]:7000', ...STRANGERS] }), {
     listen: { host: '::1', port: 7000 },
@@ -249,13 +249,13 @@ test('if a node with peers listens on a wildcard address, the error suggests --a
   t.regex(said, /--advertise one\.example:6234/);
 });
 
-test('the default number of worker threads is 0 up to two CPUs, and otherwise one less than the CPUs, at most 4', (t) => {
+test('by default, a node has no worker threads on up to two CPUs, and otherwise CPUs minus one, at most 4', (t) => {
   t.deepEqual([1, 2, 3, 4, 5, 64].map(defaultWorkerThreads), [0, 0, 2, 3, 4, 4]);
 });
 
 const pair = { peers: ['127.0.0.1', '127.0.0.2'], listen: '127.0.0.1' } as const;
 
-test('by default, a node with peers has a state directory and does not assume that its cluster is new', (t) => {
+test('a node with --peers has a state directory by default', (t) => {
   t.like(check(pair), { data: './keyval-data/127.0.0.1-6234', settings: { isNew: false, onLoss: 'stop' } });
   t.like(check({ ...pair, data: '/var/lib/keyval', new: true, onLoss: 'empty' }), {
     data: '/var/lib/keyval',
@@ -341,7 +341,7 @@ test('options with which a node could never start serving are rejected with advi
   t.is(refusal({ ...pair, witness: true, data: 'none', new: true }), 'nothing');
 });
 
-test('a node with only --join gets a state directory and no initial members, and invalid discovery options are rejected', (t) => {
+test('a node with only --join gets a state directory and an empty list of initial members', (t) => {
   const checked = check({ join: ['127.0.0.1:7000'], listen: '127.0.0.2' });
   t.like(checked, { data: './keyval-data/127.0.0.2-6234', settings: { members: [], isNew: false, onLoss: 'stop' } });
   t.is(

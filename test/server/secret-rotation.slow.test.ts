@@ -58,70 +58,67 @@ async function httpStatus(address: string, path: string, secret?: string): Promi
   return response?.status ?? 0;
 }
 
-needs('git-history')(
-  'rotating the secret fails no request, loses no lock and ends with the old secret rejected',
-  async (t) => {
-    t.timeout(180_000);
-    await using version4 = await released(RELEASED_VERSION_4);
-    const folder = mkdtempSync(join(tmpdir(), 'keyval-rotation-'));
-    t.teardown(() => rmSync(folder, { recursive: true }));
-    const [oldFile, newFile, users] = [join(folder, 'old'), join(folder, 'new'), join(folder, 'users.json')];
-    writeFileSync(oldFile, `${OLD}\n`);
-    writeFileSync(newFile, `${NEW}\n`);
-    writeFileSync(join(folder, 'password'), ALICE.password);
-    const addAlice = ['user', 'add', 'alice', '--users', users, '--password-file', join(folder, 'password')];
-    t.like(await keyval(t, '', [...addAlice, '--lock', 'jobs/']), { code: 0 });
+needs('git-history')('rotating the cluster secret fails no request and loses no lock', async (t) => {
+  t.timeout(180_000);
+  await using version4 = await released(RELEASED_VERSION_4);
+  const folder = mkdtempSync(join(tmpdir(), 'keyval-rotation-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  const [oldFile, newFile, users] = [join(folder, 'old'), join(folder, 'new'), join(folder, 'users.json')];
+  writeFileSync(oldFile, `${OLD}\n`);
+  writeFileSync(newFile, `${NEW}\n`);
+  writeFileSync(join(folder, 'password'), ALICE.password);
+  const addAlice = ['user', 'add', 'alice', '--users', users, '--password-file', join(folder, 'password')];
+  t.like(await keyval(t, '', [...addAlice, '--lock', 'jobs/']), { code: 0 });
 
-    const start = (index: number, secrets: NodeOptions): Promise<RunningNode> => {
-      const place = { peers: PEERS, listen: PEERS[index] as string, data: join(folder, `${index}`), new: false };
-      return startedNode(t, { ...place, partitions: 4, users, ...secrets });
-    };
-    const ready = (address: string): Promise<void> => until(async () => (await httpStatus(address, '/readyz')) === 200);
-    const nodes = await Promise.all(PEERS.map((_, index) => start(index, { secret: OLD })));
-    const restartAll = async (secrets: NodeOptions): Promise<void> => {
-      for (const [index, address] of PEERS.entries()) {
-        await nodes[index]?.close();
-        nodes[index] = await start(index, { ...secrets, sessionKey: OLD });
-        await ready(address);
-        await untilLoadWrites(secrets.secret as string);
-      }
-    };
-    const statuses = (secret: string): Promise<number[]> =>
-      Promise.all(PEERS.map((address) => httpStatus(address, '/kv/absent', secret)));
-    await Promise.all(PEERS.map(ready));
+  const start = (index: number, secrets: NodeOptions): Promise<RunningNode> => {
+    const place = { peers: PEERS, listen: PEERS[index] as string, data: join(folder, `${index}`), new: false };
+    return startedNode(t, { ...place, partitions: 4, users, ...secrets });
+  };
+  const ready = (address: string): Promise<void> => until(async () => (await httpStatus(address, '/readyz')) === 200);
+  const nodes = await Promise.all(PEERS.map((_, index) => start(index, { secret: OLD })));
+  const restartAll = async (secrets: NodeOptions): Promise<void> => {
+    for (const [index, address] of PEERS.entries()) {
+      await nodes[index]?.close();
+      nodes[index] = await start(index, { ...secrets, sessionKey: OLD });
+      await ready(address);
+      await untilLoadWrites(secrets.secret as string);
+    }
+  };
+  const statuses = (secret: string): Promise<number[]> =>
+    Promise.all(PEERS.map((address) => httpStatus(address, '/kv/absent', secret)));
+  await Promise.all(PEERS.map(ready));
 
-    await using alice = await connect(PEERS, ALICE);
-    await using releasedAlice = await (await library(version4)).connect(PEERS, ALICE);
-    const keys = Array.from({ length: 8 }, (_, index) => `jobs/${index}`);
-    const locks = await Promise.all(keys.map((key, index) => (index % 2 === 0 ? alice : releasedAlice).lock(key)));
+  await using alice = await connect(PEERS, ALICE);
+  await using releasedAlice = await (await library(version4)).connect(PEERS, ALICE);
+  const keys = Array.from({ length: 8 }, (_, index) => `jobs/${index}`);
+  const locks = await Promise.all(keys.map((key, index) => (index % 2 === 0 ? alice : releasedAlice).lock(key)));
 
-    const stopOldLoad = startLoad(t, version4, oldFile);
-    await untilLoadWrites(OLD);
-    await restartAll({ secret: OLD, acceptSecret: NEW });
-    t.deepEqual([await statuses(OLD), await statuses(NEW)].flat(), Array(6).fill(404));
-    await restartAll({ secret: NEW, acceptSecret: OLD });
-    t.deepEqual([await statuses(OLD), await statuses(NEW)].flat(), Array(6).fill(404));
-    await stopOldLoad();
-    const stopNewLoad = startLoad(t, present, newFile);
-    await untilLoadWrites(NEW);
-    await restartAll({ secret: NEW });
-    await stopNewLoad();
+  const stopOldLoad = startLoad(t, version4, oldFile);
+  await untilLoadWrites(OLD);
+  await restartAll({ secret: OLD, acceptSecret: NEW });
+  t.deepEqual([await statuses(OLD), await statuses(NEW)].flat(), Array(6).fill(404));
+  await restartAll({ secret: NEW, acceptSecret: OLD });
+  t.deepEqual([await statuses(OLD), await statuses(NEW)].flat(), Array(6).fill(404));
+  await stopOldLoad();
+  const stopNewLoad = startLoad(t, present, newFile);
+  await untilLoadWrites(NEW);
+  await restartAll({ secret: NEW });
+  await stopNewLoad();
 
-    await using operator = await connect(PEERS, { secret: NEW });
-    for (const key of keys) t.is(await operator.tryLock(key), null);
-    t.deepEqual(
-      locks.filter(({ signal }) => signal.aborted),
-      [],
-    );
-    // Only the session that holds a lock can release it, so the nodes still attribute these sessions to their clients.
-    for (const lock of locks) await lock.release({ confirm: true });
-    for (const key of keys) t.not(await operator.tryLock(key), null);
-    t.deepEqual([await statuses(OLD), await statuses(NEW)].flat(), [401, 401, 401, 404, 404, 404]);
-    for (const address of PEERS) await t.throwsAsync(connect(address, { secret: OLD }), { code: 'KV_UNAUTHORIZED' });
-  },
-);
+  await using operator = await connect(PEERS, { secret: NEW });
+  for (const key of keys) t.is(await operator.tryLock(key), null);
+  t.deepEqual(
+    locks.filter(({ signal }) => signal.aborted),
+    [],
+  );
+  // Only the session that holds a lock can release it, so the nodes still attribute these sessions to their clients.
+  for (const lock of locks) await lock.release({ confirm: true });
+  for (const key of keys) t.not(await operator.tryLock(key), null);
+  t.deepEqual([await statuses(OLD), await statuses(NEW)].flat(), [401, 401, 401, 404, 404, 404]);
+  for (const address of PEERS) await t.throwsAsync(connect(address, { secret: OLD }), { code: 'KV_UNAUTHORIZED' });
+});
 
-test('a rotation over TLS fails no request of a client whose connections are relayed', async (t) => {
+test('rotating the secret of a TLS cluster fails no request that one node relays to another', async (t) => {
   t.timeout(180_000);
   using certificates = new Certificates();
   const peers = PEERS.map((address) => address.replace('26790', '26791'));

@@ -117,7 +117,7 @@ test.serial('a node whose UDP port is taken gossips over TCP', async (t) => {
   t.false(factsOf(one).udp);
 });
 
-test.serial('with gossip disabled, using `vine` fails with KV_USAGE on the node and on its clients', async (t) => {
+test.serial('using the gossip map fails with KV_USAGE if gossip is disabled on the node', async (t) => {
   const node = await readyNode(t, { gossip: 'off' });
   await using kv = await node.client(PATIENT);
   t.throws(() => node.vine, { code: 'KV_USAGE', message: /gossip: 'off'/ });
@@ -126,7 +126,7 @@ test.serial('with gossip disabled, using `vine` fails with KV_USAGE on the node 
   await t.throwsAsync(readyNode(t, { gossip: 'no' as 'off' }), { message: /^--gossip must be one of on, tcp, off/ });
 });
 
-test.serial('a user receives and lists only the gossip keys that it may read', async (t) => {
+test.serial('a user sees only the gossip keys for which it has read permission', async (t) => {
   const node = await readyNode(t, { secret: 's', users });
   await using kv = await connect(node.address, { ...PATIENT, user: 'tenant', password: PASSWORD });
   const first = new Promise((resolve) => kv.vine.once('data', resolve));

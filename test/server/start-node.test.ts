@@ -60,7 +60,7 @@ test('node.client() fails with KV_ABORTED if its signal is already aborted', asy
   await t.throwsAsync(node.client({ signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
 });
 
-test('keyval-node logs the path of its state directory, or warns that it cannot bootstrap a cluster without one', async (t) => {
+test('keyval-node logs the path of its state directory, or a warning if it has none', async (t) => {
   const data = folder(t);
   const keeps = startKeyvalNode(t, ['--port', '0', '--data', data]);
   const joins = startKeyvalNode(t, [

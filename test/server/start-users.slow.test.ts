@@ -65,7 +65,7 @@ test.serial("a client rejects a node that cannot prove that it knows the user's 
   await t.throwsAsync(connect(address, LOGIN), { message: /does not know the password/ });
 });
 
-test.serial("the client's lease renewal thread logs in as the same user as the client", async (t) => {
+test.serial("the thread that renews a client's lock leases logs in as the same user as the client", async (t) => {
   const node = await readyNode(t, { secret: 's', users: fileOf(t) });
   await using kv = await connect(node.address, LOGIN);
   await using _lock = await kv.lock('a/1');
@@ -73,42 +73,39 @@ test.serial("the client's lease renewal thread logs in as the same user as the c
   t.is(node.status().clients, 1, 'both connections have one owner');
 });
 
-test.serial(
-  'changes to the users file apply to open connections, and an invalid file leaves the previous users in effect',
-  async (t) => {
-    const users = fileOf(t);
-    const { run, address } = await servingNode(t, ['--users', users, '--secret-file', secretFile(t, 's')]);
-    const save = (text: string, event = 'users file read'): Promise<boolean> => {
-      const from = run.log.length;
-      writeFileSync(users, text);
-      return run.until(() => JSON.stringify(run.log.slice(from)).includes(event) || undefined);
-    };
-    await using kv = await connect(address, LOGIN);
-    const raw = await rawUser(address, 'anna');
-    await save(usersText([]).slice(0, 30), 'the former users stay in force');
-    await kv.put('a/1', 'x');
-    await save(usersText([{ ...ANNA, read: [''] }]));
-    t.is(await kv.get('b'), null);
-    t.is((await raw.request('PING', 1)).opcode, 'PONG', 'a new right closes nothing');
+test.serial('changes to the users file take effect on connections that are already open', async (t) => {
+  const users = fileOf(t);
+  const { run, address } = await servingNode(t, ['--users', users, '--secret-file', secretFile(t, 's')]);
+  const save = (text: string, event = 'users file read'): Promise<boolean> => {
+    const from = run.log.length;
+    writeFileSync(users, text);
+    return run.until(() => JSON.stringify(run.log.slice(from)).includes(event) || undefined);
+  };
+  await using kv = await connect(address, LOGIN);
+  const raw = await rawUser(address, 'anna');
+  await save(usersText([]).slice(0, 30), 'the former users stay in force');
+  await kv.put('a/1', 'x');
+  await save(usersText([{ ...ANNA, read: [''] }]));
+  t.is(await kv.get('b'), null);
+  t.is((await raw.request('PING', 1)).opcode, 'PONG', 'a new right closes nothing');
 
-    await using root = await connect(address, { ...PATIENT, secret: 's' });
-    const [busy, held] = [await root.lock('a/busy'), await kv.lock('a/held')];
-    const wait = t.throwsAsync(kv.lock('a/busy', { waitMs: 20_000 }), { message: /lacks the permission 'lock'/ });
-    await save(usersText([{ ...ANNA, lock: [] }]));
-    await wait;
-    await t.throwsAsync(kv.get('b'), { code: 'KV_FORBIDDEN' });
-    await Promise.all([busy.release(), held.release()]);
-    await (await root.lock(['a/busy', 'a/held'], { waitMs: 20_000 })).release();
+  await using root = await connect(address, { ...PATIENT, secret: 's' });
+  const [busy, held] = [await root.lock('a/busy'), await kv.lock('a/held')];
+  const wait = t.throwsAsync(kv.lock('a/busy', { waitMs: 20_000 }), { message: /lacks the permission 'lock'/ });
+  await save(usersText([{ ...ANNA, lock: [] }]));
+  await wait;
+  await t.throwsAsync(kv.get('b'), { code: 'KV_FORBIDDEN' });
+  await Promise.all([busy.release(), held.release()]);
+  await (await root.lock(['a/busy', 'a/held'], { waitMs: 20_000 })).release();
 
-    const last = await rawUser(address, 'anna');
-    await save(usersText([]));
-    await last.closed;
-    await t.throwsAsync(connect(address, LOGIN), { code: 'KV_UNAUTHORIZED' });
-    t.notRegex(run.stdout + run.stderr, /fish|scrypt:/);
-  },
-);
+  const last = await rawUser(address, 'anna');
+  await save(usersText([]));
+  await last.closed;
+  await t.throwsAsync(connect(address, LOGIN), { code: 'KV_UNAUTHORIZED' });
+  t.notRegex(run.stdout + run.stderr, /fish|scrypt:/);
+});
 
-test.serial("a client certificate logs in only as the user that lists the certificate's name", async (t) => {
+test.serial('a client certificate authenticates only the user whose entry names that certificate', async (t) => {
   using certificates = new Certificates();
   using foreign = new Certificates();
   const users = fileOf(t, usersText([{ ...ANNA, certificate: 'laptop' }]));

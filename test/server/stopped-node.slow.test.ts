@@ -52,7 +52,7 @@ async function mustHaveRescuedWrites(t: ExecutionContext, options: NodeOptions):
   t.is(node.closeError, null);
 }
 
-test('writes that close() could not store are saved to a rescue file and loaded at the next start', async (t) => {
+test('a node that stops during a database outage saves its pending writes to a file and loads them at the next start', async (t) => {
   const { options, rescueFile } = await closeDuringOutage(t, true);
   await mustHaveRescuedWrites(t, options);
   // The store has the writes now.
@@ -60,12 +60,12 @@ test('writes that close() could not store are saved to a rescue file and loaded 
   await mustHaveRescuedWrites(t, options);
 });
 
-test('a node without a state directory saves unstored writes next to the database for --store-adopt', async (t) => {
+test('a node without a state directory saves pending writes next to its unavailable database when it stops', async (t) => {
   const { options, cluster } = await closeDuringOutage(t, false);
   await mustHaveRescuedWrites(t, { ...options, storeAdopt: cluster });
 });
 
-test('a node recovers unstored writes from a rescue file that was copied into a new state directory', async (t) => {
+test('a node loads the file of pending writes from its last shutdown, even from a new state directory', async (t) => {
   const { folder, options, cluster, name, rescueFile } = await closeDuringOutage(t, true);
   const data = join(folder, 'new-state');
   mkdirSync(data);

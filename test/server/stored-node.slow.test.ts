@@ -57,7 +57,7 @@ test('unusual keys and values survive a restart, and a deleted key stays deleted
   });
 });
 
-test('a manually modified row makes its partition unavailable until an operator loads the intact rows', async (t) => {
+test('a database row that was edited by hand makes its partition unavailable until an operator intervenes', async (t) => {
   const { run, file } = machine(t);
   await run((kv) => Promise.all([kv.put('sound', '1'), kv.put('changed', '2')]));
   const database = new DatabaseSync(file);
@@ -111,7 +111,7 @@ test('a node whose store belongs to another cluster fails, and its error explain
 });
 
 needs('postgres')(
-  'the status lists the keys that the store rejected only to users that may read every key',
+  'the node status names keys rejected by the database only if the user can read all keys',
   async (t) => {
     await using postgres = await PostgresServer.create({ syncs: false });
     const [store, users] = [postgres.url(), join(folderFor(t), 'users.json')];

@@ -44,7 +44,7 @@ test('bench measures keyval and a raw echo server for each case, and writes CPU 
   t.regex(stderr, /node: busy .*\n +\d/);
 });
 
-test('the fairness benchmark reports lock acquisitions per loop and wait times', async (t) => {
+test('the fairness benchmark reports how often each competing worker got the lock and how long it waited', async (t) => {
   const { stdout } = await tool('bench/fairness.ts', '--loops 3 --clients 2 --seconds 0.5 --warm-up 0.1 --port 23120');
   t.regex(
     stdout,
@@ -52,7 +52,7 @@ test('the fairness benchmark reports lock acquisitions per loop and wait times',
   );
 });
 
-test('the fairness benchmark measures every loop even if the run is shorter than one lock cycle', async (t) => {
+test('the fairness benchmark measures every worker even if the run is too short for one acquire and release', async (t) => {
   const { stdout } = await tool('bench/fairness.ts', '--loops 8 --seconds 0.0001 --warm-up 0.0001 --port 23190');
   t.regex(stdout, /\nsections of a loop: [1-9]\d* to /);
   t.notRegex(stdout, /^sections of a loop.*NaN/m);
@@ -67,13 +67,13 @@ async function benchWithPeers(port: number, env = process.env): Promise<{ cells:
   return { cells, names: cells.map(([, measured, who]) => `${measured} ${who}`.trim()) };
 }
 
-test('bench --peers without Redis measures keyval and reports what is missing', async (t) => {
+test('bench --peers still measures keyval if Redis is not installed, and says that it is missing', async (t) => {
   const { cells, names } = await benchWithPeers(23_140, { ...process.env, PATH: '' });
   t.deepEqual(names, ['put-64 keyval', 'raw echo', 'lock-one-key-64 keyval', 'raw echo', 'all Redis, redlock']);
   t.is(cells.at(-1)?.[3], 'not measured: redis-server is not installed');
 });
 
-needs('redis')('bench --peers measures Redis and redlock too', async (t) => {
+needs('redis')('bench --peers measures Redis and redlock as well as keyval', async (t) => {
   t.timeout(300_000, 'nine Redis servers and four clients share the CPU with other tests');
   const { cells, names } = await benchWithPeers(23_160);
   const locks = ['lock-one-key-64 keyval', 'raw echo', 'redlock', 'redlock, retries after 20 ms'];
@@ -81,14 +81,14 @@ needs('redis')('bench --peers measures Redis and redlock too', async (t) => {
   for (const [, , , perSecond = ''] of cells) t.regex(perSecond, /^[\d,.]*[1-9]/);
 });
 
-test('the deadlock benchmark reports how many detection periods a deadlock lasted', async (t) => {
+test('the deadlock benchmark reports results for a queue of 200 waiters', async (t) => {
   const { stdout } = await tool('bench/deadlocks.ts', '--shapes queue --waits 200 --port 23130').catch(
     (failed: { stdout: string }) => failed, // exit code 1 only means that this machine was too slow
   );
   t.regex(stdout, /queue\W+200(?:[ |]+[\d.,]+){5}/);
 });
 
-test('the wait queue benchmark reports a ratio for each operation', async (t) => {
+test('the lock queue benchmark reports results for enqueue, cancel, timeout, grant and session end', async (t) => {
   const { stdout } = await tool('bench/wait-queues.ts', '--waits 100 --port 23180').catch(
     (failed: { stdout: string }) => failed,
   );

@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import test from 'ava';
 import { folderFor } from '../helpers/notes.ts';
 
-test('the API reference has every entry point, with examples and errors, and typedoc has no warning', async (t) => {
+test('the generated API reference covers every entry point, and typedoc prints no warning', async (t) => {
   t.timeout(180_000);
   const folder = folderFor(t);
   const { stdout, stderr } = await promisify(execFile)(process.execPath, ['tools/docs.ts', folder]);

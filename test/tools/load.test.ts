@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
 import { forEachItem, measureLatencies, runLoops, startLoops } from '../../tools/load.ts';
 
-test('runLoops runs each index once, with one step in flight per loop', async (t) => {
+test('runLoops runs each index once, with one call in flight per concurrent loop', async (t) => {
   const started: string[] = [];
   const steps = runLoops({ loops: 2, count: 5 }, async (index, loop) => {
     started.push(`${index} in ${loop}`);

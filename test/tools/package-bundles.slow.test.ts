@@ -89,17 +89,20 @@ for (const [title, bundle, format, source] of [
   ['esbuild', esbuild, 'cjs', `const { Vine } = require('keyval/vine');`],
   ['webpack', webpack, 'esm', `import Vine from 'keyval/vine';`],
 ] as const) {
-  test.serial(`${title}: keyval/vine bundles into one working file without the server's dependencies`, async (t) => {
-    const app = installed(t, files);
-    const name = format === 'esm' ? 'program.mjs' : 'program.cjs';
-    const program = `const vine = Vine().listen('127.0.0.1').set('k', 'v');
+  test.serial(
+    `${title}: the gossip module (keyval/vine) bundles into one working file without the server's dependencies`,
+    async (t) => {
+      const app = installed(t, files);
+      const name = format === 'esm' ? 'program.mjs' : 'program.cjs';
+      const program = `const vine = Vine().listen('127.0.0.1').set('k', 'v');
       vine.on('data', 'k').then(console.log).then(() => vine.end());`;
-    writeFileSync(join(app, name), source + program);
-    await bundle(join(app, name), join(app, 'out'), format);
-    rmSync(join(app, 'node_modules'), { recursive: true });
-    t.notRegex(readFileSync(join(app, 'out', name), 'utf8'), /pino|piscina/);
-    t.is((await run(process.execPath, [join(app, 'out', name)])).stdout, 'v\n');
-  });
+      writeFileSync(join(app, name), source + program);
+      await bundle(join(app, name), join(app, 'out'), format);
+      rmSync(join(app, 'node_modules'), { recursive: true });
+      t.notRegex(readFileSync(join(app, 'out', name), 'utf8'), /pino|piscina/);
+      t.is((await run(process.execPath, [join(app, 'out', name)])).stdout, 'v\n');
+    },
+  );
 }
 
 for (const [title, bundle] of Object.entries({ esbuild, webpack })) {

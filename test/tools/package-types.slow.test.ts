@@ -177,7 +177,7 @@ driver({ client, bass: 'a' });
 new KeyvalSessionStore(client).set('a', {});
 `;
 
-test('the adapters fit the types of their libraries, in ES modules and CommonJS', async (t) => {
+test("the adapters for third-party libraries match those libraries' types, in ES modules and CommonJS", async (t) => {
   const app = installed(t, files);
   addAdapterLibraries(app);
   const sources = {

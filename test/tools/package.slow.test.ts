@@ -69,7 +69,7 @@ for (const [title, type, load] of [
   });
 }
 
-test('keyval/vine exports the same Vine through import and require()', async (t) => {
+test('keyval/vine exports the same gossip map class through import and require()', async (t) => {
   const program = `const whole = require('keyval/vine');
     import('keyval/vine').then(({ default: usual, Vine, KeyvalError }) => console.log(
       new Set([whole, whole.Vine, whole.default, usual, Vine]).size,
@@ -142,7 +142,7 @@ test('every entry point rejects an unsupported Node.js when it is imported or re
     t.is(await outcomeOf(`import('keyval')`, versions), 'loaded\n');
 });
 
-test('the commands explain a missing build, as after an installation from git without scripts', async (t) => {
+test('the installed commands explain that the build is missing if the install scripts did not run', async (t) => {
   const app = installed(
     t,
     files.filter((file) => !file.startsWith('.dist/')),

@@ -5,7 +5,7 @@ import { DEFAULT_MIX, replayCommand, runOptions } from '../../tools/simulate/see
 
 const SEEDS = Array.from({ length: 50 }, (_, index) => index + 1);
 
-test('the first ten default simulation seeds cover every kind of run', (t) => {
+test('the first ten default simulation seeds cover every kind of simulation', (t) => {
   const runs = SEEDS.slice(0, 10).map((seed) => runOptions(seed, DEFAULT_MIX));
   const kinds = runs.map(({ ingredients, drill, store, load }) => {
     if (ingredients !== undefined) return 'combined';
@@ -15,7 +15,7 @@ test('the first ten default simulation seeds cover every kind of run', (t) => {
   t.deepEqual(runs[0]?.ingredients, ingredients);
 });
 
-test('the first 50 default simulation seeds include every kind of combined fault', (t) => {
+test('the first 50 default simulation seeds include faults such as full memory, node replacement and a total stop', (t) => {
   const kinds = new Set(SEEDS.flatMap((seed) => plannedFaults(runOptions(seed, DEFAULT_MIX))).map(({ kind }) => kind));
   const wanted = [
     'fillMemory',
@@ -33,7 +33,7 @@ test('the first 50 default simulation seeds include every kind of combined fault
   );
 });
 
-test('--combine selects the features of a run, and rejects unknown names and --drill', (t) => {
+test('--combine selects the features that a simulation exercises, and rejects unknown names', (t) => {
   const mix = { ...DEFAULT_MIX, combine: 'memory,stops' };
   t.deepEqual(runOptions(5, mix), { seed: 5, seconds: 60, load: 'all', ingredients: ['memory', 'stops'] });
   t.is(runOptions(5, { ...mix, store: 'none' }).store, null);
@@ -42,7 +42,7 @@ test('--combine selects the features of a run, and rejects unknown names and --d
   t.throws(() => runOptions(1, { ...mix, drill: 'zones' }), { code: 'KV_USAGE', message: /--drill zones/ });
 });
 
-test('every kind of simulation includes the coordination workload for some seeds by default', (t) => {
+test('by default, some seeds of every kind of simulation also exercise transactions and watches', (t) => {
   const digits = SEEDS.filter((seed) => runOptions(seed, DEFAULT_MIX).coordination).map((seed) => seed % 10);
   t.is(new Set(digits).size, 10);
   t.true(SEEDS.every((seed) => runOptions(seed, { ...DEFAULT_MIX, coordination: 'all' }).coordination));
@@ -51,7 +51,7 @@ test('every kind of simulation includes the coordination workload for some seeds
   t.throws(() => runOptions(3, { ...DEFAULT_MIX, drill: 'size', coordination: 'all' }), { code: 'KV_USAGE' });
 });
 
-test('the replay command repeats the options that differ from the defaults', (t) => {
+test('the printed command for replaying a seed includes every option that differs from its default', (t) => {
   t.is(replayCommand(7, DEFAULT_MIX), 'npm run simulate -- --replay 7');
   const command = replayCommand(7, { ...DEFAULT_MIX, nodes: 3, combine: 'idle' });
   t.is(command, 'npm run simulate -- --replay 7 --nodes 3 --combine idle');

@@ -8,7 +8,7 @@ const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000, secret: SECRET };
 
 for (const oldNodes of [1, 3]) {
   needs('git-history').serial(
-    `transactions, mirrors and ephemeral keys fail with KV_VERSION if ${oldNodes} of 3 nodes are old`,
+    `transactions and other new features fail with KV_VERSION if ${oldNodes} of 3 nodes run an old release`,
     async (t) => {
       t.timeout(120_000);
       await using version = await released(RELEASED_VERSION_4);

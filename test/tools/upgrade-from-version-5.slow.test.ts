@@ -29,7 +29,7 @@ const passes = test.macro<[Scenario]>(async (t, scenario) => {
 });
 
 needs('git-history').serial(
-  'a cluster is upgraded under load from clients of both versions, with one rollback',
+  'a cluster is upgraded from protocol version 5 under load from old and new clients, with one rollback',
   passes,
   (version, place) =>
     rollingUpgrade(version, {

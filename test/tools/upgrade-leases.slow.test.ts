@@ -7,7 +7,7 @@ const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000 };
 
 for (const commit of [RELEASED, RELEASED_VERSION_4]) {
   needs('git-history').serial(
-    `the client rounds leases and respects --max-lease with a node of release ${commit}`,
+    `the client rounds lease durations and respects --max-lease with a node of release ${commit}`,
     async (t) => {
       await using version = await released(commit);
       const { startNode } = await library(version);

@@ -19,7 +19,7 @@ const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000 };
 
 for (const commit of [RELEASED, RELEASED_VERSION_4]) {
   needs('git-history').serial(
-    `release ${commit} decodes a welcome frame that includes the commander's address`,
+    `release ${commit} can decode a handshake reply that includes the Raft leader's address`,
     async (t) => {
       await using version = await released(commit);
       const codec: { decodeWelcome: typeof decodeWelcome } = await import(
@@ -35,26 +35,29 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
     },
   );
 
-  needs('git-history').serial(`a WebSocket client reaches the nodes of ${commit} through a newer node`, async (t) => {
-    await using version = await released(commit);
-    const old = await library(version);
-    const peers = [1, 2, 3].map((host) => `127.0.0.${host}:29960`);
-    const options = { logLevel: 'silent', data: 'none', new: true, partitions: 8, secret: SECRET, peers } as const;
-    const nodes = await Promise.all(
-      peers.map((listen, index) => (index < 2 ? old.startNode : startNode)({ ...options, listen })),
-    );
-    t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
-    await Promise.all(nodes.map((node) => node.ready()));
-    await using oldClient = await old.connect(peers, { ...PATIENT, secret: SECRET });
-    await using kv = await connect(`ws://${peers[2]}`, { ...PATIENT, secret: SECRET });
-    for (let index = 0; index < 24; index += 1) {
-      const lock = await kv.lock(`key/${index}`);
-      await kv.put(lock.key, 'v', { fence: lock });
-      t.is(await oldClient.tryLock(lock.key), null);
-      t.is(await oldClient.get(lock.key), 'v');
-    }
-    t.true((await kv.status()).nodes.every((node) => node.state === 'up'));
-  });
+  needs('git-history').serial(
+    `a WebSocket client reaches nodes of release ${commit} through a node of the current release`,
+    async (t) => {
+      await using version = await released(commit);
+      const old = await library(version);
+      const peers = [1, 2, 3].map((host) => `127.0.0.${host}:29960`);
+      const options = { logLevel: 'silent', data: 'none', new: true, partitions: 8, secret: SECRET, peers } as const;
+      const nodes = await Promise.all(
+        peers.map((listen, index) => (index < 2 ? old.startNode : startNode)({ ...options, listen })),
+      );
+      t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
+      await Promise.all(nodes.map((node) => node.ready()));
+      await using oldClient = await old.connect(peers, { ...PATIENT, secret: SECRET });
+      await using kv = await connect(`ws://${peers[2]}`, { ...PATIENT, secret: SECRET });
+      for (let index = 0; index < 24; index += 1) {
+        const lock = await kv.lock(`key/${index}`);
+        await kv.put(lock.key, 'v', { fence: lock });
+        t.is(await oldClient.tryLock(lock.key), null);
+        t.is(await oldClient.get(lock.key), 'v');
+      }
+      t.true((await kv.status()).nodes.every((node) => node.state === 'up'));
+    },
+  );
 
   // The first node bootstraps the cluster, so in the mixed cluster an older node bootstraps it with a newer one.
   for (const [name, oldNodes] of [

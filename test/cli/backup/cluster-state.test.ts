@@ -4,7 +4,7 @@ import { type ClusterState, clusterStateOf, DataLossWatch } from '../../../src/c
 import type { BytesClient } from '../../../src/cli/shared/connection.ts';
 import { startNode } from '../../../src/index.ts';
 
-test('S26: a backup assumes data loss unless a replica of each partition stayed up throughout', async (t) => {
+test('S26: a backup fails with KV_RESTARTED if every replica of a partition restarted while it ran', async (t) => {
   const node = await startNode({ port: 0, logLevel: 'silent', partitions: 2 });
   t.teardown(() => node.close());
   await node.ready();

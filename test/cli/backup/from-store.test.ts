@@ -60,7 +60,7 @@ test('S26: backing up a damaged or empty store fails with KV_STORE', async (t) =
   await t.throwsAsync(backUp({ ...store, copies: [] }, true), { code: 'KV_STORE', message: /nothing to back up/ });
 });
 
-test('S34: backing up a store whose journal is missing fails, even with --skip-damaged', async (t) => {
+test('S34: backing up a store fails if its journal file is missing, even with --skip-damaged', async (t) => {
   const truncated: ReadableStore = {
     ...store,
     copies: store.copies.map((copy) => ({ ...copy, isTruncated: true })),

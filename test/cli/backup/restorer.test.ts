@@ -68,7 +68,7 @@ const WITH_TTLS: readonly RowParts[] = [
   ['expired3', 'v', AGE_MS],
 ];
 
-test('S26: the TTLs in a batch are reduced by the age of the backup', async (t) => {
+test('S26: a restore subtracts the age of the backup from the TTLs of keys that it writes in a batch', async (t) => {
   const client = await clientOf(t);
   await client.put('expired1', Buffer.from('other'));
   t.deepEqual(await restore(client, WITH_TTLS), { counts: { ...NONE, restored: 2, expired: 3 }, notes: [] });
@@ -78,14 +78,14 @@ test('S26: the TTLs in a batch are reduced by the age of the backup', async (t) 
   t.deepEqual((await restore(client, WITH_TTLS.slice(2))).counts, { ...NONE, expired: 3 });
 });
 
-test('S26: restore --keep-expired writes expired keys, and counts only those that were missing', async (t) => {
+test('S26: restore --keep-expired also writes the keys that have expired since the backup', async (t) => {
   const client = await clientOf(t);
   await client.put('expired1', Buffer.from('v'));
   t.deepEqual((await restore(client, WITH_TTLS, true)).counts, { ...NONE, restored: 4, same: 1, keptExpired: 2 });
   t.true(((await client.getEntry('live'))?.ttlMs ?? 0) > AGE_MS);
 });
 
-test('a user who may only write can restore new keys', async (t) => {
+test('a user with write permission but no read permission can restore new keys', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText([{ name: 'ada', write: ['key'] }]), { mode: 0o600 });
   const { address } = await readyNode(t, { users, secret: 's', partitions: 1 });

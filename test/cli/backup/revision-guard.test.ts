@@ -37,19 +37,19 @@ function guarded({ clusterVersion = 5, isForbidden = false, acceptsLowerRevision
   return { restore, requests, notes };
 }
 
-test("S26: restoring another cluster's backup does not raise the cluster's epochs again unless needed", async (t) => {
+test("S26: restoring another cluster's backup raises the cluster's revisions only when they are too low", async (t) => {
   const { restore, requests } = guarded();
   for (const epoch of [7, 60, CLOCK, CLOCK + 1]) await restore('other', epoch);
   t.deepEqual(requests, [7, CLOCK + 1]);
 });
 
-test("S26: restoring a cluster's own backup raises epochs only if they are below the backup's", async (t) => {
+test("S26: restoring a cluster's own backup raises its revisions only if they are behind the backup", async (t) => {
   const { restore, requests } = guarded();
   for (const epoch of [50, 51]) await restore('own', epoch);
   t.deepEqual(requests, [51]);
 });
 
-test('S26: a restore into a protocol version 4 cluster fails if its epochs would have to be raised', async (t) => {
+test('S26: a restore that must raise the revisions fails on a cluster with protocol version 4', async (t) => {
   const { restore, requests, notes } = guarded({ clusterVersion: 4 });
   await restore('other', 49);
   await t.throwsAsync(restore('other', 50), { code: 'KV_STORE', message: /epoch 50.*requires cluster version 5/ });
@@ -57,7 +57,7 @@ test('S26: a restore into a protocol version 4 cluster fails if its epochs would
   await t.notThrowsAsync(guarded({ clusterVersion: 4, acceptsLowerRevisions: true }).restore('other', 50));
 });
 
-test('S26: a restore without admin permission fails if revisions would fall below those of the backup', async (t) => {
+test('S26: a restore that must raise the revisions fails if the user has no admin permission', async (t) => {
   const { restore, notes } = guarded({ isForbidden: true });
   for (const epoch of [48, 49]) await restore('other', epoch);
   t.is(notes.length, 1);

@@ -52,7 +52,7 @@ class Cluster {
   }
 }
 
-test('the loader gives up after a bounded number of retries if some rows are always rejected', async (t) => {
+test('an import gives up after a bounded number of retries if some rows are always rejected', async (t) => {
   const cluster = new Cluster((key) => (key % 2 === 1 ? 'KV_OUT_OF_MEMORY' : null));
   const error = await t.throwsAsync(cluster.loader(200).load(chunkOf(rowsOf(300))), { code: 'KV_OUT_OF_MEMORY' });
   t.regex(error?.message ?? '', /refused; gave up after [\d.]+ s without progress \(--retry-for\)/);
@@ -60,14 +60,14 @@ test('the loader gives up after a bounded number of retries if some rows are alw
   t.true(cluster.loads < 30, `${cluster.loads}`);
 });
 
-test('the loader retries temporarily rejected rows until all are stored', async (t) => {
+test('an import retries temporarily rejected rows until all are stored', async (t) => {
   const cluster = new Cluster((key, load) => (key < 250 && load < 6 ? 'KV_OVERLOADED' : null));
   const outcome = await cluster.loader(60_000).load(chunkOf(rowsOf(300)));
   t.deepEqual(outcome, { rows: 300, failures: [] });
   t.is(cluster.stored.size, 300);
 });
 
-test('the loader reports all invalid lines in order, with their line numbers in the file', async (t) => {
+test('an import reports all invalid lines in order, with their line numbers in the file', async (t) => {
   const lines = rowsOf(500);
   for (let at = 0; at < 500; at += 2) lines[at] = 'wrong';
   const cluster = new Cluster((key) => (key === 499 ? 'KV_BAD_KEY' : null));
@@ -82,13 +82,13 @@ test('the loader reports all invalid lines in order, with their line numbers in 
   t.is(failures.at(-1)?.code, 'KV_BAD_KEY');
 });
 
-test('the loader fails with KV_INTERNAL if a reply counts a failure but does not list it', async (t) => {
+test('an import fails with KV_INTERNAL if a node counts a failed row but does not say which', async (t) => {
   const silent = { load: () => Promise.resolve({ rows: 0, failed: 1, failures: [] }), put: () => Promise.reject() };
   const loader = new ChunkLoader(silent, { timeoutMs: 1, retryForMs: 0, signal: new AbortController().signal });
   await t.throwsAsync(loader.load(chunkOf(rowsOf(1))), { code: 'KV_INTERNAL' });
 });
 
-test('the loader fails without retrying if a row is rejected with KV_RESTARTED', async (t) => {
+test('an import fails without retrying if a row is rejected with KV_RESTARTED', async (t) => {
   const restarted = new Cluster((key) => (key === 3 ? 'KV_RESTARTED' : null));
   await t.throwsAsync(restarted.loader(60_000).load(chunkOf(rowsOf(5))), { code: 'KV_RESTARTED', message: 'refused' });
   t.is(restarted.loads, 1);
@@ -101,7 +101,7 @@ test('the loader fails without retrying if a row is rejected with KV_RESTARTED',
   await t.throwsAsync(loader.load(chunkOf(rowsOf(1))), { code: 'KV_RESTARTED', message: /stop all nodes/ });
 });
 
-test('the loader gives up within 3 short requests if --retry-for is almost used up', async (t) => {
+test('an import stops retrying within 3 requests when its --retry-for time is almost used up', async (t) => {
   const times: number[] = [];
   const away = {
     load: (text: string | Uint8Array, options?: { readonly timeoutMs?: number }): Promise<LoadResult> => {

@@ -14,7 +14,7 @@ test('quoteLiteralValues quotes a number or boolean value exactly as it is writt
   }
 });
 
-test('invalid numbers and other types are left for the row parser to reject', (t) => {
+test('quoteLiteralValues does not quote malformed numbers or values of other types', (t) => {
   for (const value of ['007', '1.', '1 000', 'NaN', 'null', '[1]']) {
     const row = `{"key":"a","value":${value}}`;
     t.is(quoted(row), row);
@@ -31,7 +31,7 @@ test('quoteLiteralValues does not change string values that contain JSON', (t) =
   );
 });
 
-test('quoteLiteralValues sets `long` if the added quotes push a line over the request size limit', (t) => {
+test('quoteLiteralValues flags a line as too long if the added quotes exceed the request size limit', (t) => {
   const row = '{"key":"a","value":1}'.padEnd(LOAD_BYTES_MAX);
   t.like(quoteLiteralValues(chunkOf(row)), { long: true, firstLine: 3, end: 99 });
 });

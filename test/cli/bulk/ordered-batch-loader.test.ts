@@ -25,7 +25,7 @@ function load(client: BytesClient, lines: readonly string[]): Promise<ChunkOutco
   return loader.load({ text, firstLine: 11, lines: lines.length, end: text.length, long: false });
 }
 
-test('the last line for a key wins within a batch, across batches and after a large value', async (t) => {
+test('the last line for a key wins, even if its lines are written in different batches', async (t) => {
   await using client = await connect((await readyNode(t, { partitions: 1 })).address, { codec: 'buffer' });
   const before = await client.put('marker', Buffer.alloc(0));
   const lines = Array.from({ length: 600 }, (_, at) => row(`k${at % 3}`, `${at}`));
@@ -40,7 +40,7 @@ test('the last line for a key wins within a batch, across batches and after a la
   t.is(await client.put('marker', Buffer.alloc(0)), before + 6n);
 });
 
-test('a rejected batch is written row by row, so that the error names its key', async (t) => {
+test('if a batch is rejected, its rows are retried one by one so that the error names the key at fault', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText([{ name: 'ada', write: ['a'], read: ['a'] }]), { mode: 0o600 });
   const { address } = await readyNode(t, { users, secret: 's', partitions: 1 });

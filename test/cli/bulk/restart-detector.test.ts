@@ -43,7 +43,7 @@ const WHY = 'while it ran';
 const lifeOf = (cluster: Cluster): Promise<RestartDetector> =>
   RestartDetector.of(cluster as unknown as Parameters<typeof RestartDetector.of>[0], 1000);
 
-test('a node restart aborts the command with KV_RESTARTED and the reason that the nodes report', async (t) => {
+test('a bulk command aborts with KV_RESTARTED if a node restarts while it runs', async (t) => {
   const cluster = new Cluster();
   const life = await lifeOf(cluster);
   t.deepEqual(life.identity, { cluster: 'keyval', nodes: { 'a:1': 'a1', 'b:1': 'b1' } });
@@ -62,7 +62,7 @@ test('a node restart aborts the command with KV_RESTARTED and the reason that th
   t.is(cluster.listenerCount('status'), 0);
 });
 
-test('a node restart is detected even at the last moment, or if the node was unreachable at the start', async (t) => {
+test('a bulk command detects a node restart even if it happens just before the command ends', async (t) => {
   const late = new Cluster();
   const life = await lifeOf(late);
   late.pinged = () => late.incarnations.set('a:1', 'a2');
@@ -81,7 +81,7 @@ test('a node restart is detected even at the last moment, or if the node was unr
   await t.throwsAsync(resumed.during(work, new Interruption(), WHY, 0), { message: /^b:1 was restarted/ });
 });
 
-test('a bulk command fails if a node is unreachable at the end, unless that check is disabled', async (t) => {
+test('by default, a bulk command fails if a node is unreachable when the command finishes', async (t) => {
   const cluster = new Cluster();
   cluster.away.add('b:1');
   const life = await lifeOf(cluster);

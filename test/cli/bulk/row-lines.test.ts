@@ -65,7 +65,7 @@ const somePairs = fc.array(fc.tuple(fc.string({ minLength: 1, maxLength: 5 }), s
 const someCuts = fc.array(fc.nat(), { maxLength: 6 });
 
 for (const [name, write] of Object.entries(forms)) {
-  test(`RowLines yields the original rows from a file in this form: ${name}`, async (t) => {
+  test(`RowLines yields the original rows from a file in this format: ${name}`, async (t) => {
     const property = fc.asyncProperty(somePairs, someCuts, async (rows, cuts) => {
       const text = await joined(new RowLines().of(each(cut(write(rows), cuts))));
       t.deepEqual(pairsIn(text), rows);
@@ -73,7 +73,7 @@ for (const [name, write] of Object.entries(forms)) {
     await fc.assert(property, { numRuns: 150, seed: 5 });
   });
 
-  test(`RowLines can resume at any line of a file in this form: ${name}`, async (t) => {
+  test(`RowLines can resume at any line of a file in this format: ${name}`, async (t) => {
     const rows = Array.from({ length: 9 }, (_, at): Pair => [`key ${at}`, `漢字 ${at}`]);
     const bytes = write(rows);
     const whole = await joined(new RowLines().of(each([bytes])));

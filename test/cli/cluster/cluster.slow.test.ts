@@ -66,7 +66,7 @@ test.serial(
   },
 );
 
-test('cluster status suggests `keyval cluster recover` if the cluster has no commander', async (t) => {
+test('cluster status suggests `keyval cluster recover` if the cluster has no Raft leader', async (t) => {
   const addresses = hosts(21_911);
   await nodes(t, addresses, mapOf({ addresses }));
   const views = await (await adminOf(t, addresses)).views();
@@ -117,7 +117,7 @@ test('cluster status of a degraded cluster lists the down nodes and under-replic
   t.regex(text, /\n127\.0\.0\.1:21902 is member: it waits for its copies\n/);
 });
 
-test('cluster status before the bootstrap shows what the node is waiting for', async (t) => {
+test('cluster status shows what a node is waiting for while the cluster has not formed yet', async (t) => {
   const [address] = hosts(21_903);
   const [node] = (await nodes(t, [address], null)) as [MapNode];
   node.control = { waitsFor: 'promises of 127.0.0.2:21903' };
@@ -152,7 +152,7 @@ test('cluster members and cluster partitions print tables, and partitions can be
   });
 });
 
-test('a partition transfer is sent to the primary and waits for the cluster map to change', async (t) => {
+test('cluster transfer asks the primary of a partition to move its role, and waits until it has moved', async (t) => {
   const addresses = hosts(21_905);
   const [, second, third] = addresses;
   const clusterMap = withPartition(mapOf({ addresses }), 2, { primary: 1, isr: [0, 1, 2] });
@@ -167,7 +167,7 @@ test('a partition transfer is sent to the primary and waits for the cluster map 
   );
 });
 
-test('a transfer that times out is reported, and one that cannot start throws KV_NO_QUORUM', async (t) => {
+test('cluster transfer reports the reason when moving a primary times out or cannot start', async (t) => {
   const addresses = hosts(21_906);
   const [first, second] = addresses;
   const clusterMap = withPartition(mapOf({ addresses }), 0, { primary: 0, isr: [0, 1, 2], target: [0, 1, 2] });
@@ -186,7 +186,7 @@ test('a transfer that times out is reported, and one that cannot start throws KV
   t.is(handOversText([]), 'nothing to move: the node is not the primary of any partition');
 });
 
-test('forced recovery picks the node with the longest log, and a dry run changes nothing', async (t) => {
+test('cluster recover picks the node with the most up-to-date Raft log', async (t) => {
   const addresses = hosts(21_907);
   const clusterMap = mapOf({ addresses });
   const all = (await nodes(t, addresses, clusterMap)) as [MapNode, MapNode, MapNode];
@@ -326,7 +326,7 @@ const facts = {
   ...{ partitions: { total: 4, primary: 4, backup: 0, serving: 4 }, obstacle: null, peers: [] },
 };
 
-test.serial('keyval status shows the commander and how many node failures the cluster tolerates', async (t) => {
+test.serial('keyval status shows the Raft leader and how many node failures the cluster tolerates', async (t) => {
   const [address] = hosts(21_908);
   const [node] = (await nodes(t, [address], mapOf({ addresses: [address] }))) as [MapNode];
   node.facts = facts;
@@ -341,7 +341,7 @@ test.serial('keyval status shows the commander and how many node failures the cl
   await t.throwsAsync((await adminOf(t, [address])).members(), { code: 'KV_UNKNOWN_OPCODE' });
 });
 
-test('cluster remove and replace mark a member for draining, and --keep cancels the removal', async (t) => {
+test('cluster remove and cluster replace start moving the partitions off a node', async (t) => {
   const addresses = [1, 2, 3, 4].map((host) => `127.0.0.${host}:21951`);
   const [first = '', second = '', third = '', fourth = ''] = addresses;
   const node = await MapNode.on(t, first, mapOf({ addresses }));

@@ -3,7 +3,7 @@ import test from 'ava';
 import { readyNode, startedNode } from '../../helpers/node.ts';
 import { keyval } from '../../helpers/processes.ts';
 
-test('status --hot lists a key that a client reads often and caches', async (t) => {
+test('status --hot lists a frequently read key that a client has cached', async (t) => {
   const node = await readyNode(t, { hotCopyMs: 60_000 });
   const run = async (...args: string[]): Promise<string> =>
     (await keyval(t, node.address, [...args, '--timeout', '30s'])).stdout;

@@ -10,7 +10,7 @@ import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { keyval } from '../../helpers/processes.ts';
 
-test('a single-node cluster reports no fault tolerance, and rejects transfer and recover', async (t) => {
+test('a single-node cluster reports that it tolerates no node failure', async (t) => {
   const { address } = await readyNode(t, { partitions: 4 });
   await using client = await connect(address, { timeoutMs: 30_000 });
   const text = statusText(await client.admin().views());
@@ -22,7 +22,7 @@ test('a single-node cluster reports no fault tolerance, and rejects transfer and
   await t.throwsAsync(client.admin().recover(address, true), { code: 'KV_USAGE' });
 });
 
-test('R17: no write fails while a primary is transferred to another node', async (t) => {
+test('R17: no write fails while the primary role of a partition moves to another node', async (t) => {
   const cluster = await LocalCluster.on(21_910, { partitions: 4 });
   t.teardown(() => cluster.close());
   await using client = await connect(cluster.addresses, { timeoutMs: 30_000 });
@@ -46,7 +46,7 @@ test('R17: no write fails while a primary is transferred to another node', async
   t.true((await writes) > 0);
 });
 
-test('setting on-loss=empty warns that keys will be deleted only if the cluster has a store', async (t) => {
+test('cluster settings on-loss=empty warns about deleting keys only if the cluster persists to a database', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-on-loss-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const stored = await readyNode(t, { store: `sqlite:${join(folder, 'keys.db')}`, data: join(folder, 'state') });

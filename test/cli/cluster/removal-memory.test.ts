@@ -22,7 +22,7 @@ test('removing one of four nodes at 90 % memory predicts a shortage on the other
   );
 });
 
-test('a removal predicts no memory shortage if the replicas fit, or if no node receives any', (t) => {
+test('removing a node predicts no memory shortage if its replicas fit on the remaining nodes', (t) => {
   t.deepEqual(shortagesAfterRemoval(clusterOf('abcd', FOUR_NODES, 240), 'd'), []);
   t.deepEqual(shortagesAfterRemoval(clusterOf('abc', ['abc'], 1000), 'c'), []);
 });
@@ -34,13 +34,13 @@ test('the memory check for replacing a node considers only the limit of the new 
   t.like(shortagesAfterRemoval({ ...facts, memory }, 'd', 'e'), [{ address: 'e', neededBytes: 900, isLasting: true }]);
 });
 
-test('a memory shortage counts as temporary if rebalancing or eviction resolves it', (t) => {
+test('a predicted memory shortage is marked as temporary if rebalancing or eviction will resolve it', (t) => {
   const groups = shortagesAfterRemoval(clusterOf('abcdef', ['abc', 'def'], 600), 'f');
   t.like(groups, [{ address: 'a', neededBytes: 1200, isLasting: false }]);
   t.like(shortagesAfterRemoval(clusterOf('abcd', FOUR_NODES, 300, 'lru'), 'd'), [{ isLasting: false }]);
 });
 
-test('the memory check for removing a lost node includes the replicas that are still to be copied', (t) => {
+test('the memory forecast for removing a dead node includes the replicas that must still be rebuilt', (t) => {
   const facts = clusterOf('abcd', ['abc', 'ab', 'ac', 'bc'], 300);
   const partitions = facts.partitions.map(({ inSync }) => ({ inSync, target: [...'abc'] }));
   t.like(shortagesAfterRemoval({ ...facts, partitions }, 'd'), [{ neededBytes: 1200, isLasting: true }]);

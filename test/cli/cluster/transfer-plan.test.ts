@@ -14,7 +14,7 @@ function partition(index: number, primary: string | null, inSync: readonly strin
   return { ...rest, partition: index, primary, inSync };
 }
 
-test('planTransfers moves each primary to the in-sync replica that would have the fewest primaries', (t) => {
+test('planTransfers spreads the primary roles of a node over the in-sync replicas with the fewest such roles', (t) => {
   const members = [member('a', 4), member('b', 1), member('c', 0)];
   const partitions = [0, 1, 2, 3].map((index) => partition(index, 'a', ['a', 'b', 'c']));
   const { moves, stuck } = planTransfers(members, [...partitions, partition(4, 'b', ['b', 'c'])], 'a');
@@ -41,7 +41,7 @@ test('planTransfers reports a partition as stuck if its other replicas are down,
   ]);
 });
 
-test('with --to, partitions move only to that node, and only if it is an in-sync replica', (t) => {
+test('cluster transfer --to NODE moves only the partitions of which NODE is an in-sync replica', (t) => {
   const members = [member('a', 2), member('b', 0), member('c', 0)];
   const partitions = [partition(0, 'a', ['a', 'b', 'c']), partition(1, 'a', ['a', 'b'])];
   const { moves, stuck } = planTransfers(members, partitions, 'a', 'c');

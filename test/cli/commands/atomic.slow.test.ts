@@ -30,7 +30,7 @@ test.serial(
   },
 );
 
-test.serial('a fenced transaction commits only while the lock is held', async (t) => {
+test.serial('a transaction with --fence commits only while the lock of that fencing token is held', async (t) => {
   const { address } = await readyNode(t);
   await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 60_000 });
   const lock = await kv.lock('{a}');

@@ -39,28 +39,34 @@ async function stoppedBackup(t: ExecutionContext, endpoints: string, folder: str
   return run;
 }
 
-test.serial('a backup with binary, large and expiring keys restores into a different partition count', async (t) => {
-  const [from, to] = [await nodeFor(t), await nodeFor(t, { partitions: 16 })];
-  await using source = await clientOf(from.address);
-  await using target = await clientOf(to.address);
-  const binary = Uint8Array.of(0xff, 0, 0x0a);
-  await fill(from.address);
-  await source.put(binary, new Uint8Array(0), { ttlMs: 3_600_000 });
-  await source.put('large', Buffer.alloc(3_000_000, binary));
-  const file = join(folderFor(t), 'all.kvb');
-  t.regex((await keyval(t, from.address, ['backup', file])).stdout, /^backed up 1,002 keys from 4 partitions/);
-  t.is(statSync(file).mode & 0o777, 0o600);
-  t.regex((await keyval(t, from.address, ['backup', file])).stderr, /KV_USAGE: .* already exists; use --force/);
-  // Both clusters may have been bootstrapped in the same second.
-  t.like(await keyval(t, to.address, ['restore', '--accept-lower-revisions', file]), { code: 0, stderr: '' });
-  t.deepEqual(await target.getMany(keys), await source.getMany(keys));
-  t.is((await target.digest('large'))?.sha256, (await source.digest('large'))?.sha256);
-  const entry = await target.getEntry(binary);
-  t.is(entry?.value.length, 0);
-  t.is(Math.ceil((entry?.ttlMs ?? 0) / 3_600_000), 1);
-  await source.delete('key-7');
-  t.regex((await keyval(t, from.address, ['restore', file])).stdout, /^restored 1 key in .*, 1,001 already present\n/);
-});
+test.serial(
+  'a backup restores binary, large and expiring keys into a cluster with a different partition count',
+  async (t) => {
+    const [from, to] = [await nodeFor(t), await nodeFor(t, { partitions: 16 })];
+    await using source = await clientOf(from.address);
+    await using target = await clientOf(to.address);
+    const binary = Uint8Array.of(0xff, 0, 0x0a);
+    await fill(from.address);
+    await source.put(binary, new Uint8Array(0), { ttlMs: 3_600_000 });
+    await source.put('large', Buffer.alloc(3_000_000, binary));
+    const file = join(folderFor(t), 'all.kvb');
+    t.regex((await keyval(t, from.address, ['backup', file])).stdout, /^backed up 1,002 keys from 4 partitions/);
+    t.is(statSync(file).mode & 0o777, 0o600);
+    t.regex((await keyval(t, from.address, ['backup', file])).stderr, /KV_USAGE: .* already exists; use --force/);
+    // Both clusters may have been bootstrapped in the same second.
+    t.like(await keyval(t, to.address, ['restore', '--accept-lower-revisions', file]), { code: 0, stderr: '' });
+    t.deepEqual(await target.getMany(keys), await source.getMany(keys));
+    t.is((await target.digest('large'))?.sha256, (await source.digest('large'))?.sha256);
+    const entry = await target.getEntry(binary);
+    t.is(entry?.value.length, 0);
+    t.is(Math.ceil((entry?.ttlMs ?? 0) / 3_600_000), 1);
+    await source.delete('key-7');
+    t.regex(
+      (await keyval(t, from.address, ['restore', file])).stdout,
+      /^restored 1 key in .*, 1,001 already present\n/,
+    );
+  },
+);
 
 test.serial('backup --prefix writes matching keys to stdout, and exits with 1 if the pipe is closed', async (t) => {
   const { address } = await nodeFor(t);
@@ -73,7 +79,7 @@ test.serial('backup --prefix writes matching keys to stdout, and exits with 1 if
   t.is((await gone.ended).code, 1);
 });
 
-test.serial('S26: a backup completes despite concurrent writes and a frozen primary', async (t) => {
+test.serial('S26: a backup completes despite concurrent writes and a primary that stops responding', async (t) => {
   const cluster = await servingCluster(t, PORT, { args: ['--partitions', '4'] });
   const [endpoints, folder] = [cluster.endpoints.join(), folderFor(t)];
   await fill(endpoints);
@@ -87,7 +93,7 @@ test.serial('S26: a backup completes despite concurrent writes and a frozen prim
   t.deepEqual((await keysIn(readFileSync(join(folder, 'all.kvb')))).sort(), keys);
 });
 
-test.serial('S26: a backup that is interrupted or detects data loss leaves the previous file unchanged', async (t) => {
+test.serial('S26: a failed or interrupted backup leaves an existing backup file unchanged', async (t) => {
   const [node, folder] = [await nodeFor(t, { port: PORT }), folderFor(t)];
   await fill(node.address);
   writeFileSync(join(folder, 'all.kvb'), 'former');
@@ -137,7 +143,7 @@ test.serial('a backup and an export replace the target of a symbolic link, and r
   }
 });
 
-test.serial('S26: a backup of a stopped store does not extend TTLs, however long the partition was idle', async (t) => {
+test.serial("S26: keys in a backup of a stopped node's database keep their original expiry times", async (t) => {
   const folder = folderFor(t);
   const path = join(folder, 'keys.db');
   const node = await nodeFor(t, { store: `sqlite:${path}`, data: join(folder, 'state') });

@@ -72,7 +72,7 @@ test.serial('a CSV import with an error in the last row stores nothing, from a f
   t.false(existsSync(`${file}.import-progress`));
 });
 
-test.serial('an interrupted CSV import is resumed, but only with the same options', async (t) => {
+test.serial('an interrupted CSV import can be resumed only with its original options', async (t) => {
   const file = join(folderFor(t), 'rows.csv');
   writeFileSync(file, csv('r', 6000));
   const first = startKeyval(t, node.address, ['import', '--rate', '2000', file]);

@@ -116,7 +116,7 @@ for (const [form, write] of [
   ['lines', (text: string) => text],
   ['an array in UTF-16', (text: string) => Buffer.from(`[${text.trim().replaceAll('\n', ',\n')}]`, 'utf16le')],
 ] as const)
-  test.serial(`a killed import resumes from its saved position: ${form}`, async (t) => {
+  test.serial(`a killed import resumes from its saved position in a file of this format: ${form}`, async (t) => {
     const file = join(folderFor(t), 'rows.ndjson');
     await client.delete('killed-0');
     writeFileSync(file, write(rows('killed', 6000)));
@@ -135,7 +135,7 @@ for (const [form, write] of [
     t.false(existsSync(`${file}.import-progress`));
   });
 
-test.serial('a cluster restart aborts an import with KV_RESTARTED, and --resume is then rejected', async (t) => {
+test.serial('an import that a cluster restart aborted with KV_RESTARTED cannot be resumed', async (t) => {
   const options = { listen: '127.0.0.1:26851', logLevel: 'silent', partitions: 4 } as const;
   const first = await startNode(options);
   await first.ready();

@@ -55,7 +55,7 @@ test.serial('--output ndjson prints one line and --output json several, with the
   t.is(got.stdout.split('\n').length, 7);
 });
 
-test.serial('get --reads selects the consistency level, and a stale read reports staleMs', async (t) => {
+test.serial('get --reads selects the consistency level of the read', async (t) => {
   await run(t, ['put', 'fresh', '1']);
   for (const reads of ['strict', 'lease', 'stale'])
     t.deepEqual(await run(t, ['get', 'fresh', '--reads', reads]), ok('1\n'), reads);
@@ -70,27 +70,33 @@ test.serial('get --reads selects the consistency level, and a stale read reports
   );
 });
 
-test.serial('L9: a write with --fence exits with 6 unless the lock is held with that token', async (t) => {
-  const lock = await client.lock('{job}');
-  const held = ['--fence', `${lock.token}`, '--lock-key', '{job}'];
-  const former = ['--fence', `${lock.token - 1n}`, '--lock-key', '{job}'];
-  const refused = failure(6, `KV_FENCED: ${FENCED} (key '{job}.at')`);
-  t.is((await run(t, ['put', '{job}.at', '17', ...held])).code, 0);
-  t.deepEqual(await run(t, ['put', '{job}.at', '18', ...former]), refused);
-  t.deepEqual(await run(t, ['incr', '{job}.at', ...held]), ok('18\n'));
-  t.deepEqual(await run(t, ['incr', '{job}.at', ...former]), refused);
-  t.deepEqual(await run(t, ['cas', '{job}.at', await revisionOf('{job}.at'), '1', ...former]), refused);
-  t.deepEqual(await run(t, ['del', '{job}.at', ...former]), refused);
-  t.deepEqual(await run(t, ['put', '{job}', '1', '--fence', `${lock.token}`]), ok(`${await revisionOf('{job}')}\n`));
-  await lock.release({ confirm: true });
-  t.deepEqual(await run(t, ['del', '{job}.at', ...held]), refused);
-  t.regex(
-    (await run(t, ['put', 'elsewhere', '1', ...held])).stderr,
-    /^keyval: KV_FENCE_PARTITION: .*'\{job\}elsewhere'/,
-  );
-  t.deepEqual(await run(t, ['put', 'k', '1', '--lock-key', 'l']), failure(2, 'KV_USAGE: --lock-key requires --fence'));
-  t.regex((await run(t, ['put', 'k', '1', '--fence', 'old'])).stderr, /KV_USAGE: --fence/);
-});
+test.serial(
+  'L9: a write with --fence TOKEN exits with 6 unless the lock is held with that fencing token',
+  async (t) => {
+    const lock = await client.lock('{job}');
+    const held = ['--fence', `${lock.token}`, '--lock-key', '{job}'];
+    const former = ['--fence', `${lock.token - 1n}`, '--lock-key', '{job}'];
+    const refused = failure(6, `KV_FENCED: ${FENCED} (key '{job}.at')`);
+    t.is((await run(t, ['put', '{job}.at', '17', ...held])).code, 0);
+    t.deepEqual(await run(t, ['put', '{job}.at', '18', ...former]), refused);
+    t.deepEqual(await run(t, ['incr', '{job}.at', ...held]), ok('18\n'));
+    t.deepEqual(await run(t, ['incr', '{job}.at', ...former]), refused);
+    t.deepEqual(await run(t, ['cas', '{job}.at', await revisionOf('{job}.at'), '1', ...former]), refused);
+    t.deepEqual(await run(t, ['del', '{job}.at', ...former]), refused);
+    t.deepEqual(await run(t, ['put', '{job}', '1', '--fence', `${lock.token}`]), ok(`${await revisionOf('{job}')}\n`));
+    await lock.release({ confirm: true });
+    t.deepEqual(await run(t, ['del', '{job}.at', ...held]), refused);
+    t.regex(
+      (await run(t, ['put', 'elsewhere', '1', ...held])).stderr,
+      /^keyval: KV_FENCE_PARTITION: .*'\{job\}elsewhere'/,
+    );
+    t.deepEqual(
+      await run(t, ['put', 'k', '1', '--lock-key', 'l']),
+      failure(2, 'KV_USAGE: --lock-key requires --fence'),
+    );
+    t.regex((await run(t, ['put', 'k', '1', '--fence', 'old'])).stderr, /KV_USAGE: --fence/);
+  },
+);
 
 test.serial('put stores binary data from stdin byte for byte', async (t) => {
   const value = Buffer.from([0xff, 0, 0x0a, 0x0d, 0x80]);
@@ -299,22 +305,19 @@ test.serial('ttl prints the remaining TTL or never, and exits with 3 for a missi
   t.deepEqual(missing, failure(3, "KV_NOT_FOUND: key not found: 'ttl/none'"));
 });
 
-test.serial(
-  'del --prefix deletes only the persistent keys with the prefix, and rejects unsafe arguments',
-  async (t) => {
-    for (const key of ['old/a', 'old/b/c', 'older']) await client.put(key, Buffer.from('v'));
-    await using _registration = await client.register('old/ephemeral', Buffer.from('v'));
-    const unsafe = [[], ['--prefix', ''], ['--prefix', 'old/', 'older'], ['--prefix', 'old/', '--fence', '1']];
-    for (const args of unsafe) t.like(await run(t, ['del', ...args]), { code: 2, stdout: '' }, args.join(' '));
-    t.deepEqual(
-      await run(t, ['del', '--prefix', 'older', '--prefix', 'old/']),
-      failure(2, 'KV_USAGE: --prefix can be given only once; run the command once for each prefix'),
-    );
-    t.deepEqual(await run(t, ['del', '--prefix', 'old/']), ok('deleted 2 keys\n'));
-    const again = await run(t, ['del', '--prefix', 'old*', '--output', 'ndjson']);
-    t.like(again, { code: 0, stdout: '{"prefix":"old*","deleted":0}\n' });
-    t.regex(again.stderr, /not a pattern/);
-    const left = await Array.fromAsync(client.range({ prefix: 'old' }), ({ key }) => key);
-    t.deepEqual(left, ['old/ephemeral', 'older']);
-  },
-);
+test.serial('del --prefix deletes the keys with the prefix, except ephemeral keys', async (t) => {
+  for (const key of ['old/a', 'old/b/c', 'older']) await client.put(key, Buffer.from('v'));
+  await using _registration = await client.register('old/ephemeral', Buffer.from('v'));
+  const unsafe = [[], ['--prefix', ''], ['--prefix', 'old/', 'older'], ['--prefix', 'old/', '--fence', '1']];
+  for (const args of unsafe) t.like(await run(t, ['del', ...args]), { code: 2, stdout: '' }, args.join(' '));
+  t.deepEqual(
+    await run(t, ['del', '--prefix', 'older', '--prefix', 'old/']),
+    failure(2, 'KV_USAGE: --prefix can be given only once; run the command once for each prefix'),
+  );
+  t.deepEqual(await run(t, ['del', '--prefix', 'old/']), ok('deleted 2 keys\n'));
+  const again = await run(t, ['del', '--prefix', 'old*', '--output', 'ndjson']);
+  t.like(again, { code: 0, stdout: '{"prefix":"old*","deleted":0}\n' });
+  t.regex(again.stderr, /not a pattern/);
+  const left = await Array.fromAsync(client.range({ prefix: 'old' }), ({ key }) => key);
+  t.deepEqual(left, ['old/ephemeral', 'older']);
+});

@@ -18,7 +18,7 @@ import { PASSWORD, usersText } from '../../helpers/users.ts';
 
 const SECRET = 'a6f1c09be27d4c58b3e19d70f4a2c8e5';
 
-test.serial('locate prints the replicas, and status shows the key on all of them', async (t) => {
+test.serial('locate prints the nodes that hold the replicas of a key', async (t) => {
   const cluster = await LocalCluster.on(21_340, { partitions: 8 });
   t.teardown(() => cluster.close());
   const endpoints = cluster.addresses.join();
@@ -56,7 +56,7 @@ test.serial('locate exits with 5 if the partition has no primary', async (t) => 
   t.like(JSON.parse(stdout), { partition: 6, state: 'no-primary', primary: null });
 });
 
-test.serial('a user with limited permissions can locate any key, but cannot delete a forbidden one', async (t) => {
+test.serial('a user can locate a key that it has no permission to delete', async (t) => {
   using certificates = new Certificates();
   const users = join(certificates.folder, 'users.json');
   writeFileSync(users, usersText([{ name: 'anna', read: ['own/'], write: ['own/'] }]), { mode: 0o600 });

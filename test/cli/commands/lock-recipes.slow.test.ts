@@ -24,7 +24,7 @@ function firstLine(job: Run): Promise<string> {
   return job.until(() => /^(.*)\n/.exec(job.stdout)?.[1]);
 }
 
-test.serial('lock --limit 2 admits two holders at a time, and stops a job that loses its permit', async (t) => {
+test.serial('lock --limit 2 admits at most two holders at a time', async (t) => {
   const { address } = await server.node();
   await using kv = await connect(address, { timeoutMs: 60_000 });
   await using _first = await kv.semaphore('gpu', 2).acquire();
@@ -42,7 +42,7 @@ test.serial('lock --limit 2 admits two holders at a time, and stops a job that l
   t.like(await waiting.ended, { code: 0, stdout: '1\n' });
 });
 
-test.serial('lock --once-per skips a job only after a successful run in the same period', async (t) => {
+test.serial('lock --once-per skips a job that has already succeeded in the current time interval', async (t) => {
   t.deepEqual(await run(t, ['report', ...ONCE], 'exit 3'), [3, '', '']);
   const stopped = await start(t, ['report', ...ONCE], `trap 'exit 0' TERM; echo started; ${FOREVER}`);
   await firstLine(stopped);
@@ -57,16 +57,19 @@ test.serial('lock --once-per skips a job only after a successful run in the same
   t.false(await kv.oncePer('report', { periodMs: PERIOD_MS }, () => t.fail()));
 });
 
-test.serial('lock --once-per skips a job that was queued behind a successful run', async (t) => {
-  await using kv = await connect((await server.node()).address, { timeoutMs: 60_000 });
-  let waiting: Promise<unknown[]> = Promise.resolve([]);
-  await kv.oncePer('shared', { periodMs: PERIOD_MS }, async () => {
-    waiting = run(t, ['shared', ...ONCE], 'echo again');
-    while ((await kv.admin().lock('shared')).lock?.waiterCount !== 1) await kv.ping();
-  });
-  t.like(await waiting, [0, '']);
-  t.deepEqual((await kv.admin().lock('shared')).losses, []);
-});
+test.serial(
+  'lock --once-per skips a waiting job if the current lock holder completes the job successfully',
+  async (t) => {
+    await using kv = await connect((await server.node()).address, { timeoutMs: 60_000 });
+    let waiting: Promise<unknown[]> = Promise.resolve([]);
+    await kv.oncePer('shared', { periodMs: PERIOD_MS }, async () => {
+      waiting = run(t, ['shared', ...ONCE], 'echo again');
+      while ((await kv.admin().lock('shared')).lock?.waiterCount !== 1) await kv.ping();
+    });
+    t.like(await waiting, [0, '']);
+    t.deepEqual((await kv.admin().lock('shared')).losses, []);
+  },
+);
 
 test.serial('lock rejects invalid values and combinations of --limit and --once-per', async (t) => {
   const cases = [

@@ -67,7 +67,7 @@ test.serial('lock exits with the code of the command, or 128 + n after signal n,
   t.true(freed.held);
 });
 
-test.serial('lock --at-least keeps holding the lock after a short command has ended', async (t) => {
+test.serial('lock --at-least holds the lock for a minimum time, even if the command ends earlier', async (t) => {
   const first = start(t, ['cron', '--at-least', '5m'], 'echo done; exit 3');
   await first.until(() => first.stdout.includes('done') || undefined);
   const second = await keyval(t, node.address, ['lock', 'cron', '--wait', '0', '--', 'echo', 'ran twice']);
@@ -112,15 +112,18 @@ test.serial('lock exits with 2 for a missing command argument or an invalid opti
   t.regex((await run(t, ['k', 'true'])).stderr, /unexpected argument 'true'; usage: keyval lock KEY -- COMMAND…/);
 });
 
-test.serial('a busy lock exits with 6 or --conflict-exit-code without running the command', async (t) => {
-  await using _held = await client.lock('busy');
-  const [now, later] = await Promise.all([
-    start(t, ['busy', '--wait', '0'], 'echo ran').ended,
-    start(t, ['busy', '--wait', '50', '--conflict-exit-code', '17'], 'echo ran').ended,
-  ]);
-  t.deepEqual([now.code, now.stdout, later.code, later.stdout], [6, '', 17, '']);
-  for (const { stderr } of [now, later]) t.regex(stderr, /^keyval: KV_LOCK_BUSY: .*\n$/);
-});
+test.serial(
+  'lock exits with 6 or --conflict-exit-code, without running the command, if another client holds the lock',
+  async (t) => {
+    await using _held = await client.lock('busy');
+    const [now, later] = await Promise.all([
+      start(t, ['busy', '--wait', '0'], 'echo ran').ended,
+      start(t, ['busy', '--wait', '50', '--conflict-exit-code', '17'], 'echo ran').ended,
+    ]);
+    t.deepEqual([now.code, now.stdout, later.code, later.stdout], [6, '', 17, '']);
+    for (const { stderr } of [now, later]) t.regex(stderr, /^keyval: KV_LOCK_BUSY: .*\n$/);
+  },
+);
 
 test.serial('lock does not use --conflict-exit-code for connection, cluster name or usage errors', async (t) => {
   const nowhere = '127.0.0.1:21411';
@@ -186,7 +189,7 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGU
   });
 }
 
-test.serial('a signal that the command does not handle ends it and its children, and frees the lock', async (t) => {
+test.serial('lock releases the lock when a forwarded signal kills the command and its children', async (t) => {
   const jobs = (['SIGUSR1', 'SIGUSR2'] as const).map((signal) => {
     const job = start(t, [`uncaught ${signal}`], `echo ready; ${forever}`);
     return { signal, job };
@@ -267,20 +270,23 @@ async function untilStopped(job: Run): Promise<void> {
     while (!(await execute('ps', ['-o', 'stat=', '-p', stopped])).stdout.startsWith('T')) await delay(10);
 }
 
-needs('ps').serial('a command suspended by Ctrl-Z is terminated on resume if its lease has expired', async (t) => {
-  const job = start(t, ['suspended', '--lease', '2s'], ticking);
-  await job.printed(/tick/);
-  job.child.kill('SIGTSTP');
-  await untilStopped(job);
-  await using next = await client.lock('suspended');
-  const stopped = ticks(job);
-  job.child.kill('SIGCONT');
-  const { code, stderr } = await job.ended;
-  t.is(code, 6);
-  t.regex(stderr, /^keyval: KV_LOCK_LOST: .*\n$/);
-  t.true(ticks(job) <= stopped + 1, 'the command is terminated as soon as it resumes');
-  t.true(next.held);
-});
+needs('ps').serial(
+  'a command suspended by Ctrl-Z is terminated on resume if the lease of its lock has expired',
+  async (t) => {
+    const job = start(t, ['suspended', '--lease', '2s'], ticking);
+    await job.printed(/tick/);
+    job.child.kill('SIGTSTP');
+    await untilStopped(job);
+    await using next = await client.lock('suspended');
+    const stopped = ticks(job);
+    job.child.kill('SIGCONT');
+    const { code, stderr } = await job.ended;
+    t.is(code, 6);
+    t.regex(stderr, /^keyval: KV_LOCK_LOST: .*\n$/);
+    t.true(ticks(job) <= stopped + 1, 'the command is terminated as soon as it resumes');
+    t.true(next.held);
+  },
+);
 
 needs('ps').serial('a command suspended by Ctrl-Z continues if it is resumed before the lease expires', async (t) => {
   const job = start(t, ['suspended for a moment', '--lease', '60s'], ticking);

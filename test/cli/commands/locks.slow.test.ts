@@ -38,7 +38,7 @@ async function untilWaiting(key: string, count = 1): Promise<void> {
   while ((await client.admin().lock(key)).lock?.waiterCount !== count);
 }
 
-test.serial('locks ls and locks show print the holder, mode, label and waiters of a lock', async (t) => {
+test.serial('`locks ls` and `locks show` print the holder, mode, label and waiters of a lock', async (t) => {
   const run = await holding(t, 'seen', '--mode', 'read', '--label', 'the report', '--delay', '2s');
   const waiting = client.lock('seen', { label: 'impatient' });
   await untilWaiting('seen');
@@ -73,7 +73,7 @@ test.serial('the label of a lock defaults to the name of the command', async (t)
   t.deepEqual((await client.admin().lock('labelled')).losses, [], 'a normal release is not recorded as a loss');
 });
 
-test.serial('locks show, why and break exit with 3 for a key that was never locked', async (t) => {
+test.serial('`locks show`, `locks why` and `locks break` exit with 3 for a key that was never locked', async (t) => {
   const [shown, why, broken] = await Promise.all([
     locks(t, 'show', 'nobody'),
     locks(t, 'why', 'nobody'),
@@ -85,7 +85,7 @@ test.serial('locks show, why and break exit with 3 for a key that was never lock
   t.is(broken.stderr, "keyval: KV_NOT_FOUND: the lock on 'nobody' is not held\n");
 });
 
-test.serial('locks exits with 2 for an invalid action, option or key', async (t) => {
+test.serial('`keyval locks` exits with 2 for an invalid action, option or key', async (t) => {
   const cases: readonly [readonly string[], RegExp][] = [
     [['sho', 'k'], /unknown action 'sho'; did you mean show\?/],
     [['show'], /missing KEY; usage: keyval locks show KEY/],
@@ -106,7 +106,7 @@ test.serial('locks exits with 2 for an invalid action, option or key', async (t)
   }
 });
 
-test.serial('locks break is a dry run without --yes, and with it terminates the command of the holder', async (t) => {
+test.serial('`locks break` forcibly releases a lock only if --yes is given', async (t) => {
   const run = await holding(t, 'hung', '--conflict-exit-code', '41');
   const next = client.lock('hung');
   await untilWaiting('hung');
@@ -141,7 +141,7 @@ test.serial('locks break is a dry run without --yes, and with it terminates the 
   await taken.release();
 });
 
-test.serial('locks ls truncates a long key in the table but not in JSON output', async (t) => {
+test.serial('`locks ls` truncates a long key in the table but not in JSON output', async (t) => {
   const key = `long-${'x'.repeat(800)}`;
   await using _held = await client.lock(key);
   const { stdout } = await locks(t, 'ls', '--prefix', 'long-');
@@ -150,7 +150,7 @@ test.serial('locks ls truncates a long key in the table but not in JSON output',
   t.is(found[0]?.key, key);
 });
 
-test.serial('locks ls prints binary keys as base64 in NDJSON, and locks show accepts them', async (t) => {
+test.serial('`locks ls` prints binary keys as base64 in NDJSON, and `locks show` accepts them', async (t) => {
   const keys = [Buffer.from('odd\0b'), Buffer.from([...Buffer.from('odd'), 0xff, 0x41])];
   await using _text = await client.lock(keys[0] as Buffer);
   await using _bytes = await client.lock(keys[1] as Buffer);
@@ -164,7 +164,7 @@ test.serial('locks ls prints binary keys as base64 in NDJSON, and locks show acc
   }
 });
 
-test.serial('locks graph prints a deadlock cycle as text, JSON and Graphviz DOT', async (t) => {
+test.serial('`locks graph` prints a deadlock cycle as text, JSON and Graphviz DOT', async (t) => {
   const stop = new AbortController();
   const flow = (first: string, second: string): Promise<unknown> =>
     client.flow(() =>
@@ -213,7 +213,7 @@ test.serial('lock exits with 2 and states the limits for an invalid --mode, --la
   t.is((await keyval(t, node.address, ['lock', 'limits', ...most, '--', 'true'])).code, 0);
 });
 
-test.serial('the node logs a warning when an operator breaks a lock', async (t) => {
+test.serial('the node logs a warning when an operator forcibly releases a lock', async (t) => {
   const { run, address } = await servingNode(t, fleeting);
   await using holder = await connect([address], { name: 'holder:7' });
   await using operator = await connect([address], { name: 'operator:8' });

@@ -11,7 +11,7 @@ import { PASSWORD, usersText } from '../../helpers/users.ts';
 
 const PORT = 21_470;
 
-test.serial('subscribe prints what publish sends, resumes from a cursor and ends on a signal', async (t) => {
+test.serial('subscribe prints published messages and can resume from a cursor', async (t) => {
   const { address } = await readyNode(t);
   const text = startKeyval(t, address, ['subscribe', '--prefix', 'news/', '--exit-after', '2']);
   const json = startKeyval(t, address, ['subscribe', 'news/b', '--output', 'ndjson']);

@@ -10,28 +10,31 @@ function noted(run: Run, text: string): Promise<boolean> {
   return run.until(() => run.stderr.includes(text) || undefined);
 }
 
-test.serial('`keyval register` recreates its key after an operator breaks the lock on that key', async (t) => {
-  const { address } = await readyNode(t);
-  await using kv = await connect(address, { timeoutMs: 60_000 });
-  const run = startKeyval(t, address, ['register', 'svc', 'one', '--lease', '60s']);
-  await run.printed(/^registered\n/);
-  t.is((await keyval(t, address, ['locks', 'break', 'svc', '--yes'])).code, 0);
-  await noted(run, "restored 'svc'");
-  t.regex(run.stderr, /^keyval: lost 'svc': KV_LOCK_LOST: /);
-  t.is(await kv.get('svc'), 'one');
+test.serial(
+  "`keyval register` recreates its ephemeral key after an operator forcibly releases the key's lock",
+  async (t) => {
+    const { address } = await readyNode(t);
+    await using kv = await connect(address, { timeoutMs: 60_000 });
+    const run = startKeyval(t, address, ['register', 'svc', 'one', '--lease', '60s']);
+    await run.printed(/^registered\n/);
+    t.is((await keyval(t, address, ['locks', 'break', 'svc', '--yes'])).code, 0);
+    await noted(run, "restored 'svc'");
+    t.regex(run.stderr, /^keyval: lost 'svc': KV_LOCK_LOST: /);
+    t.is(await kv.get('svc'), 'one');
 
-  t.is((await keyval(t, address, ['register', 'svc', 'two', '--wait', '0'])).code, 6);
-  const waiter = startKeyval(t, address, ['register', 'svc', 'two']);
-  await noted(waiter, 'waiting for another client');
-  waiter.child.kill('SIGINT');
-  t.like(await waiter.ended, { code: 130, stdout: '' });
+    t.is((await keyval(t, address, ['register', 'svc', 'two', '--wait', '0'])).code, 6);
+    const waiter = startKeyval(t, address, ['register', 'svc', 'two']);
+    await noted(waiter, 'waiting for another client');
+    waiter.child.kill('SIGINT');
+    t.like(await waiter.ended, { code: 130, stdout: '' });
 
-  run.child.kill('SIGTERM');
-  t.is((await run.ended).code, 0);
-  t.is(await kv.get('svc'), null);
-  await kv.put('svc', 'persistent');
-  t.is((await keyval(t, address, ['register', 'svc', 'two'])).code, 4);
-});
+    run.child.kill('SIGTERM');
+    t.is((await run.ended).code, 0);
+    t.is(await kv.get('svc'), null);
+    await kv.put('svc', 'persistent');
+    t.is((await keyval(t, address, ['register', 'svc', 'two'])).code, 4);
+  },
+);
 
 test.serial('import and del fail for an ephemeral key but still process the other keys', async (t) => {
   const { address } = await readyNode(t);

@@ -42,17 +42,20 @@ test.serial('S26: restore writes only missing keys and lists existing keys whose
   t.like(await client.getEntry('a:same'), { revision });
 });
 
-test.serial('S26: a truncated backup restores nothing from a file, but its complete rows from a pipe', async (t) => {
-  const input = fileOf([saved(0, [row('cut', 'v')])]).subarray(0, -1);
-  t.regex((await restore(t, input)).stderr, /^keyval: KV_STORE: \S+ is truncated/);
-  t.is(await client.get('cut'), null);
-  const { code, stderr } = await keyval(t, node.address, ['restore', '-'], { input });
-  t.is(code, 1);
-  t.regex(stderr, /KV_STORE: standard input is truncated .*retains the 1 key already restored/);
-  t.is(await client.get('cut'), 'v');
-});
+test.serial(
+  'S26: restore writes no rows of a truncated backup file, but does write the complete rows if it is piped in',
+  async (t) => {
+    const input = fileOf([saved(0, [row('cut', 'v')])]).subarray(0, -1);
+    t.regex((await restore(t, input)).stderr, /^keyval: KV_STORE: \S+ is truncated/);
+    t.is(await client.get('cut'), null);
+    const { code, stderr } = await keyval(t, node.address, ['restore', '-'], { input });
+    t.is(code, 1);
+    t.regex(stderr, /KV_STORE: standard input is truncated .*retains the 1 key already restored/);
+    t.is(await client.get('cut'), 'v');
+  },
+);
 
-test.serial('S26: a restore from a file or a pipe raises revisions above those of the backup', async (t) => {
+test.serial("S26: after a restore, the cluster's revisions are higher than those in the backup", async (t) => {
   const epochOf = async (key: string): Promise<number> => Number(((await client.getEntry(key))?.revision ?? 0n) >> 32n);
   const epoch = Math.floor(Date.now() / 1000) + 3600;
   t.is((await restore(t, fileOf([saved(0, [row('raised', 'v')]), saved(1, [], epoch)]))).code, 0);
@@ -63,7 +66,7 @@ test.serial('S26: a restore from a file or a pipe raises revisions above those o
   t.deepEqual([await epochOf('piped'), await epochOf('later')], [epoch + 11, epoch + 21]);
 });
 
-test.serial('S26: restore rejects a backup with an implausibly high epoch before it writes anything', async (t) => {
+test.serial('S26: restore writes nothing if the backup has implausibly high revisions', async (t) => {
   const file = fileOf([saved(0, [row('early', 'v')]), saved(1, [], 2 ** 32 - 1)]);
   t.regex((await restore(t, file)).stderr, /KV_STORE: the revisions of this cluster are not above/);
   t.is((await restore(t, file, '--under', 'x/')).code, 0);
@@ -100,7 +103,7 @@ test.serial('S26: restore subtracts the age of the backup from TTLs and skips ex
 });
 
 test.serial(
-  'S26: restore leaves TTLs unchanged with --keep-expired or for a backup from an older version',
+  'S26: restore leaves TTLs unchanged with --keep-expired or for a backup in an older file format',
   async (t) => {
     const { stdout } = await restore(t, agedBackup(3 * HOUR_MS), '--under', 'kept/', '--keep-expired');
     t.regex(stdout, /^restored 3 keys in .*, 1 kept despite having expired\n$/);
@@ -110,7 +113,7 @@ test.serial(
   },
 );
 
-test.serial('S26: restore fails if the clock is earlier than the backup, and warns if it is far ahead', async (t) => {
+test.serial('S26: restore fails if the system clock is earlier than the time of the backup', async (t) => {
   const input = agedBackup(-HOUR_MS);
   const advice = /KV_USAGE: the backup was made at .*Correct the clock, or use --keep-expired/;
   t.regex((await restore(t, input, '--under', 'clock/')).stderr, advice);

@@ -24,7 +24,7 @@ test('status of a healthy node fits all columns into 100 characters and exits wi
   t.regex(stdout, /\nNo durable store is configured \(--store\), so stopping all nodes loses the keys\.\n$/);
 });
 
-test.serial('status reports a node that is out of memory with its rejected requests, and exits with 5', async (t) => {
+test.serial('status exits with 5 and shows the rejected requests of a node at its memory limit', async (t) => {
   const node = await readyNode(t, { maxMemoryBytes: 2 * 1024 * 1024, partitions: 1 });
   await using kv = await connect(node.address, { timeoutMs: 60_000 });
   const fill = async (): Promise<never> => {
@@ -72,7 +72,7 @@ test('status supports --output json and --output ndjson', async (t) => {
   t.like(JSON.parse(ndjson.stdout), { endpoint: node.address, state: 'up' });
 });
 
-test('status shows a missing node as down, explains why writes are rejected, and exits with 5', async (t) => {
+test('status exits with 5 and explains why writes are rejected when a node is down', async (t) => {
   await startedNode(t, { peers: [present, missing], listen: present, partitions: 16 });
   const ask = (...args: string[]): Promise<Ended> => keyval(t, present, [...args, '--timeout', '5s']);
   const [table, json, ping] = await Promise.all([
@@ -104,7 +104,7 @@ test('status shows a missing node as down, explains why writes are rejected, and
   );
 });
 
-test('ping prints the latency of each node and its commander', async (t) => {
+test('ping prints the latency of each node and the Raft leader that it follows', async (t) => {
   const node = await readyNode(t);
   const { code, stdout } = await keyval(t, node.address, ['ping']);
   t.is(code, 0);

@@ -59,7 +59,7 @@ test('a certificate renewal warns if it drops a host name or outlives the CA', a
   t.like(await make('issue'), { code: 0, stderr: '' });
 });
 
-test('a certificate renewal without --also covers the same hosts as before', async (t) => {
+test('a renewed certificate covers the same hosts as the old one unless --also is given', async (t) => {
   const folder = emptyFolder(t);
   const hosts = (): unknown => new X509Certificate(readFileSync(join(folder, 'node-a.pem'))).subjectAltName;
   await keyval(t, '', ['tls', 'init', folder, '--nodes', 'a', '--also', '*.kv.test,10.0.0.9,[fd00::9]']);

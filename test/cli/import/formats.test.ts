@@ -249,7 +249,7 @@ test('any value survives a round trip through a quoted CSV field', async (t) => 
   await fc.assert(property, { numRuns: 300, seed: 8 });
 });
 
-test('a .env value is stored as Node.js reads it, or else the import reports it', async (t) => {
+test('import parses a .env value as Node.js does, or else reports the value', async (t) => {
   const unit = fc.constantFrom('a', 'n', 't', ' ', '#', '\\', '"', "'", '`', '=');
   const property = fc.asyncProperty(
     fc.constantFrom('', '"', "'", '`'),

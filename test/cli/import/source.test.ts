@@ -39,7 +39,7 @@ test('NDJSON values that look like base64 are stored unchanged, with a warning',
   t.deepEqual((await read(input, { format: 'ndjson' })).report, []);
 });
 
-test('the first NDJSON row is returned before the pipe delivers more', async (t) => {
+test('the first NDJSON row from a pipe is returned without waiting for more input', async (t) => {
   async function* open(): AsyncGenerator<Uint8Array> {
     yield Buffer.from(`${ROW}\n`);
     throw new Error('the source waited for more input');
@@ -48,7 +48,7 @@ test('the first NDJSON row is returned before the pipe delivers more', async (t)
   t.is(Buffer.from(first.value).toString(), `${ROW}\n`);
 });
 
-test('format detection sees a JSON field that follows a very long first value', async (t) => {
+test('input format detection still works if the first JSON value is very long', async (t) => {
   const value = 'x'.repeat(600_000);
   const result = await read(JSON.stringify({ key: 'a', value, revision: '1' }), { chunkBytes: 4096 });
   t.like(result, { format: 'listing', rows: [['a', value]] });

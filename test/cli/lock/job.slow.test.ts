@@ -90,7 +90,7 @@ for (const inTerminal of [false, true]) {
   });
 }
 
-linux('the command runs when descriptors 3 to 9 are all in use', async (t) => {
+linux('lock runs its command when file descriptors 3 to 9 are all in use', async (t) => {
   const script = `${LOCK} k -- sh -c 'echo a >&3; echo b >&9; echo c >&2; exit 7' 3>&1 4>&1 5>&1 6>&1 7>&1 8>&1 9>&1; echo $?`;
   t.is(await bash(t, script), 'a\nb\nc\n7\n');
 });
@@ -114,7 +114,7 @@ linux('the command inherits the environment, including unusual names and invalid
   t.is(await bash(t, script), 'same\nhello\n');
 });
 
-linux('--kill-after kills a job that does not exit, and keyval does not exit 0', async (t) => {
+linux('lock --kill-after kills a command that ignores SIGTERM, and then exits with a non-zero code', async (t) => {
   const job = `(trap '' TERM; touch ready; exec sleep 60) & echo $! >pid; trap 'exit 0' TERM; wait`;
   const script = `
     ${LOCK} k --kill-after 200ms -- sh job.sh & await test -e ready -a -s pid; sleep 0.1
@@ -137,7 +137,7 @@ linux('a daemon keeps running after the command has exited normally', async (t) 
   t.is(await bash(t, script), '0\n1\n');
 });
 
-linux('a signal reaches the job under two nested locks, and both locks are released', async (t) => {
+linux('a signal reaches a command that runs under two nested `keyval lock` calls', async (t) => {
   const job = `trap 'sleep 0.3; echo cleaned; exit 9' TERM; touch ready; sleep 60 & wait`;
   const script = `
     ${LOCK} outer -- ${LOCK} inner -- sh job.sh & await test -e ready; sleep 0.1; kill -TERM $!; wait $!; echo $?
@@ -145,7 +145,7 @@ linux('a signal reaches the job under two nested locks, and both locks are relea
   t.is(await bash(t, script, { 'job.sh': job }), 'cleaned\n9\nfree\n');
 });
 
-terminal('a signal for one job does not touch another job in the same process group', async (t) => {
+terminal('a signal for one `keyval lock` does not affect another one in the same process group', async (t) => {
   const script = `
     ${LOCK} one -- sh -c 'touch one; exec sleep 60' & first=$!; await test -e one
     ${LOCK} two -- sh -c 'touch two; until [ -e done ]; do sleep 0.05; done' & await test -e two

@@ -13,7 +13,7 @@ function supervised(): { catcher: Catcher; events: string[] } {
   return { catcher, events };
 }
 
-test('SIGCONT during the handling of SIGTSTP leaves keyval and the job running', async (t) => {
+test('a SIGCONT that arrives while keyval is handling SIGTSTP leaves keyval and its command running', async (t) => {
   const { catcher, events } = supervised();
   const stopping = catcher.onStop();
   catcher.onContinue();
@@ -21,7 +21,7 @@ test('SIGCONT during the handling of SIGTSTP leaves keyval and the job running',
   t.deepEqual(events, ['suspend job', 'resume job']);
 });
 
-test('SIGTSTP, SIGCONT and SIGTSTP in quick succession suspend the job, then stop keyval only once', async (t) => {
+test('keyval stops itself only once if SIGTSTP, SIGCONT and SIGTSTP arrive in quick succession', async (t) => {
   const { catcher, events } = supervised();
   const first = catcher.onStop();
   catcher.onContinue();
@@ -30,14 +30,14 @@ test('SIGTSTP, SIGCONT and SIGTSTP in quick succession suspend the job, then sto
   t.deepEqual(events, ['suspend job', 'suspend job', 'stop keyval', 'resume job']);
 });
 
-test('a second SIGTSTP suspends the job and keyval again, even if no SIGCONT arrived in between', async (t) => {
+test('a second SIGTSTP suspends keyval and its command again, even without a SIGCONT in between', async (t) => {
   const { catcher, events } = supervised();
   await catcher.onStop();
   await catcher.onStop();
   t.deepEqual(events, ['suspend job', 'stop keyval', 'suspend job', 'stop keyval']);
 });
 
-test('a job that starts during the handling of SIGTSTP is suspended before keyval stops', async (t) => {
+test('a command that starts while keyval is handling SIGTSTP is suspended too', async (t) => {
   const events: string[] = [];
   const catcher = new Catcher(() => events.push('stop keyval'));
   const stopping = catcher.onStop();

@@ -14,21 +14,21 @@ function failing(...failures: Code[]): () => Promise<string> {
   };
 }
 
-test('a wait for a busy lock continues across an outage', async (t) => {
+test('`keyval lock` keeps waiting for a held lock during a cluster outage', async (t) => {
   const acquire = failing('KV_LOCK_BUSY', 'KV_AMBIGUOUS', 'KV_UNREACHABLE', 'KV_NO_QUORUM');
   t.is(await waitAcrossOutages(acquire, FOREVER, signal), 'granted');
 });
 
-test('a lock wait fails immediately if the cluster is unavailable at the first attempt', async (t) => {
+test('`keyval lock` fails immediately if the cluster is unavailable at its first attempt', async (t) => {
   await t.throwsAsync(waitAcrossOutages(failing('KV_NO_QUORUM'), FOREVER, signal), { code: 'KV_NO_QUORUM' });
 });
 
-test('an error that is not caused by an outage ends the wait for a lock', async (t) => {
+test('`keyval lock` stops waiting on any error other than a cluster outage', async (t) => {
   for (const code of ['KV_FORBIDDEN', 'KV_LOCK_BUSY', 'KV_LOCK_LOST', 'KV_ABORTED'] as const)
     await t.throwsAsync(waitAcrossOutages(failing('KV_LOCK_BUSY', code), FOREVER, signal), { code });
 });
 
-test('a lock wait fails if an outage outlasts its time limit', async (t) => {
+test('`keyval lock` fails if a cluster outage lasts longer than it is allowed to wait', async (t) => {
   const acquire = failing('KV_LOCK_BUSY', ...Array.from({ length: 10 }, (): Code => 'KV_UNREACHABLE'));
   await t.throwsAsync(waitAcrossOutages(acquire, 20, signal), { code: 'KV_UNREACHABLE' });
 });

@@ -65,7 +65,7 @@ test('timeText uses milliseconds below one second, and seconds and minutes above
   t.deepEqual([0, 999, 1000, 65_000].map(timeText), ['0ms', '999ms', '1s', '1m 5s']);
 });
 
-test('locks ls prints one aligned row per holder', (t) => {
+test('`locks ls` prints one aligned row per lock holder', (t) => {
   t.is(
     lsText([lock]),
     [
@@ -77,7 +77,7 @@ test('locks ls prints one aligned row per holder', (t) => {
   t.regex(lsText([shared]), /\njob +- +and 7 more /);
 });
 
-test('locks ls explains why a list is truncated or incomplete', (t) => {
+test('`locks ls` explains why its list is truncated or incomplete', (t) => {
   const nothing = { locks: [], matching: 0, truncated: false, silentPartitions: 0, errors: [] };
   t.is(lsText([]), 'no lock is held');
   t.deepEqual([...truncationNotes(nothing), ...missingLines(nothing)], []);
@@ -100,13 +100,13 @@ test('locks ls explains why a list is truncated or incomplete', (t) => {
   );
 });
 
-test('locks ls shows when the lock of a lost holder becomes free', (t) => {
+test('`locks ls` shows how soon a lock becomes free after its holder has disappeared', (t) => {
   const lost: LockHolder = { ...holder, session: '', name: '', leaseMs: null, leaseLeftMs: null, abandonedForMs: 4200 };
   const text = lsText([{ ...lock, holders: [lost] }]);
   t.regex(text, /\(nobody\) .* lost; free in 4s /);
 });
 
-test('locks ls escapes control characters and marks truncated keys', (t) => {
+test('`locks ls` escapes control characters and marks truncated keys', (t) => {
   const evil = {
     ...lock,
     key: 'a\u001b[2J',
@@ -124,7 +124,7 @@ test('locks ls escapes control characters and marks truncated keys', (t) => {
   );
 });
 
-test('locks show prints the holders, the queued waiters and past losses', (t) => {
+test('`locks show` prints the holders, the waiters and the clients that lost the lock earlier', (t) => {
   const text = showText(state, NOW);
   t.regex(
     text,
@@ -137,7 +137,7 @@ test('locks show prints the holders, the queued waiters and past losses', (t) =>
   t.regex(showText({ ...state, lock: { ...lock, waiterCount: 10_000 } }, NOW), /\nand 9999 more \(10000 in total\)/);
 });
 
-test('locks why describes each cause of a lost lock', (t) => {
+test('`locks why` describes each way in which a client can lose a lock', (t) => {
   const of = (rest: Partial<PastLoss>): string => lossText({ ...loss, ...rest }, NOW).replace(/^.*?Z: /, '');
   const who = 'host:14 lost it (exclusive, token 76, backup, held 4s)';
   t.is(of({}), `${who}: its session lease expired`);
@@ -153,12 +153,12 @@ test('locks why describes each cause of a lost lock', (t) => {
   t.is(of({ cause: 'something new' as PastLoss['cause'] }), `${who}: something new`);
 });
 
-test('locks why without recorded losses states how far back the history goes', (t) => {
+test('`locks why` states how far back its records go if no client has lost the lock', (t) => {
   const text = whyText({ ...state, losses: [] }, NOW);
   t.is(text, 'no loss is recorded for job; the loss history of partition 4 covers the last 1h 0m');
 });
 
-test('locks break prints the previous holder and the current holder', (t) => {
+test('`locks break` prints who held the lock before and after the forced release', (t) => {
   const broken = { ...loss, cause: 'broken' as const, by: 'ops:1', lostMs: 0 };
   const [first, warning, next] = brokenText({ key: 'job', broken: [broken], lock }, 'job', NOW).split('\n');
   t.regex(first ?? '', /host:14 lost it .*: broken by ops:1$/);

@@ -61,14 +61,14 @@ test('the graph shows a waiter as blocked by incompatible holders and by the wai
   t.is(graphText(waitGraph([])), 'no client is waiting for a lock');
 });
 
-test('a lock mode conversion waits for the other holders, not for itself', (t) => {
+test('a holder that requests a stronger lock mode waits for the other holders, not for itself', (t) => {
   const readers = [holds({ name: 'a', mode: 'protected-read' }, 5n), holds({ name: 'b', mode: 'protected-read' }, 6n)];
   const converting = [waits(a as Who, 5n), waits(b as Who, 6n)];
   t.deepEqual(edges([lock('k', readers, converting)]), ['a k b protected-read', 'b k a protected-read']);
   t.deepEqual(cycles([lock('k', readers, converting)]), ['a b']);
 });
 
-test('a holder that upgrades from the `null` lock mode waits behind the clients already queued', (t) => {
+test('a holder in the weakest lock mode (`null`) queues behind existing waiters when it upgrades', (t) => {
   const holders = [holds({ name: 'a' }, 5n), holds({ name: 'b', mode: 'null' }, 6n)];
   t.deepEqual(edges([lock('k', holders, [waits(c as Who), waits(b as Who, 6n)])]), [
     'c k a exclusive',
@@ -77,7 +77,7 @@ test('a holder that upgrades from the `null` lock mode waits behind the clients 
   ]);
 });
 
-test('a deadlock cycle over two locks does not include a client that only waits in their queues', (t) => {
+test('a reported deadlock cycle omits a client that is only queued behind the deadlocked clients', (t) => {
   const locks = [
     lock('x', [holds(a as Who)], [waits(b as Who), waits(c as Who)]),
     lock('y', [holds(b as Who)], [waits(a as Who)]),
@@ -92,7 +92,7 @@ test('a deadlock cycle over two locks does not include a client that only waits 
   t.regex(text, /\n\ncycle 1: b flow 1 → x → a flow 1 → y → b flow 1$/);
 });
 
-test('two independent deadlocks are listed as two cycles, and waiting for another task is no cycle', (t) => {
+test('two independent deadlocks are listed as two cycles', (t) => {
   const two = [
     lock('1', [holds(a as Who)], [waits(b as Who)]),
     lock('2', [holds(b as Who)], [waits(a as Who)]),
@@ -105,7 +105,7 @@ test('two independent deadlocks are listed as two cycles, and waiting for anothe
   t.deepEqual(cycles([lock('k', [holds(a as Who)], [waits(a as Who)])]), ['a'], 'a flow that waits for itself');
 });
 
-test('a cycle is marked as unconfirmed if its clients do not say which task (flow) holds each lock', (t) => {
+test('a deadlock is marked as unconfirmed if its clients do not say which async task holds each lock', (t) => {
   const [e, f] = [
     { name: 'e', flow: 0 },
     { name: 'f', flow: 0 },
@@ -116,7 +116,7 @@ test('a cycle is marked as unconfirmed if its clients do not say which task (flo
   t.regex(graphText(graph), /cycle 1: f → x → e → y → f \(unconfirmed: /);
 });
 
-test('a waiter that is blocked by a lock-delay is shown as waiting for (lock-delay)', (t) => {
+test('a waiter is shown as waiting for `(lock-delay)` during the pause after a holder has disappeared', (t) => {
   const gone = { ...holds(a as Who), session: '', name: '', abandonedForMs: 5000 };
   t.regex(graphText(waitGraph([lock('k', [gone], [waits(b as Who)])])), /\nb flow 1 +\(lock-delay\) +k /);
 });
@@ -160,7 +160,7 @@ test('a deadlock among 5,000 readers and 5,000 writers is found with a linear nu
   t.regex(text, /\ncycle 1: w4999 flow 1 → k → r4999 flow 1 → l → w4999 flow 1$/);
 });
 
-test('of two overlapping cycles, the graph reports the one in which every task (flow) is known', (t) => {
+test('of two overlapping deadlock cycles, the graph reports the one whose async tasks are all identified', (t) => {
   const plain = { name: 'plain', flow: 0 };
   const locks = [
     lock('x', [holds(a as Who)], [waits(plain), waits(b as Who)]),
@@ -173,7 +173,7 @@ test('of two overlapping cycles, the graph reports the one in which every task (
   t.deepEqual(cycles(locks), ['b a']);
 });
 
-test('a cycle is unconfirmed if one of its locks was granted while the graph was being read', (t) => {
+test('a deadlock is marked as unconfirmed if one of its locks was granted while the graph was being collected', (t) => {
   const graph = waitGraph([lock('k', [holds(a as Who)], [waits(a as Who)])], 50);
   t.regex(graphText(graph), /cycle 1: .* \(unconfirmed: these locks changed recently/);
 });

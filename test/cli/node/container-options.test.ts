@@ -10,7 +10,7 @@ function configure(flags: Record<string, unknown>, environment: Record<string, s
   return nodeConfiguration({ _: [], ...flags }, environment, { tryAddress: false });
 }
 
-test('a witness ignores the store variables, and other nodes use them', async (t) => {
+test('a witness (a node that only votes) ignores the KEYVAL_STORE environment variables', async (t) => {
   const byFlag = await configure({ ...PAIR, witness: true }, IMAGE);
   const byVariable = await configure(PAIR, { ...IMAGE, KEYVAL_WITNESS: '1' });
   for (const { problems, options } of [byFlag, byVariable]) {
@@ -20,12 +20,12 @@ test('a witness ignores the store variables, and other nodes use them', async (t
   t.like((await configure(PAIR, IMAGE)).options, { store: IMAGE.KEYVAL_STORE, storeMode: 'through' });
 });
 
-test('--witness with an explicit --store is a usage error, even if the store variables are set', async (t) => {
+test('--witness (a node that only votes) cannot be combined with an explicit --store', async (t) => {
   const { problems } = await configure({ ...PAIR, witness: true, store: 'sqlite:keys.sqlite' }, IMAGE);
   t.regex(problems.join('\n'), /^--witness cannot be combined with --store/);
 });
 
-test('a node that listens on 0.0.0.0 advertises 127.0.0.1 but names its state directory after 0.0.0.0', async (t) => {
+test('a node that listens on 0.0.0.0 advertises 127.0.0.1 by default', async (t) => {
   const { found } = await configure({ listen: '0.0.0.0', insecure: true });
   const value = (name: string): unknown => found.find(({ option }) => option.name === name)?.value;
   t.is(value('advertise'), '127.0.0.1:6234');

@@ -131,7 +131,7 @@ function same(value: Setting): readonly [Setting, Setting] {
 }
 
 for (const { name, environment: variable, defaultValue } of nodeOptionTable) {
-  test(`--${name}: the flag overrides the variable, which overrides the file, which overrides the default`, async (t) => {
+  test(`--${name} is taken from the flag, else the environment, else the configuration file, else the default`, async (t) => {
     const [[flag, ofFlag], [text, ofText], [member, ofMember]] = samples[name] as [
       readonly [unknown, Setting],
       readonly [string, Setting],
@@ -148,7 +148,7 @@ for (const { name, environment: variable, defaultValue } of nodeOptionTable) {
   });
 }
 
-test('values from flags, variables and the file are passed to startNode under their NodeOptions names', async (t) => {
+test('startNode receives the options from flags, environment variables and the configuration file', async (t) => {
   const config = configFile(
     t,
     {
@@ -189,7 +189,7 @@ test('KEYVAL_CONFIG selects the configuration file, and --config overrides it', 
   t.deepEqual(of(await configured({ config: second }, { KEYVAL_CONFIG: first }), 'cluster'), ['second', 'file']);
 });
 
-test('a path in the file is relative to the folder of the file', async (t) => {
+test('a path in the configuration file is relative to the folder of that file', async (t) => {
   const config = configFile(t, { 'secret-file': './keys/../secret' }, { secret: 's' });
   const configuration = await configured({ config });
   t.deepEqual(configuration.problems, []);
@@ -325,7 +325,7 @@ for (const [content, problem] of mistakes) {
   });
 }
 
-test('the error for an unknown option that resembles no valid one lists the valid options', async (t) => {
+test('an unknown option with no similar name causes an error that lists all valid options', async (t) => {
   for (const name of ['toString', '__proto__', 'constructor', 'xyz']) {
     const [problem = '', ...more] = await problemsOf(t, `{"${name}": 1}`);
     t.deepEqual(more, []);
@@ -340,14 +340,14 @@ test('a configuration file may contain a byte order mark, blank lines, $schema a
   t.deepEqual(await problemsOf(t, '\ufeff\r\n{"$schema": "x", "$from": {}, "listen": null}\n\n'), []);
 });
 
-test('the error for a missing or unreadable configuration file names the flag or variable that selected it', async (t) => {
+test('the error for an unreadable configuration file says which flag or variable pointed to it', async (t) => {
   const { problems } = await configured({ config: '/does/not/exist' });
   t.deepEqual(problems, ['--config: /does/not/exist does not exist']);
   const folder = await configured({}, { KEYVAL_CONFIG: '/' });
   t.regex(folder.problems.join(), /^KEYVAL_CONFIG: . is a folder, not a file/);
 });
 
-test('the error for an invalid variable names the variable and its allowed values', async (t) => {
+test('the error for an invalid environment variable names the variable and its allowed values', async (t) => {
   const { problems } = await configured(
     {},
     { KEYVAL_PORT_NUMBER: 'tcp://1', KEYVAL_INSECURE: 'maybe', KEYVAL_PEERS: 'a,', KEYVAL_LOG_LEVEL: 'loud' },
@@ -360,7 +360,7 @@ test('the error for an invalid variable names the variable and its allowed value
   ]);
 });
 
-test('all errors are reported: first those of flags, then of variables, then of the file in line order', async (t) => {
+test('configuration errors are listed in the order flags, environment variables, configuration file', async (t) => {
   const config = configFile(t, '{\n"port": -1,\n"prot": 1,\n"secret-file": "no",\n"replicas": 0}');
   const { problems } = await configured({ config, cluster: '' }, { KEYVAL_PARTITIONS: '3' });
   t.deepEqual(
@@ -369,7 +369,7 @@ test('all errors are reported: first those of flags, then of variables, then of 
   );
 });
 
-test('an invalid variable is reported even if a flag overrides it', async (t) => {
+test('an invalid environment variable is reported even if a flag overrides it', async (t) => {
   const { problems } = await configured({ port: '1' }, { KEYVAL_PORT_NUMBER: 'x' });
   t.deepEqual(problems, ["KEYVAL_PORT_NUMBER must be an integer from 0 to 65535, got 'x'"]);
 });

@@ -43,7 +43,7 @@ async function nodeWithFiles(t: ExecutionContext, files: number) {
 }
 
 onLinux(
-  'with ulimit -n 256, idle unauthenticated connections of any protocol do not lock out a new client',
+  'idle unauthenticated connections do not lock out a new client when the node is limited to 256 open files',
   async (t) => {
     const { address } = await nodeWithFiles(t, 256);
     for (const firstByte of ['', 'G', '\xd6']) {
@@ -58,7 +58,7 @@ onLinux(
 );
 
 onLinux(
-  'with ulimit -n 64, a node warns, rejects the excess of 100 clients and accepts new ones once they leave',
+  'a node limited to 64 open files rejects excess clients, and accepts new ones after others disconnect',
   async (t) => {
     const { node, address, seen, until } = await nodeWithFiles(t, 64);
     const warning = seen.find(({ level }) => level === 'warn');

@@ -17,7 +17,7 @@ test('exactArguments restores invalid UTF-8 bytes and preserves a genuine U+FFFD
   t.deepEqual(exactArguments(['m\ufffd', '', '\ufffd'], {}, read), ['m\udcfc', '', '\ufffd']);
 });
 
-test('an argument with U+FFFD is rejected if its original bytes cannot be determined', (t) => {
+test('an argument that contains U+FFFD is rejected if its original bytes cannot be determined', (t) => {
   for (const originals of [[], latin1('another title')])
     t.regex(
       refusal(() => exactArguments(['get', '\ufffd'], {}, () => originals)),

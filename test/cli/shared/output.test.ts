@@ -17,7 +17,7 @@ for (const [shown, from] of [
   });
 }
 
-test('bytesField emits UTF-8 as a string, and other bytes as base64 in a *Base64 field', (t) => {
+test('bytesField outputs valid UTF-8 as a string and other bytes as base64', (t) => {
   t.deepEqual(bytesField('value', Buffer.from('grüße')), { value: 'grüße' });
   t.deepEqual(bytesField('value', bytes()), { value: '' });
   t.deepEqual(bytesField('value', bytes(0xff, 0)), { valueBase64: '/wA=' });

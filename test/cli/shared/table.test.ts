@@ -38,7 +38,7 @@ test('fittedTable drops columns until the table fits the terminal, and lists the
   );
 });
 
-test('a split table repeats the first column, and puts long names on their own lines', (t) => {
+test('splitTable splits a table that is too wide, and repeats the first column in each part', (t) => {
   const rows = (name: string): string[][] => [
     ['NODE', 'KEYS', 'AGE', 'STATE'],
     [name, '7', '14s', 'up'],

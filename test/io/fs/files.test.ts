@@ -44,7 +44,7 @@ test('a secret file that is missing or is a directory causes a usage error', asy
   });
 });
 
-test('a configuration file yields the same text in UTF-8 and UTF-16 and with any line ending, and Latin-1 is rejected', async (t) => {
+test('a configuration file is read correctly in UTF-8 or UTF-16, but rejected in Latin-1', async (t) => {
   const text = '{\n  "cluster": "grün"\n}\n';
   const windows = `\ufeff${text.replaceAll('\n', '\r\n')}`;
   for (const content of [

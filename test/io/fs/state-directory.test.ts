@@ -36,7 +36,7 @@ function written(disk: StateDirectory, ...steps: readonly DiskStep[]): Promise<E
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-test('the state directory applies write steps in order and leaves no temporary files', async (t) => {
+test('the state directory performs file operations in order and leaves no temporary files', async (t) => {
   const path = join(folder(t), 'deep', 'data');
   const disk = StateDirectory.open(path);
   t.is(disk.read('a'), null);
@@ -110,7 +110,7 @@ async function holderOf(t: ExecutionContext, path: string): Promise<{ pid: numbe
   };
 }
 
-test("a locked directory is rejected with the holder's PID, and can be opened after the holder is killed", async (t) => {
+test('a state directory cannot be opened until the process that has locked it exits', async (t) => {
   const path = folder(t);
   const { pid, kill } = await holderOf(t, path);
   t.throws(() => StateDirectory.open(path), {
@@ -124,7 +124,7 @@ test("a locked directory is rejected with the holder's PID, and can be opened af
   await disk.close();
 });
 
-test("a directory that is locked from another container is rejected, although the holder's process is not visible", async (t) => {
+test('a state directory cannot be opened while a process in another container has locked it', async (t) => {
   const path = folder(t);
   const { kill } = await holderOf(t, path);
   const cases: readonly [string, RegExp][] = [
@@ -142,7 +142,7 @@ test("a directory that is locked from another container is rejected, although th
   await StateDirectory.open(path).close();
 });
 
-test('a directory that is locked by another thread of this process is rejected', async (t) => {
+test('a state directory cannot be opened while another thread of this process has locked it', async (t) => {
   const path = folder(t);
   const disk = StateDirectory.open(path);
   const code = `
@@ -228,14 +228,14 @@ test('a process cannot open the same state directory twice', async (t) => {
   await StateDirectory.open(path).close();
 });
 
-test('a lock file whose PID was reused by another process is taken over', async (t) => {
+test('a stale lock file is replaced if its PID now belongs to an unrelated process', async (t) => {
   if (process.platform !== 'linux') return t.pass('only Linux tells when a process began');
   const path = folder(t);
   writeFileSync(join(path, 'lock'), `${process.ppid} 1\n`);
   await t.notThrowsAsync(StateDirectory.open(path).close());
 });
 
-test("a lock file that is empty, malformed or has this process's PID from an earlier run is taken over", async (t) => {
+test('a lock file is replaced if it is empty, malformed or left by an earlier process with the same PID', async (t) => {
   for (const text of ['', 'what', `${process.pid} 1\n`]) {
     const path = folder(t);
     writeFileSync(join(path, 'lock'), text);

@@ -61,7 +61,7 @@ function watchedNumber(
   return { path, watched };
 }
 
-test('an invalid file is parsed once until it changes', async (t) => {
+test('an invalid watched file is not parsed again until it changes', async (t) => {
   const parsed: string[] = [];
   const { path, watched } = watchedNumber(t, {
     parse: ([text = '']) => {
@@ -77,22 +77,25 @@ test('an invalid file is parsed once until it changes', async (t) => {
   t.is(watched.current, 2n);
 });
 
-test.serial('a rejected file is parsed again when the clock passes a time at which it may become valid', async (t) => {
-  const { now } = Date;
-  t.teardown(() => Object.assign(Date, { now }));
-  const parsedAt: number[] = [];
-  const { path, watched } = watchedNumber(t, {
-    parseAsync: () => {
-      parsedAt.push(Date.now());
-      return Date.now() >= 100 && Date.now() < 200 ? Promise.resolve(2n) : Promise.reject(new Error('not valid now'));
-    },
-    retryTimes: () => [100, 200],
-  });
-  writeFileSync(path, '2');
-  for (const ms of [10, 99, 250, 300, 199]) {
-    Date.now = (): number => ms;
-    await watched.poll();
-  }
-  t.deepEqual(parsedAt, [10, 250, 199]);
-  t.is(watched.current, 2n);
-});
+test.serial(
+  'a watched file that was rejected because of its dates is parsed again when the clock reaches a valid time',
+  async (t) => {
+    const { now } = Date;
+    t.teardown(() => Object.assign(Date, { now }));
+    const parsedAt: number[] = [];
+    const { path, watched } = watchedNumber(t, {
+      parseAsync: () => {
+        parsedAt.push(Date.now());
+        return Date.now() >= 100 && Date.now() < 200 ? Promise.resolve(2n) : Promise.reject(new Error('not valid now'));
+      },
+      retryTimes: () => [100, 200],
+    });
+    writeFileSync(path, '2');
+    for (const ms of [10, 99, 250, 300, 199]) {
+      Date.now = (): number => ms;
+      await watched.poll();
+    }
+    t.deepEqual(parsedAt, [10, 250, 199]);
+    t.is(watched.current, 2n);
+  },
+);

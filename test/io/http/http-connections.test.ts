@@ -15,7 +15,7 @@ function secondsAllowed(phase: 'body' | 'answer', bytesMoved: number): number {
   return Math.floor(sweeps / 4);
 }
 
-test('a large response gets a longer timeout, up to a limit, but a large request body does not', (t) => {
+test('the HTTP timeout grows with the size of the response, but not with the size of the request body', (t) => {
   t.deepEqual(
     [0, 160_000, 2 ** 26].map((bytes) => secondsAllowed('answer', bytes)),
     [30, 40, 150],

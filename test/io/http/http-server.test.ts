@@ -136,7 +136,7 @@ test('one user cannot use up the memory for large request bodies and lock out an
   t.regex(await send(put(100_000, 100_000, 2)).closed, / 200 /);
 });
 
-test('a single body can grow to the entire budget for large bodies', async (t) => {
+test('a single request body can use all the memory that is reserved for large bodies', async (t) => {
   const { send } = await echo(t, { bodyBytesMax: 2_000_000 });
   t.regex((await send(put(2_000_000, 2_000_000, 1)).closed).slice(0, 20), / 200 /);
 });

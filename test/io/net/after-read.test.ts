@@ -7,7 +7,7 @@ function deliver(received: () => void): void {
   deliverChunk({ received, drained: () => undefined, ended: () => undefined }, new Uint8Array(1));
 }
 
-test('the first afterRead callback runs right after the read handler, and later ones in the next tick', async (t) => {
+test("only the first afterRead() callback runs directly after the socket's read handler, and the rest are deferred", async (t) => {
   const events: string[] = [];
   deliver(() => {
     afterRead(() => {
@@ -23,7 +23,7 @@ test('the first afterRead callback runs right after the read handler, and later 
   t.deepEqual(events, ['handled', 'first', 'second', 'nested', 'outside']);
 });
 
-test('if a read handler throws, its afterRead callback is deferred to the next tick', async (t) => {
+test("an afterRead() callback still runs later if the socket's read handler throws", async (t) => {
   let runs = 0;
   const failing = (): void => {
     afterRead(() => (runs += 1));

@@ -42,7 +42,7 @@ test('without configured DNS servers, lookups use the system resolver, including
   t.true(found.length > 0 && found.every((address) => address === '127.0.0.1' || address === '::1'));
 });
 
-test('SRV targets are resolved at the given server, and unknown targets are left to the system', async (t) => {
+test('the host names in SRV records are resolved by the configured DNS server, or else by the system', async (t) => {
   const server = await DnsServer.start(t, {
     'keyval.service.consul': { SRV: ['one.node.dc1.consul:7000', 'db2.example:7001'] },
     'one.node.dc1.consul': { A: ['10.0.0.1'], AAAA: ['fd00:0:0:0:0:0:0:1'] },

@@ -46,7 +46,7 @@ async function port(t: ExecutionContext, trusted: { ca?: string } = { ca }): Pro
   return { address: acceptor.address, open, facts };
 }
 
-test('HTTP on the shared port receives the intact request, and only verified certificate names', async (t) => {
+test('an HTTP or HTTPS request arrives intact on the port that also serves the binary protocol', async (t) => {
   using foreign = new Certificates();
   const { address, open, facts } = await port(t);
   const body = Array.from({ length: 50_000 }, (_, index) => index).join();
@@ -82,7 +82,7 @@ test("a connection exposes the name in the client's certificate only if the serv
   }
 });
 
-test('a corrupt TLS record ends the channel', async (t) => {
+test('a corrupt TLS record closes the connection', async (t) => {
   const { address, open } = await port(t);
   const below = connect(address).on('error', () => undefined);
   const secured = connectTls({ socket: below, host: address.host, ca }).on('error', () => undefined);
@@ -93,7 +93,7 @@ test('a corrupt TLS record ends the channel', async (t) => {
   await until(() => open.size === 0);
 });
 
-test('a TLS channel can be destroyed while its peer is not reading', async (t) => {
+test('a TLS connection can be destroyed while its peer is not reading', async (t) => {
   const { address, open } = await port(t);
   const secured = connectTls({ ...address, ca }).on('error', () => undefined);
   t.teardown(() => secured.destroy());

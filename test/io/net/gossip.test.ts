@@ -5,7 +5,7 @@ import { ownAddresses } from '../../../src/io/net/gossip-addresses.ts';
 import { systemCipher } from '../../../src/io/net/gossip-cipher.ts';
 import { openGossipSocket } from '../../../src/io/net/gossip-socket.ts';
 
-test('a datagram sent just before the close arrives, and no send throws', async (t) => {
+test('a UDP datagram still arrives if its socket is closed right after sending', async (t) => {
   const here = { host: '127.0.0.1', port: 0 };
   const { promise, resolve } = Promise.withResolvers();
   const receiver = await openGossipSocket(here, (...heard) => resolve(heard));
@@ -19,7 +19,7 @@ test('a datagram sent just before the close arrives, and no send throws', async 
   t.deepEqual(await promise, [Uint8Array.of(1), formatAddress(sender.address)]);
 });
 
-test('the gossip cipher rejects a message that is corrupt or has a different key or counter', (t) => {
+test('the gossip cipher rejects a message that is corrupt or was encrypted with another key or nonce', (t) => {
   const key = new Uint8Array(32).fill(1);
   const counter = 2 ** 40 + 1;
   const sealed = systemCipher.seal(key, counter, Uint8Array.of(1, 2, 3));
@@ -32,7 +32,7 @@ test('the gossip cipher rejects a message that is corrupt or has a different key
   }
 });
 
-test('a member on a wildcard address advertises its addresses in the order IPv4, IPv6, bridge, loopback', (t) => {
+test('a gossip member that listens on a wildcard address advertises external addresses before loopback', (t) => {
   const interfaces = {
     lo: [{ address: '::1', internal: true }],
     docker0: [{ address: '172.17.0.1', internal: false }],

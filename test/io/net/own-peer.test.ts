@@ -66,7 +66,7 @@ test('if several peer names refer to this machine, the error suggests --advertis
   });
 });
 
-test("the search for a node's own entry in --peers leaves complete or invalid options unchanged", async (t) => {
+test('withOwnPeer leaves the options unchanged if they already identify this node or are invalid', async (t) => {
   const silent: Machine = { ...machine('db2', '10.0.0.2'), addressesOf: () => Promise.reject(new Error('asked')) };
   for (const options of [
     {},

@@ -29,7 +29,7 @@ test('a chunked send fails at the first chunk that is written to a destroyed soc
   t.false(await queue.sendPieces([new Uint8Array(16)]));
 });
 
-test('a large value is sent over several event-loop turns, even if the receiver is fast', async (t) => {
+test('a large value is sent over several event-loop iterations, even if the receiver is fast', async (t) => {
   const { queue, taken } = joined();
   const sent = sendFragments(queue, 1, new Uint8Array(4 * BURST_BYTES_MAX));
   await nextTurn();

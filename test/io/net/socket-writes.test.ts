@@ -49,7 +49,7 @@ test("bytes arrive in order when the kernel's buffer fills up", async (t) => {
   t.true(Buffer.concat(received).equals(Buffer.concat(sent)));
 });
 
-test('a write to a reset connection ends the channel with an error', async (t) => {
+test('a write after a TCP reset closes the connection with an error', async (t) => {
   const { channel, far, ended } = await connectedPair(t);
   far.resetAndDestroy();
   while (channel.write(new Uint8Array(1))) await nextTurn();

@@ -42,7 +42,7 @@ for (const [kind, reader] of [
   ['a socket', []],
   ['a pipe', ['sh', '-c', '"$@" | (read -r go <&3; cat)', 'sh']],
 ] as const) {
-  test(`if standard output is ${kind} that is not read, the process continues and later logs the number of dropped lines`, async (t) => {
+  test(`a process whose stdout is ${kind} that nobody reads drops log lines instead of blocking`, async (t) => {
     const [file, ...args] = [...reader, process.execPath, ...argsFor(LINES)] as [string, ...string[]];
     const child = spawn(file, args, { stdio: ['pipe', 'pipe', 'pipe', reader.length > 0 ? 'pipe' : 'ignore'] });
     const { stdin, stdout, stderr } = child;

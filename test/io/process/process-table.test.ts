@@ -23,13 +23,10 @@ for (const [source, list, check] of [
   });
 }
 
-needs('linux')(
-  'findProcess reads the parent and ignored signals of a process whose name has spaces and parentheses',
-  async (t) => {
-    const script = "printf 'a) b (c' >/proc/$$/comm; trap '' INT; echo ready; read line";
-    const child = spawn('sh', ['-c', script]);
-    t.teardown(() => child.kill('SIGKILL'));
-    await once(child.stdout, 'data');
-    t.like(findProcess(child.pid as number), { parent: process.pid, ignoredSignals: 0b10 });
-  },
-);
+needs('linux')('findProcess parses the /proc entry of a process whose name has spaces and parentheses', async (t) => {
+  const script = "printf 'a) b (c' >/proc/$$/comm; trap '' INT; echo ready; read line";
+  const child = spawn('sh', ['-c', script]);
+  t.teardown(() => child.kill('SIGKILL'));
+  await once(child.stdout, 'data');
+  t.like(findProcess(child.pid as number), { parent: process.pid, ignoredSignals: 0b10 });
+});

@@ -40,10 +40,13 @@ test("on a small machine, V8's thread pool defaults to the number of cores minus
   t.deepEqual(threadPoolFlags('--no-warnings --v8_pool_size=8', 2), []);
 });
 
-onLinux("the restart that tunes malloc is skipped if it would lose a file descriptor or a user's setting", (t) => {
-  t.is(run([], { MALLOC_MMAP_THRESHOLD_: '1' }).threshold, '1');
-  t.is(run(['--secret-file', '/dev/fd/63']).threshold, null);
-  const fd = openSync(program, 'r');
-  t.is(run([], {}, ['ignore', 'pipe', 'pipe', fd]).threshold, null);
-  closeSync(fd);
-});
+onLinux(
+  "the process does not re-execute itself to tune malloc if that would lose a file descriptor or a user's setting",
+  (t) => {
+    t.is(run([], { MALLOC_MMAP_THRESHOLD_: '1' }).threshold, '1');
+    t.is(run(['--secret-file', '/dev/fd/63']).threshold, null);
+    const fd = openSync(program, 'r');
+    t.is(run([], {}, ['ignore', 'pipe', 'pipe', fd]).threshold, null);
+    closeSync(fd);
+  },
+);

@@ -11,7 +11,7 @@ function folderOf(t: ExecutionContext): string {
   return path;
 }
 
-test('rescue files are written in chunks, read in ranges, listed by their suffix and removed', async (t) => {
+test('the files that save writes during a database outage can be written, read, listed and removed', async (t) => {
   const folder = new DiskRescueFolder(folderOf(t));
   await folder.write('a.rescue', [Uint8Array.of(1, 2), Uint8Array.of(3)]);
   await folder.write('a.backup', [Uint8Array.of(4)]);

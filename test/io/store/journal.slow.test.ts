@@ -94,7 +94,7 @@ test('S34: reads return writes that are still in the journal and not yet in the 
   t.is(statSync(`${site.path}.journal`).mode & 0o777, 0o600);
 });
 
-test("S34: a store's format version is 2 while it has a journal file, and 1 otherwise", async (t) => {
+test('S34: a SQLite store has format version 2 while it has a journal file, and version 1 otherwise', async (t) => {
   const { site, store } = await withRecords(t);
   t.is(await formatOf(site), '2');
   await store.write(batchOf(step(3, [A], { keys: 3 })));
@@ -106,7 +106,7 @@ test("S34: a store's format version is 2 while it has a journal file, and 1 othe
   t.deepEqual(await keysInTables(site), ['a', 'c']);
 });
 
-test("S34: after a crash, the journal's writes are readable and reach the tables with the next write", async (t) => {
+test('S34: writes that are only in the journal file are readable after a crash', async (t) => {
   const image = crashImage(t, (await withRecords(t)).site);
   const store = await opened(t, image);
   await holds(t, store, [B, C]);
@@ -115,7 +115,7 @@ test("S34: after a crash, the journal's writes are readable and reach the tables
   t.deepEqual(await keysInTables(image), ['a', 'b', 'c']);
 });
 
-test('S1: a torn last record of the journal is ignored entirely', async (t) => {
+test('S1: a partially written last record of the journal is ignored entirely', async (t) => {
   const { site } = await withRecords(t);
   const end = readFileSync(`${site.path}.journal`).indexOf('three') + 5;
   for (const lost of [1, 40, 100]) {
@@ -159,7 +159,7 @@ test('S24: a store is reported as damaged if its journal is missing, corrupt or 
   }
 });
 
-test("S6: the journal skips a write that does not continue from the partition's stored revision", async (t) => {
+test('S6: the journal skips a write that does not directly follow the last stored revision of its partition', async (t) => {
   const { store } = await withRecords(t);
   t.deepEqual((await store.write(journaled(step(2, [A])))).leftOut, [0]);
   await holds(t, store, [B, C]);
@@ -216,7 +216,7 @@ test('S34: a crash while the journal is being merged into the tables loses no wr
   t.regex(String((await copyIn(restarted)).damage), /journal, which holds the latest writes, is damaged/);
 });
 
-test('S1: the store agrees with a Map after enough random writes to wrap around the journal', async (t) => {
+test('S1: the store agrees with a Map after enough random writes to reuse the space in its journal file', async (t) => {
   t.timeout(120_000);
   const random = new Prng(1);
   const site = sqliteSiteOf(t);
@@ -255,26 +255,23 @@ test('S1: the store agrees with a Map after enough random writes to wrap around 
   );
 });
 
-test.serial(
-  'S22: after a failed journal write, the store moves that write to the tables before reporting it',
-  async (t) => {
-    const { site, store } = await withRecords(t);
-    const { write } = fs;
-    const restore = (): void => {
-      fs.write = write;
-      syncBuiltinESMExports();
-    };
-    t.teardown(restore);
-    fs.write = ((...[descriptor, bytes, offset, length, position, done]: WriteArguments) => {
-      restore();
-      write(descriptor, bytes, offset, length, position, () => done(new Error('EIO: i/o error, write')));
-    }) as typeof write;
+test.serial('S22: a write goes directly to the SQLite tables if appending it to the journal fails', async (t) => {
+  const { site, store } = await withRecords(t);
+  const { write } = fs;
+  const restore = (): void => {
+    fs.write = write;
     syncBuiltinESMExports();
-    await fails(t, store.write(journaled(step(3, [A], { keys: 3 }))), 'transient', /EIO/);
-    t.deepEqual(await marksOf(store), [4]);
-    t.deepEqual(await keysInTables(site), ['a', 'b', 'c']);
-  },
-);
+  };
+  t.teardown(restore);
+  fs.write = ((...[descriptor, bytes, offset, length, position, done]: WriteArguments) => {
+    restore();
+    write(descriptor, bytes, offset, length, position, () => done(new Error('EIO: i/o error, write')));
+  }) as typeof write;
+  syncBuiltinESMExports();
+  await fails(t, store.write(journaled(step(3, [A], { keys: 3 }))), 'transient', /EIO/);
+  t.deepEqual(await marksOf(store), [4]);
+  t.deepEqual(await keysInTables(site), ['a', 'b', 'c']);
+});
 
 test('S8: the store reports damage if its journal file is deleted, even if the journal was empty', async (t) => {
   const { site, store } = await withRecords(t);
@@ -283,7 +280,7 @@ test('S8: the store reports damage if its journal file is deleted, even if the j
   await fails(t, store.claim([]), 'damaged', /journal was removed/);
 });
 
-test('S34: a journal whose database was moved away is renamed, not deleted', async (t) => {
+test('S34: a journal file is renamed, not deleted, if its SQLite database has disappeared', async (t) => {
   const journal = readFileSync(`${(await withRecords(t)).site.path}.journal`);
   const site = sqliteSiteOf(t);
   writeFileSync(`${site.path}.journal`, journal);
@@ -295,7 +292,7 @@ test('S34: a journal whose database was moved away is renamed, not deleted', asy
   );
 });
 
-test('S34: a live copy of the database is usable without its journal after the documented SQL steps', async (t) => {
+test("S34: a VACUUM INTO copy of a running node's database is usable after the documented SQL statements", async (t) => {
   const { site } = await withRecords(t);
   const copy = sqliteSiteOf(t);
   await site.sql(`VACUUM INTO '${copy.path}'`);

@@ -75,7 +75,7 @@ test('startNode rejects a SQLite path that is a folder or whose folder does not 
   await t.throwsAsync(start(data), { code: 'KV_USAGE', message: /is a folder, not a file/ });
 });
 
-test('S21: the progress file returns the bytes that were last written to it after it is reopened', async (t) => {
+test('S21: DiskProgressFile returns the last written bytes after it is reopened', async (t) => {
   const directory = StateDirectory.open(folderOf(t));
   t.teardown(() => directory.close());
   const file = new DiskProgressFile(directory.path);

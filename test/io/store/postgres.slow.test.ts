@@ -75,7 +75,7 @@ test('S9: if nodes of two clusters create the tables concurrently, exactly one c
   t.regex((await all).join(), /^(open,open,unfit,unfit|unfit,unfit,open,open)$/);
 });
 
-test('S6: a partition can be written only by the node that claimed it first in the newest epoch', async (t) => {
+test('S6: only the node that most recently became primary of a partition can write its rows', async (t) => {
   const site = await siteOf(t);
   const one = await opened(t, site);
   const two = await opened(t, site, { incarnation: 'two' });
@@ -140,7 +140,7 @@ test('S13: if PostgreSQL rejects some rows of a batch, they are reported and the
   await holds(t, store, [C, ...good]);
 });
 
-test('S13: a rejected row in a small batch does not prevent its other writes and removals', async (t) => {
+test('S13: if PostgreSQL rejects one row of a small batch, the other writes and deletes still succeed', async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, site);
   await store.write(batchOf(step(0, [A, B])));
@@ -150,7 +150,7 @@ test('S13: a rejected row in a small batch does not prevent its other writes and
   await holds(t, store, [C]);
 });
 
-test('S13: a full disk fails the batch instead of rejecting a row, and a read-only database can be read', async (t) => {
+test('S13: a full disk fails the entire batch instead of being blamed on one row', async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, site);
   await store.write(batchOf(step(0, [A])));
@@ -178,7 +178,7 @@ test('S9: a serving node increments its heartbeat row and deletes old rows', asy
   ]);
 });
 
-test('S23: the password may be in PGPASSWORD or a password file, and is not shown', async (t) => {
+test('S23: the password can come from PGPASSWORD or a password file, and is never printed', async (t) => {
   const site = await siteOf(t);
   const wrong = storeOf(t, { ...site, url: site.url.replace(server.password, 'hunter2') });
   await fails(t, wrong.open(USER), 'transient', /^(?!.*hunter2)password authentication failed/);
@@ -206,7 +206,7 @@ const tablesOf = (site: Site, schema: string): Promise<string[]> =>
   site.sql(`SELECT tablename FROM pg_tables WHERE schemaname = '${schema}'`);
 
 for (const grant of [null, 'SELECT'])
-  test(`S23: a role with ${grant ?? 'no'} access to another cluster's tables creates new ones in its own schema`, async (t) => {
+  test(`S23: a role with ${grant ?? 'no'} access to another cluster's tables creates separate tables in its own schema`, async (t) => {
     const site = await siteOf(t);
     const other = await opened(t, site, { cluster: 'bb' });
     await other.write(batchOf(step(0, [A])));
@@ -222,7 +222,7 @@ for (const grant of [null, 'SELECT'])
     await holds(t, other, [A]);
   });
 
-test('S23: a node uses existing tables in a later schema of search_path instead of creating new ones', async (t) => {
+test('S23: a node reuses its existing tables even if their schema is not first in search_path', async (t) => {
   const site = await siteOf(t);
   await (await opened(t, site)).write(batchOf(step(0, [A])));
   const later = await roleAfter(site, 'ALL');
@@ -254,7 +254,7 @@ for (const [lost, object] of [
     await holds(t, store, [A]);
   });
 
-test('S23: a node creates its own tables if those in a later schema belong to another cluster', async (t) => {
+test('S23: a node creates its own tables if the tables found through search_path belong to another cluster', async (t) => {
   const site = await siteOf(t);
   await opened(t, site, { cluster: 'bb' });
   const own = await roleAfter(site, 'SELECT');
@@ -265,7 +265,7 @@ test('S23: a node creates its own tables if those in a later schema belong to an
   t.is((await tablesOf(site, own.role)).length, 5);
 });
 
-test('S23: a backup needs only SELECT to read tables in a later schema of search_path', async (t) => {
+test("S23: a backup needs only the SELECT privilege, even if the tables' schema is not first in search_path", async (t) => {
   const site = await siteOf(t);
   await opened(t, site);
   const warnings: string[] = [];
@@ -302,7 +302,7 @@ test('S7: calls to a database that hangs time out, and close() still returns', a
   await Promise.all([fails(t, marksOf(patient), 'transient', /closed/), patient.close()]);
 });
 
-test("a call fails if the store's worker thread is silent for longer than its limit", async (t) => {
+test("a database call fails if the store's worker thread does not reply in time", async (t) => {
   const site = await siteOf(t);
   await holding(t, site, 'CREATE TABLE keyval_store ()');
   await fails(t, opened(t, site, { limits: { silenceMs: 1 } }), 'transient', /worker thread was blocked/);

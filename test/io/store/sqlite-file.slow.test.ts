@@ -40,7 +40,7 @@ test('the WAL of a running node is read through a read-only mount', async (t) =>
   t.regex(await backUpReadOnly(t, (await storeWithKeys(t)).folder), /\b2 keys/);
 });
 
-test('a WAL that SQLite cannot read fails the backup instead of being left out', async (t) => {
+test('a backup fails if SQLite cannot read the WAL file', async (t) => {
   const { path } = await storeWithKeys(t);
   const copy = folderOf(t);
   for (const suffix of ['', '-wal']) copyFileSync(path + suffix, join(copy, `keys.db${suffix}`));

@@ -89,7 +89,7 @@ test("another program's database or a text file is rejected and left unchanged",
   t.deepEqual(contents(), before);
 });
 
-test('S24: a file with a corrupt page yields the rows before that page, and can be renamed and replaced', async (t) => {
+test('S24: the rows before a corrupt page of a SQLite file can still be read', async (t) => {
   const site = siteOf(t);
   const first = await opened(t, site);
   await first.write(batchOf(step(0, manyRows(400, 200))));
@@ -125,7 +125,7 @@ test('S24: one corrupt key in the SQLite file does not make other rows unreadabl
   }
 });
 
-test('S24: a write fails if the file was deleted while the node was running, and a new file can be created', async (t) => {
+test('S24: a write fails if the SQLite file was deleted while the node was running', async (t) => {
   const site = siteOf(t);
   const store = await opened(t, site);
   rmSync(site.path);

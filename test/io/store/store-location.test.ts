@@ -7,7 +7,7 @@ function problemOf(version: string, query: string): string | null {
   return findPgVersionProblem(version, resolveSettings(`postgres://app@127.0.0.1/keys?sslmode=require&${query}`, {}));
 }
 
-test('a version of pg is rejected only if it lacks a feature that the URL requires', (t) => {
+test('an old version of the pg package is rejected only if it lacks a feature that the URL requires', (t) => {
   for (const [query, tooOld, oldest] of [
     ['channel_binding=prefer', '8.6.0', '8.7.0'],
     ['channel_binding=require', '8.13.3', '8.14.0'],

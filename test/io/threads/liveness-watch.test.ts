@@ -15,7 +15,7 @@ function run(forMs: number, lastTickMs: (nowMs: number) => number): { reports: n
 
 const every = (periodMs: number) => (nowMs: number) => nowMs - (nowMs % periodMs);
 
-test('no stall is reported if the main thread ticks at least every 250 ms', (t) => {
+test('the main thread is not reported as blocked if it shows activity at least every 250 ms', (t) => {
   for (let periodMs = 50; periodMs <= 250; periodMs += 1) t.deepEqual(run(5000, every(periodMs)).reports, []);
 });
 
@@ -23,12 +23,12 @@ test('a healthy main thread is checked five times per second', (t) => {
   t.is(run(10_000, every(100)).checks, 50);
 });
 
-test('a stall is reported after 300 ms and then every 100 ms, until the main thread ticks again', (t) => {
+test('a blocked main thread is reported after 300 ms, and then every 100 ms until it resumes', (t) => {
   const { reports } = run(3000, (nowMs) => every(100)(nowMs > 1000 && nowMs < 2000 ? 1000 : nowMs));
   t.deepEqual(reports, [1300, 1400, 1500, 1600, 1700, 1800, 1900]);
 });
 
-test('after a pause of the whole process, a stall is reported only if a second check confirms it', (t) => {
+test('after the whole process was paused, the main thread is reported as blocked only if a second check confirms it', (t) => {
   const watch = new LivenessWatch();
   t.false(watch.check(50, 50));
   t.false(watch.check(5050, 5050));

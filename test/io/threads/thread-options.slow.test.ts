@@ -42,7 +42,7 @@ for (const [how, args, options] of [
   ['on its command line', ['--input-type=module'], ''],
   ['in NODE_OPTIONS', [], '--input-type=module'],
 ] as const) {
-  test(`the pool, liveness and renewal threads start in a process that has --input-type ${how}`, async (t) => {
+  test(`keyval's worker threads start in a process that has --input-type ${how}`, async (t) => {
     const child = spawn(process.execPath, [...args, '--eval', program], {
       stdio: ['ignore', 'pipe', 'inherit'],
       env: { ...process.env, NODE_OPTIONS: options },

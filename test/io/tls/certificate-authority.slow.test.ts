@@ -18,7 +18,7 @@ function openssl(...args: string[]): string {
   return execFileSync('openssl', args, { encoding: 'utf8', stdio: 'pipe' });
 }
 
-test('the authority signs node and client certificates, each for its own purpose', (t) => {
+test('the CA issues node certificates and client certificates, each valid only for its own purpose', (t) => {
   const authority = CertificateAuthority.create(folderFor(t));
   const [root, node, client] = [parse(authority), parse(authority.node(['a'], 1)), parse(authority.client('ann', 1))];
   for (const one of [root, node, client]) t.true(one.checkIssued(root) && one.verify(root.publicKey));
@@ -46,7 +46,7 @@ test('a certificate is valid for one hour plus the requested days, also beyond t
   }
 });
 
-test('an unusable authority is reported, and no file is written', (t) => {
+test('an unusable CA causes an error, and no certificate file is written', (t) => {
   const folder = folderFor(t);
   const authority = CertificateAuthority.create(folder);
   const rejects = (message: RegExp) => t.throws(() => authority.client('ann', 1), { code: 'KV_USAGE', message });
@@ -63,7 +63,7 @@ test('an unusable authority is reported, and no file is written', (t) => {
   t.deepEqual(readdirSync(folder).sort(), ['ca.key', 'ca.pem']);
 });
 
-needs('openssl')('openssl accepts the chain under its strict rules', (t) => {
+needs('openssl')("openssl's strict verification accepts the certificates that keyval's CA issues", (t) => {
   const authority = CertificateAuthority.create(folderFor(t));
   const verify = (purpose: string, { cert }: Issued): string =>
     openssl('verify', '-x509_strict', '-check_ss_sig', '-purpose', purpose, '-CAfile', authority.cert, cert);
@@ -73,7 +73,7 @@ needs('openssl')('openssl accepts the chain under its strict rules', (t) => {
 });
 
 for (const keyType of ['ec -pkeyopt ec_paramgen_curve:P-256', 'rsa:2048', 'ed25519', 'ed448']) {
-  needs('openssl')(`an authority that openssl created can issue certificates: ${keyType}`, (t) => {
+  needs('openssl')(`a CA that openssl created can issue certificates: ${keyType}`, (t) => {
     const folder = folderFor(t);
     const [cert, key] = [join(folder, 'ca.pem'), join(folder, 'ca.key')];
     openssl(

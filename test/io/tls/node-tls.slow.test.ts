@@ -38,34 +38,31 @@ async function encrypted(client: Client, peers: readonly string[]): Promise<unkn
   return all.filter(({ name }) => peers.includes(name.split(' ')[0] as string)).map(({ tls }) => tls);
 }
 
-test.serial(
-  'two rolling restarts migrate a cluster to TLS without losing writes, and encrypt all its links',
-  async (t) => {
-    t.timeout(180_000);
-    const peers = peersOn(26_770);
-    const start = (at: number, more: NodeOptions): Promise<RunningNode> =>
-      readyNode(t, { peers, listen: peers[at] as string, partitions: 4, data: join(own.folder, `${at}`), ...more });
-    const nodes = await Promise.all(peers.map((_, at) => start(at, {})));
-    let count = 0n;
-    for (const tls of ['allow', 'require'] as const) {
-      await using client = await connect(peers, { ...patient, tls: tls === 'require' && { caFile: authority.cert } });
-      for (const at of [1, 0, 2]) {
-        await nodes[at]?.close();
-        const node = await start(at, { ...options, tls, new: false });
-        nodes[at] = node;
-        await using inside = await node.client({ ...patient, name: 'inside' });
-        count += 2n;
-        await client.incr('count');
-        t.is(BigInt(await inside.incr('count')), count);
-      }
-      // Each node has a control, a bulk and a liveness connection from each other node.
-      await until(async () => (await encrypted(client, peers)).length === 18);
-      t.deepEqual(new Set(await encrypted(client, peers)), new Set([true]));
+test.serial('two rolling restarts migrate a cluster to TLS without losing writes', async (t) => {
+  t.timeout(180_000);
+  const peers = peersOn(26_770);
+  const start = (at: number, more: NodeOptions): Promise<RunningNode> =>
+    readyNode(t, { peers, listen: peers[at] as string, partitions: 4, data: join(own.folder, `${at}`), ...more });
+  const nodes = await Promise.all(peers.map((_, at) => start(at, {})));
+  let count = 0n;
+  for (const tls of ['allow', 'require'] as const) {
+    await using client = await connect(peers, { ...patient, tls: tls === 'require' && { caFile: authority.cert } });
+    for (const at of [1, 0, 2]) {
+      await nodes[at]?.close();
+      const node = await start(at, { ...options, tls, new: false });
+      nodes[at] = node;
+      await using inside = await node.client({ ...patient, name: 'inside' });
+      count += 2n;
+      await client.incr('count');
+      t.is(BigInt(await inside.incr('count')), count);
     }
-  },
-);
+    // Each node has a control, a bulk and a liveness connection from each other node.
+    await until(async () => (await encrypted(client, peers)).length === 18);
+    t.deepEqual(new Set(await encrypted(client, peers)), new Set([true]));
+  }
+});
 
-test('a peer without TLS is rejected with --tls require and causes a warning with --tls allow', async (t) => {
+test('a peer without TLS is rejected under `--tls require` and causes a warning under `--tls allow`', async (t) => {
   const peers = peersOn(26_771);
   await startedNode(t, { peers, listen: peers[2] });
   const start = (listen: string, tls: string): Run =>
@@ -133,7 +130,7 @@ test('a truncated or corrupt ClientHello closes the connection and is logged', a
   }
 });
 
-test('a node does not start with incomplete TLS options or with files that its clients would reject', async (t) => {
+test('a node does not start if its TLS options are incomplete or clients would reject its certificate', async (t) => {
   const peers = peersOn(26_770);
   const mistakes: readonly (readonly [NodeOptions, RegExp])[] = [
     [{ tls: 'require' }, /^--tls needs --tls-cert and --tls-key/],

@@ -36,7 +36,7 @@ async function echoing(t: ExecutionContext, server: TlsServer) {
   return { ...acceptor.address, ca: read(own.options.tlsCa) };
 }
 
-test('the server starts one handshake per event-loop turn and alternates between client hosts', async (t) => {
+test('the server starts one TLS handshake per event-loop iteration and alternates between client hosts', async (t) => {
   const server = new TlsServer(texts, true);
   const sockets = ['crowd', 'crowd', 'crowd', 'other'].map((host) => silentCaller(t, server, host));
   for (const begun of [[0], [0, 3], [0, 1, 3], [0, 1, 2, 3]]) {
@@ -48,7 +48,7 @@ test('the server starts one handshake per event-loop turn and alternates between
   }
 });
 
-test('handshakes above the limit evict the oldest pending handshake, but no established connection', async (t) => {
+test('when too many TLS handshakes are pending, the server closes the oldest pending one', async (t) => {
   const server = new TlsServer(texts, true);
   const finished = connect(await echoing(t, server));
   t.teardown(() => finished.destroy());

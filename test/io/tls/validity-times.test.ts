@@ -17,7 +17,7 @@ test('validityTimes returns the start and expiry of the certificate and its CA, 
   t.deepEqual(validityTimes([cert.slice(0, 100), 'key', ca]), []);
 });
 
-test('new certificates and their authority are valid on a clock that is an hour behind', (t) => {
+test('new certificates and their CA are valid on a machine whose clock is an hour behind', (t) => {
   const beforeMs = Date.now();
   using certificates = new Certificates();
   const { authority } = certificates;

@@ -2,13 +2,13 @@
 import test from 'ava';
 import { cellOf, growsTooFast } from '../../../tools/bench/growth/ratios.ts';
 
-test('the growth benchmark fails a case whose CPU time or memory grows more than 15-fold', (t) => {
+test('the scaling benchmark reports a failure if CPU time or memory grows more than 15-fold', (t) => {
   t.false(growsTooFast({ cpuMs: [2, 30], kibibytes: [100, 1500] }));
   t.true(growsTooFast({ cpuMs: [2, 31], kibibytes: [100, 1000] }));
   t.true(growsTooFast({ cpuMs: [2, 20], kibibytes: [100, 1600] }));
 });
 
-test('the growth benchmark ignores values below the noise floor, but not growth far above it', (t) => {
+test('the scaling benchmark ignores growth between values that are too small to measure reliably', (t) => {
   t.false(growsTooFast({ cpuMs: [0.001, 0.1], kibibytes: [1, 500] }));
   t.true(growsTooFast({ cpuMs: [1, 10], kibibytes: [-20, 5000] }));
   t.is(cellOf([-20, 640], 64), '<64 → 640 (10.0×)');

@@ -11,7 +11,7 @@ test("the echo server used as a baseline transfers as many bytes as keyval's req
   t.is(frameBytes('lock'), Math.round((2 * (12 + 37 + 16) + (12 + 8 + 15) + (12 + 9)) / 4));
 });
 
-test('benchmark loops lock distinct keys, except in the `lock-16-keys` case', (t) => {
+test('benchmark workers lock distinct keys, except in the `lock-16-keys` case', (t) => {
   const keysOf = (operation: 'lock' | 'lock-16-keys'): string[] =>
     [0, 1, 2].flatMap((loop) => lockKeys(operation, loop));
   t.is(new Set(keysOf('lock')).size, 3 * 64);
@@ -48,12 +48,12 @@ async function answered(repeated: ReturnType<KeySpace['repeated']>[number] | und
   return () => repeated?.check(answer);
 }
 
-test('the benchmark fails if two loops hold the same lock', async (t) => {
+test('the benchmark fails if two workers hold the same lock', async (t) => {
   const loops = new KeySpace(1).repeated(brokenStore(), caseOf('lock-one-key-64'), true);
   await t.throwsAsync(Promise.all(loops.map((loop) => loop.ask())), { message: /two loops held the lock lock0/ });
 });
 
-test("the benchmark report shows keyval's throughput relative to each alternative", (t) => {
+test("the benchmark report shows keyval's throughput relative to each system that it is compared with", (t) => {
   const slice = (perSecond: number, micros: number): Measurement => {
     return {
       perSecond,

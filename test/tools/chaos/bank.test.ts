@@ -48,13 +48,13 @@ function watchFailures(...updates: WatchUpdate<string>[]): string {
   });
 }
 
-test('the bank audit fails if a run has performed no checks', (t) => {
+test('the checker of the bank-transfer workload fails a run in which nothing was checked', (t) => {
   const { failures } = new Audit();
   t.is(failures.length, 10);
   for (const failure of failures) t.regex(failure, /^nothing was checked for /);
 });
 
-test('the bank audit rejects a backup with a wrong total balance or an ephemeral key', (t) => {
+test('the bank checker rejects a backup with a wrong total balance or an ephemeral key', (t) => {
   const check = (keys: Record<string, string>): string => failuresOf((audit) => audit.checkBackup('file', mapOf(keys)));
   const all = balancesOf(BANKS);
   t.is(check({ ...all, [FROM]: '900', [TO]: '1100' }), '');
@@ -64,7 +64,7 @@ test('the bank audit rejects a backup with a wrong total balance or an ephemeral
   t.regex(check({ ...all, [tellerOf(3)]: '' }), /contains the ephemeral key bank\/\{3\}\/teller/);
 });
 
-test('an acknowledged transfer counts exactly once, and one with an unknown outcome at most once', (t) => {
+test('the bank checker expects an acknowledged transfer exactly once, and one with an unknown outcome at most once', (t) => {
   const check = (...reads: number[]): string =>
     failuresOf((audit) => {
       const counter = new CounterAudit(audit, 'counter');
@@ -78,7 +78,7 @@ test('an acknowledged transfer counts exactly once, and one with an unknown outc
   t.is(check(2, 1), 'counter counts 1 transfers, expected 2 to 2');
 });
 
-test('the bank audit rejects a watch that repeats, skips or splits a transfer', (t) => {
+test('the bank checker rejects a watch that repeats a transfer, skips one or delivers only half of one', (t) => {
   const transfer = changes(2, { [FROM]: '900', [TO]: '1100', [COUNTER]: '1' });
   t.is(watchFailures(transfer, changes(3, { [COUNTER]: '2' })), '');
   t.regex(watchFailures(transfer, transfer), /went from revision 2 to 2/);
@@ -86,14 +86,14 @@ test('the bank audit rejects a watch that repeats, skips or splits a transfer', 
   t.regex(watchFailures(changes(2, { [FROM]: '900' }), changes(2, { [TO]: '1100' })), /has the balances 900,1000/);
 });
 
-test('the bank audit accepts a watch reset only if all keys are listed again and no data was lost', (t) => {
+test('the bank checker accepts a restarted watch only if it lists all keys again and reports no data loss', (t) => {
   const listing = [changes(9, { [COUNTER]: '7' }), changes(9, balancesOf([0])), SYNCED];
   t.is(watchFailures({ type: 'reset', reason: 'lagged', cursor: '' }, ...listing), '');
   t.regex(watchFailures({ type: 'reset', reason: 'lagged', cursor: '' }, SYNCED), /has the balances NaN/);
   t.regex(watchFailures({ type: 'reset', reason: 'data-loss', cursor: '' }, ...listing), /reported data loss/);
 });
 
-test('the bank audit records the resets of a watch, except the initial one', (t) => {
+test('the bank checker records each time that a watch has to start over', (t) => {
   const audit = new Audit();
   const watch = new WatchAudit(audit, 'watch', prefixOf(0));
   watch.onUpdate({ type: 'reset', reason: 'start', cursor: '' });

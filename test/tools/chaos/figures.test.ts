@@ -20,7 +20,7 @@ test('percentiles use the nearest rank and sort Infinity last', (t) => {
   t.true(Number.isNaN(percentile([], 50)));
 });
 
-test('the time to first success counts only requests that were sent after mark()', (t) => {
+test('the time to the first successful request ignores requests sent before the measurement started', (t) => {
   const sightings = Sightings.forPartitions(4);
   sightings.succeeded(2, 10, 20);
   sightings.mark(100);
@@ -36,7 +36,7 @@ test('the time to first success counts only requests that were sent after mark()
   t.is(sightings.firstSuccessNs(2), null);
 });
 
-test('the longest gap between successes is measured from mark() and includes an ongoing gap', (t) => {
+test('the longest gap between successful requests includes a gap that has not ended yet', (t) => {
   const sightings = Sightings.forPartitions(2);
   sightings.succeeded(1, 0, 10);
   sightings.mark(500);
@@ -50,7 +50,7 @@ test('the longest gap between successes is measured from mark() and includes an 
   t.deepEqual(sightings.longestGap(1, 2000), { ns: 1050, endNs: 1500 });
 });
 
-test('request counts recorded in one Sightings object are visible in another that shares its buffer', (t) => {
+test('request counts are shared between threads through a shared buffer', (t) => {
   const main = Sightings.forPartitions(8);
   const thread = new Sightings(main.buffer);
   t.is(thread.partitions, 8);
@@ -105,7 +105,7 @@ const good: FaultsReport = {
   complaints: [],
 };
 
-test('the chaos report groups faults by kind, and failovers by whether the commander was killed', (t) => {
+test('the chaos report groups faults by kind, and failovers by whether the Raft leader was killed', (t) => {
   const incidents: Incident[] = [
     { ...incident, kind: 'pause', primaryOf: 0 },
     { ...incident, failoversMs: [500, 700], longestGapMs: 10, unknown: 1 },
@@ -122,7 +122,7 @@ test('the chaos report groups faults by kind, and failovers by whether the comma
   t.is(row('a primary that is the commander')?.at(-1), 'never');
 });
 
-test('a chaos run fails on lost data, violations, node errors or too many unknown outcomes', (t) => {
+test('a chaos run fails on lost data, consistency violations, node errors or too many requests with unknown outcome', (t) => {
   t.deepEqual(faultsOutcome(good).failures, []);
   const failures = (change: Partial<FaultsReport>): number => faultsOutcome({ ...good, ...change }).failures.length;
   t.is(failures({ end: { ...end, unread: 1 } }), 1);
@@ -135,7 +135,7 @@ test('a chaos run fails on lost data, violations, node errors or too many unknow
   t.is(failures({ judgements: [{ history: 'h-1', verdict: 'violation', violations: ['register k: stale'] }] }), 1);
 });
 
-test('evenKeys spreads keys so that partition counts differ by at most one', (t) => {
+test('evenKeys spreads keys so that the key counts of any two partitions differ by at most one', (t) => {
   const chosen = evenKeys(1000, 200, 64);
   t.is(new Set(chosen).size, 200);
   t.true(Math.min(...chosen) >= 1000);

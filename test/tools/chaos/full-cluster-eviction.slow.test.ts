@@ -1,7 +1,7 @@
 import test from 'ava';
 import { overfillCache } from '../../../tools/chaos/full-cluster/eviction.ts';
 
-test('real nodes accept ten times their memory limit without a rejected write or a lost lock', async (t) => {
+test('nodes with eviction accept writes of ten times their memory limit without rejecting one or losing a lock', async (t) => {
   t.timeout(180_000);
   const rounds = await overfillCache({ maxMemory: 16 * 1024 * 1024, rounds: 10, port: 25_470 });
   t.is(rounds.length, 10);

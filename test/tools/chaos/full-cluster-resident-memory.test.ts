@@ -14,16 +14,16 @@ test('the resident memory check passes if usage levels off after a warm-up', (t)
   t.deepEqual(checkResidentMemory(MEASURED, LIMIT), { earlierBytes: 298 * MIB, lastBytes: 296 * MIB });
 });
 
-test('the resident memory check fails if a tenth of the written bytes leaks', (t) => {
+test('the resident memory check fails if the process leaks a tenth of the bytes written to it', (t) => {
   const leaking = MEASURED.map((bytes, round) => bytes + ((round + 1) * LIMIT) / 10);
   t.throws(() => checkResidentMemory(leaking, LIMIT), { message: /grew from 394 MiB to 440 MiB .* at most 431 MiB/ });
 });
 
-test('the resident memory check fails if usage levels off above the recommended size', (t) => {
+test('the resident memory check fails if usage levels off above the memory that the manual recommends', (t) => {
   const high = MEASURED.map((bytes) => bytes + 60 * MIB);
   t.throws(() => checkResidentMemory(high, LIMIT), { message: /reached 358 MiB, .* advises 304 MiB/ });
 });
 
-test('the resident memory check fails if the run has fewer than 15 rounds', (t) => {
+test('the resident memory check fails if it has fewer than 15 measurements', (t) => {
   t.throws(() => checkResidentMemory(MEASURED.slice(0, 14), LIMIT), { message: /at least 15 rounds, got 14/ });
 });

@@ -12,12 +12,12 @@ async function recover(t: ExecutionContext, options: Pick<RecoveryOptions, 'stor
   for (const { name, fullest } of steps.slice(0, -1)) t.true(fullest > 0.95, `${name}: ${fullest}`);
 }
 
-test.serial('a cluster at its memory limit with SQLite survives restarts, a replacement and a backup', (t) =>
+test.serial('a cluster with SQLite survives restarts, a node replacement and a backup while at its memory limit', (t) =>
   recover(t, { store: 'sqlite' }),
 );
 
 needs('postgres').serial(
-  'a cluster at its memory limit with PostgreSQL survives restarts, a replacement and a backup',
+  'a cluster with PostgreSQL survives restarts, a node replacement and a backup while at its memory limit',
   (t) => recover(t, { store: 'postgres' }),
 );
 

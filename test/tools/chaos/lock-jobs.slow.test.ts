@@ -41,18 +41,21 @@ for (const inTerminal of [false, true]) {
     ['SIGTERM', 143],
     [inTerminal ? 'Ctrl-C' : 'SIGINT', 130],
   ] as const) {
-    check(`after ${disturbance} the job cleans up before the next holder starts, ${where}`, async (t) => {
-      t.like(await trial(disturbance, inTerminal, cooperative), { overlapped: false, cleanedUp: true, exitCode });
-    });
+    check(
+      `after ${disturbance} a command under keyval lock cleans up before the next lock holder starts, ${where}`,
+      async (t) => {
+        t.like(await trial(disturbance, inTerminal, cooperative), { overlapped: false, cleanedUp: true, exitCode });
+      },
+    );
   }
 
-  check(`the whole job ends when the lock is lost, ${where}`, async (t) => {
+  check(`keyval lock ends its command and all child processes when the lock is lost, ${where}`, async (t) => {
     const { goneAfterMs, exitCode } = await trial('lost', inTerminal, all);
     t.true(Number.isFinite(goneAfterMs));
     t.is(exitCode, 6);
   });
 
-  check(`the whole job ends before the lease expires when keyval is killed, ${where}`, async (t) => {
+  check(`if keyval lock is killed, its command ends before the lease expires, ${where}`, async (t) => {
     t.like(await trial('SIGKILL', inTerminal, all, ['--lease', '6s']), { overlapped: false, exitCode: 137 });
   });
 }

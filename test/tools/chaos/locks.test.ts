@@ -82,7 +82,7 @@ function write(lives: Lives, journal: Journal, who: string, token: string, atMs:
   journal.answered(id, { ok });
 }
 
-test('the judge finds two simultaneous holders of a lock across the journals of two processes', (t) => {
+test('the checker finds two simultaneous holders of a lock in the logs of two client processes', (t) => {
   const lives = new Lives(t);
   const [one, other] = [lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '7', [0, 10]);
@@ -92,7 +92,7 @@ test('the judge finds two simultaneous holders of a lock across the journals of 
   t.is(violations[0]?.rule, 'two-holders');
 });
 
-test('the judge accepts a new grant after a release or after the lease has expired', (t) => {
+test('the checker accepts a new lock holder after a release or after the lease has expired', (t) => {
   const lives = new Lives(t);
   const [one, other] = [lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '7', [0, 10]);
@@ -102,7 +102,7 @@ test('the judge accepts a new grant after a release or after the lease has expir
   t.is(judgeHistory(lives.merged()).verdict, 'linearizable');
 });
 
-test('the judge reports a fencing token that decreases', (t) => {
+test('the checker reports a fencing token that decreases', (t) => {
   const lives = new Lives(t);
   const [one, other] = [lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '8', [0, 10], 50);
@@ -110,7 +110,7 @@ test('the judge reports a fencing token that decreases', (t) => {
   t.is(judgeHistory(lives.merged()).violations[0]?.rule, 'token-back');
 });
 
-test('merging journals skips a line that a kill truncated and retains the others', (t) => {
+test('merging client logs skips a line that was cut off when its process was killed', (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   journal.answered(journal.call('p1.1/1', 'acquire', LOCK, { s: 'p1.1/1', ttl: 0 }), { got: true, token: '7' });
@@ -127,7 +127,7 @@ test('merging journals skips a line that a kill truncated and retains the others
   );
 });
 
-test('the journal classifies errors as definite failures, unknown outcomes or bugs', (t) => {
+test('the client log classifies errors as definite failures, unknown outcomes or bugs', (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   const put = (): number => journal.call('p1.1/1', 'put', COUNT, { v: '1 a' });
@@ -146,7 +146,7 @@ test('the journal classifies errors as definite failures, unknown outcomes or bu
   );
 });
 
-test('the judge reports a write that was accepted with an outdated fencing token', (t) => {
+test('the checker reports a write that was accepted with an outdated fencing token', (t) => {
   const lives = new Lives(t);
   const [one, other] = [lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '7', [0, 10], 50);
@@ -162,7 +162,7 @@ test('the judge reports a write that was accepted with an outdated fencing token
   t.regex(found[0] ?? '', /p1\.1\/1\/woken's write \d+ under 7 was let through behind 8/);
 });
 
-test('a counter must include all acknowledged increments, plus at most those with unknown outcome', (t) => {
+test('the checker expects a counter to include every acknowledged increment and no rejected one', (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   for (const _ of [1, 2, 3]) journal.answered(journal.call('p1.1/1', 'put', COUNT, { v: '1 a' }), {});
@@ -175,7 +175,7 @@ test('a counter must include all acknowledged increments, plus at most those wit
   t.deepEqual([2, 3, 4, 5, null].map(found), [1, 0, 0, 1, 1]);
 });
 
-test('the final fencing token must be greater than all earlier tokens', (t) => {
+test('the checker requires the fencing token issued after a run to exceed all tokens issued during it', (t) => {
   const lives = new Lives(t);
   grant(lives, lives.begin(), 'p1.1/1', '7', [0, 10]);
   const grants = grantsIn(lives.operations);
@@ -185,7 +185,7 @@ test('the final fencing token must be greater than all earlier tokens', (t) => {
 
 const pause: Harmed = { kind: 'pause', name: 'p1.1', leaseMs: 1000, fromNs: 50 * MS, untilNs: 2550 * MS };
 
-test('lockFigures computes the wait, expiry and late write statistics of a lock history', (t) => {
+test('lockFigures computes statistics on waits, lease expiries and writes after expiry from a lock history', (t) => {
   const lives = new Lives(t);
   const [one, two, three] = [lives.begin(), lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '1', [0, 10]);
@@ -213,7 +213,7 @@ test('lockFigures computes the wait, expiry and late write statistics of a lock 
   t.is(others.afterWait, 2);
 });
 
-test('the history records injected client faults as notes, which the judge ignores', (t) => {
+test('an injected client pause is recorded in the history without affecting the linearizability check', (t) => {
   const lives = new Lives(t);
   grant(lives, lives.begin(), 'p1.1/1', '7', [0, 10]);
   const lines = lives.merged([pause]);
@@ -224,7 +224,7 @@ test('the history records injected client faults as notes, which the judge ignor
   );
 });
 
-test("a lock chaos run passes only if no check failed and a paused holder's late write was rejected", (t) => {
+test('a lock chaos run passes only if it saw the cluster reject a write from an expired lock holder', (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   grant(lives, journal, 'p1.1/1', '1', [0, 10]);

@@ -11,7 +11,7 @@ import { reservePort } from '../../../tools/reserve-port.ts';
 const SIZES = '--nodes 3 --lock-clients 3 --lock-loops 3 --seconds 5';
 const FAULTS = '--kills 1 --pauses 0 --partitions 0 --nuisances 0 --seed 13';
 
-test('semaphores, elections and other recipes stay correct under a node kill and client pauses', async (t) => {
+test('semaphores, elections and other coordination primitives stay correct under a node kill and client pauses', async (t) => {
   t.timeout(300_000, 'the scenario starts node and client processes');
   const folder = mkdtempSync(join(tmpdir(), 'keyval-chaos-test-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));

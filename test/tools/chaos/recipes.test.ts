@@ -52,7 +52,7 @@ function failuresOf(lines: readonly Line[], healedNs = 0): string[] {
   return judgeRecipes({ lines, healedNs, killedNs: new Map([['killed', 105]]), survivors: ['a'] }).failures;
 }
 
-test('the recipes judge passes a correct history and fails an empty one', (t) => {
+test('the checker for coordination primitives passes a correct history and fails an empty one', (t) => {
   t.deepEqual(failuresOf(CORRECT), []);
   t.is(failuresOf([]).filter((failure) => failure.startsWith('nothing was checked')).length, 8);
 });
@@ -87,29 +87,29 @@ const FAULTS: Record<string, [Line[], RegExp]> = {
 };
 
 for (const [fault, [lines, expected]] of Object.entries(FAULTS)) {
-  test(`the judge reports ${fault}`, (t) => {
+  test(`the checker reports ${fault}`, (t) => {
     t.regex(failuresOf([...CORRECT, ...lines])[0] ?? 'no failure', expected);
   });
 }
 
-test('the judge accepts a barrier with a later-killed participant, and a reported gap in messages', (t) => {
+test('the checker tolerates a killed barrier participant and a message gap that the subscriber was told about', (t) => {
   const barrier = [killedWaiter, ...wait('a', 101, 120, true), ...wait('b', 104, 120, true)];
   const messages = [message('published', 3), at(60, { t: 'gap', reason: 'lagged' }), message('received', 4)];
   t.deepEqual(failuresOf([...CORRECT, ...barrier, ...messages]), []);
 });
 
-test('the judge requires each surviving client to make progress after the last fault', (t) => {
+test('the checker requires each surviving client to make progress after the last fault', (t) => {
   const failures = failuresOf(CORRECT, 60);
   t.is(failures.length, 8);
   for (const failure of failures) t.regex(failure, /^a has not .* since the last fault$/);
 });
 
-test('the judge reports a leaked permit', (t) => {
+test('the checker reports a semaphore permit that was never released', (t) => {
   const lines = CORRECT.filter((line) => line.t !== 'drained' || line.name !== THREE);
   t.deepEqual(failuresOf(lines), [`a could not acquire all of ${THREE} at the end`]);
 });
 
-test('the incomplete last line of a killed process is skipped', (t) => {
+test('readJournals skips the incomplete last line in the log of a killed process', (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-chaos-test-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   writeFileSync(join(folder, 'journal'), `${JSON.stringify(opened)}\n{"p":"a`);

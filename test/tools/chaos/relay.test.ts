@@ -83,7 +83,7 @@ async function roundTrip({ caller, node }: { caller: End; node: End }): Promise<
   }
 }
 
-test('without faults, the relay forwards data and the end of the stream in both directions', async (t) => {
+test('without faults, the TCP proxy forwards data and the end of the stream in both directions', async (t) => {
   const { network, open } = await upload(t, 27300);
   const { caller, node } = await open(A);
   caller.socket.write('question');
@@ -99,7 +99,7 @@ test('without faults, the relay forwards data and the end of the stream in both 
   while (network.connections > 0) await new Promise((resolve) => setImmediate(resolve));
 });
 
-test('a relay delay affects only one pair of hosts and preserves the byte order', async (t) => {
+test('a delay in the TCP proxy affects only one pair of hosts and preserves the byte order', async (t) => {
   const { network, open } = await upload(t, 27301);
   const slow = await open(A);
   const quick = await open(B);
@@ -113,7 +113,7 @@ test('a relay delay affects only one pair of hosts and preserves the byte order'
   t.pass();
 });
 
-test('a one-way cut in hold mode buffers that direction and delivers the data after healing', async (t) => {
+test('the TCP proxy can hold back the data of one direction and deliver it when the fault ends', async (t) => {
   const { network, open } = await upload(t, 27302);
   const cut = await open(A);
   const other = await open(B);
@@ -128,7 +128,7 @@ test('a one-way cut in hold mode buffers that direction and delivers the data af
   t.false(cut.caller.closed);
 });
 
-test('a one-way cut in drop mode discards data and resets the connection after healing', async (t) => {
+test('the TCP proxy can drop the data of one direction, and resets the connection when the fault ends', async (t) => {
   const { network, open } = await upload(t, 27303);
   const cut = await open(A);
   const other = await open(B);
@@ -147,7 +147,7 @@ test('a one-way cut in drop mode discards data and resets the connection after h
   await roundTrip(await open(A));
 });
 
-test('a cut in drop mode leaves a connection open if no data was dropped', async (t) => {
+test('the TCP proxy leaves a connection open after a data-dropping fault if no data was sent during it', async (t) => {
   const { network, open } = await upload(t, 27304);
   const pair = await open(A);
   network.set(A, NODE, { cut: 'drop' });
@@ -156,7 +156,7 @@ test('a cut in drop mode leaves a connection open if no data was dropped', async
   t.is(pair.caller.error, null);
 });
 
-test('a two-way cut holds back both data and a connection reset until it is healed', async (t) => {
+test('a simulated two-way network partition holds back both data and a connection reset until it heals', async (t) => {
   const { network, open } = await upload(t, 27305);
   const cut = await open(A);
   const other = await open(B);
@@ -174,7 +174,7 @@ test('a two-way cut holds back both data and a connection reset until it is heal
   t.is(cut.node.error, 'ECONNRESET');
 });
 
-test('a cut also blocks data on connections that are opened during it', async (t) => {
+test('a simulated network partition also blocks connections that are opened while it lasts', async (t) => {
   const { network, open } = await upload(t, 27306);
   network.set(A, NODE, { cut: 'hold' });
   const { caller, node } = await open(A);
@@ -212,7 +212,7 @@ test('a bandwidth limit slows down only the affected pair of hosts', async (t) =
   await slow.node.received(`${'x'.repeat(300)}y`);
 });
 
-test('the relay resets the connection if its target is not listening', async (t) => {
+test('the TCP proxy resets the connection if its target is not listening', async (t) => {
   const network = await RelayNetwork.start([{ listen: '127.0.1.12:27309', target: `${NODE}:27309` }]);
   t.teardown(() => network.stop());
   const caller = new End(connect({ host: '127.0.1.12', port: 27309, localAddress: A }));

@@ -60,38 +60,38 @@ function problemsOf(observations: Partial<Observations>): string {
   return [...failures.map((text) => `failure: ${text}`), ...delays.map((text) => `delay: ${text}`)].join('\n');
 }
 
-test('the service judge passes a round without errors for each kind of fault', (t) => {
+test('the checker of the example service accepts an error-free result for each kind of fault', (t) => {
   t.is(problemsOf({ rounds: FAULTS.map((fault) => round(fault)), exits: [exit(0, 6000)] }), '');
 });
 
-test('the service judge counts an exit without SIGTERM as a crash, even with exit code 0', (t) => {
+test('the checker counts a service exit without SIGTERM as a crash, even with exit code 0', (t) => {
   t.is(problemsOf({ exits: [exit(null, 5)] }), 'failure: a crashed with 0');
 });
 
-test('the service judge requires a process to exit with 0 within 6 s of SIGTERM', (t) => {
+test('the checker requires a service process to exit with 0 within 6 s of SIGTERM', (t) => {
   t.is(problemsOf({ exits: [exit(0, 6001)] }), 'delay: a ended 6,001 ms after SIGTERM');
   t.regex(problemsOf({ exits: [exit(0, 10, 1)] }), /^failure: a ended with 1 after SIGTERM/);
   t.regex(problemsOf({ exits: [exit(0, 60_000, 'SIGKILL')] }), /^failure: a ended with SIGKILL/);
 });
 
-test("the judge reports two leaders if the leader's fencing token decreases or is shared", (t) => {
+test("the checker reports two leaders if the leader's fencing token decreases or two instances use the same token", (t) => {
   const overlapping = [claim('a', 1n, 0), claim('b', 2n, 100), claim('a', 1n, 200)];
   t.is(problemsOf({ claims: overlapping }), 'failure: two leaders: a led with token 1 after b with 2');
   t.regex(problemsOf({ claims: [claim('a', 1n, 0), claim('b', 1n, 100)] }), /^failure: two leaders/);
 });
 
-test('the judge does not report two leaders for successive terms, concurrent replies or separate elections', (t) => {
+test('the checker does not mistake successive leaders, or the leaders of separate elections, for a split brain', (t) => {
   t.is(problemsOf({ claims: [claim('a', 1n, 0), claim('b', 2n, 100), claim('a', 3n, 200)] }), '');
   t.is(problemsOf({ claims: [claim('b', 2n, 0), claim('a', 1n, 5)] }), '');
   t.is(problemsOf({ claims: [claim('b', 2n, 0, 'other'), claim('a', 1n, 100)] }), '');
 });
 
-test('a service run fails if it saw no leader, or sent no request during a failover', (t) => {
+test('a chaos run of the example service fails if it saw no leader, or sent no request during a failover', (t) => {
   t.regex(problemsOf({ claims: [] }), /^failure: no copy ever said/);
   t.regex(problemsOf({ rounds: [{ ...round('kill-node'), visits: [] }] }), /^failure: .* no request was sent$/);
 });
 
-test('the judge tolerates failed requests only while the entire cluster is down', (t) => {
+test('the checker tolerates failed requests only while the entire cluster is down', (t) => {
   const failed = [visit('/orders', 5000, 5, '503')];
   for (const fault of ['kill-node', 'rolling-restart', 'deployment'] as const) {
     t.regex(problemsOf({ rounds: [round(fault, failed)] }), /^failure: .* 1 request failed, such as \/orders of a/);
@@ -99,7 +99,7 @@ test('the judge tolerates failed requests only while the entire cluster is down'
   t.is(problemsOf({ rounds: [round('kill-all', failed)] }), '');
 });
 
-test('the judge fails a run if a page that does not use keyval is 100 ms slower 3 s into an outage', (t) => {
+test('the checker fails a run if a cluster outage slows down a web page that does not use keyval', (t) => {
   const problemsWith = (late: Visit, fault: Fault = 'kill-all'): string =>
     problemsOf({ rounds: [round(fault, [late])] });
   for (const fault of FAULTS.filter((name) => /-all|black-hole/.test(name))) {
@@ -113,13 +113,13 @@ test('the judge fails a run if a page that does not use keyval is 100 ms slower 
   t.is(problemsWith(visit('/orders', FAULT_MS + 3000, 5000)), '');
 });
 
-test('the judge measures an outage from the last successful transaction of each service instance', (t) => {
+test('the checker dates the start of an outage from the last successful transaction of each service instance', (t) => {
   const served = [probe('transaction', FAULT_MS + 990)];
   t.is(problemsOf({ rounds: [round('stop-all', [visit('/products', FAULT_MS + 3999, 500)], served)] }), '');
   t.regex(problemsOf({ rounds: [round('stop-all', [visit('/products', FAULT_MS + 4000, 500)], served)] }), /^delay/);
 });
 
-test('a failed page request during an outage is accepted only while its instance shuts down', (t) => {
+test('the checker accepts a failed page request during an outage only if the service instance was shutting down', (t) => {
   const rounds = [round('kill-all', [visit('/', 5000, 5, 'ECONNRESET')])];
   t.is(problemsOf({ rounds, exits: [exit(5001, 5600)] }), '');
   t.regex(problemsOf({ rounds, exits: [exit(4000, 4600)] }), /^failure/);
@@ -127,7 +127,7 @@ test('a failed page request during an outage is accepted only while its instance
 });
 
 for (const feature of FEATURES) {
-  test(`the judge requires the feature '${feature}' to resume within 5 s and not fail again`, (t) => {
+  test(`the checker requires the feature '${feature}' to work again within 5 s after an outage`, (t) => {
     t.is(problemsOf({ rounds: [resumingAfter('store-outage', feature, 5000)] }), '');
     const late = problemsOf({ rounds: [resumingAfter('store-outage', feature, 5001)] });
     t.regex(late, new RegExp(`^delay: .*'${feature}' of a resumed after 5,001 ms$`));
@@ -136,12 +136,12 @@ for (const feature of FEATURES) {
   });
 }
 
-test('the judge counts a feature as resumed only if it succeeds after the cluster has recovered', (t) => {
+test('the checker counts a service feature as working again only if it succeeds after the cluster has recovered', (t) => {
   const probes = FEATURES.map((feature) => probe(feature, feature === 'cache' ? 0 : SERVES_MS + 1));
   t.regex(problemsOf({ rounds: [{ ...round('kill-all'), probes }] }), /^failure: .*'cache' of a did not resume$/);
 });
 
-test('the judge allows extra recovery time only for features that must wait for a lease to expire', (t) => {
+test('the checker allows extra recovery time only for service features that must wait for a lease to expire', (t) => {
   const allowed = (fault: Fault, tookMs: number): Feature[] =>
     FEATURES.filter((feature) => problemsOf({ rounds: [resumingAfter(fault, feature, tookMs)] }) === '');
   t.deepEqual(allowed('kill-all', 17_000), ['leader', 'semaphore']);
@@ -169,7 +169,7 @@ test('the default fault plan covers every kind of fault in 30 rounds and is dete
   t.notDeepEqual(planOf(1), planOf(2));
 });
 
-test('a scenario is selected by an argument or by --scenario', async (t) => {
+test('the chaos tool takes the scenario name from a positional argument or from --scenario', async (t) => {
   const select = async (...args: string[]): Promise<readonly string[]> => {
     const { values, operands } = await parse(...args);
     return selectScenarios(values, operands);

@@ -20,7 +20,7 @@ function view(
   return { endpoint: address, answer } as ClusterView;
 }
 
-test('a cluster is healthy only if all nodes are up, agree on the commander and are fully replicated', (t) => {
+test('a cluster counts as healthy only if all nodes are up, agree on the Raft leader and are fully replicated', (t) => {
   t.is(findBlocker([view('a'), view('b')], 2), null);
   const silent: ClusterView = { endpoint: 'b', error: new KeyvalError('KV_DEADLINE', 'does not answer') };
   for (const [other, blocker] of [

@@ -30,7 +30,7 @@ test('the failure report has the titles and details of failed tests, and is empt
   t.deepEqual(failureReport(`${before}  ✔ a\n  ─\n\n  1 test passed\n`), []);
 });
 
-test('tallyTests counts one failure if a stage before the tests failed', (t) => {
+test('tallyTests counts one failure if a CI step failed before the tests ran', (t) => {
   t.deepEqual(tallyTests('── 1/4: Format and lint (biome) ──\n\nFound 3 errors.\n', 1), {
     passed: 0,
     failed: 1,

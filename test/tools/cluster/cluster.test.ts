@@ -36,7 +36,7 @@ test.serial('the launcher starts every node with the same peer list and an equal
   t.false(existsSync(cluster.folder));
 });
 
-test.serial('a restart preserves the state directory unless `forget` is set, and appends to the log', async (t) => {
+test.serial('restarting a node preserves its state directory unless `forget` is set', async (t) => {
   const node = (await prepare(t, undefined, { hasState: true, isNew: false })).node(0);
   mkdirSync(node.directory);
   await node.start();
@@ -51,7 +51,7 @@ test.serial('a restart preserves the state directory unless `forget` is set, and
   t.deepEqual([node.logLines().length, node.logLines('all').length], [1, 2]);
 });
 
-test.serial('whileServing rejects with the address and the signal of a node that dies', async (t) => {
+test.serial("whileServing() rejects with the node's address and the signal if a node dies", async (t) => {
   const cluster = await prepare(t);
   await cluster.start();
   process.kill(cluster.node(2).pid, 'SIGKILL');
@@ -61,7 +61,7 @@ test.serial('whileServing rejects with the address and the signal of a node that
   t.is(cluster.up.length, 2);
 });
 
-test.serial('start rejects with the reason that a node reports', async (t) => {
+test.serial('start() rejects with the reason that a node reports for its failed startup', async (t) => {
   const cluster = await prepare(t, 'refuses');
   const { message } = await t.throwsAsync(cluster.start());
   t.true(message.startsWith(`node ${cluster.node(1).address} exited: no such peer\n`), message);
@@ -72,20 +72,23 @@ test.serial('start rejects with the reason that a node reports', async (t) => {
   });
 });
 
-test.serial('stop kills a node that ignores SIGTERM', async (t) => {
+test.serial('stop() kills a node that ignores SIGTERM', async (t) => {
   const cluster = await prepare(t, 'deaf');
   await cluster.start();
   await cluster.stop(50);
   t.deepEqual(await cluster.node(1).process.ended, { code: null, signal: 'SIGKILL', failure: null });
 });
 
-test.serial('cluster.complaints retains a KV_INTERNAL from the log of a node that was later restarted', async (t) => {
-  const cluster = await prepare(t);
-  const node = cluster.node(0);
-  await node.start({ args: ['--data', 'KV_INTERNAL'] }); // The fake node logs its options.
-  await node.kill();
-  await node.start();
-  await cluster.lose(node);
-  t.is(cluster.complaints.length, 1);
-  t.regex(cluster.complaints.join(), /^log of 127.*KV_INTERNAL/);
-});
+test.serial(
+  "the launcher still reports a KV_INTERNAL error in a node's log after that node has restarted",
+  async (t) => {
+    const cluster = await prepare(t);
+    const node = cluster.node(0);
+    await node.start({ args: ['--data', 'KV_INTERNAL'] }); // The fake node logs its options.
+    await node.kill();
+    await node.start();
+    await cluster.lose(node);
+    t.is(cluster.complaints.length, 1);
+    t.regex(cluster.complaints.join(), /^log of 127.*KV_INTERNAL/);
+  },
+);

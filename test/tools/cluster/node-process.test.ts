@@ -34,10 +34,10 @@ async function askProgram(program: string): Promise<unknown> {
   return reply;
 }
 
-test.serial('a request resolves with the reply that the child sent just before its exit', async (t) => {
+test.serial('a request to a child process resolves even if the child exits right after replying', async (t) => {
   t.is(await askProgram('process.send({ answer: 42 })'), 42);
 });
 
-test.serial('a request is rejected if the child exits without a reply', async (t) => {
+test.serial('a request to a child process is rejected if the child exits without a reply', async (t) => {
   await t.throwsAsync(askProgram('process.exit()'), { message: /has ended without an answer/ });
 });

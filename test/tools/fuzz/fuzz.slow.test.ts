@@ -12,7 +12,7 @@ import { type FuzzOptions, runFuzz } from '../../../tools/fuzz/supervisor.ts';
 const folder = mkdtempSync(join(tmpdir(), 'keyval-fuzz-'));
 test.after.always(() => rmSync(folder, { recursive: true }));
 
-test('a fuzzer finding round-trips through a file, and its text has the command to reproduce it', (t) => {
+test('a failure found by the fuzzer can be saved to a file and read back, with the command to reproduce it', (t) => {
   const inputs = [Uint8Array.of(1, 2), new Uint8Array(0)];
   const finding: Finding = {
     target: 'decoder',
@@ -32,7 +32,7 @@ test('readFinding throws for a missing file', (t) => {
   t.throws(() => readFinding(join(folder, 'missing')), { instanceOf: KeyvalError });
 });
 
-test('the watchdog thread sees the inputs that the worker has run since the last reset', (t) => {
+test("the fuzzer's watchdog thread can read the most recent inputs of the worker thread", (t) => {
   const worker = new SharedMemory();
   const watcher = new SharedMemory(worker.buffer);
   worker.target(3);
@@ -45,7 +45,7 @@ test('the watchdog thread sees the inputs that the worker has run since the last
   t.deepEqual(watcher.inputs(1), [new Uint8Array(0)]);
 });
 
-test('a short fuzzer run covers most of a codec and has no findings', async (t) => {
+test("a short fuzzer run covers most of a codec's code and finds no failure", async (t) => {
   const corpus = join(folder, 'corpus');
   const optionsFor = (seconds: number): FuzzOptions => ({
     seconds,

@@ -34,7 +34,7 @@ class FakeTime {
   }
 }
 
-test('an early request waits for its scheduled time, from which its latency is measured', async (t) => {
+test('a request waits until its scheduled time, and its latency is measured from then', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(0, 10 * MS);
   const turns = [pacer.turn(), pacer.turn(), pacer.turn()];
@@ -49,7 +49,7 @@ test('an early request waits for its scheduled time, from which its latency is m
   t.is(await turns[2], 20 * MS);
 });
 
-test('a late request starts immediately, and its latency is measured from its scheduled time', async (t) => {
+test('the latency of a request that starts late is measured from its scheduled time', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(0, 10 * MS);
   await pacer.turn();
@@ -68,7 +68,7 @@ test('the measured latency includes a stall of the load generator, but not 2 ms 
   t.is(await second, 22 * MS);
 });
 
-test('the pacer wakes concurrent loops in the order of their scheduled times', async (t) => {
+test('the rate limiter wakes concurrent workers in the order of their scheduled times', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(MS, MS);
   const order: number[] = [];
@@ -81,7 +81,7 @@ test('the pacer wakes concurrent loops in the order of their scheduled times', a
   t.deepEqual(order, [0, 1, 2, 3]);
 });
 
-test('stopping the pacer wakes loops that are scheduled far in the future', async (t) => {
+test('stopping the rate limiter wakes workers that are scheduled far in the future', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(3_600_000 * MS, MS);
   const turns = [pacer.turn(), pacer.turn()];

@@ -92,7 +92,7 @@ test.serial('--rate delays operations until their scheduled time', async (t) => 
   t.true(report.seconds >= 0.048, 'each thread has 25 operations, 2 ms apart');
 });
 
-test.serial('an unlimited run shows live progress and stops on the abort signal', async (t) => {
+test.serial('a run without a time limit shows live progress and stops on the abort signal', async (t) => {
   const stop = new AbortController();
   const shown: string[] = [];
   const write = (text: string): void => {

@@ -153,7 +153,7 @@ needs(...SANDBOX).serial('the init script fails and names the option if the conf
 });
 
 needs(...SANDBOX).serial(
-  'the init script returns and leaves the node running if its initial peers are missing',
+  "the init script returns without waiting for the node's peers, and leaves the node running",
   async (t) => {
     const output = await sh(`
     export KEYVAL_PEERS=127.0.0.1,127.0.0.2,127.0.0.3 KEYVAL_LISTEN=127.0.0.2 KEYVAL_READY_SECONDS=2

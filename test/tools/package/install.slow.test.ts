@@ -96,7 +96,7 @@ inClone('a first npm start serves with only the packages that it needs', async (
   t.regex(await run(copy, 'npm', 'run', 'loadgen', '--', '--help'), /Usage/, 'npm start -- --load has its packages');
 });
 
-inClone('the tarball from that clone runs three nodes and the program of the README', async (t) => {
+inClone('a tarball packed from a fresh clone runs three nodes and the program of the README', async (t) => {
   t.timeout(TIMEOUT_MS);
   const tarball = await run(copy, 'npm', 'pack', '--pack-destination', folder);
   await installAndRun(t, join(folder, tarball.trim().split('\n').at(-1) ?? ''));

@@ -20,7 +20,7 @@ function visit(root: string, options: Partial<StartOptions> = {}): ClusterDirect
   return directory;
 }
 
-test('each port and node count has its own data directory, and --empty deletes only that one', (t) => {
+test('npm start uses a separate data directory for each combination of port and node count', (t) => {
   const root = checkout(t);
   const clusters = [{}, { nodes: 5 }, { port: 7000 }];
   const files = clusters.map((options) => join(`${visit(root, options)?.path}`, 'keys'));
@@ -30,7 +30,7 @@ test('each port and node count has its own data directory, and --empty deletes o
   t.deepEqual(files.map(existsSync), [false, true, true]);
 });
 
-test('a second run on the same port cannot open the data directory and deletes nothing', (t) => {
+test('a second npm start on the same port cannot open the data directory and deletes nothing', (t) => {
   const root = checkout(t);
   using first = ClusterDirectory.open(root, usual);
   t.is(visit(root, { empty: true }), null);
@@ -38,7 +38,7 @@ test('a second run on the same port cannot open the data directory and deletes n
   t.not(visit(root, { port: 7000 }), null);
 });
 
-test('--max-lease is remembered, and changes only with --empty', (t) => {
+test('npm start remembers --max-lease, and accepts a different value only together with --empty', (t) => {
   const root = checkout(t);
   visit(root, { maxLease: 30 });
   t.is(visit(root)?.maxLeaseSeconds, 30);

@@ -8,7 +8,7 @@ import { describeSkips, findSkips } from '../../../tools/test/skips.ts';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
 
-test('without the shells on the PATH, ava passes, the skips are listed, and CI fails', async (t) => {
+test('tests that need a missing shell are skipped and listed, and CI counts them as failures', async (t) => {
   const args = ['node_modules/ava/entrypoints/cli.js', 'test/cli/completion.test.ts'];
   const { stdout } = await promisify(execFile)(process.execPath, args, {
     cwd: root,
@@ -21,7 +21,7 @@ test('without the shells on the PATH, ava passes, the skips are listed, and CI f
   t.is(tallyTests(stdout, 0).failed, 6);
 });
 
-test('CI tolerates a missing kernel feature, but not a missing git history', (t) => {
+test('CI tolerates tests skipped for a missing kernel feature, but not for a missing git history', (t) => {
   const output = (names: string): string =>
     `  ✔ a\n  - [skip] b (needs ${names})\n\n  1 test passed\n  1 test skipped\n`;
   t.is(tallyTests(output('user-namespaces'), 0).failed, 0);

@@ -89,7 +89,7 @@ for (const [from, to] of [
     t.true(bytes.equals(original), 'masking does not change the bytes of the caller');
   });
 
-  test(`when the ${from} ends the channel, its last bytes arrive and each side is notified once`, async (t) => {
+  test(`when the ${from} closes the connection, its last bytes still arrive`, async (t) => {
     const { [from]: sender, [to]: receiver } = await pair(t);
     t.true(sender.channel.write(Uint8Array.of(1, 2, 3)));
     sender.channel.end();

@@ -298,7 +298,7 @@ for (const [url, database] of [
   ['app@{broken},{replica}/main', 'copy'],
   ['plain_only@{replica},{host}/main?sslmode=disable&target_session_attrs=read-only', 'copy'],
 ] as const)
-  test(`a node prefers a writable server, and connects to the database ${database} for postgres://${url}`, async (t) => {
+  test(`a node prefers a writable server and so connects to the database ${database} for postgres://${url}`, async (t) => {
     const limits = { ...defaultLimits, replyMs: 30_000 };
     const postgres = new Postgres(fill(`postgres://${url}`), limits, false, () => undefined);
     t.teardown(() => postgres.close());

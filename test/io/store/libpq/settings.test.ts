@@ -9,7 +9,7 @@ import { folderOf } from '../support/stores.ts';
 
 const BASE = 'postgres://u@db.test/d?';
 
-test('a TLS setting causes a warning if it is now less secure than in earlier keyval releases', (t) => {
+test('a PostgreSQL TLS setting causes a warning if it is less secure than in earlier keyval releases', (t) => {
   const HOME = folderOf(t);
   const root = `sslrootcert=${join(HOME, 'ca.crt')}`;
   writeFileSync(join(HOME, 'ca.crt'), '');
@@ -46,7 +46,7 @@ test('without a root certificate, verify-ca and ssl=true still verify the host n
     t.like(resolveSettings(BASE + query, { HOME: folderOf(t) }).tls, { attempts: [true], verifies: 'host name' });
 });
 
-test('a parameter that cannot be honoured causes a warning, or an error if it is about security', (t) => {
+test('an unsupported PostgreSQL URL parameter causes a warning, or an error if it affects security', (t) => {
   const HOME = folderOf(t);
   const warningsOf = (query: string, env = {}) => resolveSettings(BASE + query, { HOME, ...env }).warnings.join();
   t.regex(warningsOf('schema=app'), /^the parameter schema is unknown/);
@@ -60,14 +60,14 @@ test('a parameter that cannot be honoured causes a warning, or an error if it is
   t.throws(() => warningsOf('connect_timeout=5s'), { message: 'connect_timeout must be an integer, got 5s' });
 });
 
-test('a URL may list several hosts with ports, and defaults to the Unix socket, then localhost', (t) => {
+test('a PostgreSQL URL can list several hosts, and defaults to the Unix socket and then localhost', (t) => {
   const serversOf = (url: string) =>
     resolveSettings(url, { HOME: folderOf(t), PGPORT: '7' }).servers.map(({ address, port }) => `${address} ${port}`);
   t.deepEqual(serversOf('postgresql://u@a:1,[::1]:2,b/d'), ['a 1', '::1 2', 'b 5432']);
   t.regex(serversOf('postgres://u@/d').join(), /^\/(?:tmp|var\/run\/postgresql) 7,localhost 7$/);
 });
 
-test('no name, warning or error contains a password, even if the URL is mistyped', (t) => {
+test('the password of a PostgreSQL URL never appears in a message, even if the URL is mistyped', (t) => {
   const queries = [
     'pass%77ord=hunter2',
     'PASSWORD=hunter2',
@@ -87,7 +87,7 @@ test('no name, warning or error contains a password, even if the URL is mistyped
   }
 });
 
-test('a node logs the warnings and rejects invalid settings before it connects', async (t) => {
+test('a node reports problems with its PostgreSQL settings before it connects', async (t) => {
   const lines: string[] = [];
   const create = (query: string) =>
     nodeStore({ location: { kind: 'shared', url: BASE + query }, adopt: null, version: '1' }, null, {

@@ -37,7 +37,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
   const test = (title: string, run: (t: ExecutionContext, site: Site) => Promise<void>): void =>
     declare(title, async (t) => run(t, await siteOf(t)));
 
-  test('S1: incremental batches update rows and watermarks, which survive reopening the store', async (t, site) => {
+  test('S1: the rows and the last revision of each partition survive reopening the store', async (t, site) => {
     const store = await opened(t, site);
     const result = await store.write(
       batchOf(step(0, [A, B]), step(0, [], { partition: 1 }), step(0, [A], { partition: 2 })),
@@ -73,7 +73,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.deepEqual(await store.read(0, () => undefined), { mark: to, damage: null });
   });
 
-  test('S1: a batch that is aborted, or whose worker thread dies, leaves no rows and no watermark', async (t, site) => {
+  test('S1: a batch leaves the database unchanged if it is aborted or its worker thread dies', async (t, site) => {
     const started = once(process, 'worker');
     const store = await opened(t, site);
     const [worker] = (await started) as [Worker];
@@ -109,7 +109,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await holds(t, store, [C], 1);
   });
 
-  test('binary and long keys and empty and maximum-size values are read back intact, and chunks are deleted with their value', async (t, site) => {
+  test('keys and values of unusual content or size are read back intact', async (t, site) => {
     const store = await opened(t, site);
     const long = `l${noise(65_533)}`;
     const rows: Row[] = [
@@ -138,7 +138,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.deepEqual(await site.sql('SELECT count(*) FROM keyval_pieces'), ['0']);
   });
 
-  test('S3: a full sync of a partition writes only changed rows and deletes obsolete ones', async (t, site) => {
+  test('S3: storing a snapshot of a partition writes only the changed rows and deletes obsolete ones', async (t, site) => {
     const store = await opened(t, site);
     await store.write(batchOf(step(0, [A, B, C, ['d', 'v', 1], ...manyRows(6000, 1)])));
     await site.sql('CREATE TABLE written (length integer)');
@@ -155,7 +155,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.deepEqual(await site.sql('SELECT length FROM written ORDER BY length'), ['1', '3', '5']);
   });
 
-  test('S24: corrupt and missing rows are detected, and a full sync of the partition repairs them', async (t, site) => {
+  test('S24: corrupt and missing rows are detected, and storing a snapshot of the partition repairs them', async (t, site) => {
     const store = await opened(t, site);
     const rows: Row[] = [A, C, ['large', noise(MIB + 1), 1]];
     await store.write(batchOf(step(0, rows)));
@@ -225,7 +225,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     );
   });
 
-  test('S9: a store rejects another cluster unless that cluster adopts it or is a recovery of its owner', async (t, site) => {
+  test('S9: a store that belongs to one cluster rejects another cluster unless --store-adopt is given', async (t, site) => {
     const store = await opened(t, site, { adopt: 'cc' });
     await store.write(batchOf(step(0, [A])));
     await fails(t, store.open({ ...USER, cluster: 'bb' }), 'unfit', /belongs to cluster aa.*--store-adopt aa$/);
@@ -240,7 +240,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await holds(t, heir, [A]);
   });
 
-  test('S25: a store with a different number of partitions or a newer format is rejected', async (t, site) => {
+  test('S25: a store is rejected if it has a different partition count or a newer format than the node', async (t, site) => {
     const store = await opened(t, site);
     await fails(t, store.open({ ...USER, partitions: 8 }), 'unfit', /has 4 partitions.*keyval backup --store/);
     await site.sql('UPDATE keyval_store SET format = 3');
@@ -248,7 +248,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await t.throwsAsync(openStoreReader(site.url), { code: 'KV_STORE', message: /has format 3/ });
   });
 
-  test("S6: after another cluster takes over the store, a running node's calls fail with a transient error", async (t, site) => {
+  test("S6: a node's database calls fail with a transient error after another cluster takes over the store", async (t, site) => {
     const store = await opened(t, site);
     await site.sql("UPDATE keyval_store SET cluster = 'bb'");
     await fails(t, store.write(batchOf(step(0, [A]))), 'transient', /cluster bb/);
@@ -267,7 +267,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     }
   });
 
-  test('a store reader can read a store that is in use, and rethrows the errors of its callback', async (t, site) => {
+  test('a read-only reader can read a store while a node is using it', async (t, site) => {
     await t.throwsAsync(openStoreReader(site.url), { message: /does not exist|contains no keyval store/ });
     const store = await opened(t, site);
     await store.write(batchOf(step(0, [A])));

@@ -14,14 +14,17 @@ test.serial('H15: writes continue while each of three zones fails in turn', asyn
   t.is(counters.happened.zonesFailed, 3);
 });
 
-test.serial('a mixed-version cluster can be expanded and upgraded, and recovers from a lost node', async (t) => {
-  const { breach, counters } = await runScenario({ seed: 1, drill: 'upgrade', nodes: 3 });
-  t.is(breach, null);
-  t.like(counters.happened, { mixedStarts: 3, machinesLost: 1 });
-});
+test.serial(
+  'a cluster with old and new nodes can be expanded and upgraded, and recovers from a lost node',
+  async (t) => {
+    const { breach, counters } = await runScenario({ seed: 1, drill: 'upgrade', nodes: 3 });
+    t.is(breach, null);
+    t.like(counters.happened, { mixedStarts: 3, machinesLost: 1 });
+  },
+);
 
 test.serial(
-  'H1: a 12-node cluster re-replicates automatically after losing the commander and another node',
+  'H1: a 12-node cluster re-replicates automatically after losing its Raft leader and another node',
   async (t) => {
     t.timeout(180_000); // The run blocks the event loop, for a long time on a busy machine.
     const { breach, counters, figures } = await runScenario({ seed: 1, drill: 'size', nodes: 12 });
