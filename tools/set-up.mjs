@@ -46,8 +46,8 @@ function prepare() {
 }
 
 /**
- * Returns true if the user ran `npm ci` or `npm install` in this checkout. The other installations that run `prepare`
- * are recognized by `--no-save`: npm's own when it packs keyval for another project, and those of this script.
+ * Returns true if the user ran `npm ci` or `npm install` in this checkout. It returns false for installations with
+ * `--no-save`, which come from this script or from npm packing keyval for another project.
  */
 function isInstallByUser() {
   const { npm_command: command, npm_config_local_prefix: project = '', npm_config_save: save } = process.env;
@@ -63,7 +63,7 @@ function canStart() {
   return [...direct.map((name) => `node_modules/${name}`), ...present].every(isCurrent);
 }
 
-/** An optional package may be missing, because most of them are for other platforms. A workspace has no version. */
+/** Returns true if all packages in the lock file are installed, not counting optional packages and workspaces. */
 function isComplete() {
   if (wanted === null || installed === null) return false;
   const required = Object.keys(wanted).filter((path) => path !== '' && wanted[path].version && !wanted[path].optional);

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 
 export interface PollOptions {
-  /** The default is 30 s. */
+  /** How long to keep polling. The default is 30 s. */
   readonly timeoutMs?: number;
   /** The pause between two attempts. The default is 10 ms. */
   readonly intervalMs?: number;

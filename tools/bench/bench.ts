@@ -99,7 +99,7 @@ export async function keyval(name: string, { checkout, port, keys, cpuProf, tls 
   };
 }
 
-/** Each case warms up twice, because V8 optimizes the code of a new process further in the second run. */
+/** The number of warm-up runs per case. One is too few, because V8 still optimizes code during the second run. */
 const TRIALS = 2;
 
 await runTool(
@@ -178,7 +178,7 @@ interface Turns {
   readonly pairs: number;
 }
 
-/** Measures each system that supports the case once per round. Every second round reverses the order of the systems. */
+/** Measures one benchmark case on every system that supports it. The systems' order is reversed in alternate rounds. */
 async function compare(
   measured: Case,
   all: readonly Contender[],

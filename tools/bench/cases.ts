@@ -168,7 +168,7 @@ export class KeySpace {
   }
 }
 
-/** Returns the keys that a loop locks in turn. The operation decides whether other loops lock the same keys. */
+/** Returns the keys that a loop locks in turn. In the contended cases, all loops get the same 1 or 16 keys. */
 export function lockKeys(operation: Case['operation'], loop: number): string[] {
   const shared = { 'lock-one-key': 1, 'lock-16-keys': 16 }[operation as string];
   const first = shared === undefined ? loop * OWN_KEYS : 0;

@@ -21,7 +21,7 @@ const inputs = {
 /** A worker thread adds latency, so it is worthwhile only if it at least halves the main thread's busy time. */
 const BUSY_RATIO_MAX = 0.5;
 const WARM_UP_PASSES = 20;
-/** The clock is read only once per this many runs of a task, so that reading it does not distort short runs. */
+/** The number of task runs between two readings of the clock. Reading it after every run would distort short runs. */
 const PASSES_AT_ONCE = 16;
 
 /** The microseconds that one run of a task takes, until the main thread has the task's output. */

@@ -20,7 +20,7 @@ interface View {
 }
 
 const ROWS_PER_CHUNK = 10_000;
-/** One in this many locks has a waiter. */
+/** The benchmark queues a waiting request on every nth lock, where n is this number. */
 const WAITER_EVERY = 20;
 const TIMEOUT_MS = 60_000;
 

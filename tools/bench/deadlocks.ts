@@ -17,7 +17,7 @@ import { loadBetween, probeArguments } from './loop-probe.ts';
 import { type CrowdShape, crowdKey, crowdShapes, deadlockPair, formCrowd } from './wait-crowds.ts';
 
 const PERIODS_MAX = 3;
-/** The CPU cost of deadlock detection is measured over this many detection periods in which no deadlock exists. */
+/** The idle CPU cost of deadlock detection is measured over this many of its periodic scans, with no deadlock. */
 const QUIET_PERIODS = 5;
 const GIVE_UP_MS = 30_000;
 const COLUMNS = [
@@ -94,7 +94,7 @@ async function waitsAt(client: Client): Promise<number> {
   return nodes.reduce((sum, node) => sum + (node.state === 'up' ? node.waiters : 0), 0);
 }
 
-/** Returns the number of detection periods until a lock request fails with KV_DEADLOCK, or Infinity if it does not. */
+/** Returns the time until a lock request fails with KV_DEADLOCK, in scan intervals, or Infinity if it does not. */
 async function periodsUntilDeadlock(outcome: Promise<{ code: string } | null | undefined>): Promise<number> {
   const startMs = performance.now();
   const error = await Promise.race([outcome, sleep(GIVE_UP_MS, null, { ref: false })]);

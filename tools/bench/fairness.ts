@@ -13,7 +13,7 @@ import { machineTime } from '../proc.ts';
 interface Section {
   readonly loop: number;
   readonly waitedMs: number;
-  /** The number of times that other loops acquired the lock during the wait. */
+  /** The number of times that competing loops acquired the lock while this request was waiting for it. */
   readonly others: number;
 }
 

@@ -60,7 +60,7 @@ export interface Usage {
   readonly residentBytes: number;
 }
 
-/** The Node.js options for `settledUsage`. They stop V8 from freeing unused bytecode during a measurement. */
+/** The Node.js options that `settledUsage` needs. They expose `gc()` and stop V8 from freeing unused bytecode. */
 export const settlingArgs: readonly string[] = ['--expose-gc', '--no-flush-bytecode'];
 
 /** Collects all garbage, and returns the memory usage of this process. */

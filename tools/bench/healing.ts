@@ -27,7 +27,7 @@ const columns = ['phase', 'seconds', 'operations/s', 'get, put: p50 ms', 'p99 ms
 
 /** Runs the load generator on one client throughout the benchmark, and records latencies separately for each phase. */
 class PhasedLoad extends LoadThread {
-  /** The latencies of gets and puts. Other operations take up to four requests and can wait for locks. */
+  /** The latencies of gets and puts only. Other operations are left out, as they take several requests or wait. */
   readonly #single: RecordableHistogram = createHistogram();
   readonly #all: RecordableHistogram = createHistogram();
   readonly #rows: string[][] = [];
@@ -56,7 +56,7 @@ class PhasedLoad extends LoadThread {
   }
 }
 
-/** The cluster replaces a dead member after this delay, which lets the failover finish first. */
+/** The cluster replaces a dead member after this delay. It is long enough for the failover to finish first. */
 const REPLACE_AFTER_MS = 3000;
 const JOIN_MS_MAX = 60_000;
 const STEP_MS_MAX = 300_000;
@@ -156,7 +156,7 @@ async function countWrong(client: Client, keys: number, valueBytes: number): Pro
   return wrong;
 }
 
-/** Applies the change under load and prints the results. Returns true if no request failed and no update was lost. */
+/** Runs the membership `change` under load and prints the results. False means failed requests or lost updates. */
 async function measure(stage: Stage, change: (stage: Stage) => Promise<void>, calmMs: number): Promise<boolean> {
   const { client, load } = stage;
   await beginCounters(plainRequests(client), RUN);

@@ -32,7 +32,7 @@ const VALUE_BYTES = 100;
 const WRITE_PAUSE_MS = 20;
 const READ_PAUSE_MS = 2;
 
-/** Verifies the hot key: one client writes it, another reads it with `lease` consistency, and both record a history. */
+/** Two clients that record a history of the hot key for a consistency check: one writes it, and the other reads it. */
 class Witnesses {
   readonly history: string[] = [];
   readonly putsMs: number[] = [];

@@ -19,7 +19,7 @@ export interface Load {
 
 const NO_LOAD: Load = { cpuMs: 0, stallMs: 0, stallCpuMs: 0 };
 
-/** Returns the options of Node.js that make a process record its load in `folder`. */
+/** Returns the Node.js options that make a process write samples of its event-loop load to a file in `folder`. */
 export function probeArguments(folder: string): string[] {
   return [`--import=${import.meta.url}?${new URLSearchParams({ folder })}`];
 }

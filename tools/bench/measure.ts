@@ -21,7 +21,7 @@ export interface Repeated {
 }
 
 export interface Contender {
-  /** Returns the operation for each loop. In a warm-up (`isTrial`), locks are held longer to detect a second holder. */
+  /** Returns the operation that each loop repeats. `isTrial` marks a warm-up, which also checks mutual exclusion. */
   repeated(measured: Case, isTrial: boolean): readonly Repeated[] | Promise<readonly Repeated[]>;
   /** Returns the CPU time that all servers of the system have used since they started. */
   serverMicros(): Promise<number>;
@@ -36,7 +36,7 @@ export interface Slice {
 }
 
 export interface Measurement {
-  /** Operations per second. For a timed single loop, this is the inverse of the median round trip. */
+  /** Operations per second. If a single loop was timed call by call, this is 1 divided by the median latency. */
   readonly perSecond: number;
   /** The round-trip times in microseconds, or null if operations were counted instead of timed. */
   readonly roundTrip: { readonly p50: number; readonly p99: number } | null;
@@ -48,7 +48,7 @@ export interface Measurement {
   readonly stolenCores: number;
 }
 
-/** Serves the parent's requests: `null` waits until the system is ready, and any other request runs a measurement. */
+/** Runs a measurement for each request of the parent process. A `null` request only waits for `start` to finish. */
 export function serveContender(start: () => Promise<Contender>): void {
   const started = start();
   started.catch(() => undefined); // The first request reports the error.

@@ -29,7 +29,7 @@ export interface Report {
   readonly pairs: number;
   readonly keys: number;
   readonly isProfiled: boolean;
-  /** The first result of each case is that of keyval. */
+  /** One result for each benchmark case and system. Within a case, keyval's result comes first. */
   readonly results: readonly Result[];
 }
 

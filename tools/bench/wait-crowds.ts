@@ -60,9 +60,9 @@ export function hold(client: Client, key: string, mode: 'read' | 'exclusive' = '
 }
 
 export interface Crowd {
-  /** The task that all others wait for, directly or indirectly. In the shape `locks`, only the last two wait for it. */
+  /** The task that all others wait for, directly or indirectly. If each lock has only two waiters, it blocks two. */
   readonly blocker: Holder;
-  /** The lock that the last waiting task holds. If `blocker` requests this lock, a deadlock results. */
+  /** The key of the lock held by the last waiting task. The `blocker` task causes a deadlock by requesting it. */
   readonly lastKey: string;
   /** The errors with which the waiting lock requests have failed. */
   readonly errors: readonly KeyvalError[];

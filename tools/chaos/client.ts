@@ -12,7 +12,7 @@ import { TOOL_HOST } from './hosts.ts';
 /** The longest time to wait for the first connection. */
 const CONNECT_TIMEOUT_MS = 30_000;
 
-/** The lease of the clients' sessions, and therefore of their locks. The histories record it. */
+/** The lease duration of the clients' sessions and locks. It is also written to the operation histories. */
 export const LEASE_MS = 10_000;
 /** The deadline of a request. */
 export const DEADLINE_MS = 5000;

@@ -9,7 +9,7 @@ import type { Login } from './client.ts';
 import { HEALING_ARGS } from './scenarios/faults.ts';
 import { type Course, type Scene, withScene } from './scene.ts';
 
-/** The credentials of each participant. */
+/** The credentials of the nodes, the backup command and the clients in a chaos run. */
 export interface Access {
   readonly nodeArgs: readonly string[];
   readonly backupArgs: readonly string[];

@@ -16,7 +16,7 @@ export const faultKinds = [
 ] as const;
 export type FaultKind = (typeof faultKinds)[number];
 
-/** The kind of node that a fault targets. */
+/** The kind of node that a fault targets. The `commander` is the cluster's Raft leader. */
 export type Aim = 'primary' | 'commander' | 'any';
 
 export interface Fault {
@@ -24,13 +24,11 @@ export interface Fault {
   readonly aim: Aim;
   /** The duration of the fault. After a kill, the node stays down for this long. */
   readonly lastsMs: number;
-  /**
-   * For a kill: the node restarts without its state directory. For a lost machine: its first replacement is lost too.
-   */
+  /** If true, a killed node restarts without its state directory, and a lost machine's first replacement dies too. */
   readonly forgets: boolean;
   /**
-   * For a network partition: bytes are dropped instead of delayed. For a lost machine: it is removed from the cluster
-   * immediately.
+   * If true, a network partition drops bytes instead of delaying them, and a permanently lost machine is removed from
+   * the cluster immediately.
    */
   readonly loses: boolean;
   /** Whether a one-way partition blocks the traffic to the node instead of the traffic from it. */
@@ -49,13 +47,13 @@ export interface FaultCounts {
   readonly nuisances: number;
 }
 
-/** The ranges of fault durations. A fault may be shorter or longer than a lease and than the failure timeout. */
+/** The ranges of fault durations. Some faults end before leases expire or a failure is detected, and others after. */
 const PAUSE_MS = { min: 700, max: 5000 } as const;
 const CUT_MS = { min: 500, max: 4000 } as const;
 const AWAY_MS = { min: 300, max: 3000 } as const;
 const NUISANCE_MS = { min: 1000, max: 3000 } as const;
 
-/** The fractions of the kills that target the commander, that target any node, and that delete the state directory. */
+/** The fractions of node kills that hit the Raft leader, that hit a random node, and that wipe the node's state. */
 const COMMANDER_SHARE = 0.35;
 const ANY_SHARE = 0.1;
 const FORGET_SHARE = 0.3;

@@ -32,7 +32,7 @@ export interface GenerationOptions {
   readonly index: number;
   readonly clients: readonly Client[];
   readonly loopsPerClient: number;
-  /** The indexes of the generation's keys. */
+  /** The numbers from which the names of this workload period's keys are built. */
   readonly keys: readonly number[];
   /** The number of operations per second. */
   readonly rate: number;

@@ -19,7 +19,7 @@ export interface NodeHosts {
   readonly host: string;
   /** The listen address, as `host:port`. */
   readonly listen: string;
-  /** The address of the node's relay, which is also the node's name in the cluster. */
+  /** The address of the TCP proxy in front of the node. It is also the node's name in the cluster. */
   readonly address: string;
 }
 

@@ -41,7 +41,7 @@ const NS_PER_MS = 1e6;
 const NO_GAP = { partition: 0, ns: 0, endNs: 0 } as const;
 /** The new primary must reply within this time. */
 const FAILOVER_MS_MAX = 15_000;
-/** Every replica must be in sync again, and each step of a replacement must complete, within this time. */
+/** The time limit for all replicas to be in sync again after a fault, and for each step of replacing a node. */
 const RECOVERY_MS_MAX = 45_000;
 /** The settings of the faults `delay` and `clog`, which is a bandwidth limit. */
 const DELAY = { delayMs: 40, jitterMs: 80 } as const;

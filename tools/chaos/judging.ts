@@ -14,7 +14,7 @@ const OUTPUT_BYTES_MAX: number = 64 * 1024 * 1024;
 export interface Judgement {
   readonly history: string;
   readonly verdict: 'linearizable' | 'violation' | 'undecided';
-  /** One line for each key with a violation, and another line if the check was undecided. */
+  /** One message for each key whose history is not linearizable, and one if the checker could not reach a verdict. */
   readonly violations: readonly string[];
 }
 

@@ -52,7 +52,7 @@ export class LoadThread {
   readonly #running: Promise<number>[] = [];
   readonly #histories: string[] = [];
   #generations = 0;
-  /** Stops the current generation. */
+  /** Stops the loops that work on the current set of keys. */
   #stopper = new AbortController();
   #nextKey: number;
   #timer: NodeJS.Timeout | undefined;

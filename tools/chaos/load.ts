@@ -12,7 +12,7 @@ export interface LoadEnd extends Recorded, Pick<Figures, 'errors'> {
 
 export class Load implements AsyncDisposable {
   readonly sightings: Sightings;
-  /** The clock for the histories and for the reply times in `sightings`. */
+  /** Returns the time in nanoseconds, on the clock that the worker thread uses for its histories and reply times. */
   readonly nowNs: () => number;
   readonly #thread: Thread<LoadThread>;
   #begunMs = 0;

@@ -48,7 +48,7 @@ export class RelayNetwork {
   readonly #lanes: Map<string, Lane> = new Map();
   readonly #servers: Server[] = [];
   readonly #connections: Set<RelayedConnection> = new Set();
-  /** The hosts of the nodes whose peer connections may be tampered with. */
+  /** The hosts of the nodes between which the proxies are allowed to drop, duplicate or reorder frames. */
   readonly #tampered: readonly string[];
   readonly #tamperer: Tamperer = new Tamperer();
 
@@ -126,10 +126,7 @@ export class RelayNetwork {
     return hit.length;
   }
 
-  /**
-   * Sets how frames between nodes are tampered with, or ends it for null. Returns the number of frames affected since
-   * the previous call.
-   */
+  /** Sets how the proxies tamper with frames, or stops it for null. Returns the count affected since the last call. */
   tamper(mode: Tampering | null): number {
     const { tampered } = this.#tamperer;
     Object.assign(this.#tamperer, { mode, tampered: 0 });

@@ -44,10 +44,7 @@ export function requestsOf({ totals }: LoadEnd): number {
   return totals.succeeded + totals.refused + totals.unknown;
 }
 
-/**
- * Lists the faults from which the cluster did not recover. Faults that were skipped for lack of time are not failures,
- * unless all were.
- */
+/** Returns a message for each fault that the cluster did not recover from, or one if no planned fault was injected. */
 export function incidentFailures(planned: number, incidents: readonly Incident[]): string[] {
   const stuck = incidents.filter(({ blocker }) => blocker !== null);
   return [
@@ -88,7 +85,7 @@ function kindTable(incidents: readonly Incident[]): string {
   return tableText(heads, rows);
 }
 
-/** Formats the failover times, separately for kills that did and did not hit the commander. */
+/** Formats a table of failover times, with separate rows for kills of the Raft leader and of other nodes. */
 function failoverTable(incidents: readonly Incident[]): string {
   const heads = ['killed', 'kills', 'failovers', 'p50 ms', 'p99 ms', 'slowest: p50', 'p99', 'max'];
   const rows = [false, true].map((commander) => {

@@ -17,7 +17,7 @@ import type { ChaosOptions } from './options.ts';
 import type { RelayNetwork } from './relay.ts';
 import { findBlocker, viewsOf, type WhoIsWho, whoIsWho } from './who-is-who.ts';
 
-/** With this few partitions, the workload visits each of them several times during a failover. */
+/** The number of partitions. It is low, so that each partition gets several requests even during a short failover. */
 export const PARTITIONS = 64;
 
 /** The number of workload clients. Each has its own address and session. */
@@ -39,18 +39,18 @@ export interface Course {
 
 export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rate' | 'keys' | 'loops' | 'seed'> {
   readonly folder: string;
-  /** The number of machines that will be lost. Each may need two spare addresses. */
+  /** The number of nodes that the scenario kills permanently. Two spare addresses are reserved for replacing each. */
   readonly losses?: number;
   readonly nodeArgs?: readonly string[];
-  /** Whether the nodes run with `--new`, and so do not wait for the leases of a previous cluster. */
+  /** Whether the nodes run with `--new`, which lets them grant locks without waiting for earlier leases to expire. */
   readonly isNew?: boolean;
   /** The number of additional clients that the scenario starts. Each gets its own source address. */
   readonly programs?: number;
-  /** Whether the relays can modify the frames between nodes. */
+  /** Whether the TCP proxies can tamper with the frames that nodes send to each other. */
   readonly tampers?: boolean;
   /** The base name of the history files. By default, they are written to `folder`. */
   readonly history?: string | null;
-  /** `entry` and `ownArgs` are documented in `NodeSettings`, and `firstKey` in `LoadTask`. */
+  /** The path of the node program. For the next two fields, see `NodeSettings.ownArgs` and `LoadTask.firstKey`. */
   readonly entry?: string;
   readonly ownArgs?: ((directory: string) => readonly string[]) | undefined;
   readonly firstKey?: number;
@@ -118,7 +118,7 @@ export class Scene implements AsyncDisposable {
     this.#started = started;
   }
 
-  /** The addresses that clients dial, which are those of the relays. */
+  /** The addresses that clients connect to. They belong to the TCP proxies in front of the nodes. */
   get endpoints(): readonly string[] {
     return this.hosts.nodes.map(({ address }) => address);
   }

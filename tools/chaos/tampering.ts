@@ -10,9 +10,9 @@ export type Tampering = (typeof tamperings)[number];
 const HEADER_BYTES = 12;
 /** The number of recent frames that are retained for replays. */
 const RECORDED_MAX = 200;
-/** Only these replication frames are modified. The login passes unchanged. */
+/** The opcodes of the replication frames. Only these are tampered with, so that nodes can still authenticate. */
 const replicated = ['APND', 'ACKN', 'BEAT'];
-/** The percentage of frames that each mode affects. For `delay`, the relay delays all of them. */
+/** The percentage of frames that each kind of tampering affects. Delays apply to all frames. */
 const CHANCE: Readonly<Record<Tampering, number>> = {
   duplicate: 30,
   drop: 5,

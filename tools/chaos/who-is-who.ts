@@ -11,7 +11,7 @@ const ANSWER_MS_MAX = 1000;
 export interface WhoIsWho {
   /** The address of each partition's primary, or null if it has none. */
   readonly primaries: readonly (string | null)[];
-  /** The address of the commander, or null if no node knows one. */
+  /** The address of the Raft leader (the commander), or null if no node knows of one. */
   readonly commander: string | null;
   /** The ID that the cluster received when it was bootstrapped, or null if no node is a member of a cluster. */
   readonly identity: string | null;
@@ -36,17 +36,14 @@ function answersIn(views: readonly ClusterView[]): StatusAnswer[] {
   return views.flatMap((view) => ('answer' in view ? [view.answer] : []));
 }
 
-/** Returns the commander of the highest term that any node knows. */
+/** Returns the address of the Raft leader (the commander), as reported by the node with the highest term. */
 function commanderIn(answers: readonly StatusAnswer[]): string | null {
   const named = answers.filter(({ node }) => node.commander !== '');
   const [latest] = named.toSorted((one, other) => other.node.term - one.node.term);
   return latest?.node.commander ?? null;
 }
 
-/**
- * Returns null if all `nodes` are up, agree on the commander and have all replicas in sync. Otherwise it returns the
- * reason.
- */
+/** Returns why the cluster is unhealthy, or null if all `nodes` are up, agree on the Raft leader and are in sync. */
 export function findBlocker(views: readonly ClusterView[], nodes: number): string | null {
   const silent = views.find((view) => 'error' in view);
   if (silent !== undefined) return `${silent.endpoint}: ${silent.error.message}`;

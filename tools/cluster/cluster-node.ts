@@ -36,7 +36,7 @@ export interface NodeSettings {
   readonly execArgv?: readonly string[];
   /** Whether each node has a state directory. By default, nothing survives a restart. */
   readonly hasState?: boolean;
-  /** Whether the nodes run with `--new`, and so do not wait for the leases of a previous cluster. The default is true. */
+  /** Whether the nodes run with `--new`, which skips the startup wait for old lock leases. The default is true. */
   readonly isNew?: boolean | undefined;
 }
 
@@ -180,7 +180,7 @@ export class ClusterNode {
     void this.process.ended.then(() => clearInterval(timer));
   }
 
-  /** The log lines that indicate a bug, and a message if the node used more memory than its limit allows for. */
+  /** The log lines that indicate a bug, and a message if the process grew larger than its memory limit permits. */
   get complaints(): string[] {
     const lines = this.logLines('all');
     const complaints = lines.filter((line) => BUG.test(line)).map((line) => `log of ${this.address}: ${line}`);

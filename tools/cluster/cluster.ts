@@ -17,7 +17,7 @@ import { freeAddresses } from './addresses.ts';
 import { buildEntry } from './checkout.ts';
 import { ClusterNode, type LaunchOptions, type NodeAddress, type NodeSettings } from './cluster-node.ts';
 
-/** This is long enough for the nodes to load a large store. */
+/** The time limit for a cluster to start. It is long enough for the nodes to load a large durable store. */
 const START_TIMEOUT_MS = 240_000;
 
 export interface ClusterOptions extends NodeSettings {
@@ -52,7 +52,7 @@ export class ProcessCluster implements AsyncDisposable {
   }
 
   #newNode(address: NodeAddress): ClusterNode {
-    // The nodes share the machine's memory. By default, each would derive its limit from all of that memory.
+    // Divides the machine's memory among the nodes. By default, each node would assume that it has all of it.
     const memoryLimit = defaultMemoryLimit(machineMemoryBytes(), this.#options.addresses.length);
     return new ClusterNode(address, this.folder, memoryLimit, this.#options);
   }
@@ -91,7 +91,7 @@ export class ProcessCluster implements AsyncDisposable {
     await Promise.all(this.up.map((node) => node.kill()));
   }
 
-  /** Launches a new node, which joins the others. From now on, a restarted node also joins instead of bootstrapping. */
+  /** Launches a node that joins the cluster. Later restarts of any node then use `--join` instead of bootstrapping. */
   add(address: NodeAddress): ClusterNode {
     const added = this.#newNode(address);
     this.nodes = [...this.nodes, added];
@@ -145,7 +145,7 @@ export class ProcessCluster implements AsyncDisposable {
 }
 
 export interface BuiltClusterOptions extends NodeSettings {
-  /** The first port to try. */
+  /** The port for the nodes. If it is in use, the next free port is chosen. */
   readonly port: number;
   /** The number of nodes. The default is 3. */
   readonly nodes?: number;

@@ -14,7 +14,7 @@ export interface HistoryWriterOptions {
   readonly path: string;
   /** The clock for the timestamps, in nanoseconds. */
   readonly nowNs: () => number;
-  /** Operation IDs are `writer`, `writer + writers` and so on, which makes them unique across all writers. */
+  /** The index of this writer among `writers`. Its operation IDs are `writer + n * writers`, so they never collide. */
   readonly writer: number;
   readonly writers: number;
 }

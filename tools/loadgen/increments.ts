@@ -40,7 +40,7 @@ interface IncrementsOptions {
   readonly counts: IncrementCounts;
   /** The ID of the run, which is part of the counters' keys. */
   readonly run: string;
-  /** Increments counters without their lock, so that a test can show that `--verify` detects lost updates. */
+  /** For tests only: increments the counters without locking, to prove that `--verify` detects lost updates. */
   readonly skipLock: boolean;
 }
 

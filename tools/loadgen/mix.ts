@@ -8,7 +8,7 @@ import { KeyvalError } from '../../src/errors.ts';
 const mixKinds = ['get', 'put', 'cas', 'delete', 'incr', 'lock', 'trylock'] as const;
 export type MixKind = (typeof mixKinds)[number];
 
-/** All operation types: those of `--mix`, and two increments for `--verify`, which each count as one operation. */
+/** The operation types that `--mix` can select, plus the two kinds of counter increment that `--verify` adds. */
 export type Kind = MixKind | 'increment-lock' | 'increment-cas';
 
 /** All operation types, in the order of the report's rows. */

@@ -30,8 +30,8 @@ interface OperationsOptions {
   readonly requests: Requests;
   readonly values: Values;
   /**
-   * The last revision of each key that this thread has seen, or null if the mix has no cas. It lets a cas take a single
-   * request, which is rejected if another thread has written the key since.
+   * The last revision that this thread has seen of each key, or null if the run has no compare-and-set operations. With
+   * it, a compare-and-set needs no read first, but fails if another thread has written the key since.
    */
   readonly revisions: BigUint64Array | null;
 }

@@ -83,7 +83,7 @@ export function checkOptions({ history, valueBytes }: LoadOptions): void {
   );
 }
 
-/** Validates a text option during parsing, although the code that uses it parses it again later. */
+/** Wraps a string option so that `check` rejects an invalid value at startup. The value itself stays a string. */
 function checked(option: Option<string>, check: (value: string) => unknown): Option<string> {
   const read: typeof option.read = (values, name) => {
     const value = option.read(values, name);

@@ -25,7 +25,7 @@ interface Recorded<T> {
   readonly question?: string;
   readonly send: () => Promise<T>;
   readonly answer: (result: T) => string;
-  /** The error code with which the request reports a failed condition. The history records it as a normal reply. */
+  /** The error code that means a failed condition, such as a busy lock, and the reply to record instead of an error. */
   readonly rejection?: { readonly code: string; readonly answer: string };
 }
 

@@ -31,7 +31,7 @@ export interface RunHooks {
   readonly stop: AbortSignal;
   /** The output stream for the live progress line, which is written only if the stream is a TTY. */
   readonly terminal: { readonly isTTY?: boolean; write(text: string): unknown };
-  /** Increments counters without their lock, so that a test can show that `--verify` detects lost updates. */
+  /** For tests only: increments the counters without locking, to prove that `--verify` detects lost updates. */
   readonly skipLock: boolean;
 }
 

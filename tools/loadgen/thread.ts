@@ -60,7 +60,7 @@ export async function connectTo({ endpoints, cluster, secretFile }: LoadOptions,
 export class LoadThread implements FlowHost {
   readonly mix: Mix;
   readonly picker: Picker;
-  /** The scheduler for `--rate`. `run` creates it, so that no operations become due while threads are starting. */
+  /** Schedules operations for `--rate`. It is created only in `run()`, so that start-up time causes no backlog. */
   pacer: Pacer | null = null;
   readonly nowNs: () => number;
   readonly #task: ThreadTask;

@@ -26,7 +26,7 @@ export function addDocuments(tree: Tree, root: string, release: Release): void {
   const compress = (path: string, text: string): void => tree.write(`${path}.gz`, gzipSync(text, { level: 9 }));
   const nodeVersion = manifestOf(join(root, 'node_modules/node')).version;
 
-  // README.md links to the other three files, so they are installed with it.
+  // README.md links to CONTRIBUTING.md, LICENSE and ARCHITECTURE.md, so the package installs them next to it.
   for (const path of ['README.md', 'CONTRIBUTING.md', 'LICENSE', 'src/ARCHITECTURE.md']) {
     tree.write(`${DOCUMENTS}/${path}`, read(path));
   }

@@ -5,7 +5,7 @@ import { flag, integer, type Option, type Tool, text, usage } from '../options.t
 export const defaultPort = 6234;
 /** The limit on `--nodes`. More processes are of no use on one machine. */
 const nodesMax = 16;
-/** The default of `--max-lease`. It is no higher than a client's default lease, because it delays crash recovery. */
+/** The default of `--max-lease`. It is low, because after a crash no lock is granted until this time has passed. */
 export const defaultMaxLeaseSeconds = 10;
 
 export interface StartOptions {

@@ -33,10 +33,7 @@ const readyTimeoutMs = 60_000;
 /** A killed node stays down long enough for the user to see the other nodes take over. */
 const restartDelayMs = 5_000;
 
-/**
- * The time that stopping nodes get to finish their requests and store the last writes. The time is short if npm has
- * already exited (`orphaned`).
- */
+/** How long nodes get to shut down gracefully, by the reason for the stop. `orphaned` means that npm has exited. */
 const graceMs: Record<StopReason, number> = { signal: 40_000, orphaned: 1_000 };
 
 /** The result of a run. `text` explains an exit that the user did not request. */

@@ -17,7 +17,7 @@ export interface Supervision {
 
 /** A node that fails this many times in a row stays down. */
 const FAILURES_MAX = 3;
-/** A crash counts towards `FAILURES_MAX` only if the process ran for less than this. */
+/** A node that has run for this long counts as stable, so its next crash does not count as a repeated failure. */
 const STABLE_MS = 30_000;
 const USER_SIGNALS: readonly NodeEnd['signal'][] = ['SIGKILL', 'SIGTERM', 'SIGINT', 'SIGHUP'];
 

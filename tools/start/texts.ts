@@ -62,7 +62,7 @@ export function failedRestartText({ path }: ClusterDirectory): string {
   return `The nodes used the existing data in ${relative('', path)}. Use --empty to delete all keys and create a new cluster.`;
 }
 
-/** `freePort` is the nearest free port, which the message suggests. */
+/** Returns the message for a port that is in use. It suggests `freePort` instead, if there is one. */
 export function portInUseText(taken: Address, freePort: number | null): string {
   return `Port ${taken.port} is in use on ${taken.host} by another \`npm start\` or another program.\n${portHint(freePort)}`;
 }

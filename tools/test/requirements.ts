@@ -7,11 +7,11 @@ import { postgresProgram } from '../postgres-program.ts';
 
 export interface Requirement {
   isMet(): boolean;
-  /** The Debian package that provides it. */
+  /** The Debian package that provides the required program. */
   readonly debianPackage?: string;
   /** How to meet a requirement that no package provides. */
   readonly advice?: string;
-  /** True if the requirement is a kernel feature or a privilege. CI cannot install it, so it allows the skip. */
+  /** True for a kernel feature or a privilege. CI cannot install those, so it lets tests that need them be skipped. */
   readonly isSystemFeature?: boolean;
 }
 

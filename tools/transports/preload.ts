@@ -8,7 +8,7 @@ const urlOf = (path: string): string => new URL(path, import.meta.url).href;
 
 interface Replacement {
   readonly url: string;
-  /** If set, only imports by this module get the replacement. By default, the imports of all modules do. */
+  /** If set, the replacement module is used only where this module imports the original. By default, it always is. */
   readonly importer?: string;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Measures how long many watchers take to recover after the node with the most primary partitions is killed. The
- * watchers run in a child process, so that they do not delay the requests that this process measures.
+ * Measures how long many watchers take to recover after a node is killed. The victim is the node that is the primary of
+ * the most partitions. The watchers run in a child process, so that they do not delay the measured requests.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -18,7 +18,7 @@ import type { Recovery, WatchersRequest } from './watchers.ts';
 
 const EVENTS_BEFORE_KILL = 4;
 const WRITE_LOOPS = 64;
-/** Enough keys to reach every partition. */
+/** Keys that no watcher covers. There are enough of them that every partition gets some. */
 const OTHER_KEYS = Array.from({ length: 2000 }, (_, index) => `other/${index}`);
 const OTHER_LOOPS = 4;
 /** A node updates its memory statistics only periodically, so the benchmark waits this long for a new value. */
@@ -71,7 +71,7 @@ async function measureFailover({ folder, port, watchers: count, roundMs }: Setti
   const figures: Figures = {
     [`start ${count.toLocaleString('en')} watchers: s`]: startSeconds,
     'SIGKILL until all partitions serve gets: s': (availableMs - killedMs) / 1000,
-    // A watcher that resumes quickly reports nothing, so its recovery is dated to when the partitions were available.
+    // A watcher that resumes quickly emits no event, so it counts as live from when all partitions were available.
     'SIGKILL until all watchers are live: s': (Math.max(lastSyncedMs, availableMs) - killedMs) / 1000,
     'watchers that reported stale and then synced': resynced,
     'other gets afterwards: p99, ms': percentile(gets, 99),

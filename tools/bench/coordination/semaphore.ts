@@ -21,7 +21,7 @@ const CALLERS = 64;
 const PERMITS = 8;
 const WORK_MS = 5;
 const WARM_UP_WORK_MS = 1;
-/** Longer than any round, so that no caller of redis-semaphore gives up. */
+/** The timeout for acquiring a permit from redis-semaphore. It exceeds any benchmark round, so no caller gives up. */
 const ACQUIRE_TIMEOUT_MS = 3_600_000;
 
 type Acquire = () => Promise<{ release(): Promise<void> }>;

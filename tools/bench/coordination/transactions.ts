@@ -1,6 +1,6 @@
 /**
- * Measures the speed of transactions with and without conflicts, and of barriers with many participants. The
- * conflicting transactions and the barriers use the default client options.
+ * Measures the speed of transactions with and without conflicts, and of barriers with many participants. The clients in
+ * the conflict and barrier measurements use the default options.
  */
 import type { Etcd3, IKeyValue } from 'etcd3';
 import { type Client, connect } from '../../../src/client.ts';
@@ -16,7 +16,7 @@ const LOOPS = 64;
 
 interface Pair {
   readonly keys: readonly [string, string];
-  /** The number of transactions that have committed, which is also the value of both keys. */
+  /** The number of committed transactions. Each increments both keys of the pair, so both must have this value. */
   count: number;
 }
 
@@ -155,7 +155,7 @@ export async function measureBursts(settings: Settings): Promise<Measurement[]> 
   });
 }
 
-/** Starts `size` conflicting transactions together. Throws unless each commits once, or if they retry too often. */
+/** Runs `size` transactions on the same keys concurrently. Throws if an update is lost or retries are excessive. */
 async function runBurst(clients: readonly Client[], tag: string, size: number): Promise<{ runs: number; ms: number }> {
   const keys = [`${tag}/a`, `${tag}/b`];
   let runs = 0;

@@ -6,19 +6,19 @@ import { poll } from '../../until.ts';
 
 const STARTING_MAX = 64;
 const TIMEOUT_MS = 120_000;
-/** An interrupted watch reports `stale` after 0.5 s. A watch that has not done so after this long has resumed. */
+/** A watch that cannot reconnect emits `stale` after 0.5 s, so one that stays silent for this long has reconnected. */
 const QUIET_MS = 1000;
 
 export type WatchersRequest =
   /** Starts one watcher per prefix, and replies when all are synced. */
   | { readonly type: 'start'; readonly endpoints: readonly string[]; readonly prefixes: readonly string[] }
-  /** Replies when no watcher is stale. The parent sends this request after all partitions are available again. */
+  /** Asks for a reply as soon as every watcher is up to date. The parent sends it once the failover has finished. */
   | { readonly type: 'recover' }
   /** Replies with a `Recovery` when every watcher is live and has received exactly `count` events. */
   | { readonly type: 'receive'; readonly count: number };
 
 export interface Recovery {
-  /** The number of watchers that have reported `synced` after `stale`. */
+  /** The number of watchers that fell out of date (a `stale` update) and then caught up (a `synced` update). */
   readonly resynced: number;
   /** When a watcher last reported `synced`, in milliseconds of `process.hrtime`, a clock that all processes share. */
   readonly lastSyncedMs: number;

@@ -126,7 +126,7 @@ export async function compareWatchStart(settings: Settings): Promise<Comparison[
   return [row('p50, ms', 'medianMs'), row('CPU ms', 'cpuMs')];
 }
 
-/** Reads a new watch up to its first `synced` update, and closes it. */
+/** Opens a watch, reads the existing keys until the watch reports that it is up to date, and closes it. */
 async function startWatch(client: Client, prefix: string): Promise<void> {
   let count = 0;
   for await (const update of client.watch({ prefix })) {

@@ -22,8 +22,8 @@ const COLUMNS = [
 ];
 
 /**
- * With V8's default heap, only the objects of a large call live long enough for the garbage collector to copy them,
- * which would look like worse than linear growth. With a small young generation, small calls pay for copying too.
+ * Shrinks V8's young generation, so that the garbage collector copies live objects at every input size. With the
+ * default size, only large inputs would pay for copying, which would look like worse than linear growth.
  */
 const SMALL_YOUNG_GENERATION = '--max-semi-space-size=1';
 

@@ -101,8 +101,8 @@ class Measurement {
   }
 
   /**
-   * Returns the idle memory of each process as the median of several samples. A single sample could include temporary
-   * memory, which would hide the cost of the small input and so inflate the ratio of large to small.
+   * Returns the idle memory of each process, which is subtracted from later measurements. It is the median of several
+   * samples, because a single sample could include temporary allocations.
    */
   async #baseline(): Promise<number[]> {
     const samples: number[][] = [];
@@ -129,7 +129,7 @@ class Measurement {
     return usages.map(({ heapBytes, arrayBufferBytes }) => (heapBytes + arrayBufferBytes) / 1024);
   }
 
-  /** Returns the CPU milliseconds that each process uses per millisecond without work: the lowest of three periods. */
+  /** Returns the fraction of a core that each process uses while idle, as the lowest of three measurements. */
   async #idleRates(): Promise<number[]> {
     const periods: number[][] = [];
     while (periods.length < 3) {

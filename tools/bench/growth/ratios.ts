@@ -18,7 +18,7 @@ export interface Costs {
 /** Costs below these thresholds are indistinguishable from noise. */
 export const RESOLUTION: Readonly<Record<keyof Costs, number>> = { cpuMs: 0.2, kibibytes: 64 };
 
-/** Divides the large input's cost by the small one's, taken as at least `resolution`. Null means both are noise. */
+/** Returns `large / usual`, with the divisor raised to the noise level `resolution`. Null means that both are noise. */
 export function ratioOf([usual, large]: Pair, resolution: number): number | null {
   return large < resolution && usual < resolution ? null : Math.max(large, 0) / Math.max(usual, resolution);
 }

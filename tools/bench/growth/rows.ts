@@ -33,7 +33,7 @@ export interface Row {
   readonly about: string;
   /** The typical input size. The case is also measured at ten times this size. */
   readonly size: number;
-  /** Set if the server code runs in the measuring process. With `member`, costs are reported per cluster member. */
+  /** Set if the server code runs inside the benchmark process. `member` divides the results by the cluster size. */
   readonly inProcess?: 'node' | 'member';
   /** Sets up the work for the node at `endpoint`. The set-up counts towards memory usage but not CPU time. */
   prepare(size: number, endpoint: string): Promise<Job>;
@@ -54,7 +54,7 @@ function countdown(count: number): { readonly tick: () => void; readonly done: P
   return { tick, done };
 }
 
-/** Long enough that no deadline or lease expires on a busy machine. */
+/** Client options with timeouts and leases so long that none expires, even on a busy machine. */
 const PATIENT: ConnectOptions = { timeoutMs: 60_000, leaseMs: 60_000 };
 
 interface Scene {

@@ -52,7 +52,7 @@ export interface Keyspace {
   remove(keys: Uint8Array, keyAt: number): boolean;
 }
 
-/** Stores keys as a node does: in one table per partition, with a shared arena. */
+/** Stores keys as a keyval node does: in one hash table per partition, with one memory allocator for all tables. */
 export class TableKeyspace implements Keyspace {
   readonly arena: Arena = new Arena();
   readonly #tables: readonly KeyTable[];

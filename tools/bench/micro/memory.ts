@@ -27,7 +27,7 @@ export interface Subject {
 interface TableParts {
   /** The keys and values themselves. */
   readonly data: number;
-  /** The overhead of the stored entries: their length and revision fields, and padding to the allocator's sizes. */
+  /** The overhead of the stored entries: their length and revision fields, and the allocator's padding. */
   readonly blocks: number;
   /** The hash tables and ordered indexes. */
   readonly index: number;
@@ -130,7 +130,7 @@ const PORT = 27_100;
 /** The numbers of requests in flight while the server is filled, and in the mixed workload. */
 const FILL_LOOPS = 512;
 const MIX_LOOPS = 64;
-/** These keys are written repeatedly before the baseline is taken, so that a node's fixed allocations are excluded. */
+/** The number of keys written to warm up a node, so that its one-time allocations do not count as memory per key. */
 const WARM_UP_KEYS = 1024;
 const WARM_UP_PUTS: number = 16 * WARM_UP_KEYS;
 /** The interval between memory readings. Redis updates its statistics every 100 ms and rehashes incrementally. */

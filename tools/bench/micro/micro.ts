@@ -17,9 +17,7 @@ const subjectNames = Object.keys(subjects) as SubjectName[];
 /** A Map with millions of Buffers exceeds V8's default heap limit on a small machine. */
 const execArgv = [...settlingArgs, '--max-old-space-size=8192'];
 const KEYS_MAX = 50_000_000;
-/**
- * The get/put workload runs this many times as long as a microbenchmark, to include several full garbage collections.
- */
+/** The get/put workload runs this many times longer than a microbenchmark, so that it includes several full GCs. */
 const MIX_PER_PATH = 4;
 
 await runTool(

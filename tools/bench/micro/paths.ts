@@ -115,7 +115,7 @@ function hashSlotPaths(): HotPath[] {
   ];
 }
 
-/** Returns a benchmark of `hashSlot`, which is expected to hash the bytes `[from, to)` of each key. */
+/** Returns a benchmark of `hashSlot`. It verifies the results against a CRC of the bytes `[from, to)` of each key. */
 function hashing(keys: Uint8Array, from: number, to: number): () => void {
   let expected = 0;
   for (let at = 0; at < keys.length; at += KEY_BYTES) expected += plainCrc(keys.subarray(at + from, at + to)) % SLOTS;

@@ -16,7 +16,7 @@ const MANY_LOOPS = 64;
 
 type Put = (key: string, value: string) => Promise<unknown>;
 
-/** Each system holds a tenth of the data set, and the puts overwrite randomly chosen keys with new values. */
+/** Compares synced puts with etcd and Redis. Each system holds a tenth of the data set, and puts go to random keys. */
 export async function compareDurableWrites({ data, folder, port, rounds, roundMs }: Settings): Promise<Comparison[]> {
   const stored = new DataSet(Math.floor(data.size / 10), folder);
   await using etcd = await EtcdCluster.start(folder);

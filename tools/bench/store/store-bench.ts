@@ -17,7 +17,7 @@ import { compareDurableWrites, compareRestart } from './persistence.ts';
 import { KeyvalCluster, prepareRun } from './systems.ts';
 import { compareBackupAndRestore, compareImport } from './transfers.ts';
 
-/** Idle CPU usage is measured for this multiple of a normal round, to include infrequent background work. */
+/** The idle CPU measurement lasts this many times longer than other rounds, to include rare background work. */
 const ROUND_FACTOR = 5;
 /** The number of idle rounds to wait first, while the servers finish starting and Node.js compiles their code. */
 const WARM_UP_ROUNDS = 3;

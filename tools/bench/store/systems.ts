@@ -35,11 +35,11 @@ export function prepareRun(parentFolder: string): string {
 
 export interface KeyvalOptions {
   readonly nodes: number;
-  /** The mode of the nodes' SQLite stores, or `none` for no store. */
+  /** Whether the nodes write to SQLite after acknowledging a write (`behind`), before it (`through`), or not at all. */
   readonly store: 'none' | 'behind' | 'through';
   /** The parent folder of the cluster's temporary folder. */
   readonly folder: string;
-  /** The first port to try. */
+  /** The port for the nodes. If it is in use, the next free port is chosen. */
   readonly port: number;
   /** A built checkout. The default is this one. */
   readonly checkout?: string;

@@ -3,7 +3,7 @@ import type { WatchEvent, WatchUpdate } from '../../../src/client/watch/updates.
 import { Checklist } from '../checklist.ts';
 import { accountsOf, BANKS, banksUnder, isCounter, isEphemeral, TOTAL } from './keys.ts';
 
-/** A run fails unless each of these checks was made at least once. */
+/** The names of the bank scenario's checks. A run fails if any of them was never performed. */
 const CHECKS = [
   'totals in transactions',
   'totals in mirrors',
@@ -21,7 +21,7 @@ type CheckName = (typeof CHECKS)[number];
 export type Keys = ReadonlyMap<string, string | null>;
 
 export class Audit extends Checklist<CheckName> {
-  /** Describes each time that a watch or mirror had to reload its keys. */
+  /** One message for each time that a watch or a mirror (a client's local copy of a prefix) had to reload its keys. */
   readonly resets: string[] = [];
 
   constructor() {
@@ -55,7 +55,7 @@ export class Audit extends Checklist<CheckName> {
   }
 }
 
-/** Tracks the values that a counter may have, given that one loop increments it once in each transfer. */
+/** Checks that a loop's transfers apply exactly once, by tracking the possible values of its transfer counter. */
 export class CounterAudit {
   readonly key: string;
   readonly #audit: Audit;
@@ -127,7 +127,7 @@ export class WatchAudit {
     else this.keys.delete(key);
   }
 
-  /** Every transfer increments a counter, so a counter that skips a value reveals a missing event. */
+  /** Describes what is wrong with a watch event, or returns null. A counter that skips a value reveals a lost event. */
   #findProblem({ key, value, revision }: WatchEvent<string>): string | null {
     const previousRevision = this.#revisions.get(key);
     if (previousRevision === undefined) return null;

@@ -37,7 +37,7 @@ export function isEphemeral(key: string): boolean {
   return key.endsWith('/teller');
 }
 
-/** Returns the banks whose keys all start with the prefix. */
+/** Returns the numbers of the banks that a watch on `prefix` covers completely. */
 export function banksUnder(prefix: string): number[] {
   return BANKS.filter((bank) => prefixOf(bank).startsWith(prefix));
 }

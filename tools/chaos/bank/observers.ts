@@ -41,7 +41,7 @@ export class Observers {
     const mirror = await client.mirror(prefix);
     mirror.on('change', (events) => {
       for (const bank of banks) audit.checkTotal('totals in mirrors', name, bank, mirror);
-      // A mirror does not report that it has reloaded its keys, but events with these causes reveal a reload.
+      // A mirror (a local copy of a prefix) does not announce a reload, but only a reload produces these causes.
       if (events.some(({ cause }) => cause === 'list' || cause === 'reset')) audit.onReset(name, 'mirror listed again');
     });
     mirror.on('error', (error) => audit.fail(`${name} stopped: ${error.message}`));

@@ -34,7 +34,7 @@ export class TransferLoop {
   readonly #client: Client;
   readonly #audit: Audit;
   readonly #random: Prng;
-  /** This loop's counter in each bank. */
+  /** For each bank, the checker of the counter that this loop increments with every transfer. */
   readonly #counters: readonly CounterAudit[];
 
   constructor(index: number, client: Client, audit: Audit, random: Prng) {
@@ -93,7 +93,7 @@ export class TransferLoop {
     });
   }
 
-  /** The debit comes last, so that an overdraft also tests that the earlier increments are not applied. */
+  /** Transfers in one atomic batch. The debit is last, so an overdraft tests that the earlier steps are rolled back. */
   async #transferWithAtomic({ bank, from, to, amount, counter }: Transfer): Promise<void> {
     const { sum } = await this.#client.atomic([
       { incr: counter.key },

@@ -157,8 +157,8 @@ export function isAnswered({ answeredMs }: Write): boolean {
 }
 
 /**
- * Describes the violation, or returns null if the history is linearizable. Only writes that were acknowledged before
- * `promisedMs` count as acknowledged.
+ * Returns null if the writes before a crash and the values after it are linearizable, or else the violation. A write
+ * that was acknowledged at or after `promisedMs` is allowed to be lost.
  */
 export function faultOf(before: Values, writes: readonly Write[], after: Values, promisedMs: number): string | null {
   const beganMs = writes[0]?.calledMs ?? 0;

@@ -22,7 +22,7 @@ interface LoadLine {
   readonly rescueFiles: readonly string[];
 }
 
-/** Starts three nodes with state directories and the store, at `port` or the next free port. */
+/** Starts three nodes that persist their data in `store`. They listen on `port` or the next free port. */
 export async function startStoredCluster(store: TestStore, port: number): Promise<ProcessCluster> {
   return ProcessCluster.start({ addresses: await freeAddresses(3, port), hasState: true, ownArgs: store.argsOf });
 }
@@ -49,7 +49,7 @@ export async function fill(kv: Client, keys: number): Promise<void> {
   await untilStored(kv);
 }
 
-/** Waits until all changes are in the stores. Each check is delayed, because nodes update their lag periodically. */
+/** Waits until the nodes have persisted all writes. It sleeps before each poll, as their statistics lag behind. */
 export async function untilStored(kv: Client): Promise<void> {
   const isStored = async (): Promise<boolean> => {
     await setTimeout(250);

@@ -35,7 +35,7 @@ const GAP_MS_MAX = 3000;
 export interface StopOptions extends StoreSetup {
   readonly rounds: number;
   readonly seed: number;
-  /** Whether the first node of each round is killed instead of stopped. The other two still hold every write. */
+  /** Whether the first node to go down gets SIGKILL instead of SIGTERM. The other two nodes still hold every write. */
   readonly killFirst: boolean;
   readonly port: number;
 }
@@ -49,7 +49,7 @@ export interface StopRound {
   /** The longest time from a signal to the exit of that node. */
   readonly slowestStopMs: number;
   readonly rescueFilesApplied: number;
-  /** Whether the restarted nodes logged for every partition that its data in the store was complete. */
+  /** Whether the restarted nodes logged that the durable store held all writes of every partition. */
   readonly isKnownComplete: boolean;
   readonly faults: readonly string[];
 }
@@ -145,7 +145,10 @@ async function stopAll(
   return Promise.all(ends);
 }
 
-/** Waits until every node logs a store failure. A node notices locked tables only when it merges its journal (S34). */
+/**
+ * Waits until every node logs that its durable store fails. A node writes to a journal file first, so it notices locked
+ * SQLite tables only later (rule S34 in docs/design/store.md).
+ */
 async function untilJournalsFail(cluster: ProcessCluster): Promise<void> {
   await until(() => cluster.logged('store fails').length >= cluster.nodes.length, {
     goal: 'all stores with locked tables fail',

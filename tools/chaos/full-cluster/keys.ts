@@ -9,10 +9,10 @@ import { forEachItem, runLoops } from '../../load.ts';
 import { forEachBackupRow } from '../backups.ts';
 
 const LOOPS = 32;
-/** The pause before rejected writes are retried. It lets a replica report that it has free memory again. */
+/** The pause before rejected writes are retried, in which replicas can report that they have free memory again. */
 const SETTLE_MS = 1000;
 
-/** Three size classes that a node stores differently, and a small filler. `share` is a fraction of the memory limit. */
+/** The value sizes to write, each up to its `share` of the memory limit. The smallest size fills the remainder. */
 const SIZES = [
   { bytes: 1_500_000, share: 0.2 },
   { bytes: 50_000, share: 0.3 },

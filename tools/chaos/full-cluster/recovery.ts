@@ -19,9 +19,9 @@ const REPLACED_MS = 240_000;
 export interface RecoveryOptions {
   readonly store: (typeof STORE_KINDS)[number];
   readonly maxMemory: number;
-  /** The first port to try. */
+  /** The port for the nodes. If it is in use, the next free port is chosen. */
   readonly port: number;
-  /** The version that fills the cluster. If it is an older release, the full cluster is then upgraded. */
+  /** The keyval release that runs while the cluster is filled. If it is an older one, the nodes are upgraded later. */
   readonly filledBy?: Version;
   readonly onStep?: (step: Step) => void;
 }

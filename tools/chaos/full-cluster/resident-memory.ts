@@ -3,7 +3,7 @@ import { processBytesFor } from '../../../src/node/memory-limits.ts';
 
 const MIB = 1024 * 1024;
 
-/** With fewer rounds, the last third of a run would not include every value size. */
+/** The minimum number of rounds. Each has one value size, and the last third of a run must include all sizes. */
 export const ROUNDS_MIN = 15;
 /** The allowed growth of resident memory, which varies with V8's young generation and with what malloc retains. */
 const VARIATION_BYTES = 32 * MIB;
@@ -16,9 +16,9 @@ export interface Plateau {
 }
 
 /**
- * Returns the plateau of a run. `residentBytes` has the highest resident memory of each round.
+ * Checks that memory has stopped growing, and returns the peaks. `residentBytes` has the peak of each round.
  *
- * @throws Error if there are too few rounds, or if the memory was still growing or exceeded the advised size
+ * @throws Error if there are too few rounds, or if the memory was still growing or exceeded the size in the manual
  */
 export function checkResidentMemory(residentBytes: readonly number[], maxMemory: number): Plateau {
   const rounds = residentBytes.length;

@@ -16,7 +16,7 @@ import type { Client } from '../../../src/index.ts';
 import { until } from '../../until.ts';
 
 export const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
-/** A signal sent to keyval, a key pressed in the terminal, or a lock broken by an operator. */
+/** How a job is interrupted: by a signal to `keyval lock`, by Ctrl-C, or by a forced release of its lock (`lost`). */
 export type Disturbance = (typeof SIGNALS)[number] | 'SIGKILL' | 'Ctrl-C' | 'lost';
 
 /** The shell line that starts each kind of child. `worker.sh NAME SECONDS` cleans up for that long after a signal. */

@@ -10,7 +10,7 @@ import type { LoopOptions } from './loop.ts';
 
 const NS_PER_MS = 1e6;
 
-/** In the history, this suffix of a client's name marks a write that was sent after a pause. */
+/** The history appends this to a client's name for writes that the client sent on resuming from SIGSTOP. */
 export const WOKEN = '/woken';
 /** In the history, this suffix of a client's name marks a lock that was lost instead of released. */
 export const LOST = '/lost';
@@ -56,10 +56,7 @@ export class Claim {
     this.#journal.answered(id, { ok: true }, nowNs);
   }
 
-  /**
-   * Writes with the fencing token (L9), and returns whether the outcome is known. `asWoken` marks a write after a
-   * pause.
-   */
+  /** Writes with the lock's fencing token, and returns whether the outcome is known. `asWoken` means after SIGSTOP. */
   async write(asWoken = false): Promise<boolean> {
     const key = hotKey('guard', this.#tag);
     const value = this.#name('guard');
@@ -112,7 +109,7 @@ export class Claim {
     }
   }
 
-  /** Records the value that arrived with the lock's grant as a read that started at `sentNs` (L8). */
+  /** Acquiring the lock also returned its key's value. Records that value in the history as a get sent at `sentNs`. */
   recordFetch(sentNs: number): void {
     const { value, revision } = this.lock;
     const id = this.#journal.call(this.#owner, 'get', this.lock.key as string, {}, sentNs);
@@ -141,7 +138,7 @@ export class Claim {
     else this.#journal.doubtful(id, this.#owner, error);
   }
 
-  /** Increments the value of the lock's own key and releases the lock, in one atomic step (L8). */
+  /** Increments the value stored under the lock's key and releases the lock, in one atomic request. */
   async releaseCounting(): Promise<void> {
     if (!this.lock.held) return;
     const value = sumText(sumIn(this.lock.value) + 1, this.#name('lock'));

@@ -15,7 +15,7 @@ export interface ProgramTask {
   readonly endpoints: readonly string[];
   /** The source address of the client. */
   readonly host: string;
-  /** The name of the process. `p2.5` is client program 2 in its fifth start. */
+  /** The name of the process. For example, `p2.5` is client number 2 after its fifth start. */
   readonly name: string;
   /** The number of this process, which is unique in the run. */
   readonly life: number;
@@ -29,7 +29,7 @@ export interface ProgramTask {
   readonly login?: Login | undefined;
 }
 
-/** `tell` asks the process to report its next grant, and to hold that lock for a moment. */
+/** The parent's requests: `tell` to report the next acquired lock and hold it for a moment, or `end` to finish. */
 export type ProgramRequest = 'tell' | 'end';
 export type ProgramAnswer = 'connected' | 'holding' | 'ended';
 
@@ -38,7 +38,7 @@ type Workload = (client: Client, journal: Journal, task: ProgramTask, control: C
 export interface Control {
   /** Aborts when the process must finish. */
   readonly signal: AbortSignal;
-  /** Call this at each grant. If it returns true, a fault is about to hit the holder, so hold the grant for a while. */
+  /** Call this after acquiring a lock. True means that the parent wants to kill or pause a holder, so keep the lock. */
   reportGrant(): boolean;
 }
 

@@ -10,7 +10,7 @@ import type { Harmed } from './harms.ts';
 
 const NS_PER_MS = 1e6;
 
-/** The number of writes that holders sent after a pause, by outcome. */
+/** The numbers of fenced writes that lock holders sent on resuming from SIGSTOP, by outcome. */
 export interface LateWrites {
   readonly refused: number;
   /** The writes that were accepted because the client still held the lock. */
@@ -24,7 +24,7 @@ export interface LockFigures {
   readonly afterWait: number;
   /** How long lock requests waited, excluding those whose process was hit by a fault during the wait. */
   readonly waitsMs: Percentiles;
-  /** The grants that followed an expired lease instead of a release. */
+  /** The number of times that a lock passed to a new holder because the previous holder's lease had expired. */
   readonly afterExpiry: number;
   /** The number of pauses that hit a process while it held a lock. */
   readonly holdersPaused: number;
@@ -75,7 +75,7 @@ function* successions(grants: Grants): Generator<[before: LockGrant, next: LockG
   }
 }
 
-/** Returns whether the holder still relied on the lock at that moment, according to its journal. */
+/** Returns whether the client still believed that it held the lock at `moment`, according to its operation log. */
 function holdsAt({ end }: LockGrant, moment: number): boolean {
   return end === null || end.call > moment;
 }
@@ -114,7 +114,7 @@ function lateWrites(operations: readonly Operation[], harmed: readonly Harmed[])
   return { refused: count(false), accepted: count(true), unanswered: count(undefined) };
 }
 
-/** For each request that was waiting when the lock's holder was killed, returns the time until the lock passed on. */
+/** Returns the time from each kill of a lock holder until a client that was already waiting acquired the lock. */
 function afterKills(grants: Grants, harmed: readonly Harmed[]): { readonly ms: number; readonly leaseMs: number }[] {
   const kills = new Map(harmed.filter(({ kind }) => kind === 'kill').map((harm) => [harm.name, harm]));
   return [...successions(grants)].flatMap(([before, { acquire }]) => {

@@ -8,13 +8,13 @@ import { partsOf } from './hot-keys.ts';
 export interface LockGrant {
   readonly acquire: Operation;
   readonly token: bigint;
-  /** The name of the holder. `p2.5/3` is loop 3 in the fifth process of program 2. */
+  /** The name of the lock holder. For example, `p2.5/3` is loop 3 of client 2, after that client's fifth start. */
   readonly owner: string;
   /** The operation that records the release or the loss of the lock, or null if there is none. */
   readonly end: Operation | null;
 }
 
-/** The grants of each lock, keyed by its hash tag. */
+/** The acquisitions of each lock. The map's key is the lock's number, such as 3 for `chaos:lock:{3}`. */
 export type Grants = ReadonlyMap<number, readonly LockGrant[]>;
 
 export function grantsIn(operations: readonly Operation[]): Grants {
@@ -44,12 +44,12 @@ function endsIn(operations: readonly Operation[]): ReadonlyMap<string, Operation
   return new Map(releases.reverse().map((release) => [endKey(release), release]));
 }
 
-/** Returns the name of the owner's process, such as `p2.5`. */
+/** Returns the process part of a lock holder's name: `p2.5/3` (client 2, start 5, loop 3) becomes `p2.5`. */
 export function lifeOf(owner: string): string {
   return owner.split('/')[0] as string;
 }
 
-/** Returns a name for the owner's loop that is stable across restarts, such as `p2/3`. */
+/** Removes the start count from a lock holder's name: `p2.5/3` (client 2, start 5, loop 3) becomes `p2/3`. */
 export function loopOf(owner: string): string {
   return owner.replace(/\.\d+/, '');
 }

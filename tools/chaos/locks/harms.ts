@@ -16,7 +16,7 @@ export interface Harm {
   readonly kind: HarmKind;
   /** The time of the fault, counted from the start of the run. */
   readonly atMs: number;
-  /** The duration of a pause, a cut or the downtime after a kill, as a multiple of the process's lease. */
+  /** How long the process stays paused, disconnected or dead, as a multiple of its session's lease. */
   readonly leases: number;
   /** Whether a network cut drops bytes and resets connections, instead of delaying the traffic. */
   readonly loses: boolean;
@@ -26,7 +26,7 @@ export interface Harm {
   readonly hitsHolder: boolean;
 }
 
-/** A fault that was injected. Its times use the clock of the histories. */
+/** A fault that was injected into a client process. Its times are on the same clock as the operation logs. */
 export interface Harmed {
   readonly kind: HarmKind;
   /** The name of the affected process. */
@@ -39,7 +39,7 @@ export interface Harmed {
 const EVERY_MS = 2500;
 const KILLS = 0.3;
 const CUTS = 0.2;
-/** The range of the durations of pauses and network cuts, in multiples of the lease. The first pause is the longest. */
+/** How long a client stays paused or disconnected, in multiples of its lease. A run's first pause is its longest. */
 const LEASES = { min: 0.5, max: 10 } as const;
 const LONGEST_LEASES = 10.3;
 const CUT_LEASES_MAX = 4;
@@ -47,7 +47,7 @@ const AWAY_LEASES_MAX = 1;
 /** The longest pause takes at most this fraction of a run. */
 const LONGEST_SHARE = 0.6;
 const LEASE_MS_MAX = 2000;
-/** This fraction of the kills and pauses waits for the process to hold a lock. */
+/** The fraction of kills and pauses that are postponed until the targeted client process holds a lock. */
 const HOLDERS = 0.8;
 const HOLDING_MS_MAX = 3000;
 const SHARE_OF_ALL = 0.5;

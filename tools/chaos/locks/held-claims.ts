@@ -8,7 +8,7 @@ import type { Claim } from './claim.ts';
 const POLL_MS = 10;
 /** If no timer ran for this long, the process is assumed to have been paused. */
 const STOPPED_MS = 150;
-/** When a fault is about to hit a lock holder, the process keeps its locks this long, so that it still holds them. */
+/** How long a process keeps its locks after the parent has announced a kill or pause, so that a holder is hit. */
 const LINGER_MS = 400;
 /** A write after a pause is retried while its outcome is unknown, up to this many attempts. */
 const LATE_ATTEMPTS_MAX = 5;
@@ -35,12 +35,12 @@ export class HeldClaims {
     this.#claims.delete(claim);
   }
 
-  /** True while the loops must keep their locks, because a fault is about to hit this process as a lock holder. */
+  /** True while this process must keep its locks, because the parent is about to kill or pause it as a lock holder. */
   get lingers(): boolean {
     return performance.now() < this.#lingersUntilMs;
   }
 
-  /** Checks whether this process was just paused. Loops call it after each sleep, as their timer may fire first. */
+  /** Checks whether this process has just resumed from SIGSTOP. Loops call it after each sleep to notice it early. */
   look(): void {
     const nowMs = performance.now();
     const wasStopped = nowMs - this.#lookedMs > STOPPED_MS;

@@ -9,7 +9,7 @@ import { NEVER_ANSWERED } from '../../simulate/scenario/never-answered.ts';
 /** Each process has its own range of this many operation IDs. */
 const IDS_PER_LIFE = 1e9;
 
-/** These error codes indicate a bug in this scenario. */
+/** The error codes that a client must never receive in the lock scenario. Any of them is reported as a bug. */
 const NEVER: ReadonlySet<string> = new Set([...NEVER_ANSWERED, 'KV_FENCE_PARTITION']);
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -63,7 +63,7 @@ export class Journal {
     this.append({ t: 'ret', id, ts: this.nowNs(), r: outcome === 'not-done' ? 'fail' : 'unknown' });
   }
 
-  /** Records a failure with an unknown outcome, whatever the error says. It is for operations of several requests. */
+  /** Records a failure as having an unknown outcome, because an earlier step of the operation may have taken effect. */
   doubtful(id: number, p: string, error: unknown): void {
     this.noted(p, error);
     this.append({ t: 'ret', id, ts: this.nowNs(), r: 'unknown' });

@@ -32,7 +32,7 @@ export interface JudgedLocks {
   readonly notes: readonly JournalNote[];
   readonly judgement: Judgement;
   readonly sections: readonly Sections[];
-  /** The next three fields describe the violations that witness.ts has found. */
+  /** Messages about accepted stale fencing tokens, lost counter updates, and tokens that did not increase. */
   readonly letThrough: readonly string[];
   readonly miscounted: readonly string[];
   readonly tokensBack: readonly string[];

@@ -24,7 +24,7 @@ const THINK_MS_MAX = 20;
 const SECTION_MS_MAX = 40;
 const LONG_SECTIONS = 0.06;
 const LONG_SECTION_LEASES_MAX = 1.8;
-/** In a long critical section, the holder records its current lease in the history this many times per lease. */
+/** While a client holds a lock for a long time, it logs the lease's expiry time this many times per lease duration. */
 const LOOKS_PER_LEASE = 12;
 const CONFIRMED = 0.5;
 const LINGER_STEP_MS = 10;
@@ -120,8 +120,7 @@ export class LockLoop {
   }
 
   /**
-   * Records a lock request with a lease of 0. The real lease is recorded after the grant, because it depends on the
-   * last renewal.
+   * Logs the start of a lock request. Its lease is logged as 0, because the expiry time is known only once it is held.
    */
   #calling(key: string): number {
     const { journal, owner } = this.#options;
@@ -137,7 +136,7 @@ export class LockLoop {
     return claim;
   }
 
-  /** Takes two locks together, while other loops may request them in the opposite order (L11). */
+  /** Acquires two locks in one call. Other loops may list them in the opposite order, which must not deadlock. */
   async #two(): Promise<void> {
     const { client, journal, owner, hotKeys, held } = this.#options;
     const first = this.#tag();

@@ -16,15 +16,15 @@ import type { ProgramAnswer, ProgramRequest, ProgramTask } from './client-proces
 const presentEntry: string = fileURLToPath(new URL('program.ts', import.meta.url));
 const CONNECT_MS_MAX = 30_000;
 const TAIL_LINES = 8;
-/** The programs use these leases in turn, so that their sessions expire at different times. */
+/** The lease durations, assigned round-robin to the client processes so that sessions expire at different times. */
 const LEASES_MS = [1000, 1500, 2000] as const;
 
 /** The settings that all client processes share. */
 export interface ProgramsOptions
   extends Pick<ProgramTask, 'endpoints' | 'loops' | 'hotKeys' | 'seed' | 'originNs' | 'login'> {
-  /** The source addresses, one for each program. */
+  /** The loopback addresses from which the client processes connect, one for each process. */
   readonly hosts: readonly string[];
-  /** The entry point for each host. The default is this version's `program.ts`. */
+  /** The script that each client process runs. The default is `program.ts` of this checkout. */
   readonly entries?: readonly string[];
   /** The folder for journals and logs. */
   readonly folder: string;

@@ -22,7 +22,7 @@ export function letThrough(operations: readonly Operation[], grants: Grants): st
   });
 }
 
-/** The number of critical sections that incremented one counter. */
+/** The numbers of increments that lock holders made to one counter. */
 export interface Sections {
   readonly key: string;
   acknowledged: number;
@@ -44,7 +44,7 @@ export function sectionsIn(operations: readonly Operation[]): Sections[] {
   return [...sections.values()];
 }
 
-/** Describes each counter whose final value in `sums` does not match its increments, or could not be read. */
+/** Returns a message for each counter that is unreadable, or whose final value does not match the increments made. */
 export function miscounted(sections: readonly Sections[], sums: ReadonlyMap<string, number | null>): string[] {
   return sections.flatMap(({ key, acknowledged, unknown }) => {
     const sum = sums.get(key) ?? null;
@@ -54,7 +54,7 @@ export function miscounted(sections: readonly Sections[], sums: ReadonlyMap<stri
   });
 }
 
-/** Describes each lock whose final token does not exceed its earlier tokens. */
+/** Returns a message for each lock whose fencing token, acquired after the run, is not above all earlier ones. */
 export function tokensBack(grants: Grants, last: ReadonlyMap<number, bigint | null>): string[] {
   return [...grants].flatMap(([tag, list]) => {
     const token = last.get(tag) ?? null;

@@ -20,7 +20,7 @@ export const CHANNEL: string = `${ROOT}news`;
 export type Report =
   /** The process held a permit or the leadership at the time `ns`. */
   | { t: 'held'; name: string; hold: number; token: string; slots: readonly number[]; ns: number }
-  /** A fenced increment of the slot's counter returned `count`. */
+  /** The holder of semaphore permit number `slot` incremented that permit's counter to `count`, with a fenced write. */
   | { t: 'fenced'; name: string; slot: number; token: string; count: number }
   /** At the end of the run, the process acquired all permits together, which shows that none had leaked. */
   | { t: 'drained'; name: string }
@@ -32,7 +32,7 @@ export type Report =
   | { t: 'counting'; latch: string; id: string }
   | { t: 'opened'; latch: string; by: 'wait' | 'countDown' }
   | { t: 'published' | 'received'; revision: string; value: string }
-  /** The subscription has just started or has reported a gap, so it may have missed earlier messages. */
+  /** A pub/sub subscription has just started or was interrupted, so it may have missed earlier messages. */
   | { t: 'gap'; reason: string };
 
 /** `p` is the name of the process, which changes when it is restarted. */

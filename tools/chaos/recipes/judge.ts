@@ -1,6 +1,6 @@
 /**
- * Checks the journals of the recipes scenario. A paused process cannot cause a false alarm, because a journal can only
- * understate how long a permit was held, and only overstate how long a process waited.
+ * Checks the event logs of the clients that use semaphores, elections, barriers, latches and channels. Pauses cause no
+ * false alarms, because a log can only understate how long a permit was held and overstate how long a client waited.
  */
 import { Checklist } from '../checklist.ts';
 import type { JournalNote } from '../locks/journal.ts';
@@ -65,7 +65,7 @@ export function judgeRecipes(history: History): Checks {
   return checks;
 }
 
-/** Checks that each surviving process used each recipe after the last fault. Each entry is a problem, or null. */
+/** Checks that every client could use every primitive after the last fault. Returns a problem or null per check. */
 export function progressOf({ lines, healedNs, survivors }: Omit<History, 'killedNs'>): (string | null)[] {
   const holds = holdsIn(lines).filter(({ fromNs }) => fromNs > healedNs);
   const newLeaders = new Set(holds.filter(({ name }) => name === ELECTION).map(({ token }) => `${token}`));
@@ -157,7 +157,7 @@ function checkObservers(checks: Checks, lines: readonly Line[]): void {
   }
 }
 
-/** A participant may pass only if enough participants were waiting simultaneously at some time during its wait. */
+/** Checks that a client passed the barrier only if enough clients were waiting together at some point in its wait. */
 function checkBarrier(checks: Checks, { lines, killedNs }: History): void {
   const ends = new Map(select(lines, 'left').map((left) => [`${left.p}/${left.wait}`, left]));
   const waits = select(lines, 'arrived').map(({ p, wait, ns }) => {

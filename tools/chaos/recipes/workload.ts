@@ -16,9 +16,9 @@ const LONG_HOLDS = 0.01;
 /** A holder that is about to be killed or paused keeps its grant this long. */
 const LINGER_MS = 400;
 const SHORT_WAIT_MS_MAX = 400;
-/** Participants pause long enough that a barrier often lacks just one of them. */
+/** The longest pause between a client's visits to the barrier. It often leaves the others waiting for one client. */
 const BARRIER_PAUSE_MS_MAX = 800;
-/** All processes switch to a new latch at this interval. They share a clock, so they agree on the latch. */
+/** All client processes move on to a new countdown latch at this interval, which they time with a shared clock. */
 const LATCH_PERIOD_MS = 1000;
 const LATCH_TTL_MS = 600_000;
 const PUBLISH_PAUSE_MS_MAX = 100;
@@ -105,7 +105,7 @@ export class Workload {
     });
   }
 
-  /** Holds a grant for a random time, and then sends a fenced write, even if the grant was lost in the meantime. */
+  /** Holds a permit or the leadership for a random time, then sends a fenced write, even if it has since been lost. */
   async #hold(name: string, grant: Permit | Leadership, slots: readonly number[]): Promise<void> {
     const [hold, token] = [this.#nextId++, `${grant.token}`];
     const usualMs = this.#random.float() < LONG_HOLDS ? 1.2 * this.#task.leaseMs : this.#upTo(HOLD_MS_MAX);
@@ -146,7 +146,7 @@ export class Workload {
     }
   }
 
-  /** Waits until `offsetMs` after the start of the next period, and returns the name of that period's latch. */
+  /** Waits until `offsetMs` after the clients next move on to a new countdown latch, and returns that latch's name. */
   async #nextLatch(offsetMs: number): Promise<string> {
     const nowMs = this.#journal.nowNs() / 1e6;
     const period = Math.ceil(nowMs / LATCH_PERIOD_MS);
@@ -154,7 +154,7 @@ export class Workload {
     return `${ROOT}{latch-${period}}`;
   }
 
-  /** Counts down twice with the same ID, which must count once. */
+  /** Counts a latch down twice with the same ID. The latch must ignore the duplicate. */
   async #countDown(id: string): Promise<void> {
     const name = await this.#nextLatch(this.#upTo(0.8 * LATCH_PERIOD_MS));
     const latch = this.#client.latch(name, LATCH_COUNT, { ttlMs: LATCH_TTL_MS });
@@ -185,7 +185,7 @@ export class Workload {
     }
   }
 
-  /** Acquires all permits and the leadership, to detect leaks. It runs before `close`, which would free leaked ones. */
+  /** Detects leaked permits by acquiring all permits and the leadership. Closing the client first would hide leaks. */
   async #drain(): Promise<void> {
     const drain = async (name: string, acquire: () => Promise<unknown>): Promise<void> => {
       const result = await retryUntil(acquire, performance.now() + DRAIN_MS_MAX, RETRY_MS);

@@ -112,7 +112,7 @@ class BankRun {
     return result;
   }
 
-  /** Takes backups repeatedly. After each, it breaks an ephemeral key's lock, which the client must restore. */
+  /** Takes backups repeatedly. After each, it force-releases an ephemeral key, which its owner must then restore. */
   async #takeBackups(signal: AbortSignal): Promise<void> {
     const { client, cluster } = this.#scene;
     while (!signal.aborted) {

@@ -11,12 +11,12 @@ import { judgeHistories } from '../judging.ts';
 import { type FaultsReport, faultsOutcome, type Outcome } from '../report.ts';
 import { type Course, type Scene, type SceneOptions, withScene } from '../scene.ts';
 
-/** The time in which the clients open their sessions and the JIT warms up. */
+/** How long the workload runs before the first fault, so that clients can connect and the JIT can warm up. */
 export const WARM_UP_MS = 3000;
 const SLEEP_MS_MIN = 20;
-/** The cluster replaces a node after 1 s of downtime, so every longer fault causes re-replication and rebalancing. */
+/** Makes the cluster replace a node after 1 s of downtime, so that longer faults also test re-replication. */
 export const HEALING_ARGS: readonly string[] = ['--replace-after', '1s'];
-/** Slow faults may extend the run to this multiple of `--seconds`. */
+/** If recovering from faults is slow, the run may last up to this many times as long as `--seconds` says. */
 const STRETCH = 2;
 
 export async function runFaults(course: Course): Promise<Outcome> {
@@ -31,7 +31,7 @@ export async function runFaults(course: Course): Promise<Outcome> {
   return faultsOutcome({ planned: plan.length, incidents, ...run });
 }
 
-/** Runs `play` in a scene while its workload runs, and then checks the histories. `progress` describes the state. */
+/** Starts a cluster under load, runs `play`, and checks the recorded histories. `progress` returns a status line. */
 export async function underLoad(
   course: Course,
   progress: () => string,

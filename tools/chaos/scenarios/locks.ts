@@ -18,10 +18,10 @@ import { type Course, type Scene, withScene } from '../scene.ts';
 import { HEALING_ARGS, injectAll } from './faults.ts';
 
 const WARM_UP_MS = 2000;
-/** With this many loops per lock, some request is always queued. */
+/** The number of client loops per lock. It is high enough that every lock always has a waiter. */
 const LOOPS_PER_KEY = 6;
 const HOT_KEYS_MIN = 2;
-/** This is long enough for the requests that are still queued at the end to be granted. */
+/** The time that client processes get to exit. It lets their queued lock requests be granted first. */
 const END_MS_MAX = 60_000;
 const PROGRESS_MS = 10_000;
 

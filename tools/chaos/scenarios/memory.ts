@@ -19,7 +19,7 @@ const MIB = 1024 * 1024;
 const VALUE_BYTES = [100, 4000, 40_000, 300_000, 1_500_000, 8 * MIB] as const;
 const FAULTS = ['killed', 'stopped', 'paused', 'slow'] as const;
 type Fault = (typeof FAULTS)[number];
-/** The bandwidth of a slow backup, and of the slow client. */
+/** The bandwidth limits that simulate a slow backup node and a slow client. */
 const SLOW_BACKUP_BYTES_PER_SECOND = 4 * MIB;
 const SLOW_CLIENT_BYTES_PER_SECOND = 50_000;
 /** Without eviction, the keys take at most this fraction of the memory limit. */
@@ -36,7 +36,7 @@ interface Round {
   readonly fault: Fault;
   readonly isCache: boolean;
   readonly limitBytes: number;
-  /** The time for each size of value. */
+  /** The time limit for writing the values of one size. */
   readonly durationMs: number;
   readonly failures: Set<string>;
 }

@@ -12,14 +12,14 @@ import type { Course, Scene } from '../scene.ts';
 import { partitionsOf } from '../who-is-who.ts';
 import { underLoad, WARM_UP_MS } from './faults.ts';
 
-/** After this time, every request that was sent before the stop has succeeded or failed. */
+/** The wait after stopping a node. It exceeds the request deadline, so all earlier requests have ended by then. */
 const SETTLE_MS: number = DEADLINE_MS + 500;
 const RECOVERY_MS_MAX = 60_000;
 const NS_PER_MS = 1e6;
 
 /** The result of stopping and restarting one node. */
 interface Stop {
-  /** The cells of its row in the report. */
+  /** The table cells that describe this node's stop in the report. */
   readonly row: readonly string[];
   readonly failures: readonly string[];
   readonly hasRecovered: boolean;

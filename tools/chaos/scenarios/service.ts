@@ -19,9 +19,9 @@ import { describeRound, isRolling, planRounds, type Round } from '../service/pla
 import { LOCAL_HOST, Site } from '../service/site.ts';
 import { FRESH_MS, Users } from '../service/users.ts';
 
-/** The time before each fault in which the usual response times are measured. */
+/** Before each fault, the service's normal response times are measured for this long. */
 const HEALTHY_MS = 1000;
-/** Every feature must work for this long before a round ends, so that results from before the fault cannot count. */
+/** The service counts as recovered once all features have worked for this long, so that stale data cannot pass. */
 const STEADY_MS = FRESH_MS + 500;
 const RECOVERY_MS_MAX = 90_000;
 const USE_INTERVAL_MS = 250;
@@ -201,7 +201,7 @@ async function untilSteady(site: Site, users: Users, sinceMs: number, stop?: Abo
   return false;
 }
 
-/** Returns, for each pair of service instances, the one that most recently claimed to be the leader. */
+/** Returns the current leader of each pair of service instances: the instance that last claimed the role. */
 function leadersIn(site: Site, claims: readonly Claim[]): Copy[] {
   return site.copies.filter(
     ({ options }) => claims.findLast(({ election }) => election === options.shop)?.copy === options.name,

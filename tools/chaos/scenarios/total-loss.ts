@@ -15,9 +15,9 @@ import { type Course, type Scene, withScene } from '../scene.ts';
 
 const NODES = 3;
 const KEYS = Array.from({ length: 100 }, (_, index) => `chaos:key:${index}`);
-/** After the restart, the cluster waits this long for earlier leases to expire before it grants a lock. */
+/** The longest lease that the nodes allow. After the restart, they grant no lock until earlier leases have expired. */
 const MAX_LEASE = `${LEASE_MS}ms`;
-/** The timeout of the recovery. The cluster first waits until no old node can still serve (R9) and leases expire. */
+/** The time limit for recovery. It includes the cluster's wait for the leases from before the crash to expire. */
 const RECOVERY_MS_MAX = 120_000;
 const POLL_MS = 500;
 const STOPPED_MS = 5000;

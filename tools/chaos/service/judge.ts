@@ -13,7 +13,7 @@ import {
 import { describeRound, type Fault } from './plan.ts';
 
 export interface Verdict {
-  /** The measured figures. */
+  /** The report of the measurements, formatted for printing. */
   readonly text: string;
   /** The failed checks that do not depend on the speed of the machine. */
   readonly failures: readonly string[];
@@ -24,7 +24,7 @@ export interface Verdict {
 const FAIL_FAST_AFTER_MS = 3000;
 const SLOWDOWN_MS_MAX = 100;
 const RESUME_MS_MAX = 5000;
-/** After losing track of a lock's holder, the cluster waits this long (1.2 default leases) to grant the lock again. */
+/** The time (1.2 times the default lease) for which the cluster withholds a lock whose holder it no longer knows. */
 const OLD_LEASE_MS = 12_000;
 const STOP_MS_MAX = 6000;
 
@@ -134,9 +134,9 @@ function judgeIndependentPages({ rounds, exits }: Observations): Verdict {
 }
 
 /**
- * Returns the requests for pages that must work without the cluster, from 3 s into a complete outage. For each service
- * instance, the outage starts after its last successful transaction. The last 100 ms are left out, because those
- * requests may be slowed down by the restarting nodes.
+ * Returns the requests that were sent during a complete cluster outage to pages that must work without the cluster. It
+ * skips the first 3 s after each service instance's last successful transaction, and also the last 100 ms, in which the
+ * restarting nodes may slow down the service.
  */
 function visitsDuringOutage({ round, faultMs, repairMs, visits, probes }: RoundRecord): Visit[] {
   if (!isFullOutage(round.fault)) return [];

@@ -18,7 +18,7 @@ export interface Round {
   readonly fault: Fault;
   /** How long the fault lasts. Rolling restarts and deployments have no fixed duration, and ignore this value. */
   readonly outageMs: number;
-  /** The node that `kill-node` kills, or with which a rolling restart starts. */
+  /** The index of the node to kill in a `kill-node` fault, or of the first node in a rolling restart. */
   readonly node: number;
   /** Whether a network outage delays the traffic (`hold`), or discards it and resets the connections (`drop`). */
   readonly cut: 'hold' | 'drop';

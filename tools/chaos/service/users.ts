@@ -8,7 +8,7 @@ import type { Claim, Feature, Probe, Visit } from './observations.ts';
 import type { Site } from './site.ts';
 
 const REQUEST_MS_MAX = 60_000;
-/** Several features display a regularly updated timestamp. One that is older than this shows that updates stopped. */
+/** The service's features show timestamps that it updates regularly. One that is older than this counts as stale. */
 export const FRESH_MS = 2500;
 
 interface Reply {
@@ -125,7 +125,7 @@ export class Users {
     }
   }
 
-  /** Checks that a feature's newest timestamp is recent. The last one shown may be older, after a delayed write. */
+  /** Checks that a feature's data is recent. It uses the newest timestamp seen, as writes can arrive out of order. */
   #freshness(copy: Copy, feature: Feature, timestamp: number): Results {
     if (Number.isNaN(timestamp)) return { [feature]: false };
     const key = `${copy.options.name} ${feature}`;
