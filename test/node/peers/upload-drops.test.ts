@@ -5,13 +5,13 @@ import fc from '../../helpers/fast-check.ts';
 
 /** A link that delivers frames in order, and loses those in flight when it breaks. */
 class Link {
-  readonly frames: { begin: (opcode: number, upload: number) => void; end: () => void };
+  readonly frames: { write: (opcode: number, upload: number) => void };
   readonly #peer: Set<number>;
   #onTheWay: (() => void)[] = [];
 
   constructor(peer: Set<number>) {
     this.#peer = peer;
-    this.frames = { begin: (_, upload) => this.send(() => this.#peer.delete(upload)), end: () => undefined };
+    this.frames = { write: (_, upload) => this.send(() => this.#peer.delete(upload)) };
   }
 
   get connection(): Connection {
