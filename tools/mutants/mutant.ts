@@ -14,7 +14,7 @@
  * exactly once in the file, ignoring formatting, and the `+` lines replace them. More changes may follow, each with its file name.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { KeyvalError } from '../../src/errors.ts';
 
@@ -51,6 +51,7 @@ export function parseMutants(text: string): Mutant[] {
 const FORMAT =
   /^(?<rule>.+?): (?<breaks>.+)\n(?<detector>\S+)(?: (?<seeds>[1-9]\d*))?\n(?<edits>(?:[^-+\s].*\n(?:- .*\n)+(?:\+ .*\n)*)+)\n*$/;
 const EDIT = /^([^-+\s].*)\n((?:- .*\n)+)((?:\+ .*\n)*)/gm;
+const RELATIVE_IMPORT = /\b(?:from|import)[\s(]*['"](\.\.?\/[^'"]+)['"]/g;
 
 function parseMutant(text: string): Mutant {
   const { rule = '', breaks = '', detector = '', seeds = '1', edits = '' } = FORMAT.exec(text)?.groups ?? {};
@@ -66,7 +67,7 @@ function parseMutant(text: string): Mutant {
 /**
  * Returns the patched text of each file that the mutant changes.
  * @param read returns the text of a file in the checkout, or null if the file does not exist
- * @throws KeyvalError KV_USAGE if the patch no longer applies
+ * @throws KeyvalError KV_USAGE if the patch no longer applies or imports a file that does not exist
  */
 export function changed({ breaks, edits }: Mutant, read: (file: string) => string | null): Map<string, string> {
   const files = new Map<string, string>();
@@ -76,6 +77,11 @@ export function changed({ breaks, edits }: Mutant, read: (file: string) => strin
     const matches = [...text.matchAll(patternFor(find))].length;
     if (matches !== 1)
       throw invalidMutant(breaks, `${file} contains its - lines ${matches} times instead of once; update the patch`);
+    for (const [, specifier = ''] of replace.matchAll(RELATIVE_IMPORT)) {
+      const imported = posix.join(posix.dirname(file), specifier);
+      if (read(imported) === null)
+        throw invalidMutant(breaks, `its + lines import ${imported}, which does not exist; update the patch`);
+    }
     files.set(
       file,
       text.replace(patternFor(find), () => replace),

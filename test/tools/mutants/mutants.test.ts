@@ -44,6 +44,18 @@ test('a mutant patch whose file or lines do not match is reported with the reaso
   );
 });
 
+test('a mutant patch is rejected if its added lines import a file that does not exist', (t) => {
+  const importing = (replace: string): string[] =>
+    unfit([{ ...mutant, edits: [{ file: 'tools/mutants/mutant.ts', find: 'interface Edit', replace }] }]);
+  for (const line of ["import { a } from 'PATH';", "import 'PATH';", "await import('PATH');"]) {
+    t.deepEqual(importing(line.replace('PATH', '../../src/gone.ts')), [
+      "the mutant 'something: the second': its + lines import src/gone.ts, which does not exist; update the patch",
+    ]);
+    for (const path of ['../../src/errors.ts', './run.ts', 'node:fs'])
+      t.deepEqual(importing(line.replace('PATH', path)), []);
+  }
+});
+
 test('parseMutants rejects a malformed patch', (t) => {
   for (const text of [
     TEXT.replace('R5: something: the', 'the'),
