@@ -347,7 +347,7 @@ export class Flow extends ClientLoop {
   #claim(lock: Lock): () => Recorded {
     const { recorder, counters, modes } = this.load;
     const key = lock.key as string;
-    const belief = beliefIn(lock, this.name, this.sim);
+    const belief = beliefIn(lock, this.name);
     modes.begin(key, belief);
     const recordRelease = (): Recorded => {
       modes.end(key, belief);

@@ -43,7 +43,7 @@ export class ModeActions extends ClientLoop {
     const lock = await this.#try(() => this.client.lock(key, { mode, delayMs, waitMs: pick(this.random, WAITS_MS) }));
     if (lock === null) return;
     counters.count(modeOf(mode) === 5 ? 'lockGrants' : 'sharedGrants');
-    const belief = beliefIn(lock, this.name, this.sim);
+    const belief = beliefIn(lock, this.name);
     this.load.modes.begin(key, belief);
     this.#trace(key, lock);
     lock.on('wanted', () => counters.count('locksWanted'));

@@ -5,7 +5,7 @@
 import { isCompatible, isDownward, LOCK_MODE_NAMES } from '../../../src/base/lock-mode.ts';
 import { modeOf } from '../../../src/client/input/lock-options.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
-import type { SimClient, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { settledStateOf } from '../../../src/testing/observers/newest-state.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 
@@ -13,13 +13,15 @@ export interface Belief {
   readonly who: string;
   readonly mode: number;
   readonly token: bigint;
-  /** Returns whether the holder still considers the lock held. Calling this does not change the client's state. */
+  /**
+   * Returns whether the client still reports the lock as held. The simulator must not check the lease itself, because
+   * that would hide a client that overlooks an expiry (L4).
+   */
   holds(): boolean;
 }
 
-/** Returns an object that reports whether, and in which mode, `client` believes that it holds `lock`. */
-export function beliefIn(lock: Lock, who: string, { client, process }: SimClient): Belief {
-  const { session } = client.dispatcher;
+/** Returns an object that reports whether, and in which mode, the holder `who` believes that it holds `lock`. */
+export function beliefIn(lock: Lock, who: string): Belief {
   return {
     who,
     get mode(): number {
@@ -28,7 +30,7 @@ export function beliefIn(lock: Lock, who: string, { client, process }: SimClient
     get token(): bigint {
       return lock.token;
     },
-    holds: () => !lock.signal.aborted && process.clock.monotonicMs() < session.at(lock.partition).leaseUntilMs,
+    holds: () => !lock.signal.aborted,
   };
 }
 
