@@ -72,9 +72,8 @@ async function writing() {
   const last = Promise.withResolvers<Uint8Array>();
   const ahead = [KEY];
   const pieces = { length: 2 * KEY.length, next: async () => ahead.pop() ?? last.promise };
-  const result = putStreamed(world.client.dispatcher, KEY, pieces, {}, TIMEOUT_MS).catch(
-    ({ code, outcome }) => `${code} ${outcome}`,
-  );
+  const written = putStreamed(world.client.dispatcher, KEY, pieces, {}, TIMEOUT_MS);
+  const result = written.catch(({ code, outcome }) => `${code} ${outcome}`);
   await world.rest();
   await node.done(node.only(), ATTACHMENT);
   const { messageId } = node.only();
@@ -85,7 +84,7 @@ async function writing() {
     await node.say(STGD, messageId);
     return node.only();
   };
-  return { world, node, last, result, finish };
+  return { world, node, last, written, result, finish };
 }
 
 test('a streamed write does not time out while it waits for its source', async (t) => {
@@ -108,11 +107,13 @@ for (const [when, expected] of [
   ['after', 'KV_AMBIGUOUS unknown'],
 ]) {
   test(`R24: a streamed write fails with '${expected}' if the primary changes ${when} it is sent`, async (t) => {
-    const { world, result, finish } = await writing();
+    const { world, written, result, finish } = await writing();
     if (when === 'after') await finish();
     await world.end(B).push(primaryB);
     await world.pass(500);
     t.is(world.end(B).only().opcode, 'KEEP');
     t.is(await result, `${expected}`);
+    const { message } = await t.throwsAsync(written);
+    t.is(message.includes('send the value again'), when === 'before', 'only an unsent write is safe to repeat');
   });
 }

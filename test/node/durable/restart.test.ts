@@ -142,10 +142,16 @@ scenario(
     const [first, second] = c.backups;
     await c.stop([first, second]);
     c.kill();
+    const storedRows = (): unknown[] => [
+      first.store.database.copyOf(0).rows.get('k1')?.bytes,
+      second.store.database.copyOf(0).rows.get('k2')?.deadlineMs,
+    ];
+    const original = storedRows();
     edit(first, 'k1', { bytes: new TextEncoder().encode(`k1${'w'.repeat(VALUE_BYTES)}`) });
     edit(second, 'k2', { deadlineMs: 2 ** 45 });
     const { compared } = await workOf(c, () => c.start());
     t.is(compared, 0);
+    t.deepEqual(storedRows(), original);
     t.is(await c.client.get('k1'), 'v'.repeat(VALUE_BYTES));
   },
 );
