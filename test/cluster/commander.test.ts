@@ -313,6 +313,22 @@ test('R9: with --on-loss stop, a partition that lost its data is not restarted',
   t.deepEqual(told(post.decide(clusterMap)), []);
 });
 
+for (const [setting, option, expected] of [
+  ['stop', 'empty', []],
+  ['empty', 'stop', [['revive']]],
+] as const) {
+  test(`R9: the cluster's loss policy '${setting}' overrides --on-loss ${option} on the cluster leader`, (t) => {
+    const clusterMap = placed(after(mapWith(2, { isr: [0] }, { onLoss: setting }), down(0), remove(0)));
+    t.not(partitionOf(clusterMap).lost, null);
+    const post = new Post();
+    post.own = { ...post.own, onLoss: option };
+    post.wait(clusterMap, 0);
+    post.decide(clusterMap);
+    post.wait(clusterMap, 100_000);
+    t.deepEqual(told(post.decide(clusterMap)), [...expected]);
+  });
+}
+
 test('R9: a partition that lost its data is not restarted while no member is up to host it', (t) => {
   const clusterMap = after(mapWith(1, { isr: [0], target: [0] }, { onLoss: 'empty' }), restart(1), down(0));
   const post = new Post();
