@@ -352,7 +352,7 @@ export class NodeLink implements ConnectionReader {
     }
   }
 
-  /** Backoff reading from the current connection, which delays all replies on it. */
+  /** Pauses reading from the current connection, which delays all replies on it. */
   stopReading(): void {
     this.#isPaused = true;
     this.#connection?.channel.pause();

@@ -57,8 +57,11 @@ export class CallOrder {
     if (operation.row.keys === null) {
       if (accessOf(operation) !== null) this.sweeps.beforeUseOfKey(operation.key);
     } else if (hasOrderedKeys(operation)) {
+      // A deletion can run application code whose requests reset the shared cursor, so the keys are collected first.
+      const keys: Uint8Array[] = [];
       for (const step = keysOf(operation); step.next(); )
-        if (!step.isChannel) this.sweeps.beforeUseOfKey((payload as Uint8Array).subarray(step.keyStart, step.keyEnd));
+        if (!step.isChannel) keys.push((payload as Uint8Array).subarray(step.keyStart, step.keyEnd));
+      for (const key of keys) this.sweeps.beforeUseOfKey(key);
     }
   }
 

@@ -192,7 +192,7 @@ export class Dispatcher implements LinkOwner {
     return [...this.#links];
   }
 
-  /** Returns an error that lists why each node is unreachable, followed by `advice` for those reasons. */
+  /** Returns an error that lists why each node is unreachable, followed by `advice`. */
   unreachableError(advice: string): KeyvalError {
     return this.#links.unreachableError(advice);
   }

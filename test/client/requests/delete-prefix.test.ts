@@ -100,3 +100,19 @@ scenario('lock requests and close() do not wait for a running deletePrefix', {},
   t.regex(String(await deleting), /^KV_(CLOSED|AMBIGUOUS)$/);
   t.is(await cluster.client.get('a/999'), 'later');
 });
+
+scenario('a transaction follows deletePrefix on all its keys if a wrapped delete publishes', {}, async (t, cluster) => {
+  const kv = cluster.client;
+  await kv.batch(['a/{t}1', 'a/{t}2'].map((put) => ({ put, value: 'old' })));
+  const remove = kv.delete.bind(kv);
+  const messages: Promise<bigint>[] = [];
+  kv.delete = (key, options) => {
+    messages.push(kv.publish('audit', 'deleted'));
+    return remove(key, options);
+  };
+  const deleting = kv.deletePrefix('a/');
+  await kv.atomic(['a/{t}1', 'a/{t}2'].map((put) => ({ put, value: 'new' })));
+  t.is(await deleting, 2);
+  await Promise.all(messages);
+  t.deepEqual(await cluster.content(), { 'a/{t}1': 'new', 'a/{t}2': 'new' });
+});
