@@ -93,7 +93,15 @@ export class Scene implements AsyncDisposable {
     const relaying = { addresses: [...addresses, ...balancing], tampers };
     const relays = started.use(await startThread<RelayNetwork>(new URL('relay-thread.ts', import.meta.url), relaying));
     const args = ['--partitions', `${PARTITIONS}`, '--log-level', 'info', ...nodeArgs];
-    const settings = { folder: join(folder, 'nodes'), args, ownArgs, hasState: true, isNew, entry };
+    const settings = {
+      folder: join(folder, 'nodes'),
+      args,
+      ownArgs,
+      hasState: true,
+      watchesMemory: true,
+      isNew,
+      entry,
+    };
     const cluster = started.use(await ProcessCluster.start({ addresses: hosts.nodes, ...settings }));
     const client = started.use(await connectFrom(TOOL_HOST, endpoints, 'chaos', { login: options.login }));
     const task = { ...options, endpoints, hosts: hosts.clients.slice(0, CLIENTS) };

@@ -16,7 +16,7 @@ const STOP_GRACE_MS = 5000;
 const TAIL_LINES = 10;
 /** Matches the log lines that indicate a bug. */
 const BUG = /uncaught|KV_INTERNAL|"level":(?:60|"fatal")|Assertion|(?<!Experimental)Warning:/;
-/** A process's peak memory cannot be read after it exits, so after sending a signal it is polled at this interval. */
+/** A process's peak memory cannot be read after it exits, so `watchesMemory` polls it at this interval. */
 const PEAK_INTERVAL_MS = 100;
 const MIB = 1024 * 1024;
 
@@ -38,6 +38,8 @@ export interface NodeSettings {
   readonly hasState?: boolean;
   /** Whether the nodes run with `--new`, which skips the startup wait for old lock leases. The default is true. */
   readonly isNew?: boolean | undefined;
+  /** Whether to poll the peak memory, so that `complaints` also covers a process that crashes or grows while it stops. */
+  readonly watchesMemory?: boolean;
 }
 
 export interface LaunchOptions {
@@ -66,7 +68,6 @@ export class ClusterNode {
   /** The offset in the log file at which the output of the latest process starts. */
   #logOffset = 0;
   #peakBytes = 0;
-  #peakTimer: NodeJS.Timeout | undefined;
 
   constructor(address: NodeAddress, folder: string, memoryLimit: number, settings: NodeSettings) {
     this.address = typeof address === 'string' ? address : address.address;
@@ -107,6 +108,7 @@ export class ClusterNode {
     const env = { KEYVAL_MAX_MEMORY: `${this.#memoryLimit}`, ...(isNew && { KEYVAL_NEW: '1' }) };
     const all = [...this.peerArgs, ...own, ...args, ...extraArgs];
     this.#process = new NodeProcess({ entry, args: all, execArgv, logFile, env });
+    if (this.#settings.watchesMemory) this.#followPeak();
   }
 
   /** Starts a process and waits until it serves. @throws Error with the end of the log if it exits or takes too long */
@@ -134,7 +136,7 @@ export class ClusterNode {
 
   /** Sends a signal if the node is up. The result resolves only when the process has ended. */
   signal(signal: NodeJS.Signals): Promise<NodeEnd> {
-    this.#followPeak();
+    this.readPeak();
     this.process.child.kill(signal);
     return this.process.ended;
   }
@@ -145,7 +147,7 @@ export class ClusterNode {
 
   /** Sends SIGTERM, and SIGKILL if the process still runs after `graceMs`. */
   stop(graceMs: number = STOP_GRACE_MS): Promise<NodeEnd> {
-    this.#followPeak();
+    this.readPeak();
     return this.process.stop(graceMs);
   }
 
@@ -173,10 +175,7 @@ export class ClusterNode {
   }
 
   #followPeak(): void {
-    this.readPeak();
-    clearInterval(this.#peakTimer);
     const timer = setInterval(() => this.readPeak(), PEAK_INTERVAL_MS).unref();
-    this.#peakTimer = timer;
     void this.process.ended.then(() => clearInterval(timer));
   }
 

@@ -62,6 +62,7 @@ export async function startTargets({ folder, port, rate, seed, timeoutMs, tls }:
         args,
         execArgv,
         hasState: true,
+        watchesMemory: true,
       }),
     );
   const cluster = await start('nodes', 3, port, ['--partitions', `${PARTITIONS}`, ...(tls?.args ?? [])]);

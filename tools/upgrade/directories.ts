@@ -74,6 +74,7 @@ export async function openDirectories(released: Version, options: DirectoriesOpt
       folder: join(folder, `${index}`),
       args,
       hasState: true,
+      watchesMemory: true,
       entry: sourceEntry(released.root),
     });
     checks.push(expectNone(`directories open after ${way}`, await changesBy(way, cluster)));

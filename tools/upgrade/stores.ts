@@ -43,6 +43,7 @@ export async function openStores(released: Version, options: StoresOptions): Pro
     args: ['--partitions', '8', '--max-lease', `${LEASE_MS}ms`],
     ownArgs: prepared.argsOf,
     hasState: true,
+    watchesMemory: true,
     entry: sourceEntry(released.root),
   });
   const samples = await withClient(cluster, async (client) => {

@@ -92,3 +92,13 @@ test.serial(
     t.regex(cluster.complaints.join(), /^log of 127.*KV_INTERNAL/);
   },
 );
+
+test.serial('with watchesMemory, the launcher knows the peak memory of a node that has crashed', async (t) => {
+  // The launcher measures only the real node program.
+  const cluster = clusterFor(t, { addresses: await freeAddresses(1, await freePortFor(1)), watchesMemory: true });
+  await cluster.start();
+  const node = cluster.node(0);
+  process.kill(node.pid, 'SIGKILL'); // `node.kill()` would read the peak first.
+  await node.process.ended;
+  t.is(cluster.peakBytes > 0, process.platform === 'linux');
+});

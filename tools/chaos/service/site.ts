@@ -62,6 +62,7 @@ export class Site implements AsyncDisposable {
         folder: join(folder, 'nodes'),
         args: ['--log-level', 'info', '--store', postgres.url(), '--store-mode', storeMode],
         hasState: true,
+        watchesMemory: true,
         entry,
       }),
     );
