@@ -1,6 +1,6 @@
 /** Completes requests. Each request is resolved or rejected exactly once, and all client state for it is released. */
 import { KeyvalError } from '../../errors.ts';
-import { ATOM, MGET, PUTS } from '../../protocol/opcode.ts';
+import { ATOM, MGET } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { withKeyInMessage } from '../input/key-in-errors.ts';
@@ -46,11 +46,7 @@ export class Endings {
     if (operation.done) return;
     operation.done = true;
     const error = leavesWriteInDoubt(operation, reason) ? ambiguous(operation, reason.message) : reason;
-    // The node names the forbidden key of a transaction, which need not be the key that routes the request.
-    const namesKey = error.code === 'KV_FORBIDDEN' && (operation.opcode === ATOM || operation.opcode === MGET);
-    // The error of a batch of rows concerns all of its keys.
-    const addsKey = operation.body === null && !namesKey && operation.opcode !== PUTS;
-    operation.reject(addsKey ? withKeyInMessage(error, operation.key) : error);
+    operation.reject(namesFirstKey(operation, error) ? withKeyInMessage(error, operation.key) : error);
   }
 
   rejectUnknown(operation: Operation, why: string): void {
@@ -84,4 +80,17 @@ export class Endings {
     const attachment = this.#session.at(operation.partition);
     if (attachment.is(operation.attachEpoch, operation.attachOperation)) attachment.acknowledge(operation.sequence);
   }
+}
+
+/**
+ * Returns whether the message of `error` should name the key that routes the request. If a request has several keys,
+ * the error may concern any of them, so that key would mislead. A transaction is identified by its first key, unless
+ * the node has already named a forbidden key.
+ */
+export function namesFirstKey(
+  { opcode, row, body }: Pick<Operation, 'opcode' | 'row' | 'body'>,
+  error: KeyvalError,
+): boolean {
+  if (row.keys === null) return body === null;
+  return (opcode === ATOM || opcode === MGET) && error.code !== 'KV_FORBIDDEN';
 }
