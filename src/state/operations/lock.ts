@@ -1,4 +1,4 @@
-/** Applies LCKK and ULKK. The rules for granting locks are in locks/lock-entries.ts. */
+/** Applies LCKK and ULKK. The rules for granting locks are in lock-entries.ts. */
 import { mayWrite } from '../../base/lock-mode.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { Attachment } from '../../replication/attachments.ts';
