@@ -56,7 +56,10 @@ export async function forEachItem<T>(
 export interface RunningLoops {
   /** Rejects as soon as a step fails, and otherwise resolves after `stop`. */
   readonly done: Promise<number>;
-  /** Waits for the steps in flight, and returns the number of steps. Rejects if a step has failed. */
+  /**
+   * Stops the loops and waits for the running calls of the `step` function. Returns how often `step` was called in
+   * total, or rejects with the error of a call that failed.
+   */
   stop(): Promise<number>;
 }
 

@@ -126,7 +126,10 @@ export class RelayNetwork {
     return hit.length;
   }
 
-  /** Sets how the proxies tamper with frames, or stops it for null. Returns the count affected since the last call. */
+  /**
+   * Makes the proxies disturb replication frames, for example by dropping or duplicating them. A `mode` of null
+   * turns this off. Returns the number of frames that were disturbed since the previous call.
+   */
   tamper(mode: Tampering | null): number {
     const { tampered } = this.#tamperer;
     Object.assign(this.#tamperer, { mode, tampered: 0 });

@@ -29,7 +29,10 @@ class ZipfPicker implements Picker {
   readonly #exponent: number;
   readonly #integralFirst: number;
   readonly #integralLast: number;
-  /** A sampled point at most this far below its rank is accepted without evaluating the full rejection test. */
+  /**
+   * `pick` draws a real number and rounds it to an integer. If rounding adds no more than this amount, the sample is
+   * certain to be valid, so `pick` skips the slower exact check.
+   */
   readonly #shortcut: number;
 
   constructor(count: number, exponent: number) {

@@ -48,7 +48,11 @@ export class Baseline {
     this.#seconds = seconds;
   }
 
-  /** Runs the test file or the first seeds. @throws KeyvalError KV_USAGE if they fail */
+  /**
+   * Checks that `detector` passes on the source without an injected bug. A detector is either a test file or a
+   * simulation, which is run with its first `BASELINE_SEEDS` random seeds.
+   * @throws KeyvalError KV_USAGE if it fails.
+   */
   async mustPass(detector: string): Promise<void> {
     const { detectedBy, seed } = isTest(detector)
       ? await tryTest(this.#scratch, detector)

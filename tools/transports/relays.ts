@@ -24,7 +24,11 @@ const REQUEST = '.endpoints';
 const REPLY = '.relay';
 const POLLS_MAX = 10_000;
 
-/** Blocks until the relay in front of `endpoints` listens, and returns its address. @throws Error if the runner does not reply */
+/**
+ * Requests a TCP load balancer for the nodes at `endpoints` from the test runner's process, by writing a file to
+ * `folder`. Blocks the thread until the load balancer listens, and returns its address.
+ * @throws Error if the test runner has not replied after about 10 s.
+ */
 export function requestRelay(folder: string, endpoints: readonly string[]): string {
   const list = endpoints.join(',');
   const stem = join(folder, createHash('sha256').update(list).digest('hex'));

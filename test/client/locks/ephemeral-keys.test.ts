@@ -149,12 +149,15 @@ test.serial('a client cannot register() the same key twice', async (t) => {
   t.is(await kv.get('svc/f'), '3');
 });
 
-test.serial('a registered key is never set to the value of an update() call that failed', async (t) => {
-  await using me = await kv.register('svc/g', 'old');
-  const rejected = (): Promise<unknown> =>
-    t.throwsAsync(me.update('rejected', { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
-  await Promise.all([rejected(), me.update('accepted'), rejected()]);
-  t.is(await other.get('svc/g'), 'accepted');
-  await Promise.all([once(me, 'restored'), other.admin().breakLock('svc/g')]);
-  t.is(await other.get('svc/g'), 'accepted');
-});
+test.serial(
+  'a key from register() retains the value of its last successful update(), also when it is recreated after losing its lock',
+  async (t) => {
+    await using me = await kv.register('svc/g', 'old');
+    const rejected = (): Promise<unknown> =>
+      t.throwsAsync(me.update('rejected', { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
+    await Promise.all([rejected(), me.update('accepted'), rejected()]);
+    t.is(await other.get('svc/g'), 'accepted');
+    await Promise.all([once(me, 'restored'), other.admin().breakLock('svc/g')]);
+    t.is(await other.get('svc/g'), 'accepted');
+  },
+);

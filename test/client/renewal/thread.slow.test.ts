@@ -31,29 +31,32 @@ async function watched(t: ExecutionContext): Promise<{ node: RunningNode; watche
   return { node, watcher };
 }
 
-test.serial("the renewal thread is connected from a client's first lock until that client closes", async (t) => {
-  const { node, watcher } = await watched(t);
-  const one = await connect(node.address);
-  const two = await connect(node.address);
-  const plain = await connect(node.address, { renewal: 'main' });
-  await one.put('no lock', 'yet');
-  t.is(await connectionsOf(watcher), 4);
-  await one.lock('one');
-  await untilConnections(watcher, 5);
-  await two.lock('two');
-  await two.lock('three');
-  await plain.lock('four');
-  await untilConnections(watcher, 6);
-  await one.close();
-  await untilConnections(watcher, 4);
-  t.true((await two.lock('five')).held);
-  await two.close();
-  await untilConnections(watcher, 2);
-  await plain.close();
-  await using again = await connect(node.address);
-  t.true((await again.lock('one')).held);
-  await untilConnections(watcher, 3);
-});
+test.serial(
+  "the worker thread that keeps locks alive opens one connection at a client's first lock, and closes it with the client",
+  async (t) => {
+    const { node, watcher } = await watched(t);
+    const one = await connect(node.address);
+    const two = await connect(node.address);
+    const plain = await connect(node.address, { renewal: 'main' });
+    await one.put('no lock', 'yet');
+    t.is(await connectionsOf(watcher), 4);
+    await one.lock('one');
+    await untilConnections(watcher, 5);
+    await two.lock('two');
+    await two.lock('three');
+    await plain.lock('four');
+    await untilConnections(watcher, 6);
+    await one.close();
+    await untilConnections(watcher, 4);
+    t.true((await two.lock('five')).held);
+    await two.close();
+    await untilConnections(watcher, 2);
+    await plain.close();
+    await using again = await connect(node.address);
+    t.true((await again.lock('one')).held);
+    await untilConnections(watcher, 3);
+  },
+);
 
 async function clientWith(address: string, filename: string): Promise<Client> {
   const settings = clientSettings<string>(address, { leaseMs: 2000 }, 'failing');

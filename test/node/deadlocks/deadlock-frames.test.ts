@@ -22,22 +22,37 @@ test('well-formed deadlock frames are accepted', (t) => {
 });
 
 for (const [title, opcode, body] of [
-  ['DLKQ that is truncated', op.DLKQ, number(2, 5)],
-  ['DLKQ with trailing bytes', op.DLKQ, number(6, 5)],
-  ['DLKA that is cut short', op.DLKA, number(2, 1)],
+  ['a truncated request for the list of lock waits (DLKQ)', op.DLKQ, number(2, 5)],
+  ['a request for the list of lock waits (DLKQ) with trailing bytes', op.DLKQ, number(6, 5)],
+  ['a truncated list of lock waits (DLKA)', op.DLKA, number(2, 1)],
   [
-    'DLKA with more waits than its body holds',
+    'a list of lock waits (DLKA) that declares more entries than it contains',
     op.DLKA,
     bytes(number(2, 1), number(1, 0), number(2, 0), number(2, 65_535)),
   ],
-  ['DLKS of an unknown kind', op.DLKS, bytes(number(1, 3), number(4, 500))],
-  ['DLKS for waits without owners', op.DLKS, bytes(number(1, 1), number(4, 500))],
-  ['DLKS with a bucket out of range', op.DLKS, bytes(number(1, 1), number(4, 500), number(1, 0), number(4, 2 ** 20))],
-  ['DLKP without flags', op.DLKP, bytes()],
-  ['DLKP with a short bitmap', op.DLKP, bytes(number(1, 9), number(1, 1), number(4, 0))],
-  ['DLKV without a cycle', op.DLKV, verdict],
-  ['DLKV with an invalid cycle', op.DLKV, bytes(verdict, '[{}]')],
+  ['a request for a page of locks (DLKS) whose type is unknown', op.DLKS, bytes(number(1, 3), number(4, 500))],
+  [
+    'a request for the lock waits of certain clients (DLKS) that lacks the list of clients',
+    op.DLKS,
+    bytes(number(1, 1), number(4, 500)),
+  ],
+  [
+    'a request for the lock waits of certain clients (DLKS) with a client hash that is out of range',
+    op.DLKS,
+    bytes(number(1, 1), number(4, 500), number(1, 0), number(4, 2 ** 20)),
+  ],
+  ['a page of locks (DLKP) with an empty body', op.DLKP, bytes()],
+  [
+    'a page of lock holders (DLKP) whose bitmap of clients is truncated',
+    op.DLKP,
+    bytes(number(1, 9), number(1, 1), number(4, 0)),
+  ],
+  ['a command to abort a lock wait (DLKV) that does not describe the deadlock', op.DLKV, verdict],
+  [
+    'a command to abort a lock wait (DLKV) with an invalid description of the deadlock',
+    op.DLKV,
+    bytes(verdict, '[{}]'),
+  ],
 ] as const) {
-  test(`a node closes a peer connection on a malformed deadlock frame: ${title}`, (t) =>
-    t.false(send(opcode, 1, body)));
+  test(`deadlock detection disconnects a node that sends ${title}`, (t) => t.false(send(opcode, 1, body)));
 }

@@ -113,7 +113,7 @@ scenario('S36: a node that restarts alone receives only the writes that it misse
 });
 
 scenario(
-  'S36: writes during the catch-up of a restarted backup cause no full comparison of its store',
+  'S36: a restarted backup does not compare its entire database with memory, even if clients write while it catches up',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);

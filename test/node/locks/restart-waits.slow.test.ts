@@ -154,7 +154,7 @@ scenario(
 );
 
 scenario(
-  'L15: the recorded limit on lock leases also covers the leases of queued clients',
+  'L15: the longest lock lease, which the cluster records to wait out after a restart, includes that of a waiting client',
   { ...STORED, nodes: 1 },
   async (t, c) => {
     await c.client.lock('job', { leaseMs: 5000 });

@@ -568,7 +568,7 @@ test('L13: two expired read locks with the same token each observe their own pos
   t.regex(carl.read().join(), /^2 LKDK/);
 });
 
-test('L13: expired read locks with the same token and post-expiry delay are freed together', (t) => {
+test('L13: three read locks that were granted together are all freed 700 ms after their holder is lost, if each set delayMs to 700', (t) => {
   const { world, anna, bert, carl } = three();
   bert.lock('l', 0);
   for (let count = 0; count < 3; count += 1) anna.share('l', protectedRead, 1000, { lock: { delayMs: 700 } });

@@ -271,7 +271,7 @@ test('R12: a primary whose read lease was invalidated serves no read until it ge
   t.deepEqual(session.get('k'), []);
 });
 
-test('R12: a joining backup must grant the read lease before reads resume', (t) => {
+test('R12: after a backup is added, the primary serves no read until that backup has confirmed it as the primary', (t) => {
   const { world, session } = withSession(1);
   world.lease(1, 6000);
   world.lease(5, 0);

@@ -132,22 +132,25 @@ test.serial('a user can list and inspect only the locks under its prefix', async
   t.is(await answer(client, 'CLUS', clus('locks', { ...survey, prefix: { key: 'own/' } })), 'CLUD');
 });
 
-test.serial('a bulk load checks permissions per row, and a forbidden large write frees its upload', async (t) => {
-  const options = { password: PASSWORD, timeoutMs: 30_000, connectTimeoutMs: 30_000 };
-  await using kv = await connect(addresses, { ...options, user: 'tenant' });
-  const loaded = await kv.load('{"key":"own/row","value":"1"}\n{"key":"row","value":"2"}');
-  t.like(loaded, { rows: 1, failures: [{ line: 2, code: 'KV_FORBIDDEN' }] });
-  t.like(await kv.load('{"key":"row","value":"2"}\n'.repeat(100)), { rows: 0, failed: 100 });
-  t.deepEqual(await root.getMany(['own/row', 'row']), ['1', null]);
-  const large = 'x'.repeat(200_000);
-  for (let count = 0; count < 6; count += 1) await t.throwsAsync(kv.put('large', large), { code: 'KV_FORBIDDEN' });
-  await kv.put('own/large', large);
-  await using guest = await connect(addresses, { ...options, user: 'guest' });
-  await t.throwsAsync(guest.put('large', large), {
-    code: 'KV_FORBIDDEN',
-    message: /does not have the permission .write. for any key/,
-  });
-});
+test.serial(
+  'an import rejects only the rows that the user may not write, and forbidden large puts do not block a later allowed one',
+  async (t) => {
+    const options = { password: PASSWORD, timeoutMs: 30_000, connectTimeoutMs: 30_000 };
+    await using kv = await connect(addresses, { ...options, user: 'tenant' });
+    const loaded = await kv.load('{"key":"own/row","value":"1"}\n{"key":"row","value":"2"}');
+    t.like(loaded, { rows: 1, failures: [{ line: 2, code: 'KV_FORBIDDEN' }] });
+    t.like(await kv.load('{"key":"row","value":"2"}\n'.repeat(100)), { rows: 0, failed: 100 });
+    t.deepEqual(await root.getMany(['own/row', 'row']), ['1', null]);
+    const large = 'x'.repeat(200_000);
+    for (let count = 0; count < 6; count += 1) await t.throwsAsync(kv.put('large', large), { code: 'KV_FORBIDDEN' });
+    await kv.put('own/large', large);
+    await using guest = await connect(addresses, { ...options, user: 'guest' });
+    await t.throwsAsync(guest.put('large', large), {
+      code: 'KV_FORBIDDEN',
+      message: /does not have the permission .write. for any key/,
+    });
+  },
+);
 
 test.serial('a user cannot use the session of another user, even with its ID', async (t) => {
   const session = new RawSession(await as(t, 'tenant'), 1);

@@ -264,54 +264,76 @@ const BOTH = [HEAD, SESSION, OTHER_SESSION];
 
 const cases: readonly [title: string, parts: readonly Uint8Array[], isGood?: boolean][] = [
   [
-    'a session, a held lock, a waiter and a key',
+    'two client sessions, a held lock, a request that waits for it and a key',
     [...BOTH, ...HELD, waiter(1), list(13, 0), list(7, 1), entry('k', 1, 'v'), endOf(2, 1, 1, 1)],
     true,
   ],
   ['no header', [SESSION, endOf(1, 0, 0, 0)]],
-  ['an unknown part before the header', [part(14), HEAD, endOf(0, 0, 0, 0)]],
-  ['an unknown part after the header', [HEAD, part(0), endOf(0, 0, 0, 0)]],
+  ['a record of an unknown type before the header', [part(14), HEAD, endOf(0, 0, 0, 0)]],
+  ['a record of an unknown type after the header', [HEAD, part(0), endOf(0, 0, 0, 0)]],
   ['two headers', [HEAD, HEAD, endOf(0, 0, 0, 0)]],
   ['an older format version', [part(1, numbers(1, 1), Buffer.alloc(38)), endOf(0, 0, 0, 0)]],
   ['a newer format version', [part(1, numbers(1, 3), Buffer.alloc(38)), endOf(0, 0, 0, 0)]],
   ['a header of the wrong length', [part(1, numbers(1, 2), Buffer.alloc(39)), endOf(0, 0, 0, 0)]],
   ['data after the end marker', [HEAD, endOf(0, 0, 0, 0), endOf(0, 0, 0, 0)]],
-  ['fewer sessions than the end marker counts', [HEAD, SESSION, endOf(2, 0, 0, 0)]],
+  ['fewer client sessions than its last record declares', [HEAD, SESSION, endOf(2, 0, 0, 0)]],
   ['a duplicate session', [HEAD, SESSION, SESSION, endOf(1, 0, 0, 0)]],
-  ['a gap between session slots', [HEAD, OTHER_SESSION, endOf(1, 0, 0, 0)]],
-  ['a skipped session slot that is listed as free', [HEAD, list(2, 0), OTHER_SESSION, endOf(1, 0, 0, 0)], true],
-  ['a session slot that is listed as free twice', [HEAD, list(2, 0, 0), OTHER_SESSION, endOf(1, 0, 0, 0)]],
-  ['a session slot that is both free and in use', [HEAD, list(2, 0), SESSION, endOf(1, 0, 0, 0)]],
-  ['a session slot number that is out of range', [HEAD, list(2, 2 ** 32 - 1), endOf(0, 0, 0, 0)]],
+  ['an index in the session table that is neither used nor listed as free', [HEAD, OTHER_SESSION, endOf(1, 0, 0, 0)]],
   [
-    'a request outcome that belongs to no session',
+    'an unused index in the session table that is listed as free',
+    [HEAD, list(2, 0), OTHER_SESSION, endOf(1, 0, 0, 0)],
+    true,
+  ],
+  [
+    'an index in the session table that is listed as free twice',
+    [HEAD, list(2, 0, 0), OTHER_SESSION, endOf(1, 0, 0, 0)],
+  ],
+  ['an index in the session table that is both free and in use', [HEAD, list(2, 0), SESSION, endOf(1, 0, 0, 0)]],
+  ['a free index in the session table that is out of range', [HEAD, list(2, 2 ** 32 - 1), endOf(0, 0, 0, 0)]],
+  [
+    'a result that is saved for retries but belongs to no client session',
     [HEAD, part(4, numbers(1, 0, 0, 2), Buffer.alloc(16)), endOf(0, 0, 0, 0)],
   ],
   [
-    'a request outcome that is still pending',
+    'a result that is saved for retries although its request has not finished',
     [HEAD, SESSION, part(4, numbers(1, 0, 0, 1), Buffer.alloc(16)), endOf(1, 0, 0, 0)],
   ],
   [
-    'a request outcome outside the deduplication window',
+    'a result that is saved for retries beyond the number that a session may have',
     [HEAD, SESSION, part(4, numbers(1, 16, 0, 2), Buffer.alloc(16)), endOf(1, 0, 0, 0)],
   ],
   ['a lock without a holder', [HEAD, SESSION, LOCK, endOf(1, 1, 0, 0)]],
-  ['a lock without a holder before a held lock', [...BOTH, LOCK, OTHER_LOCK, HOLDER, list(13, 0), endOf(2, 2, 0, 0)]],
+  [
+    'a lock without a holder, followed by a lock that has one',
+    [...BOTH, LOCK, OTHER_LOCK, HOLDER, list(13, 0), endOf(2, 2, 0, 0)],
+  ],
   ['a duplicate lock', [HEAD, SESSION, ...HELD, LOCK, request(1, granted, 0), list(13, 0, 1), endOf(1, 1, 0, 0)]],
   ['a lock without a key', [HEAD, SESSION, part(5), HOLDER, list(13, 0), endOf(1, 1, 0, 0)]],
   [
     'a lock whose key is too long',
     [HEAD, SESSION, part(5, Buffer.alloc(65_536)), HOLDER, list(13, 0), endOf(1, 1, 0, 0)],
   ],
-  ['a session after the locks', [HEAD, SESSION, ...HELD, OTHER_SESSION, list(13, 0), endOf(2, 1, 0, 0)]],
   [
-    'a holder whose session does not exist',
+    'a client session that is listed after the locks instead of before them',
+    [HEAD, SESSION, ...HELD, OTHER_SESSION, list(13, 0), endOf(2, 1, 0, 0)],
+  ],
+  [
+    'a lock holder whose client session does not exist',
     [HEAD, SESSION, LOCK, request(0, granted, 3), list(13, 0), endOf(1, 1, 0, 0)],
   ],
-  ['a holder without a session', [HEAD, SESSION, LOCK, request(0, granted, NOBODY), list(13, 0), endOf(1, 1, 0, 0)]],
-  ['a grant that is missing from the list of held locks', [HEAD, SESSION, ...HELD, endOf(1, 1, 0, 0)]],
-  ['a grant that appears twice in the list of held locks', [HEAD, SESSION, ...HELD, list(13, 0, 0), endOf(1, 1, 0, 0)]],
-  ['an unknown request in the list of held locks', [HEAD, SESSION, ...HELD, list(13, 0, 1), endOf(1, 1, 0, 0)]],
+  [
+    'a lock holder that names no client session',
+    [HEAD, SESSION, LOCK, request(0, granted, NOBODY), list(13, 0), endOf(1, 1, 0, 0)],
+  ],
+  ['a lock holder that is missing from the list of held locks', [HEAD, SESSION, ...HELD, endOf(1, 1, 0, 0)]],
+  [
+    'a lock holder that appears twice in the list of held locks',
+    [HEAD, SESSION, ...HELD, list(13, 0, 0), endOf(1, 1, 0, 0)],
+  ],
+  [
+    'a lock request that does not exist but is in the list of held locks',
+    [HEAD, SESSION, ...HELD, list(13, 0, 1), endOf(1, 1, 0, 0)],
+  ],
   [
     'a lock request in an unknown mode',
     [HEAD, SESSION, LOCK, request(0, granted, 0, 6), list(13, 0), endOf(1, 1, 0, 0)],
@@ -323,9 +345,13 @@ const cases: readonly [title: string, parts: readonly Uint8Array[], isGood?: boo
     true,
   ],
   ['a truncated lock request', [HEAD, SESSION, LOCK, part(6, Buffer.alloc(41)), list(13, 0), endOf(1, 1, 0, 0)]],
-  ['an abandoned grant', [HEAD, LOCK, request(0, abandoned, NOBODY), endOf(0, 1, 0, 0)], true],
   [
-    'an abandoned grant that a session still holds',
+    "a lock that stays reserved after its holder's session was lost",
+    [HEAD, LOCK, request(0, abandoned, NOBODY), endOf(0, 1, 0, 0)],
+    true,
+  ],
+  [
+    'a lock that is reserved for a lost session but names a live one',
     [HEAD, SESSION, LOCK, request(0, abandoned, 0), list(13, 0), endOf(1, 1, 0, 0)],
   ],
   [
@@ -337,62 +363,75 @@ const cases: readonly [title: string, parts: readonly Uint8Array[], isGood?: boo
     'two holders of a lock in incompatible modes',
     [...BOTH, ...HELD, request(1, granted, 1, 3), list(13, 0, 1), endOf(2, 1, 0, 0)],
   ],
-  ['a waiter without a lock', [...BOTH, waiter(0), list(7, 0), endOf(2, 0, 1, 0)]],
+  ['a waiting lock request that belongs to no lock', [...BOTH, waiter(0), list(7, 0), endOf(2, 0, 1, 0)]],
   [
-    'a waiter before the holder of its lock',
+    "a waiting lock request that is listed before the lock's holder",
     [...BOTH, LOCK, waiter(1), HOLDER, list(13, 0), list(7, 1), endOf(2, 1, 1, 0)],
   ],
   [
-    'a waiter whose session does not exist',
+    'a waiting lock request whose client session does not exist',
     [HEAD, SESSION, ...HELD, waiter(1, 3), list(13, 0), list(7, 1), endOf(1, 1, 1, 0)],
   ],
-  ['a duplicate waiter', [...BOTH, ...HELD, waiter(1), waiter(1), list(13, 0), list(7, 1), endOf(2, 1, 1, 0)]],
   [
-    'a gap before the request number of a waiter',
+    'a duplicate waiting lock request',
+    [...BOTH, ...HELD, waiter(1), waiter(1), list(13, 0), list(7, 1), endOf(2, 1, 1, 0)],
+  ],
+  [
+    'a gap in the numbering of its lock requests',
     [...BOTH, ...HELD, waiter(2), list(13, 0), list(7, 2), endOf(2, 1, 1, 0)],
   ],
-  ['a waiter that is missing from the list of waits', [...BOTH, ...HELD, waiter(1), list(13, 0), endOf(2, 1, 1, 0)]],
   [
-    'an unknown request in the list of waits',
+    'a waiting lock request that is missing from the list of waiting requests',
+    [...BOTH, ...HELD, waiter(1), list(13, 0), endOf(2, 1, 1, 0)],
+  ],
+  [
+    'a lock request that does not exist but is in the list of waiting requests',
     [...BOTH, ...HELD, waiter(1), list(13, 0), list(7, 1, 2), endOf(2, 1, 1, 0)],
   ],
-  ['a truncated list of waits', [...BOTH, ...HELD, waiter(1), list(13, 0), part(7, numbers(1, 1)), endOf(2, 1, 1, 0)]],
   [
-    'the list of held locks after the list of waits',
+    'a truncated list of waiting lock requests',
+    [...BOTH, ...HELD, waiter(1), list(13, 0), part(7, numbers(1, 1)), endOf(2, 1, 1, 0)],
+  ],
+  [
+    'the lists of held locks and of waiting requests in the wrong order',
     [...BOTH, ...HELD, waiter(1), list(7, 1), list(13, 0), endOf(2, 1, 1, 0)],
   ],
   [
-    'a pending lock conversion',
+    'a waiting upgrade from a read lock to an exclusive lock',
     [HEAD, SESSION, LOCK, READER, WRITES, list(13, 0), list(7, 0), endOf(1, 1, 1, 0)],
     true,
   ],
-  ['a granted lock conversion', [HEAD, SESSION, LOCK, READER, READ_LESS, list(13, 0), endOf(1, 1, 0, 0)], true],
   [
-    'a lock conversion that is missing from the list of waits',
+    "a completed change of a lock's mode",
+    [HEAD, SESSION, LOCK, READER, READ_LESS, list(13, 0), endOf(1, 1, 0, 0)],
+    true,
+  ],
+  [
+    'a waiting lock upgrade that is missing from the list of waiting requests',
     [HEAD, SESSION, LOCK, READER, WRITES, list(13, 0), endOf(1, 1, 1, 0)],
   ],
   [
-    'a duplicate lock conversion',
+    'a duplicate lock upgrade',
     [HEAD, SESSION, LOCK, READER, WRITES, WRITES, list(13, 0), list(7, 0), endOf(1, 1, 1, 0)],
   ],
   [
-    'a lock conversion before its grant',
+    'a lock upgrade that is listed before the holder that requested it',
     [HEAD, SESSION, LOCK, WRITES, READER, list(13, 0), list(7, 0), endOf(1, 1, 1, 0)],
   ],
   [
-    'a lock conversion of a request that is still waiting',
+    'a lock upgrade by a client that does not hold the lock yet',
     [...BOTH, ...HELD, waiter(1), conversion(1, 0, 5), list(13, 0), list(7, 1), endOf(2, 1, 1, 0)],
   ],
   [
-    'a lock conversion to an unknown mode',
+    'a request to change a lock to an unknown mode',
     [HEAD, SESSION, LOCK, READER, conversion(0, 0, 6), list(13, 0), list(7, 0), endOf(1, 1, 1, 0)],
   ],
   [
-    'a truncated lock conversion',
+    "a truncated request to change a lock's mode",
     [HEAD, SESSION, LOCK, READER, part(12, Buffer.alloc(23)), list(13, 0), endOf(1, 1, 0, 0)],
   ],
   [
-    'a conversion from null mode that is queued between waiters',
+    'an upgrade of a placeholder (null-mode) lock that is queued between two other requests',
     [
       ...BOTH,
       ...HELD,
@@ -407,42 +446,55 @@ const cases: readonly [title: string, parts: readonly Uint8Array[], isGood?: boo
     true,
   ],
   [
-    'a conversion from null mode that is missing from the list of waits',
+    'an upgrade of a placeholder (null-mode) lock that is missing from the list of waiting requests',
     [...BOTH, ...HELD, IDLE, conversion(1, 0, 5), list(13, 0, 1), endOf(2, 1, 1, 0)],
   ],
   [
-    'a pending conversion of an abandoned grant',
+    'a waiting lock upgrade by a holder whose session was lost',
     [HEAD, LOCK, request(0, abandoned, NOBODY), conversion(0, 0, 5), list(7, 0), endOf(0, 1, 1, 0)],
   ],
   [
-    'a granted conversion of an abandoned grant',
+    "a completed change of a lock's mode by a holder whose session was lost",
     [HEAD, LOCK, request(0, abandoned, NOBODY), conversion(0, 1, 1), endOf(0, 1, 0, 0)],
   ],
   [
-    'an abandoned grant that is incompatible with the holder',
+    'a lock that is held exclusively and also reserved for a reader whose session was lost',
     [HEAD, SESSION, ...HELD, request(1, abandoned, NOBODY, 3), list(13, 0), endOf(1, 1, 0, 0)],
   ],
-  ['a single lock that has a waiter but no holder', [HEAD, SESSION, LOCK, waiter(0, 0), list(7, 0), endOf(1, 1, 1, 0)]],
   [
-    'a held lock followed by a lock that has only a waiter',
+    'a single lock that has a waiting request but no holder',
+    [HEAD, SESSION, LOCK, waiter(0, 0), list(7, 0), endOf(1, 1, 1, 0)],
+  ],
+  [
+    'a held lock, followed by a lock that has a waiting request but no holder',
     [...BOTH, ...HELD, OTHER_LOCK, waiter(1), list(13, 0), list(7, 1), endOf(2, 2, 1, 0)],
   ],
-  ['a lock request whose state is 255', [HEAD, SESSION, LOCK, request(0, 255, 0), list(13, 0), endOf(1, 1, 0, 0)]],
+  [
+    'a lock request whose state byte has the invalid value 255',
+    [HEAD, SESSION, LOCK, request(0, 255, 0), list(13, 0), endOf(1, 1, 0, 0)],
+  ],
   ['a duplicate key', [HEAD, entry('k', 1, 'v'), entry('k', 1, 'v'), endOf(0, 0, 0, 1)]],
   ['an empty key', [HEAD, entry('', 1, 'v'), endOf(0, 0, 0, 1)]],
   ['a truncated key entry', [HEAD, part(9, numbers(1, 0, 1)), endOf(0, 0, 0, 1)]],
   ['a value that is longer than its declared length', [HEAD, entry('k', 1, 'vv'), endOf(0, 0, 0, 1)]],
   ['an incomplete value followed by another key', [HEAD, entry('k', 2, 'v'), entry('m', 1, 'v'), endOf(0, 0, 0, 2)]],
   ['an incomplete value at the end', [HEAD, entry('k', 2, 'v'), endOf(0, 0, 0, 0)]],
-  ['a value in two parts', [HEAD, entry('k', 2, 'v'), part(10, numbers(1, 7)), endOf(0, 0, 0, 1)], true],
   [
-    'a continuation that exceeds the length of its value',
+    'a value that is split over two records',
+    [HEAD, entry('k', 2, 'v'), part(10, numbers(1, 7)), endOf(0, 0, 0, 1)],
+    true,
+  ],
+  [
+    "a split value whose second record exceeds the value's declared length",
     [HEAD, entry('k', 2, 'v'), part(10, numbers(1, 7, 7)), endOf(0, 0, 0, 1)],
   ],
-  ['a continuation after a complete value', [HEAD, entry('k', 1, 'v'), part(10, numbers(1, 7)), endOf(0, 0, 0, 1)]],
+  [
+    'more bytes for a value that is already complete',
+    [HEAD, entry('k', 1, 'v'), part(10, numbers(1, 7)), endOf(0, 0, 0, 1)],
+  ],
   ['a value that exceeds the maximum size', [HEAD, entry('k', 2 ** 26 + 1, 'v'), endOf(0, 0, 0, 1)]],
   ['an expiry time that is out of range', [HEAD, entry('k', 1, 'v', 2 ** 21), endOf(0, 0, 0, 1)]],
-  ['a truncated part', [HEAD, numbers(1, 9, 0, 0, 0, 200, 1)]],
+  ['a truncated record', [HEAD, numbers(1, 9, 0, 0, 0, 200, 1)]],
 ];
 
 for (const [title, parts, isGood = false] of cases) {

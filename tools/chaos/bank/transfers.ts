@@ -34,7 +34,10 @@ export class TransferLoop {
   readonly #client: Client;
   readonly #audit: Audit;
   readonly #random: Prng;
-  /** For each bank, the checker of the counter that this loop increments with every transfer. */
+  /**
+   * Each transfer also increments a counter key, of which this loop has one per bank. These objects, indexed by bank,
+   * check the counters to detect a transfer that was lost or applied twice.
+   */
   readonly #counters: readonly CounterAudit[];
 
   constructor(index: number, client: Client, audit: Audit, random: Prng) {

@@ -155,7 +155,10 @@ export class Campaign {
 
   // ---- new coverage
 
-  /** True if there is time left to search a batch for the inputs that reached new code. */
+  /**
+   * Coverage is measured for a batch of inputs, so finding the input that reached new code takes extra runs. This is true
+   * while those runs have used no more than `SEARCH_SHARE_MAX` of the fuzzing time.
+   */
   get #maySearch(): boolean {
     return this.#searchedMs <= this.ranMs * SEARCH_SHARE_MAX;
   }
