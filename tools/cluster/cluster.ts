@@ -15,7 +15,7 @@ import { machineMemoryBytes } from '../../src/io/process/machine-memory.ts';
 import { defaultMemoryLimit } from '../../src/node/memory-limits.ts';
 import { freeAddresses } from './addresses.ts';
 import { buildEntry } from './checkout.ts';
-import { ClusterNode, type LaunchOptions, type NodeAddress, type NodeSettings } from './cluster-node.ts';
+import { ClusterNode, type LaunchOptions, type LaunchOptions, type NodeAddress, type NodeSettings } from './cluster-node.ts';
 
 /** The time limit for a cluster to start. It is long enough for the nodes to load a large durable store. */
 const START_TIMEOUT_MS = 240_000;
@@ -92,12 +92,12 @@ export class ProcessCluster implements AsyncDisposable {
   }
 
   /** Launches a node that joins the cluster. Later restarts of any node then use `--join` instead of bootstrapping. */
-  add(address: NodeAddress): ClusterNode {
+  add(address: NodeAddress, options?: LaunchOptions): ClusterNode {
     const added = this.#newNode(address);
     this.nodes = [...this.nodes, added];
     for (const node of this.nodes)
       node.peerArgs = ['--new=false', '--join', this.endpoints.filter((other) => other !== node.address).join()];
-    added.launch();
+    added.launch(options);
     return added;
   }
 

@@ -7,7 +7,7 @@ import { handOver, rebuild, replicaVerdicts, synced } from '../support/coordinat
 import { type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 function steal(client: Client, options: LockOptions = {}): Promise<Lock> {
-  return (Reflect.get(client, 'core') as ClientCore<string>).lock('k', options, { flags: LOCK_STEALS });
+  return (client.namespaceHost.core as ClientCore<string>).lock('k', options, { flags: LOCK_STEALS });
 }
 
 function newClient(c: StoredCluster, name = 'client'): Client {

@@ -97,7 +97,7 @@ export async function recoverFullCluster(options: RecoveryOptions): Promise<Step
   });
   await step('replacement of one', async () => {
     await cluster.lose(cluster.node(0));
-    const problem = await cluster.add(addresses[3] as string).untilReady(REPLACED_MS);
+    const problem = await cluster.add(addresses[3] as string, { entry: sourceEntry() }).untilReady(REPLACED_MS);
     if (problem !== null) throw new Error(`${problem}\n${cluster.node(2).logTail()}`);
     await withClient((kv) => untilInSync(kv, cluster.endpoints));
   });
