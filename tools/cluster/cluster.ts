@@ -15,7 +15,7 @@ import { machineMemoryBytes } from '../../src/io/process/machine-memory.ts';
 import { defaultMemoryLimit } from '../../src/node/memory-limits.ts';
 import { freeAddresses } from './addresses.ts';
 import { buildEntry } from './checkout.ts';
-import { ClusterNode, type LaunchOptions, type LaunchOptions, type NodeAddress, type NodeSettings } from './cluster-node.ts';
+import { ClusterNode, type LaunchOptions, type NodeAddress, type NodeSettings } from './cluster-node.ts';
 
 /** The time limit for a cluster to start. It is long enough for the nodes to load a large durable store. */
 const START_TIMEOUT_MS = 240_000;
