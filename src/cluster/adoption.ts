@@ -22,7 +22,7 @@ export interface ReportedRoster {
   readonly recoveries: number;
 }
 
-/** What the local stores of all members together show about the previous cluster. */
+/** The state of the previous cluster, combined from the local stores of all members. */
 export interface AdoptionEvidence {
   readonly hasRoster: boolean;
   /** Addresses of the previous members whose files no current member has. */

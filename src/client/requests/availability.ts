@@ -40,7 +40,7 @@ export interface AvailabilityParts {
   onOutage(): void;
 }
 
-/** What the probes on one connection have shown. */
+/** The results of the availability probes on one connection. */
 interface Probes {
   sentAtMs: number;
   repliedAtMs: number;

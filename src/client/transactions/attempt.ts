@@ -60,7 +60,7 @@ export class Attempt {
   /** The revision of the state in which the reads were last validated. */
   revision = 0n;
   readonly #link: TransactionLink;
-  /** What earlier attempts have revealed, or null if this is the first. The first attempt takes no turn. */
+  /** The contention that earlier attempts met, or null in the first attempt, which does not queue for a turn. */
   readonly #contention: Contention | null;
   readonly #values: Map<string, Entry> = new Map();
   readonly #checks: Step[] = [];
