@@ -19,7 +19,7 @@ export class Certificates implements Disposable {
     this.options = { tlsCert: cert, tlsKey: key, tlsCa: this.authority.cert };
   }
 
-  /** The same options as command-line arguments of `keyval-node`. */
+  /** Returns the certificate, key and CA files as command-line arguments for `keyval-node`. */
   get args(): string[] {
     const { tlsCert, tlsKey, tlsCa } = this.options;
     return ['--tls-cert', tlsCert, '--tls-key', tlsKey, '--tls-ca', tlsCa];

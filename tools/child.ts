@@ -29,14 +29,17 @@ export class Child implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     const { exitCode, signalCode, connected } = this.#process;
     if (exitCode !== null || signalCode !== null) return;
-    // Node.js does not emit 'close' after the parent has disconnected.
+    // Waits for 'exit', because Node.js does not emit 'close' for a child after the parent has disconnected from it.
     const ended = once(this.#process, 'exit');
     if (connected) this.#process.disconnect();
     await ended;
   }
 }
 
-/** Sends a request to a process that has called `answerQuestions`, and returns the reply. Ignores other messages. */
+/**
+ * Sends an IPC request to a child process that serves requests with `answerQuestions`, and returns the reply. Ignores
+ * other IPC messages.
+ */
 export function askProcess<T>(child: ChildProcess, question: unknown): Promise<T> {
   return new Promise((resolve, reject) => {
     const onDisconnect = (): void =>
@@ -49,9 +52,10 @@ export function askProcess<T>(child: ChildProcess, question: unknown): Promise<T
       child.off('disconnect', onDisconnect).off('message', onMessage);
       settle();
     };
-    // 'exit' can precede the last IPC message, whereas 'disconnect' follows it.
+    // Detects the child's end by 'disconnect', which follows its last IPC message. 'exit' can arrive before that
+    // message.
     child.on('disconnect', onDisconnect).on('message', onMessage);
-    // Sending fails if the child has just exited. 'disconnect' then reports that.
+    // A send error is ignored. It means that the child has just exited, which the 'disconnect' handler reports.
     if (child.connected) child.send({ question }, () => undefined);
     else onDisconnect();
   });

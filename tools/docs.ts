@@ -2,7 +2,8 @@
 import { registerHooks } from 'node:module';
 import { fileURLToPath } from 'node:url';
 
-// typedoc needs the compiler's JavaScript API, which TypeScript 7 no longer has.
+// Redirects imports of `typescript` to TypeScript 6. typedoc needs the compiler's JavaScript API, which TypeScript 7 no
+// longer has.
 registerHooks({
   resolve: (specifier, context, next) =>
     next(specifier === 'typescript' ? '@typescript/typescript6' : specifier, context),

@@ -113,6 +113,7 @@ async function isLeader({ clientUrl }: Member): Promise<boolean> {
     const status = (await response.json()) as { leader?: string; header: { member_id: string } };
     return status.leader === status.header.member_id;
   } catch {
-    return false; // The member is not listening yet.
+    // The status request fails while the etcd member is still starting and not yet listening.
+    return false;
   }
 }

@@ -30,7 +30,10 @@ function judgeFile(file: string, { json, maxSteps }: Options): ExitCode {
   }
 }
 
-/** Returns the verdict with each operation as it appears in the file, without the derived fields. */
+/**
+ * Prepares the result of a linearizability check for JSON output, by removing the fields that the checker added to each
+ * operation of the history file.
+ */
 function toJson(verdict: Verdict): unknown {
   const violations = verdict.violations.map((violation) => ({
     ...violation,

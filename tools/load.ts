@@ -1,4 +1,7 @@
-/** Runs a step in concurrent loops. Benchmarks, chaos scenarios and tests generate their load with it. */
+/**
+ * Calls an async function (a "step") repeatedly in concurrent loops. Benchmarks, chaos scenarios and tests generate
+ * their load with it.
+ */
 
 /** The limits of a run. The loops stop at the first limit that is reached, after completing their current steps. */
 export interface LoadLimits {
@@ -54,7 +57,10 @@ export async function forEachItem<T>(
 }
 
 export interface RunningLoops {
-  /** Rejects as soon as a step fails, and otherwise resolves after `stop`. */
+  /**
+   * Rejects as soon as an iteration of any loop fails. Otherwise it resolves after `stop()`, with the number of
+   * iterations.
+   */
   readonly done: Promise<number>;
   /**
    * Stops the loops and waits for the running calls of the `step` function. Returns how often `step` was called in
@@ -67,7 +73,8 @@ export interface RunningLoops {
 export function startLoops(loops: number, step: Step): RunningLoops {
   let isStopped = false;
   const done = runLoops({ loops, until: () => isStopped }, step);
-  done.catch(() => undefined); // The caller receives the error from `done` or `stop`.
+  // Avoids an unhandled rejection. The caller still receives the error when it awaits `done` or `stop()`.
+  done.catch(() => undefined);
   return {
     done,
     stop: () => {

@@ -22,7 +22,10 @@ export { usage };
 /** An option, and how its value is read from the command line. */
 export interface Option<T> {
   readonly shown: CommandOption;
-  /** @throws KeyvalError KV_USAGE naming the option */
+  /**
+   * Returns the option's value from the parsed command line. Throws a KV_USAGE error naming the option if it is
+   * invalid.
+   */
   read(values: Values, name: string): T;
 }
 
@@ -136,7 +139,10 @@ function shown(what: string, fallback: DefaultNumber): CommandOption {
   return valueOption(what, fallback === null ? undefined : `${fallback}`);
 }
 
-/** Returns null if it has printed the help. Throws KV_USAGE if an option is invalid. */
+/**
+ * Parses a tool's command line. For `--help`, it prints the help and returns null. Throws KV_USAGE if an option is
+ * invalid.
+ */
 export async function parseOptions<V>(
   { name, about, options, operands, notes = '' }: Tool<V>,
   argv: readonly string[],

@@ -35,7 +35,7 @@ export interface ProcessUsage {
   readonly cpuMs: number;
 }
 
-/** Returns zeros if the process has exited or the system has no /proc. */
+/** Returns a process's CPU time and memory usage, or zeros if it has exited or the system has no /proc. */
 export function processUsage(pid: number): ProcessUsage {
   try {
     const status = readFileSync(`/proc/${pid}/status`, 'utf8');
@@ -46,7 +46,10 @@ export function processUsage(pid: number): ProcessUsage {
   }
 }
 
-/** Resets the process's `peakBytes`. If the system does not allow that, the peak still covers its entire lifetime. */
+/**
+ * Resets the kernel's record of the process's peak memory usage. If the system does not allow that, later readings of
+ * the peak cover the process's entire lifetime.
+ */
 export function resetPeak(pid: number): void {
   try {
     writeFileSync(`/proc/${pid}/clear_refs`, '5');

@@ -24,7 +24,7 @@ export async function reservePort(): Promise<number> {
   throw new Error(`No port from ${FIRST_PORT} to ${FIRST_PORT + BLOCKS * BLOCK_SIZE - 1} can be reserved on ${HOST}.`);
 }
 
-/** Returns false if the port is in use. The listener does not keep the process alive. */
+/** Occupies `port` until this process exits, without keeping the process alive. Returns false if the port is in use. */
 function listenUntilExit(port: number): Promise<boolean> {
   return new Promise((resolve, reject) => {
     const server = createServer((socket) => socket.destroy()).unref();

@@ -75,7 +75,7 @@ function isCurrent(path) {
   return want !== undefined && have !== undefined && want.version === have.version && want.integrity === have.integrity;
 }
 
-/** The packages of a lock file by their path, or null when there is no such file or npm did not finish it. */
+/** Returns the packages in an npm lock file, keyed by path, or null if the file is missing or incompletely written. */
 function readPackages(file) {
   if (!existsSync(file)) return null;
   try {

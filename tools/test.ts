@@ -17,7 +17,7 @@ const IS_SLOW = process.argv.includes('--slow');
 const CONCURRENCY = Math.min((IS_SLOW ? 1 : 2) * availableParallelism(), 8);
 const COLOR = process.stdout.isTTY && process.stdout.hasColors() ? ['--color'] : [];
 const AVA = ['node_modules/ava/entrypoints/cli.js', `--concurrency=${CONCURRENCY}`, ...COLOR] as const;
-/** Several test files need the build. It runs first, so that no test rebuilds .dist/ while another reads it. */
+/** The build stage. It runs before the tests that need .dist/, so that no test rebuilds it while another reads it. */
 const BUILD: Stage = ['Build', 'tools/build.ts'];
 
 const FAST_STAGES: readonly Stage[] = [
@@ -64,7 +64,7 @@ function run(command: readonly string[]): Promise<{ exitCode: number; output: st
     child.once('close', (code, signal) => {
       resolve({ exitCode: code ?? (signal === null ? 1 : 128 + constants.signals[signal]), output });
     });
-    // A process that a test left behind may hold the pipe open.
+    // Closes the output pipe 5 s after the child exits, because a process that a test left running may hold it open.
     child.once('exit', () => setTimeout(() => child.stdout.destroy(), 5000).unref());
   }).finally(() => process.off('SIGINT', forward).off('SIGTERM', forward));
 }

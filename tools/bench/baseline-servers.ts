@@ -26,7 +26,8 @@ function httpServer(rawResponse: string): Server {
   });
 }
 
-// The request `micros` returns this process's CPU time. The other requests start a server and return its port.
+// Handles the parent's IPC requests. `micros` returns this process's CPU time in microseconds. The other requests start
+// a server and return its port.
 answerQuestions(async (request: 'micros' | 'echo' | { readonly response: string }) => {
   const { user, system } = process.cpuUsage();
   if (request === 'micros') return user + system;

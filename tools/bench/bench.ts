@@ -50,10 +50,12 @@ const PEERS: readonly (readonly [name: string, peer: string, ...Operation[]])[] 
   ['redlock, retries after 20 ms', 'redlock-tuned', 'lock', 'lock-one-key'],
 ];
 
-/** The operations that Redis or redlock supports. */
+/** The benchmark operations that are also measured on Redis or redlock. */
 const peerOperations: readonly Operation[] = PEERS.flatMap(([, , ...operations]) => operations);
 
-/** Starts the Redis and redlock systems. This requires redis-server. */
+/**
+ * Starts the servers and client processes of Redis and redlock, with which keyval is compared. Requires redis-server.
+ */
 function startPeers(keys: number): Promise<Contender[]> {
   return Promise.all(
     PEERS.map(([name, peer, ...operations]) => contenderOf(name, './peers.ts', [peer, `${keys}`], operations)),

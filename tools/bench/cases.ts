@@ -27,7 +27,10 @@ const get = [READ_KEY + KEY_BYTES, GOT_VALUE + VALUE_BYTES];
 const put = [WRITE_KEY + KEY_BYTES + VALUE_BYTES, DONE_PAYLOAD];
 /** A lock operation has four frames: the acquire request and its reply, and the release request and its reply. */
 const lock = [WRITE_KEY + KEY_BYTES, LOCKED_GOT + GOT_VALUE, WRITE_KEY + KEY_BYTES, DONE_PAYLOAD];
-/** When a lock carries a value, the acquire reply holds the current value and the release request the new one. */
+/**
+ * The frame sizes of a lock operation that also reads and writes the key's value: the acquire reply carries the current
+ * value, and the release request the new one.
+ */
 const lockValue = lock.map((bytes, at) => (at === 1 || at === 2 ? bytes + VALUE_BYTES : bytes));
 
 /** The sizes of each operation's frames in bytes, excluding their headers. */
@@ -80,7 +83,10 @@ export interface Store {
   lock(key: string): Promise<() => Promise<unknown>>;
 }
 
-/** Each loop cycles through this many lock keys, so that even a single loop uses every node. */
+/**
+ * Without contention, each benchmark loop cycles through this many lock keys of its own, so that even a single loop
+ * uses every node.
+ */
 const OWN_KEYS = 64;
 const FILL_LOOPS = 256;
 
@@ -168,7 +174,10 @@ export class KeySpace {
   }
 }
 
-/** Returns the keys that a loop locks in turn. In the contended cases, all loops get the same 1 or 16 keys. */
+/**
+ * Returns the keys that a benchmark loop locks one after another. In the cases that measure contention, all loops share
+ * the same 1 or 16 keys.
+ */
 export function lockKeys(operation: Case['operation'], loop: number): string[] {
   const shared = { 'lock-one-key': 1, 'lock-16-keys': 16 }[operation as string];
   const first = shared === undefined ? loop * OWN_KEYS : 0;

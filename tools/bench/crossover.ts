@@ -24,7 +24,7 @@ const WARM_UP_PASSES = 20;
 /** The number of task runs between two readings of the clock. Reading it after every run would distort short runs. */
 const PASSES_AT_ONCE = 16;
 
-/** The microseconds that one run of a task takes, until the main thread has the task's output. */
+/** The duration of one run of a task in microseconds, from its start until the main thread has the output. */
 interface Figure {
   readonly whole: number;
   /** The CPU time of the main thread. */
@@ -58,7 +58,9 @@ await runTool(
         const input = inputs[kind](size);
         const here = await measure(() => runTask(kind, input), milliseconds);
         const there = await measure(() => {
-          const sent = input.slice(); // A node copies the input too, because it reuses its receive buffer.
+          // The input is copied before the transfer, as in a real node, which must copy it out of a reused receive
+          // buffer.
+          const sent = input.slice();
           return threads.run({ kind, input: sent }, { transferList: [sent.buffer] });
         }, milliseconds);
         rows.push({ bytes: input.length, here, there });

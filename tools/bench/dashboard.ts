@@ -15,7 +15,7 @@ import { cpuPercents } from './sampling.ts';
 
 interface View {
   readonly route: string;
-  /** Selects an element that appears only when the view's data has arrived. */
+  /** A selector for a page element that appears only when the dashboard view has loaded its data. */
   readonly data: string;
 }
 
@@ -121,7 +121,10 @@ async function loadKeys(client: Client, count: number): Promise<void> {
   }
 }
 
-/** The locks stay held, and their waiters queued, until the clients close. */
+/**
+ * Acquires `count` locks with `holder`, and makes `waiter` queue for some of them. The locks stay held, and the
+ * requests queued, until the clients close.
+ */
 async function takeLocks(holder: Client, waiter: Client, count: number): Promise<void> {
   await inBatches(count, 500, (index) => holder.lock(`job/${index}`));
   for (let index = 0; index < count; index += WAITER_EVERY) waiter.lock(`job/${index}`).catch(() => undefined);

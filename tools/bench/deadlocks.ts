@@ -17,7 +17,7 @@ import { loadBetween, probeArguments } from './loop-probe.ts';
 import { type CrowdShape, crowdKey, crowdShapes, deadlockPair, formCrowd } from './wait-crowds.ts';
 
 const PERIODS_MAX = 3;
-/** The idle CPU cost of deadlock detection is measured over this many of its periodic scans, with no deadlock. */
+/** The number of periodic deadlock scans over which the benchmark measures CPU usage while there is no deadlock. */
 const QUIET_PERIODS = 5;
 const GIVE_UP_MS = 30_000;
 const COLUMNS = [

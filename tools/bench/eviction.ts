@@ -21,7 +21,10 @@ const VALUE_BYTES = 1000;
 const VALUE: string = 'v'.repeat(VALUE_BYTES);
 const TTL_MS = 3_600_000;
 const LOOPS = 32;
-/** The warm-up and the measurement are each divided into this many parts. The cached keys are counted after each. */
+/**
+ * The warm-up and the measurement are each divided into this many parts. After each part, the benchmark counts the keys
+ * in the cache.
+ */
 const SLICES = 20;
 const MIB: number = 1024 * 1024;
 

@@ -33,7 +33,7 @@ export class GcWatch {
     this.#beginMs = performance.now();
   }
 
-  /** Returns the statistics of the pauses since the call of `begin`. */
+  /** Returns the statistics of the garbage collection pauses since `begin()` was called. */
   async end(): Promise<Pauses> {
     const endMs = performance.now();
     await turn();
@@ -60,7 +60,10 @@ export interface Usage {
   readonly residentBytes: number;
 }
 
-/** The Node.js options that `settledUsage` needs. They expose `gc()` and stop V8 from freeing unused bytecode. */
+/**
+ * The Node.js options for measuring memory with `settledUsage()`. They expose `gc()` and stop V8 from freeing unused
+ * bytecode.
+ */
 export const settlingArgs: readonly string[] = ['--expose-gc', '--no-flush-bytecode'];
 
 /** Collects all garbage, and returns the memory usage of this process. */

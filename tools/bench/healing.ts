@@ -63,7 +63,7 @@ const STEP_MS_MAX = 300_000;
 
 interface Stage {
   readonly cluster: ProcessCluster;
-  /** The addresses for nodes that join later. */
+  /** Unused addresses for the nodes that the benchmark adds to the cluster later. */
   readonly spares: string[];
   /** The client that sends the admin requests. */
   readonly client: Client;
@@ -156,7 +156,10 @@ async function countWrong(client: Client, keys: number, valueBytes: number): Pro
   return wrong;
 }
 
-/** Runs the membership `change` under load and prints the results. False means failed requests or lost updates. */
+/**
+ * Runs the membership `change` under load and prints the results. Returns false if requests failed or updates were
+ * lost.
+ */
 async function measure(stage: Stage, change: (stage: Stage) => Promise<void>, calmMs: number): Promise<boolean> {
   const { client, load } = stage;
   await beginCounters(plainRequests(client), RUN);

@@ -14,13 +14,13 @@ export interface Reading {
   readonly loops: number;
 }
 
-/** The reader's statistics since the parent's previous request. */
+/** The read statistics that this process reports to its parent. They cover the time since the previous report. */
 export interface Counted {
   readonly readsPerSecond: number;
   readonly oldestMs: number;
 }
 
-/** One in this many reads uses `getEntry`, which also reports the age of the value. */
+/** One in this many reads uses `getEntry` instead of `get`, to sample how stale the cached values are. */
 const READS_PER_ENTRY = 64;
 
 let client: Client | null = null;

@@ -65,7 +65,7 @@ class Witnesses {
     return this.#record('get', {}, async () => ({ v: await this.#reader.get(this.#key, { reads: 'lease' }) }));
   }
 
-  /** Adds the call to the history, and returns its duration in milliseconds. */
+  /** Runs `call`, records its request and reply for the consistency check, and returns its duration in milliseconds. */
   async #record(f: string, a: object, call: () => Promise<object>): Promise<number> {
     this.#lastId += 1;
     const id = this.#lastId;
@@ -80,7 +80,10 @@ class Witnesses {
   }
 }
 
-/** Returns the number of reads that the nodes have received so far, excluding those served from a cached copy. */
+/**
+ * Returns the number of reads that primaries have served so far: all reads that the nodes received, minus those served
+ * from a node's cached copy of a hot key.
+ */
 async function readsAtPrimaries(endpoints: readonly string[]): Promise<number> {
   const texts = await Promise.all(endpoints.map(async (node) => (await fetch(`http://${node}/metrics`)).text()));
   const sum = (series: string): number =>

@@ -40,7 +40,10 @@ function storeOf(client: Client, confirm: boolean): Store {
   };
 }
 
-/** Increments a counter under a lock in two messages: the grant returns the value, and the release writes it. */
+/**
+ * Returns an operation that increments a counter under a lock with only two requests: the reply to the acquire carries
+ * the current value, and the release carries the new one.
+ */
 function valueSection(client: Client, keys: readonly string[]): Repeated {
   const written = new Map<string, string>();
   let next = 0;

@@ -21,7 +21,10 @@ export interface Repeated {
 }
 
 export interface Contender {
-  /** Returns the operation that each loop repeats. `isTrial` marks a warm-up, which also checks mutual exclusion. */
+  /**
+   * Returns one operation per concurrent loop of the benchmark case. `isTrial` is true for a warm-up run, in which lock
+   * operations also check mutual exclusion.
+   */
   repeated(measured: Case, isTrial: boolean): readonly Repeated[] | Promise<readonly Repeated[]>;
   /** Returns the CPU time that all servers of the system have used since they started. */
   serverMicros(): Promise<number>;
@@ -40,18 +43,25 @@ export interface Measurement {
   readonly perSecond: number;
   /** The round-trip times in microseconds, or null if operations were counted instead of timed. */
   readonly roundTrip: { readonly p50: number; readonly p99: number } | null;
-  /** The CPU time per operation, in microseconds. */
+  /** The CPU time that the client and the servers each used per operation, in microseconds. */
   readonly clientMicros: number;
   readonly serverMicros: number;
-  /** The number of cores that were lost to other processes and to the hypervisor during the measurement. */
+  /**
+   * The average number of CPU cores that unrelated processes (`othersCores`) and the hypervisor (`stolenCores`) took up
+   * during the measurement.
+   */
   readonly othersCores: number;
   readonly stolenCores: number;
 }
 
-/** Runs a measurement for each request of the parent process. A `null` request only waits for `start` to finish. */
+/**
+ * Sets up a benchmarked system with `start`, and then runs one measurement for each IPC request of the parent process.
+ * A `null` request only waits for the set-up to finish.
+ */
 export function serveContender(start: () => Promise<Contender>): void {
   const started = start();
-  started.catch(() => undefined); // The first request reports the error.
+  // Avoids an unhandled rejection. A failed start is reported in the reply to the parent's first request.
+  started.catch(() => undefined);
   answerQuestions(async (slice: Slice | null) => {
     const contender = await started;
     return slice === null ? null : await profiled(slice.profile, () => measure(contender, slice));
@@ -100,7 +110,7 @@ async function count(contender: Contender, loops: readonly Repeated[], seconds: 
   const all = Promise.all(loops.map(repeat));
   await Promise.race([delay(seconds * RUN_IN * 1000), all]);
   const [begun, before] = [operations, momentOf(contender)];
-  // On an overloaded machine, no operation may have completed yet. The measurement then continues.
+  // Extends the measurement until at least one operation has completed, which can take long on an overloaded machine.
   do await Promise.race([delay(seconds * 1000), all]);
   while (operations === begun);
   const [done, after] = [operations - begun, momentOf(contender)];

@@ -18,7 +18,7 @@ import type { Measurement } from './measure.ts';
 export interface Result {
   readonly case: string;
   readonly contender: string;
-  /** The measurements in round order. The array is empty if Redis is not installed. */
+  /** One measurement per round. The array is empty for a Redis-based system if Redis is not installed. */
   readonly slices: readonly Measurement[];
 }
 

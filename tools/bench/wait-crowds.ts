@@ -60,7 +60,10 @@ export function hold(client: Client, key: string, mode: 'read' | 'exclusive' = '
 }
 
 export interface Crowd {
-  /** The task that all others wait for, directly or indirectly. If each lock has only two waiters, it blocks two. */
+  /**
+   * The task whose lock all other tasks wait for, directly or indirectly. In the `locks` layout, which has many
+   * separate locks with two waiters each, it holds only the last of those locks.
+   */
   readonly blocker: Holder;
   /** The key of the lock held by the last waiting task. The `blocker` task causes a deadlock by requesting it. */
   readonly lastKey: string;

@@ -40,7 +40,9 @@ await runTool(
   },
 );
 
-/** Calls `act` for each waiter, and awaits `after` after each batch. */
+/**
+ * Calls `act` once per lock waiter, in batches. After each batch, it awaits `after` with the number of calls so far.
+ */
 type ForAll = (act: (client: Client, index: number) => unknown, after: (done: number) => unknown) => Promise<void>;
 
 function batchedOver(clients: readonly Client[], count: number): ForAll {
@@ -53,7 +55,7 @@ function batchedOver(clients: readonly Client[], count: number): ForAll {
   };
 }
 
-/** Returns the node's CPU time in milliseconds by operation. */
+/** Runs each kind of lock operation with `count` waiters, and returns the node's CPU milliseconds for each kind. */
 async function measure(endpoints: readonly string[], count: number): Promise<Map<string, number>> {
   const open = (): Promise<Client> => connect(endpoints, { leaseMs: 60_000, timeoutMs: 60_000, renewal: 'main' });
   await using stack = new AsyncDisposableStack();
@@ -99,7 +101,8 @@ async function measure(endpoints: readonly string[], count: number): Promise<Map
   await forAll((client, index) => client.lock(`{queue}${index}`), ignore);
   await forAll((client) => void client.lock(KEY).catch(ignore), untilWaiting);
   await timed('end sessions that hold and wait', async () => {
-    // The clients close one at a time. Closing all together could exceed the 1 s that each has to end its session.
+    // The clients close one at a time. `close()` waits only 1 s for the node to end the session, which might not be
+    // enough if all clients closed together.
     for (const client of clients) await client.close();
     await untilWaiting(0);
   });

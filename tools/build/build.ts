@@ -15,7 +15,7 @@ import { type ErrorOutput, run } from './run.ts';
 import { rollUpTypes } from './types.ts';
 
 export interface BuildResult {
-  /** False if the previous build was up to date or the new one failed. */
+  /** True if a new build was produced. False if the existing build was up to date or the new one failed. */
   readonly built: boolean;
   /** Exit code of the compiler. */
   readonly exitCode: number;

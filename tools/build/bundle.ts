@@ -131,8 +131,8 @@ function makeCallable(compiled: string): void {
 }
 
 /**
- * Makes the check of the Node.js version the first import of every chunk. An import in the entry files would not be
- * enough, because an application's bundler skips a file that only passes on the exports of others.
+ * A bundler plugin that makes every chunk import the Node.js version check first. An import in the entry files would
+ * not be enough, because an application's bundler skips a file that only re-exports from others.
  */
 const checksNodeFirst: Plugin = {
   name: 'checks-node-first',

@@ -57,7 +57,10 @@ function bindImport({ source, specifiers }: Import): string | null {
   return `import { ${list.join(', ')} } from ${source.raw};${constants.join('')}`;
 }
 
-/** Exports copies of the bindings, so that the chunk's own code does not use exported variables. */
+/**
+ * Rewrites an export statement to export a `const` copy of each name. The chunk's own code then uses unexported
+ * bindings, which V8 can treat as constants.
+ */
 function bindExport({ specifiers }: Export, mutable: ReadonlySet<string>, fileName: string): string {
   const locals = new Set(specifiers.map(({ local }) => nameOf(local)));
   for (const local of locals) {

@@ -12,7 +12,10 @@ interface Bundler {
 
 const require = createRequire(import.meta.url);
 
-/** Embeds the files in the compiled modules in the directory `dist`. */
+/**
+ * Rewrites the compiled modules in `dist` to inline what they would load at run time: the package version, `ws`,
+ * jsonc-parser, the dashboard, and the script of the lease renewal worker.
+ */
 export async function embedFiles(root: string, dist: string): Promise<void> {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version?: string };
   rewrite(dist, 'version', () => ({ version }));

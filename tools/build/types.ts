@@ -98,7 +98,10 @@ function exportedName(entry: string): string {
   return entry.trim().split(' ').at(-1) as string;
 }
 
-/** Matches the classes that users must not construct: those with private fields, except the adapters' stores. */
+/**
+ * Matches the declarations of classes that users must not construct. These are all classes with private fields, except
+ * the `Keyval…Store` classes, which users pass to third-party libraries.
+ */
 const MADE_BY_KEYVAL = /^(?=declare class (?!Keyval\w*Store\b).*\{\n {4}#private;)declare /gm;
 
 function finish(file: string): void {

@@ -56,7 +56,7 @@ export function tallySmoke(output: string, exitCode: number): Tally {
   return { passed, failed: isUnclear ? Math.max(failed, 1) : failed, closing: [] };
 }
 
-/** Returns the lines below the last heading that `npm test` printed. */
+/** Returns the output lines of the last stage that `npm test` ran, that is, the lines below its last heading. */
 function lastStage(output: string): string[] {
   const lines = stripVTControlCharacters(output).split('\n');
   return lines.slice(lines.findLastIndex((line) => line.startsWith('── ')) + 1);

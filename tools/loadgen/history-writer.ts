@@ -14,7 +14,10 @@ export interface HistoryWriterOptions {
   readonly path: string;
   /** The clock for the timestamps, in nanoseconds. */
   readonly nowNs: () => number;
-  /** The index of this writer among `writers`. Its operation IDs are `writer + n * writers`, so they never collide. */
+  /**
+   * The index of this writer among the `writers` that record one run. Its nth operation gets the ID
+   * `writer + n * writers`, so the IDs of different writers never collide.
+   */
   readonly writer: number;
   readonly writers: number;
 }
@@ -35,8 +38,9 @@ export class HistoryWriter {
   }
 
   /**
-   * Records the start of an operation and returns its ID. Call it immediately before sending. `target` (the key and
-   * read level with a trailing comma, or '') and `question` (the operation's arguments) are fragments of JSON.
+   * Records the start of an operation and returns its ID. Call it immediately before sending the request. Two arguments
+   * are JSON fragments: `target` holds the key and the read consistency level, with a trailing comma, or is ''.
+   * `question` holds the operation's arguments.
    */
   call(client: string, kind: string, target: string, question: string): number {
     const id = this.#nextId;

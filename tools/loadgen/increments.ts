@@ -101,7 +101,7 @@ function plusOne(text: string | null): string {
 }
 
 export interface IncrementReport {
-  /** The numbers of acknowledged increments, by method. */
+  /** The numbers of acknowledged increments that were made under a lock and by compare-and-set. */
   readonly underLock: number;
   readonly byCas: number;
   /** The number of increments with an unknown outcome. The counters may exceed the acknowledged total by this much. */

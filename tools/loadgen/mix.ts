@@ -4,7 +4,10 @@
  */
 import { KeyvalError } from '../../src/errors.ts';
 
-/** The operations of `--mix`. A lock's latency includes its release, and a failed trylock counts as rejected. */
+/**
+ * The operation types that `--mix` accepts. The latency of `lock` includes the release. A `trylock` that finds the lock
+ * busy is counted as rejected.
+ */
 const mixKinds = ['get', 'put', 'cas', 'delete', 'incr', 'lock', 'trylock'] as const;
 export type MixKind = (typeof mixKinds)[number];
 
@@ -17,7 +20,7 @@ export const kinds: readonly Kind[] = [...mixKinds, 'increment-lock', 'increment
 /** The relative frequency of each operation type. All weights are positive. */
 type MixWeights = readonly (readonly [kind: MixKind, weight: number])[];
 
-/** Parses the value of `--mix`. Throws KV_USAGE with the invalid part. */
+/** Parses the value of `--mix`, such as `get=80,put=20`. Throws a KV_USAGE error that names the invalid part. */
 export function parseMix(text: string): MixWeights {
   const weights = text.split(',').map(parsePart);
   const repeated = weights.find(([kind], index) => weights.findIndex(([other]) => other === kind) !== index);

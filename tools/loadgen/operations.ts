@@ -30,8 +30,9 @@ interface OperationsOptions {
   readonly requests: Requests;
   readonly values: Values;
   /**
-   * The last revision that this thread has seen of each key, or null if the run has no compare-and-set operations. With
-   * it, a compare-and-set needs no read first, but fails if another thread has written the key since.
+   * For each key, the last revision that this thread has seen, or null if the run has no compare-and-set operations. A
+   * compare-and-set uses this revision instead of reading the key first, so it fails if another thread has written the
+   * key since.
    */
   readonly revisions: BigUint64Array | null;
 }

@@ -32,7 +32,8 @@ export interface LoadOptions {
 const THREADS_MAX = 64;
 const LOOPS_MAX = 10_000;
 const KEYS_MAX = 10_000_000;
-const SECONDS_MAX = 2_000_000; // About 23 days, because a timer is limited to 2^31 ms.
+// The limit on `--seconds` is about 23 days, because a Node.js timer cannot exceed 2^31 ms.
+const SECONDS_MAX = 2_000_000;
 
 /** The `--seconds` option, which also accepts `Infinity` to run until the process is stopped. */
 const seconds: Option<number | null> = {

@@ -1,7 +1,8 @@
 /**
- * Sends the load generator's requests and records them in a history (format kvh/1). Each loop appears in the history as
- * a separate client and lock owner, because the loops of a thread exclude each other even though they share a session.
- * Releases wait for the reply, so that the history shows when each lock became free.
+ * Sends the load generator's requests and records them in a history file (format kvh/1) for consistency checks. Each
+ * request loop appears in the history as a separate client and lock owner, because a lock held by one loop blocks the
+ * other loops even though they share a session. Releases wait for the reply, so that the history shows when each lock
+ * became free.
  */
 import { type Client, type Entry, KeyvalError, type Lock, type SwapResult } from '../../src/index.ts';
 import type { HistoryWriter, Outcome } from './history-writer.ts';
@@ -13,7 +14,7 @@ const NOT_GRANTED = '"got":false';
 export interface RecordedRequestsOptions {
   readonly client: Client;
   readonly history: HistoryWriter;
-  /** The name under which this loop appears in the history. */
+  /** The client name under which this request loop's operations are recorded in the history file. */
   readonly owner: string;
   readonly valueBytes: number;
 }
@@ -25,7 +26,10 @@ interface Recorded<T> {
   readonly question?: string;
   readonly send: () => Promise<T>;
   readonly answer: (result: T) => string;
-  /** The error code that means a failed condition, such as a busy lock, and the reply to record instead of an error. */
+  /**
+   * For a request with an expected negative outcome, such as a busy lock: the error code that signals this outcome, and
+   * the reply to record in the history instead of an error.
+   */
   readonly rejection?: { readonly code: string; readonly answer: string };
 }
 

@@ -67,7 +67,7 @@ export function reportOf({ options, seconds, counts, cpu, increments }: ReportSo
   };
 }
 
-/** Returns null if no operation of this type received a reply. */
+/** Returns the statistics of one operation type, or null if no operation of this type received a reply. */
 function kindReport(kind: Kind, counts: Counts, seconds: number): KindReport | null {
   const own = counts.kinds[kind];
   if (own === undefined) return null;
@@ -85,7 +85,7 @@ function kindReport(kind: Kind, counts: Counts, seconds: number): KindReport | n
   };
 }
 
-/** Returns 1 if updates were lost or duplicated, a counter was unreadable, or every operation failed. */
+/** Returns the exit code: 1 if updates were lost or duplicated, a counter was unreadable, or every operation failed. */
 export function exitCodeOf({ increments, operations, errors }: Report): 0 | 1 {
   if (increments !== null && increments.lost + increments.surplus + increments.unread > 0) return 1;
   return operations === 0 && errors.length > 0 ? 1 : 0;

@@ -7,13 +7,13 @@ import type { Client, Entry, Lock, SwapResult } from '../../src/index.ts';
 /** The longest wait for a lock. Loops hold locks only briefly, so a wait reaches this limit only after a fault. */
 export const LOCK_WAIT_MS = 30_000;
 
-/** Every method rejects with a KeyvalError. */
+/** The client calls that the load generator makes. A call that fails rejects with a KeyvalError. */
 export interface Requests {
   get(key: string): Promise<string | null>;
   getEntry(key: string): Promise<Entry<string> | null>;
   put(key: string, value: string): Promise<bigint>;
   delete(key: string): Promise<boolean>;
-  /** The revision 0n requires that the key does not exist. */
+  /** Writes `value` only if the key has this `revision`. The revision 0n means that the key must not exist. */
   cas(key: string, revision: bigint, value: string): Promise<SwapResult>;
   incr(key: string): Promise<bigint>;
   lock(key: string): Promise<Lock>;

@@ -48,7 +48,7 @@ export async function runLoad(options: LoadOptions, hooks: RunHooks): Promise<Re
     return await measure(options, hooks, client, requests, originNs);
   } finally {
     history.close();
-    // The lines of a history may be in any order, so the threads' files are simply appended.
+    // Merges the threads' history files by concatenating them, as the format allows lines in any order.
     for (let thread = 0; thread < threads; thread += 1) {
       const part = `${path}.part-${thread}`;
       await pipeline(createReadStream(part), createWriteStream(path, { flags: 'a' }));
@@ -104,7 +104,8 @@ async function measure(
 
 /** Writes every key before the run, so that gets find a value from this run. `stop` ends the writing early. */
 async function prepare({ keys, mix, valueBytes }: LoadOptions, requests: Requests, stop: AbortSignal): Promise<void> {
-  const values = new Values(0, valueBytes); // The loops use the writer numbers from 1.
+  // Each value includes its writer's ID, to be unique. This set-up uses ID 0, and the request loops use IDs from 1.
+  const values = new Values(0, valueBytes);
   const limits = { loops: CONCURRENCY, count: keys, until: () => stop.aborted };
   if (/get|put|cas|delete/.test(mix)) await runLoops(limits, (index) => requests.put(dataKey(index), values.next()));
   if (mix.includes('incr')) await runLoops(limits, (index) => requests.put(numberKey(index), '0'));

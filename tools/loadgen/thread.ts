@@ -25,7 +25,7 @@ const NS_PER_SECOND = 1e9;
 const CONNECT_TIMEOUT_MS = 2000;
 /** When the run is stopped, requests in flight get this long to complete, which is slightly more than their timeout. */
 const GRACE_MS = 6000;
-/** The lease of the locks, which is also recorded in the history. */
+/** The lease duration of the load generator's locks. It is also written to the history file. */
 export const LEASE_MS = 10_000;
 
 /** The parameters of a worker thread, as plain data. */
@@ -60,7 +60,10 @@ export async function connectTo({ endpoints, cluster, secretFile }: LoadOptions,
 export class LoadThread implements FlowHost {
   readonly mix: Mix;
   readonly picker: Picker;
-  /** Schedules operations for `--rate`. It is created only in `run()`, so that start-up time causes no backlog. */
+  /**
+   * Schedules operations at the rate given by `--rate`. It is not created until `run()`, so that no operations become
+   * overdue while the thread is starting.
+   */
   pacer: Pacer | null = null;
   readonly nowNs: () => number;
   readonly #task: ThreadTask;

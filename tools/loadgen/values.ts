@@ -8,7 +8,7 @@ import { createHash } from 'node:crypto';
 
 const BASE = 36;
 const FILL = '~';
-/** A value of at least this many bytes has space for the writer's number and counter, which make it unique. */
+/** The minimum size of a value that is guaranteed to be unique: it must fit the writer's ID and a sequence number. */
 export const UNIQUE_VALUE_BYTES = 16;
 
 const IDENTITY = /^[0-9a-z]+\.[0-9a-z]+$/;
@@ -20,7 +20,10 @@ export class Values {
   readonly #filling: string;
   #count = 0;
 
-  /** `writer` must be unique in the run. Values shorter than `UNIQUE_VALUE_BYTES` are truncated and may repeat. */
+  /**
+   * `writer` is an ID that goes into every generated value, and must be unique in the run. If `bytes` is below
+   * `UNIQUE_VALUE_BYTES`, values are truncated and may repeat.
+   */
   constructor(writer: number, bytes: number) {
     this.#prefix = `${writer.toString(BASE)}.`;
     this.#bytes = bytes;
@@ -36,8 +39,8 @@ export class Values {
 }
 
 /**
- * Returns a short form of a value for the history that needs no JSON escaping: the unique prefix of an intact generated
- * value, an integer unchanged, or the hash of anything else.
+ * Shortens a value for the history file, to a form that needs no JSON escaping. A value from this generator is cut to
+ * its unique prefix, an integer stays unchanged, and anything else, such as a corrupted value, is hashed.
  */
 export function inHistory(value: string, bytes: number): string {
   if (value.length === bytes) {

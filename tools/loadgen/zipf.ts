@@ -23,7 +23,7 @@ export function pickerOf(count: number, exponent: number): Picker {
   return new ZipfPicker(count, exponent);
 }
 
-/** Picks index 0 most often. */
+/** Picks indexes from a Zipf distribution, in which index 0 is the most frequent. */
 class ZipfPicker implements Picker {
   readonly #count: number;
   readonly #exponent: number;
@@ -56,7 +56,9 @@ class ZipfPicker implements Picker {
     return Math.exp(-this.#exponent * Math.log(x));
   }
 
-  /** (x^(1 − exponent) − 1) / (1 − exponent), and ln x for exponent 1. */
+  /**
+   * Returns the integral of t^-exponent from 1 to x: (x^(1 − exponent) − 1) / (1 − exponent), or ln x for exponent 1.
+   */
   #integral(x: number): number {
     const log = Math.log(x);
     return expm1OverX((1 - this.#exponent) * log) * log;

@@ -20,7 +20,10 @@ export interface Release {
   readonly maintainer: string;
 }
 
-/** Call this after `addProgram`, because it runs the packaged commands to get their help and completion. */
+/**
+ * Adds the documentation to the package. Call this after `addProgram`, because it runs the packaged commands to get
+ * their help text and shell completion scripts.
+ */
 export function addDocuments(tree: Tree, root: string, release: Release): void {
   const read = (path: string): string => readFileSync(join(root, path), 'utf8');
   const compress = (path: string, text: string): void => tree.write(`${path}.gz`, gzipSync(text, { level: 9 }));

@@ -28,7 +28,7 @@ const copiedFiles: readonly (readonly [name: string, path: string, mode?: number
   ['lintian-overrides', 'usr/share/lintian/overrides/keyval'],
 ];
 
-/** Returns the path of the package. @throws KeyvalError KV_USAGE */
+/** Builds the Debian package and returns its path. Throws a KV_USAGE error if, for example, an option is invalid. */
 async function buildDeb(root: string, { out, revision, maintainer, compression }: DebOptions): Promise<string> {
   if (!/^[^<>\n]+ <[^<>\s]+@[^<>\s]+>$/.test(maintainer)) {
     throw usage(`--maintainer is 'NAME <USER@HOST>', not '${maintainer}'`);

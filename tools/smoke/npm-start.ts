@@ -21,23 +21,23 @@ export class NpmStart {
     this.exit = once(this.#child, 'close').then(([code, signal]) => code ?? signal);
   }
 
-  /** Signals npm, unless it has ended. */
+  /** Sends `signal` to the npm process, unless it has already exited. */
   kill(signal: NodeJS.Signals): void {
     this.#child.kill(signal);
   }
 
-  /** The process ID of the launcher, which is a child of npm. */
+  /** The process ID of tools/start.ts, the script that npm runs to launch the nodes. */
   get launcher(): number {
     return Number(execFileSync('pgrep', ['-P', `${this.#child.pid}`], { encoding: 'utf8' }));
   }
 
-  /** Returns the process ID that the launcher has printed for the node with this address. */
+  /** Returns the process ID of the node with this address, as printed by `npm start`. */
   nodePid(address: string): number {
     const line = this.output.split('\n').find((text) => text.trim().startsWith(`${address} `));
     return Number(/process (\d+)/.exec(line ?? '')?.[1]);
   }
 
-  /** Resolves when the nodes serve, and rejects if npm exits first. */
+  /** Resolves when `npm start` reports that the cluster is ready, and rejects if npm exits first. */
   served(): Promise<void> {
     return this.printed('Ctrl-C');
   }

@@ -5,7 +5,10 @@ import { flag, integer, type Option, type Tool, text, usage } from '../options.t
 export const defaultPort = 6234;
 /** The limit on `--nodes`. More processes are of no use on one machine. */
 const nodesMax = 16;
-/** The default of `--max-lease`. It is low, because after a crash no lock is granted until this time has passed. */
+/**
+ * The default of `--max-lease`, the longest lease that a lock may have. It is low, because a cluster that restarts
+ * after a crash grants no lock until this time has passed.
+ */
 export const defaultMaxLeaseSeconds = 10;
 
 export interface StartOptions {

@@ -36,7 +36,7 @@ const restartDelayMs = 5_000;
 /** How long nodes get to shut down gracefully, by the reason for the stop. `orphaned` means that npm has exited. */
 const graceMs: Record<StopReason, number> = { signal: 40_000, orphaned: 1_000 };
 
-/** The result of a run. `text` explains an exit that the user did not request. */
+/** How `npm start` ended. `text` is the message to print for an exit that the user did not request. */
 interface Ending {
   readonly exitCode: number;
   readonly text: string | null;

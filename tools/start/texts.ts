@@ -18,8 +18,9 @@ export function startingText(nodes: number): string {
 }
 
 /**
- * The suggested commands name every node, so that they keep working whichever node is killed. `--offline` keeps npx from
- * looking for keyval in a registry when they are run in another directory.
+ * Returns the message that announces a ready cluster and suggests commands to try. The commands list every node, so
+ * that they keep working whichever node is killed. `--offline` keeps npx from looking for keyval in a registry when
+ * they are run in another directory.
  */
 export function servingText(nodes: readonly ClusterNode[], directory: ClusterDirectory): string {
   const width = Math.max(...nodes.map(({ address }) => address.length));

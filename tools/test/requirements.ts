@@ -18,7 +18,7 @@ export interface Requirement {
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 /** The commit of the first release. A git clone that contains it also contains every later release. */
 const OLDEST_RELEASE = '204fead';
-/** Debian leaves the sbin directories off the PATH of ordinary users. */
+/** The PATH plus the sbin directories, which Debian leaves off the PATH of ordinary users. */
 export const PATH_WITH_SBIN: string = [process.env.PATH, '/usr/sbin', '/sbin'].join(delimiter);
 
 export type RequirementName =

@@ -9,7 +9,10 @@ export interface Skip {
 
 const SKIP_LINE = /^ *- \[skip\] (.*) \(needs ([a-z, -]+)\)$/gm;
 
-/** Returns the title of a skipped test, in the form that `findSkips` recognizes. */
+/**
+ * Returns the title for a skipped test. It names the missing requirements, so that `findSkips` can parse them from
+ * ava's output.
+ */
 export function skippedTitle(title: string, missing: readonly RequirementName[]): string {
   return `${title} (needs ${missing.join(', ')})`;
 }
@@ -21,7 +24,7 @@ export function findSkips(output: string): Skip[] {
   }));
 }
 
-/** Returns true if the test lacks something that can be installed. CI counts such a skip as a failure. */
+/** Returns true if the test was skipped for lack of something that can be installed. CI counts that as a failure. */
 export function isAvoidable({ missing }: Skip): boolean {
   return missing.some((name) => REQUIREMENTS[name].isSystemFeature !== true);
 }

@@ -8,7 +8,9 @@ const urlOf = (path: string): string => new URL(path, import.meta.url).href;
 
 interface Replacement {
   readonly url: string;
-  /** If set, the replacement module is used only where this module imports the original. By default, it always is. */
+  /**
+   * The URL of the only module whose imports are redirected to the replacement. By default, all imports are redirected.
+   */
   readonly importer?: string;
 }
 
@@ -19,7 +21,8 @@ const replacements = new Map<string, Replacement>(
         [urlOf('../../src/client/input/tls-options.ts'), { url: urlOf('tls-client-defaults.ts') }],
       ]
     : [
-        // Only the clients of `connect` are rerouted. Simulated clients and those inside a node use no real sockets.
+        // Only clients created by `connect()` switch to WebSocket or the TCP relay. Simulated clients and those inside
+        // a node use no real sockets.
         [
           urlOf('../../src/client/input/options.ts'),
           { url: urlOf('rerouted-settings.ts'), importer: urlOf('../../src/client/index.ts') },

@@ -20,7 +20,7 @@ const WARM_UP_ROWS = 30_000;
 interface Round {
   readonly threads: string;
   readonly imported: ImportAnswer;
-  /** The latency of small requests before the import, and during it. */
+  /** The latency of small gets and puts before the bulk import starts (`idle`) and while it runs (`during`). */
   readonly idle: SmallAnswer;
   readonly during: SmallAnswer;
   /** The CPU time of all nodes from their start until the end of the import. */

@@ -24,7 +24,8 @@ const LOAD_TIMEOUT_MS = 120_000;
 
 answerQuestions(async ({ endpoints, rows }: ImportQuestion): Promise<ImportAnswer> => {
   await using client = await connect(endpoints);
-  await client.ping(); // This waits until all nodes are connected.
+  // The ping waits until the client is connected to all nodes, so that connecting is not timed.
+  await client.ping();
   const chunks = Array.from({ length: Math.ceil(rows / CHUNK_ROWS) }, (_, at) => chunkFrom(at * CHUNK_ROWS, rows));
   let failed = 0;
   const began = performance.now();

@@ -6,7 +6,10 @@ import { connect } from '../../../src/index.ts';
 import { answerQuestions } from '../../child.ts';
 import { percentile } from '../../figures.ts';
 
-/** A list of endpoints starts the load. `times` returns the statistics since the previous `times` request. */
+/**
+ * An IPC request from the parent process. `{ endpoints }` starts sending gets and puts to those nodes. `'times'`
+ * returns their latency statistics since the previous IPC request.
+ */
 export type SmallQuestion = { readonly endpoints: readonly string[] } | 'times';
 
 /** The number of failed requests, and the latencies in milliseconds. */

@@ -18,7 +18,7 @@ import type { Recovery, WatchersRequest } from './watchers.ts';
 
 const EVENTS_BEFORE_KILL = 4;
 const WRITE_LOOPS = 64;
-/** Keys that no watcher covers. There are enough of them that every partition gets some. */
+/** Keys outside all watched prefixes. There are enough of them that every partition gets some. */
 const OTHER_KEYS = Array.from({ length: 2000 }, (_, index) => `other/${index}`);
 const OTHER_LOOPS = 4;
 /** A node updates its memory statistics only periodically, so the benchmark waits this long for a new value. */
@@ -71,7 +71,8 @@ async function measureFailover({ folder, port, watchers: count, roundMs }: Setti
   const figures: Figures = {
     [`start ${count.toLocaleString('en')} watchers: s`]: startSeconds,
     'SIGKILL until all partitions serve gets: s': (availableMs - killedMs) / 1000,
-    // A watcher that resumes quickly emits no event, so it counts as live from when all partitions were available.
+    // A watcher that reconnects quickly reports no `synced` event. The recovery time is therefore taken to be at least
+    // the time until all partitions served gets again.
     'SIGKILL until all watchers are live: s': (Math.max(lastSyncedMs, availableMs) - killedMs) / 1000,
     'watchers that reported stale and then synced': resynced,
     'other gets afterwards: p99, ms': percentile(gets, 99),

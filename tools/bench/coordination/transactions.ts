@@ -1,6 +1,6 @@
 /**
- * Measures the speed of transactions with and without conflicts, and of barriers with many participants. The clients in
- * the conflict and barrier measurements use the default options.
+ * Measures the speed of transactions with and without conflicts, and of barriers (which block each participant until
+ * all have arrived). The clients in the conflict and barrier measurements use the default options.
  */
 import type { Etcd3, IKeyValue } from 'etcd3';
 import { type Client, connect } from '../../../src/client.ts';
@@ -24,9 +24,11 @@ interface Pair {
 interface System {
   get(key: string): Promise<string | null>;
   put(key: string, value: string): Promise<unknown>;
-  /** Checks both values and writes both keys, in one round trip. */
+  /**
+   * Increments both keys in one round trip, with a transaction that first checks that they have the expected values.
+   */
   checkAndWrite(pair: Pair): Promise<unknown>;
-  /** Reads both keys, and writes them if they have not changed, in two round trips. */
+  /** Increments both keys in two round trips: reads them, and then writes them if they have not changed. */
   readModifyWrite(pair: Pair): Promise<unknown>;
 }
 

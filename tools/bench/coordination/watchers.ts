@@ -6,21 +6,30 @@ import { poll } from '../../until.ts';
 
 const STARTING_MAX = 64;
 const TIMEOUT_MS = 120_000;
-/** A watch that cannot reconnect emits `stale` after 0.5 s, so one that stays silent for this long has reconnected. */
+/**
+ * A watcher that cannot reconnect emits a `stale` event after 0.5 s. If it emits none for this long after a failover,
+ * it must have reconnected.
+ */
 const QUIET_MS = 1000;
 
 export type WatchersRequest =
-  /** Starts one watcher per prefix, and replies when all are synced. */
+  /** Starts one watcher per prefix. The child replies when all watchers have caught up with the existing keys. */
   | { readonly type: 'start'; readonly endpoints: readonly string[]; readonly prefixes: readonly string[] }
   /** Asks for a reply as soon as every watcher is up to date. The parent sends it once the failover has finished. */
   | { readonly type: 'recover' }
-  /** Replies with a `Recovery` when every watcher is live and has received exactly `count` events. */
+  /**
+   * The child replies with its `Recovery` statistics when every watcher is up to date and has received exactly `count`
+   * events.
+   */
   | { readonly type: 'receive'; readonly count: number };
 
 export interface Recovery {
   /** The number of watchers that fell out of date (a `stale` update) and then caught up (a `synced` update). */
   readonly resynced: number;
-  /** When a watcher last reported `synced`, in milliseconds of `process.hrtime`, a clock that all processes share. */
+  /**
+   * The last time at which any watcher reported that it had caught up (`synced`). It is in milliseconds of
+   * `process.hrtime`, a clock that all processes share.
+   */
   readonly lastSyncedMs: number;
 }
 

@@ -41,7 +41,8 @@ interface Meter {
 
 const ownMeter: Meter = {
   cpuUsage: async () => process.cpuUsage(),
-  // The memory is read synchronously, so that requests that were just sent are still in flight and are included.
+  // Reads this process's memory usage without yielding to the event loop, so that requests that were just sent cannot
+  // complete and free their memory first.
   memory: async () => {
     globalThis.gc?.();
     globalThis.gc?.();

@@ -18,7 +18,10 @@ export interface Costs {
 /** Costs below these thresholds are indistinguishable from noise. */
 export const RESOLUTION: Readonly<Record<keyof Costs, number>> = { cpuMs: 0.2, kibibytes: 64 };
 
-/** Returns `large / usual`, with the divisor raised to the noise level `resolution`. Null means that both are noise. */
+/**
+ * Returns the factor by which a cost grew from the typical to the large input. A typical cost below the noise threshold
+ * `resolution` counts as that threshold. Returns null if both costs are below it.
+ */
 export function ratioOf([usual, large]: Pair, resolution: number): number | null {
   return large < resolution && usual < resolution ? null : Math.max(large, 0) / Math.max(usual, resolution);
 }
@@ -28,7 +31,7 @@ export function growsTooFast({ cpuMs, kibibytes }: Costs): boolean {
   return ratios.some((ratio) => ratio !== null && ratio > RATIO_MAX);
 }
 
-/** Returns, for example, `1.20 → 13.1 (10.9×)`. */
+/** Formats the costs at both input sizes and their ratio as a table cell, such as `1.20 → 13.1 (10.9×)`. */
 export function cellOf(pair: Pair, resolution: number): string {
   const ratio = ratioOf(pair, resolution);
   const [usual, large] = pair.map((figure) => (figure < resolution ? `<${resolution}` : digits(figure)));

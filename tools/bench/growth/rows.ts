@@ -33,9 +33,15 @@ export interface Row {
   readonly about: string;
   /** The typical input size. The case is also measured at ten times this size. */
   readonly size: number;
-  /** Set if the server code runs inside the benchmark process. `member` divides the results by the cluster size. */
+  /**
+   * Set if the case runs server code inside the benchmark process instead of using a separate node. With `member`, the
+   * input size is a number of cluster members, and the costs are reported per member.
+   */
   readonly inProcess?: 'node' | 'member';
-  /** Sets up the work for the node at `endpoint`. The set-up counts towards memory usage but not CPU time. */
+  /**
+   * Sets up the work to be measured against the node at `endpoint`. The set-up counts towards the measured memory
+   * usage, but not the CPU time.
+   */
   prepare(size: number, endpoint: string): Promise<Job>;
 }
 
@@ -65,7 +71,9 @@ interface Scene {
   peak(): Promise<void>;
 }
 
-/** Defines a case whose `run` function receives two clients and as many keys as the input size. */
+/**
+ * Defines a benchmark case. Its `run` function receives two clients and a list of keys whose length is the input size.
+ */
 function row(about: string, size: number, run: (scene: Scene) => Promise<void>, options: ConnectOptions = {}): Row {
   const prepare: Row['prepare'] = async (count, endpoint) => {
     const kv = await connect(endpoint, { ...PATIENT, ...options });
@@ -202,7 +210,7 @@ const clientRows: Readonly<Record<string, Row>> = {
     1000,
     async ({ kv, keys, peak }) => {
       await Promise.all(keys.map((key) => kv.put(key, key)));
-      // The client caches a key on its third read, so four reads are enough to use the cache.
+      // The client-side cache stores a key on its third read, so the fourth read is served from the cache.
       for (let read = 0; read < 4; read += 1) await kv.getMany(keys);
       await peak();
     },
@@ -221,7 +229,10 @@ const clientRows: Readonly<Record<string, Row>> = {
   }),
 };
 
-/** Defines a case that loads the users file and reloads it, which also compares the old and new permissions. */
+/**
+ * Defines a benchmark case that loads a node's file of users and permissions and then reloads it. A reload also
+ * compares the old and new permissions.
+ */
 function usersRow(about: string, size: number, usersOf: (count: number) => UserEntry[]): Row {
   const prepare: Row['prepare'] = async (count) => {
     const text = JSON.stringify({ users: usersOf(count) });

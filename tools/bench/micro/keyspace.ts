@@ -1,5 +1,6 @@
 /**
- * The keys and values of the microbenchmarks, and the two keyspaces that they compare: keyval's key tables and a Map.
+ * Generates the keys and values of the microbenchmarks, and defines the two key containers that they compare: keyval's
+ * own hash tables ("key tables") and a JavaScript Map.
  */
 
 import { Arena } from '../../../src/base/arena.ts';
@@ -25,12 +26,12 @@ function writeHex(target: Uint8Array, at: number, word: number): void {
   for (let digit = 0; digit < 8; digit++) target[at + digit] = digits[(word >>> (28 - 4 * digit)) & 15] as number;
 }
 
-/** Writes a value that repeats `index`, so that a reader can verify it. */
+/** Writes a value that consists of `index` repeated as 32-bit words, so that a reader can verify it. */
 export function writeValue(target: Uint8Array, at: number, index: number): void {
   for (let word = 0; word < VALUE_BYTES; word += 4) writeU32(target, at + word, index);
 }
 
-/** Returns the concatenated keys of `indexes`. */
+/** Generates the key for each of `indexes`, and returns all keys concatenated in one buffer. */
 export function keysOf(indexes: ArrayLike<number>): Uint8Array {
   const bytes = new Uint8Array(indexes.length * KEY_BYTES);
   for (let i = 0; i < indexes.length; i++) writeKey(bytes, i * KEY_BYTES, indexes[i] as number);
@@ -44,10 +45,16 @@ export function scattered(count: number, limit: number): Uint32Array {
 
 export interface Keyspace {
   readonly size: number;
-  /** Allocates a buffer of the type that this keyspace uses: a Uint8Array for key tables, a Buffer for a Map. */
+  /**
+   * Allocates a buffer of the type that this implementation uses: a Uint8Array for keyval's hash tables, or a Buffer
+   * for the JavaScript Map.
+   */
   bytes(length: number): Uint8Array;
   put(keys: Uint8Array, keyAt: number, values: Uint8Array, valueAt: number): void;
-  /** Copies the value to the start of `target`. Returns false if the key does not exist. */
+  /**
+   * Looks up the key at offset `keyAt` of `keys`, and copies its value to the start of `target`. Returns false if the
+   * key does not exist.
+   */
   get(keys: Uint8Array, keyAt: number, target: Uint8Array): boolean;
   remove(keys: Uint8Array, keyAt: number): boolean;
 }

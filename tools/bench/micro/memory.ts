@@ -1,6 +1,7 @@
 /**
- * Measures the memory usage and the pauses of a key container (the "subject") with a given number of keys. Key tables
- * and a Map run in this process. A keyval node and Redis run in their own, and are filled through their clients.
+ * Measures the memory usage and the pauses of a key container (the "subject") with a given number of keys. keyval's
+ * hash tables and a Map run in this process. A keyval node and Redis run in their own, and are filled through their
+ * clients.
  */
 
 import { setTimeout as delay, setImmediate as turn } from 'node:timers/promises';
@@ -13,19 +14,19 @@ import { KEY_BYTES, type Keyspace, TableKeyspace, VALUE_BYTES, writeKey, writeVa
 
 export interface Subject {
   usage(): Promise<Usage>;
-  /** Records garbage collection pauses. It is null for a subject without a garbage collector. */
+  /** Records garbage collection pauses. It is null if the measured system has no garbage collector. */
   readonly pauses: { begin(): unknown; end(): Promise<Pauses> } | null;
   /** Stores the keys. Returns the duration of the longest put in milliseconds, or null if it is unknown. */
   fill(keys: number): Promise<number | null>;
   /** Alternates gets and puts on keys in pseudo-random order, and returns the number of operations. */
   mix(keys: number, seconds: number): Promise<number>;
-  /** Returns a breakdown of the key tables' memory. */
+  /** Returns a breakdown of the memory usage. Only keyval's in-process hash tables implement this. */
   parts?(keys: number): TableParts;
 }
 
-/** A breakdown of the key tables' memory, in bytes. */
+/** A breakdown of the memory that keyval's hash tables and their entries use, in bytes. */
 interface TableParts {
-  /** The keys and values themselves. */
+  /** The bytes of the keys and values, without any overhead. */
   readonly data: number;
   /** The overhead of the stored entries: their length and revision fields, and the allocator's padding. */
   readonly blocks: number;
@@ -36,7 +37,10 @@ interface TableParts {
 }
 
 export interface MemoryFigures {
-  /** The memory that the keys added: heap plus buffers, heap alone, and resident memory. */
+  /**
+   * The growth in memory usage from storing the keys. This field counts the heap plus buffers, and the next two count
+   * the heap alone and resident memory.
+   */
   readonly usedBytes: number;
   readonly heapBytes: number;
   readonly residentBytes: number;
@@ -183,7 +187,7 @@ export async function redis(stack: AsyncDisposableStack): Promise<Subject> {
 
 function through(client: Client): Pick<Subject, 'fill' | 'mix'> {
   return {
-    /** Returns the longest latency of a put, with many puts in flight. */
+    /** Stores the keys with many puts in flight, and returns the latency of the slowest put in milliseconds. */
     fill: async (keys) => {
       let longestMs = 0;
       await runLoops({ loops: FILL_LOOPS, count: keys }, async (index) => {

@@ -17,7 +17,10 @@ const subjectNames = Object.keys(subjects) as SubjectName[];
 /** A Map with millions of Buffers exceeds V8's default heap limit on a small machine. */
 const execArgv = [...settlingArgs, '--max-old-space-size=8192'];
 const KEYS_MAX = 50_000_000;
-/** The get/put workload runs this many times longer than a microbenchmark, so that it includes several full GCs. */
+/**
+ * The get/put workload that measures GC pauses runs this many times longer than a timing microbenchmark, so that it
+ * includes several full collections.
+ */
 const MIX_PER_PATH = 4;
 
 await runTool(

@@ -24,7 +24,7 @@ import {
   writeValue,
 } from './keyspace.ts';
 
-/** Each timed call runs many operations, because a single operation is too fast to measure. */
+/** A microbenchmark. Each timed call runs many operations, because a single operation is too fast to measure. */
 export interface HotPath {
   readonly name: string;
   /** The number of operations in one call of `run`. */
@@ -358,7 +358,7 @@ const makers: Readonly<Record<PathGroup, (keys: number) => HotPath[]>> = {
 
 export const pathGroups: readonly PathGroup[] = Object.keys(makers) as PathGroup[];
 
-/** Returns the microbenchmarks of a group. `keys` is the number of keys in the key tables that they use. */
+/** Returns the microbenchmarks of a group. `keys` is the number of keys that the benchmarked hash tables hold. */
 export function pathsOf(group: PathGroup, keys: number): HotPath[] {
   return makers[group](keys);
 }

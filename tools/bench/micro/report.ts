@@ -18,13 +18,13 @@ export const subjects: Readonly<Record<SubjectName, string>> = {
 export interface MemoryResult {
   readonly subject: SubjectName;
   readonly keys: number;
-  /** The results, or the reason why the subject was not measured. */
+  /** The memory measurements of one key container, or a text that explains why it was not measured. */
   readonly figures: MemoryFigures | string;
 }
 
 export interface MicroReport {
   readonly machine: Machine;
-  /** For each hot path, the median and range of the rounds' nanoseconds per operation. */
+  /** For each microbenchmark, the nanoseconds per operation, as the median and range over all rounds. */
   readonly paths: readonly { readonly name: string; readonly nanos: Spread }[];
   readonly memory: readonly MemoryResult[];
 }

@@ -24,7 +24,7 @@ export interface Comparison {
   readonly referenceFigures: readonly number[];
 }
 
-/** A row of the report that is not compared with anything. It has one figure per round. */
+/** A report row that has no other system to compare with. It holds one value per round. */
 export interface Measurement {
   readonly measure: string;
   readonly figures: readonly number[];
@@ -81,7 +81,10 @@ export async function measureGroups<S extends Settings>(
   process.stdout.write(`${sections.filter((section) => section !== '').join('\n\n')}\n`);
 }
 
-/** Returns an explanation if the requirement is not met, and otherwise null. */
+/**
+ * Returns the reason why a measurement cannot run because Redis, etcd or a second checkout is missing, or null if it
+ * can run.
+ */
 function whyMissing(requirement: Requirement, { against }: Settings): string | null {
   if (requirement === 'checkout') return against === null ? 'it needs another checkout (--against DIR)' : null;
   if (requirement === 'redis' ? isRedisInstalled() : isEtcdInstalled()) return null;

@@ -1,4 +1,7 @@
-/** Measures how long it takes to list a short prefix, and how the cost of a page depends on the number of keys. */
+/**
+ * Measures how long it takes to list the few keys under one prefix, and how the cost of listing one page of keys
+ * depends on the total number of keys.
+ */
 
 import { Prng } from '../../../src/base/prng.ts';
 import { EtcdCluster } from '../../etcd.ts';

@@ -1,4 +1,7 @@
-/** Measures persistence: puts that are acknowledged only after a sync to disk, and restarts from a store. */
+/**
+ * Measures persistence: the speed of puts that are acknowledged only after a sync to disk, and the time that servers
+ * need to restart from their data on disk.
+ */
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { Prng } from '../../../src/base/prng.ts';

@@ -17,9 +17,15 @@ import { compareDurableWrites, compareRestart } from './persistence.ts';
 import { KeyvalCluster, prepareRun } from './systems.ts';
 import { compareBackupAndRestore, compareImport } from './transfers.ts';
 
-/** The idle CPU measurement lasts this many times longer than other rounds, to include rare background work. */
+/**
+ * A round of the idle CPU measurement lasts this many times longer than a round of the other measurements, so that it
+ * includes infrequent background work.
+ */
 const ROUND_FACTOR = 5;
-/** The number of idle rounds to wait first, while the servers finish starting and Node.js compiles their code. */
+/**
+ * The number of rounds to wait before idle CPU usage is measured, so that the servers can finish starting and Node.js
+ * can compile their code.
+ */
 const WARM_UP_ROUNDS = 3;
 
 /** Measures the CPU usage of idle three-node clusters, which all run at the same time. */

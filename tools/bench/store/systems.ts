@@ -28,7 +28,7 @@ export function prepareRun(parentFolder: string): string {
   process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }));
   // Node.js's compile cache is enabled, as it is for the commands of an installed keyval package.
   process.env.NODE_COMPILE_CACHE = join(folder, 'compile-cache');
-  // Exiting runs the handlers that stop Redis and etcd and delete the files.
+  // A signal is turned into a normal exit, so that the exit handlers stop Redis and etcd and delete the files.
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
   return folder;
 }
@@ -41,9 +41,9 @@ export interface KeyvalOptions {
   readonly folder: string;
   /** The port for the nodes. If it is in use, the next free port is chosen. */
   readonly port: number;
-  /** A built checkout. The default is this one. */
+  /** The path of the built keyval checkout from which the nodes run. The default is the current checkout. */
   readonly checkout?: string;
-  /** Options for the nodes' Node.js. */
+  /** Command-line options for the Node.js executable that runs each keyval node. */
   readonly execArgv?: readonly string[];
 }
 
@@ -125,7 +125,7 @@ export class KeyvalCluster extends ProcessCluster {
   }
 }
 
-/** A filled three-node cluster without a store, and a client of it. */
+/** A three-node in-memory cluster that is loaded with the benchmark's keys, and a client connected to it. */
 export interface FilledCluster {
   readonly cluster: KeyvalCluster;
   readonly client: Client;
