@@ -66,7 +66,7 @@ test('allocated blocks never overlap, and usedBytes is the sum of their capaciti
   );
 });
 
-test('the arena fills a chunk completely before it allocates another', (t) => {
+test('the arena fills a memory chunk completely before it allocates another', (t) => {
   const arena = new Arena();
   for (let count = 0; count < 16_384; count++) arena.allocate(16);
   t.is(arena.reservedBytes, CHUNK_BYTES);
@@ -151,7 +151,7 @@ test('freeing an invalid or already freed block throws an AssertionError', (t) =
   t.is(arena.usedBytes, 0);
 });
 
-test('freeing a block again after its chunk was released throws an AssertionError', (t) => {
+test("a double free throws an AssertionError even after the block's memory chunk was released", (t) => {
   const arena = new Arena();
   const refs = Array.from({ length: 20 * BLOCKS_PER_CHUNK_MAX_CLASS }, () => arena.allocate(BLOCK_BYTES_MAX));
   for (const ref of refs) arena.free(ref);

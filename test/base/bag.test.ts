@@ -35,7 +35,7 @@ test('a Bag agrees with a Set after random adds and deletes', (t) => {
   fc.assert(holds, { numRuns: 50 });
 });
 
-test('adding an object to a second Bag throws until it is deleted from the first', (t) => {
+test('an object can be in only one Bag at a time, and adding it to a second Bag throws', (t) => {
   const [one, other] = [new Bag<Thing>(), new Bag<Thing>()];
   const thing = new Thing(1);
   one.add(thing);

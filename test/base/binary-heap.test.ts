@@ -37,7 +37,7 @@ test('the heap pops the earliest deadline first and breaks ties by the lowest id
   ]);
 });
 
-test('an empty heap reports an infinite deadline and id -1', (t) => {
+test('an empty heap returns Infinity from peekDeadline(), and -1 from peekId() and pop()', (t) => {
   const heap = new BinaryHeap();
   heap.push(1, 1);
   heap.clear();

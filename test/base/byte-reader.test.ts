@@ -30,7 +30,7 @@ test('ByteReader reads back every field that ByteWriter wrote', (t) => {
   );
 });
 
-test('reading past the end returns zero or no bytes and permanently sets isTruncated', (t) => {
+test('reading past the end returns 0 or an empty array, and isTruncated stays true from then on', (t) => {
   for (const read of ['u8', 'u16', 'u32', 'u48'] as const) {
     const reader = new ByteReader(new Uint8Array([9, 9, 9, 9, 9, 9]), 6);
     t.is(reader[read](), 0);

@@ -11,7 +11,7 @@ test('a lease expires on its holder before it expires on the granting node, desp
   }
 });
 
-test('holderLeaseMs() returns the longest lease that is sure to expire within a given wait', (t) => {
+test('holderLeaseMs(t) returns the longest lease that expires within t ms even if clocks drift', (t) => {
   for (const waitMs of [170, 600, 32_000]) {
     t.true(grantorWaitMs(holderLeaseMs(waitMs)) <= waitMs);
     t.true(grantorWaitMs(holderLeaseMs(waitMs) + 1) > waitMs);

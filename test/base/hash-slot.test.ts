@@ -25,7 +25,7 @@ function crc16ByBits(bytes: Uint8Array): number {
   return crc;
 }
 
-test('crc16 returns the check value given in the Redis Cluster specification', (t) => {
+test('crc16 matches the test vector in the Redis Cluster specification', (t) => {
   t.is(crcOf('123456789'), 0x31c3);
   t.is(crcOf(''), 0);
 });

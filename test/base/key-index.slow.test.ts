@@ -82,7 +82,7 @@ test('KeyIndex agrees with a Map after random inserts, removals and resizes', (t
   );
 });
 
-test('a key keeps its slot number when the index grows', (t) => {
+test('a key stays in the same storage slot when the index grows', (t) => {
   const index = new KeyIndex(new Arena());
   const slots = Array.from({ length: 5000 }, (_, number) => insert(index, bytesOf(`key ${number}`), 8));
   slots.forEach((slot, number) => {
@@ -200,7 +200,7 @@ test('clear frees all blocks and leaves the index usable', (t) => {
   t.is(insert(index, bytesOf('a')), 0);
 });
 
-test('a duplicate key, an invalid size or an invalid slot throws an AssertionError', (t) => {
+test('the index throws an AssertionError for a duplicate key, an invalid size or an unused slot', (t) => {
   const index = new KeyIndex(new Arena());
   const slot = insert(index, bytesOf('a'));
   const crashes = (act: () => void) => t.throws(act, { instanceOf: AssertionError });

@@ -6,7 +6,7 @@ interface Member {
   readonly keys: readonly number[];
 }
 
-test('a queued item becomes ready once no earlier item shares a key with it', (t) => {
+test('a queued item is unblocked once no item ahead of it needs any of the same keys', (t) => {
   const steps = fc.array(fc.oneof(fc.uniqueArray(fc.nat(4), { minLength: 1, maxLength: 3 }), fc.nat(20)));
   const property = fc.property(steps, (list) => {
     const queues = new KeyQueues<number, Member>();

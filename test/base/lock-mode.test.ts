@@ -18,7 +18,7 @@ function eachPair(visit: (one: number, other: number) => void): void {
   for (const one of MODES) for (const other of MODES) visit(one, other);
 }
 
-test('L7: lock modes are numbered from 0 in the order of the compatibility table', (t) => {
+test('L7: the six lock modes have the numeric codes 0 to 5', (t) => {
   t.deepEqual(MODES, [0, 1, 2, 3, 4, 5]);
   t.is(LOCK_MODES, TABLE.length);
 });
@@ -31,7 +31,7 @@ test('L7: the compatibility of lock modes is symmetric', (t) => {
   eachPair((one, other) => t.is(isCompatible(one, other), isCompatible(other, one), `${one} with ${other}`));
 });
 
-test('L7: a lock mode change counts as a downgrade exactly if it adds no conflict with any mode', (t) => {
+test('L7: a change of lock mode is a downgrade if and only if the new mode adds no conflicts', (t) => {
   eachPair((from, to) => {
     const gives = MODES.every((mode) => !isCompatible(from, mode) || isCompatible(to, mode));
     t.is(isDownward(from, to), gives, `${from} to ${to}`);
@@ -48,7 +48,7 @@ test("L7: any two lock modes are ordered by strength, except 'concurrent write' 
   t.deepEqual(sideways, ['2 3', '3 2']);
 });
 
-test("L7: a lock mode allows writing exactly if it conflicts with the mode 'protected read'", (t) => {
+test("L7: a lock mode allows writing if and only if it conflicts with the mode 'protected read'", (t) => {
   for (const mode of MODES) t.is(mayWrite(mode), !isCompatible(mode, LockMode.protectedRead) || mode === 4, `${mode}`);
   t.deepEqual(MODES.filter(mayWrite), [LockMode.concurrentWrite, LockMode.protectedWrite, LockMode.exclusive]);
 });

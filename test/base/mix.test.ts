@@ -6,7 +6,7 @@ function murmur3(words: number[], seed: number): number {
   return finish(words.reduce(absorb, seed) ^ (words.length * 4));
 }
 
-test('absorb() and finish() reproduce known MurmurHash3 values', (t) => {
+test('the hash steps absorb() and finish() together reproduce known MurmurHash3 values', (t) => {
   t.is(murmur3([], 0), 0);
   t.is(murmur3([], 1), 0x514e28b7);
   t.is(murmur3([], 0xffffffff), 0x81f16f39);

@@ -27,7 +27,7 @@ for (const [word, meant] of [
   ['x', null],
   ['colour', null],
 ] as const) {
-  test(`nearest() suggests ${meant} for the mistyped option '${word}'`, (t) => {
+  test(`nearest() returns ${meant} as the spelling suggestion for the unknown option '${word}'`, (t) => {
     t.is(nearest(word, options), meant);
   });
 }

@@ -40,7 +40,7 @@ test('the error for an unknown option suggests the nearest name, or lists all va
   t.is(fault({ constructor: 5 }), "lock: unknown option 'constructor'; valid options: waitMs, renew, label");
 });
 
-test('validate also checks inherited properties', (t) => {
+test('validate() also checks options that are inherited from a prototype', (t) => {
   t.is(fault(Object.create({ waitMs: 5 })), null);
   t.is(fault(Object.create({ wiatMs: 5 })), "lock: unknown option 'wiatMs'; did you mean waitMs?");
 });
@@ -74,7 +74,7 @@ for (const [name, kind, fitting, others] of [
   ['texts', texts, [[], ['a']], ['a', null, [5]]],
   ['signal', signal, [AbortSignal.timeout(1000)], [5, null, {}, new AbortController(), new EventTarget()]],
 ] as readonly [string, Kind, unknown[], unknown[]][]) {
-  test(`the option type '${name}' accepts only matching values`, (t) => {
+  test(`the validator for options of type '${name}' accepts values of that type and rejects others`, (t) => {
     for (const value of fitting) t.true(kind.accepts(value), describeValue(value));
     for (const value of others) t.false(kind.accepts(value), describeValue(value));
   });

@@ -28,7 +28,7 @@ function spells(own: Uint8Array, other: Uint8Array): boolean {
 }
 
 for (const own of readings(SECRET)) {
-  test(`a secret file in ${own.name} matches the same secret in every other encoding`, (t) => {
+  test(`a secret file matches the same secret in any other encoding or line ending: ${own.name}`, (t) => {
     t.is(Buffer.from(normalizeSecret(own.bytes)).toString(), SECRET);
     for (const other of readings(SECRET)) t.true(spells(own.bytes, other.bytes), other.name);
     t.false(spells(own.bytes, Buffer.from('correct horse')));
@@ -55,7 +55,7 @@ test('a binary secret is left unchanged, and matches with or without a trailing 
   t.true(spells(drawn, Buffer.concat([drawn, Buffer.from('\n')])));
 });
 
-test('a secret file with blank lines or in UTF-16BE matches with or without its last newline', (t) => {
+test('a secret file that ends in a blank line or is UTF-16BE still matches if its last byte is stripped', (t) => {
   for (const file of [Buffer.from(`${SECRET}\n\n`), Buffer.from(`\ufeff${SECRET}\n`, 'utf16le').swap16()]) {
     const option = file.subarray(0, -1);
     t.true(spells(option, file));
@@ -63,7 +63,7 @@ test('a secret file with blank lines or in UTF-16BE matches with or without its 
   }
 });
 
-test('re-encoding a secret never turns its bytes into guessable U+FFFD replacement characters', (t) => {
+test('converting a secret to other encodings never replaces its bytes with the guessable U+FFFD', (t) => {
   for (const secret of [Buffer.from('пароль из слов'), Buffer.alloc(20, 0xe0)]) {
     for (const one of secretVariants(secret)) t.false(Buffer.from(one).toString('latin1').includes('\xef\xbf\xbd'));
   }

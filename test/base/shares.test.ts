@@ -8,7 +8,7 @@ function takeAll(shares: Shares, user: number, limit: number): number {
   return taken;
 }
 
-test('a user can take at most 7/8 of the shared capacity left free by other users', (t) => {
+test('a user can take at most 7/8 of what other users have left free of a shared limit', (t) => {
   const shares = new Shares();
   t.deepEqual(
     [1, 2, 3, 4, 5].map((user) => takeAll(shares, user, 512)),
@@ -18,12 +18,12 @@ test('a user can take at most 7/8 of the shared capacity left free by other user
   t.is(takeAll(shares, 5, 512), 392);
 });
 
-test("an anonymous caller or a cluster's only user can take all of a shared capacity", (t) => {
+test("an anonymous caller or a cluster's only user can use up an entire shared limit", (t) => {
   t.is(takeAll(new Shares(), NO_USER, 512), 512);
   t.is(takeAll(new Shares({ isShared: false }), 1, 512), 512);
 });
 
-test('the last of eight shared items is denied to the user that holds the other seven', (t) => {
+test('with a shared limit of eight, a user that already holds seven items is denied the last one', (t) => {
   const users = new Array<number>(7).fill(1);
   t.false(admitsAnother({ isShared: true }, 1, users, 8));
   t.true(admitsAnother({ isShared: true }, 2, users, 8));

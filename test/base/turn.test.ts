@@ -105,7 +105,7 @@ test('an item that queues itself again on every flush does not block the event l
   t.true(flushes > before);
 });
 
-test('a busy event loop iteration delays its flush once, to batch more work', (t) => {
+test('under load, the flush of queued items is postponed once so that more work joins the batch', (t) => {
   const scheduled: (() => void)[] = [];
   const turn = new Turn((run) => scheduled.push(run), { busyAt: 3 });
   let flushes = 0;
@@ -159,7 +159,7 @@ test('a flush is delayed only if the event loop is busy or hold() was called', (
   t.is(flushes, 3);
 });
 
-test('hold() rarely delays a flush after several delays have collected no extra work', (t) => {
+test('hold() mostly stops postponing flushes once postponing has repeatedly failed to batch more work', (t) => {
   const soon: (() => void)[] = [];
   const later: (() => void)[] = [];
   const turn = new Turn((run) => later.push(run), { soon: (run) => soon.push(run) });

@@ -51,7 +51,7 @@ test('WireRowWriter is empty after take() returns its rows', (t) => {
   t.deepEqual(unpack(pack([ROW], writer)), [ROW]);
 });
 
-test('a row removed with dropLast is overwritten by the next row', (t) => {
+test('dropLast() discards the last row, so that only the rows written later are returned', (t) => {
   const writer = new WireRowWriter();
   writer.dropLast(writer.begin(10, 10, 1, 1));
   t.is(writer.rows, 0);

@@ -192,7 +192,7 @@ function isRow(line: string): boolean {
   }
 }
 
-test('parseRows counts all invalid lines but reports details only up to the limit', (t) => {
+test('parseRows counts all invalid lines but returns no more error details than the caller asks for', (t) => {
   const { errors, failed } = parseRows(utf8.encode('x\n'.repeat(1000)), 5, 3);
   t.is(failed, 1000);
   t.deepEqual(

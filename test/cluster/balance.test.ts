@@ -6,7 +6,7 @@ function counts(primaries: readonly number[], members: number): number[] {
   return Array.from({ length: members }, (_, member) => primaries.filter((primary) => primary === member).length);
 }
 
-test('a partition gets its preferred node as primary if that node is below its limit of primaries', (t) => {
+test("a partition's first-choice node becomes its primary if that node can take another primary role", (t) => {
   t.deepEqual(
     balancePrimaries(
       [
@@ -20,7 +20,7 @@ test('a partition gets its preferred node as primary if that node is below its l
   );
 });
 
-test('a partition gets its second-choice node as primary if the first is at its limit of primaries', (t) => {
+test("a partition's second-choice node becomes its primary if the first has its maximum of primary roles", (t) => {
   t.deepEqual(
     balancePrimaries(
       [
@@ -33,15 +33,15 @@ test('a partition gets its second-choice node as primary if the first is at its 
   );
 });
 
-test("balancing moves one partition's primary to make room for a partition with no alternative", (t) => {
+test('a partition switches to another primary to free the only node that a second partition can use', (t) => {
   t.deepEqual(balancePrimaries([[0, 1], [0]], [1, 1]), [1, 0]);
 });
 
-test('balancing moves the primaries of several partitions in a chain to make room for another', (t) => {
+test('several partitions switch primaries in a chain to free the only node that another one can use', (t) => {
   t.deepEqual(balancePrimaries([[0, 1], [1, 2], [2, 3], [0]], [1, 1, 1, 1]), [1, 2, 3, 0]);
 });
 
-test('a partition gets its preferred node as primary if all candidates are at their limit', (t) => {
+test("a partition's first-choice node becomes its primary if all candidates are already fully loaded", (t) => {
   t.deepEqual(balancePrimaries([[0], [0], [1, 0]], [1, 1]), [0, 0, 1]);
 });
 

@@ -6,7 +6,7 @@ import { KeyvalError } from '../../src/errors.ts';
 import { addressOf, FOUNDED_AT_SECONDS, founderOf, mapOf } from './support/cluster-maps.ts';
 import { wrongState } from './support/model.ts';
 
-test('the initial members are numbered in the given order and start as up', (t) => {
+test('the initial members of a cluster are numbered in the given order and marked up', (t) => {
   const clusterMap = mapOf(3);
   t.is(clusterMap.version, 1);
   t.deepEqual(
@@ -44,7 +44,7 @@ test("each partition's first epoch number is the cluster's creation time in seco
   t.true(partitions.every(({ epoch, firstEpoch }) => epoch === FOUNDED_AT_SECONDS && firstEpoch === epoch));
 });
 
-test('a bootstrapped cluster delays locks by the maximum lease time, unless it is declared new', (t) => {
+test('after bootstrap, locks are withheld for one maximum lease time unless the cluster is flagged as new', (t) => {
   t.is(mapOf(1).partitions[0]?.locksFromMs, 0);
   t.is(mapOf(1, { isNew: false }).partitions[0]?.locksFromMs, FOUNDED_AT_SECONDS * 1_000 + 60_000);
 });

@@ -42,7 +42,7 @@ test.serial('a holder with a blocked event loop keeps its lock when the primary 
 });
 
 test.serial(
-  'a process with an embedded node keeps a lock on another node while its event loop is blocked',
+  'a process that embeds a node keeps a lock granted by another node while its event loop is blocked',
   async (t) => {
     const addresses = [1, 2, 3].map((host) => `127.0.0.${host}:${PORT + 1}`);
     const cluster = clusterFor(t, { addresses });

@@ -100,7 +100,7 @@ test('every cluster command survives an encoding round trip', (t) => {
   fc.assert(fc.property(commands, (command) => t.deepEqual(decodeCommand(encodeCommand(command)), command)));
 });
 
-test('applyCommand never throws for an encodable command, and the resulting map can be decoded', (t) => {
+test('applying a random cluster command never throws, and the resulting cluster map survives encoding', (t) => {
   fc.assert(
     fc.property(commands, fc.constantFrom(mapOf(1), busy, lost), (command, clusterMap) => {
       const { clusterMap: next } = applyCommand(clusterMap, command);
@@ -135,7 +135,7 @@ function* broken(value: unknown, instead: unknown): Generator<unknown> {
 }
 
 for (const instead of [-1, 0.5, 'x', null, {}, true, 2 ** 60]) {
-  test(`a cluster map or command with a field set to ${JSON.stringify(instead)} is rejected or decoded exactly`, (t) => {
+  test(`the decoder rejects or exactly preserves a cluster map or command with a field set to ${JSON.stringify(instead)}`, (t) => {
     const good = after(lost, down(1));
     for (const json of broken(jsonOf(encodeMap(good)), instead)) {
       const clusterMap = decodeMap(bytesOf(json));

@@ -129,7 +129,7 @@ test('a disconnected member is marked down 600 ms after its last heartbeat', (t)
   t.deepEqual(told(post.decide(clusterMap)), [['down', 1]]);
 });
 
-test('the cluster leader marks no member down for heartbeats missed while the leader was paused', (t) => {
+test('after its own 10 s pause, the cluster leader marks no member down whose heartbeats kept arriving', (t) => {
   const clusterMap = mapOf(3);
   const post = new Post();
   post.hear(clusterMap, 1, 2);
@@ -177,7 +177,7 @@ test('a member is marked down if its heartbeats stop during a graceful shutdown'
   t.deepEqual(told(post.decide(clusterMap)), [['down', 1]]);
 });
 
-test('the cluster leader repeats a proposal only after one second or a change of the cluster map', (t) => {
+test('the cluster leader proposes the same command again only after one second or a cluster map change', (t) => {
   const clusterMap = mapOf(2);
   const post = new Post();
   post.hear(clusterMap, 1);
@@ -199,7 +199,7 @@ test('R18: the cluster leader replaces a primary that cannot reach its backups',
   t.deepEqual(post.decide(clusterMap).commands, [handOver(1, NO_MEMBER)(clusterMap)]);
 });
 
-test('R18: a primary that is cut off from only some members is replaced after a two-second wait', (t) => {
+test('R18: a primary that has lost its backup but still reaches another member is replaced after 2 s', (t) => {
   const clusterMap = mapWith(3, { isr: [0, 1] });
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -212,7 +212,7 @@ test('R18: a primary that is cut off from only some members is replaced after a 
   t.deepEqual(post.decide(clusterMap).commands, [handOver(1, NO_MEMBER)(clusterMap)]);
 });
 
-test('R18: an isolated primary is not replaced if the other replicas are isolated too', (t) => {
+test('R18: a primary that cannot reach its only backup is not replaced in a two-member cluster', (t) => {
   const clusterMap = mapWith(2, {});
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -317,7 +317,7 @@ for (const [setting, option, expected] of [
   ['stop', 'empty', []],
   ['empty', 'stop', [['revive']]],
 ] as const) {
-  test(`R9: the cluster's loss policy '${setting}' overrides --on-loss ${option} on the cluster leader`, (t) => {
+  test(`R9: the cluster-wide data loss policy '${setting}' overrides the leader's own --on-loss ${option}`, (t) => {
     const clusterMap = placed(after(mapWith(2, { isr: [0] }, { onLoss: setting }), down(0), remove(0)));
     t.not(partitionOf(clusterMap).lost, null);
     const post = new Post();
@@ -337,7 +337,7 @@ test('R9: a partition that lost its data is not restarted while no member is up 
   t.deepEqual(told(post.decide(clusterMap)), [['up', 0]]);
 });
 
-test('the cluster leader restarts at most 256 partitions at a time after they lose their data', (t) => {
+test('the cluster leader restarts at most 256 partitions at a time after their data is lost', (t) => {
   const clusterMap = after(mapOf(1, { partitions: 512, onLoss: 'empty' }), restart(1));
   const post = new Post();
   post.decide(clusterMap);
@@ -369,7 +369,7 @@ test('the cluster leader asks a primary again to transfer its role if the first 
   t.is(transferRequests.length, 2);
 });
 
-test("a partition's preferred node must stay in sync without interruption to become primary again", (t) => {
+test('the 2 s wait before a preferred node becomes primary again starts over if the node falls out of sync', (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const out = mapWith(3, { primary: 1, isr: [1, 2] });
   const post = new Post();

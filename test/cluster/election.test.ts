@@ -19,7 +19,7 @@ test('R14: an in-sync replica is preferred as primary to an out-of-sync one with
   t.is(choosePrimary(partitionOf(silent), silent, NOW_MS), 0);
 });
 
-test('R14: the oldest in-sync member is elected primary if no member assigned to the partition is in sync', (t) => {
+test("R14: if none of a partition's assigned members is in sync, the longest-serving in-sync one is elected", (t) => {
   const clusterMap = withHealth(mapWith(4, { isr: [2, 3], target: [0, 1] }), 2, { joinedAt: 7 });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 3);
 });

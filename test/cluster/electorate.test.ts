@@ -53,7 +53,7 @@ test('learnersOf returns the live members that need to catch up with a partition
   t.deepEqual(learners(after(mapWith(4, { isr: [0] }), down(1), leaving(2))), []);
 });
 
-test('canLose returns how many nodes can fail without losing committed data', (t) => {
+test('canLose() returns how many nodes can fail without the loss of committed data', (t) => {
   t.is(canLose(mapOf(1)), 0);
   t.is(canLose(mapOf(3)), 2);
   t.is(canLose(after(mapOf(3), down(0))), 1);

@@ -129,17 +129,20 @@ test.serial('digest() returns the SHA-256, length and revision of a value, or nu
   await t.throwsAsync(client.digest(''), { code: 'KV_BAD_KEY' });
 });
 
-test.serial('a ninth concurrent export fails with KV_OVERLOADED until the open ones are closed', async (t) => {
-  const opened = Array.from({ length: 8 }, () => client.exportPartition(0, { pageRows: 1 })[Symbol.asyncIterator]());
-  for (let index = 0; index < 20; index += 1) await client.put(`more-${index}`, Buffer.from('x'));
-  for (const one of opened) t.false((await one.next()).value.last);
-  const error = await t.throwsAsync(collect(client.exportPartition(0, { timeoutMs: 1000 })), {
-    instanceOf: KeyvalError,
-  });
-  // The client retries until its deadline, which can pass while the last attempt is in flight.
-  const told = error.code === 'KV_DEADLINE' ? (error.cause as KeyvalError) : error;
-  t.is(told.code, 'KV_OVERLOADED');
-  for (const one of opened) await one.return?.();
-  t.true((await collect(client.exportPartition(0))).length > 0);
-  await t.throwsAsync(collect(client.exportPartition(8)), { code: 'KV_USAGE' });
-});
+test.serial(
+  'a ninth concurrent export fails with KV_OVERLOADED, and succeeds once the other eight are closed',
+  async (t) => {
+    const opened = Array.from({ length: 8 }, () => client.exportPartition(0, { pageRows: 1 })[Symbol.asyncIterator]());
+    for (let index = 0; index < 20; index += 1) await client.put(`more-${index}`, Buffer.from('x'));
+    for (const one of opened) t.false((await one.next()).value.last);
+    const error = await t.throwsAsync(collect(client.exportPartition(0, { timeoutMs: 1000 })), {
+      instanceOf: KeyvalError,
+    });
+    // The client retries until its deadline, which can pass while the last attempt is in flight.
+    const told = error.code === 'KV_DEADLINE' ? (error.cause as KeyvalError) : error;
+    t.is(told.code, 'KV_OVERLOADED');
+    for (const one of opened) await one.return?.();
+    t.true((await collect(client.exportPartition(0))).length > 0);
+    await t.throwsAsync(collect(client.exportPartition(8)), { code: 'KV_USAGE' });
+  },
+);

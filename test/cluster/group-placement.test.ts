@@ -52,7 +52,7 @@ test('H24: placement gives each member an equal share of the replicas', (t) => {
   );
 });
 
-test('H24: a member shares replicas with at most four others, regardless of the cluster size', (t) => {
+test('H24: a member has partitions in common with at most four other members, whatever the cluster size', (t) => {
   for (const count of [3, 6, 7, 8, 9, 50]) {
     const sets = copysetsOf([...Array(count).keys()], 3, 1024);
     const others = (slot: number): number =>
@@ -72,7 +72,7 @@ test('H23: the bootstrap placement matches recorded values, so that all initial 
   t.is(targets(6), '420 420 420 420 531 531 531 531');
 });
 
-test('the `primaries` setting either concentrates the primaries on few members or spreads them over all', (t) => {
+test("primaries: 'together' puts the primaries on few members, and 'spread' distributes them over all", (t) => {
   const primariesOf = (count: number, primaries: 'together' | 'spread'): number[] => {
     const clusterMap = founded(count, { primaries });
     return countsOf(
@@ -90,7 +90,7 @@ test('the `primaries` setting either concentrates the primaries on few members o
   for (const count of primariesOf(7, 'spread')) t.true(count === 9 || count === 10);
 });
 
-test("the `primaries` setting decides whether one or two members take over a failed primary's partitions", (t) => {
+test("a failed primary's partitions go to one member with primaries: 'together', and to two with 'spread'", (t) => {
   const heirs = (primaries: 'together' | 'spread'): number => {
     const clusterMap = founded(3, { primaries });
     const gone = clusterMap.partitions[0]?.primary as number;
@@ -141,7 +141,7 @@ test('H24: a new node at the address of a failed member takes over its replicas 
   t.true(copied(before, clusterMap) <= places + 3, 'rounding may add one partition');
 });
 
-test('changing the `primaries` setting moves primaries without copying any replica', (t) => {
+test("switching the `primaries` setting between 'together' and 'spread' copies no replica", (t) => {
   for (const count of [3, 5, 8]) {
     const before = founded(count);
     const asked = after(before, { kind: 'settings', min: null, onLoss: null, primaries: 'spread' });

@@ -102,7 +102,7 @@ test('H1, H2: the replicas of a down member move to others only after the --repl
   t.is(five.moved, moved, 'nothing moves after the healing is complete');
 });
 
-test('H4: each member sends at most two and receives at most four replica copies at a time', (t) => {
+test('H4: while a down member is replaced, each member sends at most 2 and receives at most 4 copies at a time', (t) => {
   const five = ward(5);
   five.do(down(4, five.unixMs));
   five.run(REPLACE_AFTER_MS + 2 * SECOND, 100 * SECOND);
@@ -115,7 +115,7 @@ test('H4: each member sends at most two and receives at most four replica copies
   t.is(five.moved, moved, 'nothing moves after the member has returned');
 });
 
-test('H2: a partition that cannot accept writes gets a new replica after 1/6 of the --replace-after time', (t) => {
+test('H2: a down replica is replaced after 1/6 of the --replace-after time if its partition cannot take writes', (t) => {
   const five = ward(5);
   five.do(down(3, five.unixMs), down(4, five.unixMs));
   t.is(five.replicas, 1);
@@ -127,7 +127,7 @@ test('H2: a partition that cannot accept writes gets a new replica after 1/6 of 
   t.is(five.replicas, 3);
 });
 
-test('H2: replacing down members waits ten times as long if their entire zone is down', (t) => {
+test('H2: the wait before down members are replaced is ten times as long if their entire zone is down', (t) => {
   const six = ward(6, ['a', 'a', 'b', 'b', 'c', 'c']);
   six.do(down(4, six.unixMs), down(5, six.unixMs));
   six.run(9 * REPLACE_AFTER_MS);
@@ -157,7 +157,7 @@ test('H3: a new cluster leader does not replace a down member early, even if its
   t.is(five.moved, 0);
 });
 
-test('H5: the in-sync set is unchanged when a replacement replica fails while it is being copied', (t) => {
+test('H5: the in-sync set is unchanged if a replacement replica fails while it is catching up', (t) => {
   const four = ward(4);
   four.do(down(3, four.unixMs));
   four.run(REPLACE_AFTER_MS + SECOND, 1_000 * SECOND);
@@ -196,7 +196,7 @@ test('H6: a replacement replica goes to a zone that has no other replica of the 
     t.deepEqual(target.map((slot) => memberIn(nine.clusterMap, slot)?.zone).sort(), ['a', 'b', 'c']);
 });
 
-test('automatic replica replacement restores three in-sync replicas after random member failures', (t) => {
+test('under random member outages, each partition keeps two in-sync replicas and ends up with three', (t) => {
   const step = fc.record({
     slot: fc.integer({ min: 0, max: 5 }),
     isDown: fc.boolean(),
@@ -224,7 +224,7 @@ test('automatic replica replacement restores three in-sync replicas after random
   );
 });
 
-test('H15: the cluster rebalances if a replica is moved off a member that has just returned', (t) => {
+test('H15: moving a replica off a member that has just come back up triggers a rebalance', (t) => {
   const founded = mapOf(4, { partitions: PARTITIONS, clusterVersion: PROTOCOL_VERSION });
   const slot = partitionOf(founded).target[2] as number;
   const back = placed(after(founded, down(slot), up(slot, NOW_MS + REPLACE_AFTER_MS)));

@@ -25,7 +25,7 @@ for (const [workerThreads, port] of [
   [1, 26800],
   [0, 26801],
 ] as const) {
-  test(`with ${workerThreads} worker threads, load stores all valid rows and reports the invalid lines`, async (t) => {
+  test(`with ${workerThreads} worker threads, client.load() stores all valid rows and reports the invalid lines`, async (t) => {
     const client = await clusterClient(t, port, { workerThreads, partitions: 32, secret }, { secret });
     const lines = Array.from({ length: 1500 }, (_, at) => JSON.stringify({ key: `key-${at}`, value: `value ${at} é` }));
     lines[10] = 'nonsense';
@@ -58,7 +58,7 @@ for (const [workerThreads, port] of [
   });
 }
 
-test('load accepts binary, empty, large and expiring rows, and rejects invalid calls', async (t) => {
+test('client.load() stores NDJSON rows with binary, empty, large and expiring values', async (t) => {
   const client = await clusterClient<Uint8Array>(t, 26802, { partitions: 8 }, { codec: 'buffer' });
   await client.put('there', Buffer.from('before'), { ttlMs: 60_000 });
   const large = 'x'.repeat(200_000);
@@ -91,7 +91,7 @@ async function refusals(
   await throws('KV_USAGE', client.load('', { timeoutMs: 0 }));
 }
 
-test('load stores every row when 40 chunks are sent concurrently, more than a node accepts at a time', async (t) => {
+test('client.load() stores every row of 40 concurrent calls, which is more than a node accepts at a time', async (t) => {
   const client = await clusterClient(t, 26803, { partitions: 16 });
   const chunks = Array.from({ length: 40 }, (_, chunk) =>
     Array.from({ length: 50 }, (_, at) => `{"key":"${chunk}-${at}","value":"v"}`).join('\n'),
@@ -106,7 +106,7 @@ test('load stores every row when 40 chunks are sent concurrently, more than a no
   t.is(keys, 2000);
 });
 
-test('load counts all invalid lines but reports details only for the first 100', async (t) => {
+test('client.load() counts all invalid lines but reports details only for the first 100', async (t) => {
   const client = await clusterClient(t, 26804, { partitions: 8 });
   const { rows, failed, failures } = await client.load(`${'x\n'.repeat(150)}{"key":"a","value":"b"}`);
   t.deepEqual([rows, failed], [1, 150]);

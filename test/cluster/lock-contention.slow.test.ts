@@ -5,7 +5,7 @@ import { type Client, connect, startNode } from '../../src/index.ts';
 
 const PORT = 28_200;
 
-test('L5: 64 loops on four clients acquire a contended lock about equally often', async (t) => {
+test('L5: 64 concurrent tasks on four clients each acquire a contended lock about equally often', async (t) => {
   const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${PORT}`);
   const nodes = await Promise.all(
     peers.map((listen) => startNode({ peers, listen, data: 'none', new: true, logLevel: 'silent' })),

@@ -25,7 +25,7 @@ const memberLists = fc.uniqueArray(fc.string({ maxLength: 24 }), { minLength: 1,
 const partitionCounts = fc.constantFrom(1, 16, 256, 1_024);
 const replicaCounts = fc.integer({ min: 1, max: 5 });
 
-test('each partition is placed on k distinct members, or on all members if there are fewer', (t) => {
+test('each partition is placed on as many distinct members as it has replicas, or on all if there are fewer', (t) => {
   fc.assert(
     fc.property(memberLists, partitionCounts, replicaCounts, (members, partitions, replicas) => {
       const placement = place(members, partitions, replicas);
@@ -109,7 +109,7 @@ for (const { from, partitions, replicas, timesMost } of [
   });
 }
 
-test('removing a member changes the primary of few partitions other than its own', (t) => {
+test('when a member is removed, few partitions whose primary is another member change their primary', (t) => {
   const members = membersOf(5);
   const before = place(members, 256, 3);
   for (const left of members) {

@@ -49,7 +49,7 @@ test('a batch of cluster commands is rejected below protocol version 6', (t) => 
   t.is(applyCommand(before, { kind: 'batch', commands: [handOverOf(before, 0)] }).clusterMap, before);
 });
 
-test('a batch fails to decode unless each of its commands targets a single partition', (t) => {
+test('a batch of cluster commands fails to decode unless each command targets a single partition', (t) => {
   const batch: Command = { kind: 'batch', commands: [handOverOf(mapAt(VERSION_6), 0)] };
   t.deepEqual(decodeCommand(encodeCommand(batch)), batch);
   for (const inner of ['["batch",[]]', '["raise-epochs",1]', '["touch",0]', '7'])

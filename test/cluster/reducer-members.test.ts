@@ -121,7 +121,7 @@ test('a new node can take the address of a down member, but not that of a live o
   t.deepEqual(partitionOf(clusterMap).target.toSorted(), [1, 2, 3]);
 });
 
-test('a new node cannot take the address of a stopping member that still hosts a partition', (t) => {
+test('a new node cannot take the address of a member that is shutting down but still hosts a partition', (t) => {
   const clusterMap = after(mapWith(3, { isr: [0] }), leaving(0));
   t.regex(applyCommand(clusterMap, join(7, { address: addressOf(1) })).refused ?? '', /still hosts/);
 });
@@ -141,11 +141,11 @@ test('R8: a failed replica loses eligibility as primary if writes can continue w
   });
 });
 
-test('R8: a failed replica stays eligible as primary if writes cannot continue without it', (t) => {
+test('R8: a failed replica can still become primary if its failure leaves too few replicas to accept writes', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2), down(1))), { primary: 0, isr: [0], eligible: [1] });
 });
 
-test('R8: a failed primary stays eligible for re-election if writes cannot continue without it', (t) => {
+test('R8: a failed primary can be re-elected if its failure leaves too few replicas to accept writes', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2), down(0))), { primary: 1, isr: [1], eligible: [0] });
 });
 
@@ -222,13 +222,13 @@ test('an undetected crash and restart counts as a failure, but a graceful stop d
   t.deepEqual(memberOfSlot(after(mapOf(3), down(0), restart(1)), 0).failuresMs, [NOW_MS]);
 });
 
-test('R17: a stopping member stays in the in-sync set only if it is primary or too few others are in sync', (t) => {
+test('R17: a member that is shutting down leaves the in-sync set, unless it is primary or too few would remain', (t) => {
   t.deepEqual(partitionOf(after(mapWith(3, {}), leaving(1))).isr, [0, 2]);
   t.deepEqual(partitionOf(after(mapWith(3, { isr: [0, 1] }), leaving(1))).isr, [0, 1]);
   t.like(partitionOf(after(mapWith(3, {}), leaving(0))), { primary: 0, isr: [0, 1, 2] });
 });
 
-test('R17: a stopping primary leaves the in-sync set once it has a successor and enough others are in sync', (t) => {
+test('R17: a primary that is shutting down leaves the in-sync set after its handover, if enough replicas remain', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), leaving(0), handOver(1))), { primary: 1, isr: [1, 2] });
   t.like(partitionOf(after(mapWith(3, { isr: [0, 1] }), leaving(0), handOver(1))), { primary: 1, isr: [1, 0] });
   const waited = after(mapWith(3, { isr: [0, 1] }), leaving(0), handOver(1), expand(2));
@@ -266,7 +266,7 @@ test('R9: a partition is lost when its last replica with all committed data rest
   t.like(partitionOf(lost), { primary: NO_MEMBER, isr: [], lost: { keepers: [addressOf(2)], waitMs: 1_000 } });
 });
 
-test("a new member is assigned the partitions after the cluster's last member was removed", (t) => {
+test('after all members were removed, the next node that joins is assigned the partitions', (t) => {
   const clusterMap = after(mapOf(1), down(0), remove(0));
   t.like(partitionOf(clusterMap), { target: [], primary: NO_MEMBER });
   const again = placed(after(clusterMap, join(5)));

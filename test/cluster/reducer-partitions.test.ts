@@ -113,7 +113,7 @@ test('R19: only a live data member that is assigned the partition can join its i
   refuses(t, mapWith(3, {}), nobody, /no member has slot 9/);
 });
 
-test('R19: a replica with all committed data can rejoin the in-sync set even while it is being replaced', (t) => {
+test('R19: a replica with all committed data can rejoin the in-sync set after its partition was reassigned', (t) => {
   const clusterMap = mapWith(4, { isr: [0], eligible: [3], target: [0, 1, 2] });
   t.deepEqual(partitionOf(after(clusterMap, expand(3))).isr, [0, 3]);
 });
@@ -181,14 +181,14 @@ test('R9: a partition restarted after data loss grants no locks until all old le
   t.is(entry.locksFromMs, NOW_MS + 60_000);
 });
 
-test('R9: a partition restarted after data loss prefers one of its assigned members as primary', (t) => {
+test('R9: when a partition restarts after data loss, a node assigned to it is preferred as primary', (t) => {
   const lost = after(mapWith(3, { isr: [0] }), restart(1));
   t.is(partitionOf(after(lost, down(0), revive)).primary, 1);
   const alone = after(mapWith(5, { isr: [0] }), restart(1), down(0), down(1), down(2));
   t.is(partitionOf(after(alone, revive)).primary, 3);
 });
 
-test('R9: restarting a partition empty is rejected unless its data is lost and a data node is up', (t) => {
+test('R9: a partition can be restarted without data only if its data is lost and a data node is up', (t) => {
   refuses(t, mapWith(3, {}), revive, /not lost/);
   refuses(t, after(mapWith(3, { isr: [0] }), down(0)), revive, /not lost/);
   const nobody = after(mapWith(2, { isr: [0], target: [0, 1] }), down(0), down(1), remove(0));

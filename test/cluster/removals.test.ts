@@ -121,7 +121,7 @@ test('a cancelled drain moves no replicas', (t) => {
   t.deepEqual(decided(clusterMap), []);
 });
 
-test('a drain is rejected if too few data members would remain or the successor is invalid', (t) => {
+test('draining a member is rejected if too few data nodes would remain or its named successor is invalid', (t) => {
   t.regex(refusal(mapOf(1), drain(0)), /is the last data member/);
   t.regex(refusal(mapOf(2, { min: 2 }), drain(0)), /add a node first, or lower min/);
   t.regex(refusal(after(mapOf(3, { min: 0 }), down(2)), drain(1)), /only 1 data members/);
@@ -136,7 +136,7 @@ test('draining a second member is rejected if too few members would remain', (t)
   t.regex(refusal(after(four, drain(1)), drain(2)), /add a node first/);
 });
 
-test('removing a down member that has the only copy of a partition requires the `mayLose` option', (t) => {
+test('removing a down member that has the only copy of a partition is rejected unless data loss is allowed', (t) => {
   t.regex(refusal(mapOf(3), drop(2)), /is up; only a member that is down can be removed with --lost/);
   const clusterMap = after(mapWith(3, {}), down(2), drop(2));
   t.is(clusterMap.members[2], null);

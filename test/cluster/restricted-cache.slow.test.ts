@@ -17,7 +17,7 @@ const WRITES = (2 * MEMORY_BYTES) / VALUE.length;
 /** Shorter than the TTL of a session, so that these keys are evicted first, but longer than the test. */
 const CACHE_TTL_MS = 3_600_000;
 
-test('cache eviction spares the semaphore permits and adapter data of a user with limited permissions', async (t) => {
+test("eviction removes a restricted user's cache keys, but not its semaphore permits or library adapter data", async (t) => {
   t.timeout(120_000);
   using certificates = new Certificates();
   const cluster = await LocalCluster.on(PORT, {

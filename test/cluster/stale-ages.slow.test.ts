@@ -131,7 +131,7 @@ class AgeWorld {
 }
 
 for (const seed of [5, 7]) {
-  test(`R13, seed ${seed}: under faults, a stale read is never older than its reported age`, async (t) => {
+  test(`R13, seed ${seed}: under faults, the data of a stale read is never older than the age that it reports`, async (t) => {
     const ages = new AgeWorld(seed);
     await ages.run();
     t.deepEqual(ages.broken, []);

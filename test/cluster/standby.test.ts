@@ -13,7 +13,7 @@ function withStore(clusterVersion: number, adopts = false): ClusterMap {
   return applyCommand(mapOf(3, { clusterVersion }), command).clusterMap;
 }
 
-test('S27: in a cluster with persistence, a new node holds no data until an `admit` command accepts it', (t) => {
+test('S27: in a cluster with persistence, a new node is a standby without partitions until it is admitted', (t) => {
   const joined = applyCommand(withStore(5), join(4)).clusterMap;
   const { role, incarnation } = memberOfSlot(joined, 3);
   t.deepEqual([role, joined.unplacedSince], ['standby', 0]);
@@ -24,7 +24,7 @@ test('S27: in a cluster with persistence, a new node holds no data until an `adm
   t.deepEqual([memberOfSlot(admitted, 3).role, admitted.unplacedSince], ['data', admitted.version]);
 });
 
-test("S27, S29: standby members and loading another cluster's persisted data require protocol version 5", (t) => {
+test("S27, S29: below protocol version 5, no node joins as a standby and no other cluster's data is adopted", (t) => {
   t.is(memberOfSlot(applyCommand(withStore(4), join(4)).clusterMap, 3).role, 'data');
   const isMarked = (version: number): unknown => withStore(version, true).store?.partitions.every(isAdopting);
   t.deepEqual([isMarked(4), isMarked(5)], [false, true]);

@@ -19,7 +19,7 @@ const log = [
 ];
 const decoded = (text: string) => decodeCommand(Buffer.from(text)) as Command;
 
-test('cluster commands for persistence fail to decode with a missing or extra field', (t) => {
+test('a persistence-related cluster command fails to decode if it has a missing or extra field', (t) => {
   for (const text of [...log, '["use-store","",0,"stop",1]', '["load",[[0,1,1,0,""]],1]']) {
     t.is(`${Buffer.from(encodeCommand(decoded(text)))}`, text);
     t.falsy(decoded(JSON.stringify(JSON.parse(text).slice(0, -1))));
@@ -27,7 +27,7 @@ test('cluster commands for persistence fail to decode with a missing or extra fi
   }
 });
 
-test('replaying recorded cluster commands for persistence produces the recorded cluster map', (t) => {
+test('replaying recorded persistence-related cluster commands produces the recorded cluster map', (t) => {
   let clusterMap = mapOf(3, { partitions: 1, clusterVersion: STORE_VERSION });
   for (const text of log) {
     const { version } = clusterMap;
@@ -44,7 +44,7 @@ test('replaying recorded cluster commands for persistence produces the recorded 
   ]);
 });
 
-test('cluster commands for persistence are rejected below protocol version 4', (t) => {
+test('persistence-related cluster commands are rejected below protocol version 4', (t) => {
   const older = mapOf(3, { clusterVersion: STORE_VERSION - 1 });
   for (const text of log) t.is(applyCommand(older, decoded(text)).refused, 'the command requires cluster version 4');
 });

@@ -18,7 +18,7 @@ import { servingCluster } from '../helpers/process-cluster.ts';
 const PORT = 26_937;
 const REFILLED_TOKENS = 100;
 
-test('C27: 64 callers never exceed the capacity plus refill of a token bucket, even during a failover', async (t) => {
+test("C27: 64 callers never take more tokens than a token bucket's rate limit allows, even during a failover", async (t) => {
   const cluster = await servingCluster(t, PORT, { hasState: true, args: ['--partitions', '4'] });
   const clients = await Promise.all(Array.from({ length: 4 }, () => cluster.connect({ timeoutMs: 60_000 })));
   t.teardown(() => Promise.all(clients.map((client) => client.close())));

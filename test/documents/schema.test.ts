@@ -8,7 +8,7 @@ const SHAPES = {
   Group: { members: 'Member[]' },
 } as const;
 
-test('componentsOf() converts named type descriptions to JSON Schema components', (t) => {
+test('componentsOf() generates a JSON Schema for each named type, with $ref links between them', (t) => {
   const { text } = PRIMITIVES;
   const state = { oneOf: [{ enum: ['up', 'down'] }, { type: 'null' }] };
   const members = { type: 'array', items: { $ref: '#/components/schemas/Member' } };

@@ -39,7 +39,7 @@ test('arbitrary rows round-trip through a backup, whatever the chunk size of the
   await fc.assert(property, { seed: 26 });
 });
 
-test('a backup preserves a maximum-length key with values of boundary sizes, up to the largest allowed', async (t) => {
+test('a backup preserves the longest key with a value that ends near a block boundary or has the maximum size', async (t) => {
   const room = 256 * 1024 - 20 - KEY_BYTES_MAX;
   for (const length of [room - 1, room, room + 1, room + 2 ** 21, room + 2 ** 21 + 1, VALUE_BYTES_MAX]) {
     const rows = [row('a', '1'), row('k'.repeat(KEY_BYTES_MAX), Buffer.alloc(length, 'seven b')), row('z', '2')];
@@ -62,7 +62,7 @@ test('S26: the reader rejects a backup that is truncated, has a flipped bit or h
   });
 });
 
-test('S26: the reader rejects inconsistent blocks even if their checksums are valid', async (t) => {
+test('S26: the reader rejects a backup file with malformed blocks even if their checksums are valid', async (t) => {
   const cases: [block: number, at: number, byte: number, message: RegExp][] = [
     [1, 5, 0, /invalid file header/],
     [2, 6, 4, /partition 4 is out of range for 4/],
@@ -88,7 +88,7 @@ test('S26: the reader rejects inconsistent blocks even if their checksums are va
   }
 });
 
-test("the backup reader's error says what a wrong file is: empty, NDJSON, gzip, SQLite or a newer format", async (t) => {
+test("the reader's error identifies a file that is empty, NDJSON, gzip, SQLite or a newer backup format", async (t) => {
   const cases: [string | Uint8Array, RegExp][] = [
     ['', /is empty/],
     ['KVBACKUP\0\x02', /has format 2, .* upgrade keyval/],

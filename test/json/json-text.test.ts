@@ -27,7 +27,7 @@ const damaged = fc
   .tuple(fc.json({ maxDepth: 2 }), fc.nat(), fc.constantFrom('', '"', '\\', ',', '}', ']', '0', 'x', '\n', '-', '.'))
   .map(([text, at, sign]) => `${text.slice(0, at % text.length)}${sign}${text.slice((at % text.length) + 1)}`);
 
-test('JsonDocument rejects a damaged document exactly when JSON.parse does, except for duplicate properties', (t) => {
+test('JsonDocument and JSON.parse reject the same corrupted documents, apart from duplicate properties', (t) => {
   fc.assert(
     fc.property(damaged, (text) => {
       let accepted = true;
@@ -66,7 +66,7 @@ const cases: readonly (readonly [string, string])[] = [
   ['['.repeat(1000), '1:66: nested more than 64 levels deep'],
 ];
 for (const [text, expected] of cases) {
-  test(`parsing ${JSON.stringify(text.slice(0, 30))} fails at ${expected}`, (t) => {
+  test(`parsing ${JSON.stringify(text.slice(0, 30))} fails with the position and message "${expected}"`, (t) => {
     t.is(mistake(text), expected);
   });
 }

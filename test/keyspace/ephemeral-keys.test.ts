@@ -34,7 +34,7 @@ function persistentOf(model: Map<number, number>): Map<number, number> {
   return new Map([...model].filter(([, lifetime]) => lifetime !== EPHEMERAL));
 }
 
-test('a key is ephemeral exactly if its most recent put was ephemeral', (t) => {
+test('a key is ephemeral if and only if its most recent put was ephemeral', (t) => {
   const property = fc.property(changes, (all) => {
     const { table, model } = new Subject().apply(all);
     for (const [name, lifetime] of model) {
@@ -75,6 +75,6 @@ test('a snapshot treats a key as ephemeral only if it was ephemeral when the sna
   fc.assert(property);
 });
 
-test('the digest distinguishes an ephemeral key from a persistent one', (t) => {
+test("a table's content digest differs depending on whether a key is ephemeral or persistent", (t) => {
   t.not(contentDigest(new Subject().apply([[1, EPHEMERAL]]).table), contentDigest(new Subject().apply([[1, 0]]).table));
 });

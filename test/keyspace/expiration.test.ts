@@ -63,7 +63,7 @@ test('a key is reported as expired only once, even if its deadline was changed a
   t.deepEqual(dueSlots(expiration, 500), [2]);
 });
 
-test('dueSlots() returns the earliest expired keys if the output array is too small for all', (t) => {
+test('dueSlots() returns the keys that expired first if not all expired keys fit into its output array', (t) => {
   const expiration = new Expiration();
   for (let slot = 0; slot < 10; slot++) expiration.set(slot, 1000 - slot, CAPACITY);
   t.deepEqual(dueSlots(expiration, 995, 3), [9, 8, 7]);
@@ -93,7 +93,7 @@ test('clear removes all deadlines and frees their memory', (t) => {
   t.is(expiration.bytes, 0);
 });
 
-test('Expiration agrees with a Map after random deadline changes', (t) => {
+test('the expiry index agrees with a Map after random deadline changes', (t) => {
   const change = fc.record({
     slot: fc.integer({ min: 0, max: 20 }),
     deadlineMs: fc.integer({ min: 0, max: 50 }),

@@ -108,7 +108,7 @@ function exercise(seed: number, createKey: (random: Prng) => string, keysPerStep
 }
 
 for (const [name, createKey] of Object.entries(SHAPES)) {
-  test(`the index agrees with a sorted array: ${name}`, (t) => {
+  test(`the ordered key index agrees with a sorted array after random inserts and removals: ${name}`, (t) => {
     const property = fc.property(fc.nat(), fc.constantFrom(100, 1000, 8000), (seed, keys) =>
       exercise(seed, createKey, keys),
     );
@@ -116,7 +116,7 @@ for (const [name, createKey] of Object.entries(SHAPES)) {
   });
 }
 
-test('the index agrees with a sorted array: keys of up to 65,535 bytes that differ only at the end', (t) => {
+test('the ordered key index correctly sorts keys of up to 65,535 bytes that differ only at the end', (t) => {
   const lengths = [1, 16_380, KEY_BYTES_MAX - 4, KEY_BYTES_MAX - 4];
   const createKey = (random: Prng): string => 'k'.repeat(lengths[random.below(4)] ?? 0) + textOf(random, '\0jkl', 4);
   const property = fc.property(fc.nat(), (seed) => exercise(seed, createKey, 200));
@@ -167,7 +167,7 @@ test('inserting a key compares it with few stored keys, even if all share a long
   t.true(filledWith(shuffled(keys, new Prng(3))).index.reads < 4 * keys.length);
 });
 
-test('a cursor cannot be advanced after the keys have changed', (t) => {
+test('moving a cursor throws if a key was inserted after the cursor was positioned', (t) => {
   const subject = filledWith(['a', 'b']);
   subject.order.seekLast();
   subject.add('c');

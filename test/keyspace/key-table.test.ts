@@ -180,7 +180,7 @@ test('valueChunk and valueOffset expose a stored value without copying it', (t) 
   }
 });
 
-test('a large value is stored by reference, and its buffer stays intact when it is replaced', (t) => {
+test("putLarge() stores the caller's buffer without copying, and overwriting the key does not modify it", (t) => {
   const table = new KeyTable(new Arena());
   const key = bytesOf('k');
   const first = new Uint8Array(40_000).fill(1);
@@ -194,7 +194,7 @@ test('a large value is stored by reference, and its buffer stays intact when it 
   t.true(second.every((byte) => byte === 2));
 });
 
-test('the memory of a replaced large value is no longer counted', (t) => {
+test("overwriting a large value subtracts its size from the table's memory usage", (t) => {
   const table = new KeyTable(new Arena());
   const putBytes = (length: number) =>
     put(table, { key: bytesOf('k'), value: new Uint8Array(length), epoch: 1, operation: 1, deadlineMs: 0 });
@@ -216,7 +216,7 @@ test('put copies a large value, so the caller can modify its buffer afterwards',
   t.true(readValue(table, slot).every((byte) => byte === 1));
 });
 
-test('a value is stored in the same memory block as its key exactly if valueFitsBlock is true', (t) => {
+test('a value is stored in the same memory block as its key if and only if valueFitsBlock() is true', (t) => {
   const table = new KeyTable(new Arena());
   for (const keyLength of [1, 16_384, 16_385, KEY_BYTES_MAX]) {
     const key = new Uint8Array(keyLength);

@@ -119,7 +119,7 @@ function apply(subject: Subject, one: typeof change extends fc.Arbitrary<infer T
   }
 }
 
-test('a paged snapshot returns each key once, as of its creation, despite changes between pages', (t) => {
+test('a snapshot read in pages returns each key once with its original value, despite writes between pages', (t) => {
   fc.assert(
     fc.property(fc.array(change, { maxLength: 60 }), fc.array(step, { maxLength: 150 }), (before, steps) => {
       const subject = new Subject();
@@ -177,7 +177,7 @@ test('a snapshot of a key range returns each key of the range once, despite chan
   fc.assert(property, { seed: 1, numRuns: 300 });
 });
 
-test('a snapshot of a prefix visits and copies only its keys, in byte order', (t) => {
+test('a snapshot of a key prefix returns only the keys with that prefix, in byte order', (t) => {
   const subject = new Subject();
   for (const name of ['b3', 'c', 'b1', 'a', 'b2']) subject.put(name, 1, 0);
   const range = new KeyRange().setPrefix(Buffer.from('b'), 0, 1);
@@ -228,7 +228,7 @@ test('a write succeeds and aborts the snapshot if there is no memory to preserve
   t.is(subject.content().get('key-9'), '202 1:20 5');
 });
 
-test('clearing a table ends its snapshots, and ended or closed snapshots use no memory', (t) => {
+test('clearing a table aborts its open snapshots, which then use no memory', (t) => {
   const subject = new Subject();
   subject.put('a', 5, 0);
   const [one, other] = [subject.snapshot(), subject.snapshot()];

@@ -74,7 +74,7 @@ test('a cycle of 2,000 waits is reported as one deadlock', (t) => {
   t.is(found[0]?.[0]?.wait.waitsMs, 600);
 });
 
-test('the search finds both deadlocks if one waiting request is part of two', (t) => {
+test('the deadlock search finds both cycles if one waiting request is part of two cycles', (t) => {
   const locks = [
     lock(1, [grant(1, 5, protectedRead), grant(2, 5, protectedRead)], [wait(3, 900)]),
     lock(2, [grant(3, 6)], [wait(1, 800), wait(2, 700)]),
@@ -85,7 +85,7 @@ test('the search finds both deadlocks if one waiting request is part of two', (t
   ]);
 });
 
-test('a lock upgrade can deadlock with another owner, but not with the lock that it upgrades', (t) => {
+test("a lock upgrade can deadlock with another owner, but never with the upgrader's own hold on the lock", (t) => {
   const own = grant(1, 5, protectedRead);
   const converting = wait(1, 700, { converts: { epoch: 1, operation: 5 } });
   t.deepEqual(deadlocksIn([lock(1, [own], [converting])], AFTER_MS), []);
@@ -111,7 +111,7 @@ test('a deadlock is found if it involves one lock upgrade queued behind another'
   t.deepEqual(flowsOf(deadlocksIn(behindYoung, AFTER_MS)), [[4, 2]]);
 });
 
-test('deadlock detection treats different leases of the same client as one owner', (t) => {
+test('deadlock detection treats different sessions of the same client as one lock owner', (t) => {
   const other = `${sessionOf(1).slice(0, 16)}${'f'.repeat(16)}`;
   const locks = [lock(1, [grant(1, 5)], [wait(2, 900)]), lock(2, [grant(2, 6)], [wait(1, 600, { session: other })])];
   t.is(deadlocksIn(locks, AFTER_MS).length, 1);
@@ -177,7 +177,7 @@ const crowds: Readonly<Record<string, (count: number) => ReportedLock[]>> = {
 };
 
 for (const [name, crowd] of Object.entries(crowds)) {
-  test(`the work of the deadlock search grows linearly: ${name}`, (t) => {
+  test(`the work of the deadlock search grows linearly with the number of lock requests: ${name}`, (t) => {
     t.true(stepsFor(crowd(5000)) < 11 * stepsFor(crowd(500)));
     t.true(finish(WaitForGraph.of(crowd(5000), AFTER_MS)).edges.size <= 6 * 5000);
   });

@@ -123,7 +123,7 @@ test("L5, L7: holders that keep upgrading and downgrading cannot starve another 
   t.deepEqual(locks.news, ['carl concurrent write', 'bert concurrent write']);
 });
 
-test('L5, L7: a lock upgrade waits behind an earlier one, even if it conflicts with no holder', (t) => {
+test('L5, L7: a lock upgrade queues behind an earlier waiting upgrade, even if it conflicts with no holder', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl']) locks.acquire('a', who, 'concurrent read');
   locks.convert('a', 'bert', 'read');
@@ -133,7 +133,7 @@ test('L5, L7: a lock upgrade waits behind an earlier one, even if it conflicts w
   t.deepEqual(locks.news, ['carl read']);
 });
 
-test('L7: a holder can upgrade ahead of an earlier upgrade that is waiting for that holder', (t) => {
+test("L7: a holder's lock upgrade skips ahead of a waiting upgrade that this holder already blocks", (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl']) locks.acquire('a', who, 'concurrent read');
   t.is(locks.convert('a', 'anna', 'write'), 'queued');
@@ -143,7 +143,7 @@ test('L7: a holder can upgrade ahead of an earlier upgrade that is waiting for t
   t.deepEqual(locks.waiters('a'), ['bert concurrent write']);
 });
 
-test('L5, L7: a holder cannot upgrade ahead of an earlier upgrade that waits only for other holders', (t) => {
+test("L5, L7: a holder's lock upgrade queues behind a waiting upgrade that only other holders block", (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl', 'dora']) locks.acquire('a', who, 'concurrent read');
   locks.convert('a', 'dora', 'concurrent write');
@@ -233,7 +233,7 @@ test("L7: a placeholder lock (mode 'null') is upgraded immediately if no holder 
   t.deepEqual(locks.holders('a'), ['anna read 3', 'bert read 2']);
 });
 
-test("L7: an upgrade has priority over queued requests, except from a placeholder lock (mode 'null')", (t) => {
+test("L7: a lock upgrade goes ahead of queued requests, unless the lock is only a placeholder (mode 'null')", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent read');
   locks.acquire('a', 'bert', 'read');
@@ -292,7 +292,7 @@ test('L5, L7: undoing a granted lock upgrade restores the previous mode and fenc
   t.is(locks.table.previousGrantOf(held), undefined);
 });
 
-test('L5, L7: reverting an upgrade has no effect after a later downgrade', (t) => {
+test('L5, L7: undoing a lock upgrade has no effect if the lock has been downgraded since', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent write');
   locks.convert('a', 'anna', 'write');
@@ -303,7 +303,7 @@ test('L5, L7: reverting an upgrade has no effect after a later downgrade', (t) =
   t.is(locks.table.requests.sequence(locks.grantOf('a', 'anna')), 2);
 });
 
-test('L5, L7: reverting after two upgrades undoes only the last one', (t) => {
+test('L5, L7: after two lock upgrades in a row, an undo restores the mode from before the second', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent read');
   locks.convert('a', 'anna', 'read');
@@ -312,7 +312,7 @@ test('L5, L7: reverting after two upgrades undoes only the last one', (t) => {
   t.deepEqual(locks.holders('a'), ['anna read 2']);
 });
 
-test('L5, L7: after an upgrade and a downgrade, another upgrade can be reverted', (t) => {
+test('L5, L7: undoing a lock upgrade that followed a downgrade restores the downgraded mode', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.convert('a', 'anna', 'write');
@@ -354,7 +354,7 @@ test('L9: checking a fencing token does not scan all holders of the lock', (t) =
   t.true(looks < 10, `${looks}`);
 });
 
-test("L7: the list of a lock's holders has the writers first, then the others", (t) => {
+test("L7: the list of a lock's holders has the writers before all other holders", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent read');
   locks.acquire('a', 'bert', 'concurrent write');
@@ -427,7 +427,7 @@ test('L7: a lock is removed from the table after its 100 readers have released i
   t.is(locks.acquire('a', 'bert', 'write'), 'granted');
 });
 
-test('L13: a lock whose holder died stays unavailable for a safety delay (the lock-delay)', (t) => {
+test('L13: a lock whose holder died is granted to no other client until a safety delay has passed', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna');
   const { table } = locks;
@@ -448,7 +448,7 @@ test('L13: a lock whose holder died stays unavailable for a safety delay (the lo
   t.is(requests.abandonedCount, 0);
 });
 
-test('L13: the safety delay after a reader dies blocks writers but not readers', (t) => {
+test('L13: after the holder of a read lock dies, a safety delay blocks writers but not readers', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.abandon('a', 'anna', 5000);
@@ -460,7 +460,7 @@ test('L13: the safety delay after a reader dies blocks writers but not readers',
   t.deepEqual(locks.news, ['carl write']);
 });
 
-test('L13: a writer waits until the safety delay of every dead reader has ended', (t) => {
+test('L13: if several holders of a read lock die, a writer waits out the safety delay of each', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   for (const who of ['bert', 'carl', 'dora']) locks.acquire('a', who, 'read');
@@ -488,7 +488,7 @@ test('L13: a writer waits until the safety delay of every dead reader has ended'
   t.deepEqual(locks.news, ['anna write']);
 });
 
-test('L13: a live reader keeps its lock when the safety delay of a dead reader ends', (t) => {
+test('L13: a live reader keeps its lock when the lock of a dead reader is released after its safety delay', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   for (const who of ['bert', 'carl']) locks.acquire('a', who, 'read');

@@ -33,7 +33,7 @@ test("L2: a waiter's fencing token is the number of the log entry that handed th
   t.is(locks.table.requests.tokenEpoch(held), 9);
 });
 
-test('L2: the lock table stores epochs above 2³¹ without overflow', (t) => {
+test('L2: the lock table stores a fencing token whose epoch is above 2³¹ without overflow', (t) => {
   const { table } = new NamedLocks();
   const key = Buffer.from('a');
   const request = table.requests.take(ANNA, -5, LockMode.exclusive, 2 ** 32 - 1);
@@ -134,7 +134,7 @@ test('L6: the held locks and the waits of a session are listed oldest first', (t
   t.is(table.firstWait(CARL), NONE);
 });
 
-test('L6: findHolder() tells apart two read locks with the same session and fencing token', (t) => {
+test('L6: findHolder() uses the sequence number to tell apart read locks with the same session and token', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'bert');
   locks.acquire('a', 'anna', 'read');
@@ -152,7 +152,7 @@ test('L6: findHolder() tells apart two read locks with the same session and fenc
   t.is(holding(BERT, 4, 2), NONE);
 });
 
-test('cancelling or freeing a request that is already freed throws an AssertionError', (t) => {
+test('cancelling or freeing a lock request that was already freed throws an AssertionError', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna');
   locks.acquire('a', 'bert');
@@ -197,7 +197,7 @@ test('iterating over the lock table yields every held lock with its key', (t) =>
   t.true(table.bytes > 0);
 });
 
-test('L12: scanCost() estimates a scan of all locks of a session if two share a sequence number', (t) => {
+test('L12: scanCost() counts all 4,096 locks of a session if two have the same request sequence number', (t) => {
   const { table } = new NamedLocks();
   const key = Buffer.from('l');
   for (let held = 0; held < 4096; held += 1) {

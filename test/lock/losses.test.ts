@@ -44,7 +44,7 @@ test('the history retains only the 64 most recently lost locks', (t) => {
   t.is(losses.of(Buffer.from('k')).length, LOSSES_MAX);
 });
 
-test('the history truncates long keys, names and labels without splitting a character', (t) => {
+test('the history of lost locks truncates long keys, names and labels without splitting a character', (t) => {
   const losses = new Losses();
   const long = `${'x'.repeat(LOSS_TEXT_MAX - 1)}😀`;
   const key = 'k'.repeat(1000);

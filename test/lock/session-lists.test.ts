@@ -27,7 +27,7 @@ class Counted {
   }
 }
 
-test('L12: a lookup in a session with 20,000 requests does not scan the other requests', (t) => {
+test("L12: finding one of a session's 20,000 lock requests does not scan the others", (t) => {
   const counted = new Counted();
   const { chains } = counted;
   for (let request = 0; request < MANY; request += 1) counted.append(3, request, request + 7);

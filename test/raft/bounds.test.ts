@@ -32,7 +32,7 @@ test('an append message is limited in size but always carries at least one entry
   t.deepEqual(sizes, [1, 1, 1, 1]);
 });
 
-test('proposals made before the leader next sends messages are batched into one append message', (t) => {
+test('several proposals made in a row are sent to a follower in one append message', (t) => {
   const node = new Single();
   node.elect();
   node.acknowledge(2);
@@ -66,7 +66,7 @@ test('the leader rejects a proposal if the entry, the uncommitted entries or the
   t.is(node.propose('x'.repeat(100)), '8/1');
 });
 
-test('the queue of messages that wait for a disk write is bounded', (t) => {
+test('a node queues at most `outboxMax` outgoing messages and drops the rest', (t) => {
   const node = new Single({ term: 1, settings: { outboxMax: 5 } });
   for (let round = 0; round < 20; round += 1) node.raft.step(heartbeat(2, 1, 0, round), 0);
   t.is(node.turn().length, 5);

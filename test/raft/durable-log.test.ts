@@ -143,7 +143,7 @@ test('a last record with unwritten (zeroed) sectors is treated as a torn write',
   }
 });
 
-test('a flipped bit in any record, even the last, fails the open with the file name and offset', (t) => {
+test('opening a log with a flipped bit in any record, even the last, fails with the file name and offset', (t) => {
   const file = 'log-00000001';
   const { length } = written().files.get(file) as Uint8Array;
   for (let at = 0; at < length; at += at < 150 || at > length - 60 ? 1 : 37) {
@@ -232,7 +232,7 @@ test('a log segment with the wrong cluster, node, segment number or format is re
   }
 });
 
-test('after a crash during bootstrap, the directory either has a usable log or belongs to no cluster', (t) => {
+test('a crash during bootstrap leaves the state directory either with a usable log or still uninitialized', (t) => {
   const random = new Prng(1);
   const seen = new Set<string>();
   for (let round = 0; round < 100; round += 1) {
@@ -268,7 +268,7 @@ test('a disk error is reported to the caller, and later writes fail with the sam
   t.is(open(disk).hardState.term, 0);
 });
 
-test('a crash at any point of a segment switch leaves either the old state or the new one', (t) => {
+test('a crash while switching to a new log segment leaves either the old state or the new one', (t) => {
   const random = new Prng(2);
   const seen = new Set<number>();
   for (let round = 0; round < 200; round += 1) {

@@ -18,7 +18,7 @@ test('seniorityRank() counts the voters that joined before a node, excluding the
   }
 });
 
-test('the election timeout is 600 ms, plus 100 ms per longer-serving voter, plus up to 50 ms of jitter', (t) => {
+test("a node's election timeout is 600 ms, plus 100 ms per voter that joined before it, plus 0 to 50 ms of jitter", (t) => {
   const random = new Prng(1);
   for (const rank of [0, 1, 5]) {
     const drawn = Array.from({ length: 2000 }, () => electionTimeoutMs(defaultRaftSettings, rank, random));
@@ -45,7 +45,7 @@ test('the election timer restarts on contact with the leader and after a process
   t.false(clock.isSticky);
 });
 
-test('the election clock ignores time that goes backwards', (t) => {
+test('the election timer ignores a clock reading that is earlier than the previous one', (t) => {
   const clock = new ElectionClock(defaultRaftSettings, noDice, 1000);
   clock.observe(100);
   t.is(clock.nowMs, 1000);

@@ -313,7 +313,7 @@ test('paper 5.4.2: entries of previous terms are not committed by counting repli
   }
 });
 
-test('paper 5.6, 9.3: the oldest follower starts an election first, and the next oldest 100 ms later', (t) => {
+test('paper 5.6, 9.3: the longest-serving follower starts an election first, and the next one 100 ms later', (t) => {
   // Node 1 is the oldest, node 3 is the youngest, and node 2 is the leader.
   const first = new Single({ term: 1 });
   const second = new Single({ id: 3, term: 1 });
@@ -340,7 +340,7 @@ test('paper 7: a follower installs a snapshot that extends beyond its log, and d
   t.like(node.readies.at(-1), { snapshot, isInstalled: true, entries: [] });
 });
 
-test('paper 7: a snapshot that the log already covers only advances the commit index', (t) => {
+test('paper 7: a follower whose log already covers a received snapshot only advances its commit index', (t) => {
   const node = new Single({ terms: [1, 1, 1] });
   const snapshot = { index: 2, term: 1, configuration: five, data: Uint8Array.of(7) };
   t.deepEqual(node.step({ ...between(2, 1), type: 'snapshot', snapshot }).map(show), [

@@ -57,7 +57,7 @@ test('R22: a client session that is removed and registered again keeps none of i
   t.false(attachments.renewals.isEnding(present));
 });
 
-test('R22: two client sessions registered at the same log offset of different epochs are distinct', (t) => {
+test('R22: client sessions registered under the same log entry number in different epochs are distinct', (t) => {
   const attachments = new Attachments();
   const older = add(attachments, 'ab', 9, 2);
   const newer = add(attachments, 'cd', 10, 2);
@@ -68,7 +68,7 @@ test('R22: two client sessions registered at the same log offset of different ep
   t.is(attachments.find(10, 2), newer);
 });
 
-test('L6: hasSessionPrefix matches a session ID by a lowercase hex prefix of complete bytes', (t) => {
+test('L6: hasSessionPrefix() matches a session ID only by a lowercase hex prefix of even length', (t) => {
   const attachments = new Attachments();
   const slot = add(attachments, 'a\x9f', 9, 2);
   for (const digits of ['', '61', '61c29f00', `61c29f${'0'.repeat(26)}`])

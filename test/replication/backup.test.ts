@@ -113,7 +113,7 @@ test('R15: a backup truncates entire epochs that the primary does not have', (t)
   );
 });
 
-test("R15: on a log mismatch, a backup reports its last entry that could match the new primary's log", (t) => {
+test('R15: on a log mismatch, a backup reports the last entry that it may have in common with the primary', (t) => {
   for (const [sent, epoch, operation] of [
     [barrier(7, 5, 3), 5, 2],
     [barrier(7, 6, 2), 5, 2],
@@ -130,7 +130,7 @@ test("R15: on a log mismatch, a backup reports its last entry that could match t
   }
 });
 
-test('R15: a backup reports the first missing entry when it rejects several entries in a row', (t) => {
+test('R15: a backup that rejects several entries in a row keeps reporting the same position to resume from', (t) => {
   const backup = new Backup(fill(fill(new Replica(), 3, 4), 5, 2));
   for (const sent of [barrier(7, 4, 9), plain(7, 2), barrier(8, 7, 2), plain(8, 2)]) {
     t.is(accept(backup, { ...sent, configuration: 9 }), mismatch);
@@ -209,7 +209,7 @@ test("a backup's commit index never decreases or passes the end of its log", (t)
   t.is(backup.replica.commit, 3);
 });
 
-test('R5: a backup ignores a commit index whose epoch differs from that of its last entry', (t) => {
+test('R5: a backup ignores a commit notification from an epoch other than that of its last log entry', (t) => {
   const backup = backupAt(3);
   t.false(backup.committed(4, 3));
   t.false(backup.committed(6, 3));
@@ -277,7 +277,7 @@ function backupWithFastReading(): Backup {
   return backup;
 }
 
-test('R23: a backup adopts the clock of a new primary, even if that moves its time backwards', (t) => {
+test("R23: a backup adopts the clock of a new primary, even if the backup's time then goes backwards", (t) => {
   const backup = backupWithFastReading();
   accept(backup, { ...barrier(6, 5, 3), nowMs: 400 });
   t.is(backup.replica.logTimeAt(450), 1050);
@@ -298,7 +298,7 @@ test("R23: a delayed entry from the same primary does not move a backup's clock 
   t.is(backup.replica.logTimeAt(450), 60_350);
 });
 
-test("R23: a replica's estimate of the primary's clock does not fall behind when a timestamp arrives late", (t) => {
+test("R23: a timestamp that arrives seconds late does not reset a replica's estimate of the primary's clock", (t) => {
   const { replica } = backupWithFastReading();
   replica.observeTime(62_000, 10_100);
   t.is(replica.logTimeAt(10_100), 69_500, 'the 2,000 ms between the readings count as 2,500 ms, for clock drift');

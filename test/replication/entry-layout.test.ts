@@ -45,12 +45,12 @@ test('the log entry of a write request contains the request without its timeout 
   t.is(Buffer.from(log.data.subarray(start + WRITE_KEY, keyEndOf(log.data, start))).toString(), 'key');
 });
 
-test('log entries and replication messages use the same header size and status codes', (t) => {
+test('the replication log and the wire protocol agree on the entry header size and the ack status codes', (t) => {
   t.is(RECORD_BODY - RECORD_KIND, ENTRY_HEAD_BYTES);
   t.deepEqual({ ...AckStatus }, { ...AcceptStatus });
 });
 
-test('a stored request result has the same status code as the original result', (t) => {
+test('the status codes of results stored for retries equal those of freshly applied requests', (t) => {
   const { none: _, pending: __, ...kept } = RecordStatus;
   t.like(ApplyStatus, kept);
 });

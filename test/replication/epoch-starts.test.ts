@@ -86,7 +86,7 @@ test('R15: lastNotAbove() returns the last log entry at or below a given revisio
   fc.assert(walked);
 });
 
-test('R15: searching backwards through two divergent logs ends at a prefix that they share', (t) => {
+test('R15: backtracking through two divergent logs ends at a position up to which they are identical', (t) => {
   // The logs share a prefix and then continue in different epochs, because each epoch has only one primary.
   const common = fc.property(epochs, epochs, fc.nat(20), (first, rest, cut) => {
     const one = build(first);

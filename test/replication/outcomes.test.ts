@@ -30,7 +30,7 @@ function isKept(outcomes: Outcomes, sequence: number): boolean {
   );
 }
 
-test('R22: a result is found for a recorded request, but not for an unknown one', (t) => {
+test('R22: the result cache for retries has a result for a recorded request and none for other requests', (t) => {
   const outcomes = newOutcomes();
   record(outcomes, 3, 0);
   t.true(isKept(outcomes, 3));
@@ -56,7 +56,7 @@ test('R22: a request counts as pending from when it is logged until its result i
   t.is(outcomes.status(SLOT, 5), granted);
 });
 
-test('R22: acknowledging replies up to a sequence number keeps the results of later requests', (t) => {
+test('R22: when a client acknowledges replies up to a sequence number, later results stay stored', (t) => {
   const outcomes = newOutcomes();
   for (let sequence = 0; sequence < 6; sequence += 1) record(outcomes, sequence, 0);
   outcomes.advance(SLOT, 4);
@@ -121,7 +121,7 @@ for (const [name, start] of [
   ['2³¹', 2 ** 31 - 5],
   ['2³²', 2 ** 32 - 5],
 ] as const) {
-  test(`R22: request outcomes stay correct when sequence numbers wrap around at ${name}`, (t) => {
+  test(`R22: stored request results stay correct when sequence numbers wrap around at ${name}`, (t) => {
     const outcomes = newOutcomes(start);
     t.is(outcomes.lowestUnanswered(SLOT), start | 0);
     for (let step = 0; step < 40; step += 1) {

@@ -210,7 +210,7 @@ test('R15: after a log mismatch, the primary resends from the position that the 
   t.true(primary.onAcknowledged(one, 5, 6));
 });
 
-test('R15: after a log mismatch, the primary goes back to the last entry that the follower could share', (t) => {
+test('R15: after a log mismatch, the primary goes back to the last entry that both logs may have in common', (t) => {
   const replica = fill(fill(new Replica(), 2, 3), 3, 4);
   const { primary, followers } = opened(1, replica);
   const [one] = followers as [Follower];

@@ -175,7 +175,7 @@ test('append copies the entry, so later changes to the source buffer do not affe
   t.deepEqual(entryAt(log, 0).body, bytesOf('before'));
 });
 
-test('the log releases the object attached to an entry when the entry is dropped or truncated', (t) => {
+test("the log drops its reference to an entry's owner object when the entry is removed from either end", (t) => {
   const log = new ReplicationLog();
   const nothing = new Uint8Array(0);
   for (let count = 1; count <= 3; count += 1) {
