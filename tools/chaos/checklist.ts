@@ -36,7 +36,7 @@ export class Checklist<Name extends string> {
     if (this.#failures.length < FAILURES_MAX) this.#failures.push(problem);
   }
 
-  /** Counts something that the report shows but that is not a check. */
+  /** Increments a named statistic. The report shows it, but it cannot fail the run. */
   count(name: string): void {
     this.#counted.set(name, (this.#counted.get(name) ?? 0) + 1);
   }

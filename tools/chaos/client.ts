@@ -41,8 +41,10 @@ export async function connectFrom(
   name: string,
   { leaseMs = LEASE_MS, timeoutMs = DEADLINE_MS, caFile = process.env.KEYVAL_TLS_CA, login }: Choices = {},
 ): Promise<Client> {
-  const renewal = 'main' as const; // The renewal thread would connect from another address and bypass the faults.
-  // The tool's own client observes the cluster, so it always connects directly.
+  // Renew leases on the main thread. A separate renewal thread would connect from another address and bypass the
+  // faults.
+  const renewal = 'main' as const;
+  // The chaos tool's own client monitors the cluster, so it always bypasses the load balancer.
   const balancer = host === TOOL_HOST ? undefined : balancerOfRun();
   const options = {
     directRouting: balancer === undefined,

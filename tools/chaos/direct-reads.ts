@@ -12,7 +12,7 @@ import { bytes16, frame, hello, u8, u32 } from '../../test/helpers/bodies.ts';
 import { codeIn, describeReply, type ReceivedFrame, Wire } from '../hostile/wire.ts';
 import { type RunningLoops, startLoops } from '../load.ts';
 
-/** The byte offset of the value in the reply to a get, and the first byte of a reply that contains a value. */
+/** In the reply to a get, the value starts at byte `VALUE_AT`. The first byte is `HAS_VALUE` if there is a value. */
 const VALUE_AT = 15;
 const HAS_VALUE = 1;
 const TIME_LEFT_MS = 10_000;

@@ -24,11 +24,14 @@ export interface Fault {
   readonly aim: Aim;
   /** The duration of the fault. After a kill, the node stays down for this long. */
   readonly lastsMs: number;
-  /** If true, a killed node restarts without its state directory, and a lost machine's first replacement dies too. */
+  /**
+   * For a kill: whether the node restarts without its state directory. For the permanent loss of a machine: whether the
+   * first replacement node is lost too.
+   */
   readonly forgets: boolean;
   /**
-   * If true, a network partition drops bytes instead of delaying them, and a permanently lost machine is removed from
-   * the cluster immediately.
+   * For a network partition: whether bytes are dropped instead of delayed. For the permanent loss of a machine: whether
+   * its node is removed from the cluster immediately.
    */
   readonly loses: boolean;
   /** Whether a one-way partition blocks the traffic to the node instead of the traffic from it. */

@@ -17,7 +17,10 @@ import { times } from './faults.ts';
 import { retryUntil } from './retry.ts';
 import type { Watch } from './watch.ts';
 
-/** The mix has no deletes, because a delete with an unknown outcome is the most expensive case for the checker. */
+/**
+ * The percentage of each operation in the workload. There are no deletes, because a delete with an unknown outcome is
+ * the most expensive case for the linearizability checker.
+ */
 const MIX = 'get=45,put=25,cas=10,incr=10,lock=5,trylock=5';
 const VALUE_BYTES = 32;
 const NS_PER_SECOND = 1e9;
@@ -32,7 +35,7 @@ export interface GenerationOptions {
   readonly index: number;
   readonly clients: readonly Client[];
   readonly loopsPerClient: number;
-  /** The numbers from which the names of this workload period's keys are built. */
+  /** The indexes of the keys that this period of the workload uses. Each key's name is derived from its index. */
   readonly keys: readonly number[];
   /** The number of operations per second. */
   readonly rate: number;

@@ -39,11 +39,11 @@ export interface Incident {
 
 const NS_PER_MS = 1e6;
 const NO_GAP = { partition: 0, ns: 0, endNs: 0 } as const;
-/** The new primary must reply within this time. */
+/** After a primary is killed, each of its partitions must serve requests again within this time. */
 const FAILOVER_MS_MAX = 15_000;
 /** The time limit for all replicas to be in sync again after a fault, and for each step of replacing a node. */
 const RECOVERY_MS_MAX = 45_000;
-/** The settings of the faults `delay` and `clog`, which is a bandwidth limit. */
+/** The settings of two network faults: `delay` adds latency, and `clog` limits the bandwidth. */
 const DELAY = { delayMs: 40, jitterMs: 80 } as const;
 const CLOG = { bytesPerSecond: 30_000 } as const;
 
@@ -91,7 +91,7 @@ export class Injector {
     const up = this.#scene.cluster.up;
     const commander = up.find(({ address }) => address === now.commander);
     if (aim === 'commander' && commander !== undefined) return commander;
-    // The commander (the Raft leader) is not chosen here, because separate faults target it.
+    // A fault aimed at a primary avoids the commander (the Raft leader), because other faults target that node.
     const leading = up.filter((node) => node !== commander && partitionsOf(now, node.address).length > 0);
     const among = aim === 'primary' && leading.length > 0 ? leading : up;
     return among[this.#random.below(among.length)] as ClusterNode;

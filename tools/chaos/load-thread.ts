@@ -27,7 +27,7 @@ export interface LoadTask {
   readonly firstKey?: number | undefined;
   readonly rate: number;
   readonly seed: number;
-  /** The total number of loops, which limits the operations in flight. */
+  /** The number of concurrent request loops across all clients, which limits the operations in flight. */
   readonly loops: number;
   /** The base name of the history files, to which -1, -2 and so on are appended. */
   readonly history: string;
@@ -38,7 +38,7 @@ export interface LoadTask {
   readonly login?: Login | undefined;
 }
 
-/** What the workload has recorded since `begin`. */
+/** What the workload has recorded since it was last started with `begin()`. */
 export interface Recorded {
   readonly histories: readonly string[];
   /** The number of keys that could not be read at the end. */

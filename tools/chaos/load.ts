@@ -52,7 +52,7 @@ export class Load implements AsyncDisposable {
     return this.#thread.calls.rest();
   }
 
-  /** Like `rest`, but also closes the clients and returns the totals of the run. */
+  /** Stops the workload, reads all keys, closes the clients, and returns the totals of the run. */
   async end(): Promise<LoadEnd> {
     const seconds = (performance.now() - this.#begunMs) / 1000;
     const { totals } = this.sightings;

@@ -107,8 +107,8 @@ export const chaosTool: Tool<ChaosOptions> = {
 };
 
 /**
- * Returns the scenarios that the arguments name, or else those of `--scenario`.
- * @throws KeyvalError KV_USAGE if a name is unknown, or if the service scenario is combined with an option that it lacks.
+ * Returns the scenarios named by the positional arguments, or by `--scenario` if there are none.
+ * @throws KeyvalError KV_USAGE if a name is unknown, or if the service scenario is given an unsupported option.
  */
 export function selectScenarios(options: ChaosOptions, operands: readonly string[]): readonly ScenarioName[] {
   const named = operands.map((operand) => {

@@ -3,8 +3,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 
 /**
- * Resolves when the process has stopped, with a promise that resolves when it runs again. A separate shell sends both
- * signals, so the process resumes even if this one dies.
+ * Pauses process `pid` for `ms`. Resolves once it is paused; the result's `awake` promise resolves when it resumes. A
+ * separate shell sends SIGSTOP and SIGCONT, so the process resumes even if the caller dies.
  */
 export async function pauseProcess(pid: number, ms: number): Promise<{ readonly awake: Promise<void> }> {
   const script = 'kill -STOP "$1" && echo stopped; sleep "$2"; kill -CONT "$1"';

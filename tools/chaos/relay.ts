@@ -146,11 +146,11 @@ export class RelayNetwork {
   }
 }
 
-/** Returns the bytes to forward in place of a chunk. */
+/** Transforms a chunk that the proxy has received into the bytes that it forwards. */
 type Change = (chunk: Buffer) => Buffer;
 const same: Change = (chunk) => chunk;
 
-/** Joins a caller's connection to the relay's connection to the node. */
+/** One proxied connection: pipes data between the caller's socket and the proxy's socket to the node. */
 class RelayedConnection {
   readonly there: Lane;
   readonly #sockets: readonly [Socket, Socket];
@@ -176,7 +176,7 @@ class RelayedConnection {
     node.on('close', () => this.#closed(1));
   }
 
-  /** Passes a close on to the other side, after the queued bytes. A network cut delays the close too. */
+  /** When one socket closes, closes the other after forwarding the queued bytes. A network cut delays the close too. */
   #closed(side: 0 | 1): void {
     this.#directions[side].finish('reset');
     if (this.#sockets.every(({ destroyed }) => destroyed)) this.#forget();

@@ -44,7 +44,10 @@ export function requestsOf({ totals }: LoadEnd): number {
   return totals.succeeded + totals.refused + totals.unknown;
 }
 
-/** Returns a message for each fault that the cluster did not recover from, or one if no planned fault was injected. */
+/**
+ * Returns a message for each fault from which the cluster did not recover. Also reports a failure if faults were
+ * planned but none was injected.
+ */
 export function incidentFailures(planned: number, incidents: readonly Incident[]): string[] {
   const stuck = incidents.filter(({ blocker }) => blocker !== null);
   return [
@@ -54,7 +57,8 @@ export function incidentFailures(planned: number, incidents: readonly Incident[]
 }
 
 /**
- * Lists unreadable keys and violations. A lost write is a violation, because the history ends with a read of every key.
+ * Lists the keys that could not be read and the linearizability violations. A lost write shows up as a violation,
+ * because the history ends with a read of every key.
  */
 export function loadFailures({ unread }: Pick<Recorded, 'unread'>, judgements: readonly Judgement[]): string[] {
   return [

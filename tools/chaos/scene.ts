@@ -50,7 +50,10 @@ export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rat
   readonly tampers?: boolean;
   /** The base name of the history files. By default, they are written to `folder`. */
   readonly history?: string | null;
-  /** The path of the node program. For the next two fields, see `NodeSettings.ownArgs` and `LoadTask.firstKey`. */
+  /**
+   * `entry` is the path of the node program. `ownArgs` returns extra options for the node with a given state directory
+   * (see `NodeSettings`). `firstKey` is the index of the workload's first key (see `LoadTask`).
+   */
   readonly entry?: string;
   readonly ownArgs?: ((directory: string) => readonly string[]) | undefined;
   readonly firstKey?: number;

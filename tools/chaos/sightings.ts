@@ -37,7 +37,7 @@ export class Sightings {
     return new Sightings(new SharedArrayBuffer((HEAD + partitions * CELLS) * 8));
   }
 
-  // The workload thread calls the next two methods.
+  // Only the workload thread calls the next two methods, which record the outcome of a request.
 
   succeeded(partition: number, calledNs: number, nowNs: number): void {
     const cells = this.#cells;
@@ -58,7 +58,7 @@ export class Sightings {
     this.#cells[at] = (this.#cells[at] as number) + 1;
   }
 
-  // The main thread calls the remaining methods.
+  // Only the main thread calls the remaining methods, which start a measurement and read its results.
 
   mark(nowNs: number): void {
     const cells = this.#cells;

@@ -26,7 +26,10 @@ export interface Figures {
   readonly errors: readonly ErrorCount[];
 }
 
-/** These error codes count as successful replies: another client holds the lock, or the lease has expired. */
+/**
+ * These errors count as successful replies, because they are normal results of lock operations: another client holds
+ * the lock, or the lease has expired.
+ */
 const answers: readonly string[] = ['KV_LOCK_BUSY', 'KV_NOT_HELD'];
 
 /** Collects the statistics of all loops in a thread. */

@@ -12,7 +12,7 @@ import { usage } from '../options.ts';
 
 export interface Plan {
   readonly addresses: readonly Address[];
-  /** The first address on which another process listens. */
+  /** The first of the planned addresses that is already in use, or null if there is none. */
   readonly taken: Address | null;
 }
 

@@ -16,11 +16,13 @@ const STOP_GRACE_MS = 5000;
 const TAIL_LINES = 10;
 /** Matches the log lines that indicate a bug. */
 const BUG = /uncaught|KV_INTERNAL|"level":(?:60|"fatal")|Assertion|(?<!Experimental)Warning:/;
-/** A process's peak memory cannot be read after it exits, so `watchesMemory` polls it at this interval. */
+/**
+ * With the option `watchesMemory`, a process's peak memory is polled at this interval, as it is unreadable after exit.
+ */
 const PEAK_INTERVAL_MS = 100;
 const MIB = 1024 * 1024;
 
-/** The address of a node, or its two addresses if clients and peers reach it through a proxy. */
+/** A node's address. A node behind a proxy has two: the proxy's `address`, which others dial, and its own `listen`. */
 export type NodeAddress = string | { readonly address: string; readonly listen: string };
 
 export interface NodeSettings {
@@ -38,7 +40,10 @@ export interface NodeSettings {
   readonly hasState?: boolean;
   /** Whether the nodes run with `--new`, which skips the startup wait for old lock leases. The default is true. */
   readonly isNew?: boolean | undefined;
-  /** Whether to poll the peak memory, so that `complaints` also covers a process that crashes or grows while it stops. */
+  /**
+   * Whether to poll the peak memory periodically. The memory limit check in `complaints` then also covers a process
+   * that crashes, or that grows during its shutdown.
+   */
   readonly watchesMemory?: boolean;
 }
 
@@ -128,13 +133,13 @@ export class ClusterNode {
     ]).finally(() => timeout.abort());
   }
 
-  /** Waits until the latest process has ended, and describes how it did. */
+  /** Waits until the node's latest process has exited, and returns a message with its error, signal or exit code. */
   async untilExit(): Promise<string> {
     const { code, signal, failure } = await this.process.ended;
     return `node ${this.address} exited: ${failure?.message ?? signal ?? `code ${code}`}`;
   }
 
-  /** Sends a signal if the node is up. The result resolves only when the process has ended. */
+  /** Sends a signal if the node is running. The returned promise resolves only when the process has exited. */
   signal(signal: NodeJS.Signals): Promise<NodeEnd> {
     this.readPeak();
     this.process.child.kill(signal);

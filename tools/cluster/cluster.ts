@@ -28,7 +28,7 @@ export interface ClusterOptions extends NodeSettings {
 
 export class ProcessCluster implements AsyncDisposable {
   readonly folder: string;
-  /** The nodes, including those that are down, but not those that `lose` has removed. */
+  /** The cluster's nodes. This includes stopped nodes, but not those that were killed permanently with `lose()`. */
   nodes: readonly ClusterNode[];
   readonly #lost: ClusterNode[] = [];
   readonly #options: ClusterOptions;

@@ -17,7 +17,7 @@ export class TestStore implements AsyncDisposable {
   readonly #setup: StoreSetup;
   readonly #postgres: PostgresServer | null;
 
-  /** Starts PostgreSQL if the setup needs it. With `syncs`, its commits wait for the disk, as in production. */
+  /** Starts PostgreSQL if `setup` uses it. If `syncs` is true, commits wait for the disk, as in production. */
   static async prepare(setup: StoreSetup, { syncs = false }: { readonly syncs?: boolean } = {}): Promise<TestStore> {
     return new TestStore(setup, setup.store === 'postgres' ? await PostgresServer.create({ syncs }) : null);
   }

@@ -27,7 +27,7 @@ export interface AttackContext {
   readonly connections: number;
   /** The number of requests that an attack sends in a single socket write, if it floods the node in that way. */
   readonly requests: number;
-  /** The fraction of cases to try, for attacks with a long list of cases. */
+  /** The fraction of its test cases that an attack runs, if it has a long list of them. */
   readonly share: number;
   /** The port for an attack that starts its own cluster. */
   readonly port: number;
@@ -143,7 +143,10 @@ export function randomBytes(random: Prng, count: number): Buffer {
   return Buffer.from(Array.from({ length: count }, () => random.below(256)));
 }
 
-/** Registers a session with the partition of `key`, and returns the registration's ID. Throws if that fails. */
+/**
+ * Registers a client session with the partition that owns `key`, and returns the ID that the node assigns to the
+ * registration. Throws if that fails.
+ */
 export async function attachTo(
   wire: Wire,
   { partitions }: RoutingTable,

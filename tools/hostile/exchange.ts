@@ -9,7 +9,10 @@ import { codeIn, describeReply, Wire } from './wire.ts';
 
 export interface Exchange {
   readonly what: string;
-  /** Where to connect: to the cluster without or with a login, or without a login to the node that has a secret. */
+  /**
+   * How to connect. `stranger`: to the cluster, without logging in. `client`: to the cluster, logged in.
+   * `stranger to the secret`: to the standalone node that requires a secret, without logging in.
+   */
   readonly as?: 'stranger' | 'client' | 'stranger to the secret';
   readonly bytes?: Uint8Array;
   /** If true, the bytes are sent at one per second. */

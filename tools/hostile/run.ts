@@ -182,7 +182,7 @@ class AttackRunner implements AsyncDisposable {
     const peakBytes = this.#growth('peakBytes');
     const recorded = await load.rest();
     const growthBytes = await this.#settledGrowth(findings.notes);
-    // Measure from the current memory use from now on, so that this attack's growth does not fail later attacks.
+    // Reset the memory baseline after excessive growth, so that later attacks do not fail because of this one.
     if (growthBytes > GROWTH_BYTES) this.#baseBytes = this.#ownBytes('residentBytes');
     const { cluster, lone } = this.#targets;
     const crashes = this.#nodes.filter(({ isUp }) => !isUp).length;

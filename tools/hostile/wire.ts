@@ -20,7 +20,10 @@ export interface ReceivedFrame {
 const UNREAD_MAX = 1000;
 const CONNECT_TIMEOUT_MS = 10_000;
 const ANSWER_MS = 10_000;
-/** The common prefix of the attackers' session IDs, which lets any attacking connection use any of their sessions. */
+/**
+ * The prefix of all session IDs in the attacks. A connection may use only sessions with the prefix that it declared at
+ * login, so sharing one prefix lets any attacking connection use any of these sessions.
+ */
 export const OWNER: Buffer = Buffer.from('attacker');
 
 /** Returns the body of a HELO frame, by default that of a client with the current protocol version. */

@@ -24,7 +24,7 @@ const AGAIN_MS = 200;
 
 const SECRET = 'the secret of this cluster';
 
-/** The ways to replace running nodes of the release with current ones. */
+/** The procedures for upgrading a running cluster from the released version to the current one, by name. */
 const ways = {
   'kill -9 of all': async (cluster: ProcessCluster): Promise<void> => {
     await cluster.kill();
@@ -94,8 +94,8 @@ async function changesBy(way: Way, cluster: ProcessCluster): Promise<string[]> {
 }
 
 /**
- * Reads the cluster's identity. With `moves`, it first transfers a primary, so that the cluster map differs from its
- * initial state.
+ * Reads the cluster properties that must survive a restart. If `moves` is true, it first moves one partition's primary
+ * to another node, so that the cluster map differs from its initial state.
  */
 async function identityOf(endpoints: readonly string[], moves: boolean): Promise<Identity> {
   const options = { connectTimeoutMs: RECOVERY_MS_MAX, leaseMs: LEASE_MS, secret: SECRET };

@@ -7,8 +7,9 @@ const KEYS = 20;
 const TTL_MS = 3_600_000;
 
 /**
- * Sends `expire` and `incr` with a TTL, which old nodes lack, to keys on all nodes. Lists each result that differs from
- * `expected`, which is `done` or an error code. Also checks cached reads, which must work in every version.
+ * Sends two operations that old nodes do not support, `expire` and `incr` with a TTL, to keys on all nodes. Lists each
+ * result that differs from `expected`, which is `done` or an error code. Also checks cached reads, which must work in
+ * every version.
  */
 export async function unexpectedReplies(client: Client, expected: string): Promise<string[]> {
   const keys = Array.from({ length: KEYS }, (_, index) => `new:${index}`);

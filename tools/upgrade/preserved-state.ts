@@ -12,7 +12,7 @@ const LONG_MS = 3_600_000;
 const SHORT_MS = 4000;
 const TIMEOUT_MS = 20_000;
 
-/** A lock that an old client holds while a new client waits for it, or the other way round. */
+/** A lock that is held by a client of one version (released or current) while a client of the other waits for it. */
 interface HeldLock {
   readonly holder: Version['name'];
   readonly lock: Lock;
@@ -96,7 +96,8 @@ async function hold({ name }: Version, clients: readonly [Client, Client], index
     granted = true;
     return other;
   });
-  next.catch(() => undefined); // `checkLock` reports a failure.
+  // Avoid an unhandled rejection. If this lock request fails, `checkLock` reports it later.
+  next.catch(() => undefined);
   return { holder: name, lock, next, isGranted: () => granted };
 }
 

@@ -18,7 +18,7 @@ const RUN_MS_MAX = 120_000;
 const PROGRAM: readonly string[] = ['tools', 'upgrade', 'program.ts'];
 const TAIL_LINES = 6;
 
-/** These commands run in order, and later ones depend on earlier ones. */
+/** The CLI commands whose results are compared between versions. Later commands depend on earlier ones. */
 const COMMANDS: readonly string[] = [
   'put seat-7 anna --if-absent --ttl 10m',
   'put seat-7 anna --if-absent',

@@ -45,7 +45,7 @@ export interface RollingOptions {
   readonly rate: number;
   /** Whether to also attempt a rollback after the upgrade is complete, which must be rejected. */
   readonly triesTooLate: boolean;
-  /** By default the nodes have no store. */
+  /** The durable store that the nodes use. By default, they have none. */
   readonly store?: StoreSetup | undefined;
   readonly seed: number;
   readonly say: Say;
@@ -143,7 +143,8 @@ async function releasedLoad({ root }: Version, task: Parameters<typeof Load.star
     begin: () => load.begin(),
     end: async () => {
       const { losses, ...end } = await load.end();
-      // The first release's workload reports unreadable keys only per entry of `losses`, so add them up here.
+      // The first release has no `unread` total. It counts unreadable keys per workload period in `losses`, so sum
+      // those.
       const unread = end.unread ?? losses.reduce((sum: number, loss: { unread: number }) => sum + loss.unread, 0);
       return { ...end, unread };
     },

@@ -38,7 +38,10 @@ export async function writeSamples(client: Client<Uint8Array>): Promise<Samples>
   return samples;
 }
 
-/** Describes each key that differs from its sample. Revisions survive a restart, but rise in a restore from backup. */
+/**
+ * Returns a message for each key in the cluster that differs from the sample that was written. A key's revision must be
+ * unchanged after a restart, but is higher after a restore from a backup.
+ */
 export async function changedSamples(
   client: Client<Uint8Array>,
   samples: Samples,

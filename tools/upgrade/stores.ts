@@ -23,14 +23,17 @@ const TIMEOUT_MS = 60_000;
 
 export interface StoresOptions {
   readonly folder: string;
-  /** This port and the next are used. */
+  /** The test listens on `port` and `port + 1`. */
   readonly port: number;
   /** The store under test. Write-through nodes are killed and write-behind nodes get SIGTERM. No write may be lost. */
   readonly store: StoreSetup;
   readonly say: Say;
 }
 
-/** @throws Error if a node does not start or a command fails */
+/**
+ * Writes keys and backups with the released version, and checks that the current version can read them.
+ * @throws Error if a node does not start or a command fails
+ */
 export async function openStores(released: Version, options: StoresOptions): Promise<Check[]> {
   const { folder, port, store, say } = options;
   const name = `${store.store}, ${store.mode}`;

@@ -1,4 +1,7 @@
-/** The checks of the bank scenario. They do no I/O: the workload passes in what it has observed. */
+/**
+ * Checks the invariants of the bank scenario, in which clients transfer money between accounts during faults. The
+ * checks do no I/O: the workload passes in what it has observed.
+ */
 import type { WatchEvent, WatchUpdate } from '../../../src/client/watch/updates.ts';
 import { Checklist } from '../checklist.ts';
 import { accountsOf, BANKS, banksUnder, isCounter, isEphemeral, TOTAL } from './keys.ts';
@@ -55,12 +58,17 @@ export class Audit extends Checklist<CheckName> {
   }
 }
 
-/** Checks that a loop's transfers apply exactly once, by tracking the possible values of its transfer counter. */
+/**
+ * Checks that each transfer of one client loop is applied exactly once. Every transfer increments a counter key, and
+ * this class tracks the range of values that the counter may have.
+ */
 export class CounterAudit {
   readonly key: string;
   readonly #audit: Audit;
   #least = 0;
-  /** The highest value that the counter may have: `#least` plus the number of transfers with an unknown outcome. */
+  /**
+   * The highest value that the counter may have: its lowest possible value plus the transfers with an unknown outcome.
+   */
   #most = 0;
 
   constructor(audit: Audit, key: string) {
@@ -127,7 +135,10 @@ export class WatchAudit {
     else this.keys.delete(key);
   }
 
-  /** Describes what is wrong with a watch event, or returns null. A counter that skips a value reveals a lost event. */
+  /**
+   * Describes what is wrong with a watch event, or returns null. A key's revision must increase, and a transfer counter
+   * must increase by exactly 1, or else the watch has lost an event.
+   */
   #findProblem({ key, value, revision }: WatchEvent<string>): string | null {
     const previousRevision = this.#revisions.get(key);
     if (previousRevision === undefined) return null;

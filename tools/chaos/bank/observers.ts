@@ -9,10 +9,15 @@ const REGISTRATION_LEASE_MS = 2000;
 const SETTLE_MS_MAX = 60_000;
 const SETTLE_CHECK_MS = 200;
 
-/** Compares one observer with the cluster's keys, and returns the problem or null. */
+/**
+ * Compares a watch, a mirror or an ephemeral key with the keys read from the cluster. Returns the mismatch, or null.
+ */
 type Comparison = (actual: Keys) => string | null;
 
-/** Runs the mirrors, watches and ephemeral keys of the scenario. Each one stops when its client is closed. */
+/**
+ * Runs the bank scenario's watches, mirrors (local copies of a prefix) and ephemeral keys. Each one stops when its
+ * client is closed.
+ */
 export class Observers {
   readonly #audit: Audit;
   readonly #copies: Comparison[] = [];
@@ -41,14 +46,15 @@ export class Observers {
     const mirror = await client.mirror(prefix);
     mirror.on('change', (events) => {
       for (const bank of banks) audit.checkTotal('totals in mirrors', name, bank, mirror);
-      // A mirror (a local copy of a prefix) does not announce a reload, but only a reload produces these causes.
+      // A mirror (a local copy of a prefix) emits no event for reloading its keys. A change with the cause `list` or
+      // `reset` can only come from a reload, so it is recorded as one.
       if (events.some(({ cause }) => cause === 'list' || cause === 'reset')) audit.onReset(name, 'mirror listed again');
     });
     mirror.on('error', (error) => audit.fail(`${name} stopped: ${error.message}`));
     this.#addCopy(name, prefix, mirror, () => mirror.stale);
   }
 
-  /** Resolves when the watch is synced. */
+  /** Starts a watch on `prefix` and checks its updates. Resolves when the watch has caught up with the cluster. */
   #addWatch(client: Client, prefix: string): Promise<void> {
     const name = `the watch of ${prefix}`;
     const checker = new WatchAudit(this.#audit, name, prefix);
@@ -87,8 +93,8 @@ export class Observers {
   }
 
   /**
-   * Checks that all mirrors and watches become equal to the cluster and that all registrations exist. Call it while no
-   * transfers run. Returns the cluster's keys.
+   * Checks that all mirrors and watches converge to the keys in the cluster, and that all ephemeral keys exist. Call it
+   * while no transfers run. Returns the cluster's keys.
    * @throws KeyvalError if the keys cannot be read in time.
    */
   async checkConvergence(client: Client): Promise<Keys> {

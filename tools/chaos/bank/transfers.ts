@@ -17,7 +17,7 @@ interface Transfer {
   readonly counter: CounterAudit;
 }
 
-/** Creates the accounts, and the counters of `loops` loops. */
+/** Creates the accounts of every bank, and the keys that count its transfers: one in total, and one per client loop. */
 export async function openBanks(client: Client, loops: number): Promise<void> {
   for (const bank of BANKS) {
     const counters = [counterOf(bank, 'all'), ...Array.from({ length: loops }, (_, loop) => counterOf(bank, loop))];
@@ -67,7 +67,9 @@ export class TransferLoop {
     }
   }
 
-  /** Checks this loop's counters against keys that were read while the loop was not running. */
+  /**
+   * Checks that this loop's transfer counters show no lost or duplicate transfer. Read `keys` while the loop is idle.
+   */
   checkCounters(keys: Keys): void {
     for (const counter of this.#counters) counter.onRead(Number(keys.get(counter.key)));
   }

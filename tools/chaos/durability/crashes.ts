@@ -22,7 +22,7 @@ import {
 } from './filling.ts';
 
 const LOOPS = 64;
-/** At most this many keys, spread over the key space, are written and checked. The others must not change. */
+/** The workload writes and checks at most this many of the preloaded keys. The remaining keys must not change. */
 const WRITTEN_KEYS_MAX = 20_000;
 export const PATIENT: { readonly timeoutMs: number; readonly connectTimeoutMs: number } = {
   timeoutMs: 120_000,
@@ -56,7 +56,10 @@ export interface Write {
   readonly key: string;
   /** The value, or null for a deletion. */
   readonly value: string | null;
-  /** Both times are fractional Unix milliseconds. `answeredMs` is Infinity if the write was never acknowledged. */
+  /**
+   * When the write was sent (`calledMs`) and acknowledged (`answeredMs`), in fractional Unix milliseconds. `answeredMs`
+   * is Infinity if the write was never acknowledged.
+   */
   readonly calledMs: number;
   answeredMs: number;
 }

@@ -49,7 +49,10 @@ export async function fill(kv: Client, keys: number): Promise<void> {
   await untilStored(kv);
 }
 
-/** Waits until the nodes have persisted all writes. It sleeps before each poll, as their statistics lag behind. */
+/**
+ * Waits until the nodes have persisted all writes. It sleeps before each status poll, because the statistics that the
+ * nodes report are slightly out of date.
+ */
 export async function untilStored(kv: Client): Promise<void> {
   const isStored = async (): Promise<boolean> => {
     await setTimeout(250);

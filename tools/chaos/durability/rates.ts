@@ -27,7 +27,7 @@ export interface Turn {
   readonly p99Ms: number;
 }
 
-/** Returns the measurements of every round, for each setup. */
+/** Measures put throughput and latency for each store configuration. Returns each configuration's results by round. */
 export async function rates(setups: readonly StoreSetup[], options: RateOptions): Promise<Turn[][]> {
   await using all = new AsyncDisposableStack();
   const clients: Client[] = [];

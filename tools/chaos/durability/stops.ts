@@ -54,7 +54,7 @@ export interface StopRound {
   readonly faults: readonly string[];
 }
 
-/** Runs the rounds and calls `onRound` after each. */
+/** Stops and restarts the whole cluster under load once per round, and calls `onRound` with each round's result. */
 export async function stops(options: StopOptions, onRound?: (round: StopRound) => void): Promise<StopRound[]> {
   const random = new Prng(options.seed);
   await using store = await TestStore.prepare(options, { syncs: true });
@@ -97,7 +97,7 @@ export async function stops(options: StopOptions, onRound?: (round: StopRound) =
   return rounds;
 }
 
-/** What a round has recorded. `before` and `after` are the values of all keys. */
+/** The record of one stop and restart of the cluster, with the values of all keys before and after it. */
 interface Recording {
   readonly isOutage: boolean;
   readonly outageMs: number;
@@ -146,8 +146,8 @@ async function stopAll(
 }
 
 /**
- * Waits until every node logs that its durable store fails. A node writes to a journal file first, so it notices locked
- * SQLite tables only later (rule S34 in docs/design/store.md).
+ * Waits until every node logs that writes to its durable store fail. A node writes to a journal file before it writes
+ * to SQLite, so it notices locked tables only after a delay (rule S34 in docs/design/store.md).
  */
 async function untilJournalsFail(cluster: ProcessCluster): Promise<void> {
   await until(() => cluster.logged('store fails').length >= cluster.nodes.length, {

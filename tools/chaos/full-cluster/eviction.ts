@@ -33,11 +33,14 @@ export interface Round {
   readonly peak: number;
   /** The largest resident set of any node, during or after the round. */
   readonly residentBytes: number;
-  /** The number of keys that were evicted since the start. */
+  /** The number of keys that the cluster has evicted in all rounds so far. */
   readonly evictedKeys: number;
 }
 
-/** Returns the rounds. @throws Error if a write is rejected, or a lock or a key without a TTL is lost */
+/**
+ * Writes more than the memory limit to a cluster that evicts keys, and returns the measurements of each round.
+ * @throws Error if a write is rejected, or a lock or a key without a TTL is lost
+ */
 export async function overfillCache({ maxMemory, rounds, port, onRound }: EvictionOptions): Promise<Round[]> {
   const args = ['--max-memory', `${maxMemory}`, '--eviction', 'ttl'];
   await using cluster = await startBuiltCluster({ port, args });

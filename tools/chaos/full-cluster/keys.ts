@@ -20,7 +20,7 @@ const SIZES = [
   { bytes: 1000, share: Number.POSITIVE_INFINITY },
 ] as const;
 
-/** The size of the value of every acknowledged key. */
+/** Maps each key whose write was acknowledged to the size of its value in bytes. */
 export type Written = Map<string, number>;
 
 function valueFor(key: string, bytes: number): string {
@@ -65,7 +65,7 @@ export async function verifyKeys(kv: Client, written: Written): Promise<void> {
   });
 }
 
-/** @throws Error unless the backup file holds exactly the written keys and values */
+/** Verifies a backup file. @throws Error unless it holds exactly the written keys and values */
 export async function verifyBackup(file: string, written: Written): Promise<void> {
   const missing = new Map(written);
   await forEachBackupRow(file, (key, value) => {

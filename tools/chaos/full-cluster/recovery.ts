@@ -30,14 +30,17 @@ export interface Step {
   readonly name: string;
   /** The duration of the step, excluding the time to read the keys afterwards. */
   readonly seconds: number;
-  /** The number of keys that were read and compared afterwards. */
+  /** The number of keys that were read and verified after this recovery step. */
   readonly keys: number;
   /** The memory usage of the fullest node after the step, as a fraction of its limit. */
   readonly fullest: number;
   readonly residentBytes: number;
 }
 
-/** Returns the steps that were run. @throws Error if a step fails or a key is wrong after it */
+/**
+ * Fills a cluster to its memory limit, runs each recovery step on it, and returns the result of each step.
+ * @throws Error if a step fails, or if a key is missing or has the wrong value after a step
+ */
 export async function recoverFullCluster(options: RecoveryOptions): Promise<Step[]> {
   const { maxMemory, filledBy = present, onStep } = options;
   await using store = await TestStore.prepare({ store: options.store, mode: 'behind' }, { syncs: true });

@@ -3,7 +3,10 @@ import { processBytesFor } from '../../../src/node/memory-limits.ts';
 
 const MIB = 1024 * 1024;
 
-/** The minimum number of rounds. Each has one value size, and the last third of a run must include all sizes. */
+/**
+ * The minimum number of write rounds needed to detect memory growth. Each round writes values of one size, and the last
+ * third of the rounds must include all sizes.
+ */
 export const ROUNDS_MIN = 15;
 /** The allowed growth of resident memory, which varies with V8's young generation and with what malloc retains. */
 const VARIATION_BYTES = 32 * MIB;

@@ -19,7 +19,10 @@ export const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SI
 /** How a job is interrupted: by a signal to `keyval lock`, by Ctrl-C, or by a forced release of its lock (`lost`). */
 export type Disturbance = (typeof SIGNALS)[number] | 'SIGKILL' | 'Ctrl-C' | 'lost';
 
-/** The shell line that starts each kind of child. `worker.sh NAME SECONDS` cleans up for that long after a signal. */
+/**
+ * The shell commands with which the test job starts each kind of child process. `worker.sh NAME SECONDS` simulates a
+ * worker that needs SECONDS to clean up after it receives a signal.
+ */
 export const CHILDREN = {
   background: 'sh worker.sh background 0.3 &',
   pipeline: '(sh worker.sh pipeline 0.2 | cat | cat) &',
@@ -38,14 +41,16 @@ export interface Plan {
   /** True if keyval's standard input is a pipe. */
   readonly isPiped: boolean;
   readonly children: readonly (keyof typeof CHILDREN)[];
-  /** The delay before the first job is interrupted, counted from when it runs and the second job waits. */
+  /**
+   * How long to wait before interrupting the first job, once it is running and the second job is waiting for the lock.
+   */
   readonly pauseMs: number;
 }
 
 export interface Outcome {
   /** True if a process of the first job was alive when the second job started. */
   readonly overlapped: boolean;
-  /** The time from the start of the disturbance until every process of the first job had exited. */
+  /** The time from the interruption of the first job until all of its processes had exited. */
   readonly goneAfterMs: number;
   /** True if the worker in the foreground finished its clean-up. */
   readonly cleanedUp: boolean;

@@ -10,7 +10,7 @@ import type { LoopOptions } from './loop.ts';
 
 const NS_PER_MS = 1e6;
 
-/** The history appends this to a client's name for writes that the client sent on resuming from SIGSTOP. */
+/** In the history, this suffix of a client's name marks the writes that it sent right after resuming from SIGSTOP. */
 export const WOKEN = '/woken';
 /** In the history, this suffix of a client's name marks a lock that was lost instead of released. */
 export const LOST = '/lost';
@@ -44,7 +44,7 @@ export class Claim {
     return `${this.#owner} ${key.slice(0, 1)}${this.lock.token}.${this.#writes}`;
   }
 
-  /** Records that the client relies on the lock from now until its lease expires. */
+  /** Records in the history that the client considers the lock held from now until its lease expires. */
   recordLease(): void {
     // The clock is read first, so that if the process is paused here, the recorded lease is too short, not too long.
     const nowNs = this.#journal.nowNs();
@@ -56,7 +56,10 @@ export class Claim {
     this.#journal.answered(id, { ok: true }, nowNs);
   }
 
-  /** Writes with the lock's fencing token, and returns whether the outcome is known. `asWoken` means after SIGSTOP. */
+  /**
+   * Sends a write with the lock's fencing token, and returns whether its outcome is known. Set `asWoken` if the process
+   * has just resumed from SIGSTOP, so that the history marks the write accordingly.
+   */
   async write(asWoken = false): Promise<boolean> {
     const key = hotKey('guard', this.#tag);
     const value = this.#name('guard');
@@ -109,14 +112,16 @@ export class Claim {
     }
   }
 
-  /** Acquiring the lock also returned its key's value. Records that value in the history as a get sent at `sentNs`. */
+  /**
+   * Records the value that was returned with the lock grant, as if a get of the lock's key had been sent at `sentNs`.
+   */
   recordFetch(sentNs: number): void {
     const { value, revision } = this.lock;
     const id = this.#journal.call(this.#owner, 'get', this.lock.key as string, {}, sentNs);
     this.#journal.answered(id, value === null ? { v: null } : { v: value, ver: `${revision}` });
   }
 
-  /** Records that the client no longer relies on the lock. */
+  /** Records a release in the history: from now on, the client no longer considers the lock held. */
   #recordEnd(how = ''): number {
     return this.#journal.call(`${this.#owner}${how}`, 'release', this.lock.key as string, this.#terms);
   }

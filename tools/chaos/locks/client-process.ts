@@ -29,7 +29,10 @@ export interface ProgramTask {
   readonly login?: Login | undefined;
 }
 
-/** The parent's requests: `tell` to report the next acquired lock and hold it for a moment, or `end` to finish. */
+/**
+ * A message from the parent process. `tell` asks the client to report the next lock that it acquires and to hold it
+ * briefly. `end` asks it to finish.
+ */
 export type ProgramRequest = 'tell' | 'end';
 export type ProgramAnswer = 'connected' | 'holding' | 'ended';
 
@@ -38,11 +41,16 @@ type Workload = (client: Client, journal: Journal, task: ProgramTask, control: C
 export interface Control {
   /** Aborts when the process must finish. */
   readonly signal: AbortSignal;
-  /** Call this after acquiring a lock. True means that the parent wants to kill or pause a holder, so keep the lock. */
+  /**
+   * Call this after acquiring a lock. It returns true if the parent process is waiting to kill or pause this process
+   * while it holds a lock. The caller should then delay the release.
+   */
   reportGrant(): boolean;
 }
 
-/** Connects, runs the workload, and reports both steps to the parent process. */
+/**
+ * Connects and runs the workload. Notifies the parent process once connected, and again when the workload has ended.
+ */
 export async function runClientProcess(workload: Workload): Promise<void> {
   const reply = (answer: ProgramAnswer): void => void process.send?.(answer);
   const task = JSON.parse(process.argv[2] as string) as ProgramTask;

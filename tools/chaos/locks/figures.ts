@@ -41,7 +41,7 @@ export interface FiguresInput {
   readonly operations: readonly Operation[];
   readonly grants: Grants;
   readonly harmed: readonly Harmed[];
-  /** The total number of loops, including those that were never granted a lock. */
+  /** The number of client loops that competed for locks, including those that never acquired one. */
   readonly loops: number;
 }
 

@@ -37,7 +37,7 @@ function endKey({ key, session, token }: Operation): string {
   return `${key} ${session} ${token}`;
 }
 
-/** Returns the first release of each grant. */
+/** Maps each lock grant to the earliest release that the history records for it. */
 function endsIn(operations: readonly Operation[]): ReadonlyMap<string, Operation> {
   // In a Map, the last entry of a key wins, so the earliest release must come last.
   const releases = operations.filter(({ kind }) => kind === 'release').sort((a, b) => a.call - b.call);

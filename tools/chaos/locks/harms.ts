@@ -44,7 +44,7 @@ const LEASES = { min: 0.5, max: 10 } as const;
 const LONGEST_LEASES = 10.3;
 const CUT_LEASES_MAX = 4;
 const AWAY_LEASES_MAX = 1;
-/** The longest pause takes at most this fraction of a run. */
+/** The longest pause of a client process lasts at most this fraction of the run's duration. */
 const LONGEST_SHARE = 0.6;
 const LEASE_MS_MAX = 2000;
 /** The fraction of kills and pauses that are postponed until the targeted client process holds a lock. */
@@ -97,7 +97,7 @@ export class Harmer {
 
   async #inject(harm: Harm): Promise<void> {
     const [program] = shuffled([...this.#idle], this.#random);
-    if (program === undefined) return; // Every process already has a fault.
+    if (program === undefined) return; // Skip this fault: all client processes are already affected by one.
     this.#idle.delete(program);
     const { name, leaseMs } = program;
     const fromNs = await (harm.kind === 'cut' ? this.#cut(program, harm) : this.#signal(program, harm));

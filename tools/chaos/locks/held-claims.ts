@@ -8,7 +8,10 @@ import type { Claim } from './claim.ts';
 const POLL_MS = 10;
 /** If no timer ran for this long, the process is assumed to have been paused. */
 const STOPPED_MS = 150;
-/** How long a process keeps its locks after the parent has announced a kill or pause, so that a holder is hit. */
+/**
+ * How long a client process delays releasing its locks after the parent process has announced a kill or pause, so that
+ * the fault arrives while a lock is held.
+ */
 const LINGER_MS = 400;
 /** A write after a pause is retried while its outcome is unknown, up to this many attempts. */
 const LATE_ATTEMPTS_MAX = 5;
@@ -40,7 +43,10 @@ export class HeldClaims {
     return performance.now() < this.#lingersUntilMs;
   }
 
-  /** Checks whether this process has just resumed from SIGSTOP. Loops call it after each sleep to notice it early. */
+  /**
+   * Detects whether this process has just resumed from SIGSTOP, and if so sends a fenced write for each of its locks.
+   * The client loops call it after each sleep, to detect a pause early.
+   */
   look(): void {
     const nowMs = performance.now();
     const wasStopped = nowMs - this.#lookedMs > STOPPED_MS;

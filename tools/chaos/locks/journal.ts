@@ -15,9 +15,9 @@ const NEVER: ReadonlySet<string> = new Set([...NEVER_ANSWERED, 'KV_FENCE_PARTITI
 type Fields = Readonly<Record<string, unknown>>;
 
 /**
- * A line that the checker ignores. `lost` is a lost lock, `early` a wait that timed out too soon, `error` a failed
- * request, `bug` an error that must never occur, and `harm` an injected fault. `code` holds the cause, the error code
- * or the kind of fault.
+ * An informational line in the history, which the checker ignores. `what` is `lost` for a lost lock, `early` for a wait
+ * that timed out too soon, `error` for a failed request, `bug` for an error that must never occur, or `harm` for an
+ * injected fault. `code` holds the cause of the loss, the error code or the kind of fault.
  */
 export interface JournalNote {
   readonly t: 'note';
@@ -57,7 +57,10 @@ export class Journal {
     this.append({ t: 'ret', id, ts, r: 'ok', o });
   }
 
-  /** Records a failure as either without effect or unknown. Rethrows any error that is not a KeyvalError. */
+  /**
+   * Records that operation `id` failed, and whether it certainly had no effect or its outcome is unknown. Rethrows any
+   * error that is not a KeyvalError.
+   */
   failed(id: number, p: string, error: unknown): void {
     const { outcome } = this.noted(p, error);
     this.append({ t: 'ret', id, ts: this.nowNs(), r: outcome === 'not-done' ? 'fail' : 'unknown' });

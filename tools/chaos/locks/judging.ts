@@ -20,7 +20,10 @@ import { letThrough, miscounted, type Sections, sectionsIn, tokensBack } from '.
 const READ_MS_MAX = 60_000;
 const READ_AGAIN_MS = 100;
 
-/** The counter values and new fencing tokens that were read after the run. Null means that a read failed. */
+/**
+ * The final state after the run: the value of each counter, and a newly acquired fencing token for each lock. An entry
+ * is null if its request failed.
+ */
 export interface Last {
   readonly sums: ReadonlyMap<string, number | null>;
   readonly tokens: ReadonlyMap<number, bigint | null>;

@@ -11,8 +11,8 @@ import { hotKey } from './hot-keys.ts';
 import type { Journal } from './journal.ts';
 
 /**
- * The fractions of the iterations that try a lock without waiting, that store a value with the release, and that take
- * two locks. The rest wait for one lock.
+ * The fractions of loop iterations that try to lock without waiting (`TRIES`), store a value when they release the lock
+ * (`UPDATES`), and acquire two locks (`GROUPS`). All other iterations wait for a single lock.
  */
 const TRIES = 0.15;
 const UPDATES = 0.2;
@@ -24,7 +24,7 @@ const THINK_MS_MAX = 20;
 const SECTION_MS_MAX = 40;
 const LONG_SECTIONS = 0.06;
 const LONG_SECTION_LEASES_MAX = 1.8;
-/** While a client holds a lock for a long time, it logs the lease's expiry time this many times per lease duration. */
+/** How many times per lease duration a client logs the lease's expiry time during a long critical section. */
 const LOOKS_PER_LEASE = 12;
 const CONFIRMED = 0.5;
 const LINGER_STEP_MS = 10;
@@ -119,9 +119,7 @@ export class LockLoop {
     journal.note('early', owner, 'KV_LOCK_BUSY', `after ${Math.round(waitedMs)} of ${waitMs} ms`);
   }
 
-  /**
-   * Logs the start of a lock request. Its lease is logged as 0, because the expiry time is known only once it is held.
-   */
+  /** Logs the start of a lock request with a TTL of 0, because the lease's expiry time is unknown until the grant. */
   #calling(key: string): number {
     const { journal, owner } = this.#options;
     return journal.call(owner, 'acquire', key, { s: owner, ttl: 0 });
@@ -149,7 +147,8 @@ export class LockLoop {
       const { locks } = await client.lock(keys, { waitMs: WAIT_MS, fetch: false });
       claims = locks.map((lock, at) => this.#granted(ids[at] as number, lock, tags[at] as number));
     } catch (error) {
-      for (const id of ids) journal.doubtful(id, owner, error); // One of the locks may have been held for a while.
+      // The outcome is unknown: the client may have held one of the two locks before the call failed.
+      for (const id of ids) journal.doubtful(id, owner, error);
       this.#recordIfEarly(error, WAIT_MS, sentNs);
       return;
     }

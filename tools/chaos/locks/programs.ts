@@ -24,7 +24,7 @@ export interface ProgramsOptions
   extends Pick<ProgramTask, 'endpoints' | 'loops' | 'hotKeys' | 'seed' | 'originNs' | 'login'> {
   /** The loopback addresses from which the client processes connect, one for each process. */
   readonly hosts: readonly string[];
-  /** The script that each client process runs. The default is `program.ts` of this checkout. */
+  /** The script to run for each client process, by index. The default is `program.ts` of this checkout. */
   readonly entries?: readonly string[];
   /** The folder for journals and logs. */
   readonly folder: string;
@@ -51,12 +51,12 @@ export class Program {
     this.leaseMs = LEASES_MS[index % LEASES_MS.length] as number;
   }
 
-  /** The name of the current process. */
+  /** The name of this client's current process. For example, `p2.5` is client 2 after its fifth start. */
   get name(): string {
     return `p${this.#index + 1}.${this.#lives}`;
   }
 
-  /** Starts the next process, and returns whether it has connected in time. */
+  /** Starts a new process for this client, and returns whether it connected to the cluster in time. */
   async start(): Promise<boolean> {
     if (this.#isOver) return false;
     const { hosts, entries, folder, ...shared } = this.#options;

@@ -22,7 +22,7 @@ export function letThrough(operations: readonly Operation[], grants: Grants): st
   });
 }
 
-/** The numbers of increments that lock holders made to one counter. */
+/** Counts the increments that lock holders made to one counter key, by outcome. */
 export interface Sections {
   readonly key: string;
   acknowledged: number;
@@ -54,7 +54,10 @@ export function miscounted(sections: readonly Sections[], sums: ReadonlyMap<stri
   });
 }
 
-/** Returns a message for each lock whose fencing token, acquired after the run, is not above all earlier ones. */
+/**
+ * Checks that fencing tokens kept increasing. Each lock is acquired once more after the run, and a message is returned
+ * for each lock whose final token is missing or not higher than all earlier ones.
+ */
 export function tokensBack(grants: Grants, last: ReadonlyMap<number, bigint | null>): string[] {
   return [...grants].flatMap(([tag, list]) => {
     const token = last.get(tag) ?? null;

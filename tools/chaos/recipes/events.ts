@@ -9,7 +9,7 @@ export const ROOT = 'recipes/';
 export const ELECTION: string = `${ROOT}{election}`;
 /** The limit of each semaphore. */
 export const SEMAPHORES: Readonly<Record<string, number>> = { [`${ROOT}{three}`]: 3, [`${ROOT}{five}`]: 5 };
-/** The most simultaneous holders of each semaphore and of the election, which allows one leader. */
+/** The maximum number of simultaneous holders, for each semaphore and for the election (one leader). */
 export const LIMITS: Readonly<Record<string, number>> = { ...SEMAPHORES, [ELECTION]: 1 };
 export const BARRIER: string = `${ROOT}{barrier}`;
 export const BARRIER_COUNT = 3;
@@ -24,7 +24,7 @@ export type Report =
   | { t: 'fenced'; name: string; slot: number; token: string; count: number }
   /** At the end of the run, the process acquired all permits together, which shows that none had leaked. */
   | { t: 'drained'; name: string }
-  /** An observer saw the leader with this token. */
+  /** A client that observes the election saw a leader with this fencing token. */
   | { t: 'observed'; token: string }
   | { t: 'arrived'; wait: number }
   | { t: 'left'; wait: number; passed: boolean }
@@ -35,7 +35,9 @@ export type Report =
   /** A pub/sub subscription has just started or was interrupted, so it may have missed earlier messages. */
   | { t: 'gap'; reason: string };
 
-/** `p` is the name of the process, which changes when it is restarted. */
+/**
+ * An event as it is logged, with its time (`ns`) and the name of its process (`p`). The name changes at each restart.
+ */
 export type RecipeEvent = Report & { readonly p: string; readonly ns: number };
 export type Line = RecipeEvent | JournalNote;
 

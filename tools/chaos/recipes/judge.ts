@@ -1,6 +1,7 @@
 /**
- * Checks the event logs of the clients that use semaphores, elections, barriers, latches and channels. Pauses cause no
- * false alarms, because a log can only understate how long a permit was held and overstate how long a client waited.
+ * Checks the event logs of the clients that use semaphores, elections, barriers, latches and channels. Pausing a client
+ * process cannot cause a false alarm, because its log can only understate how long it held a permit and overstate how
+ * long it waited.
  */
 import { Checklist } from '../checklist.ts';
 import type { JournalNote } from '../locks/journal.ts';
@@ -23,7 +24,7 @@ type Checks = Checklist<(typeof CHECKS)[number]>;
 export interface History {
   /** The lines of each process are in the order in which it wrote them. */
   readonly lines: readonly Line[];
-  /** For each killed process, a time at which it no longer existed. */
+  /** For each killed process, a timestamp by which it had certainly exited. */
   readonly killedNs: ReadonlyMap<string, number>;
   /** The time at which the last fault had ended. */
   readonly healedNs: number;
@@ -210,7 +211,9 @@ function checkMessages(checks: Checks, lines: readonly Line[]): void {
   }
 }
 
-/** Counts a failed call, whose name is `p`, and fails the run if its error indicates a bug. */
+/**
+ * Counts a failed client call in the statistics, and fails the run if its error indicates a bug. `p` names the call.
+ */
 function checkNote(checks: Checks, { what, p, code, message }: JournalNote): void {
   checks.count(`${p}: ${code}`);
   if (what === 'bug' || code === 'KV_FORBIDDEN') checks.fail(`${p} failed with ${code}: ${message}`);

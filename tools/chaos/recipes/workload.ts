@@ -13,10 +13,13 @@ const SAMPLE_MS = 15;
 const HOLD_MS_MAX = 80;
 /** This fraction of the permits is held for longer than a lease, which tests lease renewal. */
 const LONG_HOLDS = 0.01;
-/** A holder that is about to be killed or paused keeps its grant this long. */
+/** A client that is about to be killed or paused holds its semaphore permit or leadership for this long. */
 const LINGER_MS = 400;
 const SHORT_WAIT_MS_MAX = 400;
-/** The longest pause between a client's visits to the barrier. It often leaves the others waiting for one client. */
+/**
+ * The longest time that a client sleeps before it enters the barrier again. It is long enough that the other clients
+ * often have to wait for a single late one.
+ */
 const BARRIER_PAUSE_MS_MAX = 800;
 /** All client processes move on to a new countdown latch at this interval, which they time with a shared clock. */
 const LATCH_PERIOD_MS = 1000;
@@ -105,13 +108,16 @@ export class Workload {
     });
   }
 
-  /** Holds a permit or the leadership for a random time, then sends a fenced write, even if it has since been lost. */
+  /**
+   * Holds a semaphore permit or the leadership for a random time, and then sends a write with its fencing token. The
+   * write is sent even if the permit or leadership has been lost by then.
+   */
   async #hold(name: string, grant: Permit | Leadership, slots: readonly number[]): Promise<void> {
     const [hold, token] = [this.#nextId++, `${grant.token}`];
     const usualMs = this.#random.float() < LONG_HOLDS ? 1.2 * this.#task.leaseMs : this.#upTo(HOLD_MS_MAX);
     const endMs = performance.now() + (this.#reportGrant() ? LINGER_MS : usualMs);
     for (;;) {
-      // The clock is read before `held`, so that a pause between the two cannot extend the recorded interval.
+      // Read the clock before `grant.held`, so that a process pause in between cannot overstate the time held.
       const ns = this.#journal.nowNs();
       if (!grant.held) {
         this.#journal.note('lost', name === ELECTION ? 'lead' : 'semaphore', 'a lost grant', `${name}, token ${token}`);

@@ -1,7 +1,8 @@
 /**
- * The chaos scenario for transactions, watches and ephemeral keys. Clients transfer money while mirrors, watches and
- * backups observe the banks. The first phase injects faults, and the second restarts every node with SIGTERM. After
- * each phase, all observers must converge. The checks are in bank/audit.ts.
+ * The chaos scenario for transactions, watches and ephemeral keys. Clients transfer money between bank accounts, while
+ * watches, mirrors (local copies of a prefix) and backups read the balances. The first phase injects faults, and the
+ * second restarts every node with SIGTERM. After each phase, all watches and mirrors must converge to the cluster's
+ * state. The checks are in bank/audit.ts.
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -112,7 +113,10 @@ class BankRun {
     return result;
   }
 
-  /** Takes backups repeatedly. After each, it force-releases an ephemeral key, which its owner must then restore. */
+  /**
+   * Takes and checks backups until `signal` aborts. After each backup, it forcibly releases one ephemeral key, which
+   * the client that registered the key must then recreate.
+   */
   async #takeBackups(signal: AbortSignal): Promise<void> {
     const { client, cluster } = this.#scene;
     while (!signal.aborted) {

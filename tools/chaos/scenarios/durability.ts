@@ -48,7 +48,7 @@ export async function runDurability(options: Options): Promise<Outcome> {
   const title = options.stops ? 'graceful stops of all nodes' : `durable stores with ${options.keys} keys`;
   const results: Result[] = [];
   if (options.stops) {
-    // The clusters spend most of their time waiting, so they run concurrently.
+    // Each store configuration has its own cluster. The clusters are mostly idle, so they are tested concurrently.
     const runs = setups.map((setup, index) =>
       runStops({ ...options, ...setup, seed: options.seed + index, port: options.port + 10 * index }),
     );
@@ -109,7 +109,7 @@ async function runStops(options: StopOptions): Promise<Result> {
   };
 }
 
-/** The first setup is the baseline, with which the others are compared. */
+/** Measures the throughput and latency of each store configuration, and compares them with those of the first. */
 async function runRates(setups: readonly StoreSetup[], options: RateOptions): Promise<Result> {
   const all = await rates(setups, options);
   const rows = all.map((turns, index) => {

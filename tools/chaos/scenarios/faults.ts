@@ -72,7 +72,7 @@ export async function injectAll(
     const incident = await Promise.race([injector.inject(fault), scene.load.broken]);
     incidents.push(incident);
     if (options.verbose || incident.blocker !== null) say(textOf(incident));
-    // A second fault before the first node has recovered could legitimately lose data.
+    // Stop if the cluster has not recovered from this fault, because a second fault could then legitimately lose data.
     if (incident.blocker !== null) return;
   }
   await rest(endMs - passedMs(), stop);

@@ -86,7 +86,7 @@ function kindOf(disturbance: Disturbance): string {
 
 function faultOf({ disturbance }: Plan, { overlapped, goneAfterMs, cleanedUp, exitCode }: TrialOutcome): string | null {
   if (disturbance === 'lost') {
-    // Breaking a lock grants it to the second job immediately, so the jobs may overlap, but only briefly.
+    // A forced release grants the lock to the second job immediately, so the two jobs may overlap, but only briefly.
     if (goneAfterMs > LOST_MS_MAX) return 'the job outlived its lost lock by more than a second';
     return exitCode === CONFLICT_EXIT_CODE ? null : 'wrong exit code';
   }

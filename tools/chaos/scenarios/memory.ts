@@ -1,7 +1,7 @@
 /**
  * The chaos scenario that checks the nodes' peak resident memory. It writes values of 100 bytes to 8 MiB while a backup
- * node is killed, stopped, paused or slow, and while a watcher and a reader have very slow connections. It runs once
- * with a fixed set of keys, and once as a cache whose values change in size.
+ * (a node with follower replicas) is killed, stopped, paused or slow, and while a watcher and a reader have very slow
+ * connections. It runs once with a fixed set of keys, and once as a cache whose values change in size.
  */
 
 import { KeyvalError } from '../../../src/errors.ts';
@@ -119,7 +119,8 @@ async function writeValues(writer: Client, reader: Client, valueBytes: number, r
     try {
       await writer.put(key, value, { ttlMs: 3_600_000 });
       writtenBytes += valueBytes;
-      // The slow reader's gets time out. Until then, the node must retain their values, even if they are overwritten.
+      // This read times out, because the reader's connection is slow. Until then, the node must retain the requested
+      // value in memory, even if the key is overwritten.
       if (valueBytes > MIB) reader.get(key).catch(() => undefined);
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;

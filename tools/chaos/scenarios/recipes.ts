@@ -1,7 +1,7 @@
 /**
- * The chaos scenario for recipes. Client processes use semaphores, an election, a barrier, latches and a channel while
- * both clients and nodes are killed, paused and disconnected. After the last fault, every process must succeed with every
- * recipe. The checks are in recipes/judge.ts.
+ * The chaos scenario for recipes, the coordination primitives: semaphores, an election, a barrier, latches and a
+ * channel. Client processes use them while both clients and nodes are killed, paused and disconnected. After the last
+ * fault, every process must be able to use every primitive. The checks are in recipes/judge.ts.
  */
 
 import { fileURLToPath } from 'node:url';

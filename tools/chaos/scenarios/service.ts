@@ -21,7 +21,10 @@ import { FRESH_MS, Users } from '../service/users.ts';
 
 /** Before each fault, the service's normal response times are measured for this long. */
 const HEALTHY_MS = 1000;
-/** The service counts as recovered once all features have worked for this long, so that stale data cannot pass. */
+/**
+ * The service counts as recovered once all features have worked for this long. This exceeds the age at which data
+ * counts as stale, so data from before the fault cannot be mistaken for a recovery.
+ */
 const STEADY_MS = FRESH_MS + 500;
 const RECOVERY_MS_MAX = 90_000;
 const USE_INTERVAL_MS = 250;
@@ -95,7 +98,7 @@ async function playFault(
   const repair = await inject(site, round, leaders);
   const outage = delay(isRolling(round.fault) ? 0 : round.outageMs);
   await delay(service?.afterMs ?? 0);
-  // Service instances that start together would take CPU time from the running ones, whose responses are timed.
+  // Start the instances one at a time, so that they do not slow down the running ones, whose latency is measured.
   if (service?.action === 'starts') for (const copy of affected) await copy.start();
   const stopped = service?.action === 'stops' ? stop() : null;
   await outage;
@@ -164,7 +167,8 @@ async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promi
 async function deploy({ copies, cluster }: Site): Promise<void> {
   const oldLimit = (copies[0] as Copy).concurrentReports;
   await using kv = await cluster.connect();
-  kv.on('warning', () => undefined); // The limits differ on purpose.
+  // Ignore warnings: the clients deliberately use different limits for the same semaphore.
+  kv.on('warning', () => undefined);
   const shops = new Set(copies.map(({ options }) => options.shop));
   const permits = await Promise.all(
     Array.from(shops, (shop) => kv.semaphore(`${shop}/{reports}`, oldLimit).acquire({ waitMs: RECOVERY_MS_MAX })),
@@ -187,7 +191,7 @@ async function untilReady(node: ClusterNode): Promise<void> {
   throw new Error(`${node.address} did not become ready:\n${node.logTail()}`);
 }
 
-/** Waits until all features of all service instances have worked steadily since `sinceMs`. False means a timeout. */
+/** Waits until all features of all service instances work steadily after `sinceMs`. Returns false on a timeout. */
 async function untilSteady(site: Site, users: Users, sinceMs: number, stop?: AbortSignal): Promise<boolean> {
   const isSteady = ({ options: { name } }: Copy): boolean =>
     FEATURES.every((feature) => {

@@ -18,7 +18,7 @@ import { partitionsOf } from '../who-is-who.ts';
 const KEYS = 40;
 const BEFORE_MS = 500;
 const AFTER_MS = 1000;
-/** A pause exceeds both the failure detection timeout and the primary's lease. */
+/** How long the primary is paused. Even the minimum exceeds the failure detection timeout and the primary's lease. */
 const PAUSE_MS = { min: 1200, max: 5000 } as const;
 const RECOVERY_MS_MAX = 45_000;
 

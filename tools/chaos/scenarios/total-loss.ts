@@ -129,7 +129,7 @@ async function checkEmpty(client: Client, before: Before, held: Lock): Promise<C
   ];
 }
 
-/** Checks `--on-loss stop`, under which the partitions wait for an operator and no read succeeds. */
+/** Checks the `--on-loss stop` policy: partitions that lost their data serve no reads until an operator intervenes. */
 async function checkStopped(client: Client): Promise<Check[]> {
   const untilMs = performance.now() + STOPPED_MS;
   const codes = new Set<string>();

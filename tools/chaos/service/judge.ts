@@ -24,7 +24,9 @@ export interface Verdict {
 const FAIL_FAST_AFTER_MS = 3000;
 const SLOWDOWN_MS_MAX = 100;
 const RESUME_MS_MAX = 5000;
-/** The time (1.2 times the default lease) for which the cluster withholds a lock whose holder it no longer knows. */
+/**
+ * After losing track of a lock's holder, the cluster waits this long (1.2 default leases) before it grants the lock.
+ */
 const OLD_LEASE_MS = 12_000;
 const STOP_MS_MAX = 6000;
 
@@ -134,9 +136,9 @@ function judgeIndependentPages({ rounds, exits }: Observations): Verdict {
 }
 
 /**
- * Returns the requests that were sent during a complete cluster outage to pages that must work without the cluster. It
- * skips the first 3 s after each service instance's last successful transaction, and also the last 100 ms, in which the
- * restarting nodes may slow down the service.
+ * Returns the requests that must be fast although the whole cluster is down: those for pages that do not depend on it.
+ * For each service instance, it skips the first 3 s after its last successful transaction, in which its client may not
+ * fail fast yet. It also skips the last 100 ms of the outage, in which restarting nodes may slow down the service.
  */
 function visitsDuringOutage({ round, faultMs, repairMs, visits, probes }: RoundRecord): Visit[] {
   if (!isFullOutage(round.fault)) return [];

@@ -26,7 +26,7 @@ export interface Timed {
 export interface Visit extends Timed {
   /** The first segment of the path, such as `/products`. */
   readonly page: string;
-  /** Null if the response was complete and had status 200. */
+  /** Why the request failed, or null if the response was complete and had status 200. */
   readonly failure: string | null;
 }
 

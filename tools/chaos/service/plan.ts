@@ -22,7 +22,7 @@ export interface Round {
   readonly node: number;
   /** Whether a network outage delays the traffic (`hold`), or discards it and resets the connections (`drop`). */
   readonly cut: 'hold' | 'drop';
-  /** One service instance starts or stops `afterMs` into the outage. */
+  /** If set, one service instance is started or stopped `afterMs` after the outage begins. */
   readonly service?: { readonly action: 'starts' | 'stops'; readonly isLeader: boolean; readonly afterMs: number };
 }
 
@@ -62,8 +62,8 @@ const CYCLE: readonly (readonly [Fault, ('starts' | 'stops')?])[] = [
 ];
 
 /**
- * Returns the rounds in a random order. Stopping all nodes and killing all nodes are tested with the longest and the
- * shortest outage. The other outages are at most half as long as the longest, to keep the run short.
+ * Returns the rounds, one fault each, in random order. The faults `stop-all` and `kill-all` each run with both the
+ * longest and the shortest outage. All other outages last at most half of the longest, to keep the run short.
  */
 export function planRounds({ rounds, faults, longestOutage }: PlanOptions, random: Prng): Round[] {
   const cycle = CYCLE.filter(([fault]) => faults.includes(fault));
@@ -72,7 +72,8 @@ export function planRounds({ rounds, faults, longestOutage }: PlanOptions, rando
   const fixedMs: Partial<Record<Fault, number[]>> = {
     'stop-all': [longestMs, SHORTEST_MS],
     'kill-all': [longestMs, SHORTEST_MS],
-    'black-hole-leader': [halfMs], // By default, this outlasts the lease, so that the other copy takes over.
+    // With the default options, this outage outlasts the leader's lease, so the other service instance takes over.
+    'black-hole-leader': [halfMs],
   };
   const planned = Array.from({ length: rounds }, (_, index): Round => {
     const [fault, action] = cycle[index % cycle.length] as (typeof CYCLE)[number];

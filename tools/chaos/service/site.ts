@@ -1,6 +1,7 @@
 /**
- * Runs everything that the service scenario needs: PostgreSQL, three nodes, nginx, two pairs of copies of the example
- * service, and a browser. Each pair has its own keys. All traffic to a node or to nginx passes through a relay.
+ * Runs everything that the service scenario needs: PostgreSQL, three nodes, nginx, two pairs of instances of the
+ * example service, and a browser. Each pair has its own keys. All traffic to a node or to nginx passes through a relay,
+ * a TCP proxy that can inject faults.
  *
  *     direct-1, direct-2 ─────────────────────────────► relays ──► nodes ──► PostgreSQL
  *     nginx-1, nginx-2 ──► relay ──► nginx (WebSocket) ──┘

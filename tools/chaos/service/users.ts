@@ -8,7 +8,7 @@ import type { Claim, Feature, Probe, Visit } from './observations.ts';
 import type { Site } from './site.ts';
 
 const REQUEST_MS_MAX = 60_000;
-/** The service's features show timestamps that it updates regularly. One that is older than this counts as stale. */
+/** The simulated users read timestamps that are updated regularly. A timestamp older than this counts as stale data. */
 export const FRESH_MS = 2500;
 
 interface Reply {
@@ -84,7 +84,8 @@ export class Users {
   /** Requests a new product twice. The second response must come from the cache and have a rate limit header. */
   async #viewProduct(copy: Copy, id: string): Promise<Results> {
     const first = await this.#request(copy, 'GET', `/products/${id}`);
-    await delay(2); // Without the cache, the second response then has another `loadedAt`.
+    // Let the clock advance, so that a cache miss would give the second response a different `loadedAt` timestamp.
+    await delay(2);
     const second = await this.#request(copy, 'GET', `/products/${id}`);
     if (first === null || second === null) return { cache: false, 'rate limit': false, settings: false };
     const [before, after] = [JSON.parse(first.text), JSON.parse(second.text)];

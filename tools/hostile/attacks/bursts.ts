@@ -25,7 +25,7 @@ const KEYS = 1000;
 const BURST_EVERY_MS = 1000;
 /** The lease is short, because the sessions are not needed after the attack. */
 const LEASE_MS = 5000;
-/** The wait time of a lock request that never times out. */
+/** The value of a lock request's wait time that means "never time out". */
 const FOR_EVER: number = 2 ** 48 - 1;
 
 interface Burst extends Pick<Attack, 'name' | 'does'> {
@@ -103,7 +103,7 @@ function gets(table: RoutingTable, count: number, elsewhere = false): Buffer[] {
   return row('GETK', count, (index) => all[index % KEYS] as Buffer);
 }
 
-/** Returns the attack options that open a session and build a large batch of write requests. */
+/** Returns the settings for a burst of writes. Their `frames` function opens a session and builds the requests. */
 function writes(
   opcode: string,
   parts: Partial<bodies.WriteParts>,
@@ -126,7 +126,7 @@ function writes(
   return { areWrites: true, frames };
 }
 
-/** A transaction is nearly 1 MiB, so it counts as this many requests towards the attack's request limit. */
+/** A transaction is nearly 1 MiB, so a burst contains only one transaction for this many ordinary requests. */
 const REQUESTS_PER_TRANSACTION = 1000;
 const TRANSACTION_VALUE_BYTES = 8000;
 

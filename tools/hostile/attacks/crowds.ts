@@ -63,8 +63,9 @@ const churn: Attack = {
       tally.attempts += 1;
       const { wire } = await Wire.login(nodes[0] as string, {}, { from: sourceAddress(number) });
       const reply = await wire.request('GETK', 1, getk('churn'), patience.hangMs);
-      // Any reply counts as success, because the request may be forwarded. A closed connection is acceptable too: a
-      // node that stalls until its leases expire may close connections with pending replies (R12).
+      // Any reply, even an error, counts as success, because the request may be forwarded to another node. A closed
+      // connection is acceptable too: a node that stalls until its read leases expire may close connections with
+      // pending replies (rule R12 in docs/design/replication.md).
       if (reply === null && wire.closed) tally.dropped += 1;
       else if (reply === null) tally.hung('no answer to a lone request');
       else tally.answered += 1;

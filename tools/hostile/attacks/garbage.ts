@@ -22,7 +22,7 @@ const LEASE_MS = 20_000;
 
 /**
  * Returns one valid request frame of each type that a logged-in client can send. The frames can be replayed on any
- * connection, because registering the same session again returns the same ID.
+ * connection: they contain a session registration ID, and registering the same session again yields the same ID.
  */
 async function conversation({ nodes, random }: AttackContext): Promise<Buffer[]> {
   const { wire, welcome } = await Wire.login(nodes[0] as string);
@@ -128,7 +128,7 @@ export function silentConnection(): Exchange {
   return { what: 'a silent stranger', ...closesAtLoginTimeout() };
 }
 
-/** Returns a frame with this length field. It has a matching body only if the length is valid. */
+/** Returns a frame whose length field is `length`. The body is padded to match only if `length` is a valid length. */
 function sized(opcode: string, length: number, bytes: Buffer = Buffer.alloc(0)): Buffer {
   const fits = length >= 8 && length <= CLIENT_FRAME_LENGTH_MAX;
   const body = Buffer.concat([bytes, Buffer.alloc(fits ? length - 8 - bytes.length : 0)]);

@@ -58,7 +58,7 @@ const guesses: Attack = {
   },
 };
 
-/** These opcodes need no permission: the node either accepts any body or does not reply. */
+/** The opcodes that need no permission, so no rejection is expected: the node accepts any body, or never replies. */
 const HARMLESS = ['PING', 'TABL', 'DROP', 'UNPL', 'STGE', 'LOAD'];
 
 const trespass: Attack = {
