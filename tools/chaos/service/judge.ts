@@ -25,7 +25,8 @@ const FAIL_FAST_AFTER_MS = 3000;
 const SLOWDOWN_MS_MAX = 100;
 const RESUME_MS_MAX = 5000;
 /**
- * After losing track of a lock's holder, the cluster waits this long (1.2 default leases) before it grants the lock.
+ * If the cluster no longer knows who held a lock, it waits this long (1.2 times the default lease) before it grants the
+ * lock again.
  */
 const OLD_LEASE_MS = 12_000;
 const STOP_MS_MAX = 6000;
