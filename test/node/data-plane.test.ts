@@ -82,7 +82,7 @@ test("R12: a primary's read lease is valid only while all in-sync backups have g
   t.regex(session.read().join(), /GOTK nothing/);
 });
 
-test('R12: a primary cannot use a read lease from backups whose cluster configuration is newer than its own', (t) => {
+test('R12: a read lease from the backups is invalid until the primary has caught up with their cluster configuration', (t) => {
   const { planes } = cluster();
   planes.decide(withMember(planes.clusterMap, 2, { zone: 'east' }), [1, 2]);
   planes.beat(6);

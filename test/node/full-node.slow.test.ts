@@ -32,7 +32,7 @@ test.serial('concurrent exports from a node at its memory limit all complete', a
   t.deepEqual(await Promise.all([1, 2, 3, 4].map(() => countExported(kv))), [keys, keys, keys, keys]);
 });
 
-test.serial('an export retains the keys that are deleted while it runs', async (t) => {
+test.serial('an export still includes the keys that are deleted while it runs', async (t) => {
   const { kv, keys } = await fullNode(t, 2 * MIB, 0);
   let count = 0;
   for await (const { rows } of kv.export({ pageRows: 10 })) {

@@ -9,7 +9,7 @@ function measured(memory: NodeMemory, ticks: number): number {
   return Array.from({ length: ticks }, () => memory.isDue()).filter((isDue) => isDue).length;
 }
 
-test('a node measures its memory four times as often at startup and near its memory limit', (t) => {
+test('a node measures its memory on every tick at startup and near its limit, and otherwise on every fourth tick', (t) => {
   const memory = new NodeMemory(new Arena(), 1000);
   t.is(measured(memory, 50), 50);
   t.is(measured(memory, 40), 10);

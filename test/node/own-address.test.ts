@@ -18,12 +18,12 @@ test('a node advertises the only routable address of its machine', (t) => {
   t.is(place({ listen: '0.0.0.0:7000' }, CONTAINER), '0.0.0.0 7000 as 172.18.0.5:7000');
 });
 
-test('a node advertises a loopback address if its join address or listen address is loopback', (t) => {
+test('a node advertises a loopback address if it listens on loopback or joins a cluster through loopback', (t) => {
   t.is(place({}, CONTAINER, '127.0.0.2'), '127.0.0.1 6234 as 127.0.0.1:6234');
   t.is(place({ listen: '127.0.0.3' }, CONTAINER), '127.0.0.3 6234 as 127.0.0.3:6234');
 });
 
-test('a node listens on all addresses if it advertises a host name, or else on the advertised IP', (t) => {
+test('a node listens on all interfaces if it advertises a host name, but only on that IP if it advertises an IP', (t) => {
   t.is(place({ advertise: 'kv-1.example' }, [...LOCAL, '10.0.0.1']), ':: 6234 as kv-1.example:6234');
   t.is(place({ advertise: 'kv-1.example:7000' }, ['127.0.0.1', '10.0.0.1']), '0.0.0.0 7000 as kv-1.example:7000');
   t.is(place({ advertise: '10.0.0.1' }, ['127.0.0.1', '10.0.0.1', '10.0.0.2']), '10.0.0.1 6234 as 10.0.0.1:6234');

@@ -72,7 +72,7 @@ test('a node buffers less output for slow clients when other buffers in its proc
   t.is(process.memory.bufferBytesMax, 64 * MIB);
 });
 
-test('a cache shrinks by up to 75% while the process is near its memory budget, and grows back later', (t) => {
+test('a node that evicts keys lowers its memory limit by up to 75% while its process is low on memory', (t) => {
   const process = new Process(256);
   const { memory } = process;
   const withheld = [436, 468, 500, 600, 400].map((resident) => {
@@ -94,7 +94,7 @@ test('a process that is low on memory rejects writes but still allows replicas t
   t.true(memory.admit(300 * MIB, memory.limits.recovery));
 });
 
-test('a node does not lower its memory limit if no keys can be evicted and the machine has free memory', (t) => {
+test('a node without evictable keys lowers its memory limit only when its container is almost out of memory', (t) => {
   const [plain, pinned, contained] = [new Process(256), new Process(256), new Process(256, 512)];
   pinned.memory.pinnedBytes = 200 * MIB;
   for (const process of [plain, pinned]) process.runAt(600);
@@ -104,7 +104,7 @@ test('a node does not lower its memory limit if no keys can be evicted and the m
   t.is(contained.memory.withheldBytes, 192 * MIB);
 });
 
-test('a small cache also shrinks when the process nears its memory budget', (t) => {
+test('a node with a small memory limit (64 MiB) also lowers that limit when its process is low on memory', (t) => {
   const process = new Process(64);
   process.memory.pinnedBytes = 0;
   process.runAt(280);
@@ -113,7 +113,7 @@ test('a small cache also shrinks when the process nears its memory budget', (t) 
   t.true(process.memory.withheldBytes >= 32 * MIB);
 });
 
-test('a process that is low on memory limits exports to a fixed amount of memory', (t) => {
+test('a process that is low on memory gives exports only the memory that is reserved for them', (t) => {
   const process = new Process(256);
   const { memory, budget } = process;
   memory.pinnedBytes = 0;

@@ -47,7 +47,7 @@ test('after too many wrong secrets from one address, even the correct secret is 
   );
 });
 
-test('an address that is blocked for wrong secrets still admits known clients and cluster members', (t) => {
+test('known clients and cluster members can still log in from an address that is blocked for wrong secrets', (t) => {
   const node = guarded();
   logIn(node, client(-1), SECRET);
   answersTo((id) => logIn(node, client(id), 'guess'));

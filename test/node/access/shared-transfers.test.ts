@@ -69,11 +69,11 @@ const LIMITS = [
 ] as const;
 
 for (const [name, create, limit] of LIMITS) {
-  test(`the only user of a cluster can use a node's entire limit of ${name}`, (t) => {
+  test(`if a cluster has only one user account, that user can fill a node's entire quota of ${name}`, (t) => {
     t.is(exhaust(create(false), 1), limit);
   });
 
-  test(`one of several users can use only 7/8 of a node's limit of ${name}`, (t) => {
+  test(`if a cluster has several user accounts, one user can fill only 7/8 of a node's quota of ${name}`, (t) => {
     const take = create(true);
     const share = (limit * 7) / 8;
     t.is(exhaust(take, 1), share);

@@ -76,7 +76,7 @@ test('status reports the node, members, partitions and settings of a healthy clu
   });
 });
 
-test('status counts each partition once, under its worst condition', (t) => {
+test('status counts each partition in one health category only, the most severe one that applies', (t) => {
   let clusterMap = mapOf({ addresses, partitions: 8 });
   clusterMap = withPartition(clusterMap, 1, { isr: [0, 1] });
   clusterMap = withPartition(clusterMap, 2, { isr: [0], eligible: [1] });
@@ -277,7 +277,7 @@ function body(document: unknown): Uint8Array {
   return new TextEncoder().encode(typeof document === 'string' ? document : JSON.stringify(document));
 }
 
-test('cluster requests are parsed unchanged, and unknown fields are ignored', (t) => {
+test('valid cluster admin requests are parsed with their fields intact, and unknown fields are ignored', (t) => {
   const requests: readonly ClusterRequest[] = [
     { command: 'status' },
     { command: 'members' },

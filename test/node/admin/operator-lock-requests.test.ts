@@ -79,7 +79,7 @@ test('a lock listing with a cursor beyond the last partition returns an empty fi
   }
 });
 
-test('a lock listing fails with KV_NOT_FOUND if its cursor does not come from the current primary', async (t) => {
+test('a lock listing fails with KV_NOT_FOUND if its page cursor was not issued by the current primary', async (t) => {
   for (const place of [
     { partition: 2 ** 31 - 1, slot: 2 ** 31 - 1 },
     { partition: 3, slot: 1 },

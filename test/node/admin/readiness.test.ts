@@ -30,7 +30,7 @@ test('a member that serves its partitions is ready', (t) => {
   t.is(partitionWithoutPrimary(founded), null);
 });
 
-test('a node stays ready while one partition has lost its data and waits for an operator', (t) => {
+test('a node still reports ready while a partition that has lost its data awaits manual recovery', (t) => {
   const lost = { sinceMs: 1, keepers: ['10.0.0.1:1'], waitMs: 0 };
   const clusterMap = withPartition(founded, 2, { primary: NO_MEMBER, isr: [], eligible: [], lost });
   t.deepEqual(readiness(memberOf(clusterMap)), []);
@@ -42,7 +42,7 @@ test('a node stays ready while a partition that it does not host has no primary'
   t.deepEqual(readiness(memberOf(clusterMap)), []);
 });
 
-test('a node is not ready while its replica lags, it is still becoming primary, or it reaches no Raft leader', (t) => {
+test('a node is not ready while one of its replicas lags, it is taking over as primary, or it has no Raft leader', (t) => {
   const behind = withPartition(founded, 2, { primary: 1, isr: [0, 1] });
   t.regex(readiness(memberOf(behind)).join(), /^1 partition assigned to this node is not in sync yet$/);
   t.regex(

@@ -60,7 +60,7 @@ test('malformed LOAD requests are rejected, and the connection stays open', asyn
 });
 
 for (const workerThreads of [0, 1]) {
-  test(`a bulk load reports the rows that it has not started by its deadline as failed (${workerThreads} threads)`, async (t) => {
+  test(`a bulk load fails every row that it has not started to write by its deadline (${workerThreads} worker threads)`, async (t) => {
     const listen = `127.0.0.1:${26_810 + workerThreads}`;
     await startedNode(t, { peers: [listen, '127.0.0.2:26819'], listen, partitions: 4, workerThreads });
     const client = await raw(t, listen);

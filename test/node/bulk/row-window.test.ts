@@ -11,7 +11,7 @@ for (const [size, delayMs, next] of [
   [WINDOW_MAX, 0, WINDOW_MAX],
   [WINDOW_MIN, 1e9, WINDOW_MIN],
 ] as const) {
-  test(`a limit of ${size} rows in flight becomes ${next} after a queueing delay of ${delayMs} ms`, (t) => {
+  test(`a bulk load changes its limit of rows in flight from ${size} to ${next} when rows queue for ${delayMs} ms`, (t) => {
     t.is(nextWindow(size, delayMs), next);
   });
 }
@@ -28,18 +28,18 @@ function settled(perMs: number, wayMs: number): number {
   return window.size;
 }
 
-test('the limit of rows in flight settles where the queueing delay is near its target', (t) => {
+test('a bulk load adjusts its limit of rows in flight until the queueing delay is near the target delay', (t) => {
   const size = settled(20, 1);
   const delayMs = size / 20 - 1;
   t.true(delayMs > 0 && delayMs <= TARGET_MS * 1.5, `${size} rows, ${delayMs} ms`);
 });
 
-test('the limit of rows in flight grows to its maximum for a fast or distant server', (t) => {
+test('a bulk load allows the maximum number of rows in flight if the server is fast or the latency is high', (t) => {
   t.is(settled(1000, 1), WINDOW_MAX);
   t.is(settled(10, 50), WINDOW_MAX);
 });
 
-test('the limit of rows in flight shrinks to its minimum for a slow server', (t) => {
+test('a bulk load reduces its rows in flight to about the minimum if the server is slow', (t) => {
   const size = settled(1, 0.5);
   t.true(size <= WINDOW_MIN + 2, `${size} rows`);
 });

@@ -2,7 +2,7 @@ import test from 'ava';
 import { ClientCount } from '../../../src/node/connection/connections.ts';
 import fc from '../../helpers/fast-check.ts';
 
-test('the client count includes each identified client once, and each anonymous connection once', (t) => {
+test('two connections with the same client ID count as one client, and each anonymous connection counts as one', (t) => {
   const names = fc.constantFrom(null, 'a', 'b', 'c');
   const steps = fc.array(fc.record({ name: names, leaves: fc.boolean() }), { maxLength: 60 });
   fc.assert(

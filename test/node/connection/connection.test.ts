@@ -99,7 +99,7 @@ test('a connection sends an error and closes when it receives an invalid frame l
   t.true(channel.ended);
 });
 
-test('frames that arrive after endSoon() are ignored', async (t) => {
+test('a connection ignores incoming frames once endSoon() has started a graceful close', async (t) => {
   const { connection, channel, recorder } = bench();
   recorder.onFrame = () => connection.endSoon();
   connection.received(pings(1, 2));
@@ -315,7 +315,7 @@ test('new frames on a throttled connection are handled after the frames that are
   t.deepEqual(recorder.events.slice(TURN_UNITS), ['PING 1', 'PING 2', 'PING 3']);
 });
 
-test('a connection with few frames is handled immediately while a busy one waits', (t) => {
+test('a connection that sends few frames is served immediately, even while a busy connection is throttled', (t) => {
   const { share } = manualShare();
   const heavy = bench(share);
   heavy.connection.received(pings(...Array.from({ length: 4 * TURN_UNITS }, () => 1)));

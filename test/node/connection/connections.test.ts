@@ -81,7 +81,7 @@ test('a client counts as connected until its connection closes', (t) => {
   t.deepEqual([connections.clients, connections.size], [1, 1]);
 });
 
-test("connections stop reading sooner while the node's total unsent output is high", (t) => {
+test('backpressure starts at a lower threshold on every connection while the node has much unsent output', (t) => {
   const { client, sweep, manual } = bench();
   const one = client();
   const other = client();
@@ -127,7 +127,7 @@ test('H9: a process that is low on memory immediately disconnects the client wit
   t.is(small.connection.pauseBytes, PAUSE_BYTES_CROWDED);
 });
 
-test('the connection list shows role and name, sorted by memory use', (t) => {
+test('a node lists its connections with their role and client name, highest memory use first', (t) => {
   const { connections, client, clock } = bench();
   const small = client();
   const large = client();

@@ -30,7 +30,7 @@ function bench(): { share: FairShare; turns: (() => void)[]; endTurn: () => void
   return { share, turns, endTurn: () => turns.shift()?.() };
 }
 
-test('the scheduler charges a connection one work unit per frame, plus one per 256 bytes', (t) => {
+test('the fair scheduler counts each frame as one unit of work, plus one unit per 256 bytes of its size', (t) => {
   t.deepEqual([0, 255, 256, 65_536].map(unitsOf), [1, 1, 2, 257]);
 });
 
@@ -86,7 +86,7 @@ test('3000 waiting connections are all served without exceeding the work budget 
   t.true(eaters.every((eater) => eater.served.length <= 2));
 });
 
-test('waiting connections are throttled while the node is congested, and resume afterwards', (t) => {
+test('throttled connections are served only on timer ticks while the node is congested, and normally afterwards', (t) => {
   const turns: (() => void)[] = [];
   let congested = false;
   const share = new FairShare(
@@ -115,7 +115,7 @@ test('waiting connections are throttled while the node is congested, and resume 
   t.is(later.served.length, 1);
 });
 
-test('a node does less work per event-loop iteration while requests are slow', (t) => {
+test('a node lowers its work budget per event-loop iteration while requests take long to process', (t) => {
   const turns: (() => void)[] = [];
   const served: number[] = [];
   let [nowMs, msPerUnit, hurries] = [0, 1, 0];

@@ -24,12 +24,12 @@ test('a pipelined write does not wait for earlier writes that were denied permis
   t.deepEqual(bypassed([encode(2, 1)], encode(3, 2, later)), encode(3, null, later));
 });
 
-test('a denied write does not affect the write order in another session or partition', (t) => {
+test('a write that is denied permission does not change the ordering of writes in another session or partition', (t) => {
   for (const other of [{ attachment: 2n }, { attachment: 2n ** 32n + 1n }, { key: 'b' }])
     t.deepEqual(bypassed([encode(2, null, other)], encode(3, 2)), encode(3, 2));
 });
 
-test('a node stops tracking a denied write after a permitted retry, or after 256 more denied writes', (t) => {
+test('a node forgets a write that was denied permission once its retry is allowed, or after 256 more denials', (t) => {
   t.deepEqual(bypassed([encode(2, null)], encode(2, null), encode(3, 2)), encode(3, 2));
   const many = Array.from({ length: 257 }, (_, index) => encode(index + 1, null));
   t.deepEqual(bypassed(many, encode(300, 1)), encode(300, 1));

@@ -85,7 +85,7 @@ test.serial('L3: a client cannot use, renew or close a session that belongs to a
 });
 
 test.serial(
-  'a new connection without a client identity can write with a session after it has renewed that session',
+  'an anonymous connection can write with an existing session only after it has renewed that session',
   async (t) => {
     const session = new RawSession(victim, PARTITIONS);
     const [key = ''] = keys;

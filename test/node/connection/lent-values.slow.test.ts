@@ -26,7 +26,7 @@ test('a slow reader is disconnected when unsent replies keep too many overwritte
   t.deepEqual([...cut], [0]);
 });
 
-test('a client that stalls while reading an overwritten value is disconnected only after 2 seconds', (t) => {
+test('a client whose stalled read keeps an overwritten value in memory gets 2 seconds before it is disconnected', (t) => {
   const time = new ManualTime();
   let cuts = 0;
   const loan = { value: new Uint8Array(11), isStored: () => false, cutOff: () => cuts++ };
@@ -37,7 +37,7 @@ test('a client that stalls while reading an overwritten value is disconnected on
   t.is(cuts, 1);
 });
 
-test('when five clients stall while reading deleted 60 MiB values, the first is disconnected', async (t) => {
+test('if stalled reads of five clients keep deleted 60 MiB values in memory, only the first client is disconnected', async (t) => {
   const node = await readyNode(t);
   await using kv = await node.client<Buffer>({ codec: 'buffer', timeoutMs: 60_000 });
   const value = Buffer.alloc(60 * 2 ** 20);

@@ -59,7 +59,7 @@ test('an empty upload is complete immediately', (t) => {
   t.is(uploads.take(1)?.length, 0);
 });
 
-test('upload chunks with a wrong offset, size or number are rejected', (t) => {
+test('an upload chunk is rejected if its offset, size or upload ID does not match the upload in progress', (t) => {
   const uploads = newUploads();
   refuses(t, 'KV_BAD_REQUEST', () => piece(uploads, 1, 8, 3, Buffer.from('x')));
   piece(uploads, 1, 8, 0, Buffer.from('one'));

@@ -73,7 +73,7 @@ function eventsOfBootstrap(): number {
 }
 
 for (const victims of [['a:1'], ['b:1'], ABC]) {
-  test(`exactly one cluster is bootstrapped when a crash hits ${victims} at any step`, (t) => {
+  test(`exactly one cluster is bootstrapped, whichever step is interrupted by a crash and restart of ${victims}`, (t) => {
     const events = eventsOfBootstrap();
     t.true(events > 30);
     for (let at = 1; at <= events; at += 1) {
@@ -84,7 +84,7 @@ for (const victims of [['a:1'], ['b:1'], ABC]) {
   });
 }
 
-test('exactly one cluster results when a node without a state directory restarts at any step', (t) => {
+test('exactly one cluster forms if a node without a state directory restarts at any step of the bootstrap', (t) => {
   const events = eventsOfBootstrap();
   for (let at = 1; at <= events; at += 2)
     t.is(foundWithCrash(['a:1'], at, true).world.clusters.length, 1, `event ${at}`);
@@ -175,7 +175,7 @@ test('a node that has accepted one bootstrap proposal does not form a different 
   t.regex(waitsFor(b), /a:1, with which this node agreed to bootstrap .* move its state directory away/);
 });
 
-test('a node without a state directory bootstraps only with --new', (t) => {
+test('a node without a state directory bootstraps a cluster only if it is started with the --new flag', (t) => {
   const world = new World();
   world.add('a:1', { founders: ['a:1'], isVolatile: true });
   world.run(3000);

@@ -105,7 +105,7 @@ test('R9: forced recovery is rejected while other members are connected or could
   t.is(recover(world, node), null);
 });
 
-test('R9: forced recovery waits longer than an isolated node can continue to serve requests', (t) => {
+test('R9: the delay before a forced recovery exceeds the time for which an isolated node can still serve requests', (t) => {
   const noticedLateMs = 1000;
   t.true(grantorWaitMs(NO_COMMANDER_MS + noticedLateMs) < ALL_STOPPED_MS);
 });

@@ -99,7 +99,7 @@ test('a join request that conflicts with an existing member is logged once and n
   t.deepEqual(lines, ['join put off']);
 });
 
-test('a request to become a voter expires unless it is repeated', (t) => {
+test("the leader forgets a node's request to become a Raft voter if it is not repeated within 10 seconds", (t) => {
   const { requests, passMs } = setUp();
   requests.onRequest(peer(2), clusterMap);
   passMs(10_001);

@@ -76,7 +76,7 @@ test('a member that is missing from the Raft configuration is added as a learner
   t.is(changeOf({ voters: [1, 2, 3], learners: [4], clusterMap: [1, 2, 3, 4] }), 'none');
 });
 
-test('departed members are removed from Raft: learners first, the leader last', (t) => {
+test('members that have left the cluster are removed from Raft in order: learners, other voters, the leader', (t) => {
   t.is(changeOf({ voters: [1, 2, 3], learners: [4], clusterMap: [1, 2] }), 'remove 4');
   t.is(changeOf({ voters: [1, 2, 3], clusterMap: [2] }), 'remove 3');
   t.is(changeOf({ voters: [1, 2], clusterMap: [2] }), 'remove 1');
@@ -121,14 +121,14 @@ test('H14: a voter that has been down for long is demoted before a learner is pr
   t.is(changeOf({ ...without, learners: [3, 4], away: [3] }), 'add-voter 4');
 });
 
-test('H10: a leaving voter is removed as soon as a learner can replace it', (t) => {
+test('H10: a voter that an operator is decommissioning is removed from Raft only once a learner can replace it', (t) => {
   const four = { voters: [1, 2, 3], clusterMap: [1, 2, 3, 4], learners: [4], leaving: [3] };
   t.is(changeOf(four), 'none');
   t.is(changeOf({ ...four, askingForVotes: [4] }), 'remove 3');
   t.is(changeOf({ ...four, leaving: [1], askingForVotes: [4] }), 'none', 'the leader hands over first');
 });
 
-test('H14: a failed voter without a replacement is removed only if three voters remain', (t) => {
+test('H14: a permanently failed voter without a replacement is removed only if at least three voters remain', (t) => {
   const five = { voters: [1, 2, 3, 4, 5], clusterMap: [1, 2, 3, -4, 5], silent: [4] };
   t.is(changeOf({ ...five, away: [4] }), 'none');
   t.is(changeOf({ ...five, lost: [4] }), 'remove 4');

@@ -60,7 +60,7 @@ test('a restarted node accepts the same bootstrap proposal again', (t) => {
   t.deepEqual(next.answers('n1:1'), ['promised']);
 });
 
-test('a node rejects a second bootstrap proposal from a proposer that has wiped its state directory', (t) => {
+test("a node that has accepted a bootstrap proposal rejects a new one after the proposer's disk was wiped", (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, plane.self, C], X));
   plane.answers('n1:1');
@@ -70,7 +70,7 @@ test('a node rejects a second bootstrap proposal from a proposer that has wiped 
   t.regex(plane.answers('n1:1')[0] ?? '', /^it has accepted a different proposal/);
 });
 
-test('a node without a state directory is allowed to make a new bootstrap proposal after a restart', (t) => {
+test('a node accepts a second bootstrap proposal if the proposer has restarted and has no state directory', (t) => {
   const plane = asked();
   const volatile = { ...A, isVolatile: true };
   plane.ask('n1:1', setOf([volatile, plane.self, C], X));
@@ -100,7 +100,7 @@ test('a node accepts no bootstrap proposal while it is connected to a member of 
   t.deepEqual(plane.answers('n1:1'), [`n3:1 already belongs to cluster ${Y}`]);
 });
 
-test('a node that has accepted a bootstrap proposal joins only once the new cluster is announced', (t) => {
+test('a node that has accepted a bootstrap proposal becomes a member only when a peer announces the new cluster', (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, plane.self, C], X));
   plane.run(3000);
@@ -156,7 +156,7 @@ test('a node resends its stored bootstrap proposal after a restart', (t) => {
   t.deepEqual(next.asked('n2:1'), [former]);
 });
 
-test('L2: a bootstrap completes only after the clock has reached the second recorded as its creation time', (t) => {
+test("L2: a new cluster's creation time is rounded up to the next second, and the bootstrap waits until then", (t) => {
   const plane = asker();
   const [set] = plane.asked('n2:1');
   for (const address of ['n2:1', 'n3:1']) plane.answer(address, set?.clusterId ?? '');

@@ -105,7 +105,7 @@ class Scene implements Inquiry {
 const mine = held(1, 1, 2, 900);
 const theirs = held(2, 2, 1, 600);
 
-test('a deadlock is reported to the node of its newest waiter only after a second search confirms it', (t) => {
+test('a deadlock is resolved by failing its newest waiter only after a second search has confirmed the cycle', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.start(theirs).answer(theirs);
@@ -118,7 +118,7 @@ test('a deadlock is reported to the node of its newest waiter only after a secon
   t.deepEqual([scene.rounds.found, scene.rounds.dropped], [1, 0]);
 });
 
-test('a suspected deadlock is dismissed if one of its requests stops waiting before the second check', (t) => {
+test('a suspected deadlock is dismissed if one of its requests stops waiting before a second search confirms it', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.start(theirs).answer(theirs);
@@ -127,7 +127,7 @@ test('a suspected deadlock is dismissed if one of its requests stops waiting bef
   t.is(scene.rounds.dropped, 1);
 });
 
-test('a suspected deadlock is dismissed if one of its locks is granted anew before the second check', (t) => {
+test('a suspected deadlock is dismissed if one of its locks is granted again before a second search confirms it', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.start(theirs);
@@ -137,7 +137,7 @@ test('a suspected deadlock is dismissed if one of its locks is granted anew befo
   t.deepEqual(scene.condemned, []);
 });
 
-test('deadlock detection queries the nodes once per interval while no lock request is waiting', (t) => {
+test('deadlock detection polls the nodes only once per configured interval while no lock request is waiting', (t) => {
   const scene = new Scene();
   for (let ticks = 0; ticks < 21; ticks += 1) {
     scene.after(100);
@@ -173,7 +173,7 @@ test('a deadlock search does not time out while a node keeps sending pages of it
   t.is(scene.condemned.length, 1);
 });
 
-test('deadlock searches that repeatedly miss part of the cluster are logged once', (t) => {
+test('a node logs once that deadlock detection is incomplete if several searches in a row get partial data', (t) => {
   const scene = new Scene();
   const search = (isPartial: boolean): void =>
     scene.after(1000).rounds.onPage(1, scene.asked.at(-1) as number, { ...pageOf([]), isPartial });
@@ -184,7 +184,7 @@ test('deadlock searches that repeatedly miss part of the cluster are logged once
   t.deepEqual(scene.logged, ['deadlock detection is incomplete unavailable', 'deadlock detection is complete again']);
 });
 
-test('a single-node cluster detects a deadlock in one run of its periodic timer', (t) => {
+test('a single-node cluster detects a deadlock within one timer tick', (t) => {
   const scene = new Scene();
   scene.members = [];
   scene.own = [mine, theirs];

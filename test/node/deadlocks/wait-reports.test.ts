@@ -89,7 +89,7 @@ function waiting(): Scene {
   return scene.after(500);
 }
 
-test('a waiter that holds another lock is reported together with the holder that blocks it', (t) => {
+test('deadlock detection reports a waiter that holds another lock, together with the holder that blocks it', (t) => {
   t.deepEqual(waiting().report(), [
     {
       partition: 3,
@@ -121,7 +121,7 @@ test('a primary reports no waiting lock requests while it lacks a read lease or 
   t.deepEqual(scene.report(), []);
 });
 
-test('a wait report omits waiters that are recent, hold no lock, or belong to no known async task', (t) => {
+test('deadlock detection ignores waiters that have only just queued, hold no lock, or have no async task ID', (t) => {
   t.deepEqual(waiting().report(501), []);
   for (const tag of [0, 4]) {
     const scene = new Scene();
@@ -131,7 +131,7 @@ test('a wait report omits waiters that are recent, hold no lock, or belong to no
   }
 });
 
-test('a wait report omits holders that block no request or belong to no known async task', (t) => {
+test('deadlock detection ignores lock holders that block no request or have no async task ID', (t) => {
   const scene = new Scene();
   scene.ask('k', 0, 0, protectedRead);
   scene.ask('k', 0, 2, nullMode);
@@ -146,7 +146,7 @@ test('a wait report omits holders that block no request or belong to no known as
   );
 });
 
-test('a wait report merges the waiters that cannot be deadlocked into one entry per lock mode', (t) => {
+test('a report for deadlock detection merges waiters that cannot be deadlocked into one entry per lock mode', (t) => {
   const scene = new Scene();
   scene.ask('k', 0, 2);
   for (const mode of [exclusive, protectedRead, exclusive]) scene.ask('k', 2, 6, mode);
@@ -165,7 +165,7 @@ test('a wait report merges the waiters that cannot be deadlocked into one entry 
   );
 });
 
-test('a wait report lists holders that wait to upgrade their lock before new lock requests', (t) => {
+test('a report for deadlock detection lists the upgrade of a read lock ahead of new lock requests', (t) => {
   const scene = new Scene();
   const nothing = scene.ask('k', 0, 2, nullMode);
   const reader = scene.ask('k', 1, 4, protectedRead);
@@ -186,7 +186,7 @@ test('a wait report lists holders that wait to upgrade their lock before new loc
   );
 });
 
-test('a wait report shows keys as printable, truncated text', (t) => {
+test('a report for deadlock detection shows keys as printable, truncated text', (t) => {
   const scene = new Scene();
   for (const key of ['\xff\n', 'x'.repeat(300)]) {
     scene.ask(key, 0, 2);
@@ -222,7 +222,7 @@ test('a report of lock holders includes only locks that have waiters', (t) => {
   t.deepEqual([...holdersReport(scene.primaries(), 500)].at(-1)?.holders?.buckets, ownersOf(0, [1]).buckets);
 });
 
-test('a wait report about one waiter summarizes the thousands queued ahead of it in one entry', (t) => {
+test('a deadlock-detection report on one waiter merges the thousands of waiters ahead of it into one entry', (t) => {
   const { scene } = crowded(5000);
   const pages = [...waitsReport(scene.after(500).primaries(), 500, ownersOf(1, [4000]))];
   t.deepEqual(
@@ -232,7 +232,7 @@ test('a wait report about one waiter summarizes the thousands queued ahead of it
   t.is(scene.lookups, 2, 'each session is decoded once, not once per request');
 });
 
-test('a wait report for a lock that spans several pages is reassembled unchanged', (t) => {
+test("a report for deadlock detection is reassembled intact when one lock's waiters span several pages", (t) => {
   const { scene, flows } = crowded(3000);
   scene.ask('short', 0, 2);
   scene.ask('short', 1, 3);
@@ -249,7 +249,7 @@ test('a wait report for a lock that spans several pages is reassembled unchanged
   t.deepEqual(round.locks, scene.report());
 });
 
-test('a wait report is marked as partial if the primary steps down or loses its read lease', (t) => {
+test('a report for deadlock detection is marked as partial if the primary steps down or loses its read lease', (t) => {
   const { scene, flows } = crowded(3000);
   scene.ask('short', 0, 2);
   scene.ask('short', 1, 3);
@@ -267,7 +267,7 @@ test('a wait report is marked as partial if the primary steps down or loses its 
   t.like([...waitsReport(scene.primaries(), 500, ownersOf(1, flows))], [{ isLast: true, isPartial: true, locks: [] }]);
 });
 
-test('a single-page wait report for an older release is marked as incomplete if a lock does not fit', (t) => {
+test('an unpaged report for a Raft leader on an older version omits oversized locks and is marked as incomplete', (t) => {
   const { scene } = crowded(5000);
   scene.ask('short', 0, 2);
   scene.ask('short', 1, 3);

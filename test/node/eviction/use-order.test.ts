@@ -106,7 +106,7 @@ test('LRU eviction skips recently used keys, even when the timestamp wraps aroun
   }
 });
 
-test('a backup corrects its LRU order when the primary reports the age of its least recently used key', (t) => {
+test("a backup treats keys that are older than the primary's least recently used key as recently used", (t) => {
   const table = new Table();
   const order = table.track();
   for (const name of 'abcd') {
@@ -139,7 +139,7 @@ function sharesOf(bytes: number, ...sources: [idleMs: number, count: number, key
   return [...planLruEviction(all, bytes).shares];
 }
 
-test('LRU eviction takes from equally idle partitions in proportion to their size', (t) => {
+test('LRU eviction frees memory from similarly idle partitions in proportion to their size', (t) => {
   t.deepEqual(sharesOf(4000, [950, 400, 100], [1000, 240, 100], [500, 9000, 100]), [
     [1, 1500],
     [0, 2500],
@@ -150,7 +150,7 @@ test('an LRU eviction of a few bytes affects only the partition with the least r
   t.deepEqual(sharesOf(100, [990, 2, 1e6], [1000, 2, 1e6], [980, 2, 1e6]), [[1, 100]]);
 });
 
-test('one eviction round takes a bounded number of keys, and none if there are no partitions', (t) => {
+test('one round of LRU eviction removes a bounded number of keys, and none if there are no partitions', (t) => {
   t.deepEqual(sharesOf(2 ** 40, [1000, 2 ** 24, 100]), [[0, 2048 * 100]]);
   t.deepEqual(sharesOf(100), []);
 });

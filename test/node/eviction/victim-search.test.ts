@@ -9,7 +9,7 @@ function put(keys: KeyTable, name: string, deadlineMs: number, valueBytes = 10):
   return keys.put(key, 0, key.length, new Uint8Array(valueBytes), 0, valueBytes, 1, 1, deadlineMs);
 }
 
-test('TTL eviction picks the shortest remaining TTLs across partitions, and skips protected keys', (t) => {
+test('TTL eviction picks the keys that expire soonest across all partitions, and never a `/.keep` key', (t) => {
   const [near, far] = [new KeyTable(new Arena()), new KeyTable(new Arena())];
   for (let index = 0; index < 100; index += 1) {
     put(near, `${index}`, 9000 + index);
@@ -30,7 +30,7 @@ test('TTL eviction picks the shortest remaining TTLs across partitions, and skip
   ]);
 });
 
-test('TTL eviction picks keys in order of expiry and skips protected keys, which still expire normally', (t) => {
+test('TTL eviction picks keys in order of expiry, but leaves `/.keep` and election keys to expire normally', (t) => {
   const change = fc.record({
     name: fc.constantFrom(
       'a',

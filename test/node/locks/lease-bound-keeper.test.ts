@@ -86,7 +86,7 @@ function withBound(leaseMs: number): { scene: Scene; session: TestSession } {
   return { scene, session };
 }
 
-test('a lock is granted only after the cluster has recorded a lease limit that covers its lease', (t) => {
+test('a lock is granted only after Raft has committed an upper bound on lease durations that covers its lease', (t) => {
   const scene = new Scene();
   const session = scene.session(10_000);
   t.false(scene.admitsLock(session));
@@ -99,7 +99,7 @@ test('a lock is granted only after the cluster has recorded a lease limit that c
   t.deepEqual(decodeMap(encodeMap(scene.map))?.leases, scene.map.leases);
 });
 
-test('a delayed duplicate of a proposal cannot lower the recorded lease limit after it was raised again', (t) => {
+test('a late duplicate of a Raft proposal to lower the upper bound on lock leases does not undo a later increase', (t) => {
   const { scene, session } = withBound(10_000);
   scene.idle();
   const lowering = scene.proposed.splice(0);
@@ -110,7 +110,7 @@ test('a delayed duplicate of a proposal cannot lower the recorded lease limit af
   t.is(scene.boundMs, 10_000);
 });
 
-test('a deposed primary cannot lower the recorded limit on lock leases', (t) => {
+test('a deposed primary cannot lower the upper bound on lock lease durations that is stored in Raft', (t) => {
   const { scene } = withBound(10_000);
   scene.idle();
   t.not(scene.proposed.length, 0);
@@ -119,7 +119,7 @@ test('a deposed primary cannot lower the recorded limit on lock leases', (t) => 
   t.is(scene.boundMs, 10_000);
 });
 
-test('the recorded limit on lock leases is not lowered while a lock request is uncommitted', (t) => {
+test('a primary does not lower the upper bound on lock lease durations while a lock request is uncommitted', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsLock(session));
   session.lock('job', 0);
@@ -127,7 +127,7 @@ test('the recorded limit on lock leases is not lowered while a lock request is u
   t.deepEqual(scene.proposed, []);
 });
 
-test('a session can lengthen its lease only after the cluster has recorded a higher lease limit', (t) => {
+test('a session gets a longer lease only after Raft has committed a higher upper bound on lease durations', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsAttach(session.id, 10_000));
   t.false(scene.admitsAttach(session.id, 30_000));
@@ -136,20 +136,20 @@ test('a session can lengthen its lease only after the cluster has recorded a hig
   t.is(scene.boundMs, 30_000);
 });
 
-test("new locks wait while a session's request for a longer lease is pending", (t) => {
+test('new locks wait until the upper bound on lease durations covers a session that is still being opened', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsAttach(new Uint8Array(16).fill(1), 30_000));
   t.false(scene.admitsLock(session));
 });
 
-test('below protocol version 5, locks are granted without recording a limit on their leases', (t) => {
+test('below protocol version 5, locks are granted without storing an upper bound on lease durations in Raft', (t) => {
   const scene = new Scene(STORE_VERSION);
   t.true(scene.admitsLock(scene.session(60_000)));
   scene.idle();
   t.deepEqual(scene.proposed, []);
 });
 
-test('taking over an existing store resets the recorded limit on lock leases to the maximum lease', (t) => {
+test('when a cluster adopts existing persisted data, it assumes that old locks may have the longest allowed lease', (t) => {
   const { scene } = withBound(10_000);
   scene.commit([
     { kind: 'use-store', choice: { kind: 'local', mode: 'behind' }, adopts: true, onLoss: 'auto', nowMs: 1 },

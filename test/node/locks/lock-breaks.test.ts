@@ -179,7 +179,7 @@ test('a forced release succeeds even if the holder has just downgraded the lock'
   }
 });
 
-test('L14: a forced release is recorded under the token in the request, even after two lock upgrades', (t) => {
+test('L14: the history of lost locks records the token that a forced release named, even if upgrades replaced it', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a') as [TestSession];
   const token = take(world, anna, 'job', { payload: lockPayload(1, 0, 0, '') });
@@ -209,7 +209,7 @@ test('a forced release does not affect a lock that was released and acquired aga
   t.is(world.primary.state.locks.size, 1);
 });
 
-test('a forced release frees an expired lock without waiting for its post-expiry delay', (t) => {
+test('a forced release immediately frees a lock that has expired but is still blocked by its `delayMs` option', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a', 'b') as [TestSession];
   const token = take(world, anna, 'job', { payload: lockPayload(5, 0, 600_000, '') });

@@ -5,7 +5,7 @@ import { contextOf } from '../support/context.ts';
 import { PartitionWorld } from '../support/partition.ts';
 import { sessions, type TestSession } from '../support/session.ts';
 
-test('only an expired session that held locks is reported as having lost locks', (t) => {
+test('a primary reports lost locks only for a session that expires while holding locks, not for one that closes', (t) => {
   const world = new PartitionWorld();
   const [anna, bert] = sessions(world, 'a', 'b', 'c') as [TestSession, TestSession];
   anna.lock('one', 0);
@@ -17,7 +17,7 @@ test('only an expired session that held locks is reported as having lost locks',
   t.deepEqual(world.losses, [`7 host:${anna.hex} 2 one`]);
 });
 
-test('locks that are lost in one event-loop iteration are logged in one line that names the first few', (t) => {
+test('all locks that are lost in one event-loop iteration share one log line, which names the first few', (t) => {
   const lines: unknown[] = [];
   const losses = new LockLosses(contextOf({ log: { write: (...line) => void lines.push(line) } }));
   losses.endOfTurn();

@@ -93,7 +93,7 @@ test('a holder that asks to be notified of waiters is told immediately about exi
   t.deepEqual(heard(want(world, anna, FIRST)), ['DONE', `9.5 in ${protectedWrite}`, `9.5 in ${exclusive}`]);
 });
 
-test('a holder that waits to upgrade a lock causes a notification to the other holders, but not to itself', (t) => {
+test('when a holder waits to upgrade a shared lock, the other holders are notified, but that holder is not', (t) => {
   const [anna, bert, , world] = three();
   anna.share('l', protectedRead, 0);
   bert.share('l', protectedRead, 0);
@@ -145,7 +145,7 @@ test('notifications about waiters stop when the holder releases the lock', (t) =
   t.deepEqual(heard(listener), []);
 });
 
-test('notifications about waiters go only to cluster-aware clients that are connected to the primary', (t) => {
+test('a lock holder is notified of waiters only if it routes its own requests and is connected to the primary', (t) => {
   const [anna, bert, , world] = three();
   anna.lock('l', 0);
   const own = want(world, anna, FIRST);
@@ -166,7 +166,7 @@ test('L12: a holder that asks to be notified of waiters gets one notification fo
   t.is(listener.units, 0);
 });
 
-test('L12: a long lock queue does not make a cancel, retry or subscription count as extra work for the client', (t) => {
+test('L12: the fair scheduler charges no extra work for a cancel, retry or subscription on a long lock queue', (t) => {
   const [anna, bert, , world] = three();
   const { locks } = world.primary.state;
   anna.lock('l', 0);

@@ -65,7 +65,7 @@ class Scene extends LockTable {
 const COUNT = 2000;
 const VISITS_MAX = 10 * COUNT;
 
-test('each reader that asked about waiters is notified once per lock mode, however many writers queue', (t) => {
+test('each read-lock holder that subscribes to waiters is notified once per lock mode, however many writers queue', (t) => {
   const scene = new Scene();
   for (const reader of scene.askMany(COUNT, protectedRead)) scene.notices.watch(reader, scene.listener);
   const writers = [...scene.askMany(COUNT, exclusive), ...scene.askMany(2, protectedWrite)];
@@ -86,7 +86,7 @@ test('asking to be notified of waiters does not scan the lock queue', (t) => {
   t.true(scene.visits < VISITS_MAX, `${scene.visits}`);
 });
 
-test('queueing a change of lock mode does not scan the other queued changes', (t) => {
+test("queueing a request to change a lock's mode does not scan the mode changes that are already queued", (t) => {
   const scene = new Scene();
   scene.ask(concurrentWrite);
   for (const holder of scene.askMany(COUNT, concurrentRead))
@@ -95,7 +95,7 @@ test('queueing a change of lock mode does not scan the other queued changes', (t
   t.true(scene.visits < VISITS_MAX, `${scene.visits}`);
 });
 
-test('the cached set of requested lock modes matches the queue after random operations', (t) => {
+test('the cached set of lock modes that waiters want matches the lock queue after random operations', (t) => {
   const operation = fc.tuple(fc.constantFrom('ask', 'end', 'end', 'convert'), fc.nat(200), fc.nat(5));
   fc.assert(
     fc.property(fc.array(operation, { minLength: 100, maxLength: 400 }), (operations) => {

@@ -60,7 +60,7 @@ test('a holder receives a LOST message when its lock is forcibly released', asyn
   isLost(t, await unasked(holder), token);
 });
 
-test('a client that relies on forwarding receives no LOST message when its lock is forcibly released', async (t) => {
+test('a client that does not route requests to primaries itself gets no LOST message after a forced release', async (t) => {
   const { operator, holder, session } = await holding(t, 0);
   await operator.admin().breakLock('job');
   t.deepEqual(await unasked(holder), []);

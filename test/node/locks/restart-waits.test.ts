@@ -34,22 +34,22 @@ function waitMs(world: PartitionWorld, { agoMs, isLoaded = false, isReplayed = t
   return Math.max(0, waits.locksFromMs(world.primary, entry) - world.nowMs);
 }
 
-test('new locks are not delayed by a loss of lock state that happened an hour ago', (t) => {
+test('a node does not delay new locks when it replays an hour-old partition reset from its Raft log', (t) => {
   t.is(waitMs(new PartitionWorld(), { agoMs: 3_600_000 }), 0);
 });
 
-test('after a restart, a fast wall clock does not shorten the time that new locks wait for old leases', (t) => {
+test('after a restart, new locks wait the full time for old leases to expire even if the wall clock is ahead', (t) => {
   t.is(waitMs(new PartitionWorld(), { agoMs: 200_000 }), grantorWaitMs(MAX_LEASE_MS));
   t.is(waitMs(new PartitionWorld(), { agoMs: 3_600_000, isReplayed: false }), grantorWaitMs(MAX_LEASE_MS));
 });
 
-test('after a restart, the time that new locks wait for old leases counts from when the store was loaded', (t) => {
+test('after a restart, the wait for old lock leases to expire counts from when the persisted data was loaded', (t) => {
   const world = new PartitionWorld();
   world.pass(30_000);
   t.is(waitMs(world, { agoMs: 30_000, isLoaded: true }), grantorWaitMs(MAX_LEASE_MS) - 30_000);
 });
 
-test('a new primary does not delay locks if one has already been granted since the cluster restarted', (t) => {
+test('a new primary does not wait for pre-restart leases to expire if a lock was already granted after the restart', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.attach();
@@ -57,7 +57,7 @@ test('a new primary does not delay locks if one has already been granted since t
   t.is(waitMs(world, { agoMs: 80_000 }), 0);
 });
 
-test('new locks are not delayed again when the history of lost locks overflows', (t) => {
+test('the post-restart wait for old leases to expire does not start again when the history of lost locks overflows', (t) => {
   const world = new PartitionWorld();
   world.pass(80_000);
   const loss = { atMs: world.primary.logTimeMs(), key: new Uint8Array(1), name: '', label: '', by: '' } as Loss;

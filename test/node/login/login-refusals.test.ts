@@ -56,7 +56,7 @@ test('a node rate-limits log lines about rejected logins and counts the suppress
   t.is(refusals(scripted).length, LINES_MAX + 1);
 });
 
-test('a rejected client with the right secret is logged even when the log rate limit is reached', (t) => {
+test('a rejected login is logged despite the log rate limit if the client knows the cluster secret', (t) => {
   const secret = Buffer.from('secret');
   const scripted = new ScriptedNode({ secret });
   for (let one = 0; one < 2 * LINES_MAX; one += 1) scripted.connect().send(frame(`A${100 + one}`, 0));
@@ -128,7 +128,7 @@ function answerTo(peer: PeerParts, members: readonly string[] = [ADDRESS, OTHER]
     : said.opcode;
 }
 
-test('a node that has not bootstrapped rejects a peer with a different --peers list and shows the difference', (t) => {
+test('before bootstrap, a node rejects a peer with a different --peers list and names the addresses that differ', (t) => {
   const peer = { partitions: 4, address: OTHER, members: [OTHER, '10.0.0.9:6234'] };
   t.regex(answerTo(peer), /^KV_CONFIG_MISMATCH .*--peers of 127\.0\.0\.2:6234 also lists 10\.0\.0\.9:6234/);
   t.regex(answerTo(peer), /--peers of 127\.0\.0\.1:6234 also lists 127\.0\.0\.1:6234/);

@@ -145,7 +145,7 @@ test.serial('a relaying node buffers only a limited amount of replies for a clie
 });
 
 test.serial(
-  "a client does not switch to an unrelated cluster that listens on its node's advertised address",
+  'a client does not switch clusters when its node advertises an address that belongs to another cluster',
   async (t) => {
     const unrelated = await readyNode(t, { listen: '127.0.0.1:21751' });
     const hidden = await readyNode(t, { listen: '127.0.0.1:21752', advertise: unrelated.address });

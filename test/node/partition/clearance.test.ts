@@ -27,7 +27,7 @@ function bench(): { clearance: Clearance; turns: (() => void)[]; endTurn: () => 
   return { clearance, turns, endTurn: () => turns.shift()?.() };
 }
 
-test('a large cleanup of one partition is spread over several event-loop iterations', (t) => {
+test('a large background cleanup in one partition is split across several event-loop iterations', (t) => {
   const { clearance, turns, endTurn } = bench();
   const partition = new Partition(2.5 * CLEARED_PER_TURN);
   clearance.wait(partition);

@@ -46,7 +46,7 @@ const scenarios: Record<string, Scenario> = {
 
 for (const [name, { block, unblock, send, rejection }] of Object.entries(scenarios)) {
   for (const failover of [false, true]) {
-    test(`R24: ${name} has no effect if it arrives late${failover ? ' at a new primary' : ''}, after its retry was rejected`, (t) => {
+    test(`R24: if the retry of ${name} was rejected, the delayed original is rejected too${failover ? ', even at a new primary' : ''}`, (t) => {
       const world = new PartitionWorld({ backups: 2 });
       const [session, other] = [new TestSession(world, 'a'), new TestSession(world, 'b')];
       const replyTo = (options: WriteOptions): string => {

@@ -70,7 +70,7 @@ test('R12: read replies are not sent if any read lease that they relied on has e
   t.true(caller.closed);
 });
 
-test('R12: a clock jump discards only the read replies of the current event-loop iteration', (t) => {
+test('R12: a clock jump drops the unsent read replies of the current event-loop iteration, but not later ones', (t) => {
   const world = new World();
   const asked = new Caller();
   t.true(world.answers.may(world.lease, asked));
@@ -85,7 +85,7 @@ test('R12: a clock jump discards only the read replies of the current event-loop
   t.false(next.closed);
 });
 
-test('R12: near the end of a read lease, the clock is checked for each read', (t) => {
+test('R12: when its read lease is about to expire, a primary checks the clock before every read', (t) => {
   const world = new World();
   world.context.nowMs = 500;
   world.clockMs = 590;

@@ -24,7 +24,7 @@ class ElectedNode {
   }
 }
 
-test('L6: a forwarded request is still attributed to its original client after it has waited at the node', (t) => {
+test('L6: a forwarded request that waits for a new primary to take over still runs as its original client', (t) => {
   const node = new ElectedNode();
   const link = new Caller();
   for (const [messageId, owner] of [
@@ -57,7 +57,7 @@ test('a read that had to wait fails with KV_OVERLOADED if its connection has too
   t.deepEqual(caller.read(), ['3 FAIL KV_OVERLOADED']);
 });
 
-test('rounding errors do not give a deadline to a waiting request that has none', (t) => {
+test('a deferred request without a deadline does not gain one through floating-point rounding', (t) => {
   // For about a quarter of these readings, (nowMs + 0xffffffff) - nowMs is slightly more than 0xffffffff.
   for (let step = 1; step <= 100; step += 1) {
     const context = contextOf({ primaries: [null], nowMs: 1000 + step / 7 });

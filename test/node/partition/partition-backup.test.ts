@@ -161,7 +161,7 @@ function uploaded(number: number): Uploads {
   return uploads;
 }
 
-test('a backup stores a large value that was sent in advance only when its log entry commits', (t) => {
+test('a backup stores a large value that was uploaded ahead of its log entry only once that entry commits', (t) => {
   const partition = newBackup();
   const { replica } = partition;
   take(partition, [barrier(), attached]);
@@ -250,7 +250,7 @@ test('a backup applies all committed entries before its state is read (R27)', (t
   t.is(keys.size, 2);
 });
 
-test('a backup applies each entry immediately during write-through, hash checks or large uploads (R27)', (t) => {
+test('a backup does not batch committed entries during write-through persistence, checksums or large uploads (R27)', (t) => {
   for (const prepare of [
     (replica: PartitionReplica) => Object.assign(replica, { gate: {} as DurablePartition }),
     (replica: PartitionReplica) => Object.assign(replica.state, { onApplied: () => undefined }),

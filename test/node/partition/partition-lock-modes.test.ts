@@ -86,7 +86,7 @@ test('L5: when a queued writer times out, the readers behind it get the lock', (
   t.deepEqual([bert.read(), carl.read()], [['2 FAIL KV_LOCK_BUSY'], ['2 LKDK 9.8']]);
 });
 
-test('L6: a session that holds a read lock twice with one token must say which of the two it releases', (t) => {
+test('L6: if a session holds a read lock twice under one token, a release with only that token is rejected', (t) => {
   const { world, anna, bert } = three();
   bert.lock('l', 0);
   anna.share('l', protectedRead, 1000);
@@ -250,7 +250,7 @@ test('L5, L7: cancelling a lock upgrade has no effect once the lock has been dow
   t.regex(anna.unlockGrant('l', granted).join(), /^7 DONE applied/);
 });
 
-test('L5, L7: cancelling two successive upgrades of a placeholder lock (mode `null`) does not affect other waiters', (t) => {
+test('L5, L7: cancelling two successive upgrades of a lock from `null` mode (blocks no one) leaves other waiters queued', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', NULL, 0);
   t.deepEqual(anna.convert('l', FIRST, protectedRead, 0), ['3 LKDK 9.6']);
@@ -320,7 +320,7 @@ test('L5, L7: an upgrade of a placeholder lock (mode `null`) leaves the queue wh
   t.deepEqual(holders(world), ['9.5 in 3', '9.6 in 0', '9.9 in 3']);
 });
 
-test('L12: a holder can change its lock mode even while new locks are refused for memory or after a restart', (t) => {
+test("L12: a holder can change its lock's mode even while low memory or a recent restart blocks new locks", (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', protectedRead, 0);
   bert.share('l', protectedRead, 0);
@@ -358,7 +358,7 @@ test('L9: after a read lock is upgraded, a fenced write needs the new token inst
   t.deepEqual(under('9.5'), ['5 FAIL KV_FENCED']);
 });
 
-test('L9: the token of a shared write lock stays valid for writes until the lock is downgraded to read mode', (t) => {
+test("L9: a shared write lock's fencing token stays valid after an upgrade, but not after a downgrade to read mode", (t) => {
   const { anna } = three();
   anna.share('l', concurrentWrite, 0);
   anna.convert('l', FIRST, exclusive, 0);
@@ -443,7 +443,7 @@ test('L13: an expired lock goes to the next waiter only after its configured del
   t.is(world.primary.state.locks.requests.abandonedCount, 0);
 });
 
-test('L13: the delay after a lock expires ends on time even if another lock request times out at that moment', (t) => {
+test('L13: an expired lock is freed on time after its `delayMs`, even if a waiter times out at the same moment', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.share('m', exclusive, 0);
@@ -464,7 +464,7 @@ test('L9, L13: the token of an expired lock is rejected even before the lock bec
   t.regex(bert.put('l', '', fenced).join(), /KV_FENCED/);
 });
 
-test('L13: closing a session frees its locks immediately, without the delay that follows an expiry', (t) => {
+test('L13: closing a session frees its locks immediately, ignoring the `delayMs` that applies when they expire', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.lock('l', 1000);
@@ -472,7 +472,7 @@ test('L13: closing a session frees its locks immediately, without the delay that
   t.deepEqual(bert.read(), ['2 LKDK 9.7']);
 });
 
-test('L13: a lock that its client reports as lost is unavailable for the same delay as an expired lock', (t) => {
+test('L13: a lock that its client reports as lost stays unavailable for its `delayMs`, like an expired lock', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.lock('l', 60_000);
@@ -496,14 +496,14 @@ test('L7, L13: queued readers get the lock when a reader that waits to upgrade r
   t.is(holders(world).length, 3);
 });
 
-test('L13: a normal release frees the lock immediately, without the delay that follows an expiry', (t) => {
+test('L13: a normal release frees a lock immediately, ignoring the `delayMs` that applies when it expires', (t) => {
   const { anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   anna.unlock('l', '9.5');
   t.deepEqual(bert.lock('l', 0), ['2 LKDK 9.7']);
 });
 
-test('L13: the delay after a lock expires continues with its remaining time after a failover', (t) => {
+test('L13: after a failover, an expired lock stays unavailable for the remainder of its `delayMs`', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.share('l', exclusive, 0, { lock: { delayMs: 700, label: 'nightly' } });
@@ -528,7 +528,7 @@ test('L13: the delay after a lock expires continues with its remaining time afte
   t.deepEqual(describeReplica(world.backups[0]?.replica.state ?? t.fail()), describeReplica(world.primary.state));
 });
 
-test('L13: an expired lock is freed exactly once if its post-expiry delay ends during a failover', (t) => {
+test('L13: an expired lock is freed exactly once if its waiting period (`delayMs`) ends during a failover', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
@@ -545,7 +545,7 @@ test('L13: an expired lock is freed exactly once if its post-expiry delay ends d
   t.regex(bert.read().join(), /LKDK 12\./);
 });
 
-test('L13: two expired read locks with the same token each observe their own post-expiry delay', (t) => {
+test('L13: two expired read locks that share a fencing token are each freed after their own `delayMs`', (t) => {
   const { world, anna, bert, carl } = three();
   bert.lock('l', 0);
   for (const delayMs of [5000, 700]) anna.share('l', protectedRead, 1000, { lock: { delayMs } });
@@ -568,7 +568,7 @@ test('L13: two expired read locks with the same token each observe their own pos
   t.regex(carl.read().join(), /^2 LKDK/);
 });
 
-test('L13: three read locks that were granted together are all freed 700 ms after their holder is lost, if each set delayMs to 700', (t) => {
+test('L13: three read locks with `delayMs: 700` and a shared token are all freed 700 ms after they expire', (t) => {
   const { world, anna, bert, carl } = three();
   bert.lock('l', 0);
   for (let count = 0; count < 3; count += 1) anna.share('l', protectedRead, 1000, { lock: { delayMs: 700 } });

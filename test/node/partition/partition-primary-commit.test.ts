@@ -230,7 +230,7 @@ test('R22: a request whose sequence number skips far ahead is rejected if there 
   );
 });
 
-test('a session gets KV_OVERLOADED while it has too many replies that it has not acknowledged', (t) => {
+test('writes fail with KV_OVERLOADED while the client has left too many replies of its session unacknowledged', (t) => {
   const { world, session } = cluster();
   for (let count = 0; count < RECORDS_MAX - 1; count += 1) session.put('k', '');
   // Sequences begin at 1, the window of a new attachment at 0.

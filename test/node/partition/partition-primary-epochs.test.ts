@@ -133,7 +133,7 @@ test('R22: a session survives a failover, and its lease restarts', (t) => {
   t.true(world.primary.sessions.renew(session.id));
 });
 
-test('R22: a session stays usable if the request to close it is lost in a failover', (t) => {
+test('R22: a session stays usable if a failover discards the uncommitted log entry that would have closed it', (t) => {
   const { world, session } = withSession(1);
   t.true(world.primary.sessions.leave(session.id));
   world.elect(1, 12);
@@ -271,7 +271,7 @@ test('R12: a primary whose read lease was invalidated serves no read until it ge
   t.deepEqual(session.get('k'), []);
 });
 
-test('R12: after a backup is added, the primary serves no read until that backup has confirmed it as the primary', (t) => {
+test('R12: after a backup is added, the primary serves no read until that backup has also granted a read lease', (t) => {
   const { world, session } = withSession(1);
   world.lease(1, 6000);
   world.lease(5, 0);
@@ -324,7 +324,7 @@ test('R17: during a planned change of primary, writes are rejected while reads c
   t.true(world.primary.starting);
 });
 
-test('a write that is rejected because the epoch has run out of log indexes succeeds in the next epoch', (t) => {
+test("a write is rejected when the primary's epoch (term) runs out of log indexes, and succeeds in the next epoch", (t) => {
   const world = new PartitionWorld({ operationsMax: 4 });
   const session = new TestSession(world);
   t.deepEqual(

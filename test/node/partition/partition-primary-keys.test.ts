@@ -64,7 +64,7 @@ test('a conditional delete succeeds only if the revision matches', (t) => {
   t.deepEqual(session.del('k', { flags: 1, revision: '9.3' }), ['5 DONE refused 0.0']);
 });
 
-test('R7: a failed condition or a busy lock adds no log entry if all earlier entries are committed', (t) => {
+test('R7: a failed conditional write or `tryLock()` adds no log entry if all earlier entries are committed', (t) => {
   const world = new PartitionWorld();
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.put('k', 'one');

@@ -84,7 +84,7 @@ test('L5: queued lock requests time out in deadline order, not arrival order', (
   t.deepEqual(bert.read(), ['2 FAIL KV_LOCK_BUSY']);
 });
 
-test('L5: the timeout of an already granted lock request does not end a later request', (t) => {
+test('L5: once a queued lock request is granted, its timeout does not fail another request that queues later', (t) => {
   const { world, anna, bert, carl } = three();
   bert.lock('l', 100);
   anna.unlock('l', '9.5');

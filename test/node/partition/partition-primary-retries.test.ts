@@ -57,7 +57,7 @@ test('R22: a retry on a new connection gets its reply on that connection', (t) =
   t.deepEqual(broken.read(), []);
 });
 
-test('R22: a client is told to retry if a delayed duplicate of its pending request arrives on its old connection', (t) => {
+test('R22: if a late duplicate of a pending request arrives on an old connection, the new one is told to retry', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [holder, session] = [new TestSession(world, 'a'), new TestSession(world, 'b')];
   holder.lock('l', 0);
@@ -88,7 +88,7 @@ test('R22: a retry fails with KV_AMBIGUOUS if the result of its first attempt is
   t.deepEqual(session.get('n'), ["5 GOTK '2' 9.4"]);
 });
 
-test('R22: a delayed write fails with KV_AMBIGUOUS if the client has already declared it finished', (t) => {
+test('R22: a late write fails with KV_AMBIGUOUS if a newer request said that the client no longer awaits its reply', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'v', { sequence: 2, lowestUnanswered: 2 });
@@ -213,7 +213,7 @@ test('R22: retrying a large write succeeds without uploading the value again', (
   t.deepEqual(session.putUploaded('k', 6, { sequence: 1 }), ['3 DONE applied 9.3']);
 });
 
-test('a session that acknowledges invalid sequence numbers does not affect other sessions', (t) => {
+test('a client that acknowledges replies with invalid sequence numbers does not break other sessions', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   const far = RECORDS_MAX + 904;
@@ -228,7 +228,7 @@ test('a session that acknowledges invalid sequence numbers does not affect other
   t.regex(other.read().join(), /^2 DONE applied/);
 });
 
-test('an invalid upload flag on a delete or lock request does not crash the primary', (t) => {
+test('a delete or lock request that wrongly claims to have an uploaded value does not crash the primary', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   const uploaded = { flags: UPLOADED, sequence: 5000, lowestUnanswered: 5000 };

@@ -38,7 +38,7 @@ test('L3: a renewal restarts the session lease from the time it is received', (t
   t.false(world.primary.sessions.renew(session.id));
 });
 
-test('L3: a short session lease expires on time next to a long one', (t) => {
+test('L3: a session with a short lease expires on time even if an older session has a long lease', (t) => {
   const world = new PartitionWorld();
   new TestSession(world, 'a');
   world.pass(10);
@@ -59,7 +59,7 @@ test('L3: registering a session with a partition again renews its lease', (t) =>
   t.is(world.primary.state.attachments.size, 1);
 });
 
-test('L3: a session that registers again in time does not expire while that request is uncommitted', (t) => {
+test('L3: a session that re-registers before its lease ends does not expire while the registration is uncommitted', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.lock('l', 0);
@@ -141,7 +141,7 @@ test('L3, R12: session leases do not count down while the primary has no read le
   t.is(world.primary.state.attachments.size, 0, 'what was counted before counts still');
 });
 
-test('L3: a dead session still expires when the primary repeatedly loses its read lease', (t) => {
+test('L3: a session that is not renewed still expires even if the primary repeatedly loses its read lease', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   new TestSession(world);
   let servedMs = 0;

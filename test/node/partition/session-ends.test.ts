@@ -125,7 +125,7 @@ test('L12: the work to end a session is linear in the number of its held and que
   t.true(visits <= 1000, `${visits} visits`);
 });
 
-test('L13: locks observe their post-expiry delay even when the expired session held many of them', (t) => {
+test('L13: a lock stays unavailable for its `delayMs` even if its session expires with 500 other locks', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   holdMany(world, session, 500);

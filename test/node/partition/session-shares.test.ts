@@ -30,7 +30,7 @@ for (const [names, share] of [
   [['anna', 'ben'], 7 / 8],
   [['anna'], 1],
 ] as const) {
-  test(`with ${names.length} users, one user can fill ${share} of a partition's limit of queued lock requests`, (t) => {
+  test(`in a cluster with ${names.length} user accounts, one user can fill ${share} of a partition's quota of queued lock requests`, (t) => {
     const { context, state } = setUp(names);
     const { locks } = state;
     const slots = Array.from({ length: 16 }, () => attach(state, 1));
@@ -42,7 +42,7 @@ for (const [names, share] of [
     t.true(context.shares.admitWait(2, state, 0));
   });
 
-  test(`with ${names.length} users, one user can open ${share} of the sessions that a partition allows`, (t) => {
+  test(`in a cluster with ${names.length} user accounts, one user can fill ${share} of a partition's quota of sessions`, (t) => {
     const { context, state } = setUp(names);
     while (state.attachments.size < ATTACHMENTS_MAX && context.shares.admitSession(1, state, 0)) attach(state, 1);
     t.is(state.attachments.size, ATTACHMENTS_MAX * share);
@@ -50,7 +50,7 @@ for (const [names, share] of [
   });
 }
 
-test("expired locks that are not yet freed count against one user's memory share without blocking others", (t) => {
+test('when expired locks in their `delayMs` use too much memory, only new locks that set `delayMs` are rejected', (t) => {
   const context = contextOf({ settings: { memoryBytesMax: 2 ** 20 } });
   context.access.replace({ users: ['anna', 'ben'].map((name) => ({ name, certificate: name })) });
   const state = new PartitionState(context.arena, () => KEY, context.feedBudget);

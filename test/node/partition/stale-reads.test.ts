@@ -137,7 +137,7 @@ test('R5, R13: a stale read never returns an uncommitted write', (t) => {
   t.is(new Member(world, 2).get('k')?.value, 'one');
 });
 
-test('R13: after the in-sync set changes, a backup reports staleness from its last confirmation before the change', (t) => {
+test('R13: after the in-sync set changes, a backup measures staleness from when it was last known to be up to date', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 1);
   member.vouchedFor();
@@ -166,7 +166,7 @@ test('R4, R13: a node that is not in the cluster map serves no stale read', (t) 
   t.is(member.get('k'), null);
 });
 
-test('R23: a stale read returns an expired key with a TTL of 1 ms until the removal of the key commits', (t) => {
+test('R23: until the removal of an expired key commits, a stale read returns the key and reports a TTL of 1 ms', (t) => {
   const world = new PartitionWorld({ backups: 2 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 1000 });
@@ -200,7 +200,7 @@ test('R9, R13: a replica that is reset forgets when it was last known to be up t
   t.is(world.keptBy(1).latestMs, Number.NEGATIVE_INFINITY);
 });
 
-test('R19, R13: a replica outside the in-sync set ignores a confirmation that it is up to date', (t) => {
+test('R19, R13: a replica outside the in-sync set reports unknown staleness even if the primary says it is up to date', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 1);
   member.context.clusterMap = withPartition(member.context.clusterMap as ClusterMap, PARTITION, { isr: [0, 2] });

@@ -23,7 +23,7 @@ function hear(time: ClosedTimestamp, beat: Beat, applied = VERSION): void {
   time.onHeartbeat(vouches, sent * 1000, asked, version, applied);
 }
 
-test('R13: two heartbeats from the primary prove that a backup was up to date at the first one', (t) => {
+test('R13: two successive heartbeats from the primary tell a backup up to what time its data is current', (t) => {
   const time = heard([
     { sent: 70_000, asked: 400 },
     { sent: 70_100, asked: 500 },
@@ -48,12 +48,12 @@ for (const [title, first, second] of [
   });
 }
 
-test('R13: a backup does not count as up to date for the time that its primary was paused', (t) => {
+test('R13: heartbeats that span a long pause of the primary prove a backup up to date only until the pause began', (t) => {
   const time = heard([{ sent: 0 }, { sent: 100, asked: 1000 }, { sent: 60_100, asked: 61_000 }]);
   t.is(time.untilMs, 1000 - 120, 'what was committed before it slept may not have been told');
 });
 
-test('R13: a backup counts as up to date only for the cluster map version in the first of two heartbeats', (t) => {
+test('R13: if the cluster map changes between two heartbeats, they prove a backup up to date only for the older map', (t) => {
   const time = heard([
     { sent: 0, version: 1 },
     { sent: 100, asked: 1000, version: 2 },
@@ -70,7 +70,7 @@ test('R13: after a reconnect, a backup needs two new heartbeats to prove again t
   t.is(time.untilMs, 1200 - 120);
 });
 
-test('R12, R13: after a clock jump, replies to earlier heartbeats do not prove that a backup is up to date', (t) => {
+test('R12, R13: after a clock jump, heartbeats that echo a pre-jump timestamp do not prove a backup up to date', (t) => {
   const time = heard([{ sent: 0 }, { sent: 100, asked: 1000 }]);
   time.void(1500);
   t.is(time.untilMs, Number.NEGATIVE_INFINITY);

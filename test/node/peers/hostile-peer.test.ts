@@ -104,7 +104,7 @@ test('R15: a peer is disconnected if its first entry of a new epoch would trunca
   t.false(links.entry(EntryKind.barrier, bytes(number(4, links.epoch), number(4, 1)), links.epoch + 1));
 });
 
-test('R15: an old entry that conflicts with the committed log truncates nothing', (t) => {
+test("R15: a log entry from an older epoch that conflicts with committed entries does not truncate a backup's log", (t) => {
   const links = new Links().begin();
   const { epoch } = links;
   const barrier = bytes(EntryKind.barrier, number(6, 1000), number(4, epoch), number(4, 2));

@@ -104,7 +104,7 @@ test('a report that the event loop of a peer is blocked does not count as a hear
   t.true(bench.isStalled);
 });
 
-test('R3: a report of a blocked event loop is ignored if it names another node or another run of the process', (t) => {
+test("R3: a peer's report that its event loop is blocked is ignored if it has the wrong node ID or process run ID", (t) => {
   const { bench, link } = linked();
   link.send(stall({ incarnation: NEXT_LIFE }));
   link.send(stall({ nodeId: NODE_ID + 1 }));
@@ -150,7 +150,7 @@ for (const [what, bytes] of [
   ['a stall that is cut short', frame('STLL', 0, new Uint8Array(STALL_BYTES - 1))],
   ['a frame that is too long', u32(LOGIN_FRAME_LENGTH_MAX + 1)],
 ] as const) {
-  test(`${what} on a health-check connection closes only that connection`, async (t) => {
+  test(`a node closes a peer's health-check connection, but not its main connection, on receiving ${what}`, async (t) => {
     const { bench, link } = linked();
     const answer = link.send(bytes);
     await new Promise((resolve) => setImmediate(resolve));
@@ -175,7 +175,7 @@ test('a new health-check connection from a member replaces its previous one', (t
 
 // ---- this node's own stalls
 
-test('the health-check thread is told of main-thread activity, peer changes and shutdown', (t) => {
+test('the main thread notifies the health-check thread of each timer tick, of peer changes and of shutdown', (t) => {
   const said: string[] = [];
   const liveness = {
     ticked: () => void said.push('ticked'),

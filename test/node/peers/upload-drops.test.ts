@@ -64,7 +64,7 @@ test('a peer discards the chunks of every abandoned upload, even if its connecti
   t.pass();
 });
 
-test('restarting an upload withdraws the pending message that would cancel it at the peer', (t) => {
+test('a queued message that tells a peer to discard an upload is not sent if that upload is restarted', (t) => {
   const peer = new Set([7, 8]);
   const drops = new ChunkDrops();
   drops.add(7, null);

@@ -20,7 +20,7 @@ test('H7: the primary retains at most 32 MiB of log for a lagging follower', (t)
   t.false(isKept(33, { control: {}, state: 'up' }));
 });
 
-test('the primary retains little log for an unresponsive follower, and none for a non-member', (t) => {
+test('the primary retains under 1 MiB of log for an unresponsive follower, and none for a node that has left the cluster', (t) => {
   t.false(isKept(1, { control: {}, state: 'silent' }));
   t.true(isKept(0.2, { control: null, state: 'connecting', lostAtMs: 40_000 }));
   t.false(isKept(0.2, { control: null, state: 'connecting', lostAtMs: 20_000 }));
@@ -38,7 +38,7 @@ test('H9: the primary does not retain log entries with large values for an unrea
   t.false(isKept(0, { control: null, state: 'connecting', lostAtMs: 40_000 }, undefined, 1));
 });
 
-test('H9: one memory limit covers the large values retained for slow followers in all partitions', (t) => {
+test('H9: all partitions share one memory limit for the large values that they retain for slow followers', (t) => {
   const peer = { control: {}, state: 'up' };
   const memoryWith = (mib: number): object => ({
     retained: { bytes: mib * MIB },

@@ -24,7 +24,7 @@ function proposal(primaryEpoch: EpochSubject, to: number): object {
   return { kind: 'hand-over', partition: PARTITION, version: primaryEpoch.entry.version, epoch: EPOCH, by: 0, to };
 }
 
-test('R17: transferring the primary role to an up-to-date backup blocks further writes', (t) => {
+test('R17: a primary rejects new writes once it starts to transfer its role to an up-to-date backup', (t) => {
   const { primaryEpoch, handOvers, session } = subject();
   t.is(handOvers.begin(PARTITION, 1), null);
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 1)]);
@@ -35,7 +35,7 @@ test('R17: transferring the primary role to an up-to-date backup blocks further 
   t.true(primaryEpoch.primary.starting);
 });
 
-test('R17: a transfer of the primary role is proposed only once all entries are committed and on the target', (t) => {
+test('R17: a primary proposes to transfer its role only once all entries are committed and the successor has them', (t) => {
   const { primaryEpoch, handOvers, session } = subject();
   const { world } = primaryEpoch;
   session.put('k', 'v');

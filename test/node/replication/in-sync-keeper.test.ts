@@ -116,7 +116,7 @@ test('R18: the primary withdraws its proposal to remove a backup if the backup r
   t.deepEqual(primaryEpoch.takeProposed(), []);
 });
 
-test('R18: if one of two unresponsive backups returns, only the other is proposed for removal', (t) => {
+test('R18: if one of two unresponsive backups recovers, the primary proposes to drop only the other from the in-sync set', (t) => {
   const { primaryEpoch, keeper } = subject({ others: 3 });
   primaryEpoch.silence(1);
   primaryEpoch.silence(2);
@@ -157,7 +157,7 @@ test('R19: the primary proposes to add a backup to the in-sync set once it has c
   t.deepEqual(primaryEpoch.primary.lease.grantors, [1, 2]);
 });
 
-test('R19: a proposal to add a backup to the in-sync set identifies the current run of its process', (t) => {
+test("R19: a proposal to add a backup to the in-sync set includes the run ID of the backup's current process", (t) => {
   const { primaryEpoch, keeper } = withCandidate();
   primaryEpoch.context.clusterMap = withMember(primaryEpoch.clusterMap, 2, { incarnation: 'feedfeedfeedfeed' });
   keeper.tick();
@@ -209,7 +209,7 @@ test('R19: a backup can join the in-sync set only after it has learned that the 
   t.is(peer.settledVersion, 0);
 });
 
-test('an unresponsive, restarted or unassigned member is not proposed for the in-sync set', (t) => {
+test('the primary adds no backup to the in-sync set that is unresponsive, just restarted or not assigned the partition', (t) => {
   const { primaryEpoch, keeper } = withCandidate();
   primaryEpoch.silence(2);
   keeper.tick();
@@ -222,7 +222,7 @@ test('an unresponsive, restarted or unassigned member is not proposed for the in
   t.deepEqual(primaryEpoch.takeProposed(), []);
 });
 
-test('R8: a replica with all committed writes can rejoin the in-sync set even if it is no longer assigned', (t) => {
+test('R8: a replica with all committed writes can rejoin the in-sync set even if its partition was assigned elsewhere', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.change({ isr: [0], eligible: [1], target: [0, 2] });
   primaryEpoch.peer(2).state = 'silent';
@@ -238,7 +238,7 @@ test('no change of the in-sync set is proposed while the primary role is being t
   t.deepEqual(primaryEpoch.takeProposed(), []);
 });
 
-test('pending in-sync proposals are dropped when the epoch ends', (t) => {
+test('a primary drops its pending proposals to change the in-sync set when it steps down', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   keeper.tick();

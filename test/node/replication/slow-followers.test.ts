@@ -24,7 +24,7 @@ test('a follower counts as too slow after its backlog has exceeded the limit for
   t.false(slow.isTooSlow(follower, log, 1200), 'it counts anew');
 });
 
-test("a slow follower's wait before rejoining doubles each time, up to a minute", (t) => {
+test('each time a follower is too slow, it must wait twice as long to rejoin the in-sync set, up to a minute', (t) => {
   const slow = new SlowFollowers();
   const waits: number[] = [];
   let now = 0;

@@ -113,7 +113,7 @@ for (const opcode of ['PUTK', 'CASK', 'DELK', 'INCR', 'TTLK', 'LCKK', 'ULKK', 'C
   });
 }
 
-test('a nonexistent partition is rejected when a session registers or scans, and skipped when it renews', (t) => {
+test('a nonexistent partition causes a session registration or scan to fail, but is skipped in a session renewal', (t) => {
   const connection = attached();
   t.is(answer(connection, 'ATCH', bodies.attach({ partition: PARTITIONS, session })), BAD_REQUEST);
   t.is(answer(connection, 'SCAN', bodies.scan({ partition: 65_535 })), BAD_REQUEST);

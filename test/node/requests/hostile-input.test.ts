@@ -98,7 +98,7 @@ const badLogins: readonly [title: string, bytes: Uint8Array, code: string][] = [
 ];
 
 for (const [title, bytes, code] of badLogins) {
-  test(`${title} instead of a login fails with ${code} and closes the connection`, async (t) => {
+  test(`a node replies ${code} and disconnects if the first frame is not a valid login: ${title}`, async (t) => {
     const client = await RawClient.connect(node.address);
     client.sendBytes(bytes);
     t.is(codeIn(await client.next()), code);

@@ -42,7 +42,7 @@ function release(session: RawSession, key: string, token: bigint): Promise<RawFr
   return session.write('ULKK', { key, revision: token });
 }
 
-test('a lock can be acquired only while no other session holds it', async (t) => {
+test('an exclusive lock is refused while another session holds it, and is granted after its release', async (t) => {
   const [one, other] = [newSession(), newSession()];
   const token = await taken(one, 'free');
   t.is(codeIn(await other.write('LCKK', { key: 'free' })), 'KV_LOCK_BUSY');
@@ -50,7 +50,7 @@ test('a lock can be acquired only while no other session holds it', async (t) =>
   t.true((await taken(other, 'free')) > token, 'tokens grow');
 });
 
-test('L13: a lock request fails with KV_BAD_REQUEST if its post-expiry delay exceeds one hour', async (t) => {
+test('L13: a lock request fails with KV_BAD_REQUEST if it asks to stay blocked for over an hour after it expires', async (t) => {
   const session = newSession();
   const [longest, longer] = [3_600_000, 3_600_001].map((delayMs) => bodies.lockOf(5, { delayMs }));
   for (const span of [0, FOREVER_MS]) {

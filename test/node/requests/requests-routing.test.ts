@@ -70,7 +70,7 @@ test('each of the three nodes is primary of at least one partition', (t) => {
 for (const member of [0, 1, 2]) {
   const where = member === 0 ? 'of this node' : `of member ${member}`;
 
-  test(`a client that relies on forwarding can write and read a key ${where}`, async (t) => {
+  test(`a client that sends all requests to one node can write and read a key ${where}`, async (t) => {
     const key = keyAt(member, 'plain');
     t.is((await write(session, 'PUTK', { key, payload: 'value' })).opcode, 'DONE');
     t.is((await get(plain, key)).body.toString('utf8', 15), 'value');
@@ -80,7 +80,7 @@ for (const member of [0, 1, 2]) {
     t.is((await get(plain, key)).body.readUInt8(0), 0);
   });
 
-  test(`a client that relies on forwarding can run a transaction and a multi-get on keys ${where}`, async (t) => {
+  test(`a client that sends all requests to one node can run a transaction and a multi-get on keys ${where}`, async (t) => {
     const key = keyAt(member, 'atomic');
     const tagged = `{${key}}2`;
     const argument = Buffer.concat([bodies.u48(0), Buffer.from('v')]);
@@ -106,7 +106,7 @@ for (const member of [0, 1, 2]) {
     t.is(codeIn(await ask(() => routing.request('MGET', nextMessageId(), gets))), member === 0 ? 'MGOT' : 'MOVD');
   });
 
-  test(`a client that relies on forwarding can acquire and wait for a lock on a key ${where}`, async (t) => {
+  test(`a client that sends all requests to one node can acquire and wait for a lock on a key ${where}`, async (t) => {
     const key = keyAt(member, 'lock');
     const held = await write(session, 'LCKK', { key });
     t.is(held.opcode, 'LKDK');
@@ -117,7 +117,7 @@ for (const member of [0, 1, 2]) {
     t.is((await plain.reply(id)).opcode, 'LKDK');
   });
 
-  test(`a client that relies on forwarding can scan a partition ${where}`, async (t) => {
+  test(`a client that sends all requests to one node can scan a partition ${where}`, async (t) => {
     const key = keyAt(member, 'scan');
     await write(session, 'PUTK', { key, payload: 'value' });
     const partition = partitionOf(key, PARTITIONS);
@@ -126,7 +126,7 @@ for (const member of [0, 1, 2]) {
     t.true(page.body.readUInt32BE(14) >= 1);
   });
 
-  test(`a client that relies on forwarding receives the errors for a key ${where}`, async (t) => {
+  test(`a client that sends all requests to one node gets the primary's error code for a failed write to a key ${where}`, async (t) => {
     const key = keyAt(member, 'text');
     await write(session, 'PUTK', { key, payload: 'text' });
     t.is(codeIn(await write(session, 'INCR', { key, payload: bodies.i64(1n) })), 'KV_NOT_INTEGER');

@@ -58,7 +58,7 @@ const transactions: fc.Arbitrary<OperationParts[]> = fc
   .tuple(fc.array(checks, { maxLength: 2 }), fc.uniqueArray(writes, { minLength: 1, selector: ([, key]) => key }))
   .map((lists) => lists.flat(1));
 
-test('transaction operations decode to what was encoded, unless bytes are removed or appended', (t) => {
+test('transaction operations survive an encoding round trip, and a truncated or padded encoding is invalid', (t) => {
   const property = fc.property(transactions, (operations) => {
     const payload = operationsPayload(operations);
     const padded = Buffer.concat([u8(9), payload, u8(0)]);
@@ -112,7 +112,7 @@ for (const [what, operations] of Object.entries(malformed)) {
   });
 }
 
-test('a transaction with a flag other than `fenced` or `follows` fails with KV_BAD_REQUEST', (t) => {
+test('a transaction fails with KV_BAD_REQUEST if it sets a write flag that transactions do not support', (t) => {
   for (const flags of [1, 2, 16, 32, 64, 128]) t.is(atomic([put('{k}x')], { flags }).kind, 'KV_BAD_REQUEST');
 });
 
@@ -132,7 +132,7 @@ test('a transaction with 128 checks and 128 writes commits under one revision', 
   t.deepEqual(multiGet(several(128, get)).body, Buffer.concat([u8(1), revision, ...Array(128).fill(entry)]));
 });
 
-test('a transaction reply contains the result of its first increment, or which operation failed and why', (t) => {
+test('a transaction replies with the result of its first increment, or on failure with the failed operation and reason', (t) => {
   const { body } = atomic([put('{k}text'), increment('{k}n', -7n), increment('{k}m', 1n)]);
   t.deepEqual([body[0], body.readBigInt64BE(9)], [1, -7n]);
   const failure = (reason: number): Buffer => Buffer.concat([u8(0), body.subarray(1, 9), u32(reason), u32(1)]);
@@ -160,13 +160,13 @@ function readInTurn(id: number, key: string): Uint8Array {
   return withTurn(bodies.multiGet([get(key)], TurnFlag.named), id, [0]);
 }
 
-test('a truncated multi-get fails with KV_BAD_REQUEST even if it asks to queue behind other transactions', (t) => {
+test('a multi-get that asks to queue behind competing transactions fails with KV_BAD_REQUEST if it is truncated', (t) => {
   const body = readInTurn(1, '{k}cut');
   for (let length = 0; length < body.length; length += 1)
     t.is(client.request('MGET', body.subarray(0, length)).kind, 'KV_BAD_REQUEST');
 });
 
-test('transactions that compete for a key get to read it in order, each within one second', (t) => {
+test('the reads of transactions that compete for one key are served in arrival order, and wait at most one second', (t) => {
   const own = new ScriptedNode();
   const reader = new ScriptedClient(own);
   const ids = (replies: Reply[]): number[] => replies.map(({ messageId }) => messageId);
@@ -182,7 +182,7 @@ test('transactions that compete for a key get to read it in order, each within o
   t.is(own.node.dataPlane.turns.bytes, 0);
 });
 
-test('transactions that compete for a key read it without queueing once the queue is at its memory limit', (t) => {
+test('the reads of transactions that compete for one key skip the wait queue once that queue is at its memory limit', (t) => {
   const own = new ScriptedNode();
   const reader = new ScriptedClient(own);
   const frames = Array.from({ length: 100 }, (_, id) =>

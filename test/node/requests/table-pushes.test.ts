@@ -128,7 +128,7 @@ test('with few clients connected, a new routing table is sent immediately when a
   t.deepEqual(scene.told(), { '': 3 });
 });
 
-test('if no primary has changed, a new routing table goes only to clients that were redirected or rejected', (t) => {
+test('if no primary has changed, a new routing table goes only to clients that got a redirect or KV_NO_QUORUM', (t) => {
   const scene = new Scene(4);
   replyMoved(scene.one(0).connection, 1, 0, 1);
   replyFail(scene.one(1).connection, 1, 'KV_NO_QUORUM', 'too few copies');

@@ -133,7 +133,7 @@ test.serial('a user can list and inspect only the locks under its prefix', async
 });
 
 test.serial(
-  'an import rejects only the rows that the user may not write, and forbidden large puts do not block a later allowed one',
+  "a forbidden import row or large put fails without affecting the same user's permitted writes",
   async (t) => {
     const options = { password: PASSWORD, timeoutMs: 30_000, connectTimeoutMs: 30_000 };
     await using kv = await connect(addresses, { ...options, user: 'tenant' });
@@ -180,7 +180,7 @@ test.serial('a user cannot use the session of another user, even with its ID', a
 });
 
 test.serial(
-  'a user without read permission gets a lock without its value, even by retrying under a readable key',
+  'a lock grant omits a value that the user may not read, even if the request is retried with a readable key',
   async (t) => {
     await root.put('unread', 'classified');
     const session = new RawSession(await as(t, 'no-read'), 1);
@@ -213,19 +213,22 @@ test.serial('a deadlock error hides keys that the user may not see, even when it
   }
 });
 
-test.serial('a user can page through the waiters of its own locks only, and cannot list all waits', async (t) => {
-  const tenant = await connect(addresses, { user: 'tenant', password: PASSWORD, renewal: 'main' });
-  t.teardown(() => tenant.close());
-  await t.throwsAsync(tenant.admin().waitedLocks(), { code: 'KV_FORBIDDEN' });
-  const outcomes: string[] = [];
-  for (const address of addresses) {
-    const client = await as(t, 'tenant', address);
-    const page = (key: string): Buffer => clus('lock', { name: { key }, page: { list: 'waiters' } });
-    t.is(await answer(client, 'CLUS', page('classified')), 'KV_FORBIDDEN');
-    outcomes.push((await client.request('CLUS', nextMessageId(), page('own/paged'))).opcode);
-  }
-  t.true(outcomes.includes('CLUD'));
-});
+test.serial(
+  'a user can list the waiters of a lock only under its own key prefix, and cannot list all contended locks',
+  async (t) => {
+    const tenant = await connect(addresses, { user: 'tenant', password: PASSWORD, renewal: 'main' });
+    t.teardown(() => tenant.close());
+    await t.throwsAsync(tenant.admin().waitedLocks(), { code: 'KV_FORBIDDEN' });
+    const outcomes: string[] = [];
+    for (const address of addresses) {
+      const client = await as(t, 'tenant', address);
+      const page = (key: string): Buffer => clus('lock', { name: { key }, page: { list: 'waiters' } });
+      t.is(await answer(client, 'CLUS', page('classified')), 'KV_FORBIDDEN');
+      outcomes.push((await client.request('CLUS', nextMessageId(), page('own/paged'))).opcode);
+    }
+    t.true(outcomes.includes('CLUD'));
+  },
+);
 
 test.serial("a user's login proof cannot be replayed or used to log in as a node", async (t) => {
   const attempt = async (hello: Buffer, prove: (challenge: Buffer) => Uint8Array): Promise<string> => {

@@ -83,7 +83,7 @@ test('a malformed watch poll is rejected without starting a watch', (t) => {
   t.deepEqual([polls.size, node.node.context.primaries[0]?.state.feeds.size], [0, 0]);
 });
 
-test('a watch poll that cannot resume from its position gets a status code that says why', (t) => {
+test('a watch poll that cannot resume from the requested revision gets a status code for the specific cause', (t) => {
   const world = new World();
   const parts = world.start('p');
   const head = parts.positions[0]?.[1] as bigint;
@@ -167,7 +167,7 @@ test("waiting polls use at most a sixteenth of the node's memory", (t) => {
   t.deepEqual(other.send(many(1, parts)), []);
 });
 
-test("idle watches are evicted for new ones when watches use a quarter of the node's memory", (t) => {
+test("once watches use a quarter of a node's memory, a new watch is accepted only if an idle one can be evicted", (t) => {
   const world = new World({ memoryBytesMax: 16 * MIB });
   const register = (number: number): string =>
     world.writer.request('POLL', bodies.firstPoll(`${number}`.padEnd(60_000), [0, 1, 2, 3])).kind;
@@ -192,7 +192,7 @@ test('one write is delivered to hundreds of watches on nested prefixes of its ke
   t.true(sections.every(({ status, batches }) => status === 0 && batches.length === 1));
 });
 
-test('a large write is delivered to at most 64 nested prefix watches, and the others must resync', (t) => {
+test('a large write that matches 70 nested prefix watches reaches only 64 of them, and the others must resync', (t) => {
   const world = new World({ partitions: 1 });
   const polls = Array.from({ length: 70 }, (_, length) => world.start('p'.repeat(length)));
   world.put('p'.repeat(70), Buffer.alloc(60_000));
@@ -247,7 +247,7 @@ test('writes cause no work for a watcher while it is not reading from its connec
   t.is(new Set(idsOf(client.take())).size, 100);
 });
 
-test('size-limited watch replies eventually deliver the changes of every partition', (t) => {
+test('when watch replies hit their size limit, successive polls take turns among the partitions that have changes', (t) => {
   const world = new World();
   const parts = world.start('p', [0, 1, 2, 3]);
   for (let write = 0; write < 12; write += 1) world.put(keyIn(write % 2, 'p'), Buffer.alloc(60_000));
