@@ -105,7 +105,7 @@ test('the chunks of two large values alternate on one connection', async (t) => 
   }
 });
 
-test('whenEmpty resolves only after all chunks of a large value have been sent', async (t) => {
+test("the send queue's whenEmpty() resolves only after all chunks of a large value have been sent", async (t) => {
   const { queue, channel } = bench();
   channel.holds = true;
   void sendFragments(queue, 1, numbered(3 * FRAGMENT_BYTES));

@@ -152,7 +152,7 @@ test('a KV_DEADLOCK error with a malformed cycle decodes to its message only', (
   t.is(decodeFail(new Uint8Array([0, codes.KV_DEADLOCK.wire, 65])).cycle, undefined);
 });
 
-test('long deadlock cycles and keys are truncated for display, and control characters are replaced', (t) => {
+test("a deadlock's description truncates long cycles and keys, and replaces control characters", (t) => {
   const long = Array.from({ length: 40 }, () => step);
   t.is(decodeCycle(encodeCycle(long))?.length, 16);
   t.is(toDisplayText('a'.repeat(101)), `${'a'.repeat(99)}…`);

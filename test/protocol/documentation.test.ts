@@ -217,7 +217,7 @@ const places: readonly [heading: string, field: string, at: number, table?: numb
   ['SNPD', 'status', peer.SNAPPED_STATUS],
 ];
 
-test('the numeric codes of operations, failure reasons and poll statuses in the docs match the source', (t) => {
+test('the documented codes for transaction operations, transaction failures and watch poll statuses match the code', (t) => {
   const numbers = (heading: string, table: number): number[] =>
     tableUnder(heading, table).rows.map(([number = '']) => numberIn(number));
   t.deepEqual(numbers('Operations', 1), Object.values(atomic.AtomicKind));

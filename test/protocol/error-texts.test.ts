@@ -33,7 +33,7 @@ const cases: readonly [Code, string, ErrorReason | undefined][] = [
 ];
 
 for (const [code, message, reason] of cases) {
-  test(`the error ${code} "${message.slice(0, 50)}" is decoded with the reason ${reason?.kind ?? 'none'}`, (t) => {
+  test(`the ${code} error message "${message.slice(0, 50)}" is classified as: ${reason?.kind ?? 'none'}`, (t) => {
     t.deepEqual(reasonOf(decode(code, message)), reason);
   });
 }
@@ -43,7 +43,7 @@ test('parseObstacle() recognizes the status message of a replica that is out of 
   t.is(texts.parseObstacle(null), undefined);
 });
 
-test('an error keeps its internal classification when the key is added to its message', (t) => {
+test("the cause that was parsed from an error's message is retained when the key name is added to the message", (t) => {
   t.is(reasonOf(withKeyInMessage(decode('KV_NO_QUORUM', TOO_EARLY), 'job'))?.kind, 'too-early');
 });
 
@@ -52,7 +52,7 @@ test('an error is not misclassified if its key contains the text of another erro
   t.is(reasonOf(error), undefined);
 });
 
-test("an error's internal classification does not show when the error is logged or compared", (t) => {
+test("the cause that was parsed from an error's message is invisible to inspect() and deepStrictEqual()", (t) => {
   const error = decode('KV_NO_QUORUM', TOO_EARLY);
   const plain = new KeyvalError('KV_NO_QUORUM', TOO_EARLY);
   plain.stack = error.stack as string;

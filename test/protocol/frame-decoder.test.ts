@@ -135,7 +135,7 @@ for (const length of [0, 7, FRAME_LENGTH_MAX + 1, 2 ** 32 - 1]) {
       t.true(decoder.heldBytes <= 4);
     }
   });
-  test(`a frame length of ${length} is also rejected after a valid frame`, (t) => {
+  test(`an invalid frame length of ${length} is rejected even if a valid frame precedes it`, (t) => {
     const decoder = new FrameDecoder();
     decoder.push(Buffer.concat([encode([decoded('PING', 1, numbered(4))]), bytes]));
     t.is(decoder.next(), DecodeStatus.frame);
@@ -150,7 +150,7 @@ test('the decoder accepts the minimum and the maximum frame length', (t) => {
   t.true(shown(frames).join() === shown([smallest, largest]).join());
 });
 
-test('the decoder enforces the 4 KiB frame limit for logins until the limit is raised', (t) => {
+test('a decoder with the 4 KiB login limit accepts a larger frame only after its limit has been raised', (t) => {
   const small = encode([decoded('HELO', 0, numbered(LOGIN_FRAME_LENGTH_MAX - 8))]);
   const large = encode([decoded('PUTK', 1, numbered(LOGIN_FRAME_LENGTH_MAX - 7))]);
   const decoder = new FrameDecoder(LOGIN_FRAME_LENGTH_MAX);

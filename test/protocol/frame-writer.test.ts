@@ -131,7 +131,7 @@ test('the writer alternates between two buffers and never allocates a third', (t
 });
 
 for (const holds of [false, true]) {
-  test(`the writer releases an oversized buffer after ${holds ? 'a delayed' : 'an immediate'} write`, (t) => {
+  test(`the writer frees a buffer that grew for a large frame after ${holds ? 'a delayed' : 'an immediate'} socket write`, (t) => {
     const { writer, channel, manual } = bench();
     channel.holds = holds;
     ping(writer, 1, new Uint8Array(2 * KEPT_BYTES_MAX).fill(5));

@@ -70,14 +70,14 @@ test('every opcode has a golden frame', (t) => {
   t.deepEqual([...new Set(manifest.map(({ opcode }) => opcode))].sort(), known.sort());
 });
 
-test('the manifests list exactly the golden files that exist', (t) => {
+test('the manifests of the golden frames list exactly the .hex files that exist', (t) => {
   const files = versions.flatMap((version) =>
     readdirSync(new URL(version, folder)).flatMap((name) => (name.endsWith('.hex') ? [`${version}/${name}`] : [])),
   );
   t.deepEqual(files.sort(), manifest.map(({ file }) => file).sort());
 });
 
-test('the golden version 1 login proofs are HMACs computed with the secret', (t) => {
+test('the authentication proofs in the golden version 1 login frames are HMACs keyed with the shared secret', (t) => {
   const proof = (side: string): string => {
     const hmac = createHmac('sha256', 'golden secret').update(side);
     return hmac.update(frameOf('v1/helo.hex').body).update(frameOf('v1/chal.hex').body).digest('hex');
@@ -87,7 +87,7 @@ test('the golden version 1 login proofs are HMACs computed with the secret', (t)
   for (const file of ['v1/wlcm.hex', 'v1/wlcm-member.hex']) t.is(fields(file).proof, proof('callee'));
 });
 
-test("in the golden version 2 frames, node login proofs are HMACs that cover the target node's address", (t) => {
+test("the authentication proofs in the golden version 2 node login are HMACs that cover the target's address", (t) => {
   const proof = (side: string, ...parts: readonly Uint8Array[]): Uint8Array => {
     return createHmac('sha256', 'golden secret').update(side).update(Buffer.concat(parts)).digest();
   };
@@ -148,11 +148,11 @@ test('a backup replica accepts the log entries of the golden append (APND) frame
   t.is(kept.applied, 1, 'the barrier is committed, the put is not');
 });
 
-test('the body of the golden PROP frame decodes to a cluster map command', (t) => {
+test('the golden Raft proposal (PROP) frame decodes to a command that marks a node as down', (t) => {
   const command = { kind: 'down', slot: 2, incarnation: '0102030405060708', nowMs: 1_750_000_009_000 };
   t.deepEqual(decodeCommand(frameOf('v1/prop.hex').body), command);
 });
 
-test('the body of the golden GONE frame decodes to a cluster map', (t) => {
+test('the golden GONE frame decodes to cluster metadata that lists the removed node', (t) => {
   t.deepEqual(decodeMap(frameOf('v3/gone.hex').body)?.removed, [2]);
 });

@@ -94,7 +94,7 @@ test("a client's HELO is encoded as docs/reference/protocol.md specifies", (t) =
   t.deepEqual(Buffer.from(body), hello({ version: 2, flags: 1, nonce, name: 'höst:1' }));
 });
 
-test("a client's HELO can carry a session ID prefix, and is rejected if the prefix is truncated", (t) => {
+test("a client's greeting (HELO) can carry a session ID prefix, and is rejected if the prefix is truncated", (t) => {
   const owner = Uint8Array.of(8, 7, 6, 5, 4, 3, 2, 1);
   const parts = { versionOldest: 1, version: 1, role: 0, flags: 1, nonce, cluster: 'keyval', name: 'n', peer: null };
   const body = encodedBody((writer) => codec.encodeHello(writer, { ...parts, owner }));
@@ -157,14 +157,14 @@ const welcomeBody = encodedBody((writer) => codec.encodeWelcome(writer, welcome)
 const helloEnds = [helloBody.length - 9, helloBody.length - 3];
 const welcomeEnds = [welcomeBody.length - 13, welcomeBody.length - 7, welcomeBody.length - 4];
 
-test('a HELO or WLCM frame that is truncated inside a field fails with KV_BAD_REQUEST', (t) => {
+test('decoding a greeting (HELO) or login reply (WLCM) that ends inside a field fails with KV_BAD_REQUEST', (t) => {
   for (let end = 0; end < helloBody.length; end += 1)
     if (!helloEnds.includes(end)) cutShort(t, () => codec.decodeHello(helloBody.subarray(0, end)));
   for (let end = 0; end < welcomeBody.length; end += 1)
     if (!welcomeEnds.includes(end)) cutShort(t, () => codec.decodeWelcome(welcomeBody.subarray(0, end)));
 });
 
-test('a HELO or WLCM from an older node decodes with node ID 0 and an empty cluster ID', (t) => {
+test('a greeting (HELO) or login reply (WLCM) from an older node decodes with node ID 0 and an empty cluster ID', (t) => {
   const former = codec.decodeHello(helloBody.subarray(0, helloEnds[0]));
   t.deepEqual(former.peer, { ...peer, nodeId: 0, clusterId: '' });
   const { nodeId, clusterId, address } = codec.decodeWelcome(welcomeBody.subarray(0, welcomeEnds[0]));
@@ -183,7 +183,7 @@ test('a HELO with invalid UTF-8 fails with KV_BAD_REQUEST', (t) => {
   t.is(error?.code, 'KV_BAD_REQUEST');
 });
 
-test('a HELO name longer than 255 bytes is truncated at a character boundary', (t) => {
+test('a name longer than 255 bytes in a greeting (HELO) is truncated at a character boundary', (t) => {
   const fields = {
     versionOldest: 1,
     version: 1,
@@ -225,14 +225,14 @@ test("the login reply (WLCM) includes the Raft leader's address in protocol vers
   }
 });
 
-test("the login reply (WLCM) carries the cluster's maximum lease after the Raft leader's address", (t) => {
+test("the login reply (WLCM) encodes the maximum lease duration in the field after the Raft leader's address", (t) => {
   const fields = { ...welcome, version: 5, commander: '', maxLeaseMs: 5000 };
   const body = Buffer.from(encodedBody((writer) => codec.encodeWelcome(writer, fields)));
   t.is(body.subarray(welcomeBody.length).toString('hex'), '0000001388');
   t.is(codec.decodeWelcome(body).maxLeaseMs, 5000);
 });
 
-test('the HELO fields for connecting through another node are decoded in protocol version 5 but not in 4', (t) => {
+test('the greeting (HELO) fields for proxying through another node are decoded in protocol version 5, not in 4', (t) => {
   fc.assert(
     fc.property(anyHello, text, text, (fields, target, onBehalfOf) => {
       const client = { ...fields, version: 5, role: codec.Role.client, peer: null, owner: new Uint8Array(8) };

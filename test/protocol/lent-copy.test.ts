@@ -10,7 +10,7 @@ function body(stamp: number, lentMs = 1000): Uint8Array {
   return bytes;
 }
 
-test('P2: an update does not extend the lifetime of a cached copy of a hot key', (t) => {
+test("P2: a new value pushed by the primary does not extend the lifetime of a hot key's cached copy", (t) => {
   const copy = new LentCopy(body(5), { askedMs: 0, askedUnixMs: 0 }, 300);
   t.is(copy.ageMs(500, 0), 600);
   copy.update(body(7, 9000), 700);
@@ -19,7 +19,7 @@ test('P2: an update does not extend the lifetime of a cached copy of a hot key',
   t.deepEqual([copy.ageMs(799, 0), copy.ageMs(800, -5000), copy.ageMs(750, 800)], [959, -1, -1]);
 });
 
-test('isCopy rejects a body that is shorter than its fields require', (t) => {
+test('isCopy() rejects a message with a cached value (COPY) if it is shorter than its header declares', (t) => {
   const bytes = body(1);
   t.true(isCopy(bytes, 0, bytes.length));
   t.false(isCopy(bytes, 0, bytes.length - 1));

@@ -7,7 +7,7 @@ import fc from '../helpers/fast-check.ts';
 
 const finds = (text: string, key: string | Uint8Array): boolean => new LockSearch(text).isInKey(Buffer.from(key));
 
-test('a lock search finds keys and client names by their escaped form, such as \\xff', (t) => {
+test('searching the list of locks matches keys and client names by their escaped form, such as \\xff', (t) => {
   t.true(finds('x\\ny', 'x\ny'));
   t.true(finds('\\xFF\\x01', Uint8Array.of(0xff, 1)));
   t.true(finds('é\\xed\\xa0\\x80', Uint8Array.of(0xc3, 0xa9, 0xed, 0xa0, 0x80)));
@@ -16,7 +16,7 @@ test('a lock search finds keys and client names by their escaped form, such as \
   t.false(finds('\\xfe', Uint8Array.of(0xff, 1)));
 });
 
-test('a lock search finds a key by the text that the CLI or the dashboard shows for it', (t) => {
+test('searching the list of locks finds a key by the text that the CLI or the dashboard shows for it', (t) => {
   const texts = ['a', 'n', 'é', '\\', '\n', '\u0085', '\u200b', '\u{e0041}', '👩\u200d💻'].map((text) =>
     Buffer.from(text),
   );
@@ -30,7 +30,7 @@ test('a lock search finds a key by the text that the CLI or the dashboard shows 
   t.false(finds('\\xff', '\u{1f4ff}'));
 });
 
-test('a lock search without a backslash does not match part of an escape sequence', (t) => {
+test("searching the list of locks for 'xff' does not match a key that is displayed as \\xff", (t) => {
   t.true(finds('a\\b', 'a\\b'));
   t.true(finds('x\ny', 'x\ny'));
   t.false(finds('xff', Uint8Array.of(0xff)));

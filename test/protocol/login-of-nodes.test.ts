@@ -153,7 +153,7 @@ function plain({ opcode, body }: DecodedFrame): Pick<DecodedFrame, 'opcode' | 'b
   return { opcode, body: body.subarray(0, 16) };
 }
 
-test('a node rejects a login that an attacker downgraded, even if the cluster runs protocol version 1', (t) => {
+test('a node rejects a login whose handshake an attacker downgraded, even in a cluster on protocol version 1', (t) => {
   const [caller, called] = [calling(BERTA, { clusterVersion: 1 }), new Called(CARLA)];
   const proof = hear(caller, plain(called.hello(started(caller)) as DecodedFrame)) as DecodedFrame;
   t.is(

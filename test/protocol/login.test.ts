@@ -117,7 +117,7 @@ test("a login proof is an HMAC-SHA256 over the sender's role, the HELO body and 
   t.deepEqual(proofIn(welcomeOf(to)), expected('callee'));
 });
 
-test("a login succeeds if the caller's secret has an extra byte order mark and line ending", (t) => {
+test("a login succeeds even if the client's secret has an extra byte order mark and line ending", (t) => {
   const given = Buffer.from(`\ufeff${SECRET}\r\n`);
   const { hello, challenge, proof, welcome } = login(caller(given), callee(SECRET));
   const expected = (side: string): Uint8Array => {
@@ -133,20 +133,20 @@ test('a node rejects a wrong secret with KV_UNAUTHORIZED', (t) => {
   refuses(t, 'KV_UNAUTHORIZED', () => login(caller(OTHER_SECRET), callee(SECRET)));
 });
 
-test('a caller without a secret fails with KV_UNAUTHORIZED when it is challenged', (t) => {
+test('a client without a secret fails with KV_UNAUTHORIZED when the node sends an authentication challenge', (t) => {
   const from = caller(null);
   const hello = said((writer) => from.start(writer));
   const challenge = said((writer) => void callee(SECRET).hello(hello.frame?.body as Uint8Array, PLAIN, writer));
   refuses(t, 'KV_UNAUTHORIZED', () => hear(from, challenge.bytes));
 });
 
-test('a caller with a secret rejects a node that has none', (t) => {
+test('a client with a secret refuses to log in to a node that has no secret', (t) => {
   const from = caller(SECRET);
   said((writer) => from.start(writer));
   refuses(t, 'KV_UNAUTHORIZED', () => hear(from, welcomeOf(callee(null))));
 });
 
-test('a caller rejects a node whose login proof was computed with a different secret', (t) => {
+test('a client rejects a node whose login proof (HMAC) was computed with a different secret', (t) => {
   const [from, to] = [caller(SECRET), callee(OTHER_SECRET)];
   const hello = said((writer) => from.start(writer));
   const challenge = said((writer) => void to.hello(hello.frame?.body as Uint8Array, PLAIN, writer));
@@ -154,14 +154,14 @@ test('a caller rejects a node whose login proof was computed with a different se
   refuses(t, 'KV_UNAUTHORIZED', () => hear(from, welcomeOf(to)));
 });
 
-test('a node rejects a proof that is replayed from another login', (t) => {
+test('a node rejects a login proof (HMAC) that is replayed from another login', (t) => {
   const { hello, proof } = login(caller(SECRET, 1), callee(SECRET, 101));
   const later = callee(SECRET, 102);
   said((writer) => void later.hello(hello.frame?.body as Uint8Array, PLAIN, writer));
   refuses(t, 'KV_UNAUTHORIZED', () => later.proof(proof.frame?.body as Uint8Array));
 });
 
-test('a caller rejects a login reply (WLCM) that is replayed from another login', (t) => {
+test('a client rejects a login reply (WLCM) that is replayed from another login', (t) => {
   const { challenge, welcome } = login(caller(SECRET, 1), callee(SECRET, 101));
   const later = caller(SECRET, 2);
   said((writer) => later.start(writer));
@@ -169,7 +169,7 @@ test('a caller rejects a login reply (WLCM) that is replayed from another login'
   refuses(t, 'KV_UNAUTHORIZED', () => hear(later, welcome));
 });
 
-test("a node rejects its own proof when it is reflected back as the caller's proof", (t) => {
+test("a node rejects a login in which the client sends the node's own proof (HMAC) back to it", (t) => {
   const to = callee(SECRET);
   const hello = said((writer) => caller(SECRET).start(writer));
   said((writer) => void to.hello(hello.frame?.body as Uint8Array, PLAIN, writer));
@@ -206,7 +206,7 @@ test('a node without a secret rejects any login proof', (t) => {
   refuses(t, 'KV_UNAUTHORIZED', () => callee(null).proof(new Uint8Array(PROOF_BYTES)));
 });
 
-test('a caller rejects a challenge of the wrong length or an unexpected frame with KV_BAD_FRAME', (t) => {
+test('a client fails the login with KV_BAD_FRAME on a challenge of the wrong length or an unexpected frame', (t) => {
   for (const wrong of [frame('CHAL', 0, Buffer.alloc(15)), frame('CHAL', 0), frame('GOTK', 0), frame('HELO', 0)]) {
     const from = caller(SECRET);
     said((writer) => from.start(writer));

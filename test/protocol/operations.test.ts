@@ -112,7 +112,7 @@ for (const { opcode, variant = '', parts, rights, version, waitsForStore, send }
   const body = (attachment: bigint): Buffer =>
     b.write({ attachment, sequence: 1, lowestUnanswered: 1, key: 'k', ...parts });
 
-  test.serial(`${name} needs the permissions [${rights}]`, async (t) => {
+  test.serial(`the ${name} request requires exactly the permissions [${rights}]`, async (t) => {
     const all: Right[] = ['read', 'write', 'lock', 'admin'];
     const granting = (granted: readonly Right[]) => Object.fromEntries(granted.map((right) => [right, ['k']]));
     const users = join(folderFor(t), 'users.json');
@@ -130,7 +130,7 @@ for (const { opcode, variant = '', parts, rights, version, waitsForStore, send }
       t.is(await codeFor(right), rights.includes(right) ? 'KV_FORBIDDEN' : 'KV_NO_SESSION', right);
   });
 
-  test(`${name} needs the cluster to run protocol version ${version}`, (t) => {
+  test(`the ${name} request is available only if the cluster runs at least protocol version ${version}`, (t) => {
     for (let protocolVersion = 1; protocolVersion <= defaultSettings.own.protocolVersion; protocolVersion += 1) {
       const connection = new ScriptedNode({
         partitions: 1,

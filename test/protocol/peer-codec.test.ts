@@ -11,7 +11,7 @@ const anyU32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });
 const anyU48 = fc.integer({ min: 0, max: 2 ** 48 - 1 });
 const anyIncarnation = fc.uint8Array({ minLength: 8, maxLength: 8 });
 
-test('sameIncarnation() matches the ID of a node process at any offset of a message', (t) => {
+test("sameIncarnation() recognizes a node's 8-byte process ID at any offset in a message", (t) => {
   fc.assert(
     fc.property(anyIncarnation, fc.nat(20), (incarnation, at) => {
       const body = new Uint8Array(40).fill(0xee);
@@ -92,7 +92,7 @@ test("the codec's offsets locate every field of a heartbeat (BEAT) frame", (t) =
   );
 });
 
-test('a STLL frame survives a round trip, and is rejected if truncated', (t) => {
+test("a report that a node's main thread is blocked (STLL) survives a round trip, and is rejected if truncated", (t) => {
   fc.assert(
     fc.property(anyIncarnation, anyU48, anyU32, (incarnation, nodeId, stalledMs) => {
       const frame = encoded((writer) => codec.writeStall(writer, { incarnation, nodeId, stalledMs }));

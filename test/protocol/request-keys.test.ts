@@ -135,7 +135,7 @@ test('every multi-key request type has a test case in this file', (t) => {
   for (const { name, writesKey } of multiKeyRows) t.is(CASES[name]?.writing === null, writesKey === 'never', name);
 });
 
-test('only multi-key write operations define a function that lists their keys', (t) => {
+test('in the table of write operations, exactly the multi-key ones have a function that lists their keys', (t) => {
   for (const { name, payload, keys } of operations)
     if (payload !== null) t.is(keys !== null, payload === Payload.keys, name);
 });
@@ -146,31 +146,34 @@ for (const row of multiKeyRows) {
   if (found === undefined) continue;
   const { reading, writing, crossPartitionCode } = found;
 
-  test.serial(`${name} is rejected if the user lacks a permission for its second key`, async (t) => {
-    const users = join(folderFor(t), 'users.json');
-    const both = [FIRST, SECOND];
-    const entries = [
-      { name: 'all', read: both, write: both },
-      { name: 'no-read', read: [FIRST], write: both },
-      { name: 'no-write', read: both, write: [FIRST] },
-    ];
-    writeFileSync(users, usersText(entries), { mode: 0o600 });
-    const { address } = await readyNode(t, { users, secret: 's', partitions: 1 });
-    const codeFor = async (user: string, payload: Buffer): Promise<string> => {
-      const client = await rawUser(address, user);
-      t.teardown(() => client.destroy());
-      return codeIn(await client.request(name, 1, bodyOf(row, payload)));
-    };
-    // A write names no session, which the primary notices only after the permission check.
-    const admitted = row.payload === null ? 'MGOT' : 'KV_NO_SESSION';
-    t.is(await codeFor('all', reading(SECOND)), admitted);
-    t.is(await codeFor('no-read', reading(SECOND)), 'KV_FORBIDDEN');
-    if (writing === null) return;
-    t.is(await codeFor('all', writing(SECOND)), admitted);
-    t.is(await codeFor('no-write', writing(SECOND)), 'KV_FORBIDDEN');
-  });
+  test.serial(
+    `a multi-key ${name} request is rejected if the user lacks a permission for its second key`,
+    async (t) => {
+      const users = join(folderFor(t), 'users.json');
+      const both = [FIRST, SECOND];
+      const entries = [
+        { name: 'all', read: both, write: both },
+        { name: 'no-read', read: [FIRST], write: both },
+        { name: 'no-write', read: both, write: [FIRST] },
+      ];
+      writeFileSync(users, usersText(entries), { mode: 0o600 });
+      const { address } = await readyNode(t, { users, secret: 's', partitions: 1 });
+      const codeFor = async (user: string, payload: Buffer): Promise<string> => {
+        const client = await rawUser(address, user);
+        t.teardown(() => client.destroy());
+        return codeIn(await client.request(name, 1, bodyOf(row, payload)));
+      };
+      // A write names no session, which the primary notices only after the permission check.
+      const admitted = row.payload === null ? 'MGOT' : 'KV_NO_SESSION';
+      t.is(await codeFor('all', reading(SECOND)), admitted);
+      t.is(await codeFor('no-read', reading(SECOND)), 'KV_FORBIDDEN');
+      if (writing === null) return;
+      t.is(await codeFor('all', writing(SECOND)), admitted);
+      t.is(await codeFor('no-write', writing(SECOND)), 'KV_FORBIDDEN');
+    },
+  );
 
-  test(`${name} is rejected if its second key is in another partition`, (t) => {
+  test(`a multi-key ${name} request is rejected if its keys are in different partitions`, (t) => {
     t.not(partitionOf(ELSEWHERE, PARTITIONS), partitionOf(FIRST, PARTITIONS));
     const session = new Session();
     for (const payloadOf of writing === null ? [reading] : [reading, writing])
@@ -178,7 +181,7 @@ for (const row of multiKeyRows) {
     t.is(session.stored(FIRST), 'first');
   });
 
-  test(`${name} treats an expired second key as absent before the node has removed it`, (t) => {
+  test(`a multi-key ${name} request treats its second key as absent if it has expired but is still in memory`, (t) => {
     const session = new Session().withValue(1);
     session.node.advance(1);
     t.is(session.stored(SECOND), 'old');
@@ -187,7 +190,7 @@ for (const row of multiKeyRows) {
     t.not(outcome, new Session().withValue().outcomeOf(row, reading(SECOND)));
   });
 
-  test(`${name} reads an ephemeral second key like a persistent one, and leaves it unchanged`, (t) => {
+  test(`a multi-key ${name} request can read an ephemeral key as its second key, and leaves it unchanged`, (t) => {
     const session = new Session().withEphemeralValue();
     t.is(session.outcomeOf(row, reading(SECOND)), new Session().withValue().outcomeOf(row, reading(SECOND)));
     t.is(session.stored(SECOND), 'old');
@@ -195,14 +198,14 @@ for (const row of multiKeyRows) {
 
   if (writing === null) continue;
 
-  test(`${name} writes nothing if it would overwrite an ephemeral second key`, (t) => {
+  test(`a multi-key ${name} request writes nothing if its second key would overwrite an ephemeral key`, (t) => {
     const [persistent, ephemeral] = [new Session().withValue(), new Session().withEphemeralValue()];
     t.not(ephemeral.outcomeOf(row, writing(SECOND)), persistent.outcomeOf(row, writing(SECOND)));
     t.not(persistent.stored(SECOND), 'old');
     t.deepEqual([ephemeral.stored(FIRST), ephemeral.stored(SECOND)], ['first', 'old']);
   });
 
-  test(`the memory estimate and the list of written keys for ${name} include its second key`, (t) => {
+  test(`the memory estimate and the list of written keys of a multi-key ${name} request include its second key`, (t) => {
     const long = SECOND.padEnd(2000, 'x');
     const [short, body] = [bodyOf(row, writing(SECOND)), bodyOf(row, writing(long))];
     t.true(bytesAddedBy(row, body, 0, body.length) > bytesAddedBy(row, short, 0, short.length) + 1900);

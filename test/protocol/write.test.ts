@@ -99,7 +99,7 @@ test('a write request can carry a key of the maximum length', (t) => {
   t.is(body.length, write.WRITE_KEY + KEY_BYTES_MAX);
 });
 
-test('L9: the fencing token and lock key of a write decode correctly after any payload', (t) => {
+test('L9: a fencing token and lock key appended to a write request decode correctly whatever bytes precede them', (t) => {
   const any = fc.property(
     fc.uint8Array({ maxLength: 40 }),
     fc.uint8Array({ maxLength: 300 }),

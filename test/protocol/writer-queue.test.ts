@@ -57,7 +57,7 @@ test('small frames are sent in one write at the end of the event loop iteration'
   t.is(queue.queuedBytes, 0);
 });
 
-test('a chunked frame is sent immediately after the small frames that were queued before it', async (t) => {
+test('sending a chunked frame first flushes the small frames that were queued before it', async (t) => {
   const { queue, channel } = bench();
   ping(queue, 1);
   t.true(await queue.sendPieces(pieces(2, [5, 5])));
@@ -82,7 +82,7 @@ test('the writer holds small frames back until a chunked frame is complete', asy
   t.false(queue.mutex.held);
 });
 
-test('a small frame is sent between two queued chunked frames', async (t) => {
+test('a waiting small frame is sent after the current chunked frame and before the next queued one', async (t) => {
   const { queue, channel, manual } = bench();
   channel.holds = true;
   const both = Promise.all([queue.sendPieces(pieces(1, [10])), queue.sendPieces(pieces(3, [10]))]);
@@ -118,7 +118,7 @@ test('queuedBytes includes chunked frames that are waiting to be sent', async (t
   t.is(queue.queuedBytes, 0);
 });
 
-test('sendPieces() resolves to false for every unsent frame once the queue is closed', async (t) => {
+test('sendPieces() resolves to false for every chunked frame that is unsent when the queue closes', async (t) => {
   const { queue, channel } = bench();
   channel.holds = true;
   const first = queue.sendPieces(pieces(1, [10]));
@@ -167,7 +167,7 @@ test('whenEmpty resolves if nothing is queued or the queue is closed', async (t)
   t.pass();
 });
 
-test('onTaken is called when the socket has accepted the queued bytes, immediately or after draining', (t) => {
+test("the queue's onTaken callback fires once the socket has accepted all queued bytes, with or without backpressure", (t) => {
   const { queue, channel, manual } = bench();
   let taken = 0;
   queue.onTaken = () => {

@@ -16,7 +16,7 @@ function isTaken(bytes: Buffer): boolean {
   return isEntry(bytes, 0, bytes.length);
 }
 
-test('L8: a log entry that releases a lock and writes an uploaded value needs the STORE flag and an upload reference', (t) => {
+test('L8: a log entry that releases a lock may refer to an uploaded value only with the STORE flag and a full reference', (t) => {
   const reference = bodies.uploadReference(5, 70_000);
   const storing = entry(WriteKind.release, bodies.STORE | bodies.UPLOADED, reference);
   t.true(isTaken(storing));
@@ -65,7 +65,7 @@ test('L7: a log entry that changes the mode of a held lock must identify the loc
   t.false(isTaken(entry(WriteKind.acquire, 0, bodies.conversionOf(3, 0))), 'the conversion refers to no grant');
 });
 
-test("L6: a log entry that releases a specific lock grant must end with the grant's sequence number", (t) => {
+test('L6: a log entry that releases one particular lock acquisition is rejected without its sequence number', (t) => {
   const release = (flags: number, ...payload: Uint8Array[]): boolean =>
     isTaken(entry(WriteKind.release, bodies.NAMES_GRANT | flags, Buffer.concat(payload)));
   const grant = bodies.u32(5);
@@ -80,7 +80,7 @@ test("L6: a log entry that releases a specific lock grant must end with the gran
   t.false(release(uploaded, grant));
 });
 
-test('L13: a log entry that ends the waiting time after a lost lock is rejected if its key is empty or truncated', (t) => {
+test('L13: a log entry that ends a lock-delay (the wait after a lost lock) is rejected if its key is empty or truncated', (t) => {
   const end = (...fields: Uint8Array[]): Buffer =>
     Buffer.concat([Buffer.from([EntryKind.endDelay]), bodies.u48(1000), bodies.u64(9n), ...fields]);
   t.true(isTaken(end(bodies.bytes16(Buffer.from('key')))));
@@ -89,7 +89,7 @@ test('L13: a log entry that ends the waiting time after a lost lock is rejected 
   t.false(isTaken(end(bodies.u8(0))));
 });
 
-test('C7: a log entry for a watch is rejected if its action is unknown or its key is empty or too long', (t) => {
+test('C7: a log entry that registers or removes a watch is rejected for an unknown action or an invalid key length', (t) => {
   const feed = (...body: number[]): boolean => isTaken(Buffer.from([EntryKind.feed, ...bodies.u48(1000), ...body]));
   t.deepEqual([feed(1, 1), feed(2, 1, 97), feed(1, 0, 97)], [true, true, true]);
   t.deepEqual([feed(), feed(1), feed(1, 0), feed(0, 1, 97), feed(3, 1, 97)], [false, false, false, false, false]);

@@ -118,7 +118,7 @@ test('R22: a late duplicate of a request has no effect once the client has ackno
   t.is(applied.state.payloadLow, 2);
 });
 
-test('R22: a resent lock request reports its current status even after later requests were acknowledged', (t) => {
+test("R22: a resent lock request returns 'queued' or 'granted' even after the client has sent later requests", (t) => {
   const applied = new Applied();
   applied.attach('a');
   applied.attach('b');
@@ -147,7 +147,7 @@ test('L5: a released lock is not granted to a waiter whose session has ended', (
   t.is(applied.state.locks.size, 0);
 });
 
-test('R23: an expiry entry removes a key only if the revision matches and the TTL has elapsed', (t) => {
+test('R23: a log entry that expires a key removes it only if the revision matches and the TTL has elapsed', (t) => {
   const applied = new Applied();
   applied.attach('a');
   const expiry = (revision: string): Buffer =>
@@ -163,7 +163,7 @@ test('R23: an expiry entry removes a key only if the revision matches and the TT
   t.is(applied.state.keys.size, 0);
 });
 
-test("R23: a key's TTL counts from the timestamp of its log entry", (t) => {
+test("R23: a key's TTL starts at the timestamp of the log entry that wrote the key", (t) => {
   const applied = new Applied();
   applied.attach('a');
   const body = write({ attachment: revisionOf('9.1'), sequence: 1, key: 'k', payload: 'v', span: 2 ** 47 }).subarray(4);

@@ -50,14 +50,14 @@ test('simulate() rejects an invalid number of nodes', async (t) => {
   await t.throwsAsync(simulate({ seed: 1, nodes: 0, run }), { message: /nodes must be a positive integer, got 0/ });
 });
 
-test('simulate() compares the states of the replicas during a run', async (t) => {
+test('simulate() checks during a run that the replicas have identical state', async (t) => {
   const run = (cluster: SimulatedCluster): Promise<void> => cluster.sleep(3000);
   const { breach, counters } = await simulate({ seed: 1, nodes: 3, replicas: 3, faults: [], run });
   t.is(breach, null);
   t.true(counters.toJSON().happened.digestsCompared > 0);
 });
 
-test('transactions, watches, mirrors and ephemeral keys run deterministically in simulate()', async (t) => {
+test('a simulate() run that uses transactions, watches, mirror() and ephemeral keys is deterministic', async (t) => {
   const run = async (cluster: SimulatedCluster): Promise<void> => {
     const kv = await cluster.client({ timeoutMs: 30_000 });
     await using mirror = await kv.mirror('app/');

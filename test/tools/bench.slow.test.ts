@@ -20,7 +20,7 @@ function tool(file: string, args: string, env = process.env): Promise<{ stdout: 
   return run(process.execPath, [program, ...args.split(' ')], { env });
 }
 
-test('bench measures keyval and a raw echo server for each case, and writes CPU profiles', async (t) => {
+test('bench runs each workload against both keyval and a baseline echo server, and writes CPU profiles', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-bench-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const names = ['get-1', 'mix-64', 'lock-one-key-64'];
@@ -67,7 +67,7 @@ async function benchWithPeers(port: number, env = process.env): Promise<{ cells:
   return { cells, names: cells.map(([, measured, who]) => `${measured} ${who}`.trim()) };
 }
 
-test('bench --peers still measures keyval if Redis is not installed, and says that it is missing', async (t) => {
+test('bench --peers (compare with other systems) still measures keyval if Redis is missing, and says so', async (t) => {
   const { cells, names } = await benchWithPeers(23_140, { ...process.env, PATH: '' });
   t.deepEqual(names, ['put-64 keyval', 'raw echo', 'lock-one-key-64 keyval', 'raw echo', 'all Redis, redlock']);
   t.is(cells.at(-1)?.[3], 'not measured: redis-server is not installed');
@@ -95,7 +95,7 @@ test('the lock queue benchmark reports results for enqueue, cancel, timeout, gra
   t.regex(stdout, /enqueue.*cancel.*time out.*hand over.*end sessions[a-z ]+(?:[ |]+[\d.,]+){3}/s);
 });
 
-test('`bench` runs the suite that is named, and lists the suites for an unknown name', async (t) => {
+test('`bench <suite>` runs that suite, and lists the available suites if the name is unknown', async (t) => {
   t.regex((await tool('bench/run.ts', 'fairness --help')).stdout, /--loops/);
   t.regex((await tool('bench/run.ts', '--help')).stdout, /--against.*\n {2}fairness +\w/s);
   const error = await t.throwsAsync(tool('bench/run.ts', 'toString'));

@@ -61,7 +61,7 @@ for (const command of commands) {
   const source = `src/cli/${command}.ts`;
   const build = `.dist/cli/${command}.js`;
 
-  test(`${command} in a checkout runs the current source, even if a stale build exists`, (t) => {
+  test(`in a git checkout, the ${command} command runs the current source even if a stale build exists`, (t) => {
     const folder = makeFolder(t);
     writeProgram(folder, source, 'source');
     writeProgram(folder, build, 'stale build');
@@ -79,7 +79,7 @@ for (const command of commands) {
     t.is(await npx(folder, command, 'a', '--b'), 'changed source a --b');
   });
 
-  test(`${command} in an installed package runs the build`, (t) => {
+  test(`in an installed package, the ${command} command runs the compiled code`, (t) => {
     const folder = makeFolder(t);
     writeProgram(folder, build, 'build');
     t.is(runBin(folder, command).stdout, 'build a --b\n');

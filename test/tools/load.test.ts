@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
 import { forEachItem, measureLatencies, runLoops, startLoops } from '../../tools/load.ts';
 
-test('runLoops runs each index once, with one call in flight per concurrent loop', async (t) => {
+test('runLoops calls its callback once for each index, with at most `loops` calls in flight', async (t) => {
   const started: string[] = [];
   const steps = runLoops({ loops: 2, count: 5 }, async (index, loop) => {
     started.push(`${index} in ${loop}`);
@@ -14,7 +14,7 @@ test('runLoops runs each index once, with one call in flight per concurrent loop
   t.deepEqual(started, ['0 in 0', '1 in 1', '2 in 0', '3 in 1', '4 in 0']);
 });
 
-test('runLoops ends when its duration has passed or its condition is true', async (t) => {
+test('runLoops stops after `durationMs`, or as soon as its `until` callback returns true', async (t) => {
   const endMs = performance.now() + 20;
   await runLoops({ loops: 2, durationMs: 20 }, () => nextTurn());
   t.true(performance.now() >= endMs);
@@ -23,7 +23,7 @@ test('runLoops ends when its duration has passed or its condition is true', asyn
   t.is(await runLoops({ loops: 3, until: () => calls === 7 }, async () => calls++), 7);
 });
 
-test('runLoops rejects when a step fails, and the other loops start no further step', async (t) => {
+test('if one callback fails, runLoops rejects and its other concurrent loops make no further calls', async (t) => {
   const started: number[] = [];
   const steps = runLoops({ loops: 2, count: 100 }, async (index) => {
     started.push(index);
@@ -35,7 +35,7 @@ test('runLoops rejects when a step fails, and the other loops start no further s
   t.deepEqual(started, [0, 1]);
 });
 
-test('stopping startLoops waits for the steps in flight and rethrows an earlier failure', async (t) => {
+test('stop() on the result of startLoops waits for the calls in flight and rethrows an earlier failure', async (t) => {
   let completed = 0;
   const running = startLoops(3, () => nextTurn().then(() => completed++));
   t.deepEqual([await running.stop(), completed], [3, 3]);
@@ -44,7 +44,7 @@ test('stopping startLoops waits for the steps in flight and rethrows an earlier 
   await t.throwsAsync(failing.stop(), { message: 'planted' });
 });
 
-test('forEachItem visits every item, and measureLatencies returns one latency per step', async (t) => {
+test('forEachItem calls its callback for every item, and measureLatencies returns one latency per call', async (t) => {
   const visited: string[] = [];
   await forEachItem(['a', 'b', 'c'], 2, async (item) => visited.push(item));
   t.deepEqual(visited, ['a', 'b', 'c']);

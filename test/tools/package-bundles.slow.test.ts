@@ -106,14 +106,17 @@ for (const [title, bundle, format, source] of [
 }
 
 for (const [title, bundle] of Object.entries({ esbuild, webpack })) {
-  test.serial(`${title}: require('keyval'), which includes the server, builds and runs`, async (t) => {
-    const app = installed(t, files);
-    writeFileSync(join(app, 'program.cjs'), `const { connect } = require('keyval');${main}`);
-    const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
-    t.teardown(() => rmSync(folder, { recursive: true }));
-    await bundle(join(app, 'program.cjs'), folder, 'cjs');
-    const { address } = await server.node();
-    const { stdout } = await run(process.execPath, [join(folder, 'program.cjs'), address, `${title}, complete`]);
-    t.is(stdout, 'hello true\n');
-  });
+  test.serial(
+    `${title}: a program that uses require('keyval'), which includes the server, can be bundled and run`,
+    async (t) => {
+      const app = installed(t, files);
+      writeFileSync(join(app, 'program.cjs'), `const { connect } = require('keyval');${main}`);
+      const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
+      t.teardown(() => rmSync(folder, { recursive: true }));
+      await bundle(join(app, 'program.cjs'), folder, 'cjs');
+      const { address } = await server.node();
+      const { stdout } = await run(process.execPath, [join(folder, 'program.cjs'), address, `${title}, complete`]);
+      t.is(stdout, 'hello true\n');
+    },
+  );
 }

@@ -16,7 +16,7 @@ test.before('build the package and list its files', async () => {
   files = await publishedFiles();
 });
 
-test('the published types mention no internal member, design rule number or node: module', (t) => {
+test('the published type declarations contain no internal member, node: import or design rule ID such as R22', (t) => {
   const types = files.filter((file) => file.startsWith('.dist/types/'));
   t.is(types.filter((file) => !file.includes('/shared')).length, 16);
   const text = types.map((file) => readFileSync(join(root, file), 'utf8')).join('');
@@ -216,7 +216,7 @@ export async function program(kv: Client): Promise<void> {
 }
 `;
 
-test('typed namespaces and the example service compile in strict mode without casts', async (t) => {
+test('code that uses key namespaces with schemas, and the example service, compile in strict mode without casts', async (t) => {
   const app = installed(t, files);
   addAdapterLibraries(app);
   writeFileSync(join(app, 'schemas.mts'), schemaProgram);

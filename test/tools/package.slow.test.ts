@@ -62,7 +62,7 @@ for (const [title, type, load] of [
   ['import', 'module', 'import'],
   ['require()', 'commonjs', 'require'],
 ] as const) {
-  test(`${title} returns the exports of the build, and all entry points share their classes`, async (t) => {
+  test(`loading each entry point with ${title} yields the built exports, with one shared copy of each class`, async (t) => {
     const built = Object.values(entries).map((file) => import(join(root, '.dist', `${file}.js`)));
     const names = (await Promise.all(built)).map((module) => Object.keys(module).join());
     t.deepEqual(await loaded(installed(t, files), type, load), [...names, 'true']);
@@ -85,7 +85,7 @@ for (const [title, type, load, clientLoad] of [
   ['import', 'module', 'await import', 'require'],
   ['require()', 'commonjs', 'require', 'await import'],
 ] as const) {
-  test(`the adapters work when loaded with ${title}, even if the client uses the other module system`, async (t) => {
+  test(`third-party library adapters loaded with ${title} work with a client from the other module system`, async (t) => {
     const program = `async function main() {
       const require = process.getBuiltinModule('module').createRequire(process.cwd() + '/');
       const node = await (${load}('keyval')).startNode({ port: 0, data: 'none', logLevel: 'silent' });
@@ -187,7 +187,7 @@ for (const [command, file] of Object.entries<string>(bin)) {
   });
 }
 
-test('an embedded node serves the dashboard without a bundler, and loads its files only on request', async (t) => {
+test('an embedded node serves the prebuilt dashboard, and loads its files only when they are first requested', async (t) => {
   const program = `const loaded = [];
     process.getBuiltinModule('module').registerHooks({ load: (url, context, next) => (loaded.push(url), next(url, context)) });
     const hasFiles = () => loaded.some((url) => url.includes('ui-files'));
@@ -201,7 +201,7 @@ test('an embedded node serves the dashboard without a bundler, and loads its fil
   t.is(stdout, 'false true true\n');
 });
 
-test('the installed package runs a SQLite store, and a PostgreSQL store reports that pg is missing', async (t) => {
+test('the installed package can persist to SQLite, and explains that PostgreSQL needs the pg package', async (t) => {
   const program = `import { startNode } from 'keyval';
     const options = { port: 0, data: 'none', logLevel: 'silent', storeMode: 'through' };
     await startNode({ ...options, store: 'postgres:///keys?host=' + process.cwd() })

@@ -124,14 +124,14 @@ test('set-up reinstalls if an earlier installation is incomplete', (t) => {
   t.deepEqual(checkout.calls, ci);
 });
 
-test('npm start does not install the packages for tests, and a later npm test adds them', (t) => {
+test('npm start does not install the dev dependencies, and a later npm test adds them', (t) => {
   const checkout = new Checkout(t);
   checkout.lock({ ...ava, ...pino }, { pino: '^10.4.0' });
   for (const args of [['--without-dev'], ['--without-dev'], [], [], ['--without-dev']]) checkout.setUp('', args);
   t.deepEqual(checkout.calls, [addNode, addRoot, addAll]);
 });
 
-test('`set-up --prepare` installs workspaces only after a plain npm install or npm ci in the checkout', (t) => {
+test("as npm's prepare hook, set-up installs the workspaces only for a plain npm install or npm ci in the checkout", (t) => {
   const checkout = new Checkout(t);
   checkout.lock({ ...ava, ...pino });
   checkout.installed(pino);

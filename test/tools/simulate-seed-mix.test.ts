@@ -15,7 +15,7 @@ test('the first ten default simulation seeds cover every kind of simulation', (t
   t.deepEqual(runs[0]?.ingredients, ingredients);
 });
 
-test('the first 50 default simulation seeds include faults such as full memory, node replacement and a total stop', (t) => {
+test('the first 50 default seeds inject faults that include full memory, node replacement and stopping all nodes', (t) => {
   const kinds = new Set(SEEDS.flatMap((seed) => plannedFaults(runOptions(seed, DEFAULT_MIX))).map(({ kind }) => kind));
   const wanted = [
     'fillMemory',

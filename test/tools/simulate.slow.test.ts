@@ -18,7 +18,7 @@ function simulate(...args: readonly string[]): Promise<Ended> {
   });
 }
 
-test('simulate --jobs splits the seeds across processes and sums their counts', async (t) => {
+test('simulate --jobs splits the seeds across processes and prints their combined statistics', async (t) => {
   const { code, output } = await simulate('--seeds', '3', '--seconds', '2', '--jobs', '2', '--once');
   t.is(code, 0);
   t.regex(output, /^3 seeds, /);
@@ -26,7 +26,7 @@ test('simulate --jobs splits the seeds across processes and sums their counts', 
   t.regex(output, /^entries applied +[1-9]/m);
 });
 
-test('simulate --replay prints the trace and the hash of a seed', async (t) => {
+test('simulate --replay prints the event trace of one seed and a hash that identifies the run', async (t) => {
   const { code, output } = await simulate('--replay', '4', '--seconds', '2', '--only', '0', '--until', '1');
   t.is(code, 0);
   t.regex(output, /seed 4 passes\nhash \d+, \d+ events\n$/);

@@ -20,7 +20,7 @@ test('poll returns the first accepted result, or the last result when the time i
   );
 });
 
-test('the timeout error of until() quotes the `goal` option, or else the source of the condition', async (t) => {
+test("when until() times out, its error quotes the `goal` description, or else the condition's source code", async (t) => {
   await t.notThrowsAsync(until(async () => true, { timeoutMs: 0 }));
   await t.throwsAsync(
     until(() => false, { goal: 'it rains', timeoutMs: 0 }),

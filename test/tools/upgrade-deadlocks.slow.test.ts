@@ -82,7 +82,7 @@ for (const [name, version] of [
   ['a current', current],
 ] as const) {
   test.serial(
-    `locks graph against ${name} node ${version === older ? 'reports a truncated graph for' : 'finds a cycle through'} 500 waiters`,
+    `the CLI's 'locks graph' on ${name} node with 500 waiters ${version === older ? 'reports that the graph is incomplete' : 'finds the deadlock cycle'}`,
     async (t) => {
       const node = await version.startNode({
         port: 0,

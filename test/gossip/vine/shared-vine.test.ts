@@ -26,7 +26,7 @@ test('get returns a copy of the value that was set, with the same type', async (
   t.deepEqual(vine.get('k'), Uint8Array.of(1));
 });
 
-test('decodeValue returns a value for any bytes that another member may have written', (t) => {
+test('decodeValue accepts arbitrary bytes from another member without throwing or returning undefined', (t) => {
   for (const bytes of fc.sample(fc.uint8Array({ max: 4 }), { seed: 1, numRuns: 50 }))
     t.not(decodeValue(bytes), undefined);
 });
@@ -108,7 +108,7 @@ test("V19: a slow async iterator over a key's changes gets only the newest value
   t.throws(() => vine.get('k'), { code: 'KV_CLOSED' });
 });
 
-test('a once() listener is called once, and off() also cancels pending notifications', async (t) => {
+test('a once() listener is called only once, and a listener removed with off() gets no already queued event', async (t) => {
   const vine = await listening(t);
   const heard: unknown[] = [];
   const hear = (value: unknown): number => heard.push(value);

@@ -19,7 +19,7 @@ const RANGES = [...KEYS.map((key) => [false, key] as const), ...['', ...KEYS].ma
 type Range = (typeof RANGES)[number];
 const anyRange = fc.nat(RANGES.length - 1).map((index) => RANGES[index] as Range);
 
-test('a RangeMap finds each key or prefix under a stable ID', (t) => {
+test('RangeMap lookups of watched keys and prefixes agree with a Map after random additions and removals', (t) => {
   const property = fc.property(fc.array(anyRange, { maxLength: 40, size: 'max' }), (toggled) => {
     const arena = new Arena();
     const map = new RangeMap<number>(arena);
@@ -40,7 +40,7 @@ test('a RangeMap finds each key or prefix under a stable ID', (t) => {
   fc.assert(property, { numRuns: 50 });
 });
 
-test('the prefix index finds exactly the prefixes of a key, longest first, after any additions and removals', (t) => {
+test('for any key, PrefixIndex finds exactly the watched prefixes that match it, longest first', (t) => {
   const text = fc.string({ unit: fc.constantFrom('a', 'b', '\u0000'), maxLength: 4 });
   const property = fc.property(fc.array(text, { maxLength: 80, size: 'max' }), fc.array(text), (toggled, keys) => {
     const map = new RangeMap<Feed>(new Arena());

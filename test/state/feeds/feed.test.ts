@@ -69,7 +69,7 @@ test('when watch event buffers exceed their memory budget, the largest buffer lo
   t.true(busy.floorOperation > 3000 && busy.floorOperation < 4000, `${busy.floorOperation}`);
 });
 
-test('when memory for watch events runs out, old events are dropped before a recent large batch', (t) => {
+test('when watch buffers run out of memory, old events are dropped to make room for a new large batch of events', (t) => {
   const budget = new FeedBudget(1_000_000);
   const feeds = Array.from({ length: 1000 }, (_, id) => new Feed(id, EPOCH, 1));
   for (const feed of feeds) append(budget, feed, 2, 1000, 0);
@@ -95,7 +95,7 @@ test("one user's many small watches do not displace the buffered events of anoth
   t.true(budget.bytes > 900_000 && budget.bytes <= 1_000_000);
 });
 
-test("when memory for watch events runs out, other users' old events are dropped before a recent large batch", (t) => {
+test("when watch buffers run out of memory, other users' old events are dropped for one user's new large batch", (t) => {
   const budget = new FeedBudget(1_000_000);
   const feeds = Array.from({ length: 1000 }, (_, id) => new Feed(id, EPOCH, 1, id));
   for (const feed of feeds) append(budget, feed, 2, 1000, 0);
@@ -116,7 +116,7 @@ test('watch event buffers that share a small memory budget always retain their l
   t.true(fewest >= 40, `${fewest} batches`);
 });
 
-test('a watch event buffer drops all its events when one batch is too large for it', (t) => {
+test('a watch event buffer is emptied when a single log entry produces more events than the size limit allows', (t) => {
   const budget = new FeedBudget();
   const feed = new Feed(0, EPOCH, 1);
   append(budget, feed, 2, 10, 0);

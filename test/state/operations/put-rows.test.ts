@@ -29,7 +29,7 @@ async function clientOf(t: ExecutionContext, options: Parameters<typeof readyNod
   return kv;
 }
 
-test('a batch put applies its rows in order, with their TTLs and one new revision', async (t) => {
+test('a batch put writes its entries in order, each with its own TTL, under a single new revision', async (t) => {
   const kv = await clientOf(t);
   const before = await kv.put('a', 'old', { ttlMs: 600_000 });
   const counts = await put(kv, [...rowsOf('ab', 'first'), ...rowsOf('b', 'last', 600_000), ...rowsOf('c', '')]);
@@ -40,14 +40,14 @@ test('a batch put applies its rows in order, with their TTLs and one new revisio
   t.is(await kv.put('c', 'later'), before + 2n);
 });
 
-test('a batch put with ifAbsent writes only absent keys, and counts existing keys with the same value', async (t) => {
+test('a batch put with ifAbsent skips existing keys, and reports how many already had the requested value', async (t) => {
   const kv = await clientOf(t);
   await put(kv, [...rowsOf('ad', 'new'), ...rowsOf('b', 'old'), ...rowsOf('c', 'newer')]);
   t.deepEqual(await put(kv, rowsOf('abcde', 'new'), PutMode.ifAbsent), { written: 1, same: 2 });
   t.deepEqual(await kv.getMany([...'abcde']), ['new', 'old', 'newer', 'new', 'new']);
 });
 
-test('a batch put with a malformed row or a row of another partition is rejected without any effect', async (t) => {
+test('a batch put is rejected without any effect if an entry is malformed or belongs to another partition', async (t) => {
   const { address } = await readyNode(t, { partitions: 2 });
   const client = await RawClient.login(address);
   t.teardown(() => client.destroy());
@@ -71,7 +71,7 @@ test('a batch put with a malformed row or a row of another partition is rejected
   t.deepEqual(await kv.getMany(['a', foreign]), [null, null]);
 });
 
-test('a batch put needs write permission for every row, and also read permission with ifAbsent', async (t) => {
+test('a batch put needs write permission for every key, and with ifAbsent also read permission', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText([{ name: 'ada', write: ['a', 'b'], read: ['a'] }]), { mode: 0o600 });
   const { address } = await readyNode(t, { users, secret: 's', partitions: 1 });
@@ -151,7 +151,7 @@ scenario('an import writes one log entry per batch of rows', { store: LOCAL_BEHI
   t.is(await c.client.put('a', 'v'), before + 3n);
 });
 
-test('an import that runs out of memory reports the rejected lines with their keys', async (t) => {
+test('an import that runs out of memory reports the line number and key of the entries that failed', async (t) => {
   // The empty node has memory for the text of the chunk, but not for all its keys. With several chunks, the node could
   // become full between two of them and reject the second as a whole.
   const kv = await clientOf(t, { maxMemoryBytes: 2 * 1024 * 1024 });

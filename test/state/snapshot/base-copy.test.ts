@@ -112,7 +112,7 @@ test('an incremental snapshot stays small when one of 20,000 keys has changed', 
   t.true(Buffer.concat(slices).length < bucketCountFor(20_000) / 8 + 1000);
 });
 
-test("an incremental snapshot is rejected if the receiver's data is not the data that it was computed from", (t) => {
+test('an incremental snapshot is rejected if the receiver no longer has the base data that it was computed against', (t) => {
   const keys = manyKeys(100);
   const slices = slicesOf(stateOf(keys), offerOf(baseOf(new Arena(), keys)));
   const others = [changed(keys, [['k1', ['other', 1, 0]]]), manyKeys(1000), null];
@@ -130,7 +130,7 @@ test('a full snapshot is sent instead of an incremental one if too many keys wou
   t.deepEqual([state.keys.size, state.storedDifference], [3, null]);
 });
 
-test('`BucketDigest` computes a known value for a fixed key, and rejects input of an invalid length', (t) => {
+test('the key checksum `BucketDigest` matches a known test vector, and decode() rejects an invalid length', (t) => {
   const digest = new BucketDigest(8);
   put(digest, 'key', ['value', 7, 2 ** 40]);
   t.deepEqual([digest.lastBucket, ...digest.total()], [0, 976_015_331, 1_591_322_024]);

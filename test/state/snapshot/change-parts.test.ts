@@ -32,17 +32,17 @@ function transfer(changes: UnsettledChanges | null): UnsettledChanges | null {
   return loader.unsettled;
 }
 
-test('the snapshot loader restores a list of unstored changes that spans several chunks', (t) => {
+test("a snapshot's list of changes not yet written to the durable store is restored even if it spans chunks", (t) => {
   const received = transfer(CHANGES);
   t.deepEqual(received, CHANGES);
   t.deepEqual(received?.prefixes.listAfter(0), prefixes.listAfter(0));
 });
 
-test('the snapshot loader accepts a snapshot without a list of unstored changes', (t) => {
+test('a snapshot loads even if it has no list of changes not yet written to the durable store', (t) => {
   t.is(transfer(null), null);
 });
 
-test('the snapshot loader rejects a list of unstored changes with inconsistent log positions', (t) => {
+test('a snapshot is rejected if its list of not yet persisted changes has inconsistent log positions', (t) => {
   for (const wrong of [
     { settled: 101 },
     { lastChange: 101 },

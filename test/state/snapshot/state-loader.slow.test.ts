@@ -113,7 +113,7 @@ test('R21: a snapshot with every kind of lock and key state is restored exactly'
   t.throws(() => loader.state(), { message: /once/ });
 });
 
-test('R21: an incomplete snapshot cannot be used, and counts as used memory until it is abandoned', (t) => {
+test('R21: a partly received snapshot cannot be used, and its memory is freed when loading is abandoned', (t) => {
   const slices = slicesOf(sample(), 2000);
   const arena = new Arena();
   const loader = new StateLoader(arena, emptyState);
@@ -505,7 +505,7 @@ for (const [title, parts, isGood = false] of cases) {
   });
 }
 
-test('R21, L5: a snapshot preserves the queue position of a request to upgrade a placeholder (null-mode) lock', (t) => {
+test('R21, L5: a snapshot preserves the queue position of a request to convert a null-mode lock to a read lock', (t) => {
   const history = new History();
   const take = (what: string, session: number, drawn: number, further: number): void =>
     void history.take({ what, session, key: 0, drawn, further });

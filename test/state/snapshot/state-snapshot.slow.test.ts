@@ -196,7 +196,7 @@ test('R21: the snapshot of an empty partition is one chunk and can be loaded', (
   t.deepEqual(wholeState(loader.state()), wholeState(history.state));
 });
 
-test('R21: a snapshot fails if there is no memory to preserve the old value of a changed key', (t) => {
+test('R21: a snapshot in progress fails if a key changes and there is no memory to retain its old value', (t) => {
   const history = new History();
   history.take({ what: 'attach', session: 0, key: 0, drawn: 0, further: 0 });
   for (let key = 0; key < 6; key += 1) history.take({ what: 'put', session: 0, key, drawn: 10, further: 1 });

@@ -26,7 +26,7 @@ test('the linearizability checker agrees with an exhaustive search on small rand
   t.notThrows(() => fc.assert(fc.property(tinyHistory, tinyMeta, agrees), { numRuns: RUNS }));
 });
 
-test("the checker's search agrees with an exhaustive search even without its fast pre-checks", (t) => {
+test('the linearizability search agrees with an exhaustive search even when the fast pre-checks are skipped', (t) => {
   const alone = (written: readonly Written[], meta: object): boolean => {
     const { operations, meta: read } = readHistory(linesOf(written, meta), 'tiny');
     const { verdict } = searchOrder(new RegisterHistory('k', operations, read), MAX_STEPS);

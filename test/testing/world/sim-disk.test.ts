@@ -56,7 +56,7 @@ const create = (name: string, content: string): DiskStep => ({
 });
 const append = (name: string, content: string): DiskStep => ({ ...create(name, content), kind: 'append' }) as DiskStep;
 
-test('a simulated disk applies the steps of a write in order and then calls back', async (t) => {
+test('a simulated disk performs a batch of file operations in order and then calls the callback', async (t) => {
   const { world, disk, ...machine } = new Machine(1);
   const directory = disk.attach(machine.process);
   let done = false;
@@ -357,7 +357,7 @@ test('a corrupted Raft log either fails to open or still has every acknowledged 
   t.true(refused > 200);
 });
 
-test('a wiped simulated disk has no node identity', async (t) => {
+test('readIdentity() returns null after a crash has wiped the simulated disk', async (t) => {
   const { machine, directory } = await crashed(1, 1e9, false, (disk) => {
     disk.loseInCrash('everything');
   });

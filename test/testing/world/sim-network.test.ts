@@ -114,7 +114,7 @@ test('the simulated network delivers bytes intact and in order, however it split
   );
 });
 
-test('a simulated socket copies a written buffer only as space in its send buffer becomes free', async (t) => {
+test("a simulated socket reads the caller's buffer lazily, so changing it before 'drain' changes the sent bytes", async (t) => {
   const pair = await Pair.connected(1, QUALITY, 1000);
   const bytes = new Uint8Array(3000).fill(1);
   t.false(pair.near.channel?.write(bytes));
@@ -126,7 +126,7 @@ test('a simulated socket copies a written buffer only as space in its send buffe
   t.true(pair.near.channel?.write(new Uint8Array(10)));
 });
 
-test('the simulated network overwrites a receive buffer after the data handler returns, to expose later use', async (t) => {
+test('the simulated network overwrites a receive buffer after the data handler returns, to expose use-after-free', async (t) => {
   const pair = await Pair.connected();
   pair.near.channel?.write(new Uint8Array([1, 2, 3]));
   await pair.world.run(100);
@@ -245,7 +245,7 @@ test('destroying a simulated socket still delivers the bytes in its send buffer'
   t.deepEqual(pair.near.ends, [null]);
 });
 
-test("delayBytes() resets the sender's connection but still delivers its last bytes later", async (t) => {
+test("the delayBytes() fault resets the sender's connection, yet its last bytes still reach the receiver later", async (t) => {
   const pair = await Pair.connected();
   pair.network.delayBytes(5000);
   let sent = 0;

@@ -21,7 +21,7 @@ const cases: readonly [name: string, source: string, left: string][] = [
 ];
 
 for (const [name, source, left] of cases) {
-  test(`blank() removes only comment and literal text: ${name}`, (t) => {
+  test(`blank() replaces only the text of comments and literals with spaces: ${name}`, (t) => {
     const result = blank(source);
     t.is(result.replace(/\s+/g, ' '), left);
     t.is(result.length, source.length, 'the length is unchanged');

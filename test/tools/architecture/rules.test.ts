@@ -151,7 +151,7 @@ for (const [path, line] of granted) {
   });
 }
 
-test("the architecture rules also check what the client's entry point imports indirectly", (t) => {
+test("the architecture rules report a forbidden package that the client's entry point imports indirectly", (t) => {
   const found = judge({
     'client/index.ts': `${comment}import { a } from './router.ts';`,
     'client/router.ts': `${comment}import { a } from '../protocol/opcode.ts';`,

@@ -30,7 +30,7 @@ needs(
   t.deepEqual(readdirSync(folder), [], 'the benchmark deletes its files');
 });
 
-test('a semaphore that admits too many callers fails the benchmark', async (t) => {
+test('the semaphore benchmark fails if the semaphore admits more callers than its limit', async (t) => {
   const admitAll = () => Promise.resolve({ release: () => Promise.resolve() });
   await t.throwsAsync(
     runCallers(admitAll, 1, (grants) => grants >= 100),

@@ -9,7 +9,7 @@ import test from 'ava';
 const program = fileURLToPath(new URL('../../../tools/bench/healing.ts', import.meta.url));
 const args = '--size 4M --rate 200 --seconds 0.2 --port 28830';
 
-test('replacing nodes under load fails no request and loses no data', async (t) => {
+test('the node replacement benchmark completes under load without a failed request or lost data', async (t) => {
   t.timeout(180_000);
   const { stdout } = await promisify(execFile)(process.execPath, [program, ...args.split(' ')]);
   t.regex(stdout, /joined: 5 members.*removed: 3 members/s);

@@ -7,7 +7,7 @@ import { reservePort } from '../../../tools/reserve-port.ts';
 
 const program = fileURLToPath(new URL('../../../tools/bench/run.ts', import.meta.url));
 
-test('the HTTP benchmark still reports its result if the Date header changes during the run', async (t) => {
+test("the HTTP benchmark produces a result even though the responses' Date header changes during the run", async (t) => {
   t.timeout(180_000);
   const args = ['http', '--seconds', '0.6', '--rounds', '1', '--connections', '2', '--port', `${await reservePort()}`];
   const { stdout } = await promisify(execFile)(process.execPath, [program, ...args]);

@@ -10,7 +10,7 @@ const program = fileURLToPath(new URL('../../../tools/bench/micro/micro.ts', imp
 const keys = 2000;
 const args = `--only hash-slot,tables,node,redis --sizes ${keys} --seconds 0.001 --rounds 2 --json`;
 
-test('the microbenchmark reports timings and memory use, and notes that Redis is missing', async (t) => {
+test('the microbenchmark reports timings and memory use even if Redis is not installed for comparison', async (t) => {
   const { stdout } = await promisify(execFile)(process.execPath, [program, ...args.split(' ')], {
     env: { ...process.env, PATH: '' },
   });

@@ -11,7 +11,7 @@ test("the echo server used as a baseline transfers as many bytes as keyval's req
   t.is(frameBytes('lock'), Math.round((2 * (12 + 37 + 16) + (12 + 8 + 15) + (12 + 9)) / 4));
 });
 
-test('benchmark workers lock distinct keys, except in the `lock-16-keys` case', (t) => {
+test('benchmark workers each lock their own keys, except in the `lock-16-keys` workload, where they share 16', (t) => {
   const keysOf = (operation: 'lock' | 'lock-16-keys'): string[] =>
     [0, 1, 2].flatMap((loop) => lockKeys(operation, loop));
   t.is(new Set(keysOf('lock')).size, 3 * 64);

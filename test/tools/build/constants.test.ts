@@ -12,7 +12,7 @@ function rewrite(code: string): string {
   return bindConstants(code, parseAst(code), 'chunk.js');
 }
 
-test('bindConstants turns the declarations of a bundle into constants without changing its behaviour', async (t) => {
+test("bindConstants rewrites a bundle's functions, classes and vars as `const` without changing its behaviour", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const chunk = rewrite(`
@@ -41,6 +41,6 @@ test('bindConstants turns the declarations of a bundle into constants without ch
   t.is((await loaded.count().next()).value, 1);
 });
 
-test('bindConstants rejects a chunk that exports a mutable variable', (t) => {
+test('bindConstants rejects a bundle file that exports a mutable variable', (t) => {
   t.throws(() => rewrite('let count = 0;\nexport { count };'), { message: /chunk\.js exports the variable count/ });
 });

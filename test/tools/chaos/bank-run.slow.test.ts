@@ -10,7 +10,7 @@ import { reservePort } from '../../../tools/reserve-port.ts';
 
 const COMMAND = '--nodes 3 --seconds 1 --rate 200 --kills 1 --pauses 0 --partitions 0 --nuisances 0 --seed 13';
 
-test("a simulated bank's transfers, watches and backups stay consistent through a node kill and a rolling restart", async (t) => {
+test('a bank-transfer workload on real nodes stays consistent through a node kill and a rolling restart', async (t) => {
   t.timeout(300_000, 'the scenario starts seven node processes');
   const folder = mkdtempSync(join(tmpdir(), 'keyval-chaos-test-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));

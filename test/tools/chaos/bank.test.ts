@@ -48,13 +48,13 @@ function watchFailures(...updates: WatchUpdate<string>[]): string {
   });
 }
 
-test('the checker of the bank-transfer workload fails a run in which nothing was checked', (t) => {
+test('the bank-transfer checker fails a run that gave it nothing to verify', (t) => {
   const { failures } = new Audit();
   t.is(failures.length, 10);
   for (const failure of failures) t.regex(failure, /^nothing was checked for /);
 });
 
-test('the bank checker rejects a backup with a wrong total balance or an ephemeral key', (t) => {
+test('the bank-transfer checker rejects a backup that has a wrong total balance or contains an ephemeral key', (t) => {
   const check = (keys: Record<string, string>): string => failuresOf((audit) => audit.checkBackup('file', mapOf(keys)));
   const all = balancesOf(BANKS);
   t.is(check({ ...all, [FROM]: '900', [TO]: '1100' }), '');
@@ -64,7 +64,7 @@ test('the bank checker rejects a backup with a wrong total balance or an ephemer
   t.regex(check({ ...all, [tellerOf(3)]: '' }), /contains the ephemeral key bank\/\{3\}\/teller/);
 });
 
-test('the bank checker expects an acknowledged transfer exactly once, and one with an unknown outcome at most once', (t) => {
+test('the bank-transfer checker expects an acknowledged transfer to apply once, and an uncertain one at most once', (t) => {
   const check = (...reads: number[]): string =>
     failuresOf((audit) => {
       const counter = new CounterAudit(audit, 'counter');
@@ -78,7 +78,7 @@ test('the bank checker expects an acknowledged transfer exactly once, and one wi
   t.is(check(2, 1), 'counter counts 1 transfers, expected 2 to 2');
 });
 
-test('the bank checker rejects a watch that repeats a transfer, skips one or delivers only half of one', (t) => {
+test('the bank-transfer checker rejects a watch that repeats a transfer, skips one or delivers only half of one', (t) => {
   const transfer = changes(2, { [FROM]: '900', [TO]: '1100', [COUNTER]: '1' });
   t.is(watchFailures(transfer, changes(3, { [COUNTER]: '2' })), '');
   t.regex(watchFailures(transfer, transfer), /went from revision 2 to 2/);
@@ -86,14 +86,14 @@ test('the bank checker rejects a watch that repeats a transfer, skips one or del
   t.regex(watchFailures(changes(2, { [FROM]: '900' }), changes(2, { [TO]: '1100' })), /has the balances 900,1000/);
 });
 
-test('the bank checker accepts a restarted watch only if it lists all keys again and reports no data loss', (t) => {
+test('the bank-transfer checker accepts a watch reset only if all keys are resent and no data loss is reported', (t) => {
   const listing = [changes(9, { [COUNTER]: '7' }), changes(9, balancesOf([0])), SYNCED];
   t.is(watchFailures({ type: 'reset', reason: 'lagged', cursor: '' }, ...listing), '');
   t.regex(watchFailures({ type: 'reset', reason: 'lagged', cursor: '' }, SYNCED), /has the balances NaN/);
   t.regex(watchFailures({ type: 'reset', reason: 'data-loss', cursor: '' }, ...listing), /reported data loss/);
 });
 
-test('the bank checker records each time that a watch has to start over', (t) => {
+test('the bank-transfer checker records a watch reset caused by lag, but not the reset that starts every watch', (t) => {
   const audit = new Audit();
   const watch = new WatchAudit(audit, 'watch', prefixOf(0));
   watch.onUpdate({ type: 'reset', reason: 'start', cursor: '' });
@@ -102,7 +102,7 @@ test('the bank checker records each time that a watch has to start over', (t) =>
   t.deepEqual(audit.resets, ['watch was reset (lagged)']);
 });
 
-test('findDifference reports a missing, outdated or extra key in a mirrored copy', (t) => {
+test("findDifference reports a key that is missing, outdated or extra in a client's local copy of a prefix", (t) => {
   const actual = mapOf({ 'a/1': 'new', 'b/1': 'other' });
   t.is(findDifference('a/', mapOf({ 'a/1': 'new' }), actual), null);
   t.is(findDifference('a/', mapOf({}), actual), 'has undefined for a/1, but the cluster has new');

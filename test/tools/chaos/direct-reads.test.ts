@@ -37,7 +37,7 @@ function answerTo(key: string, messageId: number, values: ReadonlyMap<string, st
   return frame('GOTK', messageId, body);
 }
 
-test('a read from a single node is flagged as stale if it misses an already acknowledged write', async (t) => {
+test('a read sent directly to one node is flagged as stale if it misses an already acknowledged write', async (t) => {
   const values = new Map([
     ['fresh', '7'],
     ['ahead', '9'],

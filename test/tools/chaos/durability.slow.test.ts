@@ -19,7 +19,7 @@ for (const [store, mode] of [
   );
 }
 
-test('the checker reports a lost put or delete only if it was acknowledged early enough to have been persisted', (t) => {
+test('the durability checker tolerates a lost write only if it was acknowledged too recently to be persisted', (t) => {
   const nowMs = Date.now() - 60_000;
   const old = new Map([['k', 'old']]);
   for (const value of ['new', null]) {

@@ -20,7 +20,7 @@ test('percentiles use the nearest rank and sort Infinity last', (t) => {
   t.true(Number.isNaN(percentile([], 50)));
 });
 
-test('the time to the first successful request ignores requests sent before the measurement started', (t) => {
+test('the measured time to the first successful request ignores requests that were sent before measuring began', (t) => {
   const sightings = Sightings.forPartitions(4);
   sightings.succeeded(2, 10, 20);
   sightings.mark(100);
@@ -36,7 +36,7 @@ test('the time to the first successful request ignores requests sent before the 
   t.is(sightings.firstSuccessNs(2), null);
 });
 
-test('the longest gap between successful requests includes a gap that has not ended yet', (t) => {
+test('the measured longest gap between successful requests includes the time since the last success', (t) => {
   const sightings = Sightings.forPartitions(2);
   sightings.succeeded(1, 0, 10);
   sightings.mark(500);
@@ -50,7 +50,7 @@ test('the longest gap between successful requests includes a gap that has not en
   t.deepEqual(sightings.longestGap(1, 2000), { ns: 1050, endNs: 1500 });
 });
 
-test('request counts are shared between threads through a shared buffer', (t) => {
+test('request counts recorded by a worker thread are visible to the main thread through shared memory', (t) => {
   const main = Sightings.forPartitions(8);
   const thread = new Sightings(main.buffer);
   t.is(thread.partitions, 8);

@@ -19,7 +19,7 @@ test('the resident memory check fails if the process leaks a tenth of the bytes 
   t.throws(() => checkResidentMemory(leaking, LIMIT), { message: /grew from 394 MiB to 440 MiB .* at most 431 MiB/ });
 });
 
-test('the resident memory check fails if usage levels off above the memory that the manual recommends', (t) => {
+test('the resident memory check fails if usage is stable but above the RAM that the manual recommends for a node', (t) => {
   const high = MEASURED.map((bytes) => bytes + 60 * MIB);
   t.throws(() => checkResidentMemory(high, LIMIT), { message: /reached 358 MiB, .* advises 304 MiB/ });
 });

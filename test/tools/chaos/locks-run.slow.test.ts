@@ -13,7 +13,7 @@ import { parseOptions } from '../../../tools/options.ts';
 const COMMAND =
   '--scenario locks --nodes 3 --seconds 6 --kills 1 --pauses 0 --partitions 0 --nuisances 0 --lock-clients 3 --lock-loops 3 --port 28800 --seed 13';
 
-test('under injected faults, no lock has two holders and a paused holder cannot write after its lease expires', async (t) => {
+test("under injected faults, no lock has two holders, and fencing rejects a paused holder's late write", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-chaos-test-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const { values: options } = (await parseOptions(chaosTool, COMMAND.split(' '))) as { values: ChaosOptions };

@@ -127,7 +127,7 @@ test('merging client logs skips a line that was cut off when its process was kil
   );
 });
 
-test('the client log classifies errors as definite failures, unknown outcomes or bugs', (t) => {
+test('a chaos client logs each error as a definite failure, an unknown outcome or a bug', (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   const put = (): number => journal.call('p1.1/1', 'put', COUNT, { v: '1 a' });
@@ -175,7 +175,7 @@ test('the checker expects a counter to include every acknowledged increment and 
   t.deepEqual([2, 3, 4, 5, null].map(found), [1, 0, 0, 1, 1]);
 });
 
-test('the checker requires the fencing token issued after a run to exceed all tokens issued during it', (t) => {
+test("the checker requires a lock's fencing token after the run to be higher than all its tokens during the run", (t) => {
   const lives = new Lives(t);
   grant(lives, lives.begin(), 'p1.1/1', '7', [0, 10]);
   const grants = grantsIn(lives.operations);
@@ -185,7 +185,7 @@ test('the checker requires the fencing token issued after a run to exceed all to
 
 const pause: Harmed = { kind: 'pause', name: 'p1.1', leaseMs: 1000, fromNs: 50 * MS, untilNs: 2550 * MS };
 
-test('lockFigures computes statistics on waits, lease expiries and writes after expiry from a lock history', (t) => {
+test('lockFigures computes wait times and counts expired leases and late writes from a lock history', (t) => {
   const lives = new Lives(t);
   const [one, two, three] = [lives.begin(), lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '1', [0, 10]);
@@ -224,7 +224,7 @@ test('an injected client pause is recorded in the history without affecting the 
   );
 });
 
-test('a lock chaos run passes only if it saw the cluster reject a write from an expired lock holder', (t) => {
+test('a lock chaos run passes only if all checks pass and at least one write by an expired holder was rejected', (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   grant(lives, journal, 'p1.1/1', '1', [0, 10]);
@@ -259,7 +259,7 @@ test('a lock chaos run passes only if it saw the cluster reject a write from an 
   t.is(witnessed({ notes: [{ t: 'note', what: 'bug', p: 'p1.1/1', ts: 1, code: 'KV_INTERNAL', message: '' }] }), 1);
 });
 
-test('a client fault plan starts with a long pause of a holder and is deterministic for a seed', (t) => {
+test('the plan of client faults always starts by pausing a lock holder, and is the same for the same seed', (t) => {
   const plan = planHarms(120, new Prng(3));
   t.is(plan[0]?.kind, 'pause');
   t.true((plan[0]?.leases ?? 0) > 10 && plan[0]?.hitsHolder === true);

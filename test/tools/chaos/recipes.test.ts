@@ -92,7 +92,7 @@ for (const [fault, [lines, expected]] of Object.entries(FAULTS)) {
   });
 }
 
-test('the checker tolerates a killed barrier participant and a message gap that the subscriber was told about', (t) => {
+test('the checker accepts a client killed while waiting at a barrier, and pub/sub message loss that was reported', (t) => {
   const barrier = [killedWaiter, ...wait('a', 101, 120, true), ...wait('b', 104, 120, true)];
   const messages = [message('published', 3), at(60, { t: 'gap', reason: 'lagged' }), message('received', 4)];
   t.deepEqual(failuresOf([...CORRECT, ...barrier, ...messages]), []);

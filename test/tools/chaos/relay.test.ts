@@ -147,7 +147,7 @@ test('the TCP proxy can drop the data of one direction, and resets the connectio
   await roundTrip(await open(A));
 });
 
-test('the TCP proxy leaves a connection open after a data-dropping fault if no data was sent during it', async (t) => {
+test('the TCP proxy does not reset a connection that was idle while the proxy was set to drop data', async (t) => {
   const { network, open } = await upload(t, 27304);
   const pair = await open(A);
   network.set(A, NODE, { cut: 'drop' });
@@ -174,7 +174,7 @@ test('a simulated two-way network partition holds back both data and a connectio
   t.is(cut.node.error, 'ECONNRESET');
 });
 
-test('a simulated network partition also blocks connections that are opened while it lasts', async (t) => {
+test('the TCP proxy also holds back the data of connections that are opened during a network partition', async (t) => {
   const { network, open } = await upload(t, 27306);
   network.set(A, NODE, { cut: 'hold' });
   const { caller, node } = await open(A);
@@ -185,7 +185,7 @@ test('a simulated network partition also blocks connections that are opened whil
   await node.received('held');
 });
 
-test('reset() closes only the connections between the given hosts', async (t) => {
+test("the TCP proxy's reset() closes only the connections between the given hosts", async (t) => {
   const { network, open } = await upload(t, 27307);
   const hit = await open(A);
   const spared = await open(B);

@@ -60,7 +60,7 @@ function problemsOf(observations: Partial<Observations>): string {
   return [...failures.map((text) => `failure: ${text}`), ...delays.map((text) => `delay: ${text}`)].join('\n');
 }
 
-test('the checker of the example service accepts an error-free result for each kind of fault', (t) => {
+test('the chaos checker passes a run in which the example service had no errors under any kind of fault', (t) => {
   t.is(problemsOf({ rounds: FAULTS.map((fault) => round(fault)), exits: [exit(0, 6000)] }), '');
 });
 
@@ -74,7 +74,7 @@ test('the checker requires a service process to exit with 0 within 6 s of SIGTER
   t.regex(problemsOf({ exits: [exit(0, 60_000, 'SIGKILL')] }), /^failure: a ended with SIGKILL/);
 });
 
-test("the checker reports two leaders if the leader's fencing token decreases or two instances use the same token", (t) => {
+test("the checker reports a split brain if the leader's fencing token decreases or two instances share a token", (t) => {
   const overlapping = [claim('a', 1n, 0), claim('b', 2n, 100), claim('a', 1n, 200)];
   t.is(problemsOf({ claims: overlapping }), 'failure: two leaders: a led with token 1 after b with 2');
   t.regex(problemsOf({ claims: [claim('a', 1n, 0), claim('b', 1n, 100)] }), /^failure: two leaders/);
@@ -113,13 +113,13 @@ test('the checker fails a run if a cluster outage slows down a web page that doe
   t.is(problemsWith(visit('/orders', FAULT_MS + 3000, 5000)), '');
 });
 
-test('the checker dates the start of an outage from the last successful transaction of each service instance', (t) => {
+test("the checker considers an outage to start at each service instance's last successful transaction", (t) => {
   const served = [probe('transaction', FAULT_MS + 990)];
   t.is(problemsOf({ rounds: [round('stop-all', [visit('/products', FAULT_MS + 3999, 500)], served)] }), '');
   t.regex(problemsOf({ rounds: [round('stop-all', [visit('/products', FAULT_MS + 4000, 500)], served)] }), /^delay/);
 });
 
-test('the checker accepts a failed page request during an outage only if the service instance was shutting down', (t) => {
+test('during an outage, the checker lets a page that does not use keyval fail only if its server is shutting down', (t) => {
   const rounds = [round('kill-all', [visit('/', 5000, 5, 'ECONNRESET')])];
   t.is(problemsOf({ rounds, exits: [exit(5001, 5600)] }), '');
   t.regex(problemsOf({ rounds, exits: [exit(4000, 4600)] }), /^failure/);
@@ -127,7 +127,7 @@ test('the checker accepts a failed page request during an outage only if the ser
 });
 
 for (const feature of FEATURES) {
-  test(`the checker requires the feature '${feature}' to work again within 5 s after an outage`, (t) => {
+  test(`the checker requires the example service's '${feature}' feature to work again within 5 s after an outage`, (t) => {
     t.is(problemsOf({ rounds: [resumingAfter('store-outage', feature, 5000)] }), '');
     const late = problemsOf({ rounds: [resumingAfter('store-outage', feature, 5001)] });
     t.regex(late, new RegExp(`^delay: .*'${feature}' of a resumed after 5,001 ms$`));
@@ -154,7 +154,7 @@ async function parse(...args: string[]): Promise<{ values: ChaosOptions; operand
   return (await parseOptions(chaosTool, args)) as { values: ChaosOptions; operands: readonly string[] };
 }
 
-test('the default fault plan covers every kind of fault in 30 rounds and is deterministic', async (t) => {
+test('the default fault plan has 30 rounds, covers every kind of fault, and is the same for the same seed', async (t) => {
   const { values } = await parse();
   const planOf = (seed: number): Round[] => planRounds(values, new Prng(seed));
   for (let seed = 0; seed < 50; seed += 1) {

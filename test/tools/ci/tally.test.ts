@@ -5,7 +5,7 @@ import { failureReport, tallySmoke, tallyTests } from '../../../tools/ci/tally.t
 const before =
   '── 3/4: Architecture ──\n\n  ✔ the source was found\n  ─\n\n  11 tests passed\n── 4/4: Tests (ava) ──\n\n';
 
-test('tallyTests reads the count of a run in which all tests passed', (t) => {
+test('tallyTests parses the number of passed tests from the output of a successful test run', (t) => {
   const output = `${before}  ✔ a\n  ✔ b\n  ─\n\n  2 tests passed\n`;
   t.deepEqual(tallyTests(output, 0), { passed: 2, failed: 0, closing: ['  2 tests passed'] });
 });
@@ -38,7 +38,7 @@ test('tallyTests counts one failure if a CI step failed before the tests ran', (
   });
 });
 
-test('unparsable output or a non-zero exit code counts as a failure', (t) => {
+test('the CI summary counts unparsable test output or a non-zero exit code as one failure', (t) => {
   t.is(tallyTests('', 0).failed, 1);
   t.is(tallyTests(`${before}  3 tests were fine\n`, 0).failed, 1);
   t.is(tallyTests(`${before}  3 tests passed\n`, 1).failed, 1, 'the exit code is 1 although all tests passed');

@@ -5,7 +5,7 @@ import { formatAddress } from '../../../src/base/address.ts';
 import { nextFreePort, planAddresses, probe } from '../../../tools/cluster/addresses.ts';
 import { freePortFor } from '../start/ports.ts';
 
-test('planAddresses gives each node its own loopback address, or else its own port', async (t) => {
+test('planAddresses gives each node its own loopback IP, or its own port if the system has only 127.0.0.1', async (t) => {
   const port = await freePortFor(3);
   const { addresses, taken } = await planAddresses(3, port);
   const names = addresses.map(formatAddress);

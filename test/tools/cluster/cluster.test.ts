@@ -36,30 +36,36 @@ test.serial('the launcher starts every node with the same peer list and an equal
   t.false(existsSync(cluster.folder));
 });
 
-test.serial('restarting a node preserves its state directory unless `forget` is set', async (t) => {
-  const node = (await prepare(t, undefined, { hasState: true, isNew: false })).node(0);
-  mkdirSync(node.directory);
-  await node.start();
-  await node.kill();
-  t.true(existsSync(node.directory));
-  await node.start({ forget: true });
-  t.false(existsSync(node.directory));
-  t.like(
-    node.logLines().map((line) => JSON.parse(line)),
-    [{ data: node.directory, isNew: false }],
-  );
-  t.deepEqual([node.logLines().length, node.logLines('all').length], [1, 2]);
-});
+test.serial(
+  'restarting a node preserves its data directory, unless the `forget` option asks to delete it',
+  async (t) => {
+    const node = (await prepare(t, undefined, { hasState: true, isNew: false })).node(0);
+    mkdirSync(node.directory);
+    await node.start();
+    await node.kill();
+    t.true(existsSync(node.directory));
+    await node.start({ forget: true });
+    t.false(existsSync(node.directory));
+    t.like(
+      node.logLines().map((line) => JSON.parse(line)),
+      [{ data: node.directory, isNew: false }],
+    );
+    t.deepEqual([node.logLines().length, node.logLines('all').length], [1, 2]);
+  },
+);
 
-test.serial("whileServing() rejects with the node's address and the signal if a node dies", async (t) => {
-  const cluster = await prepare(t);
-  await cluster.start();
-  process.kill(cluster.node(2).pid, 'SIGKILL');
-  const { message } = await t.throwsAsync(cluster.whileServing(new Promise(() => undefined)));
-  t.true(message.startsWith(`node ${cluster.node(2).address} exited: SIGKILL\n`), message);
-  t.deepEqual(await cluster.node(2).process.ended, { code: null, signal: 'SIGKILL', failure: null });
-  t.is(cluster.up.length, 2);
-});
+test.serial(
+  "cluster.whileServing(promise) rejects if a node dies, and names the node's address and the signal",
+  async (t) => {
+    const cluster = await prepare(t);
+    await cluster.start();
+    process.kill(cluster.node(2).pid, 'SIGKILL');
+    const { message } = await t.throwsAsync(cluster.whileServing(new Promise(() => undefined)));
+    t.true(message.startsWith(`node ${cluster.node(2).address} exited: SIGKILL\n`), message);
+    t.deepEqual(await cluster.node(2).process.ended, { code: null, signal: 'SIGKILL', failure: null });
+    t.is(cluster.up.length, 2);
+  },
+);
 
 test.serial('start() rejects with the reason that a node reports for its failed startup', async (t) => {
   const cluster = await prepare(t, 'refuses');
@@ -93,12 +99,15 @@ test.serial(
   },
 );
 
-test.serial('with watchesMemory, the launcher knows the peak memory of a node that has crashed', async (t) => {
-  // The launcher measures only the real node program.
-  const cluster = clusterFor(t, { addresses: await freeAddresses(1, await freePortFor(1)), watchesMemory: true });
-  await cluster.start();
-  const node = cluster.node(0);
-  process.kill(node.pid, 'SIGKILL'); // `node.kill()` would read the peak first.
-  await node.process.ended;
-  t.is(cluster.peakBytes > 0, process.platform === 'linux');
-});
+test.serial(
+  "with the `watchesMemory` option, the cluster launcher records a node's peak memory even if the node crashes",
+  async (t) => {
+    // The launcher measures only the real node program.
+    const cluster = clusterFor(t, { addresses: await freeAddresses(1, await freePortFor(1)), watchesMemory: true });
+    await cluster.start();
+    const node = cluster.node(0);
+    process.kill(node.pid, 'SIGKILL'); // `node.kill()` would read the peak first.
+    await node.process.ended;
+    t.is(cluster.peakBytes > 0, process.platform === 'linux');
+  },
+);

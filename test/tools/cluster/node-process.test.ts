@@ -11,19 +11,22 @@ import { startWithExitFirst } from '../../helpers/exit-first.ts';
 
 const entry = fileURLToPath(new URL('./fake-node.ts', import.meta.url));
 
-test.serial('NodeProcess reports the startup failure of a node even if the exit event arrives first', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
-  t.teardown(() => rmSync(folder, { recursive: true }));
-  // The fake node exits before it listens.
-  const address = '127.0.0.1:0';
-  const env = { FAKE_NODE: `${address}=refuses` };
-  const options = { entry, args: ['--listen', address], execArgv: [], logFile: join(folder, 'node.log'), env };
-  const node = await startWithExitFirst(() => {
-    const started = new NodeProcess(options);
-    return { pid: started.child.pid, ended: started.ended };
-  });
-  t.deepEqual(await node.ended, { code: 2, signal: null, failure: { code: 'KV_USAGE', message: 'no such peer' } });
-});
+test.serial(
+  "NodeProcess reports why a node failed to start even if 'exit' fires before the node's error message arrives",
+  async (t) => {
+    const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
+    t.teardown(() => rmSync(folder, { recursive: true }));
+    // The fake node exits before it listens.
+    const address = '127.0.0.1:0';
+    const env = { FAKE_NODE: `${address}=refuses` };
+    const options = { entry, args: ['--listen', address], execArgv: [], logFile: join(folder, 'node.log'), env };
+    const node = await startWithExitFirst(() => {
+      const started = new NodeProcess(options);
+      return { pid: started.child.pid, ended: started.ended };
+    });
+    t.deepEqual(await node.ended, { code: 2, signal: null, failure: { code: 'KV_USAGE', message: 'no such peer' } });
+  },
+);
 
 /** Runs `program` in a child process, sends it a request and resolves with the reply. */
 async function askProgram(program: string): Promise<unknown> {

@@ -24,18 +24,21 @@ async function fuzzed(target: Target, inputsMax: number): Promise<{ findings: Fi
 
 const INPUTS_MAX = 400_000;
 
-test.serial('coverage guidance finds a bug behind nested conditions, and the input is minimized', async (t) => {
-  const { findings, campaign } = await fuzzed(plantedTarget(['test/tools/fuzz/planted.ts']), INPUTS_MAX);
-  t.is(findings.length, 1, `${campaign.tried} inputs`);
-  const [finding] = findings as [Finding];
-  t.regex(finding.message, /behind four doors/);
-  t.is(finding.inputs.length, 1);
-  const [input] = finding.inputs as [Uint8Array];
-  t.is(input.length, 6);
-  t.deepEqual([input[0], input[1], input[3]], [0x4b, 0xe9, 0x07]);
-});
+test.serial(
+  'with coverage guidance, the fuzzer finds a planted bug behind nested conditions and minimizes the input',
+  async (t) => {
+    const { findings, campaign } = await fuzzed(plantedTarget(['test/tools/fuzz/planted.ts']), INPUTS_MAX);
+    t.is(findings.length, 1, `${campaign.tried} inputs`);
+    const [finding] = findings as [Finding];
+    t.regex(finding.message, /behind four doors/);
+    t.is(finding.inputs.length, 1);
+    const [input] = finding.inputs as [Uint8Array];
+    t.is(input.length, 6);
+    t.deepEqual([input[0], input[1], input[3]], [0x4b, 0xe9, 0x07]);
+  },
+);
 
-test.serial('without coverage guidance, the fuzzer misses the bug behind nested conditions', async (t) => {
+test.serial('without coverage guidance, the fuzzer misses a planted bug behind nested conditions', async (t) => {
   const { findings, campaign } = await fuzzed(plantedTarget([]), INPUTS_MAX / 4);
   t.deepEqual(findings, []);
   t.is(campaign.corpus.length, 1);
@@ -58,14 +61,20 @@ function countingTarget(): Target {
   };
 }
 
-test.serial('a failure that needs several inputs is minimized to exactly those inputs', async (t) => {
-  const { findings } = await fuzzed({ ...countingTarget(), seeds: [Uint8Array.of(1, 2, 3), Uint8Array.of(2)] }, 10_000);
-  t.is(findings.length, 1);
-  t.deepEqual(
-    findings[0]?.inputs.map((input) => input[0]),
-    [1, 1, 1],
-  );
-});
+test.serial(
+  'if only a sequence of inputs triggers a failure, the fuzzer shrinks it to the inputs that are needed',
+  async (t) => {
+    const { findings } = await fuzzed(
+      { ...countingTarget(), seeds: [Uint8Array.of(1, 2, 3), Uint8Array.of(2)] },
+      10_000,
+    );
+    t.is(findings.length, 1);
+    t.deepEqual(
+      findings[0]?.inputs.map((input) => input[0]),
+      [1, 1, 1],
+    );
+  },
+);
 
 test.serial('the fuzzer attributes an unhandled rejection to the input that caused it', async (t) => {
   const worker = new Worker(new URL('./escaping.ts', import.meta.url));

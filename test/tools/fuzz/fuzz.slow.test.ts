@@ -28,7 +28,7 @@ test('a failure found by the fuzzer can be saved to a file and read back, with t
   t.true(findingText(file, finding).includes(`npm run fuzz -- --reproduce ${file}`));
 });
 
-test('readFinding throws for a missing file', (t) => {
+test('reading a saved fuzzer failure throws a KeyvalError if the file does not exist', (t) => {
   t.throws(() => readFinding(join(folder, 'missing')), { instanceOf: KeyvalError });
 });
 

@@ -16,7 +16,7 @@ function counted() {
 
 const acknowledged = { underLock: 10 * COUNTERS_PER_WAY, byCas: 10 * COUNTERS_PER_WAY, unknown: COUNTER_COUNT };
 
-test('the counter check passes whether or not increments with an unknown outcome were applied', (t) => {
+test('compareCounters reports no error whether or not increments with an unknown outcome were applied', (t) => {
   const values = Array.from({ length: COUNTER_COUNT }, (_, counter) => (counter % 2 === 0 ? 10 : 11));
   t.deepEqual(compareCounters(values, counted()), { ...acknowledged, lost: 0, surplus: 0, unread: 0 });
 });
@@ -28,7 +28,7 @@ test('extra increments on one counter do not hide lost increments on another', (
   t.deepEqual(compareCounters(values, counted()), { ...acknowledged, lost: 3, surplus: 3, unread: 0 });
 });
 
-test('the counter check does not report lost increments for a counter that it could not read', (t) => {
+test('compareCounters reports a counter that could not be read as unread, not as having lost increments', (t) => {
   const values: (number | null)[] = new Array(COUNTER_COUNT).fill(10);
   values[3] = null;
   t.deepEqual(compareCounters(values, counted()), { ...acknowledged, lost: 0, surplus: 0, unread: 1 });

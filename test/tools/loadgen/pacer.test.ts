@@ -34,7 +34,7 @@ class FakeTime {
   }
 }
 
-test('a request waits until its scheduled time, and its latency is measured from then', async (t) => {
+test('the pacer delays a request until its scheduled time, and measures its latency from that time', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(0, 10 * MS);
   const turns = [pacer.turn(), pacer.turn(), pacer.turn()];
@@ -57,7 +57,7 @@ test('the latency of a request that starts late is measured from its scheduled t
   t.deepEqual(await Promise.all([pacer.turn(), pacer.turn(), pacer.turn()]), [10 * MS, 20 * MS, 30 * MS]);
 });
 
-test('the measured latency includes a stall of the load generator, but not 2 ms of timer jitter', async (t) => {
+test('measured latency includes a long stall of the load generator itself, but not timer jitter of up to 2 ms', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(10 * MS, 10 * MS);
   const first = pacer.turn();
@@ -68,7 +68,7 @@ test('the measured latency includes a stall of the load generator, but not 2 ms 
   t.is(await second, 22 * MS);
 });
 
-test('the rate limiter wakes concurrent workers in the order of their scheduled times', async (t) => {
+test('the request pacer wakes concurrent workers in the order of their scheduled times', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(MS, MS);
   const order: number[] = [];
@@ -81,7 +81,7 @@ test('the rate limiter wakes concurrent workers in the order of their scheduled 
   t.deepEqual(order, [0, 1, 2, 3]);
 });
 
-test('stopping the rate limiter wakes workers that are scheduled far in the future', async (t) => {
+test('stopping the request pacer wakes workers whose next request is scheduled far in the future', async (t) => {
   const time = new FakeTime();
   const pacer = time.pacer(3_600_000 * MS, MS);
   const turns = [pacer.turn(), pacer.turn()];

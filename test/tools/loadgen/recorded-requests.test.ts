@@ -104,7 +104,7 @@ const requests: readonly (readonly [
 ];
 
 for (const [name, act, ends, call, ret] of requests) {
-  test(`the history records the call and outcome of ${name}`, async (t) => {
+  test(`loadgen's operation history records the request and the outcome of ${name}`, async (t) => {
     t.deepEqual(await linesOf(ends, act), [
       { t: 'call', id: 2, p: '0.1', k: 'a', ...call },
       { t: 'ret', id: 2, r: 'ok', ...ret },
@@ -112,7 +112,7 @@ for (const [name, act, ends, call, ret] of requests) {
   });
 }
 
-test("leave() records in the history that the client's session is closed", async (t) => {
+test("leave() records a session close in loadgen's operation history", async (t) => {
   const lines = await linesOf(
     () => null,
     async (all) => all.leave(),

@@ -49,26 +49,29 @@ function hooks(changes: Partial<RunHooks> = {}): RunHooks {
 
 const everything = 'get=30,put=20,cas=20,delete=5,incr=10,lock=10,trylock=5';
 
-test.serial('a run with all operations loses no increment and records a linearizable history', async (t) => {
-  const history = join(folder, 'history');
-  const run = options({ threads: 2, ops: 3001, mix: everything, zipf: 0.9, verify: true, history });
-  const report = await runLoad(run, hooks());
-  t.deepEqual(report.errors, []);
-  t.is(report.operations, 3001);
-  t.is(report.kinds.length, 9);
-  t.is(
-    report.kinds.reduce((sum, { operations }) => sum + operations, 0),
-    3001,
-  );
-  t.true(report.kinds.every(({ p50Micros, maxMicros }) => p50Micros > 0 && p50Micros <= maxMicros));
-  t.like(report.increments, { unknown: 0, lost: 0, surplus: 0, unread: 0 });
-  t.is(exitCodeOf(report), 0);
-  const { verdict, violations, summary } = judgeHistory(history);
-  t.deepEqual(violations, []);
-  t.is(verdict, 'linearizable');
-  t.true(summary.calls > 3001);
-  t.deepEqual(readdirSync(folder), ['history']);
-});
+test.serial(
+  'a loadgen run that mixes all operation types loses no increment and records a linearizable history',
+  async (t) => {
+    const history = join(folder, 'history');
+    const run = options({ threads: 2, ops: 3001, mix: everything, zipf: 0.9, verify: true, history });
+    const report = await runLoad(run, hooks());
+    t.deepEqual(report.errors, []);
+    t.is(report.operations, 3001);
+    t.is(report.kinds.length, 9);
+    t.is(
+      report.kinds.reduce((sum, { operations }) => sum + operations, 0),
+      3001,
+    );
+    t.true(report.kinds.every(({ p50Micros, maxMicros }) => p50Micros > 0 && p50Micros <= maxMicros));
+    t.like(report.increments, { unknown: 0, lost: 0, surplus: 0, unread: 0 });
+    t.is(exitCodeOf(report), 0);
+    const { verdict, violations, summary } = judgeHistory(history);
+    t.deepEqual(violations, []);
+    t.is(verdict, 'linearizable');
+    t.true(summary.calls > 3001);
+    t.deepEqual(readdirSync(folder), ['history']);
+  },
+);
 
 test.serial('--verify detects lost updates when locking is disabled', async (t) => {
   const run = options({ ops: 4000, loops: 128, mix: 'get=1', verify: true });
@@ -77,16 +80,19 @@ test.serial('--verify detects lost updates when locking is disabled', async (t) 
   t.is(exitCodeOf(report), 1);
 });
 
-test.serial('loadgen deletes its counters after a run and reports the CPU time of the nodes', async (t) => {
-  const report = await runLoad(options({ ops: 100, verify: true }), hooks());
-  t.true((report.cpuMicrosPerOperation.nodes ?? 0) > 0);
-  await using client = await connect(cluster.addresses);
-  for await (const { key } of client.scan({ prefix: 'loadgen:', values: false })) {
-    t.regex(key, /^loadgen:(key|number):\d+$/);
-  }
-});
+test.serial(
+  "loadgen --verify deletes its counter keys after the run, and the report includes the nodes' CPU time",
+  async (t) => {
+    const report = await runLoad(options({ ops: 100, verify: true }), hooks());
+    t.true((report.cpuMicrosPerOperation.nodes ?? 0) > 0);
+    await using client = await connect(cluster.addresses);
+    for await (const { key } of client.scan({ prefix: 'loadgen:', values: false })) {
+      t.regex(key, /^loadgen:(key|number):\d+$/);
+    }
+  },
+);
 
-test.serial('--rate delays operations until their scheduled time', async (t) => {
+test.serial('loadgen --rate spaces out operations so that they do not exceed the given rate', async (t) => {
   const report = await runLoad(options({ rate: 1000, ops: 50, threads: 2 }), hooks());
   t.is(report.operations, 50);
   t.true(report.seconds >= 0.048, 'each thread has 25 operations, 2 ms apart');

@@ -13,25 +13,25 @@ test('generated values are unique and have the requested size', (t) => {
   }
 });
 
-test('generated values are truncated to very small sizes', (t) => {
+test('a generated value is truncated if the requested size is too small for its unique prefix', (t) => {
   t.is(new Values(1, 3).next(), '1.1');
   t.is(new Values(12_345, 2).next().length, 2);
 });
 
-test('inHistory() strips the padding of a generated value and leaves counters unchanged', (t) => {
+test('the history records a generated value without its padding, and an integer unchanged', (t) => {
   t.is(inHistory(new Values(36, 64).next(), 64), '10.1');
   t.is(inHistory('17', 64), '17');
   t.is(inHistory('-9223372036854775808', 64), '-9223372036854775808');
 });
 
-test('inHistory() represents a corrupted value by its SHA-256', (t) => {
+test('the history records a corrupted value as its SHA-256 hash', (t) => {
   const value = new Values(1, 64).next();
   for (const damaged of [value.slice(1), `${value}~`, value.slice(0, -1), value.replace('~~', '~!'), '', '1.1']) {
     t.regex(inHistory(damaged, 64), /^sha256:[0-9a-f]{64}$/);
   }
 });
 
-test('inHistory() maps different values to different strings that need no JSON escapes', (t) => {
+test('the history records different values as different strings, none of which needs JSON escaping', (t) => {
   const text = fc.string({ unit: 'binary', maxLength: 40 });
   const property = fc.property(text, text, (a, b) => {
     const [one, other] = [inHistory(a, UNIQUE_VALUE_BYTES), inHistory(b, UNIQUE_VALUE_BYTES)];

@@ -84,9 +84,12 @@ for (const [name, executables, ...args] of [
   ['Bun', '@oven/*/bin/bun', '--no-install'],
   ['Deno', '@deno/*/deno', 'run', '--allow-net', '--allow-env', '--allow-read', '--allow-sys'],
 ] as const) {
-  test.serial(`${name} takes a lock, writes with a fencing token and uses the unstorage driver`, async (t) => {
-    // Without install scripts, the executable stays in the package for this platform.
-    const [program = name] = globSync(join(apps, 'node_modules', executables)).sort();
-    await checkVisit(t, name, JSON.parse(await run(apps, program, ...args, 'script.js', name)));
-  });
+  test.serial(
+    `a script run by ${name} takes a lock, writes with a fencing token and uses the unstorage driver`,
+    async (t) => {
+      // Without install scripts, the executable stays in the package for this platform.
+      const [program = name] = globSync(join(apps, 'node_modules', executables)).sort();
+      await checkVisit(t, name, JSON.parse(await run(apps, program, ...args, 'script.js', name)));
+    },
+  );
 }

@@ -7,14 +7,14 @@ import * as versions from '../../../tools/upgrade/versions.ts';
 const read = (path: string): string => readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8');
 const manifest = JSON.parse(read('package.json'));
 
-test('the package version is newer than every release and matches the lock file and the manual', (t) => {
+test('the version in package.json is valid for the changelog and matches package-lock.json and the manual', (t) => {
   t.notThrows(() => checkVersion(manifest.version, read('CHANGELOG.md')));
   t.is(JSON.parse(read('package-lock.json')).version, manifest.version);
   for (const page of ['README.md', 'docs/reference/cli.md'])
     t.deepEqual([...new Set(read(page).match(/keyval-[\d.]+\S*\.tgz/g))], [`keyval-${manifest.version}.tgz`], page);
 });
 
-test('the changelog has a section for each release in the upgrade tests and the format reference', (t) => {
+test('the changelog lists the same releases that the upgrade tests and formats.md refer to', (t) => {
   const tested = Object.values(versions).filter((value) => typeof value === 'string');
   const table = /^## Releases\n\n(.*?)\n\n/ms.exec(read('docs/reference/formats.md'))?.[1] ?? '';
   const known = new Set<string>([...tested, ...(table.match(/\b[0-9a-f]{7}\b/g) ?? [])]);
@@ -24,7 +24,7 @@ test('the changelog has a section for each release in the upgrade tests and the 
   t.deepEqual(listed.sort(), [...known].sort());
 });
 
-test('checkVersion rejects a version that was not raised after a release', (t) => {
+test('checkVersion rejects a package version that is not higher than the previous release in the changelog', (t) => {
   const check =
     (version: string, ...headings: string[]) =>
     (): void =>

@@ -38,7 +38,7 @@ test('a second npm start on the same port cannot open the data directory and del
   t.not(visit(root, { port: 7000 }), null);
 });
 
-test('npm start remembers --max-lease, and accepts a different value only together with --empty', (t) => {
+test('npm start remembers --max-lease, and lets it change only if --empty wipes the existing data', (t) => {
   const root = checkout(t);
   visit(root, { maxLease: 30 });
   t.is(visit(root)?.maxLeaseSeconds, 30);
@@ -49,7 +49,7 @@ test('npm start remembers --max-lease, and accepts a different value only togeth
   t.is(visit(root, { maxLease: 60, empty: true })?.maxLeaseSeconds, 60);
 });
 
-test('a damaged max-lease file or a --data that is not a directory fails with KV_USAGE', (t) => {
+test('npm start fails with KV_USAGE if its saved --max-lease is corrupted or --data is not a directory', (t) => {
   const root = checkout(t);
   const file = join(`${visit(root)?.path}`, 'max-lease');
   writeFileSync(file, '');

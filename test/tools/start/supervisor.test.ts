@@ -30,19 +30,22 @@ async function startSupervised(t: ExecutionContext, nodes: number, delayMs = 1) 
   return { cluster, controller, done, first, kill };
 }
 
-test.serial('a node that the user kills is restarted every time, and its log continues', async (t) => {
-  const { cluster, first, kill } = await startSupervised(t, 2);
-  const other = cluster.node(1).pid;
-  for (const signal of ['SIGKILL', 'SIGTERM', 'SIGKILL', 'SIGKILL'] as const) {
-    const how = signal === 'SIGKILL' ? 'signal SIGKILL' : 'exit code 0';
-    t.deepEqual(await kill(signal, 2), [
-      `Node ${first().address} exited with ${how}. Restarting it in 0.001 s.`,
-      `Node ${first().address} is ready again as process ${first().pid}.`,
-    ]);
-  }
-  t.is(first().logTail().split('\n').length, 5);
-  t.is(cluster.node(1).pid, other);
-});
+test.serial(
+  'the supervisor restarts a node every time that the user kills it, and appends to the same log file',
+  async (t) => {
+    const { cluster, first, kill } = await startSupervised(t, 2);
+    const other = cluster.node(1).pid;
+    for (const signal of ['SIGKILL', 'SIGTERM', 'SIGKILL', 'SIGKILL'] as const) {
+      const how = signal === 'SIGKILL' ? 'signal SIGKILL' : 'exit code 0';
+      t.deepEqual(await kill(signal, 2), [
+        `Node ${first().address} exited with ${how}. Restarting it in 0.001 s.`,
+        `Node ${first().address} is ready again as process ${first().pid}.`,
+      ]);
+    }
+    t.is(first().logTail().split('\n').length, 5);
+    t.is(cluster.node(1).pid, other);
+  },
+);
 
 test.serial('a node that cannot start stays down after three attempts, and the others keep running', async (t) => {
   const { done, first, kill } = await startSupervised(t, 2);

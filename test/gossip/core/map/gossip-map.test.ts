@@ -96,7 +96,7 @@ test('V15: a tombstone is dropped an hour after the deletion, even by a member t
   t.deepEqual([a.get('k'), b.get('k'), a.bytes, b.bytes], [null, null, 0, 0]);
 });
 
-test('V15: a replica that has missed a write retains tombstones for longer than the default of one hour', (t) => {
+test('V15: a replica that has missed a write retains tombstones for at least 23 hours instead of one hour', (t) => {
   const { a, b, pass } = replicas();
   const missed = a.write('k', VALUE);
   b.applyRemote(a.write('k', VALUE));
@@ -123,7 +123,7 @@ test('V15: a delayed write does not restore a deleted key on a new member after 
   t.is(c.applyRemote(second), 'old');
 });
 
-test('V15: a tombstone is retained for a day while some members are unreachable', (t) => {
+test('V15: a member retains tombstones for a day instead of an hour while some of its peers are unreachable', (t) => {
   const { a, b, pass } = replicas();
   const older = b.write('k', VALUE);
   pass(60_000);
@@ -135,7 +135,7 @@ test('V15: a tombstone is retained for a day while some members are unreachable'
   t.is(a.get('other'), null);
 });
 
-test('V15: a deleted key can be written again even if its timestamp was a year in the future', (t) => {
+test('V15: a deleted key can be written again even if its previous write was timestamped a year in the future', (t) => {
   const { a, b, pass } = replicas();
   b.write('k', VALUE);
   b.shiftStamps(8760 * HOUR_MS);
@@ -147,7 +147,7 @@ test('V15: a deleted key can be written again even if its timestamp was a year i
   t.deepEqual([a.get('k'), b.get('k')], [again, again]);
 });
 
-test('V15: pruning the version vector does not remove a writer whose entries are still in the map', (t) => {
+test('V15: pruning the version vector spares a member whose writes are still in the map', (t) => {
   const { a, b } = replicas();
   const entry = { ...b.write('k', VALUE), timeMs: 0 };
   a.applyRemote(entry);
@@ -158,7 +158,7 @@ test('V15: pruning the version vector does not remove a writer whose entries are
   );
 });
 
-test('V14: a member takes a new writer ID if a peer reports unknown writes under its current ID', (t) => {
+test('V14: a member switches to a new writer ID if a peer has seen writes under its ID that it never made', (t) => {
   const { a } = replicas();
   const { writer } = a.write('k', VALUE);
   a.mergeVector([{ writer, upTo: 1, lastMs: 0 }]);

@@ -34,7 +34,7 @@ for (const secret of [null, 'a secret']) {
     t.deepEqual(told(/./), []);
   });
 
-  test(`V3: datagrams with a forged sender address get only 64-byte handshake replies, ${how}`, async (t) => {
+  test(`V3: a member sends only 64-byte handshake replies to a forged sender address, ${how}`, async (t) => {
     const { sim, a } = await scene(1, { secret });
     const sent: Datagram[] = [];
     sim.network.block((_, to, protocol) => to === a.host && protocol === 'udp');
@@ -50,7 +50,7 @@ for (const secret of [null, 'a secret']) {
     t.deepEqual(new Set(sent.filter(({ to }) => to === STRANGER).map(({ bytes }) => bytes.length)), new Set([64]));
   });
 
-  test(`V5: duplicated, reordered and replayed datagrams never report a change twice, ${how}`, async (t) => {
+  test(`V5: a member reports each change only once even if datagrams are duplicated, reordered or replayed, ${how}`, async (t) => {
     const { sim, all, a, told } = await scene(4, {
       secret,
       duplicates: 0.5,
@@ -70,7 +70,7 @@ for (const secret of [null, 'a secret']) {
     t.deepEqual(valuesOf(all, 'k'), ['49']);
   });
 
-  test(`V4: a datagram contains the value ${secret === null ? 'in plain text' : 'encrypted'}, ${how}`, async (t) => {
+  test(`V4: a key's value is sent ${secret === null ? 'in plain text' : 'encrypted'} in a group ${how}`, async (t) => {
     const { sim, a } = await scene(2, { secret });
     const sent = tapped(sim);
     a.set('k', 'confidential');
@@ -106,7 +106,7 @@ test('V4: a member drops replayed datagrams, even minutes later and after a rest
   }
 });
 
-test('V5: a delayed rumor that a member has failed is ignored if the member has already refuted it', async (t) => {
+test('V5: a delayed report that a member may have failed is ignored once that member has announced it is alive', async (t) => {
   const { sim, a, b, c, told } = await scene(3);
   const sent = tapped(sim);
   const heal = sim.cutOneWay([a], [b]);

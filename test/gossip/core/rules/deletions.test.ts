@@ -31,7 +31,7 @@ test('V14: a member recovers a missed write even after it has received a later w
   t.deepEqual(valuesOf(all, 'skipped'), ['1']);
 });
 
-test('V14: a member restored from a process snapshot takes a new ID for its writes', async (t) => {
+test('V14: writes still replicate from a member restored from a process snapshot, which takes a new writer ID', async (t) => {
   const { sim, a, b } = await scene(3);
   b.set('before', '1');
   await sim.converge();
@@ -119,7 +119,7 @@ test('V15: a deleted key stays deleted when an isolated member reconnects throug
   t.deepEqual(valuesOf([b, heir], 'k'), [undefined]);
 });
 
-test('V15: a key with a timestamp a year in the future can be written again days after its deletion', async (t) => {
+test('V15: a key whose last write was timestamped a year in the future can be written again days after deletion', async (t) => {
   const { sim, all, a, c } = await scene(4);
   const ahead = sim.start({ join: [], clockOffsetMs: YEAR });
   const witness = sim.start({ join: [ahead.address], clockOffsetMs: YEAR });

@@ -2,7 +2,7 @@ import test from 'ava';
 import { falseAlarms } from '../../../../tools/simulate/gossip/measures.ts';
 import { DAY, HOUR, logOf, MINUTE, scene, sleep, valuesOf } from './scene.ts';
 
-test('V6: when a member restarts at the same address, peers mark the old process dead without first suspecting it', async (t) => {
+test("V6: when a member restarts at the same address, peers declare its old process dead with no 'suspect' phase", async (t) => {
   const { sim, a, b, told } = await scene(4);
   const successor = sim.restart(b);
   await sim.converge(3500);
@@ -11,7 +11,7 @@ test('V6: when a member restarts at the same address, peers mark the old process
 });
 
 for (const count of [2, 4]) {
-  test(`V11: a peer's last event about a restarted member is 'alive', in a group of ${count}`, async (t) => {
+  test(`V11: a peer reports a restarted member as 'dead' and then as 'alive' again, in a group of ${count}`, async (t) => {
     const { sim, b, told } = await scene(count);
     sim.restart(b);
     await sim.run(MINUTE);
@@ -19,7 +19,7 @@ for (const count of [2, 4]) {
   });
 }
 
-test('V6: a member stays reachable if only one of its advertised addresses works', async (t) => {
+test('V6: a member is reachable even if only one of its advertised addresses works', async (t) => {
   const { sim, a, b, told } = await scene(3);
   const added = sim.start({ host: '10.1.0.1', addresses: ['172.17.0.1:8000', b.address, '10.1.0.1:8000'] });
   await sim.run(30_000);
@@ -93,7 +93,7 @@ test('V7: healthy members are not declared dead when an isolated member reconnec
   t.deepEqual(told(/m[1-4]: m[1-4] dead/), []);
 });
 
-test('V7: two members that were cut off for over 10 minutes do not declare each other dead on reconnecting', async (t) => {
+test('V7: two members that were isolated together for over 10 minutes do not declare each other dead on rejoining', async (t) => {
   const { sim, d, e, told } = await scene(5);
   const heal = sim.cut([d, e]);
   await sim.run(MINUTE);
@@ -103,7 +103,7 @@ test('V7: two members that were cut off for over 10 minutes do not declare each 
   t.deepEqual(told(/m[45]: m[45] dead/), []);
 });
 
-test('V7: no healthy member is declared dead if a network partition heals just as the failure timeout expires', async (t) => {
+test('V7: when an isolated member reconnects just after declaring a peer dead, the others do not adopt its verdict', async (t) => {
   const { sim, e, told } = await scene(6);
   const heal = sim.cut([e]);
   t.true(await sim.run(MINUTE, () => told(/m5: .* dead/).length > 0));

@@ -28,7 +28,7 @@ test('V20: during a network partition, quorum writes succeed only on the side wi
   t.deepEqual(valuesOf(all, 'k'), ['yes']);
 });
 
-test('V20: only the majority side of a network partition drops dead members as replicas after 10 minutes', async (t) => {
+test('V20: after 10 minutes of a network partition, only the majority side stops using the other side as replicas', async (t) => {
   const { sim, a, c, d, e } = await scene(5);
   const places = (): number[] => [a, e].map(({ gossip }) => gossip.replicasOf('k', 5).length);
   sim.cut([d, e]);

@@ -9,7 +9,7 @@ for (const seed of [1, 2, 3]) {
   });
 }
 
-test('two runs with the same seed are identical, with or without tracing', async (t) => {
+test('two gossip simulations with the same seed are identical, with or without tracing', async (t) => {
   const [first, second] = [await runFaults(4), await runFaults(4, true)];
   t.is(first.world.hash, second.world.hash);
 });

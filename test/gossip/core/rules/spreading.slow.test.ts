@@ -32,7 +32,7 @@ test('V16: with 10 % packet loss, a change reaches 32 members within one second 
   t.true((await bytesPerSecond(sim, () => sim.run(10_000))) < 1000);
 });
 
-test('V16: every member receives each change at least twice from one fixed peer', async (t) => {
+test('V16: for each member, there is one peer that sends it every change at least twice', async (t) => {
   const { sim, all, a } = await scene(12);
   const sent = tapped(sim);
   const values = ['first', 'second', 'third', 'fourth'];
@@ -81,7 +81,7 @@ test('V17: under continuous writes, the periodic state sync delivers a write tha
   t.is(b.get('k'), 'v');
 });
 
-test('V17: a state sync uses at most 10 MiB/s, and members that are in sync send under 1 kB/s', async (t) => {
+test('V17: sync traffic stays within 10 MiB/s while a member catches up, and under 1 kB/s afterwards', async (t) => {
   const { sim, a } = await scene(1);
   for (let key = 0; key < 64; key += 1) a.gossip.set(`k${key}`, LARGEST);
   const b = sim.start();

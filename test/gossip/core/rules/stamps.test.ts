@@ -60,7 +60,7 @@ for (const [clock, clockOffsetMs] of [
   });
 }
 
-test('V13: a jump of the wall clock by a year does not affect timestamps', async (t) => {
+test("V13: a write gets a correct timestamp even after the writer's wall clock has jumped by a year", async (t) => {
   const { sim, a, b } = await scene(3);
   b.machine.jump(YEAR);
   b.set('k', 'v');

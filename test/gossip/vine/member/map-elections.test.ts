@@ -51,7 +51,7 @@ class Voters extends SimGossip {
 const forEver = (): Promise<never> => new Promise(() => undefined);
 
 test.serial(
-  'V24: exactly one voter is told the election result when all vote concurrently under packet loss',
+  "V24: an election's result event fires on exactly one voter when all vote concurrently under packet loss",
   async (t) => {
     for (let seed = 1; seed <= 12; seed += 1) {
       const sim = new Voters({ seed, loss: 0.3 });
@@ -65,7 +65,7 @@ test.serial(
 );
 
 test.serial(
-  "V24: no second voter is told the election result while the first voter's listener is still running",
+  "V24: an election's result event does not fire on a second voter while the first is still handling it",
   async (t) => {
     for (let seed = 1; seed <= 8; seed += 1) {
       const sim = new Voters({ seed });
@@ -81,7 +81,7 @@ test.serial(
 );
 
 test.serial(
-  'V24: only one voter is told the election result, even if its vote reaches another voter late',
+  "V24: an election's result event fires on only one voter, even if that voter's vote reaches a peer late",
   async (t) => {
     const sim = new Voters();
     sim.act = forEver;
@@ -131,14 +131,17 @@ test.serial('V24: a vote still counts after its voter has shut down', async (t) 
   t.deepEqual([sim.values, sim.expired], [['yes'], []]);
 });
 
-test.serial('V23: an election expires for an isolated minority while the majority reaches a decision', async (t) => {
-  const sim = new Voters();
-  const [a, b, c] = (await sim.grow(3)) as Three;
-  sim.cut([a]);
-  for (const member of [a, b, c]) sim.vote(member, member === a ? 'no' : 'yes');
-  await sim.run(61_000);
-  t.deepEqual([sim.values, sim.expired], [['yes'], [a.name]]);
-});
+test.serial(
+  'V23: an election reaches a result on the majority side of a network partition and expires on the other',
+  async (t) => {
+    const sim = new Voters();
+    const [a, b, c] = (await sim.grow(3)) as Three;
+    sim.cut([a]);
+    for (const member of [a, b, c]) sim.vote(member, member === a ? 'no' : 'yes');
+    await sim.run(61_000);
+    t.deepEqual([sim.values, sim.expired], [['yes'], [a.name]]);
+  },
+);
 
 test.serial('V23: a member that restarts cannot vote a second time', async (t) => {
   const sim = new Voters();
@@ -150,15 +153,18 @@ test.serial('V23: a member that restarts cannot vote a second time', async (t) =
   t.deepEqual([sim.values, sim.expired], [[], [b.name]]);
 });
 
-test.serial('V23: an election ignores further votes once it has as many as its `total` option', async (t) => {
-  const sim = new Voters();
-  for (const [index, member] of (await sim.grow(4)).entries()) {
-    sim.vote(member, index % 3, 3, 20_000 - index * 2000);
-    await sim.run(1000);
-  }
-  await sim.run(20_000);
-  t.deepEqual([sim.values, sim.expired.length], [[], 4]);
-});
+test.serial(
+  'V23: an election ignores further votes once the expected number of voters (`total`) has voted',
+  async (t) => {
+    const sim = new Voters();
+    for (const [index, member] of (await sim.grow(4)).entries()) {
+      sim.vote(member, index % 3, 3, 20_000 - index * 2000);
+      await sim.run(1000);
+    }
+    await sim.run(20_000);
+    t.deepEqual([sim.values, sim.expired.length], [[], 4]);
+  },
+);
 
 test.serial("a new member's vote counts even if its clock is a year behind and it has not synced yet", async (t) => {
   const sim = new Voters();

@@ -18,7 +18,7 @@ function run(program: string): Promise<{ stdout: string }> {
   return promisify(execFile)(process.execPath, ['--input-type=module', '-e', source], { timeout: 50_000 });
 }
 
-test('Vine() returns a gossip map that is not a thenable, with or without `new`', async (t) => {
+test('Vine() creates a gossip map with or without `new`, and awaiting the map yields the map itself', async (t) => {
   class Special extends Vine {}
   for (const vine of [Vine('a'), new Vine({ name: 'a' }), new Special('a')]) {
     t.true(vine instanceof Vine);
@@ -92,7 +92,7 @@ test('quorum reads, writes and deletions succeed even if they start while the me
   t.is(await b.get('k', PATIENT), undefined);
 });
 
-test("a decided election emits one 'quorum' event, and its votes do not appear as keys", async (t) => {
+test("an election emits one 'quorum' event with its result, and its votes do not appear as keys in the map", async (t) => {
   const heard: unknown[] = [];
   const a = await listening(t, { name: 'a' });
   const rules = { topic: 'mail', expire: String(new Date(Date.now() + 300_000)), min: 2, total: 2 };

@@ -15,7 +15,7 @@ function ret(fields: object): string {
   return JSON.stringify({ t: 'ret', id: 1, ts: 9, r: 'ok', ...fields });
 }
 
-test('readHistory combines a call line and its return line into one operation', (t) => {
+test('readHistory combines the line for a request and the line for its reply into one operation', (t) => {
   const { operations } = readHistory([META, CALL, RET], 'h');
   t.is(operations.length, 1);
   const [get] = operations;
@@ -33,7 +33,7 @@ test('readHistory combines a call line and its return line into one operation', 
   });
 });
 
-test('readHistory accepts lines in any order and ignores empty lines and notes', (t) => {
+test("readHistory accepts lines in any order and ignores empty lines and lines of type 'note'", (t) => {
   const { operations, meta } = readHistory(
     [RET, '', '{"t":"note","crash":"n1"}', CALL, '{"t":"meta","fmt":"kvh/1","late":7}'],
     'h',
@@ -42,7 +42,7 @@ test('readHistory accepts lines in any order and ignores empty lines and notes',
   t.is(meta.lateNs, 7);
 });
 
-test('readHistory gives an operation with an unknown outcome an infinite end time', (t) => {
+test('by default, readHistory gives an operation with an unknown outcome an infinite end time', (t) => {
   const unanswered = linesOf([{ f: 'put', a: { v: 'x' }, call: 1 }]);
   const unknown = linesOf([{ f: 'put', a: { v: 'x' }, call: 1, ret: 3, r: 'unknown' }]);
   for (const lines of [unanswered, unknown]) {
@@ -50,7 +50,7 @@ test('readHistory gives an operation with an unknown outcome an infinite end tim
   }
 });
 
-test('readHistory widens the time interval of an operation by the `late` and `skew` settings', (t) => {
+test("readHistory widens an operation's time interval by the clock skew and, if it got no reply, the maximum delay", (t) => {
   const lines = linesOf(
     [
       { f: 'put', a: { v: 'x' }, call: 100 },
@@ -63,7 +63,7 @@ test('readHistory widens the time interval of an operation by the `late` and `sk
   t.like(get, { call: 90, ret: 210, sentAt: 100, answeredAt: 200 });
 });
 
-test('a history without a metadata line defaults to no clock skew, no delay bound and no initial values', (t) => {
+test('a history without a metadata line is read with zero clock skew, unbounded request delay and no initial keys', (t) => {
   const { meta } = readHistory([CALL], 'h');
   t.like(meta, { skewNs: 0, driftPpm: 0, lateNs: Number.POSITIVE_INFINITY, denyFree: false, ttlNs: undefined });
   t.is(meta.initial.size, 0);

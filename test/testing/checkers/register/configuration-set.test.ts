@@ -2,7 +2,7 @@ import test from 'ava';
 import { ConfigurationSet } from '../../../../src/testing/checkers/register/configuration-set.ts';
 import fc from '../../../helpers/fast-check.ts';
 
-test('ConfigurationSet recognizes a visited search state regardless of the order of its operations', (t) => {
+test('the linearizability search recognizes a visited state even if its operations were added in another order', (t) => {
   const seen = new ConfigurationSet();
   seen.toggle(1);
   seen.toggle(2);
@@ -17,13 +17,13 @@ test('ConfigurationSet recognizes a visited search state regardless of the order
   t.false(seen.add([7]));
 });
 
-test('ConfigurationSet distinguishes states with infinite or very large fields', (t) => {
+test('the set of visited search states distinguishes states that contain Infinity or numbers above 32 bits', (t) => {
   const seen = new ConfigurationSet();
   for (const field of [0, -1, Infinity, -Infinity, 2 ** 32, 2 ** 32 + 1, 2 ** 52])
     t.true(seen.add([field]), `${field}`);
 });
 
-test('ConfigurationSet agrees with a Set for random sequences of additions', (t) => {
+test('the set of visited search states agrees with a built-in Set for random sequences of additions', (t) => {
   const steps = fc.array(fc.record({ toggled: fc.nat(30), state: fc.nat(3) }), { maxLength: 500 });
   const property = fc.property(steps, (taken) => {
     const seen = new ConfigurationSet();

@@ -22,7 +22,7 @@ const written: readonly Written[] = [
   { f: 'put', a: { v: 'u' }, call: 1 },
 ];
 
-test('PendingList offers an operation only when all operations that must precede it are removed', (t) => {
+test('PendingList lists an operation as a candidate to linearize only after all earlier operations are removed', (t) => {
   const list = new PendingList(operationsOf(written), false);
   t.deepEqual(ids(list), [1, 4, 2]);
   t.is(list.barrier, 10);
@@ -31,7 +31,7 @@ test('PendingList offers an operation only when all operations that must precede
   t.is(list.barrier, 20);
 });
 
-test('PendingList is restored when removed operations are put back in reverse order', (t) => {
+test('PendingList returns to its initial state when removed operations are put back in reverse order', (t) => {
   const list = new PendingList(operationsOf(written), false);
   for (const index of [0, 2, 3, 1]) list.remove(index);
   t.deepEqual(ids(list), []);
@@ -40,7 +40,7 @@ test('PendingList is restored when removed operations are put back in reverse or
   t.deepEqual(ids(list), [1, 4, 2]);
 });
 
-test("PendingList can preserve the order of one client's operations despite clock skew", (t) => {
+test('PendingList optionally orders the operations of one client even if clock skew makes them overlap', (t) => {
   const skewed: readonly Written[] = [
     { f: 'get', p: 'c1', call: 0, ret: 10, o: { v: null } },
     { f: 'get', p: 'c1', call: 20, ret: 30, o: { v: null } },

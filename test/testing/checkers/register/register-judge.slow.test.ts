@@ -74,7 +74,7 @@ test('the checker rejects a single-client history in which a read returns a valu
   fc.assert(property);
 });
 
-test('the checker reduces a violation in a long history to at most six operations', (t) => {
+test('the checker shrinks a violation in a 5,000-operation history to a counterexample of at most six operations', (t) => {
   const generated = [...generateHistory({ seed: 7, operations: 5000, clients: 8, keys: 2 })];
   const end = Math.max(...generated.map(({ ret }) => ret ?? 0));
   // Each of two values is written twice, and two later reads disagree. Only the full search detects this violation.

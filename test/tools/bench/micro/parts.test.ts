@@ -11,21 +11,21 @@ test('generated benchmark keys are distinct and consist of 16 hex digits', (t) =
   t.true(keys.every((key) => /^[0-9a-f]{16}$/.test(key)));
 });
 
-test('scattered() returns numbers below the limit that cover most of the range', (t) => {
+test('scattered(count, limit) returns numbers below `limit` that cover almost the entire range', (t) => {
   const numbers = scattered(10_000, 1000);
   t.true(numbers.every((number) => number < 1000));
   t.true(new Set(numbers).size > 990);
 });
 
 for (const group of pathGroups) {
-  test(`each benchmarked code path in ${group} passes its own check on repeated runs`, (t) => {
+  test(`every microbenchmark in the group '${group}' can run repeatedly without failing its result check`, (t) => {
     const paths = pathsOf(group, 100);
     t.true(paths.length >= 2);
     for (const path of paths) for (let call = 0; call < 3; call++) t.notThrows(() => path.run(), path.name);
   });
 }
 
-test('a microbenchmark check throws if the computed result is wrong', (t) => {
+test("the microbenchmarks' check() helper throws if the actual value differs from the expected one", (t) => {
   t.throws(() => check(1, 2, 'frames'), { message: 'frames: 1, not 2' });
 });
 

@@ -3,7 +3,7 @@
 import test from 'ava';
 import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 
-test('P1, P2: under faults, a cached read is never staler than it reports, and other reads are linearizable', async (t) => {
+test('P1, P2: under faults, cached reads are no older than their reported age, and uncached reads are linearizable', async (t) => {
   const sources = new Set<string>();
   for (const seed of [1, 2, 3]) {
     const { breach, counters } = await runSeed({ seed, seconds: 15, nodes: 3, load: 'popular' }, seed === 1);

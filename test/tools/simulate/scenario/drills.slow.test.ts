@@ -15,7 +15,7 @@ test.serial('H15: writes continue while each of three zones fails in turn', asyn
 });
 
 test.serial(
-  'a cluster with old and new nodes can be expanded and upgraded, and recovers from a lost node',
+  'a cluster whose nodes run different versions can be expanded and upgraded, and recovers from a lost node',
   async (t) => {
     const { breach, counters } = await runScenario({ seed: 1, drill: 'upgrade', nodes: 3 });
     t.is(breach, null);

@@ -4,7 +4,7 @@ import type { Fault } from '../../../../src/testing/cluster/faults.ts';
 import { plannedFaults, runScenario, runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 import { faultsAsText, faultsOfText, shrink } from '../../../../tools/simulate/scenario/shrink.ts';
 
-test('simulation seeds pass and give the same result when they are rerun', async (t) => {
+test('a simulation with faults violates no invariant and gives the same result when its seed is rerun', async (t) => {
   for (const seed of [1, 3]) {
     const { breach, counters } = await runSeed({ seed, seconds: 8 }, true);
     t.is(breach, null);

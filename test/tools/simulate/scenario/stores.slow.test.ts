@@ -5,7 +5,7 @@ import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 
 for (const [seed, store] of STORE_KINDS.flatMap((kind) => STORE_MODES.map((mode) => ({ kind, mode }))).entries()) {
   test.serial(
-    `a simulated ${store.kind} write-${store.mode} store is reloaded after all nodes crash, deterministically`,
+    `a simulated cluster deterministically reloads its data from a ${store.kind} write-${store.mode} store after all nodes crash`,
     async (t) => {
       const { breach, counters } = await runSeed({ seed: seed + 1, seconds: 15, nodes: 3, store }, true);
       t.is(breach, null);
