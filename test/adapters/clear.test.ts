@@ -20,7 +20,7 @@ for (const [name, create] of Object.entries(adapters)) {
     t.deepEqual(await Promise.all(['earlier', 'again', 'later'].map(store.has)), [false, true, true]);
   });
 
-  test(`${name}: writes and clear() work with a client that has only the methods of release 0.1.0`, async (t) => {
+  test(`${name}: the adapter can write and clear() through a keyval client from the old release 0.1.0`, async (t) => {
     const kv = await server.client();
     const text = Object.assign(kv.adapterView(), { sweep: undefined, getEntryUnordered: undefined });
     const store = create({ text } as never, { prefix: `old-${name}` });
@@ -44,7 +44,7 @@ for (const [version, Keyv] of [
 }
 
 for (const isIndexed of [false, true]) {
-  test(`the session store runs clear(), set() and touch() in call order, ${isIndexed ? 'with' : 'without'} the userOf option`, async (t) => {
+  test(`the session store runs clear(), set() and touch() in call order, ${isIndexed ? 'with' : 'without'} a per-user index`, async (t) => {
     const kv = await server.client();
     const prefix = `steps-${isIndexed}/`;
     const store = new KeyvalSessionStore(kv, { prefix, ...(isIndexed && { userOf: ({ user }) => user }) });
@@ -60,7 +60,7 @@ for (const isIndexed of [false, true]) {
   });
 }
 
-test("clear() with a prefix also deletes adapter keys that are longer than keyval's key limit", async (t) => {
+test("clearing a prefix also deletes adapter entries whose names exceed keyval's maximum key length", async (t) => {
   const { text } = await server.client();
   const keys = new KeySpace('long/');
   const start = `${'x'.repeat(300)}a`;

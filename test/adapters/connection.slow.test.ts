@@ -16,7 +16,7 @@ import { adapters, keysUnder, sessionOf } from './support/adapters.ts';
 const server = new FileNode();
 
 for (const [name, create] of Object.entries(adapters)) {
-  test(`${name}: works with a client that has any value codec and read consistency setting`, async (t) => {
+  test(`${name}: the adapter works regardless of its client's value codec, cache and read consistency`, async (t) => {
     for (const options of [{ codec: 'buffer' }, { codec: 'json', nearCache: true }, { reads: 'stale' }] as const) {
       await using kv = await connect<unknown>((await server.node()).address, options);
       const adapter = create(kv, { prefix: `codec/${name}` });
@@ -53,7 +53,7 @@ for (const [name, create] of Object.entries(adapters)) {
     t.is(spared.length, 5);
   });
 
-  test(`${name}: rejects invalid arguments immediately`, async (t) => {
+  test(`${name}: creating the adapter throws if the client, URL or options are invalid`, async (t) => {
     const kv = await server.client();
     t.throws(() => create(kv, { prefix: '' }), { code: 'KV_USAGE', message: /prefix must not be empty/ });
     t.throws(() => create(kv, { prefix: '\ud800' }), { code: 'KV_BAD_KEY' });
@@ -63,7 +63,7 @@ for (const [name, create] of Object.entries(adapters)) {
     t.throws(() => create('redis://127.0.0.1'), { code: 'KV_USAGE' });
   });
 
-  test(`${name}: closes the client that it opened from a URL`, async (t) => {
+  test(`${name}: an adapter created from a URL closes its own client when it is closed`, async (t) => {
     const adapter = create(`keyval://${(await server.node()).address}`, { prefix: `url/${name}` });
     await Promise.all([adapter.write('a'), adapter.write('b')]);
     t.true(await adapter.has('b'));
@@ -72,7 +72,7 @@ for (const [name, create] of Object.entries(adapters)) {
   });
 }
 
-test('every adapter works for a user with access to only one prefix, even after a failed first login', async (t) => {
+test('every adapter recovers from a rejected login and needs permissions only for its own key prefix', async (t) => {
   const secret = 'the secret of this test, 32 bytes';
   const app = { name: 'app', read: ['app/'], write: ['app/'] };
   const port = await reservePort();

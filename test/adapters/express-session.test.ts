@@ -52,7 +52,7 @@ test('saving a session that cannot be serialized as JSON fails with KV_USAGE', a
   await t.throwsAsync(store.set('a', sessionOf(1n as never)), { code: 'KV_USAGE' });
 });
 
-test("saving a loaded session preserves the key's TTL even if the stored cookie expiry has passed", async (t) => {
+test('saving a session again preserves its TTL even if the expiry date in its stored cookie has passed', async (t) => {
   const kv = await server.client();
   const store = new KeyvalSessionStore(kv, { prefix: 'renewed' });
   await kv.put('renewed/a', JSON.stringify(sessionOf('ada', -HOUR)), { ttlMs: HOUR });

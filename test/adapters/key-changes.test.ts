@@ -21,11 +21,11 @@ function reported(...updates: WatchUpdate<string>[]): string[] {
   return all.flatMap((update) => changes.apply(update)).map((change) => change.join(' '));
 }
 
-test('KeyChanges reports updates and removals, but not the keys that existed at the start', (t) => {
+test('KeyChanges turns watch events into update and remove events, ignoring the initial list of keys', (t) => {
   t.deepEqual(reported({ type: 'stale', cursor: '' }, synced, changed({ a: 4n, b: null })), ['update a', 'remove b']);
 });
 
-test('KeyChanges reports exactly the missed changes after a lagging watch starts over', (t) => {
+test('KeyChanges reports only the keys that changed while a watch fell behind and had to reload all keys', (t) => {
   t.deepEqual(reported(changed({ a: 4n }), reset('lagged'), changed({ a: 4n, b: 5n, d: 6n }), synced), [
     'update a',
     'remove c',

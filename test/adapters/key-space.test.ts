@@ -7,7 +7,7 @@ import fc from '../helpers/fast-check.ts';
 const parts = ['a', ':', '/', '%', '%2F', '%uD800', '{', '}', '.', '.keep', '\ud83d', '\ude00', '\ufffd', 'é'];
 const names = fc.array(fc.constantFrom(...parts), { maxLength: 6 }).map((list) => list.join(''));
 
-test('KeySpace converts any adapter key to a valid keyval key and back', (t) => {
+test('KeySpace encodes any key from a third-party library as a valid keyval key and decodes it again', (t) => {
   const space = new KeySpace('app/');
   fc.assert(
     fc.property(names, (name) => {

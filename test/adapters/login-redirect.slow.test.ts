@@ -64,12 +64,15 @@ async function countLogins(
   return await page.evaluate(LOG_IN_REPEATEDLY);
 }
 
-needs('chromium')(`in Chromium, each of ${LOGINS} logins is visible on the page to which it redirects`, async (t) => {
-  t.is(await countLogins(t, (kv) => [new HastyStore(kv), new HastyStore(kv)]), LOGINS);
-});
+needs('chromium')(
+  `in Chromium, the page after a login redirect sees the logged-in session in all ${LOGINS} attempts`,
+  async (t) => {
+    t.is(await countLogins(t, (kv) => [new HastyStore(kv), new HastyStore(kv)]), LOGINS);
+  },
+);
 
 needs('chromium')(
-  `in Chromium, each of ${LOGINS} logins is visible after a redirect to a page that uses another keyval client`,
+  `in Chromium, the page after a login redirect sees the session through another keyval client (${LOGINS} logins)`,
   async (t) => {
     t.is(await countLogins(t, (kv, other) => [new KeyvalSessionStore(kv), new KeyvalSessionStore(other)]), LOGINS);
   },

@@ -41,7 +41,7 @@ test('an adapter created during a cluster outage fails with KV_UNREACHABLE until
   await Promise.all(all.map(expectFailure));
 });
 
-test("unstorage's watch() waits longer than timeoutMs for a cluster that is down", async (t) => {
+test("unstorage's watch() does not time out while the cluster is down, and starts once a node is up", async (t) => {
   const port = await reservePort();
   const storage = createStorage({ driver: keyvalDriver({ url: `127.0.0.1:${port}`, timeoutMs: 200, failFast: true }) });
   t.teardown(() => storage.dispose());

@@ -130,7 +130,7 @@ test("express-rate-limit: hits are counted as in the library's memory store for 
   }
 });
 
-test('express-rate-limit 5: the legacy incr() fails with a hint until init() has been called', async (t) => {
+test('express-rate-limit 5: incr() fails with advice to call store.init() until the store is initialized', async (t) => {
   const store = new KeyvalRateLimitStore(await server.client(), { prefix: 'legacy' });
   const incr = (): Promise<unknown[]> => new Promise((resolve) => store.incr('a', (...result) => resolve(result)));
   t.regex(String((await incr())[0]), /before express-rate-limit 6 also call store.init/);

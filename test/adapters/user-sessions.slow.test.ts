@@ -43,7 +43,7 @@ test("listing and ending a user's sessions affects no other user", async (t) => 
   t.deepEqual(await keysUnder(kv, 'users/'), revocations);
 });
 
-test('a session store with userOf rejects invalid user IDs, options and prefixes', async (t) => {
+test('a session store with a per-user index rejects invalid user IDs, options and prefixes', async (t) => {
   const kv = await server.client();
   const store = indexed(kv, 'invalid');
   await t.throwsAsync(store.destroySessionsOf(undefined as never), { code: 'KV_USAGE', message: /user ID/ });
@@ -98,7 +98,7 @@ test('saving a stale copy of a session does not move the session back to its pre
   t.deepEqual(await keysUnder(kv, 'change/'), ['change/.revoked/ada/.keep', 'change/a']);
 });
 
-test('sessions saved without the userOf option are listed by user after their next save or reindex()', async (t) => {
+test('a session saved before per-user indexing was enabled is indexed by its next save or by reindex()', async (t) => {
   const kv = await server.client();
   const [plain, store] = [new KeyvalSessionStore(kv, { prefix: 'mixed' }), indexed(kv, 'mixed')];
   for (const id of ['idle', 'saved', 'touched']) await plain.set(id, sessionOf('ada'));
@@ -159,7 +159,7 @@ test('regenerating a session ID does not restore a session that destroySessionsO
   }
 });
 
-test('sessions that destroySessionsOf() does not cover can still regenerate their IDs', async (t) => {
+test("destroying a user's sessions does not block ID regeneration for exempt, newer or other users' sessions", async (t) => {
   const store = indexed(await server.client(), 'spare');
   for (const id of ['own', 'shared']) await store.set(id, sessionOf('ada'));
   const [own, shared] = [await startRotation(store, 'own'), await startRotation(store, 'shared')];
@@ -172,7 +172,7 @@ test('sessions that destroySessionsOf() does not cover can still regenerate thei
 });
 
 scenario(
-  'a session that is regenerated concurrently with destroySessionsOf never survives',
+  "destroySessionsOf() ends a user's session even if the session's ID is being regenerated concurrently",
   { partitions: 4 },
   async (t, cluster) => {
     const store = indexed(cluster.client, 'session');

@@ -39,16 +39,19 @@ test.serial('the tracing channel publishes each semaphore call once, with the se
   ]);
 });
 
-test.serial('the tracing channel publishes each namespace call once, with the full key', async (t) => {
-  const { address } = await readyNode(t);
-  const ended: unknown[] = [];
-  tracingChannel('keyval:call').asyncEnd.subscribe((call) => ended.push(call));
-  await using kv = await connect(address, { timeoutMs: 60_000 });
-  const view = kv.namespace('p/');
-  await view.withLock('lock', () => view.put('key', 'text'));
-  t.is(ended.length, 2);
-  t.like(ended, [
-    { name: 'put', key: 'p/key' },
-    { name: 'withLock', key: 'p/lock' },
-  ]);
-});
+test.serial(
+  'the tracing channel publishes a call made through a namespace once, with the prefix in its key',
+  async (t) => {
+    const { address } = await readyNode(t);
+    const ended: unknown[] = [];
+    tracingChannel('keyval:call').asyncEnd.subscribe((call) => ended.push(call));
+    await using kv = await connect(address, { timeoutMs: 60_000 });
+    const view = kv.namespace('p/');
+    await view.withLock('lock', () => view.put('key', 'text'));
+    t.is(ended.length, 2);
+    t.like(ended, [
+      { name: 'put', key: 'p/key' },
+      { name: 'withLock', key: 'p/lock' },
+    ]);
+  },
+);

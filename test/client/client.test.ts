@@ -35,7 +35,7 @@ test('keys and values can contain any bytes, and values can be empty', async (t)
   }
 });
 
-test('values at every size boundary are returned intact', async (t) => {
+test('values from 30 bytes to 3 MB are returned intact, including sizes around 32 KiB and 64 KiB', async (t) => {
   for (const length of [31, 32, 32_700, 32_768, 65_535, 65_536, 65_537, 131_072, 3_000_000]) {
     const value = 'ä'.repeat(length / 2);
     await kv.put(`size:${length}`, value);
@@ -223,7 +223,7 @@ test('connect fails for an unreachable node, a wrong cluster name and invalid ar
   await t.throwsAsync(connect(node.address, { codec: 'yaml' as 'json' }), { code: 'KV_USAGE' });
 });
 
-test('status and ping report the running node, and ping rejects an unknown address', async (t) => {
+test('status() and ping() report the node that the client is connected to', async (t) => {
   const { nodes } = await kv.status();
   t.is(nodes.length, 1);
   const [only] = nodes;
@@ -295,7 +295,7 @@ test('deleteMany fails with KV_FENCED if the lock passed as its `fence` has been
   t.is(await kv.get('{dm}.b'), '2');
 });
 
-test('connect takes { host, port } with options, and otherwise uses KEYVAL_ENDPOINTS', async (t) => {
+test('connect() accepts a { host, port } object, and uses KEYVAL_ENDPOINTS if no address is given', async (t) => {
   const [host, port] = node.address.split(':');
   await kv.put('connect:json', '[1]');
   await using json = await connect<number[]>({ host, port: Number(port), codec: 'json' });

@@ -73,33 +73,37 @@ for (const [name, begin] of Object.entries(OUTAGES)) {
     t.deepEqual(ended, {});
   });
 
-  scenario(`a client and its locks and registered keys close within one timeout when ${name}`, STORED, async (t, c) => {
-    const added = c.sim.addClient({ leaseMs: 10_000 });
-    const kv = added.client;
-    const { ended } = startService(c, kv);
-    const opened = [
-      ...(await Promise.all(['a', 'b', 'c'].map((key) => kv.register(key, '')))),
-      await kv.register('d', '', { leaseMs: 9000 }),
-      await kv.lock('e', { leaseMs: 8000 }),
-      await kv.mirror('f'),
-      kv,
-    ];
-    await c.sleep(1000);
-    await begin(c, added);
-    const { code, ms } = await timed(c, async () => {
-      for (const one of opened) await one[Symbol.asyncDispose]();
-    });
-    t.is(code, 'ok');
-    t.true(ms <= 5000, `${ms} ms`);
-    await c.sleep(300);
-    const closed = { lead: 'KV_CLOSED', leaders: 'KV_CLOSED', watch: 'KV_CLOSED', subscribe: 'KV_CLOSED' };
-    t.deepEqual(ended, { ...closed, register: 'returned', mirror: 'returned' });
-  });
+  scenario(
+    `closing a client with its locks and ephemeral keys takes at most 5 s when ${name}`,
+    STORED,
+    async (t, c) => {
+      const added = c.sim.addClient({ leaseMs: 10_000 });
+      const kv = added.client;
+      const { ended } = startService(c, kv);
+      const opened = [
+        ...(await Promise.all(['a', 'b', 'c'].map((key) => kv.register(key, '')))),
+        await kv.register('d', '', { leaseMs: 9000 }),
+        await kv.lock('e', { leaseMs: 8000 }),
+        await kv.mirror('f'),
+        kv,
+      ];
+      await c.sleep(1000);
+      await begin(c, added);
+      const { code, ms } = await timed(c, async () => {
+        for (const one of opened) await one[Symbol.asyncDispose]();
+      });
+      t.is(code, 'ok');
+      t.true(ms <= 5000, `${ms} ms`);
+      await c.sleep(300);
+      const closed = { lead: 'KV_CLOSED', leaders: 'KV_CLOSED', watch: 'KV_CLOSED', subscribe: 'KV_CLOSED' };
+      t.deepEqual(ended, { ...closed, register: 'returned', mirror: 'returned' });
+    },
+  );
 }
 
 for (const failFast of [false, true]) {
   scenario(
-    `with startOffline, long-running calls wait for the cluster (failFast: ${failFast})`,
+    `calls such as watch() wait for the cluster if the client starts offline (failFast: ${failFast})`,
     STORED,
     async (t, c) => {
       await c.stop();
@@ -177,35 +181,43 @@ scenario('a mirror (a local copy of keys) emits `stale` and `close` when its sig
   t.deepEqual(events, ['stale', 'close', 'stale', 'warning', 'close']);
 });
 
-scenario('after an outage, registration.close() still waits until the key is deleted', STORED, async (t, c) => {
-  const added = c.sim.addClient();
-  const kv = added.client;
-  const first = await kv.register('first', '');
-  const end = await OUTAGES['the nodes cannot reach each other']?.(c, added);
-  await first.close();
-  await end?.();
-  for (let round = 0; round < 5; round += 1) {
-    await (await kv.register('next', '')).close();
-    t.is(await c.client.get('next'), null);
-  }
-});
+scenario(
+  "closing an ephemeral key's registration waits for the key's deletion, even after an earlier outage",
+  STORED,
+  async (t, c) => {
+    const added = c.sim.addClient();
+    const kv = added.client;
+    const first = await kv.register('first', '');
+    const end = await OUTAGES['the nodes cannot reach each other']?.(c, added);
+    await first.close();
+    await end?.();
+    for (let round = 0; round < 5; round += 1) {
+      await (await kv.register('next', '')).close();
+      t.is(await c.client.get('next'), null);
+    }
+  },
+);
 
 for (const [name, begin] of Object.entries(OUTAGES)) {
-  scenario(`lead() reruns a callback that updates a registered key after ${name}`, STORED, async (t, c) => {
-    const added = c.sim.addClient();
-    const kv = added.client.on('warning', () => undefined);
-    const registration = await kv.register('member', 'starting');
-    let rounds = 0;
-    const leading = kv.lead('job', { value: 'me' }, async () => {
-      for (; ; await c.sleep(50)) await registration.update(`${++rounds}`);
-    });
-    await c.sleep(1000);
-    const end = await begin(c, added);
-    await c.sleep(30_000);
-    await end();
-    await c.sleep(RESUME_MS);
-    const before = rounds;
-    t.true(await c.waits(leading));
-    t.true(rounds > before);
-  });
+  scenario(
+    `a leader's lead() callback that keeps updating an ephemeral key resumes after ${name}`,
+    STORED,
+    async (t, c) => {
+      const added = c.sim.addClient();
+      const kv = added.client.on('warning', () => undefined);
+      const registration = await kv.register('member', 'starting');
+      let rounds = 0;
+      const leading = kv.lead('job', { value: 'me' }, async () => {
+        for (; ; await c.sleep(50)) await registration.update(`${++rounds}`);
+      });
+      await c.sleep(1000);
+      const end = await begin(c, added);
+      await c.sleep(30_000);
+      await end();
+      await c.sleep(RESUME_MS);
+      const before = rounds;
+      t.true(await c.waits(leading));
+      t.true(rounds > before);
+    },
+  );
 }

@@ -47,7 +47,7 @@ test('closing a client cancels a connection attempt that hangs', async (t) => {
   t.true((await Promise.all(closed)).length > 0);
 });
 
-test('with startOffline, connect() still connects or reports a rejected login if a node is up', async (t) => {
+test('with startOffline and a running node, connect() behaves as usual: it connects or reports a rejection', async (t) => {
   const { address } = await readyNode(t);
   await using kv = await connect(address, { startOffline: true });
   t.true(kv.connected);

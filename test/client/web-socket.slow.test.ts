@@ -10,7 +10,7 @@ import { LocalCluster } from '../helpers/local-cluster.ts';
 import { readyNode } from '../helpers/node.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
 
-test('a client with WebSocket endpoints disables directRouting by default', (t) => {
+test('a client with WebSocket endpoints does not connect directly to other nodes by default', (t) => {
   t.false(clientSettings('wss://a', {}, '').directRouting);
   t.true(clientSettings('ws://a', { directRouting: true }, '').directRouting);
 });

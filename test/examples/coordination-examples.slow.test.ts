@@ -80,7 +80,7 @@ test('live configuration example: related settings change together, and invalid 
   t.is(await run(t, port, CONFIGURATION, 'follow').ended, 1);
 });
 
-test('service discovery example: the caller uses every running instance and drops stopped or crashed ones', async (t) => {
+test('service discovery example: the client calls every running instance, but no stopped or crashed one', async (t) => {
   const port = await reservePort();
   const { kv } = await start(t, port);
   const [ada, bob] = [run(t, port, DISCOVERY, 'serve', 'ada'), run(t, port, DISCOVERY, 'serve', 'bob')];
@@ -98,7 +98,7 @@ test('service discovery example: the caller uses every running instance and drop
   t.is(await caller.ended, 0, caller.output);
 });
 
-test('service discovery example: an instance exits if another client keeps holding the lock on its name', async (t) => {
+test('service discovery example: an instance exits if its service key is locked by another client', async (t) => {
   const port = await reservePort();
   const { kv } = await start(t, port);
   await kv.lock(ADA);

@@ -15,7 +15,7 @@ test('every deployment example configures a durable store', (t) => {
     t.regex(`${variables.KEYVAL_STORE}`, /^sqlite:\/data\//);
 });
 
-test('the StatefulSet starts its pods in parallel and honours node taints when it spreads them', (t) => {
+test('the example StatefulSet sets podManagementPolicy: Parallel and nodeTaintsPolicy: Honor', (t) => {
   t.like(statefulSet().spec, {
     podManagementPolicy: 'Parallel',
     template: { spec: { topologySpreadConstraints: [{ nodeTaintsPolicy: 'Honor' }] } },

@@ -82,7 +82,7 @@ test.serial('an SQL transaction that rolls back does not record its fencing toke
   t.is(await fenced(db, { key: 'invoices', token: 8n }, async () => 'done'), 'done');
 });
 
-test.serial('payOpenInvoices pays each open invoice once under the lock', async (t) => {
+test.serial('the example function payOpenInvoices() pays each open invoice exactly once', async (t) => {
   t.is(await payOpenInvoices(kv, db), 2);
   t.deepEqual(await states(), ['paid', 'paid']);
   t.is(await payOpenInvoices(kv, db), 0);

@@ -12,7 +12,7 @@ import { describes, LOCK_EXAMPLES, printedLockExamples, TAKES_LOCK } from './sup
 /** The programs of other lock services, which docs/guide/migrating.md shows for comparison. */
 const FOREIGN_PROGRAM = /from '(?:redlock|etcd3)'/;
 
-test('every lock example in the manual has one row in support/lock-examples.ts', (t) => {
+test('every lock example in the manual has exactly one entry in the table of tested examples', (t) => {
   const examples = printedLockExamples().filter(({ code }) => !FOREIGN_PROGRAM.test(code));
   t.deepEqual(
     examples.filter((example) => LOCK_EXAMPLES.filter((row) => describes(row, example)).length !== 1),
@@ -21,7 +21,7 @@ test('every lock example in the manual has one row in support/lock-examples.ts',
   t.is(examples.length, LOCK_EXAMPLES.length);
 });
 
-test('every file in examples/ that takes a lock is listed as having its own test', (t) => {
+test('only the three example files that have their own tests acquire locks', (t) => {
   t.deepEqual(
     exampleFiles().filter((file) => TAKES_LOCK.test(readText(file))),
     ['examples/fenced-rows.ts', 'examples/service-discovery.ts', 'examples/service/service.ts'],
@@ -69,7 +69,7 @@ test('every example that runs keyval through npx passes --offline', (t) => {
   }
 });
 
-test('outside a checkout, npx queries the registry unless it has --offline', async (t) => {
+test('outside the repository, `npx keyval` contacts the npm registry unless --offline is passed', async (t) => {
   const requests: string[] = [];
   const registry = createServer((request, response) => {
     requests.push(request.url ?? '');

@@ -90,24 +90,27 @@ test.serial('the commands in users.md start a node whose users have the document
   await t.throwsAsync(ops.put('shop/cart', 'empty'), { code: 'KV_FORBIDDEN' });
 });
 
-needs('curl').serial('tls.md: the commands start a cluster that keyval and curl reach over TLS', async (t) => {
-  const [init = '', start = '', check = '', ...others] = shellBlocks('docs/operations/tls.md').map((script) =>
-    script.replaceAll('10.0.0.', '127.0.0.').replaceAll(/(:\/\/[\d.]+)(:6234)?/g, `$1:${TLS_PORT}`),
-  );
-  t.deepEqual(others, []);
-  const cwd = mkdtempSync(join(installation, 'tls-'));
-  writeFileSync(join(cwd, 'secret'), randomBytes(32).toString('base64'));
-  await runScript(init, cwd);
+needs('curl').serial(
+  'the commands in tls.md start a cluster that the keyval CLI and curl can reach over TLS',
+  async (t) => {
+    const [init = '', start = '', check = '', ...others] = shellBlocks('docs/operations/tls.md').map((script) =>
+      script.replaceAll('10.0.0.', '127.0.0.').replaceAll(/(:\/\/[\d.]+)(:6234)?/g, `$1:${TLS_PORT}`),
+    );
+    t.deepEqual(others, []);
+    const cwd = mkdtempSync(join(installation, 'tls-'));
+    writeFileSync(join(cwd, 'secret'), randomBytes(32).toString('base64'));
+    await runScript(init, cwd);
 
-  // All three addresses belong to this machine, so each node must be given its own.
-  await Promise.all(
-    ['127.0.0.1', '127.0.0.2', '127.0.0.3'].map((host) => {
-      const options = shellOptions(cwd, { KEYVAL_LISTEN: host, KEYVAL_PORT_NUMBER: `${TLS_PORT}` });
-      return startScript(t, start.replaceAll('node-127.0.0.1', `node-${host}`), options);
-    }),
-  );
+    // All three addresses belong to this machine, so each node must be given its own.
+    await Promise.all(
+      ['127.0.0.1', '127.0.0.2', '127.0.0.3'].map((host) => {
+        const options = shellOptions(cwd, { KEYVAL_LISTEN: host, KEYVAL_PORT_NUMBER: `${TLS_PORT}` });
+        return startScript(t, start.replaceAll('node-127.0.0.1', `node-${host}`), options);
+      }),
+    );
 
-  const output = await runScript(check, cwd);
-  for (const host of [1, 2, 3]) t.true(output.includes(`127.0.0.${host}:${TLS_PORT}`), output);
-  t.regex(output, /\{"status":"ok"\}\s*$/);
-});
+    const output = await runScript(check, cwd);
+    for (const host of [1, 2, 3]) t.true(output.includes(`127.0.0.${host}:${TLS_PORT}`), output);
+    t.regex(output, /\{"status":"ok"\}\s*$/);
+  },
+);

@@ -88,7 +88,7 @@ test.serial(
 );
 
 test.serial(
-  'a higher semaphore limit lets the example service write a report while all permits of the old limit are held',
+  'the example service gets a semaphore permit if its limit is higher than that of the current holders',
   async (t) => {
     const { kv, service } = await setUp(t);
     kv.on('warning', () => undefined);

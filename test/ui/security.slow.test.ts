@@ -13,7 +13,7 @@ import { logIn, openPage, WAIT_MS } from './support/browser.ts';
 
 const test = needs('chromium').serial;
 
-test('a page of another origin can link to the dashboard, but cannot frame it or write keys', async (t) => {
+test('a cross-origin page can link to the dashboard, but cannot embed it in an iframe or write keys', async (t) => {
   // This node needs no login, so only the origin check protects it.
   const node = await readyNode(t);
   const client = await node.client();

@@ -21,7 +21,7 @@ async function startCluster(t: ExecutionContext) {
   return { world, cluster, admin };
 }
 
-test('members and partitions are listed while the first node is frozen', async (t) => {
+test('the admin API lists members and partitions even if the first node of the cluster is unresponsive', async (t) => {
   const { world, cluster, admin } = await startCluster(t);
   cluster.seats[0]?.process?.pause();
   const [{ members }, partitions] = await Promise.all([
@@ -40,7 +40,7 @@ const requests = {
 } as const;
 
 for (const [name, [code, request]] of Object.entries(requests)) {
-  test(`${name} fails with ${code} if it was sent but no reply arrives`, async (t) => {
+  test(`the admin call ${name} fails with ${code} if it was sent but no reply arrives`, async (t) => {
     const { world, cluster } = await startCluster(t);
     const admin = cluster.addClient({}).client.admin({ timeoutMs: 300 });
     await world.run(1000, () => false);

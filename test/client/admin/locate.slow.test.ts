@@ -70,7 +70,7 @@ test('locate() returns the nodes that store a key, in agreement with status()', 
 
 for (const index of [0, 1, 2]) {
   for (const fault of ['frozen', 'killed']) {
-    test(`locate() keeps responding during a failover while node ${index} is ${fault}`, async (t) => {
+    test(`locate() keeps returning a key's partition during a failover while node ${index} is ${fault}`, async (t) => {
       const { cluster, kv, settle, pass } = await start(t, 3);
       const [seat, address] = [cluster.seats[index] as Seat, cluster.addresses[index] as string];
       const before = await settle(kv.locate('k'));

@@ -26,7 +26,7 @@ const listed: LockFacts = {
   waiterCount: 4,
 };
 
-test("the client discards the pages it has fetched when a node restarts the listing of a lock's waiters", async (t) => {
+test("the client discards earlier pages of a lock's waiter list if the node starts again from page one", async (t) => {
   const pages: LockPage[] = [
     { entries: waiters('ab'), isFirst: true, next: 'c' },
     { entries: waiters('bd'), isFirst: true, next: 'e' },

@@ -10,7 +10,7 @@ const [A, B, C] = ['a:1', 'b:1', 'c:1'].map((address) => ({ address, clusterId: 
   SeenNode,
 ];
 
-test('forced recovery is blocked while any other member of the cluster is reachable', (t) => {
+test('forcing a node to recover the cluster alone is blocked while any other member is reachable', (t) => {
   t.is(findRecoveryBlocker(A, [A]), null);
   t.is(findRecoveryBlocker(A, [B]), 'b:1 is still reachable; permanently stop every other member of the cluster first');
   t.regex(findRecoveryBlocker(A, [A, B, C]) ?? '', /^b:1, c:1 are still reachable; permanently stop/);
@@ -60,6 +60,6 @@ test('forced recovery is rejected on an isolated node while the rest of the clus
   t.regex(await recovered('isolate', [0]), /^KV_NO_QUORUM .*n2:7001, n3:7001 see a commander/);
 });
 
-test('forced recovery starts on the last surviving node', async (t) => {
+test('forced recovery of a cluster is allowed on its last surviving node', async (t) => {
   t.is(await recovered('crashNode', [1, 2]), 'begun');
 });

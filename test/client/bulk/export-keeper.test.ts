@@ -18,7 +18,7 @@ class ManualTimers {
   }
 }
 
-test('ExportKeeper sends keep-alive requests until it is stopped', (t) => {
+test('a paused export sends keep-alive requests to the node until its keep-alive timer is stopped', (t) => {
   const timers = new ManualTimers();
   let asked = 0;
   const keeper = new ExportKeeper(timers, async () => (asked += 1));
@@ -28,7 +28,7 @@ test('ExportKeeper sends keep-alive requests until it is stopped', (t) => {
   t.is(asked, 2);
 });
 
-test('ExportKeeper stops after a maximum number of keep-alive requests', (t) => {
+test('a paused export sends only a limited number of keep-alive requests', (t) => {
   const timers = new ManualTimers();
   let asked = 0;
   new ExportKeeper(timers, async () => (asked += 1));
@@ -36,7 +36,7 @@ test('ExportKeeper stops after a maximum number of keep-alive requests', (t) => 
   t.is(asked, KEEPS_MAX);
 });
 
-test('ExportKeeper stops when a keep-alive request fails', async (t) => {
+test('a paused export stops sending keep-alive requests after one of them fails', async (t) => {
   const timers = new ManualTimers();
   new ExportKeeper(timers, () => Promise.reject(new Error('gone')));
   t.true(timers.pass());

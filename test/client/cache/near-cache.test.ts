@@ -70,18 +70,22 @@ scenario('P3: a primary without a valid lease does not let clients cache its val
   t.is(lender.lent.client, 1);
 });
 
-scenario('P3: a value larger than one frame is read from the primary instead of the cache', {}, async (t, c) => {
-  const { client } = await nearClient(c);
-  for (const [bytes, reads] of [
-    [65_536, 3],
-    [65_537, 5],
-  ] as const) {
-    await c.client.put('a', 'x'.repeat(bytes));
-    await c.sleep(30);
-    for (let read = 0; read < 2; read += 1) t.is((await client.get('a'))?.length, bytes);
-    t.is(readsAt(c.seats), reads);
-  }
-});
+scenario(
+  'P3: a value larger than 64 KiB is always read from the primary instead of the client-side cache',
+  {},
+  async (t, c) => {
+    const { client } = await nearClient(c);
+    for (const [bytes, reads] of [
+      [65_536, 3],
+      [65_537, 5],
+    ] as const) {
+      await c.client.put('a', 'x'.repeat(bytes));
+      await c.sleep(30);
+      for (let read = 0; read < 2; read += 1) t.is((await client.get('a'))?.length, bytes);
+      t.is(readsAt(c.seats), reads);
+    }
+  },
+);
 
 scenario(
   'P3, S11: a new value is not cached by any client until the backing store has persisted it',

@@ -44,7 +44,7 @@ test('removing a request twice, or one that was never added, has no effect', (t)
   t.is(pending.size, 1);
 });
 
-test('an old message ID does not match a newer request in the same table slot', (t) => {
+test('the message ID of a completed request never matches a newer pending request', (t) => {
   const pending = new Pending();
   const first = add(pending);
   pending.remove(first);

@@ -97,7 +97,7 @@ test('with directRouting: false, a client never connects to the addresses that n
 });
 
 for (const earlier of [0, 1, 2]) {
-  test(`behind a load balancer, a client ends up connected to the primary (after ${earlier} other clients)`, async (t) => {
+  test(`a client behind a load balancer eventually connects to the primary (${earlier} clients connected before it)`, async (t) => {
     const { add, pass, settle, primary } = await start(t);
     for (let turn = 0; turn < earlier; turn += 1) await add([BALANCER]).client.close();
     const { client: kv } = add([BALANCER], { directRouting: false });
@@ -122,7 +122,7 @@ test('a client stops opening extra connections to an address that always reaches
 for (const fault of ['killed', 'frozen'] as const) {
   for (const victim of ['primary', 'first backup', 'second backup'] as const) {
     for (const earlier of [0, 1, 2]) {
-      test(`behind a load balancer, a lock stays held when the ${victim} is ${fault} (after ${earlier} other clients)`, async (t) => {
+      test(`a lock held via a load balancer survives when the ${victim} is ${fault} (${earlier} clients connected before)`, async (t) => {
         const { cluster, observer, add, pass, settle, primary, backups } = await start(t);
         // Each earlier connection advances the balancer's rotation, so the client's links get other relays.
         for (let turn = 0; turn < earlier; turn += 1) await add([BALANCER]).client.close();

@@ -63,7 +63,7 @@ const slips: readonly [string, (client: Untyped, options: object) => unknown, st
 ];
 
 for (const [method, call, slip, meant] of slips) {
-  test(`${method} rejects the misspelled option '${slip}' and null as options`, async (t) => {
+  test(`${method} rejects the misspelled option '${slip}', and rejects null in place of an options object`, async (t) => {
     const message = `${method}: unknown option '${slip}'; did you mean ${meant}?`;
     t.is(await refusal(() => call(kv, { [slip]: 1 })), message);
     t.is(await refusal(() => call(kv, null as never)), `${method}: options must be an object, got null`);
@@ -132,7 +132,7 @@ test('put() rejects a Lock object as its options argument', async (t) => {
   t.is(await refusal(() => kv.put('{place}', 'v', lock as Untyped)), 'put: options must be an object, got a Lock');
 });
 
-test('batch() validates each operation separately', async (t) => {
+test('an invalid operation in batch() gets its own error and does not fail the valid operations', async (t) => {
   const parts = [
     { put: 'b', value: 'v', fenc: 5 },
     { put: 'b', value: 'v', ifRevision: 1n },
@@ -196,7 +196,7 @@ test('keys, prefixes and tokens of the wrong type are rejected with KV_USAGE', a
   t.is(await refusal(() => client.incr('n', { fence: {} })), 'incr requires an integer amount, got an object');
 });
 
-test('scan() with options still returns a value that is larger than one result page', async (t) => {
+test('scan() returns a 300 kB value in full even with a small pageSize', async (t) => {
   await kv.put('large page', 'x'.repeat(300_000));
   const sizes: (number | undefined)[] = [];
   for await (const { value } of kv.scan({ prefix: 'large page', pageSize: 10, values: true, timeoutMs: 5000 }))

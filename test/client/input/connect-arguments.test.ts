@@ -41,7 +41,7 @@ test('connect() ignores KEYVAL_ENDPOINTS and the secret in it when endpoints are
   }
 });
 
-test('options in the second argument of connect() override those passed next to host and port', (t) => {
+test('in connect({ host, ...options }, overrides), the second argument takes precedence', (t) => {
   const settings = settingsOf({ host: 'a', timeoutMs: 5, name: 'one' }, { name: 'two', timeoutMs: undefined });
   t.like(settings, { timeoutMs: 5, name: 'two' });
 });

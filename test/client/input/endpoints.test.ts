@@ -100,7 +100,7 @@ for (const [text, url] of [
   ['ws://[0::1]:7000?route=kv', 'ws://[::1]:7000/?route=kv'],
   ['wss://a:7000/kv%40b', 'wss://a:7000/kv%40b'],
 ] as const) {
-  test(`${JSON.stringify(text)} is the WebSocket endpoint ${url}`, (t) => {
+  test(`the endpoint ${JSON.stringify(text)} is parsed as the WebSocket URL ${url}`, (t) => {
     t.deepEqual(addresses(text), [url]);
     t.deepEqual(addresses([url, new URL(url)]), [url]);
     t.is(hasTlsScheme(text), url.startsWith('wss'));
@@ -125,7 +125,7 @@ for (const [text, message] of [
   ['ws://a/#swordfish', /invalid/],
   ['ws://', /invalid/],
 ] as const) {
-  test(`${text} is rejected without showing a password`, (t) => {
+  test(`the invalid endpoint ${text} is rejected with an error that reveals no password`, (t) => {
     const error = refusal(() => addresses(text));
     t.regex(error, /^KV_USAGE: /);
     t.regex(error, message);

@@ -31,7 +31,7 @@ test('formatKey renders text, binary and long keys on one short line', (t) => {
   t.is(formatKey(5 as never), '');
 });
 
-test('errors for rejected requests name the key and give advice', async (t) => {
+test('the error messages of failed lock(), put() and incr() calls include the key', async (t) => {
   const other = await file.client();
   const lock = await kv.lock('seat 1', { mode: 'read' });
   await t.throwsAsync(other.lock('seat 1', { waitMs: 0 }), { code: 'KV_LOCK_BUSY', message: /locks show.*'seat 1'/ });

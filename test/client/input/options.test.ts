@@ -143,7 +143,7 @@ test('a connect option of the wrong type is rejected immediately with the expect
     );
 });
 
-test('the secret in the URL applies unless the options provide one', (t) => {
+test('the `secret` connect option overrides a secret in the URL', (t) => {
   const secretOf = (options: ConnectOptions<string>): string =>
     Buffer.from(clientSettings('keyval://:swordfish@a', options, 'here').secret ?? []).toString();
   t.is(secretOf({}), 'swordfish');

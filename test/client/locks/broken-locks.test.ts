@@ -190,7 +190,7 @@ test("the client detects a forced release even if the notification arrives befor
   t.false(held.held);
 });
 
-test('the client detects a forced release that happens while release({ value }) is failing', async (t) => {
+test('the client notices that its lock was forcibly released during a failed write-and-release call', async (t) => {
   const token = ATTACHMENT + 5n;
   for (const isToldFirst of [true, false]) {
     const world = await ClientWorld.connected({ version: 1, primaries: [0] });

@@ -155,7 +155,7 @@ test('an aborted lock downgrade is still resent after a reconnect', async (t) =>
   );
 });
 
-test('a lock returns to its previous mode if the node later rejects a timed-out downgrade', async (t) => {
+test('a lock returns to its previous mode if a downgrade times out and the node then rejects it', async (t) => {
   const { world, lock } = await holder();
   await world.end(A).fail(await inDoubt(world, lock), codes.KV_LOCK_BUSY.wire);
   t.is(lock.mode, 'exclusive');
@@ -206,7 +206,7 @@ test('a lock downgrade fails with KV_LOCK_LOST when the lease expires', async (t
   t.false((await comesBack(world)).some(({ opcode }) => opcode === 'LCKK'));
 });
 
-test('the release of a downgraded lock refers to the request that originally acquired the lock', async (t) => {
+test('after a failed downgrade, release() identifies the lock by the request that first acquired it', async (t) => {
   const { world, lock } = await holder();
   const failed = codeOf(lock.convert('read'));
   await world.rest();
@@ -278,7 +278,7 @@ test('a waiting upgrade fails with KV_LOCK_LOST when the lease expires', async (
   t.is(await converting, 'KV_LOCK_LOST');
 });
 
-test('a lock holder subscribes to waiter notifications again after its upgrade is cancelled', async (t) => {
+test('a lock holder resubscribes to notifications about waiting clients after it cancels a lock upgrade', async (t) => {
   const { world, lock } = await reader();
   lock.on('wanted', () => undefined);
   const stop = new AbortController();
@@ -302,7 +302,7 @@ test('a lock holder subscribes to waiter notifications again after its upgrade i
   );
 });
 
-test('release({ value }) aborts a pending lock upgrade, even if the value cannot be stored', async (t) => {
+test('releasing a lock with a final write aborts its pending upgrade, even if that write fails', async (t) => {
   const { world, lock } = await holder();
   await Promise.all([lock.convert('protected-write'), world.rest().then(() => granted(world, TOKEN))]);
   const converting = codeOf(lock.convert('exclusive'));
@@ -335,7 +335,7 @@ test('a lock with a pending downgrade can be released, but cannot change its mod
   await again;
 });
 
-test('L6: release() aborts a change of lock mode that is between its downgrade and upgrade steps', async (t) => {
+test('L6: release() aborts a two-step change of lock mode (downgrade, then upgrade) after the first step', async (t) => {
   const { world, lock } = await reader();
   const converting = codeOf(lock.convert('concurrent-write'));
   await world.rest();

@@ -57,7 +57,7 @@ class YoungNode {
 
 const spanOf = ({ body }: Asked): number => body.readUIntBE(WRITE_SPAN, 6);
 
-test('lock() needs only a few retries to wait until a restarted cluster grants locks again', async (t) => {
+test('lock() sends only a few retries while it waits for a restarted cluster to grant locks again', async (t) => {
   const node = await YoungNode.granting(45_300);
   const lock = node.world.client.lock('first', { waitMs: 60_000 });
   const soon = node.world.client.withLock('second', async ({ held }) => held);
@@ -88,7 +88,7 @@ test('tryLock() fails with an explanation while a restarted cluster does not gra
   await waited;
 });
 
-test('a lock request that waits for a restarted cluster ends when it is aborted or the client closes', async (t) => {
+test('an abort or close() ends a lock() call that is waiting for a restarted cluster to grant locks again', async (t) => {
   const node = await YoungNode.granting(60_000);
   const { client } = node.world;
   const stop = new AbortController();

@@ -128,14 +128,17 @@ test.serial('a failed register() call leaves no lock behind', async (t) => {
   t.is(lock.value, 'persistent');
 });
 
-test.serial('closing the client ends its key registrations without a `lost` event', async (t) => {
-  const own = await connect((await file.node()).address);
-  const me = await own.register('svc/e', '1');
-  me.on('lost', () => t.fail());
-  await own.close();
-  await me.close();
-  t.deepEqual([me.registered, await other.get('svc/e')], [false, null]);
-});
+test.serial(
+  'closing the client deletes the ephemeral keys created by register() without emitting `lost`',
+  async (t) => {
+    const own = await connect((await file.node()).address);
+    const me = await own.register('svc/e', '1');
+    me.on('lost', () => t.fail());
+    await own.close();
+    await me.close();
+    t.deepEqual([me.registered, await other.get('svc/e')], [false, null]);
+  },
+);
 
 test.serial('a client cannot register() the same key twice', async (t) => {
   const opening = kv.register('svc/f', '1');
@@ -150,7 +153,7 @@ test.serial('a client cannot register() the same key twice', async (t) => {
 });
 
 test.serial(
-  'a key from register() retains the value of its last successful update(), also when it is recreated after losing its lock',
+  'register() recreates a lost ephemeral key with the value of the last update() that succeeded',
   async (t) => {
     await using me = await kv.register('svc/g', 'old');
     const rejected = (): Promise<unknown> =>

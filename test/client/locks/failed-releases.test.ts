@@ -101,7 +101,7 @@ class Holder {
   }
 }
 
-test("L6: a lock emits `lost` with the cause 'broken' if the node rejects its release with KV_NOT_HELD", async (t) => {
+test('L6: a lock is reported as forcibly released if the node rejects its release with KV_NOT_HELD', async (t) => {
   const holder = await Holder.of(t, 'taken');
   await holder.fails(await holder.release(), 'KV_NOT_HELD');
   holder.isTold(t, 'broken', /releasing the lock on 'taken' failed: an operator broke it before the release/);
@@ -198,7 +198,7 @@ async function givenUp(t: ExecutionContext, key: string): Promise<[holder: Holde
   return [holder, cancel, asked[0] as Asked];
 }
 
-test('L6: a release is retried without a `lost` event if a concurrent upgrade made it fail', async (t) => {
+test('L6: a release that fails because of a concurrent lock upgrade is retried, and emits no `lost` event', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'converted');
   await holder.fails(release, 'KV_NOT_HELD');
   t.deepEqual(await holder.asked(), [], 'the client waits until the upgrade has been undone');
@@ -207,7 +207,7 @@ test('L6: a release is retried without a `lost` event if a concurrent upgrade ma
   holder.isNotTold(t);
 });
 
-test('L6: a successful release is not sent again when a pending upgrade is cancelled', async (t) => {
+test('L6: a release that succeeds while a lock upgrade is being cancelled is not sent a second time', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'not converted');
   await holder.world.end(A).done(release, TOKEN + 1n);
   await holder.world.end(A).done(cancel, TOKEN + 2n);
@@ -215,7 +215,7 @@ test('L6: a successful release is not sent again when a pending upgrade is cance
   holder.isNotTold(t);
 });
 
-test('L6: a release with an unknown outcome emits no `lost` event if it raced with an upgrade', async (t) => {
+test('L6: a lock emits no `lost` event if its release races with a lock upgrade and has an unknown outcome', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'converted in doubt');
   await holder.fails(release, 'KV_AMBIGUOUS');
   await holder.world.rest();
@@ -226,7 +226,7 @@ test('L6: a release with an unknown outcome emits no `lost` event if it raced wi
   holder.isNotTold(t);
 });
 
-test('L6: a lock emits `lost` if its release races with an upgrade and is rejected again on retry', async (t) => {
+test('L6: a lock emits `lost` if the node rejects its release both during and after a pending lock upgrade', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'converted and taken');
   await holder.fails(release, 'KV_NOT_HELD');
   await holder.world.end(A).done(cancel, TOKEN + 1n);

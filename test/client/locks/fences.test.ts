@@ -86,7 +86,7 @@ test('a write cannot be fenced by a lock in another partition, and the error sug
   await t.throwsAsync(kv.put(Buffer.from('bytes'), '1', { fence: lock }), { code: 'KV_FENCE_PARTITION' });
 });
 
-test("a KV_FENCE_PARTITION error suggests a key name that preserves the lock's path prefix", async (t) => {
+test("if a fenced key is not in its lock's partition, the error suggests a key with the same path prefix", async (t) => {
   for (const [name, key, suggested] of [
     ['shop/l', 'shop/l/x', 'shop/l/x{shop/l}'],
     ['shop/{gpu}', 'shop/{a}x', 'shop/x{gpu}'],

@@ -30,7 +30,7 @@ async function section<T>(flows: Flows, body: (turn: FlowClaim) => Promise<T>, .
 
 const numberOf = (turn: FlowClaim | null): number | undefined => turn?.flow.number;
 
-test('nested and sequential critical sections share a reentrancy ID, but concurrent ones do not', async (t) => {
+test('nested and sequential critical sections count as the same lock owner, but concurrent ones do not', async (t) => {
   const flows = new Flows(random);
   await section(flows, async ({ flow }) => {
     await section(flows, async (second) => t.is(second.flow, flow));
@@ -44,7 +44,7 @@ test('nested and sequential critical sections share a reentrancy ID, but concurr
   });
 });
 
-test('async work has no reentrancy ID after the critical section that started it has ended', async (t) => {
+test("async work that outlives its critical section no longer counts as that section's lock owner", async (t) => {
   const flows = new Flows(random);
   const begin = Promise.withResolvers<void>();
   const later = (): Promise<number | undefined>[] => [begin.promise.then(() => numberOf(flows.claim()))];
@@ -66,7 +66,7 @@ test('async work has no reentrancy ID after the critical section that started it
   t.deepEqual(await Promise.all(left), [undefined, undefined, undefined, undefined]);
 });
 
-test('Flows.run passes on the result or rejection of its callback without awaiting a thenable', async (t) => {
+test('Flows.run() returns a thenable from its callback unchanged, without calling then()', async (t) => {
   const flows = new Flows(random);
   const query: object = Object.fromEntries([['then', () => t.fail('the thenable must not be awaited')]]);
   t.is(
@@ -79,7 +79,7 @@ test('Flows.run passes on the result or rejection of its callback without awaiti
   );
 });
 
-test('an unawaited critical section retains its reentrancy ID while its caller gets a new one', async (t) => {
+test('a nested critical section that is not awaited counts as a different lock owner than its caller', async (t) => {
   const flows = new Flows(random);
   const end = Promise.withResolvers<void>();
   await section(flows, async ({ flow }) => {

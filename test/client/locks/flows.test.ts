@@ -49,7 +49,7 @@ test('another async context of the same client must wait for a held lock', async
   t.deepEqual(order, ['a in', 'a out', 'b in', 'b out', 'c in', 'c out']);
 });
 
-test('concurrent branches inside one withLock exclude each other on a second lock', async (t) => {
+test('concurrent tasks inside one withLock() callback cannot hold a second lock at the same time', async (t) => {
   let inside = 0;
   let most = 0;
   const branch = (): Promise<void> =>
@@ -107,7 +107,7 @@ test('re-entering a held lock with a different leaseMs reuses the existing lock'
   t.truthy(await other.tryLock('leases'));
 });
 
-test('L4: a lock held with renew: false can be re-entered only with renew: false', async (t) => {
+test('L4: a lock acquired without automatic renewal cannot be re-entered with automatic renewal', async (t) => {
   await kv.withLock('not renewed', { renew: false }, async (outer) => {
     for (const options of [{}, { renew: true }, { waitMs: 0, fetch: false }])
       await t.throwsAsync(

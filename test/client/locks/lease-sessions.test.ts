@@ -57,7 +57,7 @@ scenario(
 );
 
 scenario(
-  'a lease is rounded up by less than a factor of two when a client uses many lease durations',
+  'a client that uses many different lease durations rounds each one up by less than a factor of two',
   withLimit(60_000),
   async (t, c) => {
     const client = newClient(c);
@@ -111,7 +111,7 @@ scenario(
 );
 
 scenario(
-  "an expired lock stays unavailable for its full delayMs even after its holder's session closes",
+  'an expired lock cannot be acquired during its lock-delay (delayMs), even after its session closes',
   withLimit(60_000),
   async (t, c) => {
     await newClient(c).lock('job', { leaseMs: 1000, renew: false, delayMs: 40_000 });

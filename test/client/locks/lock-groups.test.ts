@@ -104,7 +104,7 @@ test('L11: a group that exceeds waitMs on its second key fails and releases the 
   t.true((await two.lock(keys[0])).held, 'the group released the first key');
 });
 
-test('L11: a released lock group leaves no abort listeners on a lock that its caller already held', async (t) => {
+test('L11: a multi-key lock that includes an already held lock removes its abort listener on release', async (t) => {
   const kv = await client(t);
   await kv.withLock('long', async ({ signal }) => {
     await kv.withLock(['long', 'short'], () => undefined);
@@ -128,7 +128,7 @@ test('L11: a lock group accepts binary keys', async (t) => {
   await group.release();
 });
 
-test('L11: re-entering one lock of a group or checking the group does not iterate over its locks', async (t) => {
+test('L11: re-entering or checking a 200-key lock does not iterate over its individual locks', async (t) => {
   const kv = await client(t);
   const keys = Array.from({ length: 200 }, (_, index) => `seat${index}`);
   await kv.withLock(keys, async (group) => {

@@ -148,7 +148,7 @@ test('L7: releasing a lock aborts its pending mode change and frees the lock', a
   await next?.release();
 });
 
-test("L7: a lock changes from the mode 'concurrent-write' to 'read' by way of 'concurrent-read'", async (t) => {
+test("L7: changing a lock from 'concurrent-write' to 'read' first downgrades it to 'concurrent-read'", async (t) => {
   const lock = await kv.lock('sideways', { mode: 'concurrent-write' });
   const writer = await other.lock('sideways', { mode: 'concurrent-write' });
   await t.throwsAsync(lock.convert('read', { waitMs: 20 }), { code: 'KV_LOCK_BUSY' });
@@ -177,7 +177,7 @@ test('L7: a lock emits a `wanted` event with the requested mode when another cli
   await (await second).release();
 });
 
-test('L7: a `wanted` listener is notified of a client that was already waiting', async (t) => {
+test("L7: a lock's `wanted` listener fires for a client that started waiting before the listener was added", async (t) => {
   const lock = await kv.lock('wanted before');
   const waiting = other.lock('wanted before');
   await other.get('wanted before');
@@ -189,7 +189,7 @@ test('L7: a `wanted` listener is notified of a client that was already waiting',
   await (await waiting).release();
 });
 
-test('L7: a shared lock emits `wanted` only if its own mode blocks the waiting client', async (t) => {
+test('L7: a shared lock notifies its holder of a waiting client only if their lock modes conflict', async (t) => {
   const writer = await other.lock('batch wanted');
   const waiting = (['read', 'concurrent-read'] as const).map((mode) => kv.lock('batch wanted', { mode }));
   await kv.get('batch wanted');

@@ -54,12 +54,12 @@ test.serial('process.exit() releases held locks and preserves the exit code', as
   t.true(await isFree(t));
 });
 
-test.serial("process.exit() releases held locks with renewal: 'main'", async (t) => {
+test.serial('process.exit() releases held locks when leases are renewed on the main thread', async (t) => {
   t.is(await new Program(t, { how: 'exit', connect: { renewal: 'main' } }).end, 3);
   t.true(await isFree(t));
 });
 
-test.serial('process.exit() releases a lock that has its own lease', async (t) => {
+test.serial('process.exit() releases a lock that was acquired with a custom leaseMs', async (t) => {
   t.is(await new Program(t, { how: 'exit', connect: {}, lock: { leaseMs: 50_000 } }).end, 3);
   t.true(await isFree(t));
 });
@@ -77,7 +77,7 @@ test.serial('process.exit() cancels a waiting lock request', async (t) => {
 });
 
 test.serial(
-  'L13: a lock released by process.exit() stays unavailable to others for its configured delay',
+  'L13: a lock released by process.exit() cannot be acquired until its lock-delay (delayMs) has passed',
   async (t) => {
     t.is(await new Program(t, { how: 'exit', connect: {}, lock: { delayMs: 3_600_000 } }).end, 3);
     let { losses } = await kv.admin().lock(t.title);
@@ -124,7 +124,7 @@ test.serial('a program with its own signal handler retains its lock until it exi
 });
 
 test.serial(
-  'releaseOnExit works with a signal handler that exits only when no other handler is installed',
+  'releaseOnExit does not stop a signal handler that ends the process only if it is the sole handler',
   async (t) => {
     const program = new Program(t, { how: 'cleanUp', connect: { releaseOnExit: true } });
     await program.says();

@@ -27,7 +27,7 @@ async function holder(options = {}): Promise<{ world: ClientWorld; lock: Lock }>
   return { world, lock: await asking(world, NOTHING_THERE) };
 }
 
-test("L8: a lock reads its key's value with a strict read even if the client allows stale reads", async (t) => {
+test("L8: a lock reads its key's value with the strongest consistency even if the client allows stale reads", async (t) => {
   const world = await ClientWorld.connected(table, { reads: 'stale' });
   await world.attach(A, 'key');
   const taking = world.client.lock('key');
@@ -64,7 +64,7 @@ test("L8: a newly granted lock is released if the read of its key's value is abo
   t.is(released.body.readBigUInt64BE(27), TOKEN);
 });
 
-test('L8, R24: the lock is still released if release({ value }) has an unknown outcome after a reconnect', async (t) => {
+test('L8, R24: a lock is still released if its write-and-release request has an unknown outcome', async (t) => {
   const { world, lock } = await holder();
   const storing = t.throwsAsync(lock.release({ value: 'v' }), { code: 'KV_AMBIGUOUS' });
   await world.rest();
@@ -89,7 +89,7 @@ test('L8, R24: the lock is still released if release({ value }) has an unknown o
   t.is(given?.body.readBigUInt64BE(27), TOKEN);
 });
 
-test('L8, R24: the lock is still released if release({ value }) times out and is rejected later', async (t) => {
+test('L8, R24: a lock is still released if its write-and-release request times out and is then rejected', async (t) => {
   const { world, lock } = await holder({ leaseMs: 1000, timeoutMs: 3000 });
   const storing = t.throwsAsync(lock.release({ value: 'v' }), { code: 'KV_AMBIGUOUS' });
   await world.rest();

@@ -155,14 +155,18 @@ scenario('watches and subscriptions of a namespace continue through a failover',
   }
 });
 
-scenario('a namespace and its client each decode a cached value with their own codec', {}, async (t, cluster) => {
-  const kv = cluster.sim.addClient({ nearCache: true }).client;
-  const view = kv.namespace<number[]>('p/', { codec: 'json' });
-  await view.put('a', [1]);
-  for (let round = 0; round < 6; round += 1) t.deepEqual([await view.get('a'), await kv.get('p/a')], [[1], '[1]']);
-  await view.put('a', [2]);
-  t.is(await kv.get('p/a'), '[2]');
-});
+scenario(
+  'a cached value is decoded with the codec of whichever namespace or client reads it',
+  {},
+  async (t, cluster) => {
+    const kv = cluster.sim.addClient({ nearCache: true }).client;
+    const view = kv.namespace<number[]>('p/', { codec: 'json' });
+    await view.put('a', [1]);
+    for (let round = 0; round < 6; round += 1) t.deepEqual([await view.get('a'), await kv.get('p/a')], [[1], '[1]']);
+    await view.put('a', [2]);
+    t.is(await kv.get('p/a'), '[2]');
+  },
+);
 
 scenario('tx.in() rejects a namespace that belongs to another client', {}, async (t, cluster) => {
   const foreign = cluster.sim.addClient().client.namespace('other/');

@@ -159,7 +159,7 @@ scenario("a schema's transform is applied only once when a value is written and 
   t.deepEqual(await coerced.get('b'), date);
 });
 
-scenario('an exception from a validator counts as a rejection of the value', {}, async (t, cluster) => {
+scenario('a write fails with KV_USAGE if the schema validator throws an exception', {}, async (t, cluster) => {
   const schema = z.string().transform((text) => new URL(text));
   const links = cluster.client.namespace('p/', { schema });
   await t.throwsAsync(links.put('a', 'nonsense'), {
@@ -171,24 +171,28 @@ scenario('an exception from a validator counts as a rejection of the value', {},
 
 for (const isAsync of [false, true]) {
   const kind = isAsync ? 'an asynchronous' : 'a synchronous';
-  scenario(`a value check in atomic() uses the value as transformed by ${kind} schema`, {}, async (t, cluster) => {
-    const plain = z.object({ n: z.number().transform((n) => 2 * n), at: z.coerce.date().default(new Date(0)) });
-    const schema = isAsync ? plain.refine(() => cluster.sleep(5).then(() => true)) : plain;
-    const items = cluster.client.namespace('p/', { codec: 'json', schema });
-    await items.put('a', { n: 1 });
-    await items.put('b', { n: 5 });
-    const value = (await items.get('a')) as z.output<typeof plain>;
-    const swap = (key: string): Promise<AtomicResult<unknown>> =>
-      items.atomic([{ delete: 'c' }, { check: key, value }, { get: 'b' }, { put: key, value: { n: 2 } }]);
-    const { values, revision } = await swap('a');
-    t.deepEqual(values, [{ n: 10, at: new Date(0) }]);
-    // The stored value now looks like the expected one, but a read returns n: 4.
-    const message = /^operation 1: the key 'p\/a' failed its check because it has another value/;
-    t.like(await t.throwsAsync(swap('a'), { code: 'KV_CONFLICT', message }), { index: 1, revision });
-    await t.throwsAsync(swap('absent'), { code: 'KV_CONFLICT', message: /does not exist/ });
-    await t.throwsAsync(items.atomic([{ check: 'a', value, exists: true } as never]), { message: /exactly one of/ });
-    t.deepEqual(await cluster.content(), { 'p/a': '{"n":2}', 'p/b': '{"n":5}' });
-  });
+  scenario(
+    `atomic() compares an expected value with the stored value after ${kind} schema has transformed it`,
+    {},
+    async (t, cluster) => {
+      const plain = z.object({ n: z.number().transform((n) => 2 * n), at: z.coerce.date().default(new Date(0)) });
+      const schema = isAsync ? plain.refine(() => cluster.sleep(5).then(() => true)) : plain;
+      const items = cluster.client.namespace('p/', { codec: 'json', schema });
+      await items.put('a', { n: 1 });
+      await items.put('b', { n: 5 });
+      const value = (await items.get('a')) as z.output<typeof plain>;
+      const swap = (key: string): Promise<AtomicResult<unknown>> =>
+        items.atomic([{ delete: 'c' }, { check: key, value }, { get: 'b' }, { put: key, value: { n: 2 } }]);
+      const { values, revision } = await swap('a');
+      t.deepEqual(values, [{ n: 10, at: new Date(0) }]);
+      // The stored value now looks like the expected one, but a read returns n: 4.
+      const message = /^operation 1: the key 'p\/a' failed its check because it has another value/;
+      t.like(await t.throwsAsync(swap('a'), { code: 'KV_CONFLICT', message }), { index: 1, revision });
+      await t.throwsAsync(swap('absent'), { code: 'KV_CONFLICT', message: /does not exist/ });
+      await t.throwsAsync(items.atomic([{ check: 'a', value, exists: true } as never]), { message: /exactly one of/ });
+      t.deepEqual(await cluster.content(), { 'p/a': '{"n":2}', 'p/b': '{"n":5}' });
+    },
+  );
 }
 
 scenario(
@@ -214,7 +218,7 @@ scenario(
 );
 
 scenario(
-  'an atomic value check fails with KV_USAGE if the schema returns values that cannot be compared',
+  "comparing a value in atomic() fails with KV_USAGE if the schema's output cannot be compared",
   {},
   async (t, cluster) => {
     class Secret {

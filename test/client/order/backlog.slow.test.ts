@@ -2,7 +2,7 @@
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
 
 scenario(
-  "queued atomic() calls do not time out as long as the client's queue makes progress",
+  '4,000 queued read-and-increment transactions do not time out as long as the queue makes progress',
   { stores: [LOCAL_THROUGH] },
   async (t, c) => {
     const { client } = c.sim.addClient();

@@ -47,20 +47,26 @@ scenario('calls take effect in order no matter when the primary fails', { stores
   }
 });
 
-scenario('pipelined increments return consecutive sums even if the primary is cut off meanwhile', {}, async (t, c) => {
-  await c.client.put('n', '0');
-  const heal = c.cutOff(c.primary);
-  const sums: Promise<bigint>[] = [];
-  for (let call = 0; call < 300; call += 1) {
-    sums.push(call % 2 === 0 ? c.client.incr('n') : c.client.atomic([{ incr: 'n' }]).then(({ sum }) => sum as bigint));
-    await c.sleep(10);
-  }
-  heal();
-  t.deepEqual(
-    await Promise.all(sums),
-    sums.map((_, index) => BigInt(index + 1)),
-  );
-});
+scenario(
+  'pipelined increments return 1, 2, 3, ... in call order even if the primary is isolated meanwhile',
+  {},
+  async (t, c) => {
+    await c.client.put('n', '0');
+    const heal = c.cutOff(c.primary);
+    const sums: Promise<bigint>[] = [];
+    for (let call = 0; call < 300; call += 1) {
+      sums.push(
+        call % 2 === 0 ? c.client.incr('n') : c.client.atomic([{ incr: 'n' }]).then(({ sum }) => sum as bigint),
+      );
+      await c.sleep(10);
+    }
+    heal();
+    t.deepEqual(
+      await Promise.all(sums),
+      sums.map((_, index) => BigInt(index + 1)),
+    );
+  },
+);
 
 scenario('5,000 writes to one key need only a few round trips', {}, async (t, c) => {
   await c.client.put('n', '0');
@@ -184,7 +190,7 @@ scenario(
 );
 
 scenario(
-  "the client warns once if a fenced key is in its lock's partition only by chance",
+  'the client warns once if a key and the lock that fences it share a partition but no hash tag',
   { partitions: 2 },
   async (t, c) => {
     const warnings: KeyvalError[] = [];

@@ -2,7 +2,7 @@ import test from 'ava';
 import { Access, hashOfKey, KeyLists, KeyUse } from '../../../src/client/order/key-lists.ts';
 import fc from '../../helpers/fast-check.ts';
 
-test('KeyLists agrees with arrays after random appends, insertions and removals', (t) => {
+test('the per-key linked lists of pending calls match an array model after random insertions and removals', (t) => {
   const step = fc.tuple(fc.constantFrom('append', 'append', 'insert', 'remove'), fc.nat(200), fc.nat());
   fc.assert(
     fc.property(fc.array(step, { maxLength: 600, size: 'max' }), (steps) => {
@@ -32,7 +32,7 @@ test('KeyLists agrees with arrays after random appends, insertions and removals'
   t.pass();
 });
 
-test('a string and its UTF-8 bytes have the same hash', (t) => {
+test('a string key and its UTF-8 bytes have the same hash', (t) => {
   for (const key of fc.sample(fc.string({ unit: 'grapheme' }), 200)) t.is(hashOfKey(key), hashOfKey(Buffer.from(key)));
   t.is(hashOfKey('user:1'), hashOfKey(Buffer.from('user:1')));
   t.not(hashOfKey('{tag}a'), hashOfKey('{tag}b'));

@@ -37,7 +37,7 @@ const distanceOf = ({ body }: Asked): number =>
 const reply = (world: ClientWorld, read: Asked | undefined, value: string): Promise<void> =>
   world.end(A).say(op.GOTK, (read as Asked).messageId, 1, number(8, 1n), number(6, 0), value);
 
-test('pipelined writes to one key each carry a reference to the previous write', async (t) => {
+test('each pipelined write tells the node which earlier write to the same key it must follow', async (t) => {
   const world = await attached();
   for (const key of ['key', 'other', 'key', Buffer.from('key')]) ignore(world.client.put(key, 'value'));
   t.deepEqual((await sent(world)).map(distanceOf), [0, 0, 2, 1]);
@@ -85,7 +85,7 @@ test('two writes to one key are resent in order if the first is rejected as over
 });
 
 for (const isRetriedFirst of [false, true])
-  test(`two reads of a key stay in order if the second is answered ${isRetriedFirst ? 'after' : 'before'} the first is retried`, async (t) => {
+  test(`a later read never returns older data, even if its reply arrives ${isRetriedFirst ? 'after' : 'before'} an earlier read is retried`, async (t) => {
     const world = await attached();
     const reads = [world.client.get('key'), world.client.get('key')];
     const [first, second] = await sent(world);
@@ -120,7 +120,7 @@ test('a queued request that is aborted or times out has no effect and does not b
   );
 });
 
-test('a lock request waits less than half a second behind a queued write with the same hash tag', async (t) => {
+test('a queued write delays a lock request with the same hash tag by less than half a second', async (t) => {
   const world = await attached();
   ignore(world.client.get('{tag}a'));
   ignore(world.client.put('{tag}a', 'value'));
@@ -130,7 +130,7 @@ test('a lock request waits less than half a second behind a queued write with th
   t.true(opcodesOf(await sent(world, 450)).includes('LCKK'));
 });
 
-test('a lock release waits for queued writes with the same hash tag as long as they make progress', async (t) => {
+test('a lock release waits for earlier writes with the same hash tag as long as those keep completing', async (t) => {
   const world = await attached(5);
   const locking = world.client.lock('{tag}', { fetch: false });
   await world.end(A).say(op.LKDK, ((await sent(world))[0] as Asked).messageId, number(8, 9n), NOTHING_THERE);

@@ -126,7 +126,7 @@ scenario('a barrier of 1,024 participants needs only one watch per client', {}, 
 
 for (const ending of ['times out', 'aborts']) {
   scenario(
-    `C25: the participants of a barrier all pass or all fail if one ${ending} as the last one arrives`,
+    `C25: a barrier's participants all pass or all fail if one ${ending} just as the last participant arrives`,
     {},
     async (t, c) => {
       const clients = (await Promise.all([connected(c), connected(c), connected(c)])).map(({ client }) => client);
@@ -154,7 +154,7 @@ for (const ending of ['times out', 'aborts']) {
 }
 
 scenario(
-  'C25: a barrier releases complete groups even if its last participant pauses while joining',
+  'C25: a barrier counts its last participant exactly once even if that process pauses while joining',
   {},
   async (t, c) => {
     const phases = new Set<boolean>();
@@ -179,7 +179,7 @@ scenario(
   },
 );
 
-scenario('an aborted coordination call leaves no lock or barrier participant behind', {}, async (t, c) => {
+scenario('aborting lead(), oncePer() or a wait on a barrier or latch leaves no lock behind', {}, async (t, c) => {
   const { client } = await connected(c, 10_000);
   for (const stepMs of STEPS_MS) {
     const holders = await c.client.lock(['lead', 'once']);
@@ -316,21 +316,25 @@ for (const leaseMs of [LEASE_MS, 10_000]) {
   );
 }
 
-scenario('lead() does not restart its waitMs timeout if its lease expires during the election', {}, async (t, c) => {
-  const candidate = await connected(c);
-  beforeSending(c, candidate, 'ATOM', 1, () => c.sim.world.schedule(null, 0, () => candidate.process.pause()));
-  const ended = t.throwsAsync(
-    candidate.client.lead('lead', { value: 'me', waitMs: 4000 }, () => t.fail()),
-    { code: 'KV_LOCK_BUSY', message: /the cluster was unavailable/ },
-  );
-  await c.sleep(100);
-  t.is(await c.client.get('lead'), 'me');
-  await c.sleep(2900);
-  c.kill();
-  candidate.process.resume();
-  await c.sleep(1500);
-  t.false(await c.waits(ended));
-});
+scenario(
+  'lead() still gives up after the original waitMs if its lease expires during the leader election',
+  {},
+  async (t, c) => {
+    const candidate = await connected(c);
+    beforeSending(c, candidate, 'ATOM', 1, () => c.sim.world.schedule(null, 0, () => candidate.process.pause()));
+    const ended = t.throwsAsync(
+      candidate.client.lead('lead', { value: 'me', waitMs: 4000 }, () => t.fail()),
+      { code: 'KV_LOCK_BUSY', message: /the cluster was unavailable/ },
+    );
+    await c.sleep(100);
+    t.is(await c.client.get('lead'), 'me');
+    await c.sleep(2900);
+    c.kill();
+    candidate.process.resume();
+    await c.sleep(1500);
+    t.false(await c.waits(ended));
+  },
+);
 
 scenario(
   "C23: after all nodes restart, a new leader starts only when the previous leader's lease has expired",
@@ -348,7 +352,7 @@ scenario(
 );
 
 scenario(
-  'rate limiters, oncePer() jobs and latches with a TTL start afresh when their time is up',
+  'a rate limit window, a once-per-period job and a latch with a TTL each reset when they expire',
   { partitions: 4 },
   async (t, c) => {
     const { client } = c;

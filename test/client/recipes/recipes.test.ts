@@ -61,7 +61,7 @@ function useAll(client: Client, name: string): Record<string, () => Promise<unkn
   };
 }
 
-test('coordination primitives store their keys under their name, even if it has slashes or a hash tag', async (t) => {
+test('barriers, latches and rate limiters use their name as key prefix, even with slashes or a hash tag', async (t) => {
   for (const name of ['n1/a/b/', 'n2/{t}/a', 'n3}{t}{', 'n4/é😀']) {
     for (const use of Object.values(useAll(kv, name))) await use();
     await untilKeys(name, 6); // These are a barrier gate, three latch keys, a counter and a marker.
@@ -219,7 +219,7 @@ test('a barrier does not count callers that have aborted or that expect a differ
   await untilKeys('left/', 0);
 });
 
-test('a latch counts each ID once, and stays open until it is reset', async (t) => {
+test('a countdown latch ignores repeated countDown() calls for one ID, and stays open until it is reset', async (t) => {
   const latch = kv.latch('ids', ODD_IDS.length + 1);
   const opened = other.latch('ids', latch.count).wait();
   await Promise.all([...ODD_IDS, ...ODD_IDS].map((id) => latch.countDown(id)));
@@ -252,7 +252,7 @@ test('a rate limiter allows exactly the configured number of requests per ID', a
   t.is(results.filter(({ allowed }) => allowed).length, 3);
 });
 
-test('oncePer() runs a job on only one caller, and on a second one if the first run fails', async (t) => {
+test('oncePer() lets only one of several callers run a job, and a second caller only if that run fails', async (t) => {
   let runs = 0;
   const calls = [kv, other, kv, other].map((client) =>
     client

@@ -42,7 +42,7 @@ test('lock listings show the limit of a semaphore and the permits held', async (
   t.like((await kv.admin().locks({ prefix: 'listed' })).locks, [expected]);
 });
 
-test('a semaphore request is granted only when the permits in use fit the limit that it specifies', async (t) => {
+test('if callers pass different limits for one semaphore, each request is checked against its own limit', async (t) => {
   await using kv = await open();
   kv.on('warning', () => undefined);
   const [lower, higher] = [kv.semaphore('limits', 2), kv.semaphore('limits', 4)];
@@ -61,7 +61,7 @@ test('a semaphore request is granted only when the permits in use fit the limit 
   t.deepEqual(indexesOf(await waiting), [0]);
 });
 
-test('the client warns once for each semaphore limit that differs from the limit already in use', async (t) => {
+test('the client warns once per limit if a semaphore is requested with a different limit than its holders use', async (t) => {
   await using kv = await open();
   const warnings: string[] = [];
   kv.on('warning', ({ code, message }) => warnings.push(`${code} ${message.match(/'warned'|\d+/g)}`));

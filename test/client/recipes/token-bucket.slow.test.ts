@@ -68,15 +68,19 @@ for (const [index, [fault, disturb]] of Object.entries(FAILOVERS).entries()) {
   }
 }
 
-scenario("the test's rate limit check detects a bucket that is reset during a failover", {}, async (t, c) => {
-  const load = await loadDuring(c, async () => {
-    c.kill([c.primary]);
-    await c.client.rateLimiter(NAME, BUCKET).reset(ID);
-  });
-  const tightest = tightestInterval(load.allowed, FASTEST);
-  t.log(describeInterval(tightest));
-  t.true(tightest.tokens > tightest.bound);
-});
+scenario(
+  'the checker used by these tests reports excess requests if a token bucket is reset in a failover',
+  {},
+  async (t, c) => {
+    const load = await loadDuring(c, async () => {
+      c.kill([c.primary]);
+      await c.client.rateLimiter(NAME, BUCKET).reset(ID);
+    });
+    const tightest = tightestInterval(load.allowed, FASTEST);
+    t.log(describeInterval(tightest));
+    t.true(tightest.tokens > tightest.bound);
+  },
+);
 
 scenario(
   'each concurrent consume() call on a token bucket writes exactly one replication log entry',
@@ -108,7 +112,7 @@ scenario('a token bucket refills at the steady rate that retryAfterMs predicts',
 });
 
 scenario(
-  'after block() expires, a token bucket has its previous tokens and a fixed window starts anew',
+  'when a temporary block on an ID ends, a token bucket retains its count but a fixed window resets',
   {},
   async (t, c) => {
     const remaining: number[] = [];
@@ -159,23 +163,19 @@ for (const [fault, disturb] of Object.entries(FAILOVERS)) {
   });
 }
 
-scenario(
-  "a token bucket's key behaves like any other key for watches, caches and ephemeral-key checks",
-  {},
-  async (t, c) => {
-    const { client } = c.sim.addClient({ nearCache: true });
-    const [limiter, key] = [hourly(client), bucketKey('own/rate', 'a')];
-    await using mirror = await c.client.mirror('own/');
-    await limiter.consume('a');
-    for (let read = 0; read < 6; read += 1) await client.get(key);
-    await limiter.block('a', 2 * HOUR_MS);
-    await mirror.sync();
-    const stored = await c.client.get(key);
-    t.deepEqual([await client.get(key), mirror.get(key)], [stored, stored]);
-    await using _ = await c.client.register(bucketKey('own/rate', 'b'), '0 0 0');
-    await t.throwsAsync(limiter.consume('b'), { code: 'KV_FENCED' });
-  },
-);
+scenario("a token bucket's updates to its key reach watches and client-side caches", {}, async (t, c) => {
+  const { client } = c.sim.addClient({ nearCache: true });
+  const [limiter, key] = [hourly(client), bucketKey('own/rate', 'a')];
+  await using mirror = await c.client.mirror('own/');
+  await limiter.consume('a');
+  for (let read = 0; read < 6; read += 1) await client.get(key);
+  await limiter.block('a', 2 * HOUR_MS);
+  await mirror.sync();
+  const stored = await c.client.get(key);
+  t.deepEqual([await client.get(key), mirror.get(key)], [stored, stored]);
+  await using _ = await c.client.register(bucketKey('own/rate', 'b'), '0 0 0');
+  await t.throwsAsync(limiter.consume('b'), { code: 'KV_FENCED' });
+});
 
 const RESTARTS = [
   ['a primary change to a replica rebuilt from a snapshot', {}, rebuildAndHandOver],
@@ -254,7 +254,7 @@ const own = { ...defaultSettings.own, protocolVersion: VERSION_5 };
 const VERSION_5_NODES = { clusterMap: { ...defaultSettings, maxLeaseMs: 10_000, own } };
 
 scenario(
-  'token buckets, block() and mixed semaphore limits require protocol version 6 on every node',
+  "token buckets, blocking an ID and changing a semaphore's limit need protocol version 6 on all nodes",
   VERSION_5_NODES,
   async (t, c) => {
     const { client } = c.sim.addClient({ timeoutMs: 20_000 });

@@ -41,7 +41,7 @@ async function isKept(t: ExecutionContext, holding: HolderProcess, key: string):
 }
 
 test.serial(
-  'a lock stays held while its thread is blocked for longer than the lease but less than hangBudgetMs',
+  'a lock outlives its lease while the event loop is blocked for less than the allowed hangBudgetMs',
   async (t) => {
     const connect = { leaseMs: 4000, hangBudgetMs: LARGE_BUDGET_MS };
     const main = holder(t, { key: 'kept', blockMs: 9000, asks: true, waits: true, connect });
@@ -50,7 +50,7 @@ test.serial(
   },
 );
 
-test("with renewal: 'main', a blocked main thread loses its lock after one lease", async (t) => {
+test('without a background renewal thread, a blocked main thread loses its lock when the lease expires', async (t) => {
   const connect = { leaseMs: 1000, renewal: 'main' as const };
   const holding = holder(t, { key: 'main', blockMs: 60_000, asks: true, connect });
   await holding.tells('granted');
@@ -61,7 +61,7 @@ test("with renewal: 'main', a blocked main thread loses its lock after one lease
   t.is(cause, 'lease');
 });
 
-test('a main thread blocked beyond hangBudgetMs loses its lock before the lease ends', async (t) => {
+test('a lock is given up before its lease ends if the main thread blocks for longer than hangBudgetMs', async (t) => {
   const connect = { leaseMs: 60_000, hangBudgetMs: 500 };
   const holding = holder(t, { key: 'hung', blockMs: 2500, waits: true, connect });
   await holding.tells('granted');
@@ -92,7 +92,7 @@ test('the lock of a permanently hung process goes to a waiter when the lease end
   t.is(holding.has('back'), undefined);
 });
 
-test('a process paused with SIGSTOP for longer than hangBudgetMs retains its lock', async (t) => {
+test('a SIGSTOP pause shorter than the lease does not count as a main-thread hang, so the lock stays held', async (t) => {
   const connect = { leaseMs: 30_000, hangBudgetMs: 2000 };
   const holding = holder(t, { key: 'stopped', blockMs: 0, waits: true, connect });
   await holding.tells('waiting');

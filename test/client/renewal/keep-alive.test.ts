@@ -72,7 +72,7 @@ test('L3: a renewal that gets no reply is retried after one twelfth of the lease
   t.true(lost(), 'the third renewal was never acknowledged');
 });
 
-test('a renewal is retried soon, without losing locks, if the new primary is not serving yet', async (t) => {
+test('the client retries a lease renewal and retains its locks if the new primary is not ready yet', async (t) => {
   const { world, lost } = await holder();
   await world.end(C).push(primaryB);
   await world.end(B).kept(keepAt(world, B), [], [0]);
@@ -87,21 +87,21 @@ test('a renewal is retried soon, without losing locks, if the new primary is not
   t.deepEqual(world.end(B).asked(), [], 'no retry is sent after the renewal succeeded');
 });
 
-test('locks are lost if the primary does not know the session', async (t) => {
+test('a client loses its locks if the primary replies to a lease renewal that the session is unknown', async (t) => {
   const { world, lost } = await holder();
   await world.pass(LEASE_MS / 3);
   await world.end(A).kept(keepAt(world, A), [], []);
   t.true(lost());
 });
 
-test('locks are lost if the renewal reply of a node on an old release omits their partition', async (t) => {
+test('a client loses its locks if an old-version node omits their partition from its lease renewal reply', async (t) => {
   const { world, lost } = await holder();
   await world.pass(LEASE_MS / 3);
   await world.end(A).say(op.KEPT, keepAt(world, A).messageId, number(2, 0));
   t.true(lost());
 });
 
-test('locks stay held if a node fails to renew the session after it has stopped being the primary', async (t) => {
+test('a client retains its locks if a lease renewal is rejected by a node that is no longer the primary', async (t) => {
   const { world, lost } = await holder();
   await world.pass(LEASE_MS / 3);
   const asked = keepAt(world, A);

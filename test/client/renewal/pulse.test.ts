@@ -1,7 +1,7 @@
 import test from 'ava';
 import { Pulse } from '../../../src/client/renewal/pulse.ts';
 
-test("the main thread and the renewal thread both see how late the main thread's heartbeat is", (t) => {
+test('the main thread and the lease renewal thread measure the same duration for a main-thread stall', (t) => {
   const main = Pulse.create(1000);
   const thread = new Pulse(main.cells, 1100);
   main.tick(350);
@@ -16,7 +16,7 @@ test("the main thread and the renewal thread both see how late the main thread's
   t.is(thread.stalledMs, 0);
 });
 
-test('time during which both threads were paused does not count as a main-thread stall', (t) => {
+test('a pause of the entire process does not count as a main-thread stall', (t) => {
   const pulse = Pulse.create(0);
   pulse.tick(100);
   pulse.ran(50, 60_000);

@@ -80,7 +80,7 @@ async function holder(options: ConnectOptions = {}): Promise<Holder> {
   return { world, thread, lock, losses };
 }
 
-test('the renewal thread starts with the first lock and receives the endpoints and session', async (t) => {
+test("a client's first lock starts the lease renewal thread and passes it the endpoints and session ID", async (t) => {
   const thread = new ScriptedThread();
   const options = { leaseMs: LEASE_MS, hangBudgetMs: BUDGET_MS, name: 'me' };
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, options, thread);
@@ -117,7 +117,7 @@ test("a lock's expiry is extended as soon as the background thread renews its le
   t.true(lock.signal.aborted);
 });
 
-test('renewals and session losses seen by the main thread are shared with the renewal thread', async (t) => {
+test('the main thread tells the lease renewal thread when a lease is renewed or a session is lost', async (t) => {
   const { world, thread, lock } = await holder();
   await world.pass(LEASE_MS / 3);
   await world.end(A).kept(world.end(A).only(), [0], []);
@@ -139,7 +139,7 @@ test('a lock is lost when the renewal thread learns that the node no longer know
   t.is(losses[0]?.cause, 'session');
 });
 
-test('after a main-thread hang, the lock is released before a write fenced by it is sent', async (t) => {
+test("after a main-thread hang, the client releases its lock before it sends a write with that lock's token", async (t) => {
   const { world, thread, lock, losses } = await holder();
   thread.stall(BUDGET_MS);
   t.true(lock.held, 'a stall of exactly the budget is allowed');
@@ -178,7 +178,7 @@ test('a main-thread hang invalidates the locks already held, but not a lock gran
   t.true(other.held);
 });
 
-test("the main thread's heartbeat timer reports locks as lost after the thread has hung", async (t) => {
+test('a periodic timer reports held locks as lost after the main thread has been blocked for too long', async (t) => {
   const { world, thread, losses } = await holder();
   thread.stall(BUDGET_MS + 1);
   await world.pass(BUDGET_MS / 10);
@@ -230,7 +230,7 @@ test('the client emits a warning if the renewal thread fails for a lock with a c
   t.true(lock.held);
 });
 
-test('a lock expires sooner if the client reconnects to a new cluster with a lower maximum lease', async (t) => {
+test('the client switches to a shorter lease if a recreated cluster has a lower maximum lease duration', async (t) => {
   const thread = new ScriptedThread();
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, {}, thread);
   const node = world.end(A);
@@ -318,7 +318,7 @@ for (const [cause, [run, text]] of Object.entries(overrun)) {
   });
 }
 
-test('L9: a fenced write is not sent after its lock with a custom leaseMs has been released', async (t) => {
+test('L9: a write fenced by an already released lock with a custom leaseMs fails without being sent', async (t) => {
   const { world, lock, main } = await apart();
   await lock.release();
   const late = world.client.put('key', 'late', { fence: lock });
@@ -326,7 +326,7 @@ test('L9: a fenced write is not sent after its lock with a custom leaseMs has be
   t.deepEqual(main.asked(), []);
 });
 
-test('an explicit hangBudgetMs also applies to a lock with a custom leaseMs', async (t) => {
+test("the client's limit on main-thread hangs (hangBudgetMs) also applies to a lock with a custom leaseMs", async (t) => {
   const thread = new ScriptedThread();
   const table = { version: 1, primaries: [0] };
   const world = await ClientWorld.connected(table, { hangBudgetMs: 5000 }, thread);

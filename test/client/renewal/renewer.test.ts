@@ -56,7 +56,7 @@ class Thread {
   }
 }
 
-test('the check interval of the renewal thread scales with the lease and hangBudgetMs', (t) => {
+test('the lease renewal thread wakes up more often if the lease or the allowed main-thread hang is short', (t) => {
   t.is(checkIntervalMs(10_000, 5000), 500);
   t.is(checkIntervalMs(60_000, Number.POSITIVE_INFINITY), 500);
   t.is(checkIntervalMs(3000, 60_000), 250);

@@ -32,7 +32,7 @@ async function watched(t: ExecutionContext): Promise<{ node: RunningNode; watche
 }
 
 test.serial(
-  "the worker thread that keeps locks alive opens one connection at a client's first lock, and closes it with the client",
+  'the lease renewal thread has one connection per client, from its first lock until the client closes',
   async (t) => {
     const { node, watcher } = await watched(t);
     const one = await connect(node.address);

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { allPartitions } from '../../../src/client/connection/router.ts';
 
-test('allPartitions yields every partition, even if their count becomes known only during iteration', (t) => {
+test('allPartitions() yields every partition even if the partition count is unknown when iteration starts', (t) => {
   t.deepEqual([...allPartitions({ partitions: 3 })], [0, 1, 2]);
   const router = { partitions: 0 };
   const walked: number[] = [];

@@ -41,39 +41,35 @@ function startLoad(c: StoredCluster, kv: Client): () => Promise<{ code: string; 
 }
 
 for (const [name, begin] of Object.entries(OUTAGES)) {
-  scenario(
-    `R28: when ${name}, calls fail immediately and have no effect until the cluster recovers`,
-    STORED,
-    async (t, c) => {
-      const added = c.sim.addClient({ failFast: true });
-      const kv = added.client;
-      const events: string[] = [];
-      for (const event of ['connected', 'disconnected'] as const) kv.on(event, () => events.push(event));
-      for (const call of Object.values(callsOf(kv, 'before'))) await call();
-      await c.stored();
-      const end = await begin(c, added);
-      const isPartial = name in PARTIAL_OUTAGES;
-      for (const waitMs of [name.includes('each other') ? 4000 : 3000, 20_000]) {
-        await c.sleep(waitMs);
-        for (const [method, call] of Object.entries(callsOf(kv, 'during'))) {
-          const { code, ms } = await timed(c, call);
-          t.regex(code, UNAVAILABLE, `${method} after ${waitMs} ms`);
-          t.true(ms < 10, `${method} took ${ms} ms after ${waitMs} ms`);
-        }
-        t.is(kv.connected, isPartial);
+  scenario(`R28: with failFast, calls fail immediately and have no effect when ${name}`, STORED, async (t, c) => {
+    const added = c.sim.addClient({ failFast: true });
+    const kv = added.client;
+    const events: string[] = [];
+    for (const event of ['connected', 'disconnected'] as const) kv.on(event, () => events.push(event));
+    for (const call of Object.values(callsOf(kv, 'before'))) await call();
+    await c.stored();
+    const end = await begin(c, added);
+    const isPartial = name in PARTIAL_OUTAGES;
+    for (const waitMs of [name.includes('each other') ? 4000 : 3000, 20_000]) {
+      await c.sleep(waitMs);
+      for (const [method, call] of Object.entries(callsOf(kv, 'during'))) {
+        const { code, ms } = await timed(c, call);
+        t.regex(code, UNAVAILABLE, `${method} after ${waitMs} ms`);
+        t.true(ms < 10, `${method} took ${ms} ms after ${waitMs} ms`);
       }
-      await end();
-      // The simulated network does not repeat a dropped connection request, so the attempt has to time out first.
-      await c.sleep(name.includes('drops') ? 6000 : 1500);
-      t.is(await kv.get('during'), null);
-      for (const call of Object.values(callsOf(kv, 'after'))) await call();
-      t.deepEqual(events, isPartial ? ['connected'] : ['connected', 'disconnected', 'connected']);
-    },
-  );
+      t.is(kv.connected, isPartial);
+    }
+    await end();
+    // The simulated network does not repeat a dropped connection request, so the attempt has to time out first.
+    await c.sleep(name.includes('drops') ? 6000 : 1500);
+    t.is(await kv.get('during'), null);
+    for (const call of Object.values(callsOf(kv, 'after'))) await call();
+    t.deepEqual(events, isPartial ? ['connected'] : ['connected', 'disconnected', 'connected']);
+  });
 }
 
 scenario(
-  'R28: with failFast, writes fail within 3 s for every client once all backups have exited',
+  "R28: with failFast, every client's write fails within 3 s after all backup replicas have crashed",
   STORED,
   async (t, c) => {
     const clients: Client[] = [];

@@ -74,7 +74,7 @@ test('a node listed twice in the routing table is pinged only once', async (t) =
   void ping.catch(() => undefined);
 });
 
-test('the client uses a seed address outside the cluster only while no member is reachable', async (t) => {
+test('the client connects to a seed address that is not a cluster member only while no member is reachable', async (t) => {
   const given = '10.0.0.1:6234';
   const world = new ClientWorld([given]);
   await world.rest();
@@ -140,7 +140,7 @@ test('the client adopts an older routing table if a node keeps reporting it, as 
   t.is(world.end(B).only().opcode, 'GETK');
 });
 
-test('the client adopts an older routing table only if no connected node has the current one', async (t) => {
+test('the client reverts to an older routing table only if no connected node has the newer one', async (t) => {
   const world = await ClientWorld.connected({ version: 900, primaries: [0] });
   await world.end(B).break();
   await world.pass(1000);
@@ -214,7 +214,7 @@ for (const [reads, flag] of [
   ['lease', 32],
   ['stale', 48],
 ] as const) {
-  test(`reads: '${reads}' is sent with get and scan requests, whether it is set per client or per call`, async (t) => {
+  test(`get and scan requests carry the read consistency '${reads}', whether it is set per client or per call`, async (t) => {
     const [plain, all] = [await ClientWorld.connected(table), await ClientWorld.connected(table, { reads })];
     void plain.client.get('key').catch(() => undefined);
     void plain.client.getEntry('other', { reads }).catch(() => undefined);

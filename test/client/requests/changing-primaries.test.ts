@@ -60,7 +60,7 @@ test('R22: a write is resent to a new primary with the same sequence number', as
   t.is(await put, 99n);
 });
 
-test('R24: a write fails with KV_AMBIGUOUS if the new primary rejects its retry', async (t) => {
+test('R24: a write resent after a failover fails with KV_AMBIGUOUS if the new primary is out of memory', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const put = codeOf(world.client.put('key', 'value'));
@@ -96,7 +96,7 @@ test('in-flight reads and scans are resent to the new primary', async (t) => {
   t.true((await page).done);
 });
 
-test('after a failover, a scan restarts the partition and returns no key twice', async (t) => {
+test('after a failover, a scan reads the partition again from the start but returns no key twice', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const found: string[] = [];
   const scan = (async () => {
@@ -234,7 +234,7 @@ test('a request fails with KV_NO_QUORUM if its partition has no primary by the d
   t.is(await get, 'KV_NO_QUORUM');
 });
 
-test('R24: KV_DEADLINE for an unanswered retry has the error of the previous attempt as its cause', async (t) => {
+test("R24: if a retry times out, the KV_DEADLINE error has the previous attempt's error as its cause", async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const get = t.throwsAsync(world.client.get('key'), {
     code: 'KV_DEADLINE',
@@ -327,7 +327,7 @@ test('retries are at most 100 ms apart for two seconds after a connection fails'
   t.true(later > 100 && later <= 300, `${later} ms`);
 });
 
-test('the client follows a redirect until it receives the next routing table', async (t) => {
+test('the client uses the primary named in a redirect only until it receives a new routing table', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const get = world.client.get('key');
   await world.rest();
@@ -356,7 +356,7 @@ test('a request redirected to an unreachable node is retried at the known primar
   t.is(await get, null);
 });
 
-test('a routing table push corrects a redirect from a node with an outdated table', async (t) => {
+test('a routing table pushed by a node overrides an earlier redirect to the wrong primary', async (t) => {
   const world = await ClientWorld.connected({ version: 2, primaries: [1] });
   const get = world.client.get('key');
   await world.rest();
@@ -369,7 +369,7 @@ test('a routing table push corrects a redirect from a node with an outdated tabl
   t.is(await get, null);
 });
 
-test('R16: a write redirected with an unknown outcome is resent with the same sequence number', async (t) => {
+test('R16: a write that may have been applied before a redirect is resent with the same sequence number', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   const put = world.client.put('key', 'value');
@@ -390,7 +390,7 @@ for (const [flags, code] of [
   [0, 'KV_NO_QUORUM'],
   [1, 'KV_AMBIGUOUS'],
 ] as const) {
-  test(`R24: a write redirected as ${flags === 0 ? 'not applied' : 'possibly applied'} fails with ${code} at its deadline`, async (t) => {
+  test(`R24: a redirected write that ${flags === 0 ? 'was not applied' : 'may have been applied'} fails with ${code} if no primary appears in time`, async (t) => {
     const world = await ClientWorld.connected(primaryA);
     await world.attach(A, 'key');
     const put = codeOf(world.client.put('key', 'value', { timeoutMs: 50 }));
@@ -527,7 +527,7 @@ for (const [title, body] of [
   ['that is truncated', number(4, 9)],
   ['whose primary is not a member', [number(4, 9), number(2, 1), number(2, 0), number(2, 0), number(2, 3)]],
 ] as const) {
-  test(`the client disconnects only from the node that pushes a routing table ${title}`, async (t) => {
+  test(`if a node pushes a routing table ${title}, the client disconnects from that node only`, async (t) => {
     const world = await ClientWorld.connected(primaryA);
     await world.end(C).say(op.TABL, 0, ...(Array.isArray(body) ? body : [body as Uint8Array]));
     t.true(world.end(C).channel.closed);

@@ -1,14 +1,18 @@
 /** Tests `deletePrefix` on a simulated cluster. */
 import { scenario } from '../../node/support/stored-cluster.ts';
 
-scenario('deletePrefix deletes only the persistent keys with the prefix', { partitions: 4 }, async (t, cluster) => {
-  const kv = cluster.client;
-  for (const key of ['a', 'a/', 'a/1', 'a/{x}/2', 'a0', Buffer.from('a/\xff\xff', 'latin1')]) await kv.put(key, 'v');
-  await kv.register('a/ephemeral', 'v');
-  t.is(await kv.deletePrefix('a/'), 4);
-  t.deepEqual(Object.keys(await cluster.content()).sort(), ['a', 'a/ephemeral', 'a0']);
-  t.is(await kv.deletePrefix('a/'), 0);
-});
+scenario(
+  'deletePrefix deletes the keys with the prefix, except for ephemeral keys',
+  { partitions: 4 },
+  async (t, cluster) => {
+    const kv = cluster.client;
+    for (const key of ['a', 'a/', 'a/1', 'a/{x}/2', 'a0', Buffer.from('a/\xff\xff', 'latin1')]) await kv.put(key, 'v');
+    await kv.register('a/ephemeral', 'v');
+    t.is(await kv.deletePrefix('a/'), 4);
+    t.deepEqual(Object.keys(await cluster.content()).sort(), ['a', 'a/ephemeral', 'a0']);
+    t.is(await kv.deletePrefix('a/'), 0);
+  },
+);
 
 scenario('deletePrefix rejects an empty or missing prefix and deletes nothing', {}, async (t, cluster) => {
   const kv = cluster.client;
@@ -101,18 +105,22 @@ scenario('lock requests and close() do not wait for a running deletePrefix', {},
   t.is(await cluster.client.get('a/999'), 'later');
 });
 
-scenario('a transaction follows deletePrefix on all its keys if a wrapped delete publishes', {}, async (t, cluster) => {
-  const kv = cluster.client;
-  await kv.batch(['a/{t}1', 'a/{t}2'].map((put) => ({ put, value: 'old' })));
-  const remove = kv.delete.bind(kv);
-  const messages: Promise<bigint>[] = [];
-  kv.delete = (key, options) => {
-    messages.push(kv.publish('audit', 'deleted'));
-    return remove(key, options);
-  };
-  const deleting = kv.deletePrefix('a/');
-  await kv.atomic(['a/{t}1', 'a/{t}2'].map((put) => ({ put, value: 'new' })));
-  t.is(await deleting, 2);
-  await Promise.all(messages);
-  t.deepEqual(await cluster.content(), { 'a/{t}1': 'new', 'a/{t}2': 'new' });
-});
+scenario(
+  'a transaction stays ordered after deletePrefix even if delete() is patched to publish a message',
+  {},
+  async (t, cluster) => {
+    const kv = cluster.client;
+    await kv.batch(['a/{t}1', 'a/{t}2'].map((put) => ({ put, value: 'old' })));
+    const remove = kv.delete.bind(kv);
+    const messages: Promise<bigint>[] = [];
+    kv.delete = (key, options) => {
+      messages.push(kv.publish('audit', 'deleted'));
+      return remove(key, options);
+    };
+    const deleting = kv.deletePrefix('a/');
+    await kv.atomic(['a/{t}1', 'a/{t}2'].map((put) => ({ put, value: 'new' })));
+    t.is(await deleting, 2);
+    await Promise.all(messages);
+    t.deepEqual(await cluster.content(), { 'a/{t}1': 'new', 'a/{t}2': 'new' });
+  },
+);

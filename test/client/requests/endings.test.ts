@@ -15,7 +15,7 @@ for (const [request, opcode, rowOpcode, forbidden, fenced] of [
   ['a newly added multi-key request', NEW_OPCODE, ATOM, false, false],
 ] as const) {
   const when = forbidden ? 'always' : fenced ? 'unless a key is forbidden' : 'never';
-  test(`an error names the first key of ${request}: ${when}`, (t) => {
+  test(`when ${request} fails, the error message includes its first key: ${when}`, (t) => {
     const operation = { opcode, row: operationOf(rowOpcode) as OperationRow, body: null };
     t.is(namesFirstKey(operation, new KeyvalError('KV_FORBIDDEN', 'rejected')), forbidden);
     t.is(namesFirstKey(operation, new KeyvalError('KV_FENCED', 'rejected')), fenced);

@@ -47,7 +47,7 @@ const conditionalCalls: Record<string, (client: Client) => Promise<unknown>> = {
 };
 
 for (const [name, call] of Object.entries(conditionalCalls)) {
-  test(`${name} is flagged \`onlyAttempt\` as long as every earlier attempt got a reply`, async (t) => {
+  test(`${name} tells the node that no duplicate is in flight only if every earlier attempt got a reply`, async (t) => {
     const world = await attachedWorld();
     call(world.client).catch(() => undefined);
     const first = await nextWrite(world);
@@ -61,7 +61,7 @@ for (const [name, call] of Object.entries(conditionalCalls)) {
     t.false(isOnlyAttempt(await nextWrite(world)), 'the second attempt may still arrive');
   });
 
-  test(`${name} omits the onlyAttempt flag for a node that does not support it`, async (t) => {
+  test(`${name} does not send the no-duplicate-in-flight flag (onlyAttempt) to a node too old to support it`, async (t) => {
     const world = await attachedWorld(VERSION_5 - 1);
     call(world.client).catch(() => undefined);
     t.false(isOnlyAttempt(await nextWrite(world)));
@@ -69,7 +69,7 @@ for (const [name, call] of Object.entries(conditionalCalls)) {
 }
 
 for (const code of ['KV_OUT_OF_MEMORY', 'KV_FORBIDDEN', 'KV_DEADLINE', 'KV_VERSION', 'KV_NO_SESSION'] as const) {
-  test(`${code} for a retry is reported as KV_AMBIGUOUS if the first attempt got no reply`, async (t) => {
+  test(`a write fails with KV_AMBIGUOUS if its first attempt gets no reply and its retry gets ${code}`, async (t) => {
     const world = await attachedWorld();
     const failure = t.throwsAsync(world.client.put('key', 'value'), { code: 'KV_AMBIGUOUS' });
     await nextWrite(world);
@@ -79,7 +79,7 @@ for (const code of ['KV_OUT_OF_MEMORY', 'KV_FORBIDDEN', 'KV_DEADLINE', 'KV_VERSI
   });
 }
 
-test('after an unanswered attempt, only errors such as KV_CONFLICT prove that a write was not applied', (t) => {
+test("if a write's first attempt got no reply, only errors like KV_CONFLICT prove that it was not applied", (t) => {
   const ignore = (): void => undefined;
   const write = new Operation(op.PUTK, 'key', null, 0, ignore, ignore);
   const notDone = (Object.keys(codes) as Code[]).filter((code) => codes[code].outcome === 'not-done');

@@ -3,7 +3,7 @@ import test from 'ava';
 import { awaitAllWrites } from '../../../src/client/requests/many-keys.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 
-test('awaitAllWrites reports a failure only after every write has finished', async (t) => {
+test('a multi-key write reports a failure only after all of its individual writes have finished', async (t) => {
   let isFinished = false;
   const slow = new Promise((resolve) => setImmediate(resolve)).then(() => {
     isFinished = true;
@@ -13,7 +13,7 @@ test('awaitAllWrites reports a failure only after every write has finished', asy
   t.true(isFinished);
 });
 
-test('awaitAllWrites reports KV_AMBIGUOUS in preference to an earlier error', async (t) => {
+test('a multi-key write fails with KV_AMBIGUOUS if one write has an unknown outcome, despite other errors', async (t) => {
   const writes = (['KV_FENCED', 'KV_AMBIGUOUS'] as const).map((code) => Promise.reject(new KeyvalError(code, 'no')));
   await t.throwsAsync(awaitAllWrites(writes), { code: 'KV_AMBIGUOUS' });
 });

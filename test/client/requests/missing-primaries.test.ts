@@ -2,7 +2,7 @@
 import { SHARED_BEHIND, scenario } from '../../node/support/stored-cluster.ts';
 
 scenario(
-  'without a backing store, the error for a lost partition names the command that restarts it',
+  'without a backing store, the error for a partition that lost its data says how to restart it empty',
   {},
   async (t, c) => {
     const clients = [c.sim.addClient().client, c.sim.addClient({ failFast: true }).client];
@@ -19,7 +19,7 @@ scenario(
 );
 
 scenario(
-  'with a backing store, the error for a partition without a primary never advises emptying it',
+  'with a backing store, the error for an unavailable partition never suggests restarting it empty',
   { store: SHARED_BEHIND },
   async (t, c) => {
     const kv = c.sim.addClient().client;

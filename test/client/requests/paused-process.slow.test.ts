@@ -128,10 +128,13 @@ test.serial('a write succeeds in a process that pauses during every round trip',
   t.is(await scene.settle(write), 2n);
 });
 
-test.serial("a write fails with the outcome 'not-done' if no node replies after a process pause", async (t) => {
-  const scene = await PausedClient.start(t, 106);
-  await scene.settle(scene.kv.incr('n'));
-  scene.freezeNodes();
-  await scene.pause('frozen', EXPIRING_MS);
-  t.like(await t.throwsAsync(scene.settle(scene.kv.incr('n'))), { outcome: 'not-done' });
-});
+test.serial(
+  'a write after a long process pause is reported as definitely not applied if no node replies',
+  async (t) => {
+    const scene = await PausedClient.start(t, 106);
+    await scene.settle(scene.kv.incr('n'));
+    scene.freezeNodes();
+    await scene.pause('frozen', EXPIRING_MS);
+    t.like(await t.throwsAsync(scene.settle(scene.kv.incr('n'))), { outcome: 'not-done' });
+  },
+);

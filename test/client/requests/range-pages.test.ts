@@ -140,7 +140,7 @@ test('a range with a limit of 1,000 fetches fewer than 2,000 entries from 32 par
   }
 });
 
-test('a range queries only one partition if its prefix or bounds contain a complete hash tag', async (t) => {
+test('range() queries only one partition if its prefix or bounds contain a complete hash tag', async (t) => {
   const cluster = new Cluster(32, 3, ['a{x}1', 'a{x}2', 'a{xy}1', 'a{}1']);
   t.deepEqual(await cluster.list({ prefix: 'a{x}' }), ['a{x}1', 'a{x}2']);
   t.deepEqual(await cluster.list({ from: 'a{x}2', to: 'a{x}3' }), ['a{x}2']);

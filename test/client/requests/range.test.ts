@@ -35,7 +35,7 @@ const CASES: readonly (readonly [RangeOptions, string[]])[] = [
 for (const isUpgraded of [false, true]) {
   const nodes = isUpgraded ? 'nodes without RNGE' : 'current nodes';
   scenario(
-    `a range honours its bounds, direction and limit on ${nodes}`,
+    `range() honours its bounds, direction and limit on ${nodes}`,
     { ...PARTITIONS, isUpgraded },
     async (t, c) => {
       await fill(c.client);
@@ -153,7 +153,7 @@ scenario(
 );
 
 scenario(
-  "R10: range() with reads: 'strict' verifies that each partition's primary is still the primary",
+  "R10: range() with reads: 'strict' makes the primary of each partition confirm its leadership",
   PARTITIONS,
   async (t, c) => {
     const rounds = (): number => c.seats.reduce((sum, { node }) => sum + (node?.dataPlane.strictReads.rounds ?? 0), 0);

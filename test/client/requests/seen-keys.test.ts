@@ -7,7 +7,7 @@ function keyOf(index: number): Uint8Array {
   return Uint8Array.from(Buffer.from(`key-${index}`));
 }
 
-test('SeenKeys contains exactly the keys that were added', (t) => {
+test('the set that deduplicates scan results contains exactly the keys that were added', (t) => {
   const anyKeys = fc.array(fc.integer({ min: 0, max: 20_000 }), { maxLength: 4000 });
   fc.assert(
     fc.property(fc.nat(), anyKeys, (seed, added) => {
@@ -22,7 +22,7 @@ test('SeenKeys contains exactly the keys that were added', (t) => {
   t.pass();
 });
 
-test('SeenKeys stops growing at its capacity and reports the overflow', (t) => {
+test('the set that deduplicates scan results stops growing at its capacity and reports the overflow', (t) => {
   const seen = new SeenKeys(new Prng(1), 4096);
   const most = (1024 + 2048 + 4096) * 0.75;
   for (let index = 0; index < most; index += 1) seen.add(keyOf(index));

@@ -22,7 +22,7 @@ test('R22: lowestUnacknowledged is the sequence number of the oldest write witho
   t.is(attachment.lowestUnacknowledged, 4);
 });
 
-test('R22: a duplicate or late acknowledgement does not move lowestUnacknowledged', (t) => {
+test('R22: acknowledging a write twice does not change the lowest unacknowledged sequence number', (t) => {
   const attachment = new Attachment();
   for (let count = 0; count < 5; count += 1) attachment.takeSequence();
   attachment.acknowledge(3);
@@ -63,7 +63,7 @@ test('reopening a session on a partition resets its sequence numbers to 1', (t) 
   t.is(attachment.lowestUnacknowledged, 12);
 });
 
-test('Attachment.is() identifies a session on a partition by the log position at which it was opened', (t) => {
+test('a session on a partition is identified by the log position at which it was opened', (t) => {
   const attachment = new Attachment();
   t.false(attachment.is(0, 0));
   attachment.attaching = true;
@@ -94,7 +94,7 @@ test('a session has a random ID and tracks the partitions on which it is open', 
   t.deepEqual(session.attached(), [200]);
 });
 
-test('takeSequence does not return the reserved value NO_SEQUENCE', (t) => {
+test('a write is never assigned the sequence number that is reserved to mean "none"', (t) => {
   const attachment = new Attachment();
   for (let count = 0; count < 1000; count += 1) t.not(attachment.takeSequence(), NO_SEQUENCE);
 });

@@ -53,7 +53,7 @@ test('R13: a stale read is labelled with its age', async (t) => {
   t.is((await unbounded)?.staleMs, Number.POSITIVE_INFINITY);
 });
 
-test('R13: a stale read of a missing key returns null, and a normal read has no staleMs', async (t) => {
+test('R13: a stale read of a missing key returns null, and a normal read reports no staleness', async (t) => {
   const world = await ClientWorld.connected(table);
   const absent = world.client.getEntry('key', { reads: 'stale' });
   await world.rest();

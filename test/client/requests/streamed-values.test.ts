@@ -35,7 +35,7 @@ async function reading() {
   return { world, flow, all };
 }
 
-test('a streamed read times out if the node stalls after backpressure has ended', async (t) => {
+test('a streamed read times out if the node sends nothing more after a slow consumer has caught up', async (t) => {
   const { world, flow, all } = await reading();
   t.deepEqual(flow, ['pause']);
   const failing = t.throwsAsync(all(), { code: 'KV_DEADLINE' });
@@ -45,7 +45,7 @@ test('a streamed read times out if the node stalls after backpressure has ended'
   await failing;
 });
 
-test('a streamed read resumes at the new primary, however slow its reader has been', async (t) => {
+test('a streamed read resumes after a failover even if its consumer has paused for longer than the timeout', async (t) => {
   const { world, all } = await reading();
   await world.pass(10 * TIMEOUT_MS);
   await world.end(B).push(primaryB);

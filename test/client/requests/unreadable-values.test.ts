@@ -51,7 +51,7 @@ test('a scan continues past a value that the codec cannot decode', async (t) => 
   t.is(keys.length, 4);
 });
 
-test('an error from a custom codec affects only its own entry and is preserved as the cause', async (t) => {
+test('an exception from a custom codec fails only the affected scan entry or batch operation', async (t) => {
   const cause = new RangeError('odd');
   const refuse = (): never => {
     throw cause;
@@ -66,7 +66,7 @@ test('an error from a custom codec affects only its own entry and is preserved a
   t.deepEqual(get, { ok: true, value: null });
 });
 
-test('writing a bigint token as JSON fails, names the key and leaves the lock held', async (t) => {
+test('writing an object with a bigint as JSON fails with KV_USAGE, and a held lock stays held', async (t) => {
   const refused = { code: 'KV_USAGE', message: /^JSON cannot represent a bigint.*'job'/ };
   const lock = await json.lock('job');
   await t.throwsAsync(json.put('job', { by: lock.token }), refused);

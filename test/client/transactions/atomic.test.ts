@@ -169,18 +169,21 @@ test.serial(
   },
 );
 
-test.serial('a KV_CROSS_PARTITION error suggests key names that preserve the original prefix', async (t) => {
-  for (const [first, second, hint] of [
-    ['shop/a', 'shop/b', "'shop/{app}/a' and 'shop/{app}/b'"],
-    ['shop:eu:a1', 'shop:eu:a2', "'shop:eu:{app}:a1' and 'shop:eu:{app}:a2'"],
-    ['shop/a', 'cart/b', "'shop/{app}/a' and 'cart/{app}/b'"],
-    ['shop/b', 'shop/{7}/a', "'shop/{7}/b' and 'shop/{7}/a'"],
-    ['{g}a', '{h}a', "'{g}a' and '{g}/h/a'"],
-  ] as const) {
-    const error = await t.throwsAsync(kv.atomic([{ delete: first }, { delete: second }]));
-    t.is(error.message.split('such as ')[1], hint);
-  }
-});
+test.serial(
+  "if a transaction's keys span partitions, the error suggests hash-tagged names with the same prefix",
+  async (t) => {
+    for (const [first, second, hint] of [
+      ['shop/a', 'shop/b', "'shop/{app}/a' and 'shop/{app}/b'"],
+      ['shop:eu:a1', 'shop:eu:a2', "'shop:eu:{app}:a1' and 'shop:eu:{app}:a2'"],
+      ['shop/a', 'cart/b', "'shop/{app}/a' and 'cart/{app}/b'"],
+      ['shop/b', 'shop/{7}/a', "'shop/{7}/b' and 'shop/{7}/a'"],
+      ['{g}a', '{h}a', "'{g}a' and '{g}/h/a'"],
+    ] as const) {
+      const error = await t.throwsAsync(kv.atomic([{ delete: first }, { delete: second }]));
+      t.is(error.message.split('such as ')[1], hint);
+    }
+  },
+);
 
 test.serial('an error for an invalid atomic() operation names the unknown field or the exceeded limit', async (t) => {
   await t.throwsAsync(kv.atomic([{ set: 'a', value: '1' } as never]), { message: /got the fields 'set', 'value'$/ });
@@ -189,18 +192,21 @@ test.serial('an error for an invalid atomic() operation names the unknown field 
   });
 });
 
-test.serial('atomic() suggests removing a get if it times out because that key keeps changing', async (t) => {
-  await kv.put('contended', '0');
-  const decode = (): string => {
-    // This is sent between the read and the commit, and its timeout is too short for a guard to delay it.
-    client.incr('contended', 1, { timeoutMs: 700 }).catch(() => undefined);
-    return '';
-  };
-  const codec = { encode: (text: string) => Buffer.from(text), decode };
-  await using client: Client = await connect((await file.node()).address, { codec });
-  // This lets the increments overtake the call, like those of another client.
-  client.dispatcher.order.isEnabled = false;
-  const run = client.atomic([{ get: 'contended' }, { incr: 'contended' }], { timeoutMs: 1000 });
-  const error = await t.throwsAsync(run, { code: 'KV_CONFLICT', message: /remove the get/ });
-  t.false('index' in error);
-});
+test.serial(
+  'if atomic() times out because a key that it reads keeps changing, the error suggests not reading it',
+  async (t) => {
+    await kv.put('contended', '0');
+    const decode = (): string => {
+      // This is sent between the read and the commit, and its timeout is too short for a guard to delay it.
+      client.incr('contended', 1, { timeoutMs: 700 }).catch(() => undefined);
+      return '';
+    };
+    const codec = { encode: (text: string) => Buffer.from(text), decode };
+    await using client: Client = await connect((await file.node()).address, { codec });
+    // This lets the increments overtake the call, like those of another client.
+    client.dispatcher.order.isEnabled = false;
+    const run = client.atomic([{ get: 'contended' }, { incr: 'contended' }], { timeoutMs: 1000 });
+    const error = await t.throwsAsync(run, { code: 'KV_CONFLICT', message: /remove the get/ });
+    t.false('index' in error);
+  },
+);

@@ -28,7 +28,7 @@ test.serial('concurrent transfer transactions always see and preserve the same t
   t.deepEqual(await kv.getMany(accounts), ['80', '110', '110']);
 });
 
-test.serial('a transaction reads its own writes, and the last write of a key counts', async (t) => {
+test.serial('a transaction reads its own writes, and commits the last value that it wrote to each key', async (t) => {
   await kv.put('{own}/gone', 'there');
   const seen = await kv.transaction(async (tx) => {
     const before = tx.get('{own}/a');
@@ -96,7 +96,7 @@ test.serial(
   },
 );
 
-test.serial('tx cannot be used after its callback has returned', async (t) => {
+test.serial("a transaction object cannot be used after the transaction's callback has returned", async (t) => {
   const tx = await kv.transaction((handle) => handle);
   const ended = { code: 'KV_USAGE', message: /transaction has ended/ };
   t.throws(() => tx.put('a', '1'), ended);
@@ -116,15 +116,18 @@ test.serial('a transaction fails entirely if it has too many writes or mixes has
   t.is(await kv.get('{many}/0'), null);
 });
 
-test.serial('tx methods reject extra options instead of silently ignoring a condition', async (t) => {
-  await kv.put('{extra}', 'kept');
-  const calls = { delete: '{extra}', get: '{extra}', getMany: ['{extra}'] };
-  for (const [method, first] of Object.entries(calls)) {
-    const run = kv.transaction((tx) => Reflect.apply(tx[method as 'get'], tx, [first, { ifRevision: 1n }]));
-    await t.throwsAsync(run, { code: 'KV_USAGE', message: /takes no further argument/ });
-  }
-  t.is(await kv.get('{extra}'), 'kept');
-});
+test.serial(
+  "a transaction's get() and delete() reject an options argument instead of silently ignoring it",
+  async (t) => {
+    await kv.put('{extra}', 'kept');
+    const calls = { delete: '{extra}', get: '{extra}', getMany: ['{extra}'] };
+    for (const [method, first] of Object.entries(calls)) {
+      const run = kv.transaction((tx) => Reflect.apply(tx[method as 'get'], tx, [first, { ifRevision: 1n }]));
+      await t.throwsAsync(run, { code: 'KV_USAGE', message: /takes no further argument/ });
+    }
+    t.is(await kv.get('{extra}'), 'kept');
+  },
+);
 
 test.serial('aborting a transaction whose callback hangs ends it without a commit', async (t) => {
   const aborter = new AbortController();
@@ -144,13 +147,16 @@ test.serial('aborting a transaction whose callback hangs ends it without a commi
   t.is(await kv.get('{hang}'), null);
 });
 
-test.serial('a callback that returns while a read is pending commits nothing', async (t) => {
-  let late: Promise<void> | undefined;
-  const run = kv.transaction((tx) => {
-    tx.put('{early}/a', '1');
-    late = tx.get('{early}/b').then(() => tx.put('{early}/b', '1'));
-  });
-  await t.throwsAsync(run, { code: 'KV_USAGE', message: /while a read was pending/ });
-  await late;
-  t.deepEqual(await kv.getMany(['{early}/a', '{early}/b']), [null, null]);
-});
+test.serial(
+  'a transaction fails and commits nothing if its callback returns while one of its reads is pending',
+  async (t) => {
+    let late: Promise<void> | undefined;
+    const run = kv.transaction((tx) => {
+      tx.put('{early}/a', '1');
+      late = tx.get('{early}/b').then(() => tx.put('{early}/b', '1'));
+    });
+    await t.throwsAsync(run, { code: 'KV_USAGE', message: /while a read was pending/ });
+    await late;
+    t.deepEqual(await kv.getMany(['{early}/a', '{early}/b']), [null, null]);
+  },
+);

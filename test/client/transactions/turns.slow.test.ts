@@ -104,7 +104,7 @@ for (const count of [1, 8]) {
 }
 
 scenario(
-  'a transaction queued behind others that commit times out only if timeoutMs is set explicitly',
+  'a transaction waiting behind conflicting ones that keep committing times out only with explicit timeoutMs',
   {},
   async (t, c) => {
     const body: Body = (tx) => increment(tx).then(() => c.sleep(100));
@@ -147,7 +147,7 @@ scenario('transactions do not wait for each other if their only common key never
 
 for (const workMs of [0, 5, 1.2 * TURN_MS]) {
   scenario(
-    `32 conflicting callers commit about as fast as a single one (callback takes ${workMs} ms)`,
+    `32 conflicting transaction loops reach 90 % of the throughput of one loop (callback takes ${workMs} ms)`,
     {},
     async (t, c) => {
       const clients = await clientsOf(c, 4);
@@ -196,7 +196,7 @@ scenario('a slow transaction that reads many keys finishes despite continuous wr
 for (const isSameClient of [false, true]) {
   const whose = isSameClient ? 'its own' : 'another';
   scenario(
-    `a transaction that follows a pointer key finishes although ${whose} client keeps overwriting it`,
+    `a transaction that reads a key named by another key finishes while ${whose} client keeps writing both`,
     {},
     async (t, c) => {
       const [reader, other] = (await clientsOf(c, 2)) as [Client, Client];
@@ -365,7 +365,7 @@ for (const isSameClient of [false, true]) {
   );
 }
 
-scenario('callbacks that start contended transactions in opposite orders do not deadlock', {}, async (t, c) => {
+scenario('nested transactions that access contended keys in opposite orders do not deadlock', {}, async (t, c) => {
   const clients = await clientsOf(c, 2);
   const body: Body = async (tx, index) => {
     await increment(tx, [`{t}/outer/${index % 2}`]);
@@ -482,7 +482,7 @@ scenario('a large write does not overtake an earlier write that is waiting for a
 });
 
 scenario(
-  'a retried transaction does not wait for the persistence of a key that it no longer reads',
+  'a retried transaction does not wait for an unpersisted write to a key that only its first attempt read',
   { stores: THROUGH },
   async (t, c) => {
     const [reader, writer] = (await clientsOf(c, 2)) as [Client, Client];

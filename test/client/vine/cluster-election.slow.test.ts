@@ -66,18 +66,22 @@ scenario(
   },
 );
 
-scenario('V24: only the voter that completes the majority gets the `quorum` event', {}, async (t, cluster) => {
-  const poll = new Poll(cluster);
-  poll.act = (voter) => work(voter, TAKE_OVER_MS);
-  await poll.inTurn('a=x b=y c=x d=y');
-  await cluster.until(() => poll.told[0]?.hasFinished === true);
-  await cluster.sleep(100);
-  await poll.inTurn('e=y f=y');
-  await cluster.sleep(15_000);
-  t.deepEqual(poll.events, ['c: x']);
-  await poll.inTurn('a=z b=z');
-  t.deepEqual(poll.events, ['c: x', 'b: z']);
-});
+scenario(
+  'V24: only the client whose vote completes the majority is notified of the election result',
+  {},
+  async (t, cluster) => {
+    const poll = new Poll(cluster);
+    poll.act = (voter) => work(voter, TAKE_OVER_MS);
+    await poll.inTurn('a=x b=y c=x d=y');
+    await cluster.until(() => poll.told[0]?.hasFinished === true);
+    await cluster.sleep(100);
+    await poll.inTurn('e=y f=y');
+    await cluster.sleep(15_000);
+    t.deepEqual(poll.events, ['c: x']);
+    await poll.inTurn('a=z b=z');
+    t.deepEqual(poll.events, ['c: x', 'b: z']);
+  },
+);
 
 const losses: Record<string, (voter: SimClient) => unknown> = {
   killed: ({ process }) => process.crash(true),
@@ -86,7 +90,7 @@ const losses: Record<string, (voter: SimClient) => unknown> = {
 };
 for (const [how, lose] of Object.entries(losses)) {
   scenario(
-    `V24: another voter gets the \`quorum\` event if the first is ${how} while handling it`,
+    `V24: another voter is notified of the election result if the first voter is ${how} while handling it`,
     {},
     async (t, cluster) => {
       const poll = new Poll(cluster, { expire: 1000 });
@@ -103,7 +107,7 @@ for (const [how, lose] of Object.entries(losses)) {
 }
 
 scenario(
-  'V24: the `quorum` event is not redelivered to another voter if its listener closes the client',
+  'V24: an election result is not redelivered to another voter if its listener closes its own client',
   {},
   async (t, cluster) => {
     const poll = new Poll(cluster);
@@ -123,20 +127,24 @@ scenario('a vote counts even if its client closes immediately afterwards', {}, a
   t.deepEqual(poll.events, ['a: x']);
 });
 
-scenario('V23: a slow voter overwrites no vote that was cast meanwhile', {}, async (t, cluster) => {
-  const poll = new Poll(cluster, { total: 12, min: 12 });
-  await poll.inTurn('a=x');
-  const slow = poll.vote('slow', 'x');
-  cluster.sim.network.link(slow.process.host, cluster.primary.host).slowness = 1000;
-  const closed = slow.client.close();
-  for (let voter = 0; voter < 10; voter += 1) {
-    await cluster.sleep(200);
-    await poll.vote(`v${voter}`, 'x').client.close();
-  }
-  await closed;
-  await cluster.sleep(1000);
-  t.deepEqual(poll.events, ['a: x']);
-});
+scenario(
+  'V23: a vote that is delayed in the network does not overwrite votes that were cast meanwhile',
+  {},
+  async (t, cluster) => {
+    const poll = new Poll(cluster, { total: 12, min: 12 });
+    await poll.inTurn('a=x');
+    const slow = poll.vote('slow', 'x');
+    cluster.sim.network.link(slow.process.host, cluster.primary.host).slowness = 1000;
+    const closed = slow.client.close();
+    for (let voter = 0; voter < 10; voter += 1) {
+      await cluster.sleep(200);
+      await poll.vote(`v${voter}`, 'x').client.close();
+    }
+    await closed;
+    await cluster.sleep(1000);
+    t.deepEqual(poll.events, ['a: x']);
+  },
+);
 
 scenario(
   'an election reports KV_USAGE if voters pass different options or its key holds unrelated data',
@@ -181,20 +189,24 @@ scenario(
   },
 );
 
-scenario('V24: an unhandled quorum event is delivered to a client that votes later', {}, async (t, cluster) => {
-  const poll = new Poll(cluster);
-  const told: unknown[] = [];
-  const { vine } = cluster.client;
-  vine.on('quorum', (_, value) => told.push(value)).election({ topic: 'mail', total: 3 });
-  for (const name of 'ab') await poll.vote(name, 'x').client.close();
-  await cluster.sleep(1000);
-  vine.vote('mail', 'y');
-  await cluster.sleep(1000);
-  t.deepEqual([poll.events, told], [[], ['x']]);
-});
+scenario(
+  'V24: an election result that no client has handled is delivered to a client that votes later',
+  {},
+  async (t, cluster) => {
+    const poll = new Poll(cluster);
+    const told: unknown[] = [];
+    const { vine } = cluster.client;
+    vine.on('quorum', (_, value) => told.push(value)).election({ topic: 'mail', total: 3 });
+    for (const name of 'ab') await poll.vote(name, 'x').client.close();
+    await cluster.sleep(1000);
+    vine.vote('mail', 'y');
+    await cluster.sleep(1000);
+    t.deepEqual([poll.events, told], [[], ['x']]);
+  },
+);
 
 scenario(
-  'V24: closing the client in a `quorum` listener does not lose the result of another election',
+  "V24: closing the client while handling one election's result does not lose another election's result",
   {},
   async (t, cluster) => {
     const topics = ['{mail}1', '{mail}2']; // These topics share a partition, so their replies arrive together.

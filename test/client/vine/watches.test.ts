@@ -5,7 +5,7 @@ import { changeWatch, memberWatch } from '../../../src/client/vine/watches.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { VineCommand } from '../../../src/protocol/vine-codec.ts';
 
-test('a listener on all gossip map keys survives a failover even if access to one key was revoked', async (t) => {
+test('a gossip map listener for all keys continues after a failover even if one key is now forbidden', async (t) => {
   const heard: string[] = [];
   const refused: string[] = [];
   const step = changeWatch('', ({ key }) => heard.push(key));

@@ -83,24 +83,28 @@ scenario(
 
 const LARGE = 'x'.repeat(65_537);
 
-scenario('a mirror treats a large invalid value like a small one', {}, async (t, cluster) => {
-  const { kv, warnings } = jsonClient(cluster);
-  await kv.put('c/a', 1);
-  await kv.put('c/valid', LARGE);
-  await cluster.client.put('c/b', LARGE);
-  await using mirror = await kv.mirror('c/');
-  t.regex(warnings.join('\n'), /^a mirror ignores an invalid value: .*'c\/b'/);
-  const seen: string[] = [];
-  mirror.on('change', () => seen.push('change'));
-  mirror.on('invalid', ({ code }, key) => seen.push(`${code} ${key}`));
-  await cluster.client.put('c/a', LARGE);
-  await mirror.sync();
-  t.deepEqual(Object.fromEntries(mirror), { 'c/a': 1, 'c/valid': null });
-  t.deepEqual([[...mirror.invalid.keys()], seen], [['c/b', 'c/a'], ['KV_USAGE c/a']]);
-});
+scenario(
+  'a mirror (a local copy of keys) retains the last valid value if a large new value cannot be decoded',
+  {},
+  async (t, cluster) => {
+    const { kv, warnings } = jsonClient(cluster);
+    await kv.put('c/a', 1);
+    await kv.put('c/valid', LARGE);
+    await cluster.client.put('c/b', LARGE);
+    await using mirror = await kv.mirror('c/');
+    t.regex(warnings.join('\n'), /^a mirror ignores an invalid value: .*'c\/b'/);
+    const seen: string[] = [];
+    mirror.on('change', () => seen.push('change'));
+    mirror.on('invalid', ({ code }, key) => seen.push(`${code} ${key}`));
+    await cluster.client.put('c/a', LARGE);
+    await mirror.sync();
+    t.deepEqual(Object.fromEntries(mirror), { 'c/a': 1, 'c/valid': null });
+    t.deepEqual([[...mirror.invalid.keys()], seen], [['c/b', 'c/a'], ['KV_USAGE c/a']]);
+  },
+);
 
 scenario(
-  'a mirror validates a large value against its schema unless the value was overwritten meanwhile',
+  'a mirror (a local copy of keys) validates a large value unless it has been overwritten meanwhile',
   {},
   async (t, cluster) => {
     let whileChecking = async (): Promise<unknown> => undefined;

@@ -60,7 +60,7 @@ function truncations(valid: Uint8Array, from = 1): Uint8Array[] {
   return [...valid.keys()].slice(from).map((length) => valid.subarray(0, length));
 }
 
-test('the client rejects a watch poll reply wherever it is truncated', async (t) => {
+test('the client rejects a truncated reply to a watch request, at whichever byte it is cut off', async (t) => {
   t.is(await watchOutcome(section(0, BATCH)), 'done');
   const malformed = [
     ...truncations(section(0, BATCH)),
@@ -97,7 +97,7 @@ test('a multi-get reply that does not match the request is rejected', async (t) 
   for (const body of malformed) t.is(await outcome(body), 'KV_BAD_FRAME', Buffer.from(body).toString('hex'));
 });
 
-test('a commit reply with an unknown operation or outcome is rejected', async (t) => {
+test('the client rejects a transaction reply with an out-of-range operation index or failure reason', async (t) => {
   const outcome = (body: Uint8Array): Promise<string> =>
     outcomeOf(
       (client) =>

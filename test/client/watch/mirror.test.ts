@@ -43,7 +43,7 @@ test.serial("a mirror's change listener never sees a partly applied transaction"
   t.deepEqual([[...seen], mirror.get('{pair}/a')], [[true], '200']);
 });
 
-test.serial('a mirror distinguishes keys that are not valid UTF-8', async (t) => {
+test.serial('a mirror (a local copy of keys) does not confuse different keys that are not valid UTF-8', async (t) => {
   const keys = [Buffer.from('bin/\xfe', 'latin1'), Buffer.from('bin/\xff', 'latin1'), 'bin/\ufffd'];
   await using mirror = await kv.mirror('bin/');
   for (const key of keys) await kv.put(key, '1');
@@ -53,7 +53,7 @@ test.serial('a mirror distinguishes keys that are not valid UTF-8', async (t) =>
 });
 
 test.serial(
-  'a mirror serves its old contents as stale until it reconnects to a node that has lost its data',
+  'a mirror (a local copy of keys) serves stale data in an outage, then drops keys that the node lost',
   async (t) => {
     const options = { port: await reservePort(), logLevel: 'silent', data: 'none', new: true } as const;
     const first = await startNode(options);

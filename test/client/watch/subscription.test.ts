@@ -38,7 +38,7 @@ test.serial('a subscription receives the messages published to its channel or pr
   t.is(await kv.get('{room}/a'), null);
 });
 
-test.serial('channels and keys of the same name are separate, even if the key is ephemeral', async (t) => {
+test.serial("a pub/sub channel and a key with the same name do not receive each other's events", async (t) => {
   await using watch = new WatchReader(kv.watch({ prefix: '' }));
   await watch.untilSynced();
   await using all = await kv.subscribe({ prefix: '' });
@@ -139,28 +139,25 @@ test.serial('a message that the codec cannot decode does not end the subscriptio
   t.like(intact, { value: [1] });
 });
 
-test.serial(
-  'a subscription with unread messages ends when it is aborted or closed, or its client closes',
-  async (t) => {
-    const client = await connect((await file.node()).address, { traceCalls: true });
-    const aborter = new AbortController();
-    const aborted = await client.subscribe({ channel: 'end', signal: aborter.signal });
-    const [closed, orphaned] = [await client.subscribe({ channel: 'end' }), await client.subscribe({ channel: 'end' })];
-    await kv.atomic(['1', '2'].map((value) => ({ publish: 'end', value })));
-    for (const subscription of [aborted, closed, orphaned]) t.deepEqual(await lines(subscription, 1), ['end=1']);
-    aborter.abort();
-    await t.throwsAsync(take(aborted, 1), { code: 'KV_ABORTED' });
-    await t.throwsAsync(client.subscribe({ channel: 'end', signal: aborter.signal }), { code: 'KV_ABORTED' });
-    const iterator = closed[Symbol.asyncIterator]();
-    await closed.close();
-    t.true((await iterator.next()).done);
-    await client.close();
-    await t.throwsAsync(take(orphaned, 1), { code: 'KV_CLOSED' });
-    await t.throwsAsync(client.subscribe({ channel: 'end' }), { code: 'KV_CLOSED' });
-  },
-);
+test.serial('an abort or close() ends a subscription immediately, even if it has unread messages', async (t) => {
+  const client = await connect((await file.node()).address, { traceCalls: true });
+  const aborter = new AbortController();
+  const aborted = await client.subscribe({ channel: 'end', signal: aborter.signal });
+  const [closed, orphaned] = [await client.subscribe({ channel: 'end' }), await client.subscribe({ channel: 'end' })];
+  await kv.atomic(['1', '2'].map((value) => ({ publish: 'end', value })));
+  for (const subscription of [aborted, closed, orphaned]) t.deepEqual(await lines(subscription, 1), ['end=1']);
+  aborter.abort();
+  await t.throwsAsync(take(aborted, 1), { code: 'KV_ABORTED' });
+  await t.throwsAsync(client.subscribe({ channel: 'end', signal: aborter.signal }), { code: 'KV_ABORTED' });
+  const iterator = closed[Symbol.asyncIterator]();
+  await closed.close();
+  t.true((await iterator.next()).done);
+  await client.close();
+  await t.throwsAsync(take(orphaned, 1), { code: 'KV_CLOSED' });
+  await t.throwsAsync(client.subscribe({ channel: 'end' }), { code: 'KV_CLOSED' });
+});
 
-test('parseAtomicJson accepts publish operations and rejects invalid ones', (t) => {
+test('the JSON parser for transactions accepts valid publish operations and rejects invalid ones', (t) => {
   t.deepEqual(parseAtomicJson('[{"publish":"c","value64":"/w=="}]'), [
     { publish: Buffer.from('c'), value: Buffer.of(255) },
   ]);

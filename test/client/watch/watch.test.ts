@@ -83,20 +83,23 @@ test.serial('invalid options are rejected when the watch is created', (t) => {
   t.throws(() => kv.watch({ key: 'a', timeoutMs: 0 }), { code: 'KV_USAGE' });
 });
 
-test.serial('a watch event omits a large value, and throws for an undecodable value only on access', async (t) => {
-  await using json = await connect((await file.node()).address, { codec: 'json' });
-  const values = { large: `"${'x'.repeat(65_535)}"`, limit: `"${'x'.repeat(65_534)}"`, text: 'not JSON' };
-  for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
-  await using reader = new WatchReader(json.watch({ prefix: '{odd}/' }));
-  await reader.next();
-  const listed = await reader.events(3);
-  for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
-  for (const [large, limit, text] of [listed, await reader.events(3)]) {
-    t.like(large, { value: null, size: 65_537 });
-    t.is((limit?.value as string | undefined)?.length, 65_534);
-    t.throws(() => text?.value, { code: 'KV_USAGE', message: /\{odd\}\/text/ });
-  }
-});
+test.serial(
+  'a watch event omits a value above 64 KiB, and throws for an undecodable value only when it is read',
+  async (t) => {
+    await using json = await connect((await file.node()).address, { codec: 'json' });
+    const values = { large: `"${'x'.repeat(65_535)}"`, limit: `"${'x'.repeat(65_534)}"`, text: 'not JSON' };
+    for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
+    await using reader = new WatchReader(json.watch({ prefix: '{odd}/' }));
+    await reader.next();
+    const listed = await reader.events(3);
+    for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
+    for (const [large, limit, text] of [listed, await reader.events(3)]) {
+      t.like(large, { value: null, size: 65_537 });
+      t.is((limit?.value as string | undefined)?.length, 65_534);
+      t.throws(() => text?.value, { code: 'KV_USAGE', message: /\{odd\}\/text/ });
+    }
+  },
+);
 
 test.serial(
   'a watch delivers a write exactly once and in order if it happens while existing keys are listed',
@@ -121,18 +124,21 @@ test.serial(
   },
 );
 
-test.serial('a watch whose consumer stops reading starts over instead of blocking writers', async (t) => {
-  await using small = await (await readyNode(t, { maxMemoryBytes: 16 * 1024 * 1024 })).client();
-  await using slow = new WatchReader(small.watch({ key: 'flood' }));
-  await using quiet = new WatchReader(small.watch({ key: 'quiet' }));
-  await Promise.all([slow.untilSynced(), quiet.untilSynced()]);
-  await small.put('quiet', '1');
-  for (let count = 0; count < 100; count += 1) await small.put('flood', 'x'.repeat(20_000));
-  await small.put('flood', 'last');
-  await small.put('quiet', '2');
-  t.deepEqual((await slow.untilSynced()).slice(-2), ['reset lagged', 'list flood=last']);
-  t.deepEqual((await quiet.events(2)).map(lineOf), ['write quiet=1', 'write quiet=2']);
-});
+test.serial(
+  'a watch whose consumer falls too far behind reloads all its keys instead of blocking writers',
+  async (t) => {
+    await using small = await (await readyNode(t, { maxMemoryBytes: 16 * 1024 * 1024 })).client();
+    await using slow = new WatchReader(small.watch({ key: 'flood' }));
+    await using quiet = new WatchReader(small.watch({ key: 'quiet' }));
+    await Promise.all([slow.untilSynced(), quiet.untilSynced()]);
+    await small.put('quiet', '1');
+    for (let count = 0; count < 100; count += 1) await small.put('flood', 'x'.repeat(20_000));
+    await small.put('flood', 'last');
+    await small.put('quiet', '2');
+    t.deepEqual((await slow.untilSynced()).slice(-2), ['reset lagged', 'list flood=last']);
+    t.deepEqual((await quiet.events(2)).map(lineOf), ['write quiet=1', 'write quiet=2']);
+  },
+);
 
 test.serial('a watch loop ends normally on close(), but throws on an abort or when the client closes', async (t) => {
   const own = await connect((await file.node()).address);

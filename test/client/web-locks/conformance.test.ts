@@ -48,20 +48,26 @@ both('options that are not an object reject with a TypeError', async (t, locks, 
   for (const options of ['shared', 1, true]) await t.throwsAsync(untyped(locks, name, options, t.fail), TYPE_ERROR);
 });
 
-both('null, undefined and unknown options select the defaults', async (t, locks, name) => {
-  for (const options of [null, undefined, [], { other: 1 }, { mode: undefined, signal: undefined }])
-    t.is(await untyped(locks, name, options, ({ mode }: { mode: string }) => mode), 'exclusive');
-});
+both(
+  'request() uses the default options if it is passed null, undefined or only unknown options',
+  async (t, locks, name) => {
+    for (const options of [null, undefined, [], { other: 1 }, { mode: undefined, signal: undefined }])
+      t.is(await untyped(locks, name, options, ({ mode }: { mode: string }) => mode), 'exclusive');
+  },
+);
 
 both('an unknown mode rejects with a TypeError', async (t, locks, name) => {
   for (const mode of ['', 'SHARED', 'read', null, 1])
     await t.throwsAsync(untyped(locks, name, { mode }, t.fail), TYPE_ERROR);
 });
 
-both('the mode is converted to a string, and may be inherited', async (t, locks, name) => {
-  for (const options of [{ mode: ['shared'] }, Object.create(SHARED)])
-    t.is(await untyped(locks, name, options, ({ mode }: { mode: string }) => mode), 'shared');
-});
+both(
+  "request() converts the `mode` option to a string, and also reads it from the options' prototype",
+  async (t, locks, name) => {
+    for (const options of [{ mode: ['shared'] }, Object.create(SHARED)])
+      t.is(await untyped(locks, name, options, ({ mode }: { mode: string }) => mode), 'shared');
+  },
+);
 
 both('boolean options accept any truthy or falsy value', async (t, locks, name) => {
   const holder = await held(locks, name);
@@ -83,7 +89,7 @@ both('a signal that is not an AbortSignal rejects with a TypeError', async (t, l
     await t.throwsAsync(untyped(locks, name, { signal }, t.fail), TYPE_ERROR);
 });
 
-both('the name is converted to a string', async (t, locks) => {
+both('request() converts the lock name to a string', async (t, locks) => {
   for (const name of [7, 7n, null, undefined, ['a', 'b'], { toString: () => 'text', valueOf: () => 1 }])
     t.is(await untyped(locks, name, (lock: { name: string }) => lock.name), String(name));
   await t.throwsAsync(untyped(locks, Symbol('name'), t.fail), TYPE_ERROR);
@@ -126,38 +132,41 @@ both('a TypeError takes precedence over a NotSupportedError', async (t, locks) =
 
 // ---- names
 
-both('unusual names are separate locks and are reported intact', async (t, locks) => {
-  const names = [
-    '',
-    ' ',
-    'a',
-    'A',
-    'a/',
-    'a%2F',
-    '%',
-    '%25',
-    '{',
-    '}',
-    '{}',
-    '{a}',
-    '\0',
-    'a\0b',
-    '\n',
-    '"\\',
-    '\ufeff',
-    '\u00e9',
-    'e\u0301',
-    '😀',
-    '\ufffd',
-    '%uD800',
-    '__proto__',
-    'x'.repeat(5000),
-  ];
-  const holders = names.map((name) => hold(locks, name, { ifAvailable: true }));
-  t.deepEqual(await Promise.all(holders.map(async ({ granted }) => (await granted).name)), names);
-  t.deepEqual((await locks.query()).held.map(({ name }) => name).sort(), names.toSorted());
-  await Promise.all(holders.map(({ release }) => release()));
-});
+both(
+  'unusual lock names, such as empty or Unicode ones, are distinct locks and are reported unchanged',
+  async (t, locks) => {
+    const names = [
+      '',
+      ' ',
+      'a',
+      'A',
+      'a/',
+      'a%2F',
+      '%',
+      '%25',
+      '{',
+      '}',
+      '{}',
+      '{a}',
+      '\0',
+      'a\0b',
+      '\n',
+      '"\\',
+      '\ufeff',
+      '\u00e9',
+      'e\u0301',
+      '😀',
+      '\ufffd',
+      '%uD800',
+      '__proto__',
+      'x'.repeat(5000),
+    ];
+    const holders = names.map((name) => hold(locks, name, { ifAvailable: true }));
+    t.deepEqual(await Promise.all(holders.map(async ({ granted }) => (await granted).name)), names);
+    t.deepEqual((await locks.query()).held.map(({ name }) => name).sort(), names.toSorted());
+    await Promise.all(holders.map(({ release }) => release()));
+  },
+);
 
 both('names that differ in a lone surrogate are separate locks', async (t, locks) => {
   const names = ['\ud800', '\ud801', '\udc00', '\udc00\ud800', '\ud800\udc00', '\ufffd'];
@@ -211,7 +220,7 @@ both('the lock is held until the promise of the callback settles', async (t, loc
   t.true(await isAvailable(locks, name));
 });
 
-both('the callback of a free lock runs in the async context of its request', async (t, locks, name) => {
+both("the callback of an immediately granted request runs in the caller's async context", async (t, locks, name) => {
   const storage = new AsyncLocalStorage<number>();
   const requests = numbers(3).map((n) => storage.run(n, () => locks.request(`${name}${n}`, () => storage.getStore())));
   t.deepEqual(await Promise.all(requests), numbers(3));
@@ -284,15 +293,18 @@ both('requests are not reentrant', async (t, locks, name) => {
   t.is(await inner, 'inner');
 });
 
-both('nested requests that block each other wait until one is aborted', async (t, locks, name) => {
-  const controller = new AbortController();
-  await locks.request(name, SHARED, async () => {
-    const upgrade = reasonOf(locks.request(name, { signal: controller.signal }, () => t.fail()));
-    t.deepEqual(await modesOf(locks, name), { held: ['shared'], pending: ['exclusive'] });
-    controller.abort('deadlock');
-    t.is(await upgrade, 'deadlock');
-  });
-});
+both(
+  'an exclusive request made inside a shared lock of the same name waits until it is aborted',
+  async (t, locks, name) => {
+    const controller = new AbortController();
+    await locks.request(name, SHARED, async () => {
+      const upgrade = reasonOf(locks.request(name, { signal: controller.signal }, () => t.fail()));
+      t.deepEqual(await modesOf(locks, name), { held: ['shared'], pending: ['exclusive'] });
+      controller.abort('deadlock');
+      t.is(await upgrade, 'deadlock');
+    });
+  },
+);
 
 both('a lock is available again as soon as the previous request has settled', async (t, locks, name) => {
   for (const _ of numbers(30)) t.true(await isAvailable(locks, name));
@@ -331,12 +343,15 @@ both('ifAvailable treats a lock as busy if a holder or a waiter has a conflictin
   await Promise.all([reader.release(), writer.release()]);
 });
 
-both('ifAvailable finds the lock busy even if it is released right after the call', async (t, locks, name) => {
-  const holder = await held(locks, name);
-  const attempts = numbers(3).map(() => isAvailable(locks, name));
-  await holder.release();
-  t.deepEqual(await Promise.all(attempts), [false, false, false]);
-});
+both(
+  'a request with ifAvailable does not get a held lock even if it is released right after the call',
+  async (t, locks, name) => {
+    const holder = await held(locks, name);
+    const attempts = numbers(3).map(() => isAvailable(locks, name));
+    await holder.release();
+    t.deepEqual(await Promise.all(attempts), [false, false, false]);
+  },
+);
 
 // ---- signal
 

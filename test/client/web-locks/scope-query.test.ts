@@ -30,7 +30,7 @@ async function queryWith(...replies: unknown[]): Promise<WebLockSnapshot> {
   return result;
 }
 
-test('query() fetches waiters separately if a node on an old release omits them from its listing', async (t) => {
+test("query() fetches a lock's waiters separately if an old-version node omits them from the lock list", async (t) => {
   t.deepEqual(await queryWith(page([WAITED]), { lock: { ...WAITED, waiters: [OWNER] } }), {
     held: [INFO],
     pending: [INFO],
@@ -53,7 +53,7 @@ test('query() fails with KV_OVERLOADED if the node keeps restarting the paged li
   await t.throwsAsync(queryWith(page([WAITED]), { lock: WAITED }, ...restarts), { code: 'KV_OVERLOADED' });
 });
 
-test('query() restarts its listing if the node was not the primary for the entire listing', async (t) => {
+test('query() lists the locks again from the start if the primary changes while it is listing them', async (t) => {
   const first = page([LOCK], { next: { partition: 0, slot: 1 } });
   const skipped = [page([], { walked: [] }), { lock: null }];
   t.deepEqual(await queryWith(...skipped, first, EXPIRED_CURSOR, { lock: null }, page([LOCK])), {

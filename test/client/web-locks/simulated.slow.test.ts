@@ -47,22 +47,26 @@ for (const [fault, inject] of Object.entries(FAULTS)) {
   });
 }
 
-scenario('holders, waiters, aborts and queries survive a failover', {}, async (t, c) => {
-  const { locks } = c.client;
-  const other = c.sim.addClient({ timeoutMs: 20_000 }).client.locks;
-  const holder = await held(other, 'a');
-  const controller = new AbortController();
-  const [aborted, writer] = [hold(locks, 'a', { signal: controller.signal }), hold(locks, 'a')];
-  await locks.query();
-  c.kill([c.primary]);
-  controller.abort();
-  const reader = hold(locks, 'a', { mode: 'shared' });
-  await t.throwsAsync(aborted.result, ABORT_ERROR);
-  const [own, others] = await Promise.all([modesOf(locks, 'a'), modesOf(other, 'a')]);
-  t.deepEqual([own, others.held], [{ held: ['exclusive'], pending: ['exclusive', 'shared'] }, ['exclusive']]);
-  await Promise.all([holder.release(), writer.release(), reader.release()]);
-  t.true(await isAvailable(other, 'a'));
-});
+scenario(
+  'held Web Locks, waiting requests, aborts and query() all work correctly across a failover',
+  {},
+  async (t, c) => {
+    const { locks } = c.client;
+    const other = c.sim.addClient({ timeoutMs: 20_000 }).client.locks;
+    const holder = await held(other, 'a');
+    const controller = new AbortController();
+    const [aborted, writer] = [hold(locks, 'a', { signal: controller.signal }), hold(locks, 'a')];
+    await locks.query();
+    c.kill([c.primary]);
+    controller.abort();
+    const reader = hold(locks, 'a', { mode: 'shared' });
+    await t.throwsAsync(aborted.result, ABORT_ERROR);
+    const [own, others] = await Promise.all([modesOf(locks, 'a'), modesOf(other, 'a')]);
+    t.deepEqual([own, others.held], [{ held: ['exclusive'], pending: ['exclusive', 'shared'] }, ['exclusive']]);
+    await Promise.all([holder.release(), writer.release(), reader.release()]);
+    t.true(await isAvailable(other, 'a'));
+  },
+);
 
 scenario('during a failover, request() settles only after the new primary has released the lock', {}, async (t, c) => {
   const holder = await held(c.client.locks, 'a');
@@ -156,7 +160,7 @@ scenario(
 
 for (const role of ['the primary', 'a backup']) {
   scenario(
-    `only a forced takeover with \`steal\` fails with KV_VERSION until ${role} is upgraded`,
+    `until ${role} is upgraded, Web Locks work but the \`steal\` option fails with KV_VERSION`,
     { isUpgraded: true },
     async (t, c) => {
       const [old] = c.backups;

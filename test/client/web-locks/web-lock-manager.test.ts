@@ -37,7 +37,7 @@ test('an aborted request leaves the queue and unblocks the requests after it', a
   await reader.release();
 });
 
-test('arguments are checked in the order of the specification', async (t) => {
+test('request() reports invalid arguments in the order that the Web Locks specification requires', async (t) => {
   const { locks } = await node.client();
   await t.throwsAsync(
     locks.request('-', { signal: AbortSignal.abort() }, () => t.fail()),
@@ -46,14 +46,14 @@ test('arguments are checked in the order of the specification', async (t) => {
   await t.throwsAsync(Reflect.apply(locks.request, locks, ['a', t.fail, undefined]), { instanceOf: TypeError });
 });
 
-test('the callback of a waiter runs in the async context of its request', async (t) => {
+test("the callback of a request that had to wait for its lock runs in the caller's async context", async (t) => {
   const { locks } = await node.client();
   const storage = new AsyncLocalStorage<number>();
   const requests = numbers(3).map((n) => storage.run(n, () => locks.request('context', () => storage.getStore())));
   t.deepEqual(await Promise.all(requests), numbers(3));
 });
 
-test('two clients exclude each other, and each sees the releases of the other', async (t) => {
+test('a Web Lock held by one client is unavailable to another client until it is released', async (t) => {
   const [one, other] = [await node.client(), await node.client()];
   const holder = await held(one.locks, 'two');
   t.false(await isAvailable(other.locks, 'two'));
@@ -92,7 +92,7 @@ test('a lock that is forcibly taken over aborts its signal and can no longer fen
   t.is(await one.get('{web-locks}/data'), 'first');
 });
 
-test('a forced takeover within one client aborts the old holder before the new callback starts', async (t) => {
+test("when a client steals its own lock, the old holder's signal is aborted before the new callback starts", async (t) => {
   const { locks } = await node.client();
   const lock = await hold(locks, 'own').granted;
   t.true(await locks.request('own', { steal: true }, () => lock.signal.aborted));
@@ -105,7 +105,7 @@ test('request() rejects with an AbortError when an operator forcibly releases th
   await t.throwsAsync(holder.result, ABORT_ERROR);
 });
 
-test('closing the client aborts its holders and fails its other calls with KV_CLOSED', async (t) => {
+test('closing the client aborts its held Web Locks and fails its pending requests with KV_CLOSED', async (t) => {
   const client = await node.client();
   const { locks } = client;
   const [holder, queued] = [hold(locks, 'closed'), hold(locks, 'closed')];
@@ -119,7 +119,7 @@ test('closing the client aborts its holders and fails its other calls with KV_CL
   t.true(await isAvailable((await node.client()).locks, 'closed'));
 });
 
-test('Web Lock scopes are independent, even if one is a prefix of another', async (t) => {
+test('lock managers with different scope names share no locks, even if one name is a prefix of another', async (t) => {
   const client = await node.client();
   const scopes = ['s', 's/t', '{s}', '{s}/t', 's{', 's}'].map((scope) => client.lockManager(scope));
   const holders = scopes.flatMap((locks) => ['a', 't/a'].map((name) => hold(locks, name, { ifAvailable: true })));
@@ -128,7 +128,7 @@ test('Web Lock scopes are independent, even if one is a prefix of another', asyn
   await Promise.all(holders.map(({ release }) => release()));
 });
 
-test('two lock managers for the same scope preserve the order of their requests', async (t) => {
+test('requests made through two lock managers with the same scope name are queued in call order', async (t) => {
   const client = await node.client();
   t.is(client.locks, client.locks);
   const holders = [hold(client.locks, 'same'), hold(client.lockManager('web-locks'), 'same', { mode: 'shared' })];

@@ -25,7 +25,7 @@ test('a binary key is unchanged after conversion to text and back', (t) => {
   );
 });
 
-test('valid characters stay readable next to invalid bytes', (t) => {
+test('converting a partly invalid UTF-8 key to text preserves its valid characters', (t) => {
   const bytes = Buffer.concat([Buffer.from('é'), Buffer.of(0xe2), Buffer.from('💀')]);
   t.is(bytesToText(bytes), 'é\udce2💀');
   t.is(decodeUtf8(bytes), null);
@@ -43,7 +43,7 @@ test('the node and the dashboard both decode a URL query string to the original 
   );
 });
 
-test('withQuery() omits false and undefined parameters, and writes true as a bare name', (t) => {
+test('withQuery() omits false and undefined URL parameters, and writes true as a name without a value', (t) => {
   t.is(withQuery('kv', { a: undefined, b: false }), 'kv');
   t.is(withQuery('kv', { key: 'a b/c', limit: 0, prefix: '', strict: true }), 'kv?key=a%20b/c&limit=0&prefix=&strict');
 });
