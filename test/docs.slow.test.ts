@@ -87,7 +87,7 @@ for (const [path, text] of pages) {
 
   // These commands name hosts and folders that do not exist here, so the node only validates its configuration.
   for (const command of linesIn(text, '', 'keyval-node ')) {
-    test.serial(`a node command in ${path} passes --check-config: ${command}`, async (t) => {
+    test.serial(`a keyval-node command line in ${path} passes --check-config: ${command}`, async (t) => {
       const app = mkdtempSync(join(installation, 'app-'));
       writeFileSync(join(app, 'secret'), 'of 32 letters, drawn by chance: x');
       const launcher = join(installation, 'node_modules', 'keyval', 'src', 'cli', 'bin', 'keyval-node.js');

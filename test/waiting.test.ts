@@ -40,7 +40,7 @@ test('backoff delays are integers between the base and the cap for any seed', (t
   t.pass();
 });
 
-test('backoff delays at most triple until they reach the cap, and reset() restarts them', (t) => {
+test('each backoff delay is at most three times the previous one, up to the cap, and reset() starts over', (t) => {
   const backoff = new Backoff({ baseMs: 10, capMs: 500, growsFirstDelay: true }, highest);
   t.deepEqual(
     [backoff.next(), backoff.next(), backoff.next(), backoff.next(), backoff.next()],
@@ -68,7 +68,7 @@ test('Backoff throws an AssertionError for an invalid base or cap', (t) => {
   }
 });
 
-test('the first backoff delay is exactly baseMs by default, and delays double without a random source', (t) => {
+test('the first backoff delay is baseMs by default, and without jitter each later delay is twice the previous one', (t) => {
   const delaysOf = (backoff: Backoff): number[] => Array.from({ length: 4 }, () => backoff.next());
   t.deepEqual(delaysOf(new Backoff({ baseMs: 10, capMs: 100 }, highest)), [10, 30, 90, 100]);
   t.deepEqual(delaysOf(new Backoff({ baseMs: 10, capMs: 50 })), [10, 20, 40, 50]);

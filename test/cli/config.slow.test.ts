@@ -45,19 +45,22 @@ test.serial(
   },
 );
 
-test.serial('--print-config prints JSON whose properties match those of --config-schema', async (t) => {
-  const [printed, schema] = await Promise.all([
-    node(t, ['--print-config', '--peers', '127.0.0.1'], { KEYVAL_REPLICAS: '1' }),
-    node(t, ['--config-schema']),
-  ]);
-  t.deepEqual([printed.code, printed.stderr, schema.code, schema.stderr], [0, '', 0, '']);
-  const document = JSON.parse(printed.stdout) as Record<string, unknown>;
-  t.like(document, { peers: ['127.0.0.1'], replicas: 1, $from: { replicas: 'environment KEYVAL_REPLICAS' } });
-  const { properties } = JSON.parse(schema.stdout) as { properties: object };
-  t.deepEqual(Object.keys(properties).sort(), ['$schema', ...Object.keys(document)].sort());
-});
+test.serial(
+  '--print-config prints exactly the properties that the JSON Schema from --config-schema defines',
+  async (t) => {
+    const [printed, schema] = await Promise.all([
+      node(t, ['--print-config', '--peers', '127.0.0.1'], { KEYVAL_REPLICAS: '1' }),
+      node(t, ['--config-schema']),
+    ]);
+    t.deepEqual([printed.code, printed.stderr, schema.code, schema.stderr], [0, '', 0, '']);
+    const document = JSON.parse(printed.stdout) as Record<string, unknown>;
+    t.like(document, { peers: ['127.0.0.1'], replicas: 1, $from: { replicas: 'environment KEYVAL_REPLICAS' } });
+    const { properties } = JSON.parse(schema.stdout) as { properties: object };
+    t.deepEqual(Object.keys(properties).sort(), ['$schema', ...Object.keys(document)].sort());
+  },
+);
 
-test.serial('a node starts with options from a configuration file only', async (t) => {
+test.serial('a node can take all its options from a configuration file', async (t) => {
   const started = startKeyvalNode(t, ['--config', configFile(t, { port: 0, cluster: 'blue', partitions: 4 })]);
   t.like(await started.logged('started'), { cluster: 'blue', partitions: 4 });
 });
@@ -71,7 +74,7 @@ test('a node with several invalid options reports the first and suggests --check
   });
 });
 
-test.serial('keyval --print-config needs no command', async (t) => {
+test.serial("`keyval --print-config` prints the client's configuration without needing a subcommand", async (t) => {
   const file = configFile(t, { timeout: '3s', output: 'json' });
   const args = ['--print-config', '--config', file, '--cluster', 'blue'];
   const { code, stdout, stderr } = await keyval(t, '127.0.0.1:20440', args);

@@ -73,13 +73,16 @@ for (const [args, message] of mistakes) {
   });
 }
 
-test.serial('a usage error prints one line, exits with 2 and notifies the parent process over IPC', async (t) => {
-  const node = startKeyvalNode(t, ['--repliacs', '3'], { ipc: true });
-  const { code, stdout, stderr } = await node.ended;
-  const message = 'unknown option --repliacs; did you mean --replicas?';
-  t.deepEqual([code, stdout, stderr], [2, '', `keyval-node: KV_USAGE: ${message}\n`]);
-  t.deepEqual(node.messages, [{ type: 'failed', code: 'KV_USAGE', message }]);
-});
+test.serial(
+  'on a usage error, keyval-node prints one line, exits with 2 and notifies its parent process over IPC',
+  async (t) => {
+    const node = startKeyvalNode(t, ['--repliacs', '3'], { ipc: true });
+    const { code, stdout, stderr } = await node.ended;
+    const message = 'unknown option --repliacs; did you mean --replicas?';
+    t.deepEqual([code, stdout, stderr], [2, '', `keyval-node: KV_USAGE: ${message}\n`]);
+    t.deepEqual(node.messages, [{ type: 'failed', code: 'KV_USAGE', message }]);
+  },
+);
 
 test.serial('keyval-node without --peers starts a single-node cluster and logs its startup', async (t) => {
   const node = startKeyvalNode(t, ['--port', '0', '--cluster', 'blue', '--partitions', '16', '--max-memory', '64M']);

@@ -26,7 +26,7 @@ test.serial('keyval --version prints only the version', async (t) => {
 });
 
 test.serial(
-  '--help lists commands, exit codes and variables, and COMMAND --help its options and examples',
+  "`keyval --help` lists the commands, and `keyval COMMAND --help` shows that command's options and examples",
   async (t) => {
     const [all, put] = await Promise.all([run(t, '--help'), run(t, 'put', '--help')]);
     t.deepEqual([all.code, all.stderr, put.code], [0, '', 0]);
@@ -126,18 +126,21 @@ test.serial('if no node is reachable, the error names the address and suggests s
   t.regex(stderr, new RegExp(`^keyval: KV_UNREACHABLE: .*127\\.0\\.0\\.1:${port}.*keyval-node.*\n$`));
 });
 
-test.serial('one reachable endpoint is enough, and --endpoints overrides KEYVAL_ENDPOINTS', async (t) => {
-  const node = await readyNode(t);
-  const client = await node.client();
-  await client.put('k', 'v');
-  await client.close();
-  const [several, option, empty] = await Promise.all([
-    keyval(t, `${nowhere},${node.address}`, ['get', 'k']),
-    keyval(t, nowhere, ['--endpoints', `keyval://${node.address}`, 'get', 'k']),
-    keyval(t, node.address, ['get', 'k'], { env: { KEYVAL_CLUSTER: '', KEYVAL_PORT: 'tcp://10.0.0.1:6234' } }),
-  ]);
-  for (const end of [several, option, empty]) t.deepEqual([end.code, end.stdout, end.stderr], [0, 'v\n', '']);
-});
+test.serial(
+  'keyval connects if any one of its endpoints is reachable, and prefers --endpoints to KEYVAL_ENDPOINTS',
+  async (t) => {
+    const node = await readyNode(t);
+    const client = await node.client();
+    await client.put('k', 'v');
+    await client.close();
+    const [several, option, empty] = await Promise.all([
+      keyval(t, `${nowhere},${node.address}`, ['get', 'k']),
+      keyval(t, nowhere, ['--endpoints', `keyval://${node.address}`, 'get', 'k']),
+      keyval(t, node.address, ['get', 'k'], { env: { KEYVAL_CLUSTER: '', KEYVAL_PORT: 'tcp://10.0.0.1:6234' } }),
+    ]);
+    for (const end of [several, option, empty]) t.deepEqual([end.code, end.stdout, end.stderr], [0, 'v\n', '']);
+  },
+);
 
 test.serial(
   'keyval reports distinct error codes for a wrong cluster name, a wrong secret and a missing secret file',

@@ -49,7 +49,7 @@ for (const { name, does, run } of attacks.filter((attack) => !long.split(' ').in
 }
 
 test.serial(
-  'after all attacks, the histories of the well-behaved clients show no lost or inconsistent data',
+  'after all attacks, the recorded operations of well-behaved clients show no lost or inconsistent data',
   async (t) => {
     const recorded = await load.rest();
     t.deepEqual(loadFailures(recorded, await judgeHistories(recorded.histories)), []);

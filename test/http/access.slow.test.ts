@@ -78,25 +78,22 @@ needs('curl').serial(
   },
 );
 
-test.serial(
-  'every request on a shared connection needs its own credentials, and a removed user gets 401',
-  async (t) => {
-    const { ask, anna, nobody, users } = await guarded(t);
-    for (const path of ['/kv/app/', '/metrics', '/openapi.json']) {
-      t.like(await anna(`GET ${path}`), { status: 200 });
-      t.like(await ask(`GET ${path}`), { status: 401, headers: { connection: 'close' } });
-    }
-    const bearer = (token: string) =>
-      ask('GET /kv/app/', Buffer.alloc(0), { authorization: `Bearer ${Buffer.from(token).toString('latin1')}` });
-    for (const token of ['swordfish', ':swordfish', `anna:${PASSWORD}`]) t.like(await bearer(token), { status: 200 });
-    t.like(await bearer('sardine'), { status: 401 });
-    const undated = (reply: Answer): Answer => ({ ...reply, headers: { ...reply.headers, date: undefined } });
-    t.deepEqual(undated(await bearer('anna:wrong')), undated(await nobody('GET /kv/app/')));
-    t.like(await anna('GET /metrics'), { status: 200 });
-    writeFileSync(users, usersText(USERS.slice(1)));
-    await until(async () => (await anna('GET /metrics')).status === 401);
-  },
-);
+test.serial('the node authenticates every request separately, even on a keep-alive connection', async (t) => {
+  const { ask, anna, nobody, users } = await guarded(t);
+  for (const path of ['/kv/app/', '/metrics', '/openapi.json']) {
+    t.like(await anna(`GET ${path}`), { status: 200 });
+    t.like(await ask(`GET ${path}`), { status: 401, headers: { connection: 'close' } });
+  }
+  const bearer = (token: string) =>
+    ask('GET /kv/app/', Buffer.alloc(0), { authorization: `Bearer ${Buffer.from(token).toString('latin1')}` });
+  for (const token of ['swordfish', ':swordfish', `anna:${PASSWORD}`]) t.like(await bearer(token), { status: 200 });
+  t.like(await bearer('sardine'), { status: 401 });
+  const undated = (reply: Answer): Answer => ({ ...reply, headers: { ...reply.headers, date: undefined } });
+  t.deepEqual(undated(await bearer('anna:wrong')), undated(await nobody('GET /kv/app/')));
+  t.like(await anna('GET /metrics'), { status: 200 });
+  writeFileSync(users, usersText(USERS.slice(1)));
+  await until(async () => (await anna('GET /metrics')).status === 401);
+});
 
 test.serial('key and lock routes reject a user who lacks the required permission', async (t) => {
   const { anna, ben, users } = await guarded(t);

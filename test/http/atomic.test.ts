@@ -78,7 +78,7 @@ test('a transaction with a fencing token commits only while the lock is held', a
   t.like((await atomic([{ get: '{a}n' }, { get: '{a}' }])).json, { values: ['1', null] });
 });
 
-test('only the lock holder can change an ephemeral key, and the key is deleted when the lock is released', async (t) => {
+test('an ephemeral key (one tied to a lock) can be changed only by the holder, and is deleted on release', async (t) => {
   const { ask } = await setUp(t);
   const { token, session } = (await ask('POST /lock/s/1?lease=1m')).json;
   const fence = { 'fencing-token': token };
@@ -114,7 +114,7 @@ test('an ephemeral key is deleted when its lease expires', async (t) => {
   t.like(await ask('PUT /kv/a'), { status: 200 });
 });
 
-test('PUT ?ephemeral is rejected if it lacks a fencing token, sets a TTL, is too large or targets a persistent key', async (t) => {
+test('PUT ?ephemeral is rejected without a fencing token, with a TTL or a large value, or for a persistent key', async (t) => {
   const { ask } = await setUp(t);
   const fence = { 'fencing-token': (await ask('POST /lock/a?lease=1m')).json.token };
   t.like(await ask('PUT /kv/a?ephemeral'), { status: 400 });

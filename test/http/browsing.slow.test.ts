@@ -50,7 +50,7 @@ async function listAll(ask: Ask, query: string): Promise<string[]> {
   });
 }
 
-test('a key listing with delimiters matches a reference implementation, in ascending and descending order', async (t) => {
+test('?delimiter groups random keys into folders as a reference implementation does, in both sort orders', async (t) => {
   const { root, client } = await start(t);
   const unit = fc.constantFrom('a', '/', '0', '\0', '\xff');
   const name = fc.oneof(
@@ -137,7 +137,7 @@ test('?details returns the size, revision and TTL of a key', async (t) => {
   for (const rest of invalid) t.like(await root(`GET /kv/d/${rest}`), { status: 400, json: { code: 'KV_USAGE' } });
 });
 
-test('folder listings, key details and hot-key reports omit keys that the user cannot read', async (t) => {
+test('a user cannot see keys without read permission through ?delimiter, ?details or /hot-keys', async (t) => {
   const { address, root, shop, client } = await start(t);
   const keys = ['hr/salary', 'shop/plain', 'shop/\xff\n'].map(bytesOf);
   for (const key of keys) await client.put(key, 'v');

@@ -22,7 +22,7 @@ const OTHER = 'https://other.example';
 const SECRET = 'swordfish';
 const shared = new FileNode();
 
-test('GET / redirects only browsers to the dashboard, and the redirects are relative', async (t) => {
+test('GET / redirects a browser to the dashboard with a relative URL, but does not redirect other clients', async (t) => {
   const ask = httpOf((await startedNode(t, { secret: SECRET })).address);
   t.like(await ask('GET /', '', BROWSER), { status: 302, headers: { location: 'ui/', 'cache-control': 'no-store' } });
   t.like(await ask('GET /ui'), { status: 302, headers: { location: 'ui/' } });
@@ -37,7 +37,7 @@ test('the error for an unknown path lists every route', async (t) => {
   for (const path of routes.keys()) if (!/[?{]/.test(path)) t.true(message.includes(` ${path},`), path);
 });
 
-test("the dashboard's static files need no login, forbid framing and total at most 150 KB compressed", async (t) => {
+test("the dashboard's static files are served without a login, with security headers, in at most 150 KB of gzip", async (t) => {
   const ask = httpOf((await startedNode(t, { secret: SECRET })).address);
   let compressedBytes = 0;
   for (const [path, type] of Object.entries(FILES)) {
@@ -97,7 +97,7 @@ test('with --ui off, /ui/ responds with 404 and names the option', async (t) => 
   await t.throwsAsync(startedNode(t, invalid), { code: 'KV_USAGE', message: /--ui must be on or off/ });
 });
 
-test('/whoami returns the caller and its permissions, and succeeds without credentials', async (t) => {
+test("/whoami returns the caller's name and permissions, or a null user if there are no credentials", async (t) => {
   const users = join(folderFor(t), 'users.json');
   const many = Array.from({ length: 1001 }, (_, index) => `p${index}/`);
   const entries = [

@@ -26,7 +26,7 @@ async function waitingNode(t: ExecutionContext, port: number, secret?: string): 
   return startedNode(t, { port, listen, peers, httpOrigins: ['https://app.example'], ...(secret && { secret }) });
 }
 
-test('a node that has not joined a cluster answers an EventSource with an error event instead of 503', async (t) => {
+test('a node that has not joined a cluster sends an EventSource an error event, not 503, so that it retries', async (t) => {
   const { address } = await waitingNode(t, await reservePort());
   const ask = httpOf(address);
   for (const path of ['/kv/a/?watch', '/kv?key=a&watch=true']) {
@@ -40,7 +40,7 @@ test('a node that has not joined a cluster answers an EventSource with an error 
     t.is((await ask(line, '', ACCEPT)).status, 503, line);
 });
 
-test('an EventSource gets an HTTP error status instead of an error event if the error is permanent', async (t) => {
+test('an EventSource gets a 4xx status, not a retryable error event, if its request is invalid or unauthorized', async (t) => {
   const { address } = await waitingNode(t, await reservePort(), 'swordfish');
   const ask = httpOf(address, { auth: ':swordfish' });
   t.is((await httpOf(address)('GET /kv/a?watch', '', ACCEPT)).status, 401);

@@ -19,7 +19,7 @@ const invalid: readonly (readonly [headers: Record<string, string>, message: Reg
 ];
 
 for (const [index, [headers, message]] of invalid.entries()) {
-  test(`every write with ${JSON.stringify(headers)} gets 400 and changes nothing`, async (t) => {
+  test(`a write with the invalid fencing headers ${JSON.stringify(headers)} gets 400 and changes nothing`, async (t) => {
     const ask = httpOf((await shared.node()).address);
     const client = await shared.client();
     const [present, absent] = [`{job}present-${index}`, `{job}absent-${index}`];

@@ -34,7 +34,7 @@ test('a serving node responds to /livez and /readyz with 200, and rejects POST w
   t.deepEqual([posted.status, await posted.json()], [405, { error: 'only GET and HEAD are allowed' }]);
 });
 
-test('a node that waits for its peers passes /livez and fails /readyz with reasons', async (t) => {
+test('while a node waits for its peers, /livez returns 200 and /readyz returns 503 with the reasons', async (t) => {
   const [listen, missing] = ['127.0.0.1:26900', '127.0.0.2:26900'];
   await startedNode(t, { peers: [listen, missing], listen, partitions: 4 });
   t.is((await get(listen, '/livez')).status, 200);
@@ -72,7 +72,7 @@ test('a health probe is answered even if it arrives byte by byte or on a half-cl
   t.regex(await heard(ended), /^HTTP\/1\.1 200 OK\r\n.*\r\n\r\n$/s);
 });
 
-test('pipelined health probes get only one response, and an invalid request gets 400', async (t) => {
+test('the node replies only to the first of several pipelined health probes, and sends 400 for malformed HTTP', async (t) => {
   const { address } = await readyNode(t);
   const eager = await open(address);
   const said = heard(eager);
@@ -85,7 +85,7 @@ test('pipelined health probes get only one response, and an invalid request gets
   strange.destroy();
 });
 
-test('the node closes a connection with an incomplete HTTP request without sending a binary protocol error', async (t) => {
+test('a client that never finishes its HTTP request is disconnected, and gets no binary-protocol error frame', async (t) => {
   const socket = await open((await readyNode(t)).address);
   socket.write('GET /livez HTTP/1.1\r\nHost: ');
   t.notRegex(await heard(socket), /FAIL/);

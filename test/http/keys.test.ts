@@ -161,7 +161,7 @@ test('a listing encodes binary keys and values in base64, and returns only the s
   ]);
 });
 
-test('a listing with values continues past values that are too large to include', async (t) => {
+test('a listing with ?values includes every key, even if the values are too large to include', async (t) => {
   const { ask } = await started;
   for (const name of 'abcde') await ask(`PUT /kv/blobs/${name}`, Buffer.alloc(1_100_000));
   t.is((await ask('GET /kv/blobs/?values')).json.length, 5);
@@ -186,7 +186,7 @@ test('DELETE /kv/ deletes all keys only if the request has ?all', async (t) => {
   t.like(await ask('DELETE /kv/?all'), { json: { deleted: 1 } });
 });
 
-test("a read from the node's own replica (?local) works as the first HTTP request to the node", async (t) => {
+test("a ?local read (from the node's own replica) works even if it is the first HTTP request that the node gets", async (t) => {
   t.like(await httpOf((await readyNode(t)).address)('GET /kv/k?local'), { status: 404 });
 });
 
@@ -220,7 +220,7 @@ test('the node serves every operation that /openapi.json describes', async (t) =
   t.regex((await ask('GET /metrics')).text, /^# TYPE keyval_/m);
 });
 
-test('S11: a write is invisible to reads and listings until the write-through store has saved it', async (t) => {
+test('S11: in write-through mode, reads and listings do not reveal a write until the database has stored it', async (t) => {
   const folder = folderFor(t);
   const node = await readyNode(t, { store: `sqlite:${folder}/keys.db`, storeMode: 'through', partitions: 1 });
   const ask = httpOf(node.address);

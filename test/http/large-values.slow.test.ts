@@ -40,7 +40,7 @@ for (const [index, node] of nodes.entries()) {
   const ask = patient(address);
   const at = `node ${index + 1}`;
 
-  test.serial(`${at}: conditions, fencing tokens and TTLs also apply to large values`, async (t) => {
+  test.serial(`conditional headers, fencing tokens and TTLs also work for large values (via ${at})`, async (t) => {
     const path = `/kv/if${index}`;
     const value = VALUE.subarray(0, 1_100_000);
     const { etag = '' } = (await ask(`POST ${path}?ttlMs=3600000`, value)).headers;
@@ -57,7 +57,7 @@ for (const [index, node] of nodes.entries()) {
   });
 
   test.serial(
-    `${at}: a stalled download blocks no other request and still returns the value that it started with`,
+    `a stalled download does not block an overwrite of its key, and still returns the old value (via ${at})`,
     async (t) => {
       const { etag } = (await ask('PUT /kv/slow', VALUE)).headers;
       // These downloads would exceed the memory budget if the node buffered their bodies.
@@ -71,28 +71,31 @@ for (const [index, node] of nodes.entries()) {
     },
   );
 
-  test.serial(`${at}: an upload stores nothing if its body is shorter or longer than declared`, async (t) => {
-    await using client = await node.client();
-    const size = 3_000_000;
-    const isUnderWay = async (): Promise<boolean> =>
-      (await client.connections()).some(({ connections }) =>
-        connections.some(({ memoryBytes }) => memoryBytes >= size),
-      );
-    for (const rest of ['', 'more than announced']) {
-      const begin = () =>
-        new RawHttp(
-          address,
-          `PUT /kv/cut HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${size}\r\n\r\n${'x'.repeat(size - 1)}`,
+  test.serial(
+    `an upload stores nothing if its body is shorter or longer than its Content-Length (via ${at})`,
+    async (t) => {
+      await using client = await node.client();
+      const size = 3_000_000;
+      const isUnderWay = async (): Promise<boolean> =>
+        (await client.connections()).some(({ connections }) =>
+          connections.some(({ memoryBytes }) => memoryBytes >= size),
         );
-      let raw = begin();
-      await until(() => {
-        if (raw.heard.startsWith('HTTP/1.1 503 ')) raw = begin();
-        return isUnderWay();
-      });
-      raw.socket.end(rest);
-      t.regex(await raw.closed, /^HTTP\/1.1 (400|503) /);
-      await until(async () => !(await isUnderWay()));
-      t.is((await ask('GET /kv/cut')).status, 404);
-    }
-  });
+      for (const rest of ['', 'more than announced']) {
+        const begin = () =>
+          new RawHttp(
+            address,
+            `PUT /kv/cut HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${size}\r\n\r\n${'x'.repeat(size - 1)}`,
+          );
+        let raw = begin();
+        await until(() => {
+          if (raw.heard.startsWith('HTTP/1.1 503 ')) raw = begin();
+          return isUnderWay();
+        });
+        raw.socket.end(rest);
+        t.regex(await raw.closed, /^HTTP\/1.1 (400|503) /);
+        await until(async () => !(await isUnderWay()));
+        t.is((await ask('GET /kv/cut')).status, 404);
+      }
+    },
+  );
 }

@@ -92,31 +92,34 @@ test.serial('a user can list, search, inspect and forcibly release locks only as
   t.like(await read(ops, '/locks?key=shop/order'), { losses: { length: 1 } });
 });
 
-test.serial('/locks/graph lists deadlock cycles first, and /locks still responds when a primary fails', async (t) => {
-  const { nodes, named, ops } = await start(t, PORT + 1);
-  const [alice, bob] = await Promise.all([named('Alice'), named('Bob')]);
-  const carol = await named('Carol');
-  await Promise.all(Array.from({ length: 40 }, (_, index) => carol.lock(`bulk/${index}`)));
-  await queueFor(alice, 'bulk/0');
-  await Promise.all([alice.lock('a'), bob.lock('b')]);
-  await Promise.all([queueFor(alice, 'b'), queueFor(bob, 'a')]);
-  const graph = await jsonWhen<WaitGraphDocument>(ops, '/locks/graph?limit=2');
-  t.like(graph, { waitCount: 3, cycleCount: 1, cycles: [{ length: 2, isCertain: false }], isComplete: true });
-  t.deepEqual(graph.waits.map(({ from, to, cycle }) => `${from.name} ${to?.name} ${cycle}`).sort(), [
-    'Alice Bob 1',
-    'Bob Alice 1',
-  ]);
+test.serial(
+  '/locks/graph reports a deadlock, and the lock routes mark their results as incomplete if the majority is lost',
+  async (t) => {
+    const { nodes, named, ops } = await start(t, PORT + 1);
+    const [alice, bob] = await Promise.all([named('Alice'), named('Bob')]);
+    const carol = await named('Carol');
+    await Promise.all(Array.from({ length: 40 }, (_, index) => carol.lock(`bulk/${index}`)));
+    await queueFor(alice, 'bulk/0');
+    await Promise.all([alice.lock('a'), bob.lock('b')]);
+    await Promise.all([queueFor(alice, 'b'), queueFor(bob, 'a')]);
+    const graph = await jsonWhen<WaitGraphDocument>(ops, '/locks/graph?limit=2');
+    t.like(graph, { waitCount: 3, cycleCount: 1, cycles: [{ length: 2, isCertain: false }], isComplete: true });
+    t.deepEqual(graph.waits.map(({ from, to, cycle }) => `${from.name} ${to?.name} ${cycle}`).sort(), [
+      'Alice Bob 1',
+      'Bob Alice 1',
+    ]);
 
-  void nodes.node(2).signal('SIGSTOP');
-  const frozen = await ops('GET /locks');
-  t.true(frozen.json.matching === 42 || (frozen.json.truncated && frozen.json.silentPartitions > 0));
-  await nodes.node(2).kill();
-  t.like(await read(ops, '/locks', ({ matching }) => matching === 42), { truncated: false });
+    void nodes.node(2).signal('SIGSTOP');
+    const frozen = await ops('GET /locks');
+    t.true(frozen.json.matching === 42 || (frozen.json.truncated && frozen.json.silentPartitions > 0));
+    await nodes.node(2).kill();
+    t.like(await read(ops, '/locks', ({ matching }) => matching === 42), { truncated: false });
 
-  // Without a majority, no primary can confirm that its locks are current.
-  await nodes.node(1).kill();
-  await until(async () => (await ops('GET /locks')).json.silentPartitions === 8);
-  t.like((await ops('GET /locks?limit=5')).json, { locks: { length: 0 }, truncated: true });
-  t.like((await ops('GET /locks/graph?limit=5')).json, { isComplete: false });
-  t.is((await ops('GET /locks?key=a')).status, 503);
-});
+    // Without a majority, no primary can confirm that its locks are current.
+    await nodes.node(1).kill();
+    await until(async () => (await ops('GET /locks')).json.silentPartitions === 8);
+    t.like((await ops('GET /locks?limit=5')).json, { locks: { length: 0 }, truncated: true });
+    t.like((await ops('GET /locks/graph?limit=5')).json, { isComplete: false });
+    t.is((await ops('GET /locks?key=a')).status, 503);
+  },
+);

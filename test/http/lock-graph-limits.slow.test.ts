@@ -5,7 +5,7 @@ import { graphDocument } from '../../src/http/lock-graph.ts';
 import { until } from '../../tools/until.ts';
 import { readyNode } from '../helpers/node.ts';
 
-test('the graph of lock waits is marked as incomplete when it reaches its size limit', async (t) => {
+test('the wait-for graph of locks is marked as incomplete when it reaches its size limit', async (t) => {
   t.timeout(120_000);
   const node = await readyNode(t);
   const [holder, waiter] = await Promise.all([node.client({ leaseMs: 60_000 }), node.client({ leaseMs: 60_000 })]);

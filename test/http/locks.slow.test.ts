@@ -60,7 +60,7 @@ test.serial('L3: a lock expires when its holder stops renewing the lease', async
 });
 
 test.serial(
-  'L5: a lock request leaves the queue when its caller disconnects, and fails with KV_STOPPING at shutdown',
+  'L5: a waiting lock request is dequeued if its caller disconnects, and gets 503 if the node shuts down',
   async (t) => {
     const { ask, node, inLine } = await lone(t);
     await ask('POST /lock/job?lease=1m');
@@ -105,7 +105,7 @@ test.serial('HTTP callers can hold more than 1,000 locks at a time through one n
 
 for (const first of [0, 1, 2]) {
   test.serial(
-    `a lock acquired through node ${first + 1} can be renewed and released elsewhere after that node stops`,
+    `a lock acquired through node ${first + 1} can be renewed and released through other nodes after that node stops`,
     async (t) => {
       const { nodes, asks } = await three(t, 26_906);
       const [one, two, other] = [...asks, ...asks].slice(first) as typeof asks;

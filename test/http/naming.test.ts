@@ -12,7 +12,7 @@ const FORM = { 'content-type': 'application/x-www-form-urlencoded' };
 const encode = (key: string): string => percentEncoded(Buffer.from(key));
 const nextOf = ({ headers }: Answer): string | undefined => /<(.*)>/.exec(`${headers.link}`)?.[1];
 
-test('?key= addresses keys that a path cannot express, and the Location header points to them', async (t) => {
+test("?key= can address keys that do not fit in a URL path, such as '..' or 'a//b'", async (t) => {
   const { ask, client } = await started;
   for (const key of ['.', '..', 'a/', '/a', 'a//b', 'a/../b', 'a/.', 'nul\0/', 'a b+&=?#%/']) {
     const target = `/kv?key=${encode(key)}`;
@@ -28,7 +28,7 @@ test('?key= addresses keys that a path cannot express, and the Location header p
   t.like(long, { status: 201, headers: { location: undefined } });
 });
 
-test('a key in the path and the same key in the query address the same lock', async (t) => {
+test('/lock/KEY and /lock?key=KEY refer to the same lock', async (t) => {
   const { ask } = await started;
   const session = { 'lock-session': (await ask('POST /lock?key=job//&wait=20s')).json.session };
   t.is((await ask('POST /lock/job//')).status, 409);
@@ -57,7 +57,7 @@ test('?prefix lists and deletes keys by a prefix that does not end in a slash', 
   t.is(await client.get('users'), 'v');
 });
 
-test("with httpPrefixDelete: 'explicit', a DELETE of a path with a trailing slash deletes nothing", async (t) => {
+test("with httpPrefixDelete: 'explicit', DELETE /kv/PREFIX/ is rejected unless the request has ?all", async (t) => {
   const ask = httpOf((await readyNode(t, { httpPrefixDelete: 'explicit' })).address);
   for (const key of ['a/1', 'b/1']) await ask(`PUT /kv/${key}`, 'v');
   for (const target of ['/kv/a/', '/kv/a/?all=false', '/kv/a/?strict'])

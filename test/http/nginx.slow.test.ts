@@ -117,7 +117,7 @@ test('requests get 503 while all nodes are down, and succeed as soon as a node i
   for (const line of lines) t.is((await ask(line)).status, 200, line);
 });
 
-test('while all nodes are down, nginx answers an EventSource with an error event instead of 503', async (t) => {
+test('while all nodes are down, nginx sends an EventSource an error event, not 503, so that it retries', async (t) => {
   const ask = httpOf((await startNginx(t, { upstreams: [`127.0.0.1:${await reservePort()}`] })).address);
   const accept = { accept: 'text/event-stream' };
   for (const path of ['/kv/a.html?watch', '/kv?prefix=a&watch=true&values=0']) {

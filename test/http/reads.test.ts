@@ -16,7 +16,7 @@ for (const [method, headers, omit, status] of [
   ['HEAD', {}, OmitFlag.any, 200],
   ['GET', { 'if-none-match': '"7"' }, OmitFlag.large, 304],
 ] as const) {
-  test(`a ${method} request that results in ${status} does not fetch a large value`, async (t) => {
+  test(`a ${method} request that gets a ${status} without a body does not fetch the large value from the primary`, async (t) => {
     t.plan(4);
     const world = await ClientWorld.connected({ version: 1, primaries: [0] });
     const node = { context: { primaries: [], partitionCount: 1 } };
@@ -33,7 +33,7 @@ for (const [method, headers, omit, status] of [
   });
 }
 
-test('storedValue returns a large value from the local replica only if the revision matches', (t) => {
+test("storedValue returns the local replica's copy of a large value only if it has the requested revision", (t) => {
   const { node } = new ScriptedNode({ partitions: 1 });
   const value = new Uint8Array(2 ** 20);
   node.context.replicas[0]?.state.keys.putLarge(key, 0, key.length, value, 1, 2, 0);

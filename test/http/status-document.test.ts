@@ -105,7 +105,7 @@ const CASES: readonly (readonly [level: string, codes: string, Changes])[] = [
 ];
 
 for (const [level, codes, changes] of CASES)
-  test(`the status reports the level ${level} for a cluster with the warnings [${codes}]`, (t) => {
+  test(`the cluster's health level is '${level}' if its warnings are [${codes}]`, (t) => {
     const status = statusOf(changes);
     t.deepEqual([status.health.level, status.warnings.map(({ code }) => code).join(' ')], [level, codes]);
     t.true(fits(status, description.components.schemas.Status));
@@ -163,14 +163,14 @@ test("a restarted node that cannot reach a majority is reported as 'joining'", (
   ]);
 });
 
-test('the status document contains no key names, even for hot keys or keys rejected by the durable store', (t) => {
+test('the status document never reveals a key name, not even of a hot key or a key that the database rejected', (t) => {
   const hot = [{ key: 'payroll/hot', role: 'primary', readsPerSecond: 1, nodes: 0, clients: 0 }] as const;
   const status = statusOf({ facts: { hot, store: { ...STORE, refusedRows: 1, refusedKeys: ['payroll/row'] } } });
   t.is(status.warnings[0]?.code, 'store-rejects-rows');
   t.false(JSON.stringify(status).includes('payroll'));
 });
 
-test("a node's heldKeys count includes backup replicas, and is null for an older node that does not report it", (t) => {
+test('the status shows how many keys a node stores (heldKeys), or null if an older node does not report it', (t) => {
   const heldKeysOf = (facts: Partial<UpNode>): unknown => statusOf({ facts }).nodes[2]?.report?.heldKeys;
   t.is(heldKeysOf({ keys: 0, heldKeys: 137 }), 137);
   t.is(heldKeysOf({ keys: 5 }), null);

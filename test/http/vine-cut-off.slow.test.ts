@@ -10,7 +10,7 @@ import { folderFor } from '../helpers/notes.ts';
 const peers = [1, 2, 3].map((host) => `127.0.0.${host}:26908`);
 const [first, second, third] = peers as [string, string, string];
 
-test('a node cut off from the majority accepts gossip map writes and spreads them when its peers return', async (t) => {
+test('a node without a quorum accepts writes to /vine (the gossiped key-value map) and syncs them later', async (t) => {
   const folder = folderFor(t);
   const start = (listen: string, isNew: boolean) =>
     startedNode(t, { peers, listen, partitions: 4, data: join(folder, listen), new: isNew });

@@ -9,7 +9,7 @@ import { PASSWORD, usersText } from '../helpers/users.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json; charset=utf-8' };
 
-test('the gossip map has the same values over HTTP (/vine) and in code (node.vine), separate from /kv', async (t) => {
+test('the HTTP route /vine and the node.vine API share one gossiped key-value map, which is separate from /kv', async (t) => {
   const { address, vine } = await readyNode(t);
   const ask = httpOf(address);
   t.like(await ask('PUT /vine/text', 'é'), { status: 200, json: { accepted: true } });
@@ -35,7 +35,7 @@ test('the gossip map has the same values over HTTP (/vine) and in code (node.vin
   t.is((await ask('GET /vine/k')).status, 404);
 });
 
-test('listings of the gossip map are sorted, and their pages are limited by count and by size', async (t) => {
+test('listings of /vine (the gossiped key-value map) are sorted, and paged by count and by size', async (t) => {
   const { address, vine } = await readyNode(t);
   const ask = httpOf(address);
   const keys = Array.from({ length: 20 }, (_, index) => `p/${index + 10}`);
@@ -50,7 +50,7 @@ test('listings of the gossip map are sorted, and their pages are limited by coun
   t.deepEqual((await ask('GET /vine/?after=p/29&values')).json, [{ key: 'q', value: '{"a":1}', type: 'json' }]);
 });
 
-test("the gossip map's HTTP API rejects unsupported headers, keys and values, and stores nothing", async (t) => {
+test('/vine (the gossiped key-value map) rejects unsupported headers, keys and values, and stores nothing', async (t) => {
   const { address, vine } = await readyNode(t);
   const ask = httpOf(address);
   for (const name of ['If-Match', 'If-None-Match', 'X-TTL', 'Fencing-Token'])
@@ -65,7 +65,7 @@ test("the gossip map's HTTP API rejects unsupported headers, keys and values, an
   t.deepEqual(vine.keys(), []);
 });
 
-test('key permissions also apply to the gossip map, to keys passed as ?key= and to form posts', async (t) => {
+test("a user's key permissions are enforced on /vine and /kv, whether the key is in the path, query or form", async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText([{ name: 'anna', read: ['app/', 'ro/'], write: ['app/'] }]));
   const { address } = await readyNode(t, { secret: 'swordfish', users });
@@ -82,7 +82,7 @@ test('key permissions also apply to the gossip map, to keys passed as ?key= and 
   t.is((await anna('POST /kv?overwrite', 'key=ro/k&value=v', form)).status, 403);
 });
 
-test('a gossip map request gets an explanatory error if gossip is off or the node has not joined a cluster', async (t) => {
+test('/vine (the gossiped key-value map) explains its error if gossip is off or the node has not joined a cluster', async (t) => {
   const off = httpOf((await readyNode(t, { gossip: 'off' })).address);
   const listen = '127.0.0.3:26905';
   await startedNode(t, { listen, peers: [listen, '127.0.0.4:26905'] });

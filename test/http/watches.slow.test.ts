@@ -24,7 +24,7 @@ async function setUp(t: ExecutionContext, options: NodeOptions = {}) {
   return { node, watch, ask: httpOf(node.address) };
 }
 
-test('a watch streams the existing keys and then the changes, for every form of the URL', async (t) => {
+test('a watch on a key or a prefix streams the existing keys and then their changes', async (t) => {
   const { ask, watch } = await setUp(t);
   const { revision } = (await ask('PUT /kv/a/1', 'one\r\n\r\ndata: two')).json;
   const paths = ['/kv/a/?watch', '/kv/a/1?watch=true', '/kv?watch&key=a/1', '/kv?prefix=a&watch', '/kv/?watch&values'];
@@ -69,7 +69,7 @@ test('an invalid watch request gets an HTTP error instead of a stream, and HEAD 
   t.like(await ask('HEAD /kv/a?watch'), { status: 200, headers: { 'content-type': 'text/event-stream' } });
 });
 
-test("a watch that spans more than 256 partitions starts over with a 'reset' event when it reconnects", async (t) => {
+test("a watch over more than 256 partitions cannot resume, so it gets a 'reset' event when it reconnects", async (t) => {
   const { watch } = await setUp(t, { partitions: 512 });
   for (const [path, names] of Object.entries({ '/kv/a/': ['reset', 'synced'], '/kv/a': ['synced'] })) {
     const { lastId } = await watch(`${path}?watch`);

@@ -41,7 +41,7 @@ test('a WebSocket handshake gets 403 unless both its Origin and its Host are all
   for (const options of rejected) t.is(await logIn(url, options), '403 KV_FORBIDDEN', JSON.stringify(options));
 });
 
-test('--tls require allows only wss://', async (t) => {
+test('a node that requires TLS accepts wss:// connections and rejects ws:// with 403', async (t) => {
   using certificates = new Certificates();
   const { address } = await readyNode(t, certificates.options);
   t.is(await logIn(`ws://${address}/`), '403 KV_TLS');

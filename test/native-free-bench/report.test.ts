@@ -30,7 +30,7 @@ test('the benchmark report lists the loaded add-ons and has a row for each workl
   t.true(rows.includes('| decode a frame | 0.020 | 1.00 (1.00–1.00) | 1.00 (1.00–1.00) |'));
 });
 
-test('the benchmark report names the payload size from which the add-on saves more than 10 %', (t) => {
+test('the benchmark report states the smallest payload size at which the native add-on saves more than 10 %', (t) => {
   t.regex(text, /Against WS_NO_BUFFER_UTIL=1 .* more than 10 % .* from 4 KiB on \(75 % at the largest\)\./);
   t.regex(text, /Against --no-addons the add-on does not save 10 % .* at the largest size\./);
   t.regex(text, /of a keyval put over WebSocket from 4 KiB on \(20 % at the largest\)\./);

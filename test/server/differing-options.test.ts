@@ -77,7 +77,7 @@ test('a mismatch is reported if only one of two nodes has a users file', async (
   t.deepEqual(differing(nodes), ['--users', '--users']);
 });
 
-test('nodes stop reporting that an option differs between them once a cluster-wide setting overrides it', async (t) => {
+test('nodes stop reporting a mismatch of their --eviction options once a cluster-wide setting overrides them', async (t) => {
   const nodes = await startPair(t, {}, { reads: 'strict', eviction: 'ttl', zone: 'east', maxMemoryBytes: 2 ** 26 });
   t.deepEqual(differing(nodes), ['--reads,--eviction', '--reads,--eviction']);
   await using client = await connect(nodes[0].address);

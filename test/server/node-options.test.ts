@@ -118,7 +118,7 @@ test('a peer with the address of a network interface is recognized as this machi
   t.is(settings.address, `${own}:6234`);
 });
 
-test('--listen or --advertise selects which of the peers this node is', (t) => {
+test('--listen or --advertise determines which entry of --peers is the node itself', (t) => {
   const peers = ['127.0.0.1', '127.0.0.2'];
   t.is(check({ peers, listen: '127.0.0.2' }).settings.address, '127.0.0.2:6234');
   const behind = check({ peers: STRANGERS, listen: '127.0.0.9:7000', advertise: 'two.example' });
@@ -249,7 +249,7 @@ test('if a node with peers listens on a wildcard address, the error suggests --a
   t.regex(said, /--advertise one\.example:6234/);
 });
 
-test('by default, a node has no worker threads on up to two CPUs, and otherwise CPUs minus one, at most 4', (t) => {
+test('the default number of worker threads is the CPU count minus one, at most 4, and 0 with up to two CPUs', (t) => {
   t.deepEqual([1, 2, 3, 4, 5, 64].map(defaultWorkerThreads), [0, 0, 2, 3, 4, 4]);
 });
 
@@ -293,7 +293,7 @@ test('startNode rejects unknown options and values of the wrong type', (t) => {
   );
 });
 
-test('keyval-node gives even a single node a state directory, except with port 0', (t) => {
+test('keyval-node uses a state directory by default even without peers, unless it is started with --port 0', (t) => {
   t.is(withProcessDefaults({}).data, './keyval-data/127.0.0.1-6234');
   t.is(withProcessDefaults(pair).data, './keyval-data/127.0.0.1-6234');
   t.is(withProcessDefaults({ port: 0 }).data, 'none');
@@ -302,7 +302,7 @@ test('keyval-node gives even a single node a state directory, except with port 0
   t.true(check(withProcessDefaults({ port: 0 })).settings.isNew);
 });
 
-test('--min cannot exceed --replicas, and its default is capped at --replicas', (t) => {
+test('--min (the in-sync replicas that a write needs) cannot exceed --replicas, and its default is capped likewise', (t) => {
   t.is(check({ replicas: 1 }).settings.minInSync, 1, 'nobody asked for two');
   t.is(check({ replicas: 5, min: 5 }).settings.minInSync, 5);
   t.is(
@@ -327,7 +327,7 @@ test('--max-lease must be from one second to one minute', (t) => {
     t.is(refusal({ maxLeaseMs }), `KV_USAGE: --max-lease must be from 1s to 60s, got ${maxLeaseMs}ms`);
 });
 
-test('options with which a node could never start serving are rejected with advice', (t) => {
+test('options that would keep a node from ever serving are rejected with an error that suggests a fix', (t) => {
   t.regex(
     refusal({ data: 'none', new: false }),
     /^KV_USAGE: --data none needs --new or --peers, .* no cluster to bootstrap/,
@@ -341,7 +341,7 @@ test('options with which a node could never start serving are rejected with advi
   t.is(refusal({ ...pair, witness: true, data: 'none', new: true }), 'nothing');
 });
 
-test('a node with only --join gets a state directory and an empty list of initial members', (t) => {
+test('a node with --join but no --peers gets a default state directory and starts with no known members', (t) => {
   const checked = check({ join: ['127.0.0.1:7000'], listen: '127.0.0.2' });
   t.like(checked, { data: './keyval-data/127.0.0.2-6234', settings: { members: [], isNew: false, onLoss: 'stop' } });
   t.is(
@@ -355,7 +355,7 @@ test('a node with only --join gets a state directory and an empty list of initia
   );
 });
 
-test('--expect requires --join and a state directory, and cannot be combined with --peers', (t) => {
+test('--expect (the initial cluster size) requires --join and a state directory, and excludes --peers', (t) => {
   const join = ['127.0.0.1:7000'];
   t.like(check({ join, expect: 9 }), { settings: { expect: 9, members: [], partitions: 128 } });
   t.is(refusal({ join, expect: 1 }), 'KV_USAGE: --expect must be an integer from 2 to 100, got 1');

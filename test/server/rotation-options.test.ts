@@ -5,7 +5,7 @@ import { checkNodeOptions } from '../../src/server/check-options.ts';
 import type { NodeOptions } from '../../src/server/node-options.ts';
 import { secretFile } from '../helpers/secret-file.ts';
 
-test('keyval-node reads each secret from its own file', async (t) => {
+test('keyval-node reads --secret-file, --accept-secret-file and --session-key-file into separate options', async (t) => {
   const raw = {
     _: [],
     'secret-file': secretFile(t, 'a\n'),

@@ -118,7 +118,7 @@ needs('git-history')('rotating the cluster secret fails no request and loses no 
   for (const address of PEERS) await t.throwsAsync(connect(address, { secret: OLD }), { code: 'KV_UNAUTHORIZED' });
 });
 
-test('rotating the secret of a TLS cluster fails no request that one node relays to another', async (t) => {
+test('while a TLS cluster rotates its secret, no request fails for a client that reaches one node through another', async (t) => {
   t.timeout(180_000);
   using certificates = new Certificates();
   const peers = PEERS.map((address) => address.replace('26790', '26791'));

@@ -45,7 +45,7 @@ test.serial("gossip data reaches nodes and clients even if one node's secret has
   t.throws(() => kv.vine.set('k', 1), { code: 'KV_CLOSED' });
 });
 
-test.serial('a node and two clients in one process count as three voters in a gossip election', async (t) => {
+test.serial('a node and two clients each get their own vote in vine.election(), even within one process', async (t) => {
   const node = await readyNode(t);
   await using one = await connect(node.address, { ...PATIENT, codec: 'buffer' });
   await using other = await connect(node.address, { ...PATIENT, codec: 'json' });
@@ -78,7 +78,7 @@ needs('openssl').serial(
   },
 );
 
-test.serial('if TLS is required, a plaintext connection is not passed to gossip', async (t) => {
+test.serial('a node that requires TLS does not accept gossip over a plaintext connection', async (t) => {
   const checked = checkNodeOptions(certificates.options, '');
   const ignore = (): void => undefined;
   const tls = await NodeTls.open(checked.tls as NodeTlsFiles, checked.settings, { write: ignore });
@@ -117,7 +117,7 @@ test.serial('a node whose UDP port is taken gossips over TCP', async (t) => {
   t.false(factsOf(one).udp);
 });
 
-test.serial('using the gossip map fails with KV_USAGE if gossip is disabled on the node', async (t) => {
+test.serial('the gossiped key-value map (`vine`) fails with KV_USAGE if gossip is disabled on the node', async (t) => {
   const node = await readyNode(t, { gossip: 'off' });
   await using kv = await node.client(PATIENT);
   t.throws(() => node.vine, { code: 'KV_USAGE', message: /gossip: 'off'/ });

@@ -105,21 +105,27 @@ test.serial('changes to the users file take effect on connections that are alrea
   t.notRegex(run.stdout + run.stderr, /fish|scrypt:/);
 });
 
-test.serial('a client certificate authenticates only the user whose entry names that certificate', async (t) => {
-  using certificates = new Certificates();
-  using foreign = new Certificates();
-  const users = fileOf(t, usersText([{ ...ANNA, certificate: 'laptop' }]));
-  const { address } = await readyNode(t, { secret: 's', users, ...certificates.options });
-  const withCertificate = ({ authority }: Certificates, name: string): Promise<Client> => {
-    const { cert, key } = authority.client(name, 1);
-    return connect(address, { ...PATIENT, tls: { caFile: certificates.authority.cert, certFile: cert, keyFile: key } });
-  };
-  await using kv = await withCertificate(certificates, 'laptop');
-  await kv.put('a/1', 'x');
-  await t.throwsAsync(kv.get('b'), { code: 'KV_FORBIDDEN' });
-  await t.throwsAsync(withCertificate(certificates, 'anna'), { code: 'KV_UNAUTHORIZED' });
-  await t.throwsAsync(withCertificate(foreign, 'laptop'), { code: 'KV_TLS' });
-  const plain = await readyNode(t, { secret: 's', users });
-  const raw = await RawClient.connect(plain.address);
-  t.is(codeIn(await raw.request('HELO', 0, userHello(''))), 'KV_UNAUTHORIZED');
-});
+test.serial(
+  'a client certificate logs in as the user that the users file maps its name to, and is rejected otherwise',
+  async (t) => {
+    using certificates = new Certificates();
+    using foreign = new Certificates();
+    const users = fileOf(t, usersText([{ ...ANNA, certificate: 'laptop' }]));
+    const { address } = await readyNode(t, { secret: 's', users, ...certificates.options });
+    const withCertificate = ({ authority }: Certificates, name: string): Promise<Client> => {
+      const { cert, key } = authority.client(name, 1);
+      return connect(address, {
+        ...PATIENT,
+        tls: { caFile: certificates.authority.cert, certFile: cert, keyFile: key },
+      });
+    };
+    await using kv = await withCertificate(certificates, 'laptop');
+    await kv.put('a/1', 'x');
+    await t.throwsAsync(kv.get('b'), { code: 'KV_FORBIDDEN' });
+    await t.throwsAsync(withCertificate(certificates, 'anna'), { code: 'KV_UNAUTHORIZED' });
+    await t.throwsAsync(withCertificate(foreign, 'laptop'), { code: 'KV_TLS' });
+    const plain = await readyNode(t, { secret: 's', users });
+    const raw = await RawClient.connect(plain.address);
+    t.is(codeIn(await raw.request('HELO', 0, userHello(''))), 'KV_UNAUTHORIZED');
+  },
+);

@@ -52,7 +52,7 @@ async function mustHaveRescuedWrites(t: ExecutionContext, options: NodeOptions):
   t.is(node.closeError, null);
 }
 
-test('a node that stops during a database outage saves its pending writes to a file and loads them at the next start', async (t) => {
+test('a node that stops during a database outage saves its unstored writes to a file and recovers them on restart', async (t) => {
   const { options, rescueFile } = await closeDuringOutage(t, true);
   await mustHaveRescuedWrites(t, options);
   // The store has the writes now.
@@ -60,12 +60,12 @@ test('a node that stops during a database outage saves its pending writes to a f
   await mustHaveRescuedWrites(t, options);
 });
 
-test('a node without a state directory saves pending writes next to its unavailable database when it stops', async (t) => {
+test('a node with no state directory that stops during a database outage saves unstored writes beside the database', async (t) => {
   const { options, cluster } = await closeDuringOutage(t, false);
   await mustHaveRescuedWrites(t, { ...options, storeAdopt: cluster });
 });
 
-test('a node loads the file of pending writes from its last shutdown, even from a new state directory', async (t) => {
+test('a node recovers the writes that it saved at shutdown if their file is copied into a new state directory', async (t) => {
   const { folder, options, cluster, name, rescueFile } = await closeDuringOutage(t, true);
   const data = join(folder, 'new-state');
   mkdirSync(data);

@@ -57,7 +57,7 @@ test('unusual keys and values survive a restart, and a deleted key stays deleted
   });
 });
 
-test('a database row that was edited by hand makes its partition unavailable until an operator intervenes', async (t) => {
+test("a manually edited database row makes its partition unavailable until an operator accepts the row's loss", async (t) => {
   const { run, file } = machine(t);
   await run((kv) => Promise.all([kv.put('sound', '1'), kv.put('changed', '2')]));
   const database = new DatabaseSync(file);
@@ -94,7 +94,7 @@ test('a SQLite file that is missing or is not a database is never treated as an 
   t.is(await run((kv) => kv.get('key')), 'anew');
 });
 
-test('a node whose store belongs to another cluster fails, and its error explains how to adopt the store', async (t) => {
+test('a node fails with KV_STORE if its database belongs to another cluster, and suggests --store-adopt', async (t) => {
   const { run, start, data } = machine(t);
   await run((kv) => kv.put('key', 'value'));
   rmSync(data, { recursive: true });

@@ -24,7 +24,7 @@ async function writeWithFailover(output: Output): Promise<void> {
   await output.complete();
 }
 
-test('S26: a backup file has no leftover rows from a partition read that a failover interrupted', async (t) => {
+test('S26: if a failover makes a backup reread a partition, the file contains only the rows of the second read', async (t) => {
   const path = join(folderFor(t), 'all.kvb');
   await using output = await BackupFile.open(path, false);
   await writeWithFailover(output);
@@ -32,7 +32,7 @@ test('S26: a backup file has no leftover rows from a partition read that a failo
   t.like((await partitionsIn(readFileSync(path)))[1], { partition: 1, epoch: 2, operation: 3 });
 });
 
-test('S26: a backup to a pipe can discard rows only until it has flushed them', async (t) => {
+test('S26: a backup to a pipe can undo a half-read partition only while its rows are still buffered', async (t) => {
   const written: Uint8Array[] = [];
   const output = new StreamOutput(async (bytes) => void written.push(bytes));
   await writeWithFailover(output);

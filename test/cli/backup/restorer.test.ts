@@ -94,7 +94,7 @@ test('a user with write permission but no read permission can restore new keys',
   await t.throwsAsync(restore(client, numbered(10, 'v', 'other')), { code: 'KV_FORBIDDEN', message: /'write'/ });
 });
 
-test('a restore into a node that is out of memory fails only if it must add a key', async (t) => {
+test('a restore into a node that is out of memory succeeds if all keys already exist, and fails otherwise', async (t) => {
   const client = await clientOf(t, { maxMemoryBytes: 16 * 1024 * 1024 });
   const value = Buffer.alloc(20_000, 1);
   const fill = async (): Promise<never> => {

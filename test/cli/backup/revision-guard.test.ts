@@ -37,19 +37,19 @@ function guarded({ clusterVersion = 5, isForbidden = false, acceptsLowerRevision
   return { restore, requests, notes };
 }
 
-test("S26: restoring another cluster's backup raises the cluster's revisions only when they are too low", async (t) => {
+test("S26: restoring another cluster's backup advances the revision counters only if they do not exceed the backup's", async (t) => {
   const { restore, requests } = guarded();
   for (const epoch of [7, 60, CLOCK, CLOCK + 1]) await restore('other', epoch);
   t.deepEqual(requests, [7, CLOCK + 1]);
 });
 
-test("S26: restoring a cluster's own backup raises its revisions only if they are behind the backup", async (t) => {
+test("S26: restoring a cluster's own backup advances the revision counters only if they are behind the backup's", async (t) => {
   const { restore, requests } = guarded();
   for (const epoch of [50, 51]) await restore('own', epoch);
   t.deepEqual(requests, [51]);
 });
 
-test('S26: a restore that must raise the revisions fails on a cluster with protocol version 4', async (t) => {
+test("S26: a restore fails if it must advance the revision counters and the cluster's protocol is too old for that", async (t) => {
   const { restore, requests, notes } = guarded({ clusterVersion: 4 });
   await restore('other', 49);
   await t.throwsAsync(restore('other', 50), { code: 'KV_STORE', message: /epoch 50.*requires cluster version 5/ });
@@ -57,7 +57,7 @@ test('S26: a restore that must raise the revisions fails on a cluster with proto
   await t.notThrowsAsync(guarded({ clusterVersion: 4, acceptsLowerRevisions: true }).restore('other', 50));
 });
 
-test('S26: a restore that must raise the revisions fails if the user has no admin permission', async (t) => {
+test('S26: a restore fails if it must advance the revision counters and the user has no admin permission', async (t) => {
   const { restore, notes } = guarded({ isForbidden: true });
   for (const epoch of [48, 49]) await restore('other', epoch);
   t.is(notes.length, 1);

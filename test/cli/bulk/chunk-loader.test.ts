@@ -101,7 +101,7 @@ test('an import fails without retrying if a row is rejected with KV_RESTARTED', 
   await t.throwsAsync(loader.load(chunkOf(rowsOf(1))), { code: 'KV_RESTARTED', message: /stop all nodes/ });
 });
 
-test('an import stops retrying within 3 requests when its --retry-for time is almost used up', async (t) => {
+test('an import with almost no --retry-for time left sends at most 3 short requests and then fails', async (t) => {
   const times: number[] = [];
   const away = {
     load: (text: string | Uint8Array, options?: { readonly timeoutMs?: number }): Promise<LoadResult> => {

@@ -11,7 +11,7 @@ import { cleanEnvironment } from '../../helpers/processes.ts';
 const ENTRY = fileURLToPath(new URL('../../../src/cli/keyval.ts', import.meta.url));
 
 for (const command of ['export', 'backup']) {
-  needs('linux').serial(`${command} leaves no file if it cannot write`, async (t) => {
+  needs('linux').serial(`${command} leaves no partial file if writing its output fails`, async (t) => {
     const { address } = await readyNode(t);
     const cwd = folderFor(t);
     const line = [process.execPath, ENTRY, command, 'out', '--endpoints', address, '--timeout', '30s'];

@@ -7,7 +7,7 @@ import fc from '../../helpers/fast-check.ts';
 const chunkOf = (text: string) => ({ text: Buffer.from(text), firstLine: 3, lines: 1, end: 99, long: false });
 const quoted = (text: string): string => Buffer.from(quoteLiteralValues(chunkOf(text)).text).toString();
 
-test('quoteLiteralValues quotes a number or boolean value exactly as it is written', (t) => {
+test('quoteLiteralValues turns a JSON number or boolean into a string with exactly the same spelling', (t) => {
   for (const literal of ['0', '-1.50', '1E+400', '12345678901234567890', 'true', 'false']) {
     const row = (value: string): string => `{"key":"é", "value" : ${value} ,"ttlMs":5}\n{"key":"b","value":${value}}`;
     t.is(quoted(row(literal)), row(`"${literal}"`));

@@ -25,7 +25,7 @@ function load(client: BytesClient, lines: readonly string[]): Promise<ChunkOutco
   return loader.load({ text, firstLine: 11, lines: lines.length, end: text.length, long: false });
 }
 
-test('the last line for a key wins, even if its lines are written in different batches', async (t) => {
+test('if an import has several lines for one key, the last one wins, even across batches', async (t) => {
   await using client = await connect((await readyNode(t, { partitions: 1 })).address, { codec: 'buffer' });
   const before = await client.put('marker', Buffer.alloc(0));
   const lines = Array.from({ length: 600 }, (_, at) => row(`k${at % 3}`, `${at}`));

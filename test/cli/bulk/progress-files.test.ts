@@ -61,7 +61,7 @@ test('an export does not overwrite an existing file or a partial export without 
   t.false(existsSync(`${file}.partial`));
 });
 
-test('resuming an export fails if the target exists, or the partial or progress file is damaged', async (t) => {
+test('an export cannot be resumed if the output file already exists or its .partial or .progress file is damaged', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   const target = await ExportTarget.open(file, fresh, anew);
   await target.append(Buffer.from('one\n'));

@@ -40,7 +40,7 @@ function handsOver(all: readonly MapNode[], partition: number, to: number): null
 }
 
 test.serial(
-  'cluster status and cluster transfer exit with 5 and report the partitions that have problems',
+  '`cluster status` and `cluster transfer` exit with 5 if a partition has too few in-sync replicas',
   async (t) => {
     const addresses = hosts(21_900);
     const [first, second, third] = addresses;
@@ -125,7 +125,7 @@ test('cluster status shows what a node is waiting for while the cluster has not 
   t.regex(text, /^no cluster yet: 127\.0\.0\.1:21903 is founding, waits for promises of 127\.0\.0\.2:21903\n/);
 });
 
-test('cluster members and cluster partitions print tables, and partitions can be filtered', async (t) => {
+test('`cluster members` prints a table of the nodes, and `cluster partitions` a filterable table of partitions', async (t) => {
   const addresses = hosts(21_904);
   const lost = { sinceMs: 1_700_000_001_000, keepers: addresses.slice(1), waitMs: 0 };
   const witnesses = addresses.slice(2);
@@ -152,7 +152,7 @@ test('cluster members and cluster partitions print tables, and partitions can be
   });
 });
 
-test('cluster transfer asks the primary of a partition to move its role, and waits until it has moved', async (t) => {
+test("`cluster transfer` asks a partition's primary to hand over to another node, and waits for the handover", async (t) => {
   const addresses = hosts(21_905);
   const [, second, third] = addresses;
   const clusterMap = withPartition(mapOf({ addresses }), 2, { primary: 1, isr: [0, 1, 2] });
@@ -341,7 +341,7 @@ test.serial('keyval status shows the Raft leader and how many node failures the 
   await t.throwsAsync((await adminOf(t, [address])).members(), { code: 'KV_UNKNOWN_OPCODE' });
 });
 
-test('cluster remove and cluster replace start moving the partitions off a node', async (t) => {
+test('`cluster remove` and `cluster replace` start moving the partitions off a node', async (t) => {
   const addresses = [1, 2, 3, 4].map((host) => `127.0.0.${host}:21951`);
   const [first = '', second = '', third = '', fourth = ''] = addresses;
   const node = await MapNode.on(t, first, mapOf({ addresses }));
@@ -364,7 +364,7 @@ test('cluster remove and cluster replace start moving the partitions off a node'
   t.regex(isUp.stderr, /only a member that is down can be removed with --lost/);
 });
 
-test('a member can be named without the default port and in any letter case', async (t) => {
+test('cluster commands accept a node address without the default port and in any letter case', async (t) => {
   const entry = '127.0.0.1:21957';
   const addresses = [entry, '127.0.0.2:21957', '127.77.0.3:6234', 'localhost:21958'];
   const node = await MapNode.on(t, entry, mapOf({ addresses }));

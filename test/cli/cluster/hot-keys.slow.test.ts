@@ -19,7 +19,7 @@ test('status --hot lists a frequently read key that a client has cached', async 
   });
 });
 
-test('a node rejects out-of-range values of --hot-reads and --hot-copy', async (t) => {
+test('a node does not start if a hot-key option (--hot-reads or --hot-copy) is out of range', async (t) => {
   for (const options of [{ hotReads: -1 }, { hotReads: 0.5 }, { hotCopyMs: 49 }, { hotCopyMs: 60_001 }])
     await t.throwsAsync(startedNode(t, options), { code: 'KV_USAGE', message: /^--hot-/ });
 });

@@ -46,7 +46,7 @@ test('R17: no write fails while the primary role of a partition moves to another
   t.true((await writes) > 0);
 });
 
-test('cluster settings on-loss=empty warns about deleting keys only if the cluster persists to a database', async (t) => {
+test('`cluster settings on-loss=empty` warns that it can delete persisted keys only if the cluster has a database', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-on-loss-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const stored = await readyNode(t, { store: `sqlite:${join(folder, 'keys.db')}`, data: join(folder, 'state') });

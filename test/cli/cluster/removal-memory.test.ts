@@ -15,19 +15,19 @@ function clusterOf(names: string, targets: readonly string[], replicaBytes: numb
 
 const FOUR_NODES = ['abc', 'abd', 'acd', 'bcd'];
 
-test('removing one of four nodes at 90 % memory predicts a shortage on the other three', (t) => {
+test('the forecast for removing one of four nodes, each 90 % full, is that the other three run out of memory', (t) => {
   t.deepEqual(
     shortagesAfterRemoval(clusterOf('abcd', FOUR_NODES, 300), 'd'),
     [...'abc'].map((address) => ({ address, neededBytes: 1200, maxBytes: 1000, isLasting: true })),
   );
 });
 
-test('removing a node predicts no memory shortage if its replicas fit on the remaining nodes', (t) => {
+test('the forecast for removing a node shows no memory shortage if its replicas fit on the remaining nodes', (t) => {
   t.deepEqual(shortagesAfterRemoval(clusterOf('abcd', FOUR_NODES, 240), 'd'), []);
   t.deepEqual(shortagesAfterRemoval(clusterOf('abc', ['abc'], 1000), 'c'), []);
 });
 
-test('the memory check for replacing a node considers only the limit of the new node', (t) => {
+test('the memory forecast for replacing a node depends only on the memory limit of the new node', (t) => {
   const facts = clusterOf('abcde', FOUR_NODES, 300);
   t.deepEqual(shortagesAfterRemoval(facts, 'd', 'e'), []);
   const memory = new Map([...facts.memory, ['e', { usedBytes: 0, maxBytes: 800 }]]);

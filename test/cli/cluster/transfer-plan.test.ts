@@ -14,7 +14,7 @@ function partition(index: number, primary: string | null, inSync: readonly strin
   return { ...rest, partition: index, primary, inSync };
 }
 
-test('planTransfers spreads the primary roles of a node over the in-sync replicas with the fewest such roles', (t) => {
+test('planTransfers moves each partition to the in-sync replica that is primary for the fewest partitions', (t) => {
   const members = [member('a', 4), member('b', 1), member('c', 0)];
   const partitions = [0, 1, 2, 3].map((index) => partition(index, 'a', ['a', 'b', 'c']));
   const { moves, stuck } = planTransfers(members, [...partitions, partition(4, 'b', ['b', 'c'])], 'a');

@@ -8,7 +8,7 @@ import { folderFor } from '../../helpers/notes.ts';
 import { keyval } from '../../helpers/processes.ts';
 
 test.serial(
-  'atomic reads operations from a file, stdin or an option, and reports the index of a conflict',
+  '`keyval atomic` runs a transaction from a file, stdin or an option, and says which operation conflicted',
   async (t) => {
     const { address } = await readyNode(t);
     await using kv = await connect(address, { timeoutMs: 60_000 });
@@ -30,18 +30,21 @@ test.serial(
   },
 );
 
-test.serial('a transaction with --fence commits only while the lock of that fencing token is held', async (t) => {
-  const { address } = await readyNode(t);
-  await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 60_000 });
-  const lock = await kv.lock('{a}');
-  const args = ['atomic', '--operations', '[{"incr":"{a}n"}]', '--fence', `${lock.token}`, '--lock-key', '{a}'];
-  t.is((await keyval(t, address, args)).code, 0);
-  await lock.release({ confirm: true });
-  t.is((await keyval(t, address, args)).code, 6);
-  t.is(await kv.get('{a}n'), '1');
-});
+test.serial(
+  'a transaction with --fence TOKEN commits only while the lock is still held with that fencing token',
+  async (t) => {
+    const { address } = await readyNode(t);
+    await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 60_000 });
+    const lock = await kv.lock('{a}');
+    const args = ['atomic', '--operations', '[{"incr":"{a}n"}]', '--fence', `${lock.token}`, '--lock-key', '{a}'];
+    t.is((await keyval(t, address, args)).code, 0);
+    await lock.release({ confirm: true });
+    t.is((await keyval(t, address, args)).code, 6);
+    t.is(await kv.get('{a}n'), '1');
+  },
+);
 
-test.serial('atomic rejects invalid input before contacting a node', async (t) => {
+test.serial('`keyval atomic` rejects an invalid transaction before contacting a node', async (t) => {
   const cases: [string[], string | Buffer, RegExp][] = [
     [['-'], '[{"get":"a"},\n]', /line 2, column 1/],
     [[], Buffer.from([0xff, 0xfe, 0x5b]), /neither UTF-8 nor UTF-16/],

@@ -124,24 +124,27 @@ test.serial('backup --store reads a SQLite store whether its node is running or 
   t.deepEqual((await keysIn(readFileSync(file))).sort(), keys);
 });
 
-test.serial('a backup and an export replace the target of a symbolic link, and reject a broken link', async (t) => {
-  const { address } = await nodeFor(t);
-  await using client = await clientOf(address);
-  await client.put('written-today', Buffer.from('1'));
-  for (const command of ['backup', 'export']) {
-    const folder = folderFor(t);
-    const [link, target] = [join(folder, 'link'), join(folder, 'volume', 'file')];
-    symlinkSync(join('volume', 'file'), link);
-    const broken = await keyval(t, address, [command, '--force', link]);
-    t.regex(broken.stderr, /KV_USAGE: .* is a symbolic link to volume.file, which does not exist/);
-    mkdirSync(join(folder, 'volume'));
-    writeFileSync(target, 'old');
-    t.is((await keyval(t, address, [command, '--force', link])).code, 0);
-    t.true(lstatSync(link).isSymbolicLink());
-    t.true(readFileSync(target).includes('written-today'));
-    t.deepEqual(readdirSync(folder, { recursive: true }).sort(), ['link', 'volume', join('volume', 'file')]);
-  }
-});
+test.serial(
+  'backup and export to a symbolic link overwrite the file that it points to, and fail if the link is broken',
+  async (t) => {
+    const { address } = await nodeFor(t);
+    await using client = await clientOf(address);
+    await client.put('written-today', Buffer.from('1'));
+    for (const command of ['backup', 'export']) {
+      const folder = folderFor(t);
+      const [link, target] = [join(folder, 'link'), join(folder, 'volume', 'file')];
+      symlinkSync(join('volume', 'file'), link);
+      const broken = await keyval(t, address, [command, '--force', link]);
+      t.regex(broken.stderr, /KV_USAGE: .* is a symbolic link to volume.file, which does not exist/);
+      mkdirSync(join(folder, 'volume'));
+      writeFileSync(target, 'old');
+      t.is((await keyval(t, address, [command, '--force', link])).code, 0);
+      t.true(lstatSync(link).isSymbolicLink());
+      t.true(readFileSync(target).includes('written-today'));
+      t.deepEqual(readdirSync(folder, { recursive: true }).sort(), ['link', 'volume', join('volume', 'file')]);
+    }
+  },
+);
 
 test.serial("S26: keys in a backup of a stopped node's database keep their original expiry times", async (t) => {
   const folder = folderFor(t);

@@ -25,7 +25,7 @@ function run(t: ExecutionContext, args: readonly string[]): Promise<Ended> {
   return keyval(t, cluster.addresses.join(','), args);
 }
 
-test.serial('check exits with 0 when all replicas are identical', async (t) => {
+test.serial('`keyval check` exits with 0 when all replicas are identical', async (t) => {
   const { code, stdout, stderr } = await run(t, ['check']);
   t.is(stderr, '');
   t.is(stdout, '8 partitions: 8 identical on 3 replicas with 100 keys, 0 differ, 0 could not be compared\n');
@@ -35,7 +35,7 @@ test.serial('check exits with 0 when all replicas are identical', async (t) => {
   t.is(document.partitions[3].replicas.length, 3);
 });
 
-test.serial('digest prints the SHA-256 of a value, and exits with 3 for a missing key', async (t) => {
+test.serial('`keyval digest` prints the SHA-256 of a value, and exits with 3 for a missing key', async (t) => {
   const value = Buffer.alloc(300_000, 'x');
   await client.put('film', value);
   const sha256 = createHash('sha256').update(value).digest('hex');
@@ -48,7 +48,7 @@ test.serial('digest prints the SHA-256 of a value, and exits with 3 for a missin
   t.like(await run(t, ['digest', 'nobody']), { code: 3, stdout: '' });
 });
 
-test.serial('check detects a replica that differs and exits with 1', async (t) => {
+test.serial("`keyval check` exits with 1 if a replica's data differs from that of the other replicas", async (t) => {
   // All three replicas apply the put in this process. The patch corrupts the third one.
   const { put } = KeyTable.prototype;
   let applied = 0;
@@ -69,18 +69,21 @@ test.serial('check detects a replica that differs and exits with 1', async (t) =
   t.is(stdout.split('\n').filter((line) => /^\d+ +differs +127\.0\.0\.\d:26860/.test(line)).length, 3);
 });
 
-test.serial('check reports partitions as not compared when a node is down', async (t) => {
-  await (cluster.nodes[2] as RunningNode).close();
-  const { code, stdout } = await run(t, ['check']);
-  t.true(code === 1 || code === 5, 'the code is 1 or 5, because the corrupt replica may be on the stopped node');
-  t.regex(
-    stdout,
-    /^8 partitions: 0 identical on their replicas with 0 keys, [01] differ, [78] could not be compared\n/,
-  );
-  t.regex(stdout, /^[78] partitions +\d +127\.0\.0\.3:26860: KV_/m);
-});
+test.serial(
+  '`keyval check` reports that it could not compare the replicas if one of their nodes is down',
+  async (t) => {
+    await (cluster.nodes[2] as RunningNode).close();
+    const { code, stdout } = await run(t, ['check']);
+    t.true(code === 1 || code === 5, 'the code is 1 or 5, because the corrupt replica may be on the stopped node');
+    t.regex(
+      stdout,
+      /^8 partitions: 0 identical on their replicas with 0 keys, [01] differ, [78] could not be compared\n/,
+    );
+    t.regex(stdout, /^[78] partitions +\d +127\.0\.0\.3:26860: KV_/m);
+  },
+);
 
-test('check groups the partitions that it could not compare by reason', (t) => {
+test('`keyval check` prints one line per reason for the partitions whose replicas it could not compare', (t) => {
   const text = (partition: number, reason: string): Parameters<typeof checkText>[0][number] => ({
     partition,
     verdict: 'unknown',

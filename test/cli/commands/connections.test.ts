@@ -3,7 +3,7 @@ import { connectionsText } from '../../../src/cli/commands/connections.ts';
 import { connect } from '../../../src/index.ts';
 import { readyNode } from '../../helpers/node.ts';
 
-test('connections lists each connection with its name, role and traffic counters', async (t) => {
+test('`keyval connections` lists each connection with its name, role and traffic counters', async (t) => {
   const node = await readyNode(t);
   await using kv = await connect([node.address], { name: 'who asks' });
   await kv.put('key', 'value');
@@ -19,7 +19,7 @@ test('connections lists each connection with its name, role and traffic counters
   t.regex(text, /who asks +client/);
 });
 
-test('connections reports an unreachable node as down instead of failing', (t) => {
+test('`keyval connections` reports an unreachable node as down instead of failing', (t) => {
   const error = { code: 'KV_UNREACHABLE', message: '10.0.0.2:6234 does not answer' };
   const text = connectionsText([
     { endpoint: '10.0.0.1:6234', connections: [], error: null },

@@ -62,14 +62,17 @@ test.serial('export exits with 1 and reports its progress if stdout is closed ea
   t.regex(stderr, /^keyval: standard output was closed; \d+ of 16 partitions were written\n$/);
 });
 
-test.serial('export --prefix writes only matching keys, and an existing file requires --force', async (t) => {
-  const file = join(folderFor(t), 'some.ndjson');
-  t.is((await run(t, ['--prefix', 'key-29', file])).code, 0);
-  t.is(sortedLines(readFileSync(file, 'utf8')).length, 108);
-  const refused = await run(t, [file]);
-  t.is(refused.code, 2);
-  t.regex(refused.stderr, /already exists; use --force to overwrite it/);
-});
+test.serial(
+  'export --prefix writes only the matching keys to a file, which a later export does not overwrite',
+  async (t) => {
+    const file = join(folderFor(t), 'some.ndjson');
+    t.is((await run(t, ['--prefix', 'key-29', file])).code, 0);
+    t.is(sortedLines(readFileSync(file, 'utf8')).length, 108);
+    const refused = await run(t, [file]);
+    t.is(refused.code, 2);
+    t.regex(refused.stderr, /already exists; use --force to overwrite it/);
+  },
+);
 
 test.serial('a killed export resumes without lost, duplicate or partial rows', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');

@@ -11,7 +11,7 @@ import { PASSWORD, usersText } from '../../helpers/users.ts';
 
 const SECRET = 'a6f1c09be27d4c58b3e19d70f4a2c8e5';
 
-test('a CSV import by a restricted user completes although a primary stops midway', async (t) => {
+test('a CSV import by a non-admin user stores every row even if a primary stops midway', async (t) => {
   t.timeout(120_000);
   using certificates = new Certificates();
   const users = join(certificates.folder, 'users.json');

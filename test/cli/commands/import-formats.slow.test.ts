@@ -95,7 +95,7 @@ test.serial('a Consul-style row in NDJSON input is reported with a hint to use -
   t.is(code, 1);
 });
 
-test.serial('import stores JSON numbers with all their digits, from NDJSON rows and from a flat object', async (t) => {
+test.serial('import stores JSON numbers exactly as written, such as 1.50 or a 20-digit integer', async (t) => {
   for (const concurrency of ['1', '6']) {
     const input = `{"key":"price${concurrency}","value":1.50}\n`;
     t.like(await run(t, ['-', '--concurrency', concurrency], { input }), { code: 0, stderr: '' });

@@ -75,7 +75,7 @@ test.serial('import reports invalid lines by number and stores the valid ones', 
   t.is(await storedAt('good-1999'), '1999');
 });
 
-test.serial('import aborts after --max-errors invalid lines, and --dry-run stores nothing', async (t) => {
+test.serial('import aborts when the number of invalid lines exceeds --max-errors', async (t) => {
   const input = `${'wrong\n'.repeat(500)}${rows('dry', 10)}`;
   const stopped = await run(t, ['--max-errors', '150', '-'], { input });
   t.is(stopped.code, 1);
@@ -89,7 +89,7 @@ test.serial('import aborts after --max-errors invalid lines, and --dry-run store
   t.is(await storedAt('never-1'), null);
 });
 
-test.serial('import reads a JSON array in UTF-16, and reports invalid elements and a missing bracket', async (t) => {
+test.serial('import accepts a JSON array as input, even in UTF-16, and reports syntax errors by row', async (t) => {
   const file = join(folderFor(t), 'rows.json');
   const array = (name: string): string => `\ufeff[\r\n${rows(name, 3000).trim().replaceAll('\n', ',\r\n')}\r\n]\r\n`;
   writeFileSync(file, Buffer.from(array('wide'), 'utf16le'));
@@ -135,39 +135,45 @@ for (const [form, write] of [
     t.false(existsSync(`${file}.import-progress`));
   });
 
-test.serial('an import that a cluster restart aborted with KV_RESTARTED cannot be resumed', async (t) => {
-  const options = { listen: '127.0.0.1:26851', logLevel: 'silent', partitions: 4 } as const;
-  const first = await startNode(options);
-  await first.ready();
-  const file = join(folderFor(t), 'rows.ndjson');
-  writeFileSync(file, rows('restarted', 20_000));
-  const running = startKeyval(t, first.address, ['import', '--rate', '2000', file]);
-  await noteWhere<Note>(`${file}.import-progress`, ({ lines }) => lines >= 500);
-  await first.close();
-  const second = await startNode(options);
-  t.teardown(() => second.close());
-  const { code, stderr } = await running.ended;
-  t.is(code, 5);
-  t.regex(
-    stderr,
-    /^keyval: KV_RESTARTED: 127\.0\.0\.1:26851 was restarted while rows were being stored, so .* from the start\n$/,
-  );
-  const resumed = await keyval(t, second.address, ['import', '--resume', file]);
-  t.is(resumed.code, 2);
-  t.regex(
-    resumed.stderr,
-    /^keyval: KV_USAGE: .* was restarted since .* import the file from the start, without --resume\n$/,
-  );
-});
+test.serial(
+  'an import fails with KV_RESTARTED if the cluster restarts, and cannot be resumed afterwards',
+  async (t) => {
+    const options = { listen: '127.0.0.1:26851', logLevel: 'silent', partitions: 4 } as const;
+    const first = await startNode(options);
+    await first.ready();
+    const file = join(folderFor(t), 'rows.ndjson');
+    writeFileSync(file, rows('restarted', 20_000));
+    const running = startKeyval(t, first.address, ['import', '--rate', '2000', file]);
+    await noteWhere<Note>(`${file}.import-progress`, ({ lines }) => lines >= 500);
+    await first.close();
+    const second = await startNode(options);
+    t.teardown(() => second.close());
+    const { code, stderr } = await running.ended;
+    t.is(code, 5);
+    t.regex(
+      stderr,
+      /^keyval: KV_RESTARTED: 127\.0\.0\.1:26851 was restarted while rows were being stored, so .* from the start\n$/,
+    );
+    const resumed = await keyval(t, second.address, ['import', '--resume', file]);
+    t.is(resumed.code, 2);
+    t.regex(
+      resumed.stderr,
+      /^keyval: KV_USAGE: .* was restarted since .* import the file from the start, without --resume\n$/,
+    );
+  },
+);
 
-test.serial('with import --concurrency 1, the last line for a key wins', async (t) => {
-  const input = Array.from({ length: 10 }, (_, at) => [
-    JSON.stringify({ key: `twice-${at}`, value: 'L'.repeat(100_000) }),
-    JSON.stringify({ key: `twice-${at}`, value: 'last' }),
-  ]);
-  t.is((await run(t, ['--concurrency', '1', '-'], { input: input.flat().join('\n') })).code, 0);
-  for (let at = 0; at < 10; at += 1) t.is(await storedAt(`twice-${at}`), 'last');
-});
+test.serial(
+  'with import --concurrency 1, a key that appears on several lines gets the value of the last one',
+  async (t) => {
+    const input = Array.from({ length: 10 }, (_, at) => [
+      JSON.stringify({ key: `twice-${at}`, value: 'L'.repeat(100_000) }),
+      JSON.stringify({ key: `twice-${at}`, value: 'last' }),
+    ]);
+    t.is((await run(t, ['--concurrency', '1', '-'], { input: input.flat().join('\n') })).code, 0);
+    for (let at = 0; at < 10; at += 1) t.is(await storedAt(`twice-${at}`), 'last');
+  },
+);
 
 test.serial('an import interrupted by Ctrl-C exits with 130 and prints the command to resume it', async (t) => {
   const file = join(folderFor(t), 'rows.ndjson');
@@ -187,7 +193,7 @@ interface WholeNote extends Note {
   readonly failed: number;
 }
 
-test.serial('an import aborted by --max-errors resumes after the last reported line', async (t) => {
+test.serial('an import that --max-errors aborted resumes after the last invalid line that it reported', async (t) => {
   const file = join(folderFor(t), 'rows.ndjson');
   const lines = rows('resumed', 400).trimEnd().split('\n');
   for (let at = 0; at < 400; at += 10) lines[at] = `wrong ${at}`;
@@ -209,13 +215,16 @@ test.serial('an import aborted by --max-errors resumes after the last reported l
   t.false(existsSync(`${file}.import-progress`));
 });
 
-test.serial('import stores its rows and exits with the right code when stdout and stderr are closed', async (t) => {
-  const gone = startKeyval(t, node.address, ['import', '-'], { input: `wrong\n${rows('unread', 10)}` });
-  gone.child.stdout?.destroy();
-  gone.child.stderr?.destroy();
-  t.is((await gone.ended).code, 1);
-  t.is(await storedAt('unread-9'), '9');
-});
+test.serial(
+  'import still stores the valid rows and exits with 1 for an invalid one if stdout and stderr are closed',
+  async (t) => {
+    const gone = startKeyval(t, node.address, ['import', '-'], { input: `wrong\n${rows('unread', 10)}` });
+    gone.child.stdout?.destroy();
+    gone.child.stderr?.destroy();
+    t.is((await gone.ended).code, 1);
+    t.is(await storedAt('unread-9'), '9');
+  },
+);
 
 test.serial('import warns if it cannot write its progress file, and still stores all rows', async (t) => {
   const file = join(folderFor(t), 'rows.ndjson');

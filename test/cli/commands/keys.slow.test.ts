@@ -44,7 +44,7 @@ test.serial('put prints the new revision, and get prints the value', async (t) =
   t.deepEqual(await run(t, ['get', 'greeting', '--raw']), ok('grüße'));
 });
 
-test.serial('--output ndjson prints one line and --output json several, with the revision as a string', async (t) => {
+test.serial('--output ndjson prints a result on one line, and --output json prints it on several lines', async (t) => {
   const { stdout } = await run(t, ['put', 'a', '1', '--output', 'ndjson', '--ttl', '1h']);
   const revision = await revisionOf('a');
   t.is(stdout, `{"key":"a","revision":"${revision}"}\n`);
@@ -198,18 +198,21 @@ test.serial('put with --if-absent or --if-revision exits with 4 if the condition
   t.is(`${await client.get('once')}`, '2');
 });
 
-test.serial('cas with revision 0 creates a key, and a conflict reports the current revision', async (t) => {
-  const created = await run(t, ['cas', 'counter', '0', '1']);
-  const revision = await revisionOf('counter');
-  t.deepEqual(created, ok(`${revision}\n`));
-  const refusal = `KV_CONFLICT: the key 'counter' has revision ${revision}; expected it not to exist`;
-  t.deepEqual(await run(t, ['cas', 'counter', '0', '2']), failure(4, refusal));
-  const document = `{"key":"counter","ok":false,"revision":"${revision}"}\n`;
-  t.deepEqual(await run(t, ['cas', 'counter', '0', '2', '--output', 'ndjson']), failure(4, refusal, document));
-  t.is((await run(t, ['cas', 'counter', revision, '-'], { input: 'three' })).code, 0);
-  t.is(`${await client.get('counter')}`, 'three');
-  t.is((await run(t, ['cas', 'counter', 'x', '2'])).code, 2);
-});
+test.serial(
+  '`keyval cas` with expected revision 0 creates a missing key, and fails with the current revision otherwise',
+  async (t) => {
+    const created = await run(t, ['cas', 'counter', '0', '1']);
+    const revision = await revisionOf('counter');
+    t.deepEqual(created, ok(`${revision}\n`));
+    const refusal = `KV_CONFLICT: the key 'counter' has revision ${revision}; expected it not to exist`;
+    t.deepEqual(await run(t, ['cas', 'counter', '0', '2']), failure(4, refusal));
+    const document = `{"key":"counter","ok":false,"revision":"${revision}"}\n`;
+    t.deepEqual(await run(t, ['cas', 'counter', '0', '2', '--output', 'ndjson']), failure(4, refusal, document));
+    t.is((await run(t, ['cas', 'counter', revision, '-'], { input: 'three' })).code, 0);
+    t.is(`${await client.get('counter')}`, 'three');
+    t.is((await run(t, ['cas', 'counter', 'x', '2'])).code, 2);
+  },
+);
 
 test.serial('incr adds to a counter, and exits with 4 if the value is not an integer', async (t) => {
   t.deepEqual(await run(t, ['incr', 'visits']), ok('1\n'));
@@ -270,7 +273,7 @@ test.serial('del deletes several keys and reports the absent ones', async (t) =>
   t.deepEqual(await client.getMany(['d1', 'd2']), [null, null]);
 });
 
-test.serial('a TTL without a unit means milliseconds in every command, with a warning', async (t) => {
+test.serial('every command treats a TTL without a unit as milliseconds and prints a warning', async (t) => {
   await client.put('bare/expire', Buffer.from('v'));
   const ended = await Promise.all([
     run(t, ['expire', 'bare/expire', '600000']),
@@ -290,34 +293,40 @@ test.serial('a TTL without a unit means milliseconds in every command, with a wa
   t.is(entries.filter(({ ttlMs }) => ttlMs !== null && ttlMs <= 600_000).length, 4);
 });
 
-test.serial('ttl prints the remaining TTL or never, and exits with 3 for a missing key', async (t) => {
-  await client.put('ttl/timed', Buffer.alloc(2 * 1024 * 1024), { ttlMs: 3_600_000 });
-  await client.put(Buffer.of(0xfe), Buffer.from('v'));
-  const [timed, endless, json, missing] = await Promise.all([
-    run(t, ['ttl', 'ttl/timed']),
-    run(t, ['ttl', '/g==', '--base64-key']),
-    run(t, ['ttl', '/g==', '--base64-key', '--output', 'ndjson']),
-    run(t, ['ttl', 'ttl/none']),
-  ]);
-  t.regex(timed.stdout, /^3\d{6}ms\n$/);
-  t.deepEqual(endless, ok('never\n'));
-  t.deepEqual(json, ok('{"keyBase64":"/g==","ttlMs":null}\n'));
-  t.deepEqual(missing, failure(3, "KV_NOT_FOUND: key not found: 'ttl/none'"));
-});
+test.serial(
+  "`keyval ttl` prints the remaining TTL, or 'never' for a key without one, and exits with 3 for a missing key",
+  async (t) => {
+    await client.put('ttl/timed', Buffer.alloc(2 * 1024 * 1024), { ttlMs: 3_600_000 });
+    await client.put(Buffer.of(0xfe), Buffer.from('v'));
+    const [timed, endless, json, missing] = await Promise.all([
+      run(t, ['ttl', 'ttl/timed']),
+      run(t, ['ttl', '/g==', '--base64-key']),
+      run(t, ['ttl', '/g==', '--base64-key', '--output', 'ndjson']),
+      run(t, ['ttl', 'ttl/none']),
+    ]);
+    t.regex(timed.stdout, /^3\d{6}ms\n$/);
+    t.deepEqual(endless, ok('never\n'));
+    t.deepEqual(json, ok('{"keyBase64":"/g==","ttlMs":null}\n'));
+    t.deepEqual(missing, failure(3, "KV_NOT_FOUND: key not found: 'ttl/none'"));
+  },
+);
 
-test.serial('del --prefix deletes the keys with the prefix, except ephemeral keys', async (t) => {
-  for (const key of ['old/a', 'old/b/c', 'older']) await client.put(key, Buffer.from('v'));
-  await using _registration = await client.register('old/ephemeral', Buffer.from('v'));
-  const unsafe = [[], ['--prefix', ''], ['--prefix', 'old/', 'older'], ['--prefix', 'old/', '--fence', '1']];
-  for (const args of unsafe) t.like(await run(t, ['del', ...args]), { code: 2, stdout: '' }, args.join(' '));
-  t.deepEqual(
-    await run(t, ['del', '--prefix', 'older', '--prefix', 'old/']),
-    failure(2, 'KV_USAGE: --prefix can be given only once; run the command once for each prefix'),
-  );
-  t.deepEqual(await run(t, ['del', '--prefix', 'old/']), ok('deleted 2 keys\n'));
-  const again = await run(t, ['del', '--prefix', 'old*', '--output', 'ndjson']);
-  t.like(again, { code: 0, stdout: '{"prefix":"old*","deleted":0}\n' });
-  t.regex(again.stderr, /not a pattern/);
-  const left = await Array.fromAsync(client.range({ prefix: 'old' }), ({ key }) => key);
-  t.deepEqual(left, ['old/ephemeral', 'older']);
-});
+test.serial(
+  "del --prefix deletes the matching keys, except ephemeral keys (those tied to a client's lease)",
+  async (t) => {
+    for (const key of ['old/a', 'old/b/c', 'older']) await client.put(key, Buffer.from('v'));
+    await using _registration = await client.register('old/ephemeral', Buffer.from('v'));
+    const unsafe = [[], ['--prefix', ''], ['--prefix', 'old/', 'older'], ['--prefix', 'old/', '--fence', '1']];
+    for (const args of unsafe) t.like(await run(t, ['del', ...args]), { code: 2, stdout: '' }, args.join(' '));
+    t.deepEqual(
+      await run(t, ['del', '--prefix', 'older', '--prefix', 'old/']),
+      failure(2, 'KV_USAGE: --prefix can be given only once; run the command once for each prefix'),
+    );
+    t.deepEqual(await run(t, ['del', '--prefix', 'old/']), ok('deleted 2 keys\n'));
+    const again = await run(t, ['del', '--prefix', 'old*', '--output', 'ndjson']);
+    t.like(again, { code: 0, stdout: '{"prefix":"old*","deleted":0}\n' });
+    t.regex(again.stderr, /not a pattern/);
+    const left = await Array.fromAsync(client.range({ prefix: 'old' }), ({ key }) => key);
+    t.deepEqual(left, ['old/ephemeral', 'older']);
+  },
+);

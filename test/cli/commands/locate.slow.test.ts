@@ -56,7 +56,7 @@ test.serial('locate exits with 5 if the partition has no primary', async (t) => 
   t.like(JSON.parse(stdout), { partition: 6, state: 'no-primary', primary: null });
 });
 
-test.serial('a user can locate a key that it has no permission to delete', async (t) => {
+test.serial('a user can look up which nodes hold a key even without permission to read that key', async (t) => {
   using certificates = new Certificates();
   const users = join(certificates.folder, 'users.json');
   writeFileSync(users, usersText([{ name: 'anna', read: ['own/'], write: ['own/'] }]), { mode: 0o600 });

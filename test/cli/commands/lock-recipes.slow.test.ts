@@ -42,23 +42,26 @@ test.serial('lock --limit 2 admits at most two holders at a time', async (t) => 
   t.like(await waiting.ended, { code: 0, stdout: '1\n' });
 });
 
-test.serial('lock --once-per skips a job that has already succeeded in the current time interval', async (t) => {
-  t.deepEqual(await run(t, ['report', ...ONCE], 'exit 3'), [3, '', '']);
-  const stopped = await start(t, ['report', ...ONCE], `trap 'exit 0' TERM; echo started; ${FOREVER}`);
-  await firstLine(stopped);
-  stopped.child.kill('SIGTERM');
-  t.is((await stopped.ended).code, 0);
-  const period = Math.floor(Date.now() / PERIOD_MS);
-  t.deepEqual(await run(t, ['report', ...ONCE], 'echo "$KEYVAL_PERIOD"'), [0, `${period}\n`, '']);
-  const [code, stdout, stderr] = await run(t, ['report', ...ONCE], 'echo again');
-  t.deepEqual([code, stdout], [0, '']);
-  t.regex(stderr, SKIPPED);
-  await using kv = await connect((await server.node()).address, { timeoutMs: 60_000 });
-  t.false(await kv.oncePer('report', { periodMs: PERIOD_MS }, () => t.fail()));
-});
+test.serial(
+  '`keyval lock --once-per PERIOD` skips its command if the command has already succeeded in the current period',
+  async (t) => {
+    t.deepEqual(await run(t, ['report', ...ONCE], 'exit 3'), [3, '', '']);
+    const stopped = await start(t, ['report', ...ONCE], `trap 'exit 0' TERM; echo started; ${FOREVER}`);
+    await firstLine(stopped);
+    stopped.child.kill('SIGTERM');
+    t.is((await stopped.ended).code, 0);
+    const period = Math.floor(Date.now() / PERIOD_MS);
+    t.deepEqual(await run(t, ['report', ...ONCE], 'echo "$KEYVAL_PERIOD"'), [0, `${period}\n`, '']);
+    const [code, stdout, stderr] = await run(t, ['report', ...ONCE], 'echo again');
+    t.deepEqual([code, stdout], [0, '']);
+    t.regex(stderr, SKIPPED);
+    await using kv = await connect((await server.node()).address, { timeoutMs: 60_000 });
+    t.false(await kv.oncePer('report', { periodMs: PERIOD_MS }, () => t.fail()));
+  },
+);
 
 test.serial(
-  'lock --once-per skips a waiting job if the current lock holder completes the job successfully',
+  '`keyval lock --once-per` skips its command if another holder ran the job successfully while it waited',
   async (t) => {
     await using kv = await connect((await server.node()).address, { timeoutMs: 60_000 });
     let waiting: Promise<unknown[]> = Promise.resolve([]);

@@ -150,17 +150,20 @@ test.serial('lock exits with 5 if the cluster has no quorum', async (t) => {
   t.is(code, 5, stderr);
 });
 
-test.serial('lock --help explains suspension, --conflict-exit-code and the time limits', async (t) => {
-  const { stdout } = await keyval(t, node.address, ['lock', '--help']);
-  const said = stdout.replaceAll(/\s+/g, ' ');
-  t.regex(said, /cannot end the job while keyval is stopped .* overlap with the next holder.* KEYVAL_FENCE/);
-  t.regex(
-    said,
-    /--conflict-exit-code if the lock was not acquired within --wait or was lost\. Other failures exit with 1 .*, 2 .* or 5/,
-  );
-  t.regex(said, /--wait maximum time to wait for the lock: .* is limited separately by --timeout/);
-  t.regex(said, /--lease .*: 100ms to 60s .*--delay .*: up to 1h/);
-});
+test.serial(
+  '`keyval lock --help` explains the risk of suspending keyval, the exit codes and the timeouts',
+  async (t) => {
+    const { stdout } = await keyval(t, node.address, ['lock', '--help']);
+    const said = stdout.replaceAll(/\s+/g, ' ');
+    t.regex(said, /cannot end the job while keyval is stopped .* overlap with the next holder.* KEYVAL_FENCE/);
+    t.regex(
+      said,
+      /--conflict-exit-code if the lock was not acquired within --wait or was lost\. Other failures exit with 1 .*, 2 .* or 5/,
+    );
+    t.regex(said, /--wait maximum time to wait for the lock: .* is limited separately by --timeout/);
+    t.regex(said, /--lease .*: 100ms to 60s .*--delay .*: up to 1h/);
+  },
+);
 
 test.serial('SIGTERM while waiting for a lock exits with 143 and removes the waiter', async (t) => {
   const held = await client.lock('awaited');
@@ -209,7 +212,7 @@ test.serial('lock releases the lock when a forwarded signal kills the command an
   t.true(freed.held);
 });
 
-test.serial('SIGUSR2 cancels the wait for a lock, but SIGWINCH does not', async (t) => {
+test.serial('SIGUSR2 ends a `keyval lock` that is waiting for its lock, but SIGWINCH does not', async (t) => {
   const held = await client.lock('awaited still');
   const waiting = start(t, ['awaited still'], 'echo ran');
   await untilWaiting(1);
@@ -301,13 +304,16 @@ needs('ps').serial('a command suspended by Ctrl-Z continues if it is resumed bef
   t.deepEqual([code, stderr], [43, '']);
 });
 
-test.serial('lock returns the exit code of the command if the node dies but the lease is still valid', async (t) => {
-  const { run: victim, address } = await servingNode(t);
-  const job = start(t, ['k', '--lease', '60s'], `trap "exit 5" HUP; echo ready; ${forever}`, address);
-  await job.printed(/ready/);
-  victim.child.kill('SIGKILL');
-  await victim.ended;
-  job.child.kill('SIGHUP');
-  const { code, stderr } = await job.ended;
-  t.deepEqual([code, stderr], [5, '']);
-});
+test.serial(
+  "`keyval lock` exits with its command's code if the node dies and the command ends before the lease expires",
+  async (t) => {
+    const { run: victim, address } = await servingNode(t);
+    const job = start(t, ['k', '--lease', '60s'], `trap "exit 5" HUP; echo ready; ${forever}`, address);
+    await job.printed(/ready/);
+    victim.child.kill('SIGKILL');
+    await victim.ended;
+    job.child.kill('SIGHUP');
+    const { code, stderr } = await job.ended;
+    t.deepEqual([code, stderr], [5, '']);
+  },
+);

@@ -65,7 +65,7 @@ test.serial('`locks ls` and `locks show` print the holder, mode, label and waite
   await (await waiting).release();
 });
 
-test.serial('the label of a lock defaults to the name of the command', async (t) => {
+test.serial('`keyval lock` labels its lock with the name of the command that it runs, by default', async (t) => {
   const run = await holding(t, 'labelled');
   t.is((await client.admin().lock('labelled')).lock?.holders[0]?.label, 'sh');
   run.child.kill('SIGTERM');
@@ -73,17 +73,20 @@ test.serial('the label of a lock defaults to the name of the command', async (t)
   t.deepEqual((await client.admin().lock('labelled')).losses, [], 'a normal release is not recorded as a loss');
 });
 
-test.serial('`locks show`, `locks why` and `locks break` exit with 3 for a key that was never locked', async (t) => {
-  const [shown, why, broken] = await Promise.all([
-    locks(t, 'show', 'nobody'),
-    locks(t, 'why', 'nobody'),
-    locks(t, 'break', 'nobody', '--yes'),
-  ]);
-  t.deepEqual([shown.code, why.code, broken.code], [3, 3, 3]);
-  t.regex(shown.stdout, /^lock nobody, partition \d+: not held\n$/);
-  t.regex(why.stdout, /^no loss is recorded for nobody; the loss history of partition \d+ covers the last /);
-  t.is(broken.stderr, "keyval: KV_NOT_FOUND: the lock on 'nobody' is not held\n");
-});
+test.serial(
+  '`keyval locks` exits with 3 if its action (show, why or break) names a key that was never locked',
+  async (t) => {
+    const [shown, why, broken] = await Promise.all([
+      locks(t, 'show', 'nobody'),
+      locks(t, 'why', 'nobody'),
+      locks(t, 'break', 'nobody', '--yes'),
+    ]);
+    t.deepEqual([shown.code, why.code, broken.code], [3, 3, 3]);
+    t.regex(shown.stdout, /^lock nobody, partition \d+: not held\n$/);
+    t.regex(why.stdout, /^no loss is recorded for nobody; the loss history of partition \d+ covers the last /);
+    t.is(broken.stderr, "keyval: KV_NOT_FOUND: the lock on 'nobody' is not held\n");
+  },
+);
 
 test.serial('`keyval locks` exits with 2 for an invalid action, option or key', async (t) => {
   const cases: readonly [readonly string[], RegExp][] = [

@@ -32,7 +32,7 @@ test.serial('subscribe prints published messages and can resume from a cursor', 
   t.is((await keyval(t, address, ['publish', 'news/b', 'v', '--fence', '1'])).code, 6);
 });
 
-test.serial('a * in --prefix matches literally and causes a warning', async (t) => {
+test.serial('--prefix treats `*` as a literal character and warns that it is not a wildcard', async (t) => {
   const { address } = await readyNode(t);
   const stderr = 'keyval: --prefix is not a pattern, so its * matches only a literal *\n';
   for (const command of [['scan'], ['range'], ['watch', '--once']])
@@ -62,26 +62,29 @@ test.serial('publish, subscribe, ttl and del --prefix enforce the permissions of
   }
 });
 
-test.serial('publish, subscribe, ttl and del --prefix continue when the primary is killed', async (t) => {
-  t.timeout(120_000);
-  const cluster = await servingCluster(t, PORT, { args: ['--partitions', '4'] });
-  await using kv = await cluster.connect({ timeoutMs: 60_000 });
-  const start = (...args: string[]): ReturnType<typeof startKeyval> =>
-    startKeyval(t, cluster.endpoints.join(), [...args, '--timeout', '60s']);
-  const subscriber = start('subscribe', 'news', '--exit-after', '2');
-  await subscriber.printed(/live\n/);
-  await Promise.all([
-    kv.publish('news', 'before'),
-    ...['{news}a', '{news}b', '{news}'].map((key) => kv.put(`old/${key}`, 'v')),
-    kv.put('news', 'v'),
-  ]);
-  await cluster.node(cluster.endpoints.indexOf(`${(await kv.locate('news')).primary}`)).kill();
-  const runs = [start('publish', 'news', 'after'), start('ttl', 'news'), start('del', '--prefix', 'old/')];
-  t.like(await Promise.all(runs.map(({ ended }) => ended)), [
-    { code: 0 },
-    { stdout: 'never\n' },
-    { stdout: 'deleted 3 keys\n' },
-  ]);
-  const { code, stdout } = await subscriber.ended;
-  t.deepEqual([code, stdout.replace(/^(live|stale)\n/gm, '')], [0, 'message\tnews\tbefore\nmessage\tnews\tafter\n']);
-});
+test.serial(
+  'the commands publish, subscribe, ttl and del --prefix still succeed after the primary is killed',
+  async (t) => {
+    t.timeout(120_000);
+    const cluster = await servingCluster(t, PORT, { args: ['--partitions', '4'] });
+    await using kv = await cluster.connect({ timeoutMs: 60_000 });
+    const start = (...args: string[]): ReturnType<typeof startKeyval> =>
+      startKeyval(t, cluster.endpoints.join(), [...args, '--timeout', '60s']);
+    const subscriber = start('subscribe', 'news', '--exit-after', '2');
+    await subscriber.printed(/live\n/);
+    await Promise.all([
+      kv.publish('news', 'before'),
+      ...['{news}a', '{news}b', '{news}'].map((key) => kv.put(`old/${key}`, 'v')),
+      kv.put('news', 'v'),
+    ]);
+    await cluster.node(cluster.endpoints.indexOf(`${(await kv.locate('news')).primary}`)).kill();
+    const runs = [start('publish', 'news', 'after'), start('ttl', 'news'), start('del', '--prefix', 'old/')];
+    t.like(await Promise.all(runs.map(({ ended }) => ended)), [
+      { code: 0 },
+      { stdout: 'never\n' },
+      { stdout: 'deleted 3 keys\n' },
+    ]);
+    const { code, stdout } = await subscriber.ended;
+    t.deepEqual([code, stdout.replace(/^(live|stale)\n/gm, '')], [0, 'message\tnews\tbefore\nmessage\tnews\tafter\n']);
+  },
+);

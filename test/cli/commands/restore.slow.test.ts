@@ -43,7 +43,7 @@ test.serial('S26: restore writes only missing keys and lists existing keys whose
 });
 
 test.serial(
-  'S26: restore writes no rows of a truncated backup file, but does write the complete rows if it is piped in',
+  'S26: restoring a truncated backup writes nothing from a file, but writes the complete rows from stdin',
   async (t) => {
     const input = fileOf([saved(0, [row('cut', 'v')])]).subarray(0, -1);
     t.regex((await restore(t, input)).stderr, /^keyval: KV_STORE: \S+ is truncated/);
@@ -73,7 +73,7 @@ test.serial('S26: restore writes nothing if the backup has implausibly high revi
   t.deepEqual(await client.getMany(['early', 'x/early']), [null, 'v']);
 });
 
-test.serial('restore writes nothing if the --under prefix would make a key too long', async (t) => {
+test.serial('`restore --under PREFIX` writes nothing if prepending the prefix would make a key too long', async (t) => {
   const file = fileOf([saved(0, [row('short', '')]), saved(1, [row('k'.repeat(65_535), '')])]);
   t.regex((await restore(t, file, '--under', 'x')).stderr, /KV_BAD_KEY: .* 65536 bytes/);
   t.is(await client.get('xshort'), null);

@@ -24,23 +24,26 @@ test('status of a healthy node fits all columns into 100 characters and exits wi
   t.regex(stdout, /\nNo durable store is configured \(--store\), so stopping all nodes loses the keys\.\n$/);
 });
 
-test.serial('status exits with 5 and shows the rejected requests of a node at its memory limit', async (t) => {
-  const node = await readyNode(t, { maxMemoryBytes: 2 * 1024 * 1024, partitions: 1 });
-  await using kv = await connect(node.address, { timeoutMs: 60_000 });
-  const fill = async (): Promise<never> => {
-    for (let key = 0; ; key += 1) await kv.put(`${key}`, 'x'.repeat(4000));
-  };
-  await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
-  const { code, stdout } = await keyval(t, node.address, ['status']);
-  t.is(code, 5);
-  t.regex(stdout, /0 of 1 partition accepts writes/);
-  t.regex(unwrapped(stdout), /uses \d+ % of --max-memory and is full/);
-  t.regex(unwrapped(stdout), /requests rejected for lack of memory since its start: 1\n/);
-  const cluster = await keyval(t, node.address, ['cluster']);
-  t.is(cluster.code, 5);
-  t.regex(cluster.stdout, /\n1 partition: 0 accept writes; 1 fully replicated /);
-  t.regex(cluster.stdout, /rejects some writes: partition 0: this node has reached --max-memory/);
-});
+test.serial(
+  '`keyval status` exits with 5 if a node is out of memory, and shows how many requests the node rejected',
+  async (t) => {
+    const node = await readyNode(t, { maxMemoryBytes: 2 * 1024 * 1024, partitions: 1 });
+    await using kv = await connect(node.address, { timeoutMs: 60_000 });
+    const fill = async (): Promise<never> => {
+      for (let key = 0; ; key += 1) await kv.put(`${key}`, 'x'.repeat(4000));
+    };
+    await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
+    const { code, stdout } = await keyval(t, node.address, ['status']);
+    t.is(code, 5);
+    t.regex(stdout, /0 of 1 partition accepts writes/);
+    t.regex(unwrapped(stdout), /uses \d+ % of --max-memory and is full/);
+    t.regex(unwrapped(stdout), /requests rejected for lack of memory since its start: 1\n/);
+    const cluster = await keyval(t, node.address, ['cluster']);
+    t.is(cluster.code, 5);
+    t.regex(cluster.stdout, /\n1 partition: 0 accept writes; 1 fully replicated /);
+    t.regex(cluster.stdout, /rejects some writes: partition 0: this node has reached --max-memory/);
+  },
+);
 
 test('status prints the worker thread statistics of each node', async (t) => {
   const node = await readyNode(t, { workerThreads: 2 });

@@ -47,7 +47,7 @@ test('tls init and tls issue create certificates that let a client connect to a 
   t.regex((await nodeConfiguration(raw, {}, { tryAddress: false })).problems.join(), /is not the key of/);
 });
 
-test('a certificate renewal warns if it drops a host name or outlives the CA', async (t) => {
+test('`tls issue` warns if a renewed certificate omits a host of the old one or would outlive the CA', async (t) => {
   const folder = emptyFolder(t);
   const key = join(folder, 'node-a.key');
   const make = (action: string, ...args: string[]) => keyval(t, '', ['tls', action, folder, '--nodes', 'a', ...args]);
@@ -59,7 +59,7 @@ test('a certificate renewal warns if it drops a host name or outlives the CA', a
   t.like(await make('issue'), { code: 0, stderr: '' });
 });
 
-test('a renewed certificate covers the same hosts as the old one unless --also is given', async (t) => {
+test('`tls issue` copies the host names of the old certificate into the renewed one by default', async (t) => {
   const folder = emptyFolder(t);
   const hosts = (): unknown => new X509Certificate(readFileSync(join(folder, 'node-a.pem'))).subjectAltName;
   await keyval(t, '', ['tls', 'init', folder, '--nodes', 'a', '--also', '*.kv.test,10.0.0.9,[fd00::9]']);

@@ -8,32 +8,35 @@ import { type Ended, keyval } from '../../helpers/processes.ts';
 import { secretFile } from '../../helpers/secret-file.ts';
 import { usersText } from '../../helpers/users.ts';
 
-test.serial('user add, passwd, rm and ls maintain a users file that a node authenticates against', async (t) => {
-  const users = join(folderFor(t), 'users.json');
-  const user = (line: string, input = '', file = users): Promise<Ended> =>
-    keyval(t, '', ['user', ...line.split(' '), '--users', file], { input });
-  t.like(await user('add anna --read * --write a/,b/* --write c/', 'first\n'), {
-    code: 0,
-    stdout: "user 'anna' added\n",
-  });
-  t.is(statSync(users).mode & 0o777, 0o600);
-  chmodSync(users, 0o640);
-  symlinkSync(users, `${users}.link`);
-  t.is((await user('passwd anna', 'swordfish\r\n', `${users}.link`)).code, 0);
-  t.is(statSync(users).mode & 0o777, 0o640);
-  t.regex((await user('add bert --certificate b')).stderr, /has no permissions/);
-  t.is((await user('rm bert')).code, 0);
-  t.regex((await user('ls')).stdout, /^NAME.*\nanna +password +"" +"a\/" "b\/" "c\/" +- +-\n$/);
+test.serial(
+  '`keyval user` adds, changes, removes and lists users in a file that a node then uses for logins',
+  async (t) => {
+    const users = join(folderFor(t), 'users.json');
+    const user = (line: string, input = '', file = users): Promise<Ended> =>
+      keyval(t, '', ['user', ...line.split(' '), '--users', file], { input });
+    t.like(await user('add anna --read * --write a/,b/* --write c/', 'first\n'), {
+      code: 0,
+      stdout: "user 'anna' added\n",
+    });
+    t.is(statSync(users).mode & 0o777, 0o600);
+    chmodSync(users, 0o640);
+    symlinkSync(users, `${users}.link`);
+    t.is((await user('passwd anna', 'swordfish\r\n', `${users}.link`)).code, 0);
+    t.is(statSync(users).mode & 0o777, 0o640);
+    t.regex((await user('add bert --certificate b')).stderr, /has no permissions/);
+    t.is((await user('rm bert')).code, 0);
+    t.regex((await user('ls')).stdout, /^NAME.*\nanna +password +"" +"a\/" "b\/" "c\/" +- +-\n$/);
 
-  const { address } = await readyNode(t, { secret: 's', users });
-  const env = { KEYVAL_USER: 'anna', KEYVAL_PASSWORD: 'swordfish' };
-  t.is((await keyval(t, address, ['put', 'a/1', 'x'], { env })).code, 0);
-  const login = ['--user', 'anna', '--password-file', secretFile(t, '\ufeffswordfish\r\n')];
-  for (const command of ['locks', 'connections'])
-    t.regex((await keyval(t, address, [command, ...login])).stderr, /^keyval: KV_FORBIDDEN: /);
-  const { stdout } = await keyval(t, `anna:swordfish@${address}`, ['--print-config'], { env });
-  t.deepEqual([stdout.includes(address), stdout.includes('swordfish')], [true, false]);
-});
+    const { address } = await readyNode(t, { secret: 's', users });
+    const env = { KEYVAL_USER: 'anna', KEYVAL_PASSWORD: 'swordfish' };
+    t.is((await keyval(t, address, ['put', 'a/1', 'x'], { env })).code, 0);
+    const login = ['--user', 'anna', '--password-file', secretFile(t, '\ufeffswordfish\r\n')];
+    for (const command of ['locks', 'connections'])
+      t.regex((await keyval(t, address, [command, ...login])).stderr, /^keyval: KV_FORBIDDEN: /);
+    const { stdout } = await keyval(t, `anna:swordfish@${address}`, ['--print-config'], { env });
+    t.deepEqual([stdout.includes(address), stdout.includes('swordfish')], [true, false]);
+  },
+);
 
 test.serial('a failed user command leaves the file unchanged and does not print the password', async (t) => {
   const folder = folderFor(t);

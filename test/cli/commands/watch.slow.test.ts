@@ -32,32 +32,35 @@ test.serial('watch prints the current keys and then their changes, and resumes f
   for (const invalid of [[], ['k', '--after', cursor]]) t.is((await keyval(t, address, ['watch', ...invalid])).code, 2);
 });
 
-test.serial('watch exits when its stdout is closed or it receives a signal, even while it is blocked', async (t) => {
-  const node = await readyNode(t);
-  await using kv = await connect(node.address, { timeoutMs: 60_000 });
-  const closed = startKeyval(t, node.address, ['watch', 'k']);
-  const stalled = startKeyval(t, node.address, ['watch', '--prefix', '{p}']);
-  const orphan = startKeyval(t, node.address, ['watch', 'other']);
-  await Promise.all([closed, stalled, orphan].map((run) => run.printed(/synced\n/)));
-  closed.child.stdout?.destroy();
-  await kv.put('k', 'v');
-  t.like(await closed.ended, { code: 0, stderr: '' });
+test.serial(
+  '`keyval watch` exits when its stdout is closed, and on a signal even if stdout is full or the node is down',
+  async (t) => {
+    const node = await readyNode(t);
+    await using kv = await connect(node.address, { timeoutMs: 60_000 });
+    const closed = startKeyval(t, node.address, ['watch', 'k']);
+    const stalled = startKeyval(t, node.address, ['watch', '--prefix', '{p}']);
+    const orphan = startKeyval(t, node.address, ['watch', 'other']);
+    await Promise.all([closed, stalled, orphan].map((run) => run.printed(/synced\n/)));
+    closed.child.stdout?.destroy();
+    await kv.put('k', 'v');
+    t.like(await closed.ended, { code: 0, stderr: '' });
 
-  // One update of 3.6 MB, after escaping, fills the pipe.
-  const { stdout } = stalled.child;
-  const paused = new Promise((resolve) => stdout?.once('data', () => resolve(stdout.pause())));
-  await kv.atomic(Array.from({ length: 15 }, (_, at) => ({ put: `{p}${at}`, value: '\x01'.repeat(60_000) })));
-  await paused;
-  stalled.child.kill('SIGTERM');
-  t.like(await stalled.ended, { code: 143, stderr: '' });
+    // One update of 3.6 MB, after escaping, fills the pipe.
+    const { stdout } = stalled.child;
+    const paused = new Promise((resolve) => stdout?.once('data', () => resolve(stdout.pause())));
+    await kv.atomic(Array.from({ length: 15 }, (_, at) => ({ put: `{p}${at}`, value: '\x01'.repeat(60_000) })));
+    await paused;
+    stalled.child.kill('SIGTERM');
+    t.like(await stalled.ended, { code: 143, stderr: '' });
 
-  await node.close();
-  await orphan.printed(/stale\n/);
-  orphan.child.kill('SIGINT');
-  t.like(await orphan.ended, { code: 130, stderr: '' });
-});
+    await node.close();
+    await orphan.printed(/stale\n/);
+    orphan.child.kill('SIGINT');
+    t.like(await orphan.ended, { code: 130, stderr: '' });
+  },
+);
 
-test.serial('watch, atomic and register enforce the permissions of a user', async (t) => {
+test.serial('the commands watch, atomic and register enforce the permissions of a user', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText([{ name: 'anna', read: ['a/'] }]));
   const { address } = await readyNode(t, { secret: 's', users });

@@ -64,7 +64,7 @@ for (const [program, options] of [
   const properties = jsonSchemaOf(program, options).properties as Readonly<Record<string, Schema>>;
   for (const option of options) {
     const schema = properties[option.name] as Schema;
-    test(`${program} ${option.name}: the valibot schema and the JSON Schema accept the same values`, (t) => {
+    test(`the validator and the JSON Schema accept the same values for the option ${option.name} of ${program}`, (t) => {
       t.deepEqual(
         Object.keys(schema).filter((keyword) => !keywords.includes(keyword)),
         [],
@@ -79,7 +79,7 @@ for (const [program, options] of [
     });
   }
 
-  test(`the JSON Schema of ${program} allows only its options, $schema and $from`, (t) => {
+  test(`the JSON Schema for the configuration file of ${program} allows only known options and two metadata keys`, (t) => {
     const { additionalProperties } = jsonSchemaOf(program, options);
     t.false(additionalProperties);
     t.deepEqual(Object.keys(properties), ['$schema', '$from', ...options.map(({ name }) => name)]);

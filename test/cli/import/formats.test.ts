@@ -86,7 +86,7 @@ const savings: Readonly<Record<string, (text: string) => string | Buffer>> = {
 };
 
 for (const [name, format, text] of samples) {
-  test(`${name} yields the same rows in every encoding, from a file and from a pipe`, async (t) => {
+  test(`import reads the same rows in every text encoding, from a file or a pipe, for the format: ${name}`, async (t) => {
     for (const [saving, save] of Object.entries(savings)) {
       for (const options of [{}, { chunkBytes: 1 }, { chunkBytes: 13 }]) {
         t.like(await read(save(text), options), { format, rows: ROWS, invalidLines: [] }, saving);
@@ -146,7 +146,7 @@ const accepted: readonly Accepted[] = [
 ];
 
 for (const [name, input, rows, report, options] of accepted) {
-  test(`import reads the expected rows from: ${name}`, async (t) => {
+  test(`import parses this kind of input into the expected keys and values: ${name}`, async (t) => {
     const result = await read(input, options);
     t.deepEqual(result.rows, rows);
     t.regex(result.report.join('\n'), report);
@@ -233,7 +233,7 @@ const rejected: readonly (readonly [input: string | Buffer, message: RegExp, opt
 ];
 
 for (const [index, [input, message, options]] of rejected.entries()) {
-  test(`import rejects invalid input ${index} with: ${message.source}`, async (t) => {
+  test(`import rejects invalid sample ${index} with an error that matches: ${message.source}`, async (t) => {
     await t.throwsAsync(read(input, options), { code: 'KV_BAD_REQUEST', message });
   });
 }
@@ -249,7 +249,7 @@ test('any value survives a round trip through a quoted CSV field', async (t) => 
   await fc.assert(property, { numRuns: 300, seed: 8 });
 });
 
-test('import parses a .env value as Node.js does, or else reports the value', async (t) => {
+test('import reads a .env value as util.parseEnv() does, unless it prints a warning or an error', async (t) => {
   const unit = fc.constantFrom('a', 'n', 't', ' ', '#', '\\', '"', "'", '`', '=');
   const property = fc.asyncProperty(
     fc.constantFrom('', '"', "'", '`'),

@@ -22,7 +22,7 @@ const ndjsonInputs: readonly (readonly [input: string, rows: number, invalidLine
 ];
 
 for (const [input, rows, invalidLines] of ndjsonInputs) {
-  test(`input is detected as NDJSON, with errors reported per line: ${JSON.stringify(input)}`, async (t) => {
+  test(`import detects this input as NDJSON and flags only its invalid lines: ${JSON.stringify(input)}`, async (t) => {
     for (const options of [{}, { chunkBytes: 1 }]) {
       const result = await read(input, options);
       t.deepEqual([result.format, result.rows.length, result.invalidLines], ['ndjson', rows, invalidLines]);
@@ -31,7 +31,7 @@ for (const [input, rows, invalidLines] of ndjsonInputs) {
   });
 }
 
-test('NDJSON values that look like base64 are stored unchanged, with a warning', async (t) => {
+test('import warns about JSON values that look like base64, but does not decode them', async (t) => {
   const input = '[{"key":"a","value":"MjU="}]';
   const { rows, report } = await read(input);
   t.deepEqual(rows, [['a', 'MjU=']]);
@@ -74,7 +74,7 @@ for (const [kind, size, chunksExpected] of [
   });
 }
 
-test('rows converted from CSV can be read from an offset and traced to their source line', async (t) => {
+test('a CSV import can resume at an offset, and maps each row back to its line in the CSV file', async (t) => {
   const source = sourceOf(`Title\nkey,value\n${Array.from({ length: 20_000 }, (_, at) => `k${at},${at}\n`).join('')}`);
   const text = await readText(source);
   const offset = text.indexOf('{"key":"k15000"');
@@ -83,7 +83,7 @@ test('rows converted from CSV can be read from an offset and traced to their sou
   t.is(source.measureConversion()?.bytes, text.length);
 });
 
-test('options that do not apply to the format are usage errors', async (t) => {
+test('import rejects an option that does not apply to the input format with KV_USAGE', async (t) => {
   await t.throwsAsync(read('A=1', { format: 'env', separator: ';' }), { code: 'KV_USAGE' });
   await t.throwsAsync(read(ROW, { encoding: 'windows-1252' }), { code: 'KV_USAGE' });
 });

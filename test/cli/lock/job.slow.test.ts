@@ -114,7 +114,7 @@ linux('the command inherits the environment, including unusual names and invalid
   t.is(await bash(t, script), 'same\nhello\n');
 });
 
-linux('lock --kill-after kills a command that ignores SIGTERM, and then exits with a non-zero code', async (t) => {
+linux('lock --kill-after kills a child of the command that ignores SIGTERM, and then exits with 137', async (t) => {
   const job = `(trap '' TERM; touch ready; exec sleep 60) & echo $! >pid; trap 'exit 0' TERM; wait`;
   const script = `
     ${LOCK} k --kill-after 200ms -- sh job.sh & await test -e ready -a -s pid; sleep 0.1
@@ -130,7 +130,7 @@ linux('if only the command is killed, its children get SIGTERM and time to clean
   t.is(await bash(t, `${LOCK} k -- sh job.sh; echo $?`, { 'job.sh': job }), 'cleaned\n137\n');
 });
 
-linux('a daemon keeps running after the command has exited normally', async (t) => {
+linux('a background process that the command started keeps running after `keyval lock` exits normally', async (t) => {
   const script = `
     ${LOCK} k -- sh -c 'sleep 60 >/dev/null 2>&1 & echo $! >pid'; echo $?
     ${LOCK} k --wait 0 -- grep -c '^State:.S' /proc/$(cat pid)/status; kill $(cat pid)`;

@@ -13,7 +13,7 @@ function supervised(): { catcher: Catcher; events: string[] } {
   return { catcher, events };
 }
 
-test('a SIGCONT that arrives while keyval is handling SIGTSTP leaves keyval and its command running', async (t) => {
+test('`keyval lock` and its child process keep running if SIGCONT arrives while SIGTSTP is being handled', async (t) => {
   const { catcher, events } = supervised();
   const stopping = catcher.onStop();
   catcher.onContinue();
@@ -21,7 +21,7 @@ test('a SIGCONT that arrives while keyval is handling SIGTSTP leaves keyval and 
   t.deepEqual(events, ['suspend job', 'resume job']);
 });
 
-test('keyval stops itself only once if SIGTSTP, SIGCONT and SIGTSTP arrive in quick succession', async (t) => {
+test('`keyval lock` suspends itself only once if SIGTSTP, SIGCONT and SIGTSTP arrive in quick succession', async (t) => {
   const { catcher, events } = supervised();
   const first = catcher.onStop();
   catcher.onContinue();
@@ -30,14 +30,14 @@ test('keyval stops itself only once if SIGTSTP, SIGCONT and SIGTSTP arrive in qu
   t.deepEqual(events, ['suspend job', 'suspend job', 'stop keyval', 'resume job']);
 });
 
-test('a second SIGTSTP suspends keyval and its command again, even without a SIGCONT in between', async (t) => {
+test('a second SIGTSTP suspends `keyval lock` and its child process again, even without a SIGCONT in between', async (t) => {
   const { catcher, events } = supervised();
   await catcher.onStop();
   await catcher.onStop();
   t.deepEqual(events, ['suspend job', 'stop keyval', 'suspend job', 'stop keyval']);
 });
 
-test('a command that starts while keyval is handling SIGTSTP is suspended too', async (t) => {
+test('a child process that starts while `keyval lock` is handling SIGTSTP is suspended too', async (t) => {
   const events: string[] = [];
   const catcher = new Catcher(() => events.push('stop keyval'));
   const stopping = catcher.onStop();

@@ -14,7 +14,7 @@ function failing(...failures: Code[]): () => Promise<string> {
   };
 }
 
-test('`keyval lock` keeps waiting for a held lock during a cluster outage', async (t) => {
+test('a `keyval lock` that is waiting for a busy lock keeps waiting through a cluster outage', async (t) => {
   const acquire = failing('KV_LOCK_BUSY', 'KV_AMBIGUOUS', 'KV_UNREACHABLE', 'KV_NO_QUORUM');
   t.is(await waitAcrossOutages(acquire, FOREVER, signal), 'granted');
 });
@@ -28,7 +28,7 @@ test('`keyval lock` stops waiting on any error other than a cluster outage', asy
     await t.throwsAsync(waitAcrossOutages(failing('KV_LOCK_BUSY', code), FOREVER, signal), { code });
 });
 
-test('`keyval lock` fails if a cluster outage lasts longer than it is allowed to wait', async (t) => {
+test('`keyval lock` fails if its wait timeout expires during a cluster outage', async (t) => {
   const acquire = failing('KV_LOCK_BUSY', ...Array.from({ length: 10 }, (): Code => 'KV_UNREACHABLE'));
   await t.throwsAsync(waitAcrossOutages(acquire, 20, signal), { code: 'KV_UNREACHABLE' });
 });

@@ -23,7 +23,7 @@ async function listed(t: ExecutionContext, addresses: readonly string[], form: r
   return ended.stderr.includes('had no reachable primary') ? listed(t, addresses, form) : ended;
 }
 
-test('`keyval locks` exits with 1 if a node is down, and says whether its list is still complete', async (t) => {
+test('`keyval locks` exits with 1 if a node is down, and says whether any locks may be missing from its output', async (t) => {
   const cluster = await LocalCluster.on(PORT, { partitions: 4 });
   t.teardown(() => cluster.close());
   await using client = await connect(cluster.addresses.slice(0, 2), { timeoutMs: 30_000 });

@@ -68,7 +68,7 @@ test('a holder that requests a stronger lock mode waits for the other holders, n
   t.deepEqual(cycles([lock('k', readers, converting)]), ['a b']);
 });
 
-test('a holder in the weakest lock mode (`null`) queues behind existing waiters when it upgrades', (t) => {
+test('the graph shows a holder that upgrades from the non-blocking `null` mode as queued behind earlier waiters', (t) => {
   const holders = [holds({ name: 'a' }, 5n), holds({ name: 'b', mode: 'null' }, 6n)];
   t.deepEqual(edges([lock('k', holders, [waits(c as Who), waits(b as Who, 6n)])]), [
     'c k a exclusive',
@@ -105,7 +105,7 @@ test('two independent deadlocks are listed as two cycles', (t) => {
   t.deepEqual(cycles([lock('k', [holds(a as Who)], [waits(a as Who)])]), ['a'], 'a flow that waits for itself');
 });
 
-test('a deadlock is marked as unconfirmed if its clients do not say which async task holds each lock', (t) => {
+test('a deadlock is marked as unconfirmed if it is unknown whether a client holds and waits in the same async task', (t) => {
   const [e, f] = [
     { name: 'e', flow: 0 },
     { name: 'f', flow: 0 },
@@ -116,7 +116,7 @@ test('a deadlock is marked as unconfirmed if its clients do not say which async 
   t.regex(graphText(graph), /cycle 1: f → x → e → y → f \(unconfirmed: /);
 });
 
-test('a waiter is shown as waiting for `(lock-delay)` during the pause after a holder has disappeared', (t) => {
+test('the graph shows `(lock-delay)` as the blocker while a lock is withheld after its holder was lost', (t) => {
   const gone = { ...holds(a as Who), session: '', name: '', abandonedForMs: 5000 };
   t.regex(graphText(waitGraph([lock('k', [gone], [waits(b as Who)])])), /\nb flow 1 +\(lock-delay\) +k /);
 });
@@ -132,7 +132,7 @@ test('Graphviz output escapes names and draws cycles in red', (t) => {
   t.true(dot.includes('[label="a\\"\\\\\\\\\\\\n flow 1", color=red];'), dot);
 });
 
-test('5,000 waiters on one lock give a linear number of edges, and cycles are still found', (t) => {
+test('the graph for 5,000 waiters on one lock has only O(n) edges and still reveals a deadlock', (t) => {
   const crowd = Array.from({ length: 5000 }, (_, at) => waits({ name: `w${at}` }));
   const graph = waitGraph([lock('k', [holds(a as Who)], crowd)]);
   t.is(graph.waits.length, 9999);
@@ -160,7 +160,7 @@ test('a deadlock among 5,000 readers and 5,000 writers is found with a linear nu
   t.regex(text, /\ncycle 1: w4999 flow 1 → k → r4999 flow 1 → l → w4999 flow 1$/);
 });
 
-test('of two overlapping deadlock cycles, the graph reports the one whose async tasks are all identified', (t) => {
+test('of two overlapping deadlock cycles, the graph reports the certain one rather than the unconfirmed one', (t) => {
   const plain = { name: 'plain', flow: 0 };
   const locks = [
     lock('x', [holds(a as Who)], [waits(plain), waits(b as Who)]),

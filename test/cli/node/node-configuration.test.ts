@@ -336,7 +336,7 @@ test('an unknown option with no similar name causes an error that lists all vali
   }
 });
 
-test('a configuration file may contain a byte order mark, blank lines, $schema and $from', async (t) => {
+test('a configuration file may contain a byte order mark, blank lines and the metadata keys $schema and $from', async (t) => {
   t.deepEqual(await problemsOf(t, '\ufeff\r\n{"$schema": "x", "$from": {}, "listen": null}\n\n'), []);
 });
 
@@ -360,7 +360,7 @@ test('the error for an invalid environment variable names the variable and its a
   ]);
 });
 
-test('configuration errors are listed in the order flags, environment variables, configuration file', async (t) => {
+test('errors in flags are listed first, then errors in environment variables, then those in the configuration file', async (t) => {
   const config = configFile(t, '{\n"port": -1,\n"prot": 1,\n"secret-file": "no",\n"replicas": 0}');
   const { problems } = await configured({ config, cluster: '' }, { KEYVAL_PARTITIONS: '3' });
   t.deepEqual(
@@ -388,7 +388,7 @@ test('--check-config reports a --listen address that does not belong to this mac
   t.deepEqual((await nodeConfiguration({ _: [] }, {}, { tryAddress: true })).problems, []);
 });
 
-test('the configuration summary omits the cluster size if a node has only --join', async (t) => {
+test('the configuration summary omits the cluster size if the node discovers its peers through --join', async (t) => {
   const { summary, problems } = await configured({ join: 'dns:kv', listen: '127.0.0.1' });
   t.deepEqual(problems, []);
   t.is(summary, 'cluster keyval, nodes discovered through --join, this node listens on 127.0.0.1:6234, no secret');

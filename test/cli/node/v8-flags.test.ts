@@ -4,7 +4,7 @@ import { v8Flags } from '../../../src/cli/node/v8-flags.ts';
 
 const source = new URL('../../../src/cli/node/v8-flags.ts', import.meta.url);
 
-test('v8Flags sets no flags on a V8 version that it was not tuned for, and skips flags already passed to Node.js', (t) => {
+test('v8Flags returns tuning flags only for the supported V8 version, and omits those that the user has set', (t) => {
   for (const version of ['12.4.254.21', '13.60.1', '14.1.146.11']) t.deepEqual(v8Flags(version, []), []);
   t.deepEqual(v8Flags('13.6.233.17', ['--heap_growing_percent=0', '--max-inlined-bytecode-size-absolute=9']), [
     '--scavenger-max-new-space-capacity-mb=4',

@@ -12,7 +12,7 @@ test('arbitrary bytes survive decodeLosslessly followed by encodeLosslessly', (t
     t.deepEqual(encodeLosslessly(decodeLosslessly(bytes)), bytes);
 });
 
-test('exactArguments restores invalid UTF-8 bytes and preserves a genuine U+FFFD', (t) => {
+test('exactArguments recovers the bytes that Node.js replaced with U+FFFD in argv, and keeps a real U+FFFD', (t) => {
   const read = (): Buffer[] => latin1('node', '--no-warnings', 'keyval.js', 'm\xfc', '', GENUINE);
   t.deepEqual(exactArguments(['m\ufffd', '', '\ufffd'], {}, read), ['m\udcfc', '', '\ufffd']);
 });
@@ -34,7 +34,7 @@ test('an argument that contains U+FFFD is rejected if its original bytes cannot 
   );
 });
 
-test('an invalid KEYVAL_ variable is rejected without showing its value', (t) => {
+test('a KEYVAL_* environment variable with invalid UTF-8 is rejected without printing its value', (t) => {
   const environment = { KEYVAL_PASSWORD: 'swordfish\ufffd', OTHER: '\ufffd' };
   t.is(
     refusal(() => exactArguments([], environment, () => latin1('KEYVAL_PASSWORD=swordfish\xe9'))),

@@ -12,7 +12,7 @@ for (const [command = '', ...operands] of [
   ['expire', '1ms'],
   ['cas', 'REVISION', '2'],
 ]) {
-  test.serial(`${command} with an empty --fence exits with 2 and changes nothing`, async (t) => {
+  test.serial(`keyval ${command} with an empty fencing token (--fence) exits with 2 and changes nothing`, async (t) => {
     const client = await shared.client();
     const revision = await client.put(command, '1');
     const args = [command, command, ...operands.map((operand) => operand.replace('REVISION', `${revision}`))];

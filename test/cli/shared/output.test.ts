@@ -23,7 +23,7 @@ test('bytesField outputs valid UTF-8 as a string and other bytes as base64', (t)
   t.deepEqual(bytesField('value', bytes(0xff, 0)), { valueBase64: '/wA=' });
 });
 
-test('documentText indents json and writes ndjson on one line', (t) => {
+test('documentText formats an object with indentation for json, and on one line for ndjson', (t) => {
   t.is(documentText('json', { a: 1 }), '{\n  "a": 1\n}');
   t.is(documentText('ndjson', { a: 1 }), '{"a":1}');
 });

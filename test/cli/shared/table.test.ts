@@ -54,7 +54,7 @@ test('wrapLines breaks at spaces, and splits a word only if it is longer than a 
   t.is(wrapLines('abc \x1b', 7), 'abc\n  \\x1b');
 });
 
-test('a long cell is cut to 64 columns', (t) => {
+test('a table cell longer than 64 characters is truncated with an ellipsis', (t) => {
   t.is(shortened('k'.repeat(64)), 'k'.repeat(64));
   t.is(shortened('k'.repeat(65)), `${'k'.repeat(63)}…`);
   t.is(shortened('😀'.repeat(64)), '😀'.repeat(64));

@@ -92,7 +92,7 @@ test('a repeated option uses its last value, and a repeated list option is conca
   t.deepEqual(given('a,b').list('x'), ['a', 'b']);
 });
 
-test('revisionOf parses a revision and names the operand in its error', (t) => {
+test('revisionOf parses a revision number, and its error for invalid text names the command-line argument', (t) => {
   t.is(revisionOf('REVISION', '0'), 0n);
   t.throws(() => revisionOf('REVISION', 'x'), { code: 'KV_USAGE', message: /^REVISION must be a revision/ });
 });

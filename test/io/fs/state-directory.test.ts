@@ -188,7 +188,7 @@ test('without kernel file locks, the PID file still keeps a second process out o
   await disk.close();
 });
 
-test('opening a new directory syncs its parents, and sync() syncs the named files and the directory', async (t) => {
+test('opening a new state directory fsyncs its parent directories, and sync() fsyncs the given files', async (t) => {
   const path = join(folder(t), 'deep', 'data');
   const opened = new Map<number, string>();
   const synced: string[] = [];
@@ -304,7 +304,7 @@ async function opensAsCopy(path: string): Promise<boolean> {
   return disk.wasCopied;
 }
 
-test('L15: a reopened or renamed state directory is not mistaken for a copy', async (t) => {
+test('L15: the detection of copied state directories does not flag one that was only reopened or renamed', async (t) => {
   const path = join(folder(t), 'data');
   t.false(await opensAsCopy(path));
   t.false(await opensAsCopy(path));

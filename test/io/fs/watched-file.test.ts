@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Watch, WatchedFiles } from '../../../src/io/fs/watched-file.ts';
 
-test('a watched file is reloaded after any kind of change, unless its new content is invalid', async (t) => {
+test('a watched file is reloaded when it is rewritten or replaced, but invalid content keeps the previous value', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-watched-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const [path, other, link] = [join(folder, 'file'), join(folder, 'other'), join(folder, 'link')];
@@ -78,7 +78,7 @@ test('an invalid watched file is not parsed again until it changes', async (t) =
 });
 
 test.serial(
-  'a watched file that was rejected because of its dates is parsed again when the clock reaches a valid time',
+  'an unchanged but rejected file is parsed again when the clock crosses the start or end of its validity',
   async (t) => {
     const { now } = Date;
     t.teardown(() => Object.assign(Date, { now }));

@@ -56,7 +56,7 @@ test('the server closes a connection that is idle or does not read its response'
   deaf.destroy();
 });
 
-test('during shutdown, the server still serves one request per idle or new connection', async (t) => {
+test('during shutdown, the server serves one last request on each idle or new connection and then closes it', async (t) => {
   const { http, send } = await echo(t, {});
   const [idle, unused] = [send(GET), send(GET)];
   await until(() => idle.heard !== '' && unused.heard !== '');
@@ -92,7 +92,7 @@ test('at its connection limit, the server evicts idle or unauthenticated connect
   t.regex(await busy.closed, / 200 .*xy$/s);
 });
 
-test('connections beyond the keep-alive limit are served and then closed', async (t) => {
+test('once the limit on keep-alive connections is reached, a further connection is closed after one response', async (t) => {
   const { send } = await echo(t, { keptAliveMax: 1 });
   const kept = send(GET);
   await until(() => kept.heard !== '');
@@ -114,7 +114,7 @@ test('the server sends 100 Continue only for a body that it will accept', async 
   await until(() => small.heard.includes('100 Continue'));
 });
 
-test('R24: an error with an unknown outcome has status 504, regardless of its code', (t) => {
+test('R24: an error maps to HTTP 504 whenever it is unknown if the request took effect', (t) => {
   t.is(statusOf(new KeyvalError('KV_NO_QUORUM', '')), 503);
   t.is(statusOf(new KeyvalError('KV_OVERLOADED', '', { outcome: 'unknown' })), 504);
   t.is(statusOf(new KeyvalError('KV_AMBIGUOUS', '')), 504);

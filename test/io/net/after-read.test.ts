@@ -7,7 +7,7 @@ function deliver(received: () => void): void {
   deliverChunk({ received, drained: () => undefined, ended: () => undefined }, new Uint8Array(1));
 }
 
-test("only the first afterRead() callback runs directly after the socket's read handler, and the rest are deferred", async (t) => {
+test("afterRead() runs its first callback as soon as the socket's read handler returns, and defers the others", async (t) => {
   const events: string[] = [];
   deliver(() => {
     afterRead(() => {

@@ -21,7 +21,7 @@ test('a name without an AAAA record resolves to its IPv4 address', async (t) => 
   t.deepEqual(await lookUpsOf([server.address]).hosts('v4.test'), ['10.0.0.1']);
 });
 
-test('a failed lookup explains whether the name, the record type or the reply was missing', async (t) => {
+test('a DNS error says whether the name does not exist, has no such record, or no server replied', async (t) => {
   const server = await DnsServer.start(t, { 'kv.test': { A: ['10.0.0.1'] }, 'empty.test': {} });
   const lookUps = lookUpsOf([server.address]);
   const missing = { message: 'this name does not exist, or has no address (ENOTFOUND)' };
@@ -42,7 +42,7 @@ test('without configured DNS servers, lookups use the system resolver, including
   t.true(found.length > 0 && found.every((address) => address === '127.0.0.1' || address === '::1'));
 });
 
-test('the host names in SRV records are resolved by the configured DNS server, or else by the system', async (t) => {
+test('SRV targets are resolved at the configured DNS server, and returned as names if it does not know them', async (t) => {
   const server = await DnsServer.start(t, {
     'keyval.service.consul': { SRV: ['one.node.dc1.consul:7000', 'db2.example:7001'] },
     'one.node.dc1.consul': { A: ['10.0.0.1'], AAAA: ['fd00:0:0:0:0:0:0:1'] },

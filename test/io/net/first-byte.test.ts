@@ -71,7 +71,7 @@ test('an HTTP or HTTPS request arrives intact on the port that also serves the b
   t.is(open.size, 0);
 });
 
-test("a connection exposes the name in the client's certificate only if the server has a CA", async (t) => {
+test("the server takes a client's name from its TLS certificate only if it has a CA to verify the certificate", async (t) => {
   for (const [trusted, answer] of [
     [{ ca }, 'alice null'],
     [{}, 'null null'],

@@ -17,7 +17,7 @@ function machine(name: string, ...addresses: readonly string[]): Machine {
 
 const peers = ['db1', 'db2.example', 'db3:7000'];
 
-test('a node identifies itself as the entry of --peers that matches its host name', async (t) => {
+test('a node finds its own entry in --peers by the host name of its machine', async (t) => {
   t.deepEqual(await withOwnPeer({ peers }, machine('db2', '10.0.0.2')), {
     peers,
     advertise: 'db2.example:6234',
@@ -40,14 +40,14 @@ test('a node listens on all addresses if its name resolves only to loopback or d
   });
 });
 
-test('a node identifies itself as the entry of --peers that resolves to one of its own addresses', async (t) => {
+test('a node finds its own entry in --peers by resolving the entries and comparing them with its addresses', async (t) => {
   t.like(await withOwnPeer({ peers: ['alias', 'db3'] }, machine('x7f3', '10.0.0.2')), {
     advertise: 'alias:6234',
     listen: '10.0.0.2:6234',
   });
 });
 
-test('a node with --listen identifies itself as the entry of --peers that resolves to that address', async (t) => {
+test('a node with --listen finds its own entry in --peers by resolving the entries to that address', async (t) => {
   t.like(await withOwnPeer({ peers, listen: '0.0.0.0' }, machine('db2', '10.0.0.2')), {
     advertise: 'db2.example:6234',
     listen: '0.0.0.0:6234',
@@ -66,7 +66,7 @@ test('if several peer names refer to this machine, the error suggests --advertis
   });
 });
 
-test('withOwnPeer leaves the options unchanged if they already identify this node or are invalid', async (t) => {
+test("the search for a node's own entry in --peers is skipped if the options already identify it or are invalid", async (t) => {
   const silent: Machine = { ...machine('db2', '10.0.0.2'), addressesOf: () => Promise.reject(new Error('asked')) };
   for (const options of [
     {},

@@ -94,7 +94,7 @@ test('machineMemoryBytes on this machine is positive and at most the total memor
   t.true(machineMemoryBytes() > 0 && machineMemoryBytes() <= totalmem());
 });
 
-test("the default memory limit is at most half of the machine's memory, divided among its nodes", (t) => {
+test("a node's default memory limit is at most half of the machine's memory, divided by the nodes on that machine", (t) => {
   t.is(defaultMemoryLimit(64 * GIB), 32 * GIB);
   t.is(defaultMemoryLimit(GIB / 2), GIB / 4);
   t.is(defaultMemoryLimit(GIB * 0.375), GIB / 8);

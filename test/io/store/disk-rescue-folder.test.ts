@@ -11,7 +11,7 @@ function folderOf(t: ExecutionContext): string {
   return path;
 }
 
-test('the files that save writes during a database outage can be written, read, listed and removed', async (t) => {
+test('DiskRescueFolder writes, reads, lists and removes rescue files (writes that the database could not store)', async (t) => {
   const folder = new DiskRescueFolder(folderOf(t));
   await folder.write('a.rescue', [Uint8Array.of(1, 2), Uint8Array.of(3)]);
   await folder.write('a.backup', [Uint8Array.of(4)]);
@@ -22,7 +22,7 @@ test('the files that save writes during a database outage can be written, read, 
   t.deepEqual(await folder.list(), []);
 });
 
-test('a write that runs out of space leaves no file behind', async (t) => {
+test('DiskRescueFolder leaves no partial file behind if the disk fills up during a write', async (t) => {
   const path = folderOf(t);
   function* chunks(): Generator<Uint8Array> {
     yield new Uint8Array(1000);
@@ -33,7 +33,7 @@ test('a write that runs out of space leaves no file behind', async (t) => {
   t.deepEqual(readdirSync(path), []);
 });
 
-test('a file that cannot be read is named in the error', async (t) => {
+test('the error of DiskRescueFolder.read() names the file that could not be read', async (t) => {
   const path = folderOf(t);
   mkdirSync(join(path, 'a.rescue'));
   await t.throwsAsync(new DiskRescueFolder(path).read('a.rescue', 0, 1), {

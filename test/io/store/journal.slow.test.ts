@@ -94,7 +94,7 @@ test('S34: reads return writes that are still in the journal and not yet in the 
   t.is(statSync(`${site.path}.journal`).mode & 0o777, 0o600);
 });
 
-test('S34: a SQLite store has format version 2 while it has a journal file, and version 1 otherwise', async (t) => {
+test('S34: a SQLite store is marked as format 2 only while it has a journal file, and as format 1 otherwise', async (t) => {
   const { site, store } = await withRecords(t);
   t.is(await formatOf(site), '2');
   await store.write(batchOf(step(3, [A], { keys: 3 })));
@@ -183,7 +183,7 @@ test('S34: the journal is merged into the SQLite tables in the background', asyn
   await holds(t, store, [A, B]);
 });
 
-test('S8: a write fails if another program has modified the tables before the journal is merged', async (t) => {
+test('S8: a write fails if another program modified the SQLite tables while the journal had unmerged writes', async (t) => {
   const { site, store } = await withRecords(t);
   await site.sql('UPDATE keyval_partitions SET operation = 9');
   await fails(t, store.write(journaled(step(3, [A], { isWhole: true }))), 'transient', /modified by another program/);
@@ -216,7 +216,7 @@ test('S34: a crash while the journal is being merged into the tables loses no wr
   t.regex(String((await copyIn(restarted)).damage), /journal, which holds the latest writes, is damaged/);
 });
 
-test('S1: the store agrees with a Map after enough random writes to reuse the space in its journal file', async (t) => {
+test("S1: the store's contents match an in-memory Map after enough random writes to wrap around the journal file", async (t) => {
   t.timeout(120_000);
   const random = new Prng(1);
   const site = sqliteSiteOf(t);
@@ -255,23 +255,26 @@ test('S1: the store agrees with a Map after enough random writes to reuse the sp
   );
 });
 
-test.serial('S22: a write goes directly to the SQLite tables if appending it to the journal fails', async (t) => {
-  const { site, store } = await withRecords(t);
-  const { write } = fs;
-  const restore = (): void => {
-    fs.write = write;
+test.serial(
+  'S22: if a journal append fails, the store moves the write to the SQLite tables and reports a transient error',
+  async (t) => {
+    const { site, store } = await withRecords(t);
+    const { write } = fs;
+    const restore = (): void => {
+      fs.write = write;
+      syncBuiltinESMExports();
+    };
+    t.teardown(restore);
+    fs.write = ((...[descriptor, bytes, offset, length, position, done]: WriteArguments) => {
+      restore();
+      write(descriptor, bytes, offset, length, position, () => done(new Error('EIO: i/o error, write')));
+    }) as typeof write;
     syncBuiltinESMExports();
-  };
-  t.teardown(restore);
-  fs.write = ((...[descriptor, bytes, offset, length, position, done]: WriteArguments) => {
-    restore();
-    write(descriptor, bytes, offset, length, position, () => done(new Error('EIO: i/o error, write')));
-  }) as typeof write;
-  syncBuiltinESMExports();
-  await fails(t, store.write(journaled(step(3, [A], { keys: 3 }))), 'transient', /EIO/);
-  t.deepEqual(await marksOf(store), [4]);
-  t.deepEqual(await keysInTables(site), ['a', 'b', 'c']);
-});
+    await fails(t, store.write(journaled(step(3, [A], { keys: 3 }))), 'transient', /EIO/);
+    t.deepEqual(await marksOf(store), [4]);
+    t.deepEqual(await keysInTables(site), ['a', 'b', 'c']);
+  },
+);
 
 test('S8: the store reports damage if its journal file is deleted, even if the journal was empty', async (t) => {
   const { site, store } = await withRecords(t);
@@ -292,7 +295,7 @@ test('S34: a journal file is renamed, not deleted, if its SQLite database has di
   );
 });
 
-test("S34: a VACUUM INTO copy of a running node's database is usable after the documented SQL statements", async (t) => {
+test('S34: a copy of a live database made with VACUUM INTO is usable once the SQL steps in the manual are run', async (t) => {
   const { site } = await withRecords(t);
   const copy = sqliteSiteOf(t);
   await site.sql(`VACUUM INTO '${copy.path}'`);

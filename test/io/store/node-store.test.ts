@@ -52,7 +52,7 @@ test("S23: the printed configuration, its summary and its errors never contain t
   }
 });
 
-test('S23: checking a configuration reports invalid and weakened PostgreSQL settings', async (t) => {
+test('S23: the configuration check rejects an invalid PGSSLMODE and warns about one that skips verification', async (t) => {
   const check = (PGSSLMODE: string) => configured({ KEYVAL_STORE: 'postgres://u@h/d', HOME: folderOf(t), PGSSLMODE });
   t.regex((await check('on')).problems.join(), /^--store postgres:\/\/u@h\/d: PGSSLMODE must be one of/);
   const { problems, warnings } = await check('require');

@@ -59,7 +59,7 @@ async function untilWaiting(site: Site, count: number): Promise<void> {
 
 compliance(siteOf, test);
 
-test('S9: if nodes of two clusters create the tables concurrently, exactly one cluster becomes the owner', async (t) => {
+test('S9: if two clusters initialize the same empty database concurrently, exactly one of them gets to use it', async (t) => {
   const site = await siteOf(t);
   const gate = await holding(t, site, 'CREATE TABLE keyval_store ()');
   const all = Promise.all(
@@ -88,7 +88,7 @@ test('S6: only the node that most recently became primary of a partition can wri
   await holds(t, one, [B]);
 });
 
-test("S7: a write that is blocked by a table lock does not delay the node's heartbeats", async (t) => {
+test('S7: a node can update its heartbeat row while a table lock blocks its data writes', async (t) => {
   const site = await siteOf(t);
   const [one, again] = [await opened(t, site), await opened(t, site)];
   const gate = await holding(t, site, 'LOCK keyval_keys');
@@ -109,7 +109,7 @@ test("S7: a write that is blocked by a table lock does not delay the node's hear
   t.deepEqual(await marks, [1]);
 });
 
-test("S7, S23: a batch uses its own timeouts and a synchronous commit, regardless of the session's defaults", async (t) => {
+test("S7, S23: keyval's write transactions set their own timeouts and force synchronous_commit on", async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, { ...site, url: `${site.url}%20-csynchronous_commit%3Doff` });
   const names = ['synchronous_commit', 'statement_timeout', 'idle_in_transaction_session_timeout', 'tcp_user_timeout'];
@@ -163,7 +163,7 @@ test('S13: a full disk fails the entire batch instead of being blamed on one row
   await holds(t, standby, [A]);
 });
 
-test('S9: a serving node increments its heartbeat row and deletes old rows', async (t) => {
+test("S9: a node's heartbeat increments its own row in the database and deletes the rows of long-gone nodes", async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, site);
   await site.sql(`INSERT INTO keyval_nodes VALUES ('old', 'x', 5, 0), ('recent', 'y', 7, ${Date.now()})`);
@@ -238,7 +238,7 @@ for (const [lost, object] of [
   ['INSERT, UPDATE, DELETE', 'ALL TABLES IN SCHEMA'],
   ['USAGE', 'SCHEMA'],
 ])
-  test(`S23: a restarted node creates no tables while its role lacks ${lost} on ${object}`, async (t) => {
+  test(`S23: a restarted node fails instead of creating new tables if its role has lost ${lost} on ${object}`, async (t) => {
     const site = await siteOf(t);
     await (await opened(t, site)).write(batchOf(step(0, [A])));
     const later = await roleAfter(site, 'ALL');

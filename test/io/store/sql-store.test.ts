@@ -4,7 +4,7 @@ import { DatabaseSync } from 'node:sqlite';
 import test from 'ava';
 import { folderOf, proxyOf, USER } from './support/stores.ts';
 
-test('S29: the cluster member lists saved in the database survive reopening it', async (t) => {
+test('S29: cluster member lists that were saved in the database can be read after it is reopened', async (t) => {
   const folder = folderOf(t);
   const path = join(folder, 'keys.db');
   const node = 2 ** 48 - 1;

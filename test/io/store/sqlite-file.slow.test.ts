@@ -36,7 +36,7 @@ test('a backup reads a cleanly closed SQLite file from a read-only mount', async
   t.regex(await backUpReadOnly(t, folder), /\b2 keys/);
 });
 
-test('the WAL of a running node is read through a read-only mount', async (t) => {
+test('a backup from a read-only mount includes the writes in the WAL of a running node', async (t) => {
   t.regex(await backUpReadOnly(t, (await storeWithKeys(t)).folder), /\b2 keys/);
 });
 

@@ -25,7 +25,7 @@ import {
 
 compliance(async (t) => siteOf(t));
 
-test('S22: only the owner can access the SQLite files, and every commit is synced', async (t) => {
+test('S22: the SQLite database is opened with file mode 0600, WAL and synchronous=FULL', async (t) => {
   const { path } = siteOf(t);
   const database = new Sqlite(new SqliteFile(path, 0), false, () => {});
   t.teardown(() => database.close());
@@ -136,7 +136,7 @@ test('S24: a write fails if the SQLite file was deleted while the node was runni
   t.deepEqual(await site.sql('SELECT CAST(key AS text) FROM keyval_keys'), ['b']);
 });
 
-test('S19: dropping a partition saves the rows above a given revision before it deletes all rows', async (t) => {
+test('S19: before the store deletes a partition, it backs up the rows that are newer than a given revision', async (t) => {
   const site = siteOf(t);
   const store = await opened(t, site);
   await store.write(batchOf(step(0, [A, C]), step(0, [B], { partition: 1 })));

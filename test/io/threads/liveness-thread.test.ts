@@ -122,7 +122,7 @@ function standInLoop(forMs: number): void {
   while (performance.now() < until);
 }
 
-test("a background thread notifies all connected peers while the node's main thread is blocked", async (t) => {
+test("while a node's event loop is blocked, a background thread reports the stall to all connected peers", async (t) => {
   const listeners = await Promise.all([0, 1].map((at) => Listener.on(t, PORT + at)));
   const { thread, failures } = threaded(t);
   thread.ticked();
@@ -144,7 +144,7 @@ test("a background thread notifies all connected peers while the node's main thr
   t.deepEqual(failures, []);
 });
 
-test('a node does not report its blocked main thread to a peer with a different secret', async (t) => {
+test('a node sends no reports about its blocked event loop to a peer that has a different cluster secret', async (t) => {
   const listener = await Listener.on(t, PORT + 2, new TextEncoder().encode('another'));
   const { thread } = threaded(t);
   thread.peers([`127.0.0.1:${PORT + 2}`], hello);
@@ -152,7 +152,7 @@ test('a node does not report its blocked main thread to a peer with a different 
   t.deepEqual(listener.named('STLL'), []);
 });
 
-test('the thread that reports a blocked event loop disconnects from a peer that was removed', async (t) => {
+test('the watchdog thread, which reports event-loop stalls to peers, disconnects from a removed peer', async (t) => {
   const [left, last] = [await Listener.on(t, PORT + 3), await Listener.on(t, PORT + 4)];
   const { thread, failures } = threaded(t);
   thread.peers([`127.0.0.1:${PORT + 3}`, `127.0.0.1:${PORT + 4}`], hello);
@@ -167,7 +167,7 @@ test('the thread that reports a blocked event loop disconnects from a peer that 
   t.deepEqual(failures, [], 'it was meant to end');
 });
 
-test('a failure of the thread that reports a blocked event loop does not crash the node', async (t) => {
+test('a node does not crash if its watchdog thread, which reports event-loop stalls to peers, fails', async (t) => {
   const { thread, failures, failed } = threaded(t, new URL('../helpers/no-such-worker.ts', import.meta.url).href);
   thread.peers(['127.0.0.1:1'], hello);
   t.regex(await failed, /no-such-worker/);

@@ -19,7 +19,7 @@ test('the main thread is not reported as blocked if it shows activity at least e
   for (let periodMs = 50; periodMs <= 250; periodMs += 1) t.deepEqual(run(5000, every(periodMs)).reports, []);
 });
 
-test('a healthy main thread is checked five times per second', (t) => {
+test('the watchdog checks a responsive main thread five times per second', (t) => {
   t.is(run(10_000, every(100)).checks, 50);
 });
 
@@ -28,7 +28,7 @@ test('a blocked main thread is reported after 300 ms, and then every 100 ms unti
   t.deepEqual(reports, [1300, 1400, 1500, 1600, 1700, 1800, 1900]);
 });
 
-test('after the whole process was paused, the main thread is reported as blocked only if a second check confirms it', (t) => {
+test('after a pause of the entire process, the watchdog needs a second check to report the main thread as blocked', (t) => {
   const watch = new LivenessWatch();
   t.false(watch.check(50, 50));
   t.false(watch.check(5050, 5050));

@@ -107,7 +107,7 @@ test('closing the pool rejects running, queued and later tasks with KV_STOPPING'
   t.is(pool.stats.threads, 0);
 });
 
-test('a pool that is short of memory starts no thread for short tasks', async (t) => {
+test('when memory is low, the pool runs a short task on the calling thread instead of starting a worker', async (t) => {
   const { pool } = pooled(t, { isShortOfMemory: () => true });
   await pool.run('sha256', input('sha256'));
   t.like(pool.stats, { inline: 1, threads: 0 });

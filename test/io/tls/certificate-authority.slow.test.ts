@@ -28,7 +28,7 @@ test('the CA issues node certificates and client certificates, each valid only f
   t.not(node.serialNumber, client.serialNumber);
 });
 
-test('a node certificate lists DNS names and all forms of IP addresses', (t) => {
+test('a node certificate is valid for each of its DNS names and IPv4 and IPv6 addresses', (t) => {
   const authority = CertificateAuthority.create(folderFor(t));
   const addresses = ['10.0.0.255', '::1', '::', 'fd00::', 'fd00::a:1', '1:2:3:4:5:6:7:8', '::ffff:10.0.0.1'];
   const names = Array.from({ length: 40 }, (_, index) => `node-${index}.example`);
@@ -38,7 +38,7 @@ test('a node certificate lists DNS names and all forms of IP addresses', (t) => 
   t.is(node.checkIP('fd00::1'), undefined);
 });
 
-test('a certificate is valid for one hour plus the requested days, also beyond the year 2049', (t) => {
+test("a certificate's validity period is the requested days plus one hour, even if it ends after 2049", (t) => {
   const authority = CertificateAuthority.create(folderFor(t));
   for (const days of [1, 730, 20_000]) {
     const { validFromDate, validToDate } = parse(authority.client('ann', days));

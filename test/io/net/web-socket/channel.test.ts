@@ -72,7 +72,7 @@ for (const [from, to] of [
   ['client', 'node'],
   ['node', 'client'],
 ] as const) {
-  test(`a paused ${to} applies backpressure to the ${from}, and no bytes are lost`, async (t) => {
+  test(`if the ${to} pauses reading, the ${from} gets backpressure and no bytes are lost`, async (t) => {
     const { [from]: sender, [to]: receiver } = await pair(t);
     const bytes = randomBytes(24 * 1024 * 1024 + 1);
     const original = Buffer.from(bytes);
@@ -103,7 +103,7 @@ for (const [title, message, code] of [
   ['a text message', 'HELO', 1003],
   ['a message above the size limit', Buffer.alloc(MESSAGE_BYTES_MAX + 1), 1009],
 ] as const) {
-  test(`${title} closes the connection with ${code}`, async (t) => {
+  test(`a node that receives ${title} closes the WebSocket with code ${code}`, async (t) => {
     const { url, accepted } = await serve(t);
     const webSocket = new WebSocket(url);
     await once(webSocket, 'open');

@@ -259,7 +259,7 @@ const AS_IN_PSQL: readonly Case[] = [
 ];
 
 for (const [index, one] of AS_IN_PSQL.entries())
-  test(`keyval has the same outcome as psql in case ${index + 1}: postgres://${one[0]}`, async (t) => {
+  test(`keyval connects or fails exactly as psql does for URL ${index + 1}: postgres://${one[0]}`, async (t) => {
     const [url, outcome, setup] = one;
     const env = environmentOf(t, setup);
     const args = ['-XAtw', '-c', SESSION, fill(`postgres://${url}`)];
@@ -290,7 +290,7 @@ const WITHOUT_PSQL: readonly Case[] = [
 ];
 
 for (const one of WITHOUT_PSQL)
-  test(`keyval connects or fails as specified for a URL that psql treats differently: postgres://${one[0]}`, (t) =>
+  test(`keyval connects or fails as expected for a URL that cannot be compared with psql: postgres://${one[0]}`, (t) =>
     checkKeyval(t, one, environmentOf(t, one[2])));
 
 for (const [url, database] of [
@@ -298,7 +298,7 @@ for (const [url, database] of [
   ['app@{broken},{replica}/main', 'copy'],
   ['plain_only@{replica},{host}/main?sslmode=disable&target_session_attrs=read-only', 'copy'],
 ] as const)
-  test(`a node prefers a writable server and so connects to the database ${database} for postgres://${url}`, async (t) => {
+  test(`a node picks a host by whether it is writable, and reaches the database '${database}' for postgres://${url}`, async (t) => {
     const limits = { ...defaultLimits, replyMs: 30_000 };
     const postgres = new Postgres(fill(`postgres://${url}`), limits, false, () => undefined);
     t.teardown(() => postgres.close());
@@ -306,7 +306,7 @@ for (const [url, database] of [
     t.deepEqual(await postgres.query('SELECT current_database()::text'), [[database]]);
   });
 
-test("sslrootcert=system verifies the server with the system's trust store, in keyval backup too", async (t) => {
+test("with sslrootcert=system, `keyval backup` verifies the PostgreSQL server against the system's trust store", async (t) => {
   const backUp = (host: string): Promise<unknown> => {
     const url = fill(`postgres://app@${host}:{port}/main?sslrootcert=system`);
     const env = environmentOf(t, { env: { SSL_CERT_FILE: '{certs}/ca.crt' } });

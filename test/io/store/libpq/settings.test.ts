@@ -9,7 +9,7 @@ import { folderOf } from '../support/stores.ts';
 
 const BASE = 'postgres://u@db.test/d?';
 
-test('a PostgreSQL TLS setting causes a warning if it is less secure than in earlier keyval releases', (t) => {
+test('a PostgreSQL TLS setting causes a warning if earlier keyval releases interpreted it more strictly', (t) => {
   const HOME = folderOf(t);
   const root = `sslrootcert=${join(HOME, 'ca.crt')}`;
   writeFileSync(join(HOME, 'ca.crt'), '');
@@ -41,7 +41,7 @@ test('a PostgreSQL TLS setting causes a warning if it is less secure than in ear
     t.regex(resolveSettings(BASE + query, { HOME, ...env }).warnings.join(), warning, query);
 });
 
-test('without a root certificate, verify-ca and ssl=true still verify the host name', (t) => {
+test("sslmode=verify-ca and ssl=true also verify the server's host name if no root certificate is configured", (t) => {
   for (const query of ['sslmode=verify-ca', 'sslmode=verify-full', 'ssl=true', 'sslnegotiation=direct'])
     t.like(resolveSettings(BASE + query, { HOME: folderOf(t) }).tls, { attempts: [true], verifies: 'host name' });
 });

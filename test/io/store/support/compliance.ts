@@ -225,7 +225,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     );
   });
 
-  test('S9: a store that belongs to one cluster rejects another cluster unless --store-adopt is given', async (t, site) => {
+  test('S9: a store rejects another cluster, unless that cluster adopts it or was recovered from its owner', async (t, site) => {
     const store = await opened(t, site, { adopt: 'cc' });
     await store.write(batchOf(step(0, [A])));
     await fails(t, store.open({ ...USER, cluster: 'bb' }), 'unfit', /belongs to cluster aa.*--store-adopt aa$/);
