@@ -7,7 +7,7 @@ import type { Import } from './imports.ts';
 import { clientEdges, covers, ioModules, type Layer, layerOf } from './layers.ts';
 import { at, type SourceFile, type SourceTree, type Violation } from './source-tree.ts';
 
-/** Reports the imports that the layer table does not allow. */
+/** Reports the imports that layers.ts does not allow. That file lists what each part of src/ may import. */
 export function layerRule(tree: SourceTree): Violation[] {
   return [...tree.values()].flatMap((file) => {
     const layer = layerOf(file.path);
@@ -103,7 +103,10 @@ export function cycleRule(tree: SourceTree): Violation[] {
   return found;
 }
 
-/** The folders whose subfolders must not form cycles. The files directly in such a folder count as one subfolder. */
+/**
+ * The folders of src/ whose subfolders must not import each other in a cycle. The files directly in such a folder count
+ * as one more subfolder.
+ */
 const layeredFolders = ['client', 'node'];
 
 /** Reports import cycles between sibling subfolders. Without cycles, the folders can be read in dependency order. */

@@ -14,7 +14,10 @@ export interface Layer {
   readonly packages?: boolean;
 }
 
-/** The folders of the core algorithms. They are synchronous and deterministic, so that a seed replays them exactly. */
+/**
+ * The folders of the core algorithms. They must be synchronous and deterministic, so that the simulator can replay a
+ * run exactly from its random seed.
+ */
 export const cores = ['keyspace', 'lock', 'replication', 'cluster', 'raft'] as const;
 
 /** The files of io/ that the client may load. They provide real sockets, clocks and random numbers. */
@@ -58,7 +61,7 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
   },
   { files: 'durable/', may: ['durable/', 'base/', 'errors.ts', 'protocol/limits.ts'], builtins: 'pure' },
-  // The JSON forms of requests and results, which the HTTP API and the command line share.
+  // documents/ defines the JSON forms of requests and results, which the HTTP API and the command line share.
   {
     files: 'documents/',
     may: ['documents/', 'json/', 'base/', 'protocol/', 'errors.ts'],
@@ -74,7 +77,7 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
   },
   { files: 'gossip/vine/member/', may: ['gossip/vine/', 'gossip/core/', 'base/', 'errors.ts'] },
-  // Clients load these files, so the files must not import the gossip protocol's implementation or sockets.
+  // Clients load the files in gossip/vine/, so these must not import the gossip protocol's implementation or sockets.
   {
     files: 'gossip/vine/',
     may: ['gossip/vine/', 'gossip/core/limits.ts', 'base/', 'errors.ts'],
@@ -82,7 +85,8 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
   },
   { files: 'protocol/', may: ['protocol/', 'base/', 'errors.ts'], mayTypes: messages, builtins: 'pure' },
-  // The replicated state machine reads log entries in their wire layout, and uses zlib for the checksum of a snapshot.
+  // state/, the replicated state machine, may import protocol/ because log entries are in the wire format, and zlib for
+  // the checksum of a snapshot.
   {
     files: 'state/',
     may: ['state/', 'keyspace/', 'lock/', 'replication/', 'base/', 'durable/', 'protocol/', 'errors.ts', 'node:zlib'],
@@ -113,7 +117,8 @@ export const layers: readonly Layer[] = [
       builtins: 'all',
     }),
   ),
-  // The build replaces this module, so only a node that runs from the sources loads the bundler.
+  // ui-files.ts imports the dashboard's bundler. The build replaces it, so only a node that runs from the sources
+  // loads the bundler.
   { files: 'io/http/ui-files.ts', may: ['../tools/build/ui.ts'] },
   {
     files: 'io/store/',
@@ -147,7 +152,7 @@ export const layers: readonly Layer[] = [
     packages: true,
   },
   { files: 'client/index.ts', may: ['client/', 'base/', 'protocol/', 'errors.ts', ...clientEdges], builtins: 'pure' },
-  // The worker thread that renews the client's leases is also an entry point.
+  // The worker thread that renews the client's leases is an entry point, so it may import real sockets and clocks.
   {
     files: 'client/renewal/worker.ts',
     may: ['client/', 'base/', 'protocol/', 'errors.ts', ...clientEdges],
@@ -172,7 +177,7 @@ export const layers: readonly Layer[] = [
     may: ['gossip/node/', 'gossip/core/', 'gossip/vine/member/', 'io/', 'base/'],
     mayTypes: ['node/context.ts'],
   },
-  // The gossip code is separate from node/: at run time it imports only the code that sends replies (V1).
+  // From node/, the gossip code may import only types and the code that sends replies, so the two stay separate (V1).
   {
     files: 'gossip/node/',
     may: [

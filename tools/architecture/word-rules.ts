@@ -36,7 +36,9 @@ const coreWords: readonly string[] = [
   'FinalizationRegistry',
 ];
 
-/** The one file that may mention `Promise`. It only declares interfaces, and contains no code that runs. */
+/**
+ * The only file of the deterministic core that may mention `Promise`. It declares interfaces and has no code that runs.
+ */
 const portsFile = 'base/ports.ts';
 
 /** Reports asynchronous code, clocks, random numbers and process state in the folders that must be deterministic. */
@@ -47,7 +49,7 @@ export function coreWordRule(tree: SourceTree): Violation[] {
   return [...banned(others, ['base', 'state', ...cores], coreWords), ...banned(ports, ['base'], wordsForPorts)];
 }
 
-/** Reports real clocks and random numbers in nodes and clients, which the simulator also runs. */
+/** Reports uses of the real clock or `Math.random` in node and client code, which must also run in the simulator. */
 export function simulatedWordRule(tree: SourceTree): Violation[] {
   return banned(tree, ['protocol', 'node', 'client'], clockWords);
 }

@@ -13,7 +13,9 @@ import type { TargetFigures, WorkerMessage, WorkerTask } from './engine/worker.t
 const HANG_MS = 10_000;
 const POLL_MS = 500;
 const HEAP_MIB_MAX = 1500;
-/** The maximum number of inputs that are saved for a hang or crash. */
+/**
+ * When a fuzzing thread hangs or crashes, at most this many of its latest inputs are saved to reproduce the failure.
+ */
 const HANG_INPUTS_MAX = 64;
 const RESTARTS_MAX = 20;
 

@@ -30,7 +30,7 @@ export const STATELESS: Omit<Target, 'name' | 'files' | 'seeds' | 'run'> = {
   reset: () => undefined,
 };
 
-/** The error for a violated invariant of a target. */
+/** The error that a fuzz target throws when the code under test violates an invariant. */
 export class BrokenRule extends Error {
   override readonly name = 'BrokenRule';
 }

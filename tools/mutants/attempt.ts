@@ -6,7 +6,7 @@ import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import type { Scratch } from './scratch.ts';
 
-/** A line of output from seeds.ts. */
+/** One JSON line that the child process (seeds.ts) prints before it runs a simulation seed, or after the seed fails. */
 export interface SeedEvent {
   readonly seed: number;
   readonly detectedBy: string | null;
@@ -15,7 +15,7 @@ export interface SeedEvent {
 export interface Attempt {
   /** The rule, assertion or test that failed, or null if nothing failed. */
   readonly detectedBy: string | null;
-  /** The last seed that ran, or 0 for a test file. */
+  /** The last simulation seed that ran, or 0 if a test file was run instead of a simulation. */
   readonly seed: number;
 }
 
@@ -30,7 +30,10 @@ const AVA = 'node_modules/ava/entrypoints/cli.js';
 /** A seed or test file that prints nothing for this long is assumed to be in an endless loop. */
 const SILENT_MS_MAX = 180_000;
 
-/** A patch that prevents the source from loading fails every test, which must not count as a detection. */
+/**
+ * Matches the errors of patched source code that cannot be loaded. Such a patch fails every test, which must not count
+ * as detecting the injected bug.
+ */
 const DOES_NOT_LOAD = /ERR_MODULE_NOT_FOUND|ERR_INVALID_TYPESCRIPT_SYNTAX|SyntaxError/;
 
 export async function trySeeds(

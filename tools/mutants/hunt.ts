@@ -11,11 +11,11 @@ import type { Scratch } from './scratch.ts';
 export interface HuntOptions {
   /** Overrides the maximum number of simulation seeds that each mutant (injected bug) specifies. */
   readonly seedsMax: number | undefined;
-  /** Overrides the simulated seconds per seed. */
+  /** Overrides how many seconds of simulated time each simulation seed runs. */
   readonly seconds: number | undefined;
 }
 
-/** The default simulated seconds per seed, by simulation. */
+/** How many seconds of simulated time each seed runs by default, for each kind of simulation. */
 const DEFAULT_SECONDS: Readonly<Record<string, number>> = {
   simulate: 30,
   campaign: DEFAULT_MIX.seconds,
@@ -23,8 +23,8 @@ const DEFAULT_SECONDS: Readonly<Record<string, number>> = {
   raft: 20,
 };
 /**
- * The number of seeds that must first pass on the unmodified source. Any other seed is run on the unmodified source
- * only after it has failed with an injected bug.
+ * The number of simulation seeds that must pass on the unmodified source before any bug is injected. Further seeds run
+ * on the unmodified source only if they fail with an injected bug, to confirm that the bug is the cause.
  */
 const BASELINE_SEEDS = 5;
 
@@ -32,7 +32,7 @@ export interface Hunted {
   readonly mutant: Mutant;
   /** The rule, assertion or test that detected the mutant, or null if it survived. */
   readonly detectedBy: string | null;
-  /** The number of seeds that ran, including the one that detected the mutant. It is 0 for a test file. */
+  /** The number of simulation seeds that ran, including the one that detected the injected bug. 0 for a test file. */
   readonly seeds: number;
   readonly seconds: number;
 }

@@ -11,7 +11,8 @@
  * The second line names what must detect the mutant: a test file, or a simulation and the maximum number of seeds. The
  * simulations are plain clusters (`simulate`), the default mix of `npm run simulate` without (`campaign`) or with
  * (`coordination`) transactions, watches and ephemeral keys, and the Raft core alone (`raft`). The `-` lines must occur
- * exactly once in the file, ignoring formatting, and the `+` lines replace them. More changes may follow, each with its file name.
+ * exactly once in the file, ignoring formatting, and the `+` lines replace them. More changes may follow, each with
+ * its file name.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';

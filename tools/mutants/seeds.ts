@@ -7,7 +7,10 @@ import type { SeedEvent } from './attempt.ts';
 
 type Run = (seed: number, seconds: number) => Promise<string | null>;
 
-/** Returns the default runs of `npm run simulate`, with transactions and watches in all seeds or in none. */
+/**
+ * Returns a function that runs one seed as `npm run simulate` does by default. `coordination` selects whether all seeds
+ * or none add transactions and watches.
+ */
 async function mixOf(coordination: 'all' | 'none'): Promise<Run> {
   const { runScenario } = await import('../simulate/scenario/scenario.ts');
   const { DEFAULT_MIX, runOptions } = await import('../simulate/seed-mix.ts');
@@ -35,7 +38,8 @@ const simulations: Readonly<Record<string, () => Promise<Run>>> = {
   },
 };
 
-Error.stackTraceLimit = 0; // Most errors are expected, and only the first line of a failure is reported.
+// Skip stack traces. Most errors in a simulation are expected, and only the first line of a failure is reported.
+Error.stackTraceLimit = 0;
 
 const [simulation = '', ...numbers] = process.argv.slice(2);
 const [first, count, seconds] = numbers.map(Number) as [number, number, number];

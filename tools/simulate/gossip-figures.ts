@@ -1,6 +1,6 @@
 /**
- * Measures one simulated gossip cluster that uses a secret, and yields each result as a line of text as soon as it is
- * available.
+ * Benchmarks one simulated gossip cluster with encrypted traffic, and yields each measurement as a line of text as soon
+ * as it is available.
  */
 
 import { digits, spreadOf, spreadText } from '../figures.ts';

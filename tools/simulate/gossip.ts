@@ -8,7 +8,8 @@ import { decimal, integer, integers, runTool, someOf, usage } from '../options.t
 import { runFaults } from './gossip/fault-run.ts';
 import { FIGURE_KINDS, gossipFigures } from './gossip-figures.ts';
 
-Error.stackTraceLimit = 4; // Many connections fail, and capturing their stack traces is slow.
+// Keep stack traces short, because many simulated connections fail and capturing their traces is slow.
+Error.stackTraceLimit = 4;
 
 function print(line: string): void {
   process.stdout.write(`${line}\n`);

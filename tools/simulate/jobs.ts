@@ -12,7 +12,7 @@ export interface SeedRequest {
 }
 
 export interface SeedReply {
-  /** The rule that the seed violated, or null if it passed. */
+  /** The name of the invariant that the seed's run violated, or null if the run passed. */
   readonly rule: string | null;
   readonly cpuSeconds: number;
   readonly counters: CountersData;

@@ -6,12 +6,17 @@ import { type Happening, happenings } from '../../src/testing/world/counters.ts'
 import { tableText } from '../figures.ts';
 import type { RunResult } from './scenario/scenario.ts';
 
-/** The number of trace lines that are printed before a failure. */
+/** When a run fails, the report prints this many lines from the end of its trace. */
 const TRACE_LINES = 60;
-/** A run of at least this many seeds must trigger every expected kind of event at least once. */
+/**
+ * If at least this many seeds run with the default options, every expected kind of event must occur at least once.
+ * Otherwise the simulator exits with an error, because it has left something untested.
+ */
 export const SEEDS_FOR_ALL = 100;
 
-/** Formats the totals of all seeds. `times` is the number of times that each seed ran. */
+/**
+ * Formats the statistics of all simulated runs. `times` is 2 if each seed ran twice to check determinism, or else 1.
+ */
 export function formatCounters(counters: Counters, cpuSeconds: number, times: number): string {
   const hours = counters.virtualMs / 3_600_000;
   const rate = Math.round((counters.events * times) / cpuSeconds);

@@ -14,12 +14,15 @@ const SEEDS_PER_DRILL = 5;
 const DEFAULT_DRILLS: readonly DrillKind[] = ['upgrade', 'replace', 'zones', 'replace', 'zones'];
 /** One seed in ten uses the hot-key workload. */
 const HOT_KEYS = { seed: 8, of: 10 } as const;
-/** By default, seeds that end in these digits mix several conditions, such as full memory and store outages. */
+/** By default, a seed that ends in one of these digits combines conditions such as full memory and store outages. */
 const COMBINED_DIGITS: readonly number[] = [1, 3, 6, 7];
-/** The longest run that may mix conditions such as full memory and store outages. */
+/** By default, runs longer than this do not combine conditions such as full memory and store outages. */
 const COMBINED_SECONDS_MAX = 600;
 
-/** By default every third seed adds transactions and watches. 3 is coprime to 10, so each kind of run gets them. */
+/**
+ * By default every third seed adds transactions and watches. Other kinds of runs are chosen every 5 or 10 seeds,
+ * so every kind of run sometimes gets them.
+ */
 const SEEDS_PER_COORDINATION = 3;
 
 const STORES = {
@@ -38,7 +41,10 @@ export interface Mix {
   readonly load: LoadKind;
   readonly drill: DrillKind | 'some' | 'none';
   readonly store: StoreName | 'some' | 'all' | 'none';
-  /** The conditions to mix, such as full memory: `some`, `all`, `none`, or a comma-separated list. */
+  /**
+   * Which seeds combine conditions such as full memory and store outages: `some`, `all` or `none`. A comma-separated
+   * list of conditions makes all seeds choose among those.
+   */
   readonly combine: string;
   readonly coordination: 'some' | 'all' | 'none';
   readonly routing: 'direct' | 'balancer';
@@ -55,7 +61,7 @@ export const DEFAULT_MIX: Mix = {
   routing: 'direct',
 };
 
-/** Returns the run that `seed` stands for. @throws KeyvalError KV_USAGE when the options contradict each other */
+/** Returns the simulation options for `seed`. @throws KeyvalError KV_USAGE when the options contradict each other */
 export function runOptions(seed: number, mix: Mix): RunOptions {
   const run =
     mix.routing === 'direct'
@@ -100,7 +106,7 @@ export function replayCommand(seed: number, mix: Mix): string {
   return [`npm run simulate -- --replay ${seed}`, ...changed.map((name) => `--${name} ${mix[name]}`)].join(' ');
 }
 
-/** Returns the conditions, such as full memory, that the seed may mix, or null for an ordinary run. */
+/** Returns the conditions, such as full memory, from which the seed's run picks a subset, or null if it adds none. */
 function ingredientsOf(seed: number, { combine, drill, load, seconds }: Mix): readonly Ingredient[] | null {
   if (combine === 'none') return null;
   const isDrill = drill !== 'some' && drill !== 'none';
@@ -117,7 +123,10 @@ function ingredientsOf(seed: number, { combine, drill, load, seconds }: Mix): re
   });
 }
 
-/** Returns the seed's durable store, or null. Upgrade runs have none, because old nodes do not support stores. */
+/**
+ * Returns the kind of durable store for the seed's run, or null for none. Rolling-upgrade runs have no store, because
+ * old nodes do not support one.
+ */
 function storeOf(seed: number, mix: Mix): StoreName | null {
   const { store, load } = mix;
   const drill = drillOf(seed, mix);

@@ -4,7 +4,8 @@ import { answerQuestions } from '../child.ts';
 import type { SeedReply, SeedRequest } from './jobs.ts';
 import { runSeed } from './scenario/scenario.ts';
 
-Error.stackTraceLimit = 0; // Most errors are expected, and a failing seed is run again with stack traces.
+// Skip stack traces. Most errors in a simulation are expected, and a failing seed is run again with stack traces.
+Error.stackTraceLimit = 0;
 
 answerQuestions(async ({ run, twice }: SeedRequest): Promise<SeedReply> => {
   const before = process.cpuUsage();

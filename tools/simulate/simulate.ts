@@ -15,7 +15,7 @@ import { faultsAsText, faultsOfText, shrink } from './scenario/shrink.ts';
 import { DEFAULT_MIX, type Mix, replayCommand, runOptions, STORE_NAMES } from './seed-mix.ts';
 
 const ExitCode = { passed: 0, failed: 1, untried: 3 } as const;
-/** The limits on the reruns that minimize a failure. The longer a run is, the fewer reruns it gets. */
+/** The limits on how often a failing seed is rerun to minimize it. The longer a run is, the fewer reruns it gets. */
 const SHRINK_RUNS_MAX = 60;
 const SHRINK_RUNS_MIN = 4;
 const SHRINK_SECONDS_MAX = 3600;
@@ -85,7 +85,10 @@ async function replay(options: Options, seed: number): Promise<number> {
   return result.breach === null ? ExitCode.passed : ExitCode.failed;
 }
 
-/** Writes one file for each stage of the run. */
+/**
+ * Writes the run's recorded client operations to `path`. A long run has several histories, which go to `path`, `path.2`
+ * and so on.
+ */
 function writeHistory(path: string, { histories }: RunResult): void {
   histories.forEach((lines, index) => {
     writeFileSync(index === 0 ? path : `${path}.${index + 1}`, `${lines.join('\n')}\n`);

@@ -16,7 +16,7 @@ import { WORDS } from './words.ts';
 
 const BATCH_MIN = 200;
 const BATCH_MAX = 8192;
-/** The target duration of one batch. */
+/** The desired running time of one batch of fuzz inputs. The batch size is adjusted to stay within it. */
 const BATCH_MS = 200;
 const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
 /** The maximum share of the fuzzing time that is spent on finding out which input of a batch reached new code. */
@@ -44,7 +44,7 @@ export class Campaign {
   readonly target: Target;
   readonly coverage: Coverage = new Coverage();
   readonly corpus: Uint8Array[] = [];
-  /** The number of mutated inputs that have run, not counting repeats. */
+  /** The number of fuzz inputs that have run, not counting reruns that locate new coverage or minimize an input. */
   tried = 0;
   ranMs = 0;
   #searchedMs = 0;
@@ -68,8 +68,8 @@ export class Campaign {
   }
 
   /**
-   * Runs the initial inputs and adds them to the corpus. `loaded` is the coverage from loading the modules, which also
-   * lists their functions.
+   * Runs the initial inputs and adds them to the corpus. `loaded` is the coverage recorded while the modules were
+   * imported. It lists their functions, so that functions that never run count as uncovered.
    */
   async begin(inputs: readonly Uint8Array[], loaded: readonly ScriptCoverage[] = []): Promise<void> {
     const { files } = this.target;
@@ -107,7 +107,7 @@ export class Campaign {
     return this.#options.tracer.take(this.target.files);
   }
 
-  /** Runs inputs after discarding any earlier coverage. */
+  /** Discards the coverage that V8 has collected so far, and then runs `inputs`. Returns the first failure, or null. */
   async #run(inputs: readonly Uint8Array[]): Promise<Failure | null> {
     if (this.#hasUnreadCoverage) this.#take();
     return this.#runOn(inputs);
@@ -153,11 +153,11 @@ export class Campaign {
     }
   }
 
-  // ---- new coverage
+  // ---- finding the inputs that reached new code
 
   /**
-   * Coverage is measured for a batch of inputs, so finding the input that reached new code takes extra runs. This is true
-   * while those runs have used no more than `SEARCH_SHARE_MAX` of the fuzzing time.
+   * Coverage is measured for a batch of inputs, so finding the input that reached new code takes extra runs. Returns
+   * true while those runs have used no more than `SEARCH_SHARE_MAX` of the fuzzing time.
    */
   get #maySearch(): boolean {
     return this.#searchedMs <= this.ranMs * SEARCH_SHARE_MAX;
@@ -195,8 +195,8 @@ export class Campaign {
   }
 
   /**
-   * Returns the first input to rerun to reproduce input `index`: the one after the target's last reset. For a target
-   * without state, returns the argument `stateless`.
+   * Returns the index from which a batch must be rerun to reproduce its input `index`: the first input after the fuzz
+   * target's last reset. If the target retains no state between inputs, returns the index passed as `stateless`.
    */
   #lifeFrom(index: number, stateless: number): number {
     const { inputsPerLife } = this.target;
@@ -226,7 +226,7 @@ export class Campaign {
     this.#options.kept?.(input);
   }
 
-  // ---- findings
+  // ---- minimizing and reporting failures
 
   async #onFailure({ error, inputs }: Failure): Promise<void> {
     const signature = signatureOf(error);

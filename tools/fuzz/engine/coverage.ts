@@ -24,7 +24,7 @@ class File {
   reached: Uint8Array = new Uint8Array(0);
   painted: Uint8Array = new Uint8Array(0);
   readonly edges: Set<number> = new Set();
-  /** The combinations of a function and its executed blocks seen so far. A repeated combination is not new coverage. */
+  /** One string for each function and set of executed blocks seen so far. A repeated string cannot be new coverage. */
   readonly signatures: Set<string> = new Set();
 
   grow(length: number): void {
@@ -108,7 +108,9 @@ function isModule({ functionName, ranges }: ScriptCoverage['functions'][number])
   return functionName === '' && ranges[0]?.startOffset === 0;
 }
 
-/** Returns false if a function ran but V8 has no block counts for it, which would make all of it look covered. */
+/**
+ * Returns false if a function ran but V8 has no per-block counts for it. The whole function would then look covered.
+ */
 function hasBlockCounts({ isBlockCoverage, ranges }: Profiler.FunctionCoverage): boolean {
   return isBlockCoverage || ranges[0]?.count === 0;
 }

@@ -93,7 +93,7 @@ export class Mutator {
     if (this.#length === 0) this.#length = 1;
   }
 
-  // ---- bytes
+  // ---- mutations of individual bytes and byte ranges
 
   #putNumber(at: number): void {
     const value = NUMBERS[this.#below(NUMBERS.length)] as number;
@@ -164,7 +164,10 @@ export class Mutator {
     this.#length -= possible;
   }
 
-  /** Adds `by` to the length field of the frame that contains `at`. One call in four leaves the length wrong. */
+  /**
+   * Adds `by` to the length field of the frame that contains offset `at`. One call in four deliberately does nothing,
+   * to produce frames with a wrong length.
+   */
   #adjustFrameLength(at: number, by: number): void {
     if (this.#framesFrom === null || this.#below(4) === 0) return;
     for (let start = this.#framesFrom; start + 12 <= at; ) {
@@ -179,7 +182,7 @@ export class Mutator {
     }
   }
 
-  // ---- frames
+  // ---- mutations of whole protocol frames
 
   #findFrames(): void {
     this.#frameStarts.length = 0;

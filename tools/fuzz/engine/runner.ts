@@ -12,7 +12,10 @@ export interface Failure {
   readonly inputs: readonly Uint8Array[];
 }
 
-/** Is notified of each target reset (`life`) and each input, so that another thread can report what caused a hang. */
+/**
+ * Callbacks that record the fuzzer's progress, so that another thread can report which inputs caused a hang. `life` is
+ * called when the fuzz target is reset, and `input` before each input runs.
+ */
 export interface Watch {
   life(): void;
   input(input: Uint8Array): void;

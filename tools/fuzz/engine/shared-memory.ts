@@ -27,7 +27,7 @@ export class SharedMemory implements Watch {
     this.#view = new DataView(buffer, HEAD_BYTES);
   }
 
-  // ---- used by the fuzzing thread
+  // ---- methods with which the fuzzing thread records its progress
 
   target(index: number): void {
     Atomics.store(this.#words, TARGET, index);
@@ -49,7 +49,7 @@ export class SharedMemory implements Watch {
     Atomics.add(this.#words, STARTED, 1);
   }
 
-  // ---- used by the supervisor
+  // ---- methods with which the supervising thread reads the fuzzing thread's progress
 
   get started(): number {
     return Atomics.load(this.#words, STARTED);

@@ -35,8 +35,8 @@ export class Tracer {
   }
 
   /**
-   * Returns the coverage since the last call, for the paths that start with one of `files`. `post` calls back
-   * synchronously.
+   * Returns the coverage since the last call, for the paths that start with one of `files`. The result is available
+   * immediately, because the inspector session calls back synchronously.
    */
   take(files: readonly string[]): ScriptCoverage[] {
     let found: ScriptCoverage[] = [];

@@ -43,7 +43,7 @@ const ROOT = new URL('../../../', import.meta.url);
 export const COMMITTED: URL = new URL('test/tools/fuzz/corpus/', ROOT);
 /** The time for which one target is fuzzed before the worker switches to the next target. */
 const TURN_MS = 2000;
-/** A leak is reported if memory use grows by more than this after a target's first fuzzing round. */
+/** A leak is reported if memory use grows by more than this, compared with the end of a target's first time slice. */
 const GROWTH_BYTES_MAX: number = 256 * 1024 * 1024;
 
 function send(message: WorkerMessage): void {
@@ -69,7 +69,8 @@ class Fuzzing {
     const until = performance.now() + seconds * 1000;
     const tracer = new Tracer(ROOT.href);
     tracer.start();
-    const { targets } = await import('../targets/index.ts'); // Imported late, so that its modules are traced.
+    // Import the fuzz targets only after coverage collection has started, so that V8 reports their modules.
+    const { targets } = await import('../targets/index.ts');
     const loaded = tracer.take(['src/']);
     for (const [index, target] of targets(names).entries()) {
       this.#memory.target(index);

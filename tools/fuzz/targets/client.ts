@@ -13,7 +13,7 @@ import { bytes, frame, number, readStream } from '../world/frames.ts';
 const SECRET = new TextEncoder().encode('the secret');
 const LARGE = 'x'.repeat(70_000);
 const ENTRIES_MAX = 10_000;
-/** The flags in the first byte of an input. */
+/** The bit flags in the first byte of a fuzz input. They select how the client logs in, sends and receives. */
 const Mode = { fuzzedLogin: 1, secret: 2, inOneChunk: 4, large: 8, currentVersion: 16 } as const;
 const LENGTH_MAX = 2 ** 24 - 1;
 const REQUEST_MS = 300;
@@ -37,7 +37,10 @@ export function clientTarget(seeds: readonly Uint8Array[]): Target {
   };
 }
 
-/** Returns seed inputs that reply to a `range` request with one entry and "more follows", for message IDs 0 to 11. */
+/**
+ * Returns seed inputs that each contain a reply to a `range` request, with one entry and the flag for further pages.
+ * There is one input for each message ID from 0 to 11, so that one of them matches the client's request.
+ */
 function rangeReplies(): Uint8Array[] {
   const entry = bytes(number(2, 6), number(4, 1), number(8, 5n), number(2, 0), number(4, 0), 'user:2v');
   const body = bytes(1, number(2, 1), number(2, 1), number(2, 1), entry);

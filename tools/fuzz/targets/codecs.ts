@@ -27,7 +27,7 @@ const codecs: readonly Codec[] = [
 
 const writer = new FrameWriter(new Turn(() => undefined), { flush: () => undefined });
 
-/** The first byte of an input selects the codec. */
+/** Creates the fuzz target for the codecs. The first byte of an input selects the codec that decodes the rest. */
 export function codecsTarget(seeds: readonly Uint8Array[]): Target {
   return {
     ...STATELESS,

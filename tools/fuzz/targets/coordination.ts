@@ -1,7 +1,7 @@
 /**
- * Fuzzes the client's transactions, watches and mirrors. The first byte of an input selects the call. Each of the frames
- * that follow is the reply to the client's latest request, whatever its message ID. The call must end with a result or
- * a KeyvalError, at the latest when the client is closed.
+ * Fuzzes the client's transactions, watches and mirrors (live local copies of a key range). The first byte of an input
+ * selects the client call. Each of the frames that follow is delivered as the reply to the client's latest request,
+ * whatever its message ID. The call must end with a result or a KeyvalError, at the latest when the client is closed.
  */
 import type { Client } from '../../../src/client/client.ts';
 import { FRAME_LENGTH_MAX, PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';

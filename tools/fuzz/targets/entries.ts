@@ -17,7 +17,10 @@ import { SESSION } from './requests.ts';
 
 const EPOCH = 1;
 const TIME_MS = 1000;
-/** The ID of the session's registration with the partition, which is the revision of the first log entry. */
+/**
+ * The ID under which the test session writes to the partition. A session registers with a partition through a log
+ * entry, here the first one, and that entry's revision becomes the ID.
+ */
 const ATTACHMENT: bigint = (BigInt(EPOCH) << 32n) + 1n;
 const TOKEN: bigint = ATTACHMENT + 1n;
 const ATTACH: Uint8Array = frame(
@@ -48,7 +51,10 @@ function request(kind: number, sequence: number, parts: Partial<bodies.WritePart
   return frame(APND, 0, kind, bodies.write({ attachment: ATTACHMENT, key: 'e', sequence, ...parts }).subarray(4));
 }
 
-/** Returns a seed log of rate-limit requests: take tokens, block the bucket, take again, and block a counter. */
+/**
+ * Returns a seed input with rate limiter log entries. They take tokens from a token bucket, block the bucket for a
+ * time, take tokens again, and block a second limiter that counts per window.
+ */
 function rateSeed(): Uint8Array {
   return bytes(
     ATTACH,
@@ -62,7 +68,10 @@ function rateSeed(): Uint8Array {
   );
 }
 
-/** Returns seed logs in which two requests wait for a semaphore, and its holder then loses or releases permits. */
+/**
+ * Returns seed inputs with log entries in which two requests wait for a semaphore, and its holder then loses or
+ * releases permits.
+ */
 function semaphoreSeeds(): Uint8Array[] {
   const start = bytes(
     ATTACH,
@@ -82,7 +91,10 @@ function semaphoreSeeds(): Uint8Array[] {
   ].map((end) => bytes(start, end, frame(APND, 0, EntryKind.endDelay, number(8, 0), number(2, 1), 'e')));
 }
 
-/** Returns seed logs that write a watched ephemeral key, and then end the key's lock in different ways. */
+/**
+ * Returns seed inputs with log entries that write a watched ephemeral key, which exists only while its lock is held.
+ * Each input then gives up that lock in a different way.
+ */
 function seeds(): Uint8Array[] {
   const operations = bodies.operationsPayload([
     [1, 'e', number(8, 0)],
@@ -117,7 +129,7 @@ function run(arena: Arena, input: Uint8Array): void {
   for (const { body } of readStream(input, FRAME_LENGTH_MAX).frames) {
     const kind = body[0] ?? 0;
     const entry = bytes(kind, number(6, TIME_MS), body.subarray(1));
-    // A backup does not append a record that only updates the commit point.
+    // Skip what a replica never appends to its log: invalid entries, and messages that only advance the commit index.
     if (kind === EntryKind.commitOnly || !isEntry(entry, 0, entry.length)) continue;
     operation += 1;
     state.apply(log, log.append(EPOCH, operation, kind, TIME_MS, body, 1, body.length));

@@ -1,6 +1,6 @@
 /**
- * Registers all fuzz targets by name. The protocol's golden test frames are the seed inputs of the targets that parse
- * frames.
+ * Registers all fuzz targets by name. Targets that parse frames use the recorded frames in test/protocol/golden/ as
+ * seed inputs.
  */
 
 import { readdirSync, readFileSync } from 'node:fs';

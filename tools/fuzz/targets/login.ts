@@ -1,7 +1,8 @@
 /**
- * Fuzzes the login handshake of a node, with and without a cluster secret. The node must not throw, may reply only with
- * CHAL, WLCM or FAIL frames, and must require a valid proof if it has a secret. An all-zero proof in the input is
- * replaced with the correct one, so that the fuzzer can reach the code after authentication.
+ * Fuzzes the login handshake of a node, with and without a cluster secret. The node must not throw, and may reply only
+ * with a challenge (CHAL), a welcome (WLCM) or an error (FAIL). If it has a secret, it must require proof that the
+ * caller knows the secret. An all-zero proof in the input is replaced with the correct one, so that the fuzzer can
+ * reach the code after authentication.
  */
 import { systemCrypto } from '../../../src/io/process/random.ts';
 import { LOGIN_FRAME_LENGTH_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';
@@ -18,11 +19,12 @@ const SELF = MEMBERS[2] as string;
 const PROOF_BYTES = 32;
 const LIFE = 60;
 
-/** Returns the HELO body with which `member` opens a peer connection. */
+/** Returns the body of the first handshake frame (HELO) that the cluster member `member` sends to another node. */
 export function helloOfPeer(role: number, member: number): Uint8Array {
   const [address = ''] = MEMBERS.slice(member);
   const peer = peerHello({ address, members: MEMBERS, partitions: MEMBERS_PARTITIONS, nodeId: nodeIdOf(member) });
-  peer.fill(1, 0, 8); // The first 8 bytes are the incarnation.
+  // The first 8 bytes are the peer's incarnation, the ID that a node picks at each process start.
+  peer.fill(1, 0, 8);
   return hello({ versionOldest: PROTOCOL_VERSION_OLDEST, version: PROTOCOL_VERSION, role, name: 'fuzz', peer });
 }
 

@@ -1,7 +1,7 @@
 /**
- * Fuzzes a node of a three-node cluster with arbitrary bytes from an authenticated peer, on the control or bulk
- * connection. The node must not throw or fail an assertion, and its replies must be well-formed. Both other members are
- * connected, and a client has writes in flight. A peer reconnects if its connection is closed.
+ * Fuzzes a node of a three-node cluster with arbitrary bytes from an authenticated peer, on the connection for control
+ * messages or the one for bulk data. The node must not throw or fail an assertion, and its replies must be well-formed.
+ * Both other members are connected, and a client has writes in flight. A peer reconnects if its connection is closed.
  */
 import { BucketDigest } from '../../../src/keyspace/bucket-digest.ts';
 import { QUESTION } from '../../../src/node/replication/base-offers.ts';
@@ -28,7 +28,10 @@ const SELF = MEMBERS[2] as string;
 const LIFE = 40;
 /** The timestamp of the fuzzed node's request for a read lease. The fake peers echo it to grant the lease. */
 const REQUESTED_MICROS = 700_000;
-/** The peer connections, one of which the first input byte selects. Role 1 is for control messages, 2 for data. */
+/**
+ * The connections from the two fake peers. The first byte of a fuzz input selects the connection on which the node
+ * receives it. Role 1 is for control messages, and role 2 for bulk data.
+ */
 const LINKS = [
   { member: 0, role: 1 },
   { member: 0, role: 2 },
@@ -62,7 +65,7 @@ class Cluster {
     const channel = this.node.connect();
     const { member, role } = LINKS[index] as (typeof LINKS)[number];
     channel.receive(frame(op.HELO, 0, helloOfPeer(role, member)));
-    // A new cluster serves only when its members have announced their options on their control connections.
+    // A new cluster serves requests only after every member has sent its options (OPTS) on its control connection.
     if (role === 1) channel.receive(frame(op.OPTS, 0, '{"store":"none"}'));
     this.node.endTurn();
     channel.take();
@@ -76,7 +79,9 @@ class Cluster {
     this.node.endTurn();
   }
 
-  /** Makes both backups acknowledge all entries up to `operation`. */
+  /**
+   * Makes both fake peers acknowledge the fuzzed node's log entries up to number `operation`, in all its partitions.
+   */
   #acknowledgeAll(operation: number): void {
     const { primaries } = this.node.node.context;
     const own = primaries.flatMap((primary, partition) => (primary === null ? [] : [partition]));
@@ -92,7 +97,10 @@ class Cluster {
     this.node.endTurn();
   }
 
-  /** Starts writes and reads. The node is primary for some keys and forwards the others. Every second key has a TTL. */
+  /**
+   * Sends client writes and reads to the fuzzed node, which is the primary for some of the keys and forwards the
+   * others. Every second key has a TTL.
+   */
   #write(): void {
     for (const [index, key] of ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'].entries()) {
       const span = index % 2 === 0 ? 0 : 600_000;
@@ -122,12 +130,16 @@ class Cluster {
     for (let round = 0; round < 4; round += 1) await null;
     this.node.endTurn();
     for (const one of this.#links) readReplies(one.take());
-    this.#client.take(); // The node forwards its peers' replies unchanged, so they may be malformed.
+    // Discard the replies to the client unchecked: the node forwards its peers' replies, which may be malformed.
+    this.#client.take();
     mustHold(!this.#client.ending, 'frames from a peer do not close the connection of a client');
   }
 }
 
-/** Returns seed inputs with peer messages that report a store's progress and compare key checksums (S36). */
+/**
+ * Returns seed inputs with the messages in which peers compare checksums of their keys before a snapshot transfer, and
+ * report how far they have written to the durable store (S36).
+ */
 function storeSeeds(): Uint8Array[] {
   const epoch = number(4, FIRST_EPOCH);
   return LINKS.flatMap((_, link) =>
@@ -145,7 +157,8 @@ function storeSeeds(): Uint8Array[] {
 }
 
 /**
- * Returns seed inputs for each partition: a backup acknowledges a write, and key eviction messages follow (C34, C38).
+ * Returns seed inputs for each partition, in which a peer acknowledges a write and then sends the messages that
+ * coordinate key eviction (C34, C38).
  */
 function evictionSeeds(): Uint8Array[] {
   const epoch = number(4, FIRST_EPOCH);

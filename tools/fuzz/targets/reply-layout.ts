@@ -59,7 +59,10 @@ function checkReply({ opcode, body }: PlainFrame): void {
   }
 }
 
-/** Checks the body of a reply to `get` (GOTK). If flag 4 is set, the value is preceded by its age. */
+/**
+ * Checks the body of a reply to `get` (opcode GOTK). If its flags have bit 0x04 set, the value's age precedes the
+ * value.
+ */
 function isGot(body: Uint8Array): boolean {
   const flags = body[0] ?? 0xff;
   return flags <= 7 && body.length >= ((flags & 4) === 0 ? 15 : 19);
@@ -89,7 +92,8 @@ function checkEntries(name: string, view: DataView, start: number, count: number
 }
 
 /**
- * Returns whether the bytes `[start, end)` are a sequence of valid records. A record's header ends with a u32 length.
+ * Returns whether the bytes `[start, end)` consist exactly of valid records. Each record has a header of `headerBytes`,
+ * which ends with the u32 length of the record's content.
  */
 function isFilled(
   view: DataView,

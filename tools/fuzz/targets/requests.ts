@@ -35,10 +35,13 @@ import { readReplies } from './reply-layout.ts';
 const EVENTS_MAX = 60;
 const LIFE = 40;
 
-/** The ID of the test session's registration with a partition, which is the revision of the second log entry. */
+/**
+ * The ID under which the test session writes to a partition. A session registers with a partition through a log entry,
+ * here the second one, and that entry's revision becomes the ID.
+ */
 export const ATTACHMENT: bigint = (BigInt(FIRST_EPOCH) << 32n) + 2n;
 export const HELO: Uint8Array = frame(op.HELO, 0, hello({ name: 'fuzz' }));
-/** The session ID that the committed corpus uses. */
+/** The session ID that appears in the fuzz inputs that are checked into git. */
 export const SESSION: Uint8Array = new Uint8Array(16).fill(0xc0);
 /** A keepalive frame for `SESSION`. A connection must send one before the node accepts its writes in that session. */
 const IDENTIFY: Uint8Array = frame(op.KEEP, 100, keep(SESSION, [0]));
@@ -82,14 +85,17 @@ export function requestsTarget(seeds: readonly Uint8Array[]): Target {
       const client = login(node);
       client.receive(input);
       node.endTurn();
-      // The node sends fragments and closes connections asynchronously.
+      // The node sends the chunks of large replies and closes connections asynchronously, so `settle` waits for that.
       turn += 1;
       return settle(node, client, input, turn);
     },
   };
 }
 
-/** Returns a bulk write request (PUTS) as a seed input, because the recorded frames of protocol version 1 have none. */
+/**
+ * Returns a bulk write request (PUTS) as a seed input. The recorded seed frames use protocol version 1, and
+ * contain no such request.
+ */
 function batchOfRows(): Uint8Array {
   const payload = rowsPayload(
     [
@@ -101,7 +107,10 @@ function batchOfRows(): Uint8Array {
   return bytes(IDENTIFY, frame(op.PUTS, 1, write({ attachment: ATTACHMENT, sequence: 1, key: '{k}1', payload })));
 }
 
-/** Returns requests that take all permits of a semaphore, queue for more, and then take its lock by force. */
+/**
+ * Returns a seed input whose requests take all permits of a semaphore, queue for more, and then force an exclusive lock
+ * on the semaphore's key.
+ */
 function stolenSemaphore(): Uint8Array {
   const requests = [permitsOf(3, 3), permitsOf(2, 4, { label: 'job' }), lockOf(0x45)].map((payload, index) =>
     frame(op.LCKK, index + 1, write({ attachment: ATTACHMENT, sequence: index + 1, key: '{k}s', span: 100, payload })),
@@ -204,7 +213,7 @@ function violatedRule(
     const found = due.get(messageId);
     if (found === undefined) return 'every reply belongs to a request';
     found.got += 1;
-    // After a WAIT, one more reply may follow when the wait ends.
+    // A WAIT frame only reports that a lock request is queued, so that request may receive one more reply.
     if (opcode >>> 0 === op.WAIT) found.most += 1;
   }
   let unanswered = false;
@@ -225,11 +234,14 @@ function expect(due: Map<number, Due>, { opcode, messageId, body }: PlainFrame):
     case op.DROP:
     case op.UNPL:
       return;
-    case op.STGE: // Only the last chunk gets a reply.
+    // A large value is uploaded in chunks, and only the last chunk gets a reply.
+    case op.STGE:
       found.most += 1;
       return;
-    case op.POLL: // A poll may wait, be replaced or be cancelled.
-    case op.HASH: // The hash of a future revision gets its reply only when that revision exists.
+    // A watch's long poll may get no reply, because it can still be waiting, or be replaced or cancelled.
+    case op.POLL:
+    // A request for a partition's checksum at a future revision gets no reply until that revision exists.
+    case op.HASH:
       found.most += 1;
       return;
     case op.BTCH: {

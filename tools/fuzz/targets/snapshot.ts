@@ -26,7 +26,10 @@ import { mustHold, STATELESS, type Target } from '../target.ts';
 import { bytes, number } from '../world/frames.ts';
 
 const HEAD = { partition: 0, epoch: 7, operation: 10, position: 10, timeMs: 1, epochs: [] };
-/** The follower's old keys. Since then, the primary has removed `b`, changed `c`, and added `f` and ephemeral `g`. */
+/**
+ * The keys in the follower's outdated copy. The primary has since removed `b`, changed `c`, and added `f` and the
+ * ephemeral key `g`.
+ */
 const BASE_KEYS = { a: 'same', b: 'removed', c: 'old', d: 'same', e: '' };
 const PRIMARY_KEYS = { a: 'same', c: 'new', d: 'same', e: '', f: 'added' };
 const KEY_COUNT_BYTES = 4;
@@ -75,7 +78,9 @@ function receiveOffer(arena: Arena, body: Uint8Array): void {
   primary.discard();
 }
 
-/** Loads snapshot slices on a follower that has `BASE_KEYS`. Returns null if the snapshot is invalid or incomplete. */
+/**
+ * Loads the chunks of a snapshot on a follower that has `BASE_KEYS`. Returns null if they are invalid or incomplete.
+ */
 function load(arena: Arena, slices: readonly Uint8Array[]): PartitionState | null {
   const loader = new StateLoader(arena, emptyState, () => baseCopy(arena));
   try {

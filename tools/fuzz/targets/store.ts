@@ -1,6 +1,7 @@
 /**
- * Fuzzes the formats used for persistence: store messages between nodes (STOR), journal records, the files in which a
- * stopping node saves unstored keys, and imported rows (PUTS). The first byte of an input selects the format.
+ * Fuzzes four persistence formats: the messages that nodes exchange about the durable store (STOR), journal records,
+ * the files in which a stopping node saves keys that it could not write to the store, and imported rows (PUTS). The
+ * first byte of an input selects the format.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { crc32 } from 'node:zlib';
@@ -26,7 +27,9 @@ interface Format {
 }
 
 const MARK = { cluster: 'c', epoch: 7, operation: 1, position: 1, logMs: 1, unixMs: 1, keys: 0, refused: 0 };
-/** The journal's header fields. With an even `generation`, the records start at the beginning of the file. */
+/**
+ * The header fields of the fuzzed journal file. `generation` is even, which puts the records at the start of the file.
+ */
 const GENERATION = { id: 5, generation: 2, previousBytes: 0 };
 /** The size of a journal record's CRC, tag and length, which the target fills in. */
 const RECORD_PREFIX_BYTES = 18;
@@ -55,7 +58,7 @@ export function storeTarget(): Target {
   };
 }
 
-// ── store messages ──
+// ── the messages that nodes exchange about the durable store ──
 
 const frames = new FrameWriter(new Turn(() => undefined), { flush: () => undefined });
 
@@ -78,12 +81,12 @@ function messageSeeds(): Uint8Array[] {
 function checkMessage(body: Uint8Array): void {
   const message = decodeMessage(body);
   if (message === null) return;
-  // JSON writes -0 as 0.
+  // Compare as JSON, so that -0 and 0 count as equal: a message that is encoded as JSON loses the sign.
   const isSame = JSON.stringify(decodeMessage(encodeMessage(message))) === JSON.stringify(message);
   mustHold(isSame, 'a store message survives a round trip');
 }
 
-// ── journal records, and files of unstored keys ──
+// ── journal records, and the files in which a stopping node saves keys that it could not write to the store ──
 
 function storedRows(): Uint8Array {
   const rows = new RowWriter();
@@ -142,7 +145,7 @@ async function checkRescueFile(file: Uint8Array): Promise<void> {
   }
 }
 
-// ── packed rows ──
+// ── the binary rows of a bulk import request ──
 
 function packedRowSeeds(): Uint8Array[] {
   const rows = new WireRowWriter();

@@ -26,7 +26,7 @@ const readers: readonly ((text: string, raw: Uint8Array) => void)[] = [
 
 const WATCHED = { isPrefix: true, bytes: Uint8Array.of(1) };
 
-/** The first byte of an input selects the parser. */
+/** Creates the fuzz target for the text parsers. The first byte of an input selects the parser that reads the rest. */
 export function textsTarget(): Target {
   return {
     ...STATELESS,

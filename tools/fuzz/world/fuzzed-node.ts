@@ -17,10 +17,15 @@ import { CountingRandom, FIRST_EPOCH, ManualTime } from './manual-time.ts';
 
 export const CLUSTER = 'keyval';
 export const PARTITIONS = 4;
-/** The number of partitions in the three-node cluster, which is enough for each member to be primary of some. */
+/**
+ * The number of partitions in the three-node cluster. It is high enough to make each node the primary of a partition.
+ */
 export const MEMBERS_PARTITIONS = 8;
 export const ALONE = '127.0.0.1:6234';
-/** The addresses of the three-node cluster. The fuzzed node is the last one, so it only accepts peer connections. */
+/**
+ * The addresses of the three-node cluster. The fuzzed node has the last address, so its peers connect to it and it
+ * never opens a connection itself.
+ */
 export const MEMBERS: readonly string[] = ['127.0.0.1:6234', '127.0.0.2:6234', '127.0.0.3:6234'];
 
 const settingsAlone: NodeSettings = {
@@ -84,18 +89,18 @@ export class FuzzedNode {
   }
 }
 
-// Bootstraps a cluster for a fuzzed node by faking the messages of the other initial members, which do not actually
-// run.
+// The functions below make a fuzzed node part of a cluster, by faking the messages of the other initial members. Those
+// members do not actually run.
 
 const CLUSTER_ID = 'c1c2c3c4c5c6c7c8';
-/** The ID that a node picks at each process start. Both fake members use this value. */
+/** The incarnation of both fake cluster members. An incarnation is the ID that a node picks at each process start. */
 export const INCARNATION: Uint8Array = new Uint8Array(8).fill(1);
 
 export function nodeIdOf(member: number): number {
   return 1001 + member;
 }
 
-/** Returns the control frames with which the first member makes `node` bootstrap a cluster of all three members. */
+/** Returns the frames that the first fake peer sends to make `node` bootstrap a cluster of all three members. */
 export function bootstrap({ node }: FuzzedNode): Uint8Array {
   const { settings: own, control, incarnation } = node.context;
   const founders = MEMBERS.map((address, member): Founder => {
@@ -120,7 +125,7 @@ export function bootstrap({ node }: FuzzedNode): Uint8Array {
   return bytes(frame(FNDQ, 0, set.finish()), frame(FNDC, 0, Buffer.from(CLUSTER_ID, 'hex')));
 }
 
-/** Returns the Raft frame with which the first member, as the Raft leader, commits the `eviction` setting. */
+/** Returns the Raft append frame with which the first fake peer, acting as leader, turns on key eviction at `node`. */
 export function enableEviction({ node }: FuzzedNode, policy: 'lru' | 'ttl'): Uint8Array {
   const command = bytes(JSON.stringify(['settings', '', '', '', '', '', '', policy]));
   const [term, previousIndex, previousTerm] = [2, 1, 1];

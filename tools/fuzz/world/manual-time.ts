@@ -1,7 +1,10 @@
 /** A deterministic clock, timers and random source for the fuzzer. Time advances only when the fuzzer requests it. */
 import type { Clock, Random, TimerHandle, Timers } from '../../../src/base/ports.ts';
 
-/** The node's start time. Its first epoch number is this time in Unix seconds, rounded up. */
+/**
+ * The wall-clock time at which the fuzzed node starts. The node's first epoch (like a Raft term, but per partition) is
+ * this time in Unix seconds, rounded up.
+ */
 export const STARTED_UNIX_MS = 1_750_000_000_500;
 export const FIRST_EPOCH = 1_750_000_001;
 

@@ -1,6 +1,6 @@
 /**
- * The background load of combined runs: keys that fill the memory ("ballast"), many short-lived keys ("churn"), and
- * clients that compete for a key or lock.
+ * The background load of simulation runs that combine several conditions, such as full memory and store outages: keys
+ * that fill the memory ("ballast"), many short-lived keys ("churn"), and clients that compete for a key or lock.
  */
 import { KeyvalError } from '../../../src/errors.ts';
 import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
@@ -9,7 +9,10 @@ import type { RejectionWatch } from './rejection-watch.ts';
 import type { SideClient } from './side-client.ts';
 
 const RESIDENTS_PER_PARTITION = 40;
-/** The approximate bytes written per round while filling the memory. A round has at least one value per partition. */
+/**
+ * The memory is filled in rounds of concurrent writes. Each round writes about this many bytes, but at least as many
+ * values as there are partitions.
+ */
 const FILL_ROUND_BYTES = 80_000;
 const FILL_PAUSE_MS = 60;
 /** The interval between further writes once memory is full. They are needed because other clients free memory. */
@@ -23,7 +26,7 @@ const TIMEOUT = { timeoutMs: 30_000 } as const;
  */
 export class Ballast {
   readonly #side: SideClient;
-  /** The length of each key's acknowledged value. */
+  /** For each key whose write was acknowledged, the length of its value. */
   readonly #written: Map<string, number> = new Map();
   #count = 0;
   #isFilling = false;
@@ -41,7 +44,10 @@ export class Ballast {
     });
   }
 
-  /** Writes values of up to `valueBytes` until the cluster rejects them, and keeps it full until `stopFilling` is called. */
+  /**
+   * Writes values of up to `valueBytes` until the cluster is out of memory, and keeps the memory full until
+   * `stopFilling` is called.
+   */
   fill(valueBytes: number): void {
     const side = this.#side;
     const { partitions } = side.load.cluster.settings;
@@ -60,7 +66,7 @@ export class Ballast {
     this.#isFilling = false;
   }
 
-  /** Returns the error code, or null if the write was acknowledged. */
+  /** Writes a new key with a value of `length` bytes. Returns the error code, or null if the write was acknowledged. */
   async #put(length: number): Promise<string | null> {
     const side = this.#side;
     this.#count += 1;
@@ -100,14 +106,14 @@ function valueFor(key: string, length: number): string {
   return key.padEnd(length, '.');
 }
 
-// Writes short-lived keys with long names to a simulated cluster. While the durable store is unavailable, their expiry
-// overflows the node's bounded list of unstored changes within seconds (S4).
+// The code below writes short-lived keys with long names. While the durable store is unavailable, a node must remember
+// each expired key in a bounded list of pending changes, and these keys overflow that list within seconds (S4).
 
 const ROUND_MS = 200;
 const TTL_MS = 100;
 /**
- * The bytes of key names that expire per second, as a fraction of the memory limit. A node's list of changes that are
- * not yet in the durable store overflows at 1/32 of that limit.
+ * The total size of the key names that expire per second, as a fraction of the node's memory limit. It is chosen to
+ * overflow the node's list of changes that are not yet in the durable store, which may use 1/32 of that limit.
  */
 const SHARE_PER_SECOND: number = 1 / 48;
 

@@ -35,7 +35,10 @@ export class CombinedRun extends RunPart {
   readonly #expiry: ExpiryWatch;
   #stopChurn: (() => void) | null = null;
 
-  /** Create the workload's ordinary clients first, because planned faults select a client by its index. */
+  /**
+   * Call this only after the workload has created its own clients. This constructor adds a client, and the planned
+   * faults select their target client by index.
+   */
   constructor(load: Workload, chosen: ReadonlySet<Ingredient>, events: RestartEvents) {
     super(load);
     const { cluster, recorder } = load;
@@ -87,14 +90,18 @@ export class CombinedRun extends RunPart {
     if (!(await world.run(RESTARTED_MS, () => this.#restarts.pending === 0)))
       world.fail('progress', `a node has not stopped ${RESTARTED_MS} ms after everything healed`);
     const isRemoved = (): boolean => this.#membership.leaving === null;
-    // Wait longer if a node has failed repeatedly: it gets no partitions for a while, which can block the removal.
+    // A node that has failed repeatedly is assigned no partitions for a while, so it cannot take over those of the node
+    // that is being removed. Wait longer in that case.
     if (!(await world.run(REMOVED_MS, isRemoved)) && this.#membership.hasFlappingMember)
       await world.run(FLAPPING_MS, isRemoved);
     if (!isRemoved())
       world.fail('progress', `${this.#membership.leaving?.host} is not removed after everything healed`);
   }
 
-  /** Checks after recovery that the store catches up under load, and that the keys that fill the memory are intact. */
+  /**
+   * Checks, after the faults, that the durable store catches up while clients write, and that the keys that were
+   * written to fill the memory are intact.
+   */
   async mustRecover(store: StoreRun | null): Promise<void> {
     const { world } = this;
     this.#expiry.stopWriting();

@@ -17,18 +17,21 @@ const POLL_MS = 100;
 const DRIFT: number = DRIFT_PPM / 1e6;
 /** The tolerance for rounding, because the timestamps of log entries are whole milliseconds. */
 const ROUNDING_MS = 5;
-/** The tolerance for late expiry, because a partition's clock may stand still while it is loaded from the store. */
+/**
+ * How late a key may expire after its partition is loaded from the durable store. The clock that a partition uses for
+ * TTLs may stand still during the load.
+ */
 const LOAD_SLACK_MS = 2000;
 /** A key is tracked for this long after its expiry, in case a load from the store makes it reappear. */
 const TRACKED_MS = 120_000;
 
-/** A key that the check tracks, with the revision of its write. */
+/** A key whose expiry is being checked, with the revision at which it was written. */
 interface TrackedKey extends Revision {
   readonly name: string;
   readonly key: Uint8Array;
   readonly ttlMs: number;
   readonly sentMs: number;
-  /** The latest time at which any primary has expected the key to expire. */
+  /** The key's expected expiry time. If successive primaries expect different times, this is the latest of them. */
   dueMs: number;
 }
 
@@ -106,7 +109,7 @@ export class ExpiryWatch extends RunPart {
       const slot = keys.find(key, 0, key.length);
       const leftMs = slot < 0 ? 0 : keys.deadlineMs(slot) - primary.logTimeMs();
       const ageMs = Math.round(world.nowMs - sentMs);
-      // After a restart, the downtime is deducted from TTLs by wall clock, so allow for differences between clocks.
+      // A restarted partition uses wall clocks to deduct its downtime from TTLs, so allow for skew between machines.
       const skewMs = epoch < firstEpoch ? wallClockSpreadMs : 0;
       if (leftMs <= 0 && (ageMs + skewMs) * (1 + DRIFT) + ROUNDING_MS < ttlMs && names.isCurrent(name))
         world.fail('early expiry', `'${name}' has a TTL of ${ttlMs} ms and is gone ${ageMs} ms after it was sent`);

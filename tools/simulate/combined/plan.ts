@@ -24,7 +24,9 @@ const MEBIBYTE: number = 1024 * 1024;
 const COMPARED_KEYS_MAX = 30;
 const COMPARED_ROW_MS: readonly number[] = [5, 15, 20];
 const BYTES_PER_MS_MIN = 10_000;
-/** The factor by which the ordinary clients are slowed down, to leave CPU time for the background load. */
+/**
+ * The factor that lengthens the regular clients' pauses between requests, to leave CPU time for the background load.
+ */
 const SLOWER = 2;
 
 /** Returns a random, non-empty subset of the `allowed` test conditions. Each is chosen independently. */
@@ -79,7 +81,9 @@ interface Period {
 
 export interface CombinedPlan {
   readonly faults: Fault[];
-  /** The time at which all faults end. An idle period makes the run longer. */
+  /**
+   * The time at which all faults end. It is later than requested if the plan includes a period without client requests.
+   */
   readonly untilMs: number;
 }
 
@@ -135,7 +139,8 @@ class Planner {
   }
 
   /**
-   * Plans to fill the memory and then restart one node, which must copy its replicas from nodes at their memory limit.
+   * Schedules two faults: filling the cluster's memory, and then restarting one node. The restarted node must copy its
+   * replicas from nodes that are at their memory limit.
    */
   fillMemory(): void {
     this.#add('fillMemory', this.#time(0, 0.3), 0, { amount: pick(this.#random, [5000, 12_000, 40_000]) });
@@ -150,7 +155,10 @@ class Planner {
     if (chance(this.#random, 0.5)) this.#add('failStore', this.#time(0, 0.7), this.#duration(2000, 12_000));
   }
 
-  /** Plans graceful shutdowns. A store outage may overlap a shutdown, and end before or after the node's last flush. */
+  /**
+   * Schedules graceful shutdowns. An outage of the durable store may overlap a shutdown, and end before or after the
+   * node's last attempt to write to the store.
+   */
   stops(hasOutages: boolean): void {
     this.#repeat(2, () => {
       const atMs = this.#time(0.1);
@@ -161,7 +169,9 @@ class Planner {
     this.#repeat(2, () => this.#add('stopNode', this.#time(), this.#duration(2000, 8000)));
   }
 
-  /** Plans membership changes. A cluster at its memory limit never shrinks, because its keys might no longer fit. */
+  /**
+   * Schedules membership changes. A cluster at its memory limit never shrinks, because its keys might no longer fit.
+   */
   members(isFull: boolean): void {
     this.#repeat(2, () => {
       const isStoreless = this.#settings.store !== undefined && chance(this.#random, 0.4);
@@ -173,7 +183,8 @@ class Planner {
   }
 
   /**
-   * Plans a backup of all disks, a restart and then a restore, after which nodes have forgotten their latest epochs.
+   * Schedules a backup of all disks, a restart of all nodes, and then a restore of the backup. The restore makes the
+   * nodes forget their latest epochs, which are like Raft terms but per partition.
    */
   restores(): void {
     const copiedMs = this.#time(0, 0.4);
@@ -190,8 +201,8 @@ class Planner {
   }
 
   /**
-   * Inserts a period without requests, in which the clocks drift apart, and usually a failover after it. Postpones all
-   * later faults, and returns the delay.
+   * Inserts a period without client requests, in which the clocks drift apart, and usually a failover after it.
+   * Postpones all later faults by the inserted time, and returns that time.
    */
   idle(): number {
     const atMs = this.#time(0.1, 0.8);

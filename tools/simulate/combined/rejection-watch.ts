@@ -1,6 +1,6 @@
 /**
- * Checks that a rejected request has no effect, before or after the rejection. The history checker notices such an effect only if a
- * client happens to read it; this one sees every value that a replica stores.
+ * Checks that a rejected request has no effect, before or after the rejection. The linearizability checker notices such
+ * an effect only if a client happens to read it, whereas this check sees every value that a replica stores.
  */
 
 import type { Node } from '../../../src/node/node.ts';
@@ -18,7 +18,10 @@ const encoder = new TextEncoder();
 export class RejectionWatch extends RunPart {
   readonly #stored: Set<string> = new Set();
   readonly #rejected: Set<string> = new Set();
-  /** The most recent rejected lock requests. A client never requests a key twice, so any grant of one is a bug. */
+  /**
+   * The most recently rejected lock requests. A client never requests the same lock twice, so it is a bug if one of
+   * these clients ever holds the lock that it was denied.
+   */
   #locks: { readonly key: Uint8Array; readonly client: string }[] = [];
 
   started(node: Node): void {
@@ -41,7 +44,7 @@ export class RejectionWatch extends RunPart {
     };
   }
 
-  /** Records that a client's write of `value` was rejected with the outcome `not-done`. */
+  /** Records that a client was told that its write of `value` had no effect. Fails the run if a replica applied it. */
   writeRejected(key: string, value: string): void {
     this.counters.count('rejectionsWatched');
     this.#note(this.#rejected, key, value.slice(0, VALUE_PREFIX));

@@ -19,10 +19,16 @@ export interface RestartEvents {
   restored(): void;
 }
 
-/** The nodes stop, or start, at random moments within a time window. Each window's length is one of these values. */
+/**
+ * When all nodes stop or start, each does so at a random moment within a time window. The length of the window is
+ * chosen from these values.
+ */
 const GAPS_MS: readonly number[] = [0, 30, 100, 500, 3000];
 const POLL_MS = 20;
-/** The downtime for a restore of all disks. The largest difference between the wall clocks is added to it. */
+/**
+ * How long all nodes stay down when their disks are restored from a backup. The largest skew between the machines' wall
+ * clocks is added to this time.
+ */
 const RESTORE_MS = 3000;
 
 export class Restarts extends RunPart {
@@ -129,7 +135,10 @@ export class Restarts extends RunPart {
     return true;
   }
 
-  /** Returns the partition in which the primary's clock gains the most on the clock of the next replica in line. */
+  /**
+   * Returns the partition whose primary's clock runs fastest relative to the clock of the replica that would succeed
+   * it.
+   */
   #mostDriftedPartition(): number {
     const leads = Array.from({ length: this.cluster.settings.partitions }, (_, partition) => {
       const [primary, successor] = this.#replicasOf(partition);

@@ -1,6 +1,6 @@
 /**
- * A simulated client that generates background load. No planned fault pauses or kills it, and its requests are not
- * recorded in the history.
+ * A simulated client that generates background load. The run's fault schedule never pauses or kills it, and its
+ * requests are not recorded for the linearizability checker.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client/client.ts';
@@ -19,7 +19,7 @@ export class SideClient {
   readonly name: string;
   readonly random: Prng;
   readonly #sim: SimClient;
-  /** A hash tag for each partition. */
+  /** For each partition, a hash tag (as in Redis Cluster) that places a key in that partition. */
   readonly #tags: string[] = [];
 
   constructor(load: Workload, options: ConnectOptions<string> = {}) {
@@ -49,7 +49,7 @@ export class SideClient {
     return new Promise((resolve) => void this.process.timers.after(ms, resolve));
   }
 
-  /** Calls `step` repeatedly, except in idle periods, until it returns false or the workload stops. */
+  /** Calls `step` repeatedly until it returns false or the workload stops. Waits while the workload is paused. */
   repeat(what: string, step: () => Promise<boolean>): void {
     const { load } = this;
     load.addLoop(this.#sim, what, () => ({
@@ -60,7 +60,9 @@ export class SideClient {
     }));
   }
 
-  /** Resolves with the result of `request`, or with its error. An error that a correct cluster never returns fails the run. */
+  /**
+   * Resolves with the result of `request`, or with its error. Fails the run if no injected fault can explain the error.
+   */
   async attempt<T>(kind: string, request: Promise<T>): Promise<T | KeyvalError> {
     try {
       const result = await request;

@@ -6,11 +6,11 @@ import type { SideClient } from '../combined/side-client.ts';
 import type { SubscriptionModel } from './subscription-model.ts';
 import type { WatchModel } from './watch-model.ts';
 
-/** The pause before an actor starts again after an error. */
+/** How long a simulated client waits after an error before it retries, for example to reopen a watch. */
 export const RESTART_MS = 1000;
 
 export interface Actor {
-  /** The last error that prevented the actor from starting or recovering, if any. */
+  /** The last error that prevented this client from opening or resuming its watch, subscription or registration. */
   readonly error: KeyvalError | null;
   /** Describes what this client has not received yet, or is null if it has caught up with the committed state. */
   readonly lag: string | null;
@@ -19,7 +19,7 @@ export interface Actor {
   close(): Promise<void>;
 }
 
-/** An actor that repeatedly opens a watch or subscription on a random client and reads its updates. */
+/** A simulated reader that repeatedly opens a watch or subscription on a random client and consumes its updates. */
 abstract class StreamReader implements Actor {
   error: KeyvalError | null = null;
   abstract readonly lag: string | null;
@@ -111,7 +111,8 @@ export class Watcher extends StreamReader {
 }
 
 /**
- * The longest pause of a pub/sub subscriber. Watchers pause for longer, but a subscriber may pause at every message.
+ * The longest time that a slow pub/sub subscriber pauses. It is shorter than a watcher's longest pause, because a
+ * subscriber may pause after every single message.
  */
 const SUBSCRIPTION_STALL_MS_MAX = 6000;
 

@@ -10,7 +10,7 @@ import { formatValue, type Ledger } from './ledger.ts';
 
 const THINK_MS = { least: 5, most: 1500 } as const;
 const CALLS_MAX = 10;
-/** A value of this size is uploaded in chunks. */
+/** A value of this size is too large for one frame, so the client uploads it in chunks. */
 const LARGE_BYTES = 66_000;
 
 type Model = Map<string, string>;
@@ -18,13 +18,16 @@ type Model = Map<string, string>;
 interface Call {
   readonly name: string;
   start(client: Client): Promise<unknown>;
-  /** Applies the call to the model, and returns the expected result. */
+  /**
+   * Applies the call to `model`, a Map of the expected keys and values, and returns the result that the client must
+   * get.
+   */
   apply(model: Model): unknown;
 }
 
 const ignore = (): null => null;
 
-/** Returns the client calls, on the keys `a` and `b`, from which a sequence of pipelined calls is chosen. */
+/** Returns the operations on the keys `a` and `b` from which the check picks a random sequence to pipeline. */
 function callsWith(a: string, b: string, value: string): Call[] {
   const read = (model: Model, key: string): string | null => model.get(key) ?? null;
   const put = (model: Model, key: string): null => {
@@ -91,7 +94,10 @@ export class CallOrderCheck {
     });
   }
 
-  /** The number of times that the partition has started empty or from a store, which may have lost writes. */
+  /**
+   * How often the partition has started empty or was reloaded from the durable store. Each time it may have lost
+   * writes.
+   */
   get #currentRestarts(): number {
     return this.#ledger.partitions[this.#partition]?.versions.filter(({ isRestart }) => isRestart).length ?? 0;
   }

@@ -35,12 +35,21 @@ import { Writer } from './writer.ts';
 
 /** The number of concurrent streams: three watches, one local copy of a key range, and two pub/sub subscriptions. */
 const WATCHES = 6;
-/** The memory limits for a node's watch buffers, one of which is chosen per run. Null keeps the large default. */
+/**
+ * The memory limits for the buffers in which a node retains recent changes for watches. Each run picks one at random.
+ * Null keeps the default limit, which is large.
+ */
 const FEED_BYTES_MAX: readonly (number | null)[] = [null, null, null, 1500, 6000];
-/** The share of runs that check that nodes free unused watch buffers, which takes five simulated minutes. */
+/**
+ * The fraction of runs that check that nodes free the change buffers of unused watches. Only some runs do, because the
+ * check takes five simulated minutes.
+ */
 const FEED_DROP_SHARE = 0.1;
 const PRIMARY_CHANGES_MAX = 100;
-/** The time for all readers to catch up. It covers a reader's longest pause and the expiry of a crashed session. */
+/**
+ * The time allowed for all watchers and subscribers to catch up after the faults. It covers a reader's longest pause
+ * and the expiry of a crashed client's session.
+ */
 const CAUGHT_UP_MS = 60_000;
 /** Timeouts are multiplied by this factor to allow for the slowest simulated clock. */
 const SLOW_CLOCK = 1.2;
@@ -75,7 +84,10 @@ export class CoordinationRun extends RunPart {
     this.#copies.started(seat);
   }
 
-  /** Starts the clients. The ordinary clients must exist already, because planned faults select a client by index. */
+  /**
+   * Starts the clients that use transactions and watches. The workload's own clients must exist already, because the
+   * planned faults select their target client by index.
+   */
   start(): void {
     const [random, ledger] = [this.#random, this.#ledger];
     const sides = [this.#newSide('lease'), this.#newSide('strict')];
@@ -119,7 +131,10 @@ export class CoordinationRun extends RunPart {
     );
   }
 
-  /** Checks the end of the run. Call it when the faults have ended and the workload is idle. */
+  /**
+   * Checks that all readers catch up, and that closing or killing the clients removes their ephemeral keys and pending
+   * watch requests. Call it when the faults have ended and the workload is idle.
+   */
   async finish(): Promise<void> {
     await this.#recipes.finish();
     if (this.#isSupported) await this.runUntil('not caught up', CAUGHT_UP_MS, () => this.#lag);
@@ -136,7 +151,10 @@ export class CoordinationRun extends RunPart {
     return (newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= VERSION_5;
   }
 
-  /** Checks that watches, elections and transactions work again. Returns false if the checks were skipped. */
+  /**
+   * Checks that watches, elections and transactions work again after the faults. Returns false without checking if the
+   * run has already failed or the cluster's protocol version is too old.
+   */
   async mustProgress(): Promise<boolean> {
     if (!this.#isSupported || this.world.breach !== null) return false;
     await new CoordinationProgress(this.load).check();
@@ -148,7 +166,8 @@ export class CoordinationRun extends RunPart {
     if (!chance(this.#random, FEED_DROP_SHARE)) return;
     const { cluster } = this.load;
     const epochs = (): string => `${newestMapOf(cluster)?.partitions.map(({ epoch }) => epoch)}`;
-    // A new primary restarts the idle timeout of watch buffers, so repeat the wait until the primaries stop changing.
+    // A node frees a watch's buffer after an idle timeout, which restarts when the primary changes. The loop below
+    // therefore repeats its wait until the primaries stop changing.
     cluster.stopOperator();
     for (let before = '', changes = 0; before !== epochs(); changes += 1) {
       if (changes === PRIMARY_CHANGES_MAX) return cluster.world.fail('progress', 'the primaries keep changing');

@@ -1,6 +1,7 @@
 /**
- * Checks the memory that nodes use for watch buffers (feeds) and pending watch requests (polls). It also records when a
- * node discards buffered changes, because only then may a watch be reset for lagging (C9, C10).
+ * Checks the memory that nodes use for watches: the buffers of recent changes (feeds) and the pending long polls. It
+ * also records when a node discards buffered changes, because only then may a watch be told that it has fallen too far
+ * behind and must start over (C9, C10).
  */
 
 import type { Node } from '../../../src/node/node.ts';
@@ -14,13 +15,16 @@ const CHECK_MS = 1000;
 export class FeedObserver extends RunPart {
   /** For each partition, the newest revision that a node may have discarded from its buffer of changes for watches. */
   readonly evictedUpTo: bigint[];
-  /** For each partition, the revision at which a node last freed a whole buffer of changes for watches. */
+  /** For each partition, the revision at which a node last deleted an entire buffer of recent changes for watches. */
   readonly droppedAt: bigint[];
   readonly #ledger: Ledger;
   readonly #watches: number;
   readonly #bytesMax: number | null;
 
-  /** `watches` is the most watches open at a time. `bytesMax`, unless null, overrides the nodes' watch buffer limit. */
+  /**
+   * `watches` is the maximum number of watches that are open at the same time. `bytesMax`, unless null, overrides each
+   * node's memory limit for the changes that it buffers for watches.
+   */
   constructor(load: Workload, ledger: Ledger, watches: number, bytesMax: number | null) {
     super(load);
     this.#ledger = ledger;
@@ -32,7 +36,8 @@ export class FeedObserver extends RunPart {
   }
 
   /**
-   * Starts observing a node. Call it after `Ledger.started`, which must record each log entry before this check runs.
+   * Starts observing a node. Call it after `Ledger.started`, because this check reads the revisions that the ledger
+   * (the simulator's record of committed states) stores for each log entry.
    */
   started(node: Node): void {
     const { feedBudget } = node.context;
@@ -97,7 +102,9 @@ export class FeedObserver extends RunPart {
     return seat === undefined ? null : `${seat.host} still holds ${seat.node?.dataPlane.polls.size} polls`;
   }
 
-  /** Describes a node that still has a watch buffer or counts memory for one, or returns null if there is none. */
+  /**
+   * Describes a node that still buffers changes for watches or accounts memory for them. Null if there is no such node.
+   */
   get remainingFeeds(): string | null {
     const seat = this.cluster.seats.find(
       ({ node }) =>

@@ -1,13 +1,17 @@
 /**
- * The fixed keys on which the simulator tests transactions and watches. Their names stay the same after a data loss.
+ * The keys on which the simulator tests transactions and watches. Unlike the main workload's keys, they are not
+ * replaced with new ones after a partition loses its data.
  */
 
 export const PREFIX = 'co/';
 
-/** The keys that share one hash tag. */
+/** A group of keys that share a hash tag, so that they are in one partition and a transaction can use them together. */
 export interface KeyGroup {
   readonly prefix: string;
-  /** The keys of the account balances. Transfers only move money, so they add up to 0; a missing key counts as 0. */
+  /**
+   * The keys of simulated bank accounts. Transactions only move money between them, so the balances must add up to 0. A
+   * missing key counts as 0.
+   */
   readonly accounts: readonly string[];
   readonly registers: readonly string[];
   readonly counter: string;

@@ -1,6 +1,7 @@
 /**
- * Runs clients that compete for one lock and write their fencing token to its ephemeral key. Checks after each log
- * entry that every ephemeral key is deleted exactly when its writer loses the lock (C19, C20).
+ * Runs clients that compete for one lock. The holder writes its fencing token to the lock's key as an ephemeral key,
+ * which exists only while the lock is held. Checks after each log entry that every ephemeral key is deleted exactly
+ * when its writer loses the lock (C19, C20).
  */
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -19,7 +20,8 @@ export function startLeaders(sides: readonly SideClient[]): void {
       const options = { waitMs: 2000, fetch: false, delayMs: chance(side.random, 0.3) ? 1000 : 0 };
       const lock = await side.attempt('lead', side.client.lock(LEADER_KEY, options));
       if (lock instanceof KeyvalError) return true;
-      // This lock must never have two holders. After a restart, its next grant must wait for old leases (R9, C22).
+      // This lock must never have two holders. Even after its partition restarts and forgets the holder, the next grant
+      // must wait until the previous holder's lease has expired (R9, C22).
       const rival = [...locks].find(([, other]) => other.held)?.[0];
       if (rival !== undefined && lock.held)
         side.load.cluster.world.fail('two holders', `${side.name} and ${rival.name} both hold '${LEADER_KEY}'`);

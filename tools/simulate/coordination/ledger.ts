@@ -32,7 +32,10 @@ export interface Version {
 export interface LedgerListener {
   /** Called each time that a new state of a partition's keys is recorded. */
   onVersion?(partition: number, version: Version, previous: Version): void;
-  /** Called once per log entry, when the first replica has applied it. `onVersion` is called first if keys changed. */
+  /**
+   * Called once per log entry, when the first of the partition's replicas applies it. If the entry changed any keys,
+   * `onVersion` is called before this.
+   */
   onEntry?(partition: number, state: PartitionState): void;
 }
 
@@ -51,7 +54,7 @@ export class PartitionLedger {
     this.#keys = keys.map((key) => [key, encoder.encode(key)]);
   }
 
-  /** The index of the partition's latest recorded state. */
+  /** The index in `versions` of the most recent committed state of the partition's keys. */
   get index(): number {
     return this.versions.length - 1;
   }
@@ -60,12 +63,12 @@ export class PartitionLedger {
     return this.versions.at(-1) as Version;
   }
 
-  /** Returns the index of the recorded state that the partition had at `revision`. */
+  /** Returns the index in `versions` of the state that the partition's keys had at `revision`. */
   indexAt(revision: bigint): number {
     return this.versions.findLastIndex((version) => version.revision <= revision);
   }
 
-  /** Returns the index of the first recorded state at or after `from` that satisfies `test`, or -1. */
+  /** Returns the index of the first state in `versions`, at or after index `from`, that satisfies `test`, or -1. */
   find(from: number, test: (version: Version) => boolean): number {
     for (let index = from; index < this.versions.length; index += 1)
       if (test(this.versions[index] as Version)) return index;
@@ -111,7 +114,7 @@ export class Ledger {
     return this.#byKey.get(key) as PartitionLedger;
   }
 
-  /** Returns, for each partition, the index of its latest recorded state. */
+  /** Returns, for each partition, the current position in its recorded history of committed states. */
   indexes(): number[] {
     return this.partitions.map(({ index }) => index);
   }
@@ -122,14 +125,16 @@ export class Ledger {
       const restoredAt = state.restoredAt.bind(state);
       state.restoredAt = (epoch, operation, timeMs): void => {
         restoredAt(epoch, operation, timeMs);
-        // If an epoch's first operation is newer than anything recorded, the partition was loaded from the store (S17).
+        // A partition that is loaded from the durable store starts at operation 1 of a new epoch (leadership term). If
+        // that revision is newer than all recorded ones, record a restart (S17).
         if (operation === 1 && appliedOf(state) > partition.revision) this.#record(partition, state, true, false);
       };
       const apply = state.apply.bind(state);
       state.apply = (log, position): void => {
         const before = appliedOf(state);
         apply(log, position);
-        // A stopping node also applies uncommitted entries, in order to save them in a local file (S31).
+        // Ignore entries that are already recorded. Also ignore a node that is shutting down, because it applies even
+        // uncommitted entries in order to save them in a local file (S31).
         if (node.dataPlane.durability.orderlyStop.isFinishing || appliedOf(state) <= partition.revision) return;
         const isRestart = before === 0n || before !== partition.revision;
         this.#record(partition, state, isRestart, log.kind(position) === EntryKind.expireKey);

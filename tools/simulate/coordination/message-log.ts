@@ -9,7 +9,7 @@ import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
 import { formatRevision, type Ledger, type PartitionLedger, revisionOf } from './ledger.ts';
 
-/** A committed message, or a restart of the partition if `channel` is null. */
+/** A committed pub/sub message. If `channel` is null, the entry instead marks a restart of the partition. */
 export interface LoggedMessage {
   readonly revision: bigint;
   readonly channel: string | null;
@@ -21,10 +21,12 @@ export interface LoggedMessage {
 const decoder = new TextDecoder();
 
 export class MessageLog extends RunPart {
-  /** By partition: the messages and restarts in the order of their revisions. */
+  /** For each partition, its committed pub/sub messages and its restarts, ordered by revision. */
   readonly partitions: readonly LoggedMessage[][];
   readonly #ledger: Ledger;
-  /** Maps each message's unique text to its revision, or to null if its publisher received an error. */
+  /**
+   * Maps each message's unique text to its revision, or to null if its publisher was told that it was not published.
+   */
   readonly #outcomes: Map<string, bigint | null> = new Map();
 
   constructor(load: Workload, ledger: Ledger) {
@@ -38,7 +40,10 @@ export class MessageLog extends RunPart {
     });
   }
 
-  /** Starts observing a node. Call it after `Ledger.started`, which tells new log entries from repeated ones. */
+  /**
+   * Starts recording the messages that a node commits. Call it after `Ledger.started`, which detects whether a log
+   * entry is new or was already applied by another replica.
+   */
   started(node: Node): void {
     onNewState(node, (state, id) => {
       const partition = this.#ledger.partitions[id] as PartitionLedger;
@@ -48,7 +53,7 @@ export class MessageLog extends RunPart {
         apply(log, position);
         const { revision } = partition;
         if (revision === before || log.kind(position) !== WriteKind.atomic) return;
-        // Skip a retried transaction, which reports the revision of its first attempt instead of this entry's.
+        // Record each transaction once. A retry of a committed one reports the original revision, not this entry's.
         if (state.status === ApplyStatus.applied && revisionOf(state.epoch, state.operation) === revision)
           this.#record(id, state, revision);
       };
@@ -71,7 +76,10 @@ export class MessageLog extends RunPart {
     }
   }
 
-  /** Checks what a publisher was told: the revision of its message, or null if the message had no effect. */
+  /**
+   * Checks the result that a publisher received against the log. `revision` is the reported revision of the message, or
+   * null if the publisher was told that the message was not published.
+   */
   onReported(value: string, revision: bigint | null): void {
     if ((this.#outcomes.get(value) ?? null) !== revision)
       this.#fail(value, revision === null ? 'was rejected but committed' : `is not at ${formatRevision(revision)}`);

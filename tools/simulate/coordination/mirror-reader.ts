@@ -74,7 +74,10 @@ export class MirrorReader implements Actor {
     this.#check(mirror, 'C17: sync missed a write', before);
   }
 
-  /** Checks that the client's local copy equals a committed state of each partition, from index `earliest` on. */
+  /**
+   * Checks that, for each partition, the client's local copy of the keys equals one of the committed states. `earliest`
+   * has the index of the oldest acceptable state in each partition's history.
+   */
   #check(mirror: Mirror, rule: string, earliest: readonly number[]): void {
     const scope = this.#scope;
     const contents = contentsOf(mirror);

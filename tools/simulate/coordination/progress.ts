@@ -15,11 +15,14 @@ import type { Workload } from '../scenario/workload.ts';
 const CLIENT = { timeoutMs: 30_000, leaseMs: 10_000 } as const;
 const WITHIN_MS = 120_000;
 const TRANSACTIONS = 24;
-/** A slow watcher needs 12 s to list the existing keys, but reads events 2.5 times as fast as they are written. */
+/**
+ * The parameters of the slow-watcher check. The watcher needs 12 s to read the existing keys, but it reads events 2.5
+ * times as fast as they are written, so it must catch up.
+ */
 const SLOW_WATCH = { keys: 1200, eventMs: 10, writeMs: 25, valueBytes: 300 } as const;
 /**
- * The lowest memory limit for watch buffers during this check. Each buffer is guaranteed 1/16 of the limit (C9), which
- * holds about 17 changes. More than 17 changes occur while the slow watcher lists the existing keys.
+ * The minimum memory that a node gets during these checks for buffering changes for watches. Each buffer is guaranteed
+ * 1/16 of it (C9), or about 17 changes. That is fewer than are written while the slow watcher reads the existing keys.
  */
 const FEED_BYTES_MIN = 128 * 1024;
 const FILL_BYTES: readonly number[] = [20_000, 500, 0];
@@ -42,7 +45,7 @@ export class CoordinationProgress extends RunPart {
     this.#second = new SideClient(load, { ...CLIENT, reads: 'strict' }).client;
   }
 
-  /** Runs all checks. Call it when the cluster serves and the store has all keys. */
+  /** Runs all checks. Call it once the cluster serves requests again and all keys are in the durable store. */
   async check(): Promise<void> {
     const { cluster, counters } = this.load;
     const { memoryBytesMax, store } = cluster.settings;
@@ -54,7 +57,7 @@ export class CoordinationProgress extends RunPart {
       'service discovery': (prefix) => this.#discover(prefix),
       'the subscription': (prefix) => this.#subscribe(prefix),
     };
-    // The workload may have filled the memory, which leaves none for the keys of these checks.
+    // Tolerate out-of-memory errors if there is a memory limit, because the workload may already have reached it.
     const mayFail = (error: KeyvalError): boolean => isLimited && error.code === 'KV_OUT_OF_MEMORY';
     const transactions = (expected: typeof mayFail): Record<string, Check> => ({
       'a transaction': (prefix) => this.#transact(prefix, expected),
@@ -155,7 +158,10 @@ export class CoordinationProgress extends RunPart {
     await Promise.all(clients.map((client) => transfer(client).catch((error) => rethrowUnless(error, expected))));
   }
 
-  /** Checks that a watcher that reads faster than the writer writes catches up, even if its initial listing is slow. */
+  /**
+   * Checks that a watcher catches up if it reads events faster than they are written, even though it takes a long time
+   * to read the keys that existed when it started.
+   */
   async #watchSlowly(prefix: string): Promise<void> {
     const { keys, eventMs, writeMs, valueBytes } = SLOW_WATCH;
     const put = (index: number): Promise<unknown> => this.#first.put(prefix + (index % keys), 'x'.repeat(valueBytes));

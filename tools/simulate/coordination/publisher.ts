@@ -1,6 +1,6 @@
 /**
- * A client loop that publishes pub/sub messages, alone and in transactions. The channels are named like watched keys,
- * so that the checks notice if a message is delivered to a watch, or a key change to a subscription.
+ * A client loop that publishes pub/sub messages, alone and in transactions. The channels have the same names as watched
+ * keys, so that the checks notice if a watch receives a message, or a subscription receives a key change.
  */
 import type { AtomicOperation } from '../../../src/client/transactions/operations.ts';
 import { KeyvalError } from '../../../src/errors.ts';

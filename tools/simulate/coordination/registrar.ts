@@ -1,4 +1,7 @@
-/** A simulated service that stays registered for discovery (C22). It updates its value, and may deregister or crash. */
+/**
+ * Simulates a service that registers its address for service discovery (C22). It randomly updates the address, or
+ * deregisters or crashes and then registers again.
+ */
 import type { Registration } from '../../../src/client/locks/registration.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';

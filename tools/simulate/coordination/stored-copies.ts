@@ -1,4 +1,7 @@
-/** Checks that stored and loaded partitions contain only complete transactions and no ephemeral keys (C21). */
+/**
+ * Checks that a partition's copy in the durable store, and the state that is loaded from it, contain no partial
+ * transactions and no ephemeral keys (C21).
+ */
 
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { SimRow } from '../../../src/testing/store/sim-rows.ts';
@@ -11,7 +14,10 @@ const decoder = new TextDecoder();
 
 export class StoredCopies extends RunPart {
   readonly #ledger: Ledger;
-  /** The allowed sums of each group's account balances: 0, plus any sum seen after loading from a damaged store. */
+  /**
+   * For each group of simulated bank accounts, the sums that its balances may have. Transfers keep the sum at 0, but a
+   * load from a damaged store may lose rows, so the sum after such a load is allowed too.
+   */
   readonly #totals: Map<KeyGroup, Set<number>> = new Map(GROUPS.map((group) => [group, new Set([0])]));
 
   constructor(load: Workload, ledger: Ledger) {
@@ -20,7 +26,10 @@ export class StoredCopies extends RunPart {
     ledger.listeners.push({ onVersion: (partition, version) => this.#onVersion(partition, version) });
   }
 
-  /** Starts checking the data in a machine's store, in addition to the checks that `CopyWatch` has installed. */
+  /**
+   * Starts checking each batch that a machine writes to its durable store. The checks that store/copy-watch.ts has
+   * installed on that store continue to run.
+   */
   started({ store, host }: Seat): void {
     const { events } = store;
     if (!events) return;
@@ -58,7 +67,10 @@ export class StoredCopies extends RunPart {
   }
 }
 
-/** Returns the values of the workload's keys among `rows`. A fault may have damaged the key within a row. */
+/**
+ * Returns the values of the test keys among a store's `rows`. Keys are taken from the map and not from the rows' bytes,
+ * which a fault may have damaged.
+ */
 function textsOf(rows: ReadonlyMap<string, SimRow>): Map<string, string> {
   const texts = new Map<string, string>();
   for (const [key, { bytes, keyLength }] of rows)

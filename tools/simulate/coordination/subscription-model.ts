@@ -1,6 +1,7 @@
 /**
  * Checks the updates of one pub/sub subscription, including after it resumes from a cursor (C31). It must deliver
- * exactly the committed messages of each partition, unless it reports a gap. Every reported gap must have a cause.
+ * exactly the committed messages of each partition, unless it reports a gap. It may report a gap only if a partition
+ * has lost data or a node has discarded buffered messages.
  */
 
 import { Cursor } from '../../../src/client/watch/cursor.ts';
@@ -13,16 +14,16 @@ import type { LoggedMessage, MessageLog } from './message-log.ts';
 import type { Scope } from './watch-model.ts';
 
 export class SubscriptionModel extends RunPart {
-  /** The subscribed channels. Their names are also used as key names. */
+  /** The channels that the subscription covers. The simulation uses the same names for channels and for keys. */
   readonly scope: Scope;
-  /** The cursor of the last update. */
+  /** The cursor of the last update that the subscriber received, from which a new subscription resumes. */
   cursor: string | undefined;
   readonly #ledger: Ledger;
   readonly #feeds: FeedObserver;
   readonly #log: MessageLog;
   /** For each partition, the index in the message log of the first message that may still be delivered. */
   #positions: number[] = [];
-  /** By partition: the revision up to which the subscription has received or skipped everything. */
+  /** For each partition, the revision up to which the subscription has received or skipped all messages. */
   readonly #revisions: bigint[] = [];
   #isLive = false;
 
@@ -47,7 +48,7 @@ export class SubscriptionModel extends RunPart {
     this.#isLive = true;
   }
 
-  /** True if the subscription is live and has received every committed message. */
+  /** True if the subscription is open, is not currently interrupted and has received every committed message. */
   get isCurrent(): boolean {
     return this.#isLive && this.scope.partitions.every(({ id }) => this.#nextOf(id, this.#positions[id] ?? 0) < 0);
   }
@@ -64,7 +65,10 @@ export class SubscriptionModel extends RunPart {
     return this.#log.partitions[id] as LoggedMessage[];
   }
 
-  /** Returns the index of the first message or restart from `from` on that the subscription must report, or -1. */
+  /**
+   * Returns the index of the next event that the subscription must report for partition `id`: a message on one of its
+   * channels, or a partition restart. Searches the message log from index `from`, and returns -1 if there is none.
+   */
   #nextOf(id: number, from: number): number {
     return this.#messagesOf(id).findIndex(
       ({ channel }, index) => index >= from && (channel === null || this.scope.keys.includes(channel)),
@@ -87,7 +91,7 @@ export class SubscriptionModel extends RunPart {
     this.#revisions[id] = revision;
     this.counters.count('messagesDelivered');
     this.world.note(Number(BigInt.asIntN(32, revision)));
-    // If the message's transaction also wrote keys, then in write-through mode those writes must be stored by now.
+    // In write-through mode, the keys that the message's transaction wrote must be in the durable store by now.
     if (expected.hasWrites && !this.#hasRestarted(id)) this.load.recorder.onRevision?.(channel, revision);
   }
 
@@ -103,7 +107,10 @@ export class SubscriptionModel extends RunPart {
     this.#skipTo(cursor);
   }
 
-  /** Continues checking from the cursor `text`. Fails the run if that cursor would deliver old messages again. */
+  /**
+   * Moves the expected position in each partition to the cursor `text`. Fails the run if resuming from that cursor
+   * would deliver old messages again.
+   */
   #skipTo(text: string): void {
     const { range, name, partitions } = this.scope;
     const cursor = Cursor.parse(text, { isPrefix: 'prefix' in range, isChannel: true, bytes: Buffer.from(name) });

@@ -23,14 +23,14 @@ export interface Proposal {
   readonly id: string;
   readonly group: KeyGroup;
   readonly operations: Operation[];
-  /** The index, among the partition's recorded states, of the state at the start of the transaction. */
+  /** The position in the partition's history of committed states at the time when the transaction started. */
   readonly from: number;
   commit: { readonly revision: bigint; readonly outcome: Outcome } | null;
   isRejected: boolean;
 }
 
 interface Outcome {
-  /** The index of the first operation that prevents the commit, or -1. */
+  /** The index of the first operation whose condition fails and so aborts the transaction, or -1 if there is none. */
   readonly failed: number;
   /** The new value of each written key, or null if it is deleted. */
   readonly writes: Map<string, string | null>;
@@ -97,7 +97,8 @@ export class TransactionModel extends RunPart {
   }
 
   /**
-   * Checks a reported conflict. In some state committed during the call, operation `index` must be the first to fail.
+   * Checks a conflict that the client reported for the transaction's operation `index`. The partition must have had a
+   * state during the call in which that operation is the first to fail.
    */
   onConflict(proposal: Proposal, index: number): void {
     if (!this.#existed(proposal, ({ failed }) => failed === index))

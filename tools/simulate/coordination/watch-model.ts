@@ -1,6 +1,7 @@
 /**
- * Checks the updates of one watch, including after it resumes from a cursor (C8 to C14). After the initial listing of
- * keys, the events must be exactly the committed changes of each partition, until the watch reports a reset.
+ * Checks the updates of one watch, including after it resumes from a cursor (C8 to C14). A watch first lists the
+ * existing keys. Its events must then be exactly the committed changes of each partition, until it reports a reset and
+ * lists the keys again.
  */
 
 import { Cursor } from '../../../src/client/watch/cursor.ts';
@@ -17,7 +18,7 @@ export type Range = { readonly key: string } | { readonly prefix: string };
 
 const RESET_COUNTERS = { start: 'watchStarts', lagged: 'laggedResets', 'data-loss': 'dataLossResets' } as const;
 
-/** The keys and partitions that a watch, or a client's live copy of a key range, covers. */
+/** The set of keys that a watch or a mirror (a client's live copy of a key range) covers, and their partitions. */
 export class Scope {
   readonly range: Range;
   readonly keys: readonly string[];
@@ -47,7 +48,8 @@ export class Scope {
   }
 
   /**
-   * Returns whether the watcher's view `state` has exactly the keys of `version`, a committed state of the partition.
+   * Returns whether `state`, the keys as the watcher sees them, equals the given committed state of `partition`. Only
+   * the watched keys of that partition are compared.
    */
   matches(state: ReadonlyMap<string, Event>, partition: PartitionLedger, { keys }: Version): boolean {
     return this.keys.every((key) => this.#ledger.of(key) !== partition || this.shows(state.get(key), keys.get(key)));
@@ -67,7 +69,7 @@ export function applyEvents(state: Map<string, Event>, events: readonly Event[])
 
 export class WatchModel extends RunPart {
   readonly scope: Scope;
-  /** The cursor of the last update. */
+  /** The cursor of the last update that the watcher received, from which a new watch resumes. */
   cursor: string | undefined;
   readonly #ledger: Ledger;
   readonly #feeds: FeedObserver;
@@ -77,7 +79,7 @@ export class WatchModel extends RunPart {
    * listing the existing keys, it is the index of the oldest state that the listing may show.
    */
   #positions: number[] = [];
-  /** For each key, the revision of its last event since the watch last restarted its listing of keys. */
+  /** For each key, the revision of its last event. Cleared when the watch starts over and lists the keys again. */
   readonly #revisions: Map<string, bigint> = new Map();
   #phase: 'new' | 'listing' | 'following' = 'new';
   #isSynced = false;
@@ -97,7 +99,7 @@ export class WatchModel extends RunPart {
     this.#positions = this.#ledger.indexes();
   }
 
-  /** True if the watch has finished its initial listing and has received every committed change. */
+  /** True if the watch has delivered the keys that existed at its start, and every change committed since then. */
   get isCurrent(): boolean {
     return this.#isSynced && this.scope.partitions.every((partition) => this.#nextOf(partition) < 0);
   }
@@ -117,7 +119,8 @@ export class WatchModel extends RunPart {
     const hasCause =
       reason === 'start' ? this.#phase === 'new' : this.scope.partitions.some((one) => this.#explains(one, reason));
     if (!hasCause) this.#fail('C9: reset without a cause', `was reset with '${reason}' while ${this.#phase}`);
-    // The first reset event arrives after the watch has chosen its start revisions, so keep what `onOpen` recorded.
+    // A new watch picks its start revisions before it emits its first `reset` event, so the current positions would be
+    // too late. Keep those that `onOpen` recorded.
     if (reason !== 'start') this.#positions = this.#ledger.indexes();
     this.#phase = 'listing';
     this.#state.clear();
@@ -136,7 +139,10 @@ export class WatchModel extends RunPart {
     return missed !== undefined && missed.revision <= (this.#feeds.evictedUpTo[id] as bigint);
   }
 
-  /** Checks that the watch's initial listing of keys equals the committed state at the cursor, and is not outdated. */
+  /**
+   * Checks the existing keys that the watch listed at its start. They must equal the committed state at the cursor
+   * `text`, and must include every change that was committed before the watch started or was reset.
+   */
   #onListed(text: string): void {
     const { scope } = this;
     const cursor = Cursor.parse(text, { isPrefix: 'prefix' in scope.range, bytes: Buffer.from(scope.name) });
@@ -153,7 +159,9 @@ export class WatchModel extends RunPart {
     }
   }
 
-  /** Returns the index of the partition's next recorded state that the watch must report, or -1 if there is none. */
+  /**
+   * Returns the position in the partition's history of the next change or restart that the watch must report, or -1.
+   */
   #nextOf(partition: PartitionLedger): number {
     const from = (this.#positions[partition.id] as number) + 1;
     return partition.find(from, (version) => version.isRestart || this.scope.changesOf(version).length > 0);

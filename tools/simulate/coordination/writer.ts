@@ -33,7 +33,9 @@ export class Writer {
     });
   }
 
-  /** Moves money between two accounts. The first attempt pauses after each read, to provoke conflicts. */
+  /**
+   * Moves money between two accounts in a transaction. Its first attempt pauses after each read, to provoke conflicts.
+   */
   async #transfer(group: KeyGroup): Promise<void> {
     const { client, random, load } = this.#side;
     const first = random.below(group.accounts.length);
@@ -112,7 +114,10 @@ export class Writer {
     return pick(this.#side.random, [...registers, counter, expiring]);
   }
 
-  /** Returns a check operation that is usually true for the current state. */
+  /**
+   * Returns a transaction precondition on a key's revision, existence or value. It usually holds, but is sometimes
+   * based on an older state, to provoke conflicts.
+   */
   #checkOf(group: KeyGroup): Operation {
     const { random } = this.#side;
     const check = this.#readableKeyOf(group);
@@ -139,7 +144,8 @@ export class Writer {
       () => client.put(key, value),
       () => client.put(key, value.padEnd(isLarge ? LARGE_BYTES : 500, '.')),
       () => client.delete(key),
-      // Deleting an ephemeral key without holding its lock must fail with KV_FENCED or find no key (C20).
+      // An ephemeral key belongs to a lock holder. Another client's delete must fail with KV_FENCED or find no key
+      // (C20).
       () => client.delete(pick(random, EPHEMERAL_KEYS)),
       () => client.atomic([{ delete: pick(random, EPHEMERAL_KEYS) }]),
     ]);

@@ -1,6 +1,6 @@
 /**
- * Runs one seed of the gossip simulation. Members write, delete and make quorum calls under random faults. At three
- * points all faults are lifted, and the members must converge.
+ * Runs one seed of the gossip simulation. Members write, delete and make quorum calls under random faults. The run has
+ * three phases. After each, all faults are lifted and the members must converge.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import { pick } from '../../../src/testing/cluster/swarm.ts';
@@ -22,9 +22,12 @@ const MEMBERS_MAX = 12;
 const SERVICE = 'members.test';
 
 export interface FaultRunResult {
-  /** The simulated world, which has the run's failure, trace and hash. */
+  /**
+   * The simulation's state after the run, including the violated invariant (if any), the trace and a hash of all
+   * events.
+   */
   readonly world: World;
-  /** The number of faults and calls of each kind. */
+  /** How many faults and operations of each kind occurred in the run. */
   readonly counts: ReadonlyMap<string, number>;
 }
 
@@ -61,7 +64,8 @@ class FaultRun {
       await this.#sim.converge(HEALED_WITHIN_MS);
       for (let phase = 0; phase < PHASES; phase += 1) await this.#phase();
     } catch (error) {
-      world.fail('crash', (error as Error).stack ?? String(error)); // This has no effect if a failure is already recorded.
+      // Report the exception as a crash. If a check has already failed the run, that earlier failure is kept.
+      world.fail('crash', (error as Error).stack ?? String(error));
     }
     this.#counts.set('quorum reads judged', this.#quorums.readsJudged);
     return { world, counts: this.#counts };

@@ -1,7 +1,7 @@
 /**
- * Extends the simulated network with datagrams and packet loss. A lost packet drops a datagram, or delays a connection
- * by a retransmission timeout. Network partitions are predicates, so no state is needed per pair of machines, even with
- * a thousand of them.
+ * Extends the simulated network with datagrams and packet loss. A lost UDP packet drops the datagram, and a lost TCP
+ * packet delays its connection by a retransmission timeout. Each network partition is a function that says which
+ * packets it blocks, so no state is needed per pair of machines, even with a thousand of them.
  */
 import type { Address, Channel, ChannelHandler } from '../../../src/base/ports.ts';
 import type { Prng } from '../../../src/base/prng.ts';
@@ -26,7 +26,7 @@ export interface PacketFaults {
   reordering: number;
   /** The probability that a datagram is replayed up to a minute later. */
   replays: number;
-  /** The probability that a datagram is followed by one with the same first bytes and a random rest. */
+  /** The probability that a datagram is followed by a corrupt copy, in which all but the first few bytes are random. */
   garbage: number;
 }
 
@@ -44,7 +44,7 @@ export type Barrier = (from: string, to: string, protocol: 'udp' | 'tcp') => boo
 const QUALITY: LinkQuality = { delayMs: 0.5, jitterMs: 1, bytesPerMs: 100_000, tears: 0.05 };
 const REORDERED_MS_MAX = 2000;
 const REPLAYED_MS_MAX = 60_000;
-/** The minimum retransmission timeouts of Linux. Each doubles with every further loss. */
+/** Linux's minimum TCP retransmission timeouts, for data and for SYN packets. Each doubles with every further loss. */
 const RESEND_MS = 200;
 const RESEND_SYN_MS = 1000;
 const RESENDS_MAX = 8;
@@ -92,7 +92,7 @@ export class LossyNetwork extends SimNetwork {
     return QUALITY.delayMs + this.#random.float() * QUALITY.jitterMs + lagMs;
   }
 
-  // ---- connections
+  // ---- simulated TCP connections
 
   override link(from: string, to: string): SimLink {
     return new LossyLink(this, from, to, this.#random);
@@ -117,7 +117,7 @@ export class LossyNetwork extends SimNetwork {
     return firstMs * (2 ** resends - 1);
   }
 
-  // ---- datagrams
+  // ---- simulated UDP datagrams
 
   bind(address: string, process: SimProcess, onDatagram: (datagram: Datagram) => void): void {
     this.#sockets.set(address, { process, onDatagram, unread: 0 });
@@ -166,7 +166,7 @@ export function hostOf(address: string): string {
   return address.slice(0, address.lastIndexOf(':'));
 }
 
-/** One direction of one connection. */
+/** One direction of a simulated TCP connection, which packet loss delays and a network partition blocks. */
 class LossyLink extends SimLink {
   readonly #network: LossyNetwork;
   readonly #from: string;
@@ -187,7 +187,7 @@ class LossyLink extends SimLink {
     return this.#network.delayMs(this.#from, this.#to);
   }
 
-  /** Returns the arrival time of a write, which is that of its most delayed segment. */
+  /** Returns the time at which `bytes` sent at `nowMs` have all arrived, which the slowest TCP segment determines. */
   override arrivalMs(nowMs: number, bytes: number): number {
     let lostMs = 0;
     for (let at = 0; at < bytes; at += SEGMENT_BYTES) lostMs = Math.max(lostMs, this.#network.resendsMs(RESEND_MS));

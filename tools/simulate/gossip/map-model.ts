@@ -1,6 +1,6 @@
 /**
- * A reference model of the gossip's last-writer-wins map. It checks the changes that members report against the writes
- * that were made. Every written value is unique.
+ * A reference model of the last-writer-wins map that the gossip protocol replicates. It checks the changes that members
+ * report against the writes that were made. Every written value is unique.
  */
 import type { Change } from '../../../src/gossip/core/ports.ts';
 import type { World } from '../../../src/testing/world/world.ts';
@@ -19,7 +19,10 @@ interface Write {
 export class MapModel implements Watcher {
   readonly #world: World;
   readonly #writes: Map<string, Write[]> = new Map();
-  /** The latest writes of members that have not reached a peer yet. Their timestamps change at first contact (V13). */
+  /**
+   * For each member that has not contacted any peer yet, its latest write to each key. The timestamps of these writes
+   * are provisional: the member adjusts them when it first reaches a peer (V13).
+   */
   readonly #provisional: Map<SimMember, Map<string, Write>> = new Map();
   readonly #haveMet: Set<SimMember> = new Set();
   #isWriting = false;
@@ -32,7 +35,10 @@ export class MapModel implements Watcher {
     };
   }
 
-  /** Writes a key, or deletes one that the member has. The model checks only keys that are written with this method. */
+  /**
+   * Writes a key on `member`, or deletes it if `value` is null, in which case the member must have the key. The model
+   * checks only keys that are written with this method.
+   */
   write(member: SimMember, key: string, value: string | null): void {
     if (!this.#writes.has(key)) this.#writes.set(key, []);
     this.#isWriting = true;
@@ -43,7 +49,10 @@ export class MapModel implements Watcher {
       this.#world.fail('V12 own write', `${member.name} could not change ${key}`);
   }
 
-  /** Records a write made before the member first reached a peer, and forgets its previous write, which no peer saw. */
+  /**
+   * Records a write by a member that has not contacted any peer yet. Forgets the member's previous write to the key,
+   * because no peer can have seen it.
+   */
   #recordProvisional(member: SimMember, key: string): void {
     const writes = this.#writes.get(key) as Write[];
     const own = this.#provisional.get(member) ?? new Map<string, Write>();
@@ -92,7 +101,10 @@ export class MapModel implements Watcher {
     return possible.includes(write) ? null : 'V12 older after newer';
   }
 
-  /** Returns the writes that are not superseded by any write that one of `members` has reported. */
+  /**
+   * Returns the writes whose value `members` may still hold, because none of them has reported a newer write. Older
+   * writes are included too if a newer deletion's tombstone may have expired.
+   */
   #possible(writes: readonly Write[], members: readonly SimMember[]): Write[] {
     const keptSinceMs = this.#world.nowMs - TOMBSTONE_MS;
     const forgotten = newestOf(writes.filter(({ value, madeAtMs }) => value === undefined && madeAtMs < keptSinceMs));

@@ -7,7 +7,7 @@ import type { SimGossip } from './sim-gossip.ts';
 import type { SimMember, Watcher } from './sim-member.ts';
 
 const WITHIN_MS = 300_000;
-/** The longest suspicion timeout, in a cluster of 5,000 members (V7). */
+/** The longest time that a member stays suspected before it is declared dead, which applies at 5,000 members (V7). */
 const SUSPICION_MS_MAX = 90_000;
 
 /**
@@ -35,7 +35,7 @@ export async function spread(
   return { ms: world.nowMs - startMs, hops: largestOf(hops.values()) };
 }
 
-/** Returns the UDP and TCP payload per member and second while `work` runs. */
+/** Runs `work`, and returns the average UDP and TCP payload in bytes per member per second during that time. */
 export async function bytesPerSecond(sim: SimGossip, work: () => Promise<unknown>): Promise<number> {
   const { world, members } = sim;
   const total = (): number =>
@@ -46,13 +46,16 @@ export async function bytesPerSecond(sim: SimGossip, work: () => Promise<unknown
 }
 
 export interface Alarms {
-  /** The number of failed probes. */
+  /** The number of times that a member was suspected of having failed because it did not reply to a probe. */
   suspicions: number;
   /** The number of times that a member was declared dead. Concurrent declarations by several members count once. */
   deaths: number;
 }
 
-/** Counts the suspicions and deaths of slow and of healthy members. All members are alive, so every alarm is false. */
+/**
+ * Counts how often slow and healthy members are suspected or declared dead during `forMs`. All members are alive, so
+ * each of these is a false alarm.
+ */
 export async function falseAlarms(
   sim: SimGossip,
   slow: readonly SimMember[],

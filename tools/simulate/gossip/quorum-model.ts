@@ -15,13 +15,13 @@ interface QuorumSet {
   readonly value: string | undefined;
   readonly replicas: string;
   readonly startMs: number;
-  /** The time from which reads on the same replicas must see this write: when it completed or was first read. */
+  /** The time at which this write completed or was first read. Later reads from the same replicas must see it. */
   certainMs: number;
   isRejected: boolean;
 }
 
 export class QuorumModel {
-  /** The number of reads that were checked against an earlier write. */
+  /** The number of quorum reads that followed a completed write, and so could be checked for staleness. */
   readsJudged = 0;
   readonly #world: World;
   readonly #sets: QuorumSet[] = [];

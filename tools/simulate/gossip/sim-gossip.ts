@@ -54,7 +54,7 @@ export class SimGossip implements Surroundings {
     return member;
   }
 
-  /** Starts members one after the other, and waits until all agree. */
+  /** Starts `count` members one after the other, and waits until all members have the same values and member lists. */
   async grow(count: number, withinMs = 120_000): Promise<SimMember[]> {
     const added: SimMember[] = [];
     while (added.length < count) {
@@ -90,7 +90,8 @@ export class SimGossip implements Surroundings {
   // ---- advancing time; each method throws if a check has failed
 
   /**
-   * Runs for `forMs` or until `done`, which is called after every event, returns true. Returns true in the latter case.
+   * Advances the simulation by `forMs`, or until `done` returns true. `done` is called after every event. Returns true
+   * if `done` ended the wait.
    */
   async run(forMs: number, done?: () => boolean): Promise<boolean> {
     const isDone = await this.world.run(forMs, done);
@@ -110,7 +111,10 @@ export class SimGossip implements Surroundings {
     throw new Error(`a call had no outcome within ${withinMs} ms`);
   }
 
-  /** Runs until the members agree and returns the elapsed time. Fails the run if that takes longer than `withinMs`. */
+  /**
+   * Runs the simulation until all members have the same values and member lists, and returns the elapsed time. Fails
+   * the run if that takes longer than `withinMs`.
+   */
   async converge(withinMs = 60_000, members: readonly SimMember[] = this.members): Promise<number> {
     const startMs = this.world.nowMs;
     for (let found = disagreement(members); found !== null; found = disagreement(members)) {

@@ -25,13 +25,13 @@ export interface MemberOptions {
   readonly clockOffsetMs?: number;
   readonly clockRate?: number;
   /**
-   * Makes the member draw the same random numbers as another one, like a virtual machine that is restored from a
+   * Makes this member generate the same random numbers as the given one, like a virtual machine that is restored from a
    * snapshot.
    */
   readonly cloneOf?: SimMember;
 }
 
-/** Receives the listener events of all members. */
+/** An observer that is notified of every member's gossip events, such as a changed key or a suspected peer. */
 export interface Watcher {
   changed?(at: SimMember, change: Change): void;
   memberChanged?(at: SimMember, member: MemberInfo): void;
@@ -73,7 +73,7 @@ export class SimMember {
   readonly warnings: string[] = [];
   /** The member's traffic, excluding IP, UDP and TCP headers. */
   readonly traffic = { datagramsSent: 0, datagramBytesSent: 0, connectionsOpened: 0, streamBytesReceived: 0 };
-  /** The sender of the most recently received bytes. */
+  /** The address from which this member most recently received data. */
   lastHeard = '';
   readonly #surroundings: Surroundings;
 
@@ -127,7 +127,7 @@ export class SimMember {
     return this.gossip.quorumSet(key, bytesOf(value), { n, needed: w, timeoutMs: QUORUM_TIMEOUT_MS });
   }
 
-  /** Returns the state that this member has recorded for `other`. */
+  /** Returns this member's view of the status of `other`, such as alive, suspect or dead. */
   stateOf(other: SimMember): MemberInfo['state'] | undefined {
     return this.gossip.members().find(({ incarnation }) => incarnation === other.incarnation)?.state;
   }
@@ -136,7 +136,7 @@ export class SimMember {
     return hostOf(this.lastHeard);
   }
 
-  // ---- faults
+  // ---- faults that can be injected into this member's process
 
   /** Kills the process. If `silently` is true, its machine loses power too, so connection attempts time out. */
   kill(silently = false): void {

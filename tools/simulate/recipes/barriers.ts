@@ -1,6 +1,7 @@
 /**
- * Tests distributed barriers (C25). A fixed team of exactly n clients passes a barrier for n parties twice. The check
- * therefore knows when the barrier may open, and no extra client can hide a bug by releasing a stuck waiter.
+ * Tests distributed barriers (C25). Each barrier for n parties is used by a fixed team of exactly n clients, for two
+ * rounds. The check therefore knows when the barrier may open, and no extra client can hide a bug by releasing a stuck
+ * waiter.
  */
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
@@ -9,13 +10,13 @@ import { PREFIX, Recipe } from './recipe.ts';
 
 const NAME = `${PREFIX}{barrier}`;
 const ROUNDS = 2;
-/** The interval at which a waiting member checks whether its barrier can still open. */
+/** The interval at which a client that waits at a barrier checks whether it can still open, and gives up if not. */
 const PATIENCE_MS = 3000;
 
 interface Round {
-  /** The clients of the members whose `wait` has been called and has not failed. */
+  /** The clients that have called `wait` on the barrier in this round, except those whose call failed. */
   readonly waiting: SideClient[];
-  /** True if all members have been waiting at the same time. */
+  /** True once all parties have been waiting at the barrier at the same time. The barrier must not open before that. */
   mayOpen: boolean;
   hasOpened: boolean;
 }
@@ -26,7 +27,7 @@ interface Team {
   readonly restarts: number;
   readonly members: SideClient[];
   readonly rounds: readonly Round[];
-  /** True if a client of the team has stopped waiting at the barrier. */
+  /** True if the `wait` call of one of the barrier's parties has failed, timed out or been aborted. */
   isBroken: boolean;
 }
 
@@ -61,7 +62,7 @@ export class Barriers extends Recipe {
     };
   }
 
-  /** Passes the barrier in each round. Returns the error if the member gives up. */
+  /** Adds the client to `team`, and waits at the team's barrier once per round. Returns the error if a wait fails. */
   async #join(side: SideClient, team: Team, waitMs: number | null): Promise<KeyvalError | null> {
     team.members.push(side);
     for (const round of team.rounds) {
@@ -101,7 +102,10 @@ export class Barriers extends Recipe {
     aborter.abort();
   }
 
-  /** Returns true if the barrier is required to open for this round, for example because one member has passed it. */
+  /**
+   * Returns true if a client that waits in this round can still expect the barrier to open, for example because another
+   * party has already passed it.
+   */
   #mustOpen({ restarts, members, size, isBroken }: Team, { hasOpened }: Round): boolean {
     if (this.restartsOf(NAME) !== restarts) return false;
     const isIntact = !isBroken && members.every(({ process }) => process.state !== 'dead');

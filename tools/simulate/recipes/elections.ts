@@ -1,4 +1,4 @@
-/** Clients campaign in one election and observe its leader (C23). */
+/** Tests leader election (C23). Several clients compete in the same election and observe who its leader is. */
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
@@ -13,9 +13,13 @@ const POLL_MS = 100;
 export class Elections extends Recipe {
   readonly name = 'election';
   readonly #holders: Holders = new Holders('C23: two leaders');
-  /** Every value that a leader has committed, by its revision. */
+  /**
+   * Every value that an elected leader has published for observers, keyed by the revision at which it was committed.
+   */
   readonly #published: Map<bigint, string> = new Map();
-  /** The last value that each running observer has reported. It is undefined before the first report. */
+  /**
+   * For each client that observes the election, the leader's value that it last saw. Undefined before its first update.
+   */
   readonly #observed: Map<SideClient, string | null | undefined> = new Map();
   #current: string | null = null;
   #values = 0;
@@ -55,7 +59,10 @@ export class Elections extends Recipe {
     await side.attempt('campaign', campaign);
   }
 
-  /** Wins the election, and stays leader until every observer reports it, including those started before the faults. */
+  /**
+   * Checks that elections work after the faults. One client wins, and stays leader until every observer sees it as the
+   * leader, including the observers that were started before the faults.
+   */
   probe(sides: readonly SideClient[]): Promise<unknown> {
     const side = sides[0] as SideClient;
     const campaign = side.client.lead(NAME, { value: this.#nextValue(side) }, async (leadership) => {

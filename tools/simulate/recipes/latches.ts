@@ -1,4 +1,7 @@
-/** Tests countdown latches (C25). A client waits on a latch while counting it down concurrently, with repeated IDs. */
+/**
+ * Tests countdown latches (C25). A client waits on a latch while it concurrently calls `countDown` with worker IDs.
+ * Some IDs are repeated, and each must count only once.
+ */
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
@@ -10,9 +13,9 @@ const NAME = `${PREFIX}{latch}`;
 interface Countdown {
   readonly name: string;
   readonly count: number;
-  /** The IDs for which `countDown` has been called. */
+  /** The worker IDs that have been passed to the latch's `countDown`, whether or not the call succeeded. */
   readonly called: Set<string>;
-  /** The IDs for which `countDown` has returned. */
+  /** The worker IDs for which the latch's `countDown` has succeeded. */
   readonly counted: Set<string>;
   /** Returns true if the partition may have lost data since the latch was created. */
   mayBeLost(): boolean;

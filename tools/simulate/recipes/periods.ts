@@ -16,7 +16,10 @@ export class Periods extends Recipe {
   readonly #atMostOnce: boolean;
   /** The numbers of the time intervals in which the scheduled job has finished without an error. */
   readonly #succeeded: Set<number> = new Set();
-  /** For each time interval that `oncePer()` marked as done, how often the partition had restarted before that call. */
+  /**
+   * For each time interval whose job `oncePer()` has recorded as done, the partition's restart count before that call.
+   * A job may run again in the same interval only if a restart may have lost that record.
+   */
   readonly #done: Map<number, number> = new Map();
 
   constructor(load: Workload, ledger: Ledger) {
@@ -46,7 +49,8 @@ export class Periods extends Recipe {
     if (ran instanceof KeyvalError) return ran;
     this.counters.count(ran ? 'periodsRun' : 'periodsSkipped');
     if (ran && !atMostOnce) this.#onDone(side, period, restarts);
-    // With `atMostOnce`, a call can mark its time interval as done, and then fail or be killed before the job starts.
+    // `oncePer()` may skip a job only if it has already succeeded in this interval. `atMostOnce` is exempt, because a
+    // call can then mark the interval as done and fail or be killed before the job starts.
     if (!ran && !atMostOnce && !this.#succeeded.has(period))
       this.#fail('period skipped', `${side.name} skipped the period ${period}, in which no job has succeeded`);
     return ran;

@@ -1,6 +1,6 @@
 /**
- * Checks the replicated state of one semaphore after each log entry (C24). Each request must have a unique label that
- * ends with a slash and the limit that its caller passed.
+ * Checks the replicated state of one semaphore after each log entry (C24). Each acquire request must have a unique
+ * label that ends with `/LIMIT`, where LIMIT is the maximum number of permits that its caller passed.
  */
 
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
@@ -12,7 +12,10 @@ import type { Workload } from '../scenario/workload.ts';
 import { followPartition, writtenBy } from './recipe.ts';
 
 interface Request {
-  /** The label plus the request number. The label alone is not unique, because a retry in a new session reuses it. */
+  /**
+   * Identifies a permit request by its caller-supplied label plus its number in the lock table. The label alone is not
+   * unique, because a retry in a new session reuses it.
+   */
   readonly id: string;
   readonly label: string;
   readonly count: number;
@@ -35,16 +38,19 @@ interface Requests {
 
 const NO_REQUESTS: Requests = { holders: [], waiters: [] };
 const POLL_MS = 100;
-/** The run fails if an idle primary leaves a waiter queued, despite free permits, for more than this many checks. */
+/**
+ * The run fails if, for more than this many consecutive polls, an idle primary leaves a request queued although the
+ * semaphore has enough free permits for it.
+ */
 const IDLE_POLLS_MAX = 4;
 
 export class PermitModel extends RunPart {
   readonly name: string;
   /** The key to which permit holders write their fencing token. A write must succeed only while the permit is held. */
   readonly fencedKey: string;
-  /** All committed grants by their token. */
+  /** Every committed grant of semaphore permits, keyed by its fencing token. */
   readonly grants: Map<bigint, Holder> = new Map();
-  /** Called when a grant commits, which is before its client can know. */
+  /** Called when a grant of permits is committed, which is before the client that requested them receives the reply. */
   onGrant: (holder: Holder) => void = () => undefined;
   readonly #partition: number;
   readonly #nameBytes: Uint8Array;
@@ -52,7 +58,7 @@ export class PermitModel extends RunPart {
   #requests: Requests = NO_REQUESTS;
   #newestToken = 0n;
 
-  /** `name` must have a hash tag. */
+  /** `name` is the semaphore's key. It must contain a `{hash tag}`, so that `fencedKey` is in the same partition. */
   constructor(load: Workload, ledger: Ledger, name: string) {
     super(load);
     this.name = name;
@@ -165,7 +171,10 @@ function heldIn({ holders }: Requests): number {
   return holders.reduce((held, { count }) => held + count, 0);
 }
 
-/** Returns true if the new holders, followed by the remaining waiters, are in the order in which they arrived. */
+/**
+ * Returns true if a log entry kept the semaphore's queue in FIFO order: the requests that it granted, followed by those
+ * that still wait, must be in order of arrival.
+ */
 function isInOrder(before: Requests, after: Requests): boolean {
   const granted = after.holders.filter(({ id }) => !before.holders.some((holder) => holder.id === id));
   const arrivals = [...granted, ...after.waiters].map(({ id }) => {

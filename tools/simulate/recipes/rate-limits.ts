@@ -17,12 +17,15 @@ const KEY_BYTES = Buffer.from(counterKey(NAME, ID));
 const LIMIT = 4;
 const WINDOW_MS = 4000;
 
-/** A committed state of the counter. */
+/** One committed state of the rate limiter's counter for the current window. */
 interface Count {
   readonly used: number;
   /** The end of the rate-limit window, on the clock that timestamps the partition's log entries. */
   readonly endMs: number;
-  /** The amount that this commit added to the counter. Cleared once an allowed call has been matched to the commit. */
+  /**
+   * The amount that this commit added to the counter. It is set to 0 once the commit has been matched to a call that
+   * the limiter allowed, so that no second call can be matched to it.
+   */
   unclaimed: number;
 }
 

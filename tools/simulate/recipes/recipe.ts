@@ -1,4 +1,7 @@
-/** The base class and helpers of the workloads that test recipes, such as semaphores, elections and barriers. */
+/**
+ * The base class and helpers for the simulated workloads that test "recipes": the client's higher-level primitives,
+ * such as semaphores, elections and barriers.
+ */
 
 import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
@@ -12,7 +15,7 @@ export const PREFIX = 're/';
 
 export abstract class Recipe extends RunPart {
   abstract readonly name: string;
-  /** The number of loops that each client runs. */
+  /** The number of concurrent loops in which each client calls `step`. */
   readonly loops: number = 1;
   protected readonly ledger: Ledger;
 
@@ -30,10 +33,15 @@ export abstract class Recipe extends RunPart {
 
   /** Performs one operation, such as acquiring a permit. It may block during faults, but must return after they end. */
   abstract step(side: SideClient): Promise<void>;
-  /** Checks that the feature under test works after the faults. Returns an error if the check must be repeated. */
+  /**
+   * Checks that the feature under test works again after the faults. If it resolves with a KeyvalError, it is retried.
+   */
   abstract probe(sides: readonly SideClient[]): Promise<unknown>;
 
-  /** Returns how often the partition of `key` has started empty or was loaded from a store, and so may have lost data. */
+  /**
+   * Returns how often the partition of `key` has started empty or was loaded from the durable store. Each time it may
+   * have lost data.
+   */
   protected restartsOf(key: string): number {
     const { versions } = this.ledger.partitions[this.load.names.partitionOf(key)] as PartitionLedger;
     return versions.filter(({ isRestart }) => isRestart).length;
@@ -56,10 +64,13 @@ export function abortAfter(side: SideClient, ms: number): AbortSignal {
 
 const decoder = new TextDecoder();
 
-/** `isRestart` is true if the partition started empty or was loaded from a store, which may have lost data. */
+/**
+ * A callback for each committed log entry. `isRestart` is true if the partition has just started empty or was loaded
+ * from the durable store, and so may have lost data.
+ */
 type EntryListener = (state: PartitionState, revision: bigint, isRestart: boolean) => void;
 
-/** Calls `listener` when the first replica of a partition has applied an entry. */
+/** Calls `listener` once for each log entry of partition `id`, as soon as any replica has applied the entry. */
 export function followPartition(ledger: Ledger, id: number, listener: EntryListener): void {
   const partition = ledger.partitions[id] as PartitionLedger;
   ledger.listeners.push({
@@ -79,7 +90,7 @@ export function valueIn({ keys }: PartitionState, key: Uint8Array): string | nul
   return decoder.decode(keys.valueChunk(slot).subarray(start, start + keys.valueLength(slot)));
 }
 
-/** Returns the value of a key if the last applied entry wrote it, and otherwise null. */
+/** Returns the value of `key` if the most recently applied log entry wrote that key, and otherwise null. */
 export function writtenBy(state: PartitionState, key: Uint8Array): string | null {
   const { keys, appliedEpoch, appliedOperation } = state;
   const slot = keys.find(key, 0, key.length);
@@ -92,10 +103,13 @@ export interface Grant {
   readonly held: boolean;
 }
 
-/** Checks mutual exclusion as the clients see it: no two of them consider the same resource held at the same time (L4). */
+/**
+ * Checks mutual exclusion as the clients see it: two clients must never both believe that they hold the same resource
+ * (L4).
+ */
 export class Holders {
   readonly #rule: string;
-  /** By resource: the holder with the highest token so far. */
+  /** For each resource, the client that has held it with the highest fencing token so far. */
   readonly #newest: Map<string, { readonly side: SideClient; readonly grant: Grant }> = new Map();
 
   constructor(rule: string) {

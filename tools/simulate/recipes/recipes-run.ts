@@ -24,13 +24,18 @@ import { TokenBuckets } from './token-buckets.ts';
 import { WebLocks } from './web-locks.ts';
 
 const CLIENTS = 2;
-/** The probability that a run tests a given recipe, such as barriers. Semaphores are tested in every run. */
+/**
+ * The probability that a run tests a given primitive, such as barriers or latches. Semaphores are tested in every run.
+ */
 const RECIPE_SHARE = 0.4;
 const LEASES_MS: readonly number[] = [1000, 3000, 3000, 10_000];
 const THINK_MS = { least: 200, most: 4000 } as const;
 const BETWEEN_FAULTS_MS = { least: 3000, most: 30_000 } as const;
 const PAUSE_MS = { least: 1500, most: 8000 } as const;
-/** The time allowed for recovery. It covers the lock wait after a data loss (R9), session expiry and slow clocks. */
+/**
+ * The time allowed for recovery after the faults. It covers session expiry, slow clocks, and the time for which a
+ * partition grants no locks after losing its data (R9).
+ */
 const RECOVERY_MS = 120_000;
 
 export class RecipesRun extends RunPart {
@@ -69,7 +74,10 @@ export class RecipesRun extends RunPart {
       for (let loop = 0; loop < recipe.loops; loop += 1) void this.#loop(side, recipe);
   }
 
-  /** Runs a recipe's operations in a loop. They may block indefinitely, so the workload's deadlines do not apply. */
+  /**
+   * Exercises one primitive, such as a semaphore, in a loop. Its operations may block indefinitely, so the loop runs
+   * outside the main workload, whose requests must end by a deadline.
+   */
   async #loop(side: SideClient, recipe: Recipe): Promise<void> {
     const step = { side, recipe };
     for (;;) {
@@ -104,7 +112,10 @@ export class RecipesRun extends RunPart {
     });
   }
 
-  /** Checks the end of the run. Call it when the faults have ended and the workload has stopped. */
+  /**
+   * Checks that every pending operation ends, that no permit or lock has leaked, and that each primitive works again.
+   * Call it when the faults have ended and the workload has stopped.
+   */
   async finish(): Promise<void> {
     await this.runUntil('recipe hangs', RECOVERY_MS, () => this.#pendingStep);
     await this.runUntil(
@@ -126,7 +137,10 @@ export class RecipesRun extends RunPart {
     return `${step.side.name} still waits for the ${step.recipe.name} (${step.recipe.remainder ?? 'it is idle'})`;
   }
 
-  /** Checks that a recipe works again. Retries, because a change of settings or members can still cause a failure. */
+  /**
+   * Checks that one primitive, such as a semaphore, works again after the faults. Retries on errors, because a change
+   * of the cluster's settings or membership can still make a request fail.
+   */
   async #probe(recipe: Recipe, problems: Map<Recipe, string>): Promise<void> {
     const mayBeFull = this.cluster.settings.memoryBytesMax > 0;
     problems.set(recipe, `the ${recipe.name} does not respond`);

@@ -1,6 +1,7 @@
 /**
- * Clients share one token bucket and pipeline their calls (C27, R29). A model of the bucket replays the committed log
- * entries at their timestamps. Each call takes a different number of tokens, which identifies its entry.
+ * Tests the token-bucket rate limiter (C27, R29). Clients share one bucket and pipeline their calls. A model of the
+ * bucket replays the committed log entries at their timestamps. Each call takes a different number of tokens, which
+ * identifies its log entry.
  */
 import { readU48 } from '../../../src/base/bytes.ts';
 import { VERSION_6 } from '../../../src/base/versions.ts';
@@ -25,7 +26,7 @@ const FIRST_COST = 1_000_000;
 const BURST_MAX = 4;
 const BLOCK_MS_MAX = 3000;
 
-/** The committed outcome of a call of `consume`. */
+/** The result of one call of the rate limiter's `consume`, according to the committed log. */
 interface Outcome {
   readonly position: number;
   readonly allowed: boolean;
@@ -39,7 +40,10 @@ export class TokenBuckets extends Recipe {
   #tokens: number = CAPACITY;
   #timeMs = 0;
   #blockedUntilMs = 0;
-  /** Whether the model's token count is exact. After a partition restart, it may be too high until the key expires. */
+  /**
+   * Whether the model knows exactly how many tokens the bucket has. After a partition restart the model assumes a full
+   * bucket, which may be too many until the bucket's key expires.
+   */
   #isExact = true;
 
   constructor(load: Workload, ledger: Ledger) {

@@ -1,4 +1,7 @@
-/** Tests the Web Locks API (C29, C30). Clients request one shared or exclusive lock, abort, and take it by force. */
+/**
+ * Tests the Web Locks API (C29, C30). Clients request the same lock in shared or exclusive mode. They sometimes abort
+ * the request, or take the lock from its holder with `steal: true`.
+ */
 import type { WebLock, WebLockOptions } from '../../../src/client/web-locks/types.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { pick, spread } from '../../../src/testing/cluster/swarm.ts';
@@ -14,9 +17,11 @@ const POLL_MS = 250;
 
 interface Request {
   readonly side: SideClient;
-  /** The lock, while the callback runs. */
+  /** The granted lock while the request's callback is running, and otherwise null. */
   lock: WebLock | null;
-  /** True if another request was taking the lock by force, so this request may have lost the lock without knowing. */
+  /**
+   * True if this request overlapped with another one with `steal: true`, and so may have lost the lock without knowing.
+   */
   mayBeStolen: boolean;
   /** True once another request has received the lock with a newer token, in a conflicting mode. */
   isReplaced: boolean;
@@ -26,7 +31,10 @@ export class WebLocks extends Recipe {
   readonly name = 'Web Lock';
   override readonly loops = 2;
   readonly #requests: Set<Request> = new Set();
-  /** The number of forced takeovers (`steal: true`) not granted yet. Even a failed one may still take effect later. */
+  /**
+   * The number of requests with `steal: true` that have not been granted. Failed requests stay counted, because they
+   * may still take effect later.
+   */
   #openSteals = 0;
   #isLocked = false;
 
@@ -70,7 +78,8 @@ export class WebLocks extends Recipe {
       await holding;
     });
     const result = await side.attempt('weblock', done.catch(throwAsKeyvalError));
-    await holding; // A loss rejects the request while its callback is still running.
+    // Wait for the callback too: if the lock is lost, `request()` rejects while the callback is still running.
+    await holding;
     this.#requests.delete(request);
     return result;
   }

@@ -16,7 +16,10 @@ const KEYS: readonly string[] = ['k0', 'k0', 'k0', 'e0', 'e0', 'n0', 'L0'];
 const THINK_MS_MAX = 20;
 const OWN_WRITES = 0.02;
 const NS_PER_MS = 1e6;
-/** To speed up the history check, a read is omitted if it returns the previous read's revision within this time. */
+/**
+ * To keep the linearizability check fast, a read is not recorded if it returns the same revision as the last recorded
+ * read of its key, and starts within this time of that read.
+ */
 const SAME_CLAIM_NS: number = 30 * NS_PER_MS;
 
 export class CachedReader extends ClientLoop {

@@ -9,14 +9,16 @@ import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import { ClientLoop } from './run-part.ts';
 
-/** There are few keys, so that the loops contend for them. */
+/** The keys to lock. There are only a few, so that the clients contend for them. */
 const KEYS: readonly string[] = ['d0', 'd1', 'd2'];
 const TIMES = 3;
 const WAITS_MS: readonly number[] = [300, 6000, 12_000];
-/** The share of locks that are acquired in read mode, and the share of those that are upgraded later. */
+/**
+ * The fraction of locks that are acquired in read mode, and the fraction of those that are later upgraded to exclusive.
+ */
 const READS = 0.35;
 const CONVERSIONS = 0.5;
-/** The share of waits that the client aborts. */
+/** The fraction of lock requests that the client aborts while it waits. */
 const ABORTS = 0.1;
 /** The longest pause between two lock acquisitions, as a fraction of the session's lease time. */
 const SECTION_OF_LEASE = 0.3;
@@ -80,7 +82,7 @@ export class DeadlockActions extends ClientLoop {
     }
   }
 
-  /** Checks that the cycle in a deadlock error starts with this client's own wait. */
+  /** If `error` reports a deadlock, checks that the reported cycle of waiting clients starts with this client. */
   #checkCycle(error: unknown): void {
     if (!(error instanceof KeyvalError) || error.code !== 'KV_DEADLOCK') return;
     const { cycle } = error;

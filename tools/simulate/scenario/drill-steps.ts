@@ -14,10 +14,14 @@ import type { Workload } from './workload.ts';
 const POLL_MS = 100;
 /**
  * The time limit for one step of a membership scenario, after the faults end. It covers the timeout of an unresponsive
- * connection (15 s) and replacing a failed zone (ten times the `replace-after` setting).
+ * connection (15 s) and replacing a failed zone (ten times the `replace-after` setting, the downtime after which a node
+ * is replaced).
  */
 const STEP_MS_MAX = 90_000;
-/** The time limit of a failover: an election, the failure timeout and a lease, with a margin for split votes. */
+/**
+ * The time allowed for a failover. It covers a Raft election, the failure detection timeout and one lease duration,
+ * with a margin for split votes.
+ */
 const FAILOVER_MS_MAX = 8000;
 
 export class DrillSteps extends RunPart {
@@ -38,7 +42,10 @@ export class DrillSteps extends RunPart {
     return commanderOf(this.cluster)?.node?.clusterMap ?? null;
   }
 
-  /** Runs until `problem` returns null, and returns the elapsed time. Fails with `rule` if that takes too long. */
+  /**
+   * Runs the simulation until `problem` returns null, and returns the elapsed time. If that takes more than `withinMs`
+   * after the faults have ended, fails the run and reports `rule` as the violated invariant.
+   */
   async until(rule: string, problem: () => string | null, withinMs: number = STEP_MS_MAX): Promise<number> {
     const startMs = this.world.nowMs;
     await this.runUntil(rule, Math.max(0, this.#faultsEndMs - startMs) + withinMs, problem, POLL_MS);
@@ -49,7 +56,7 @@ export class DrillSteps extends RunPart {
     return this.until('H1: not fully replicated again', () => healthProblemOf(this.cluster));
   }
 
-  /** Waits, for at most the time of a failover, until all partitions accept writes. */
+  /** Waits until all partitions accept writes. Fails the run if that takes longer than a failover may take. */
   untilServed(): Promise<number> {
     return this.until('writes are blocked', () => writeProblemOf(this.cluster), FAILOVER_MS_MAX);
   }
@@ -84,7 +91,10 @@ export class DrillSteps extends RunPart {
     this.cluster.removeSeat(seat);
   }
 
-  /** Repeats a command until the cluster map shows its result, because faults can make it fail or time out. */
+  /**
+   * Repeats an admin command until `shows` finds its effect in the Raft leader's map of members and partitions, because
+   * faults can make the command fail or time out.
+   */
   async #repeatCommand(what: string, shows: (map: ClusterMap) => boolean, command: () => Promise<void>): Promise<void> {
     let isPending = false;
     let reply = 'none';

@@ -1,7 +1,7 @@
 /**
- * Defines the drills: simulation runs in which the cluster's machines change under the normal workload and checks. Each
- * step causes only failures that three replicas can tolerate, and the next step waits for full recovery. No partition
- * may therefore be lost, unless it can be reloaded from a durable store.
+ * Defines the membership scenarios ("drills"): simulation runs that add, remove, upgrade or power off machines while
+ * the normal workload and checks run. Each step causes only failures that three replicas can tolerate, and the next
+ * step waits for full recovery. No partition may therefore be lost, unless it can be reloaded from a durable store.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import { defaultPartitionCount } from '../../../src/node/settings.ts';
@@ -38,7 +38,10 @@ const DISTURBANCES: readonly FaultKind[] = [
   'slowDisk',
 ];
 const REPLACE_AFTER_MS = 2000;
-/** A long `replace-after` setting, so that a failed zone is not replaced and the remaining replicas must serve. */
+/**
+ * A long value for `replace-after`, the downtime after which the cluster replaces a node. It keeps the nodes of a
+ * failed zone from being replaced, so the remaining replicas must serve requests.
+ */
 const NO_HEALING_MS = 600_000;
 /** The time for which the workload runs between two membership changes. */
 const BETWEEN_MS = 3000;
@@ -105,8 +108,8 @@ function replaceRunning(steps: DrillSteps, random: Prng, seat: Seat): Promise<vo
 }
 
 /**
- * Destroys a machine and adds a new one. In half of the cases the operator reports the failed machine; otherwise the
- * cluster must detect the failure itself.
+ * Destroys a machine and adds a new one. In half of the cases the simulated operator removes the failed member;
+ * otherwise the cluster must detect the failure itself.
  */
 async function replaceLost(steps: DrillSteps, random: Prng, seat: Seat): Promise<void> {
   steps.lose(seat);
@@ -147,8 +150,8 @@ async function rebuild(steps: DrillSteps, seats: readonly Seat[]): Promise<void>
 }
 
 /**
- * Cuts the power of all machines, one of which never returns. The keys must load from the store without an operator
- * (S14, S15).
+ * Cuts the power of all machines, one of which never returns. The cluster must then reload its keys from the durable
+ * store without help from an operator (S14, S15).
  */
 async function loseAllPower(steps: DrillSteps, random: Prng): Promise<void> {
   const { cluster } = steps;
@@ -171,8 +174,8 @@ async function loseAllPower(steps: DrillSteps, random: Prng): Promise<void> {
 }
 
 /**
- * Adds a node with the newest protocol version to a cluster with the oldest, upgrades the other nodes one by one, and
- * then destroys a machine.
+ * Runs a rolling upgrade. Adds a node with the newest protocol version to a cluster that runs the oldest one, upgrades
+ * the other nodes one by one, and then destroys a machine.
  */
 async function upgrade(steps: DrillSteps, random: Prng): Promise<void> {
   const { cluster } = steps;

@@ -1,4 +1,7 @@
-/** One request loop of a simulated client. It picks each operation at random and records the result in the history. */
+/**
+ * One request loop of a simulated client. It picks each operation at random, and records the result in the history that
+ * is later checked for linearizability.
+ */
 
 import type { Prng } from '../../../src/base/prng.ts';
 import type { ReadMode } from '../../../src/client/input/options.ts';
@@ -15,9 +18,9 @@ import { DRIFT_PPM, inHistory, type Recorded } from './recorder.ts';
 import { ClientLoop } from './run-part.ts';
 import type { Workload } from './workload.ts';
 
-/** The share of values that are larger than the smallest simulated socket buffers. */
+/** The fraction of written values that are padded to exceed the smallest simulated socket buffers. */
 const MEDIUM_VALUES = 0.04;
-/** The shares of reads that use the read modes `strict` and `stale`. */
+/** The fractions of reads that use the consistency modes `strict` and `stale` instead of the default. */
 const STRICT_READS = 0.25;
 const STALE_READS = 0.1;
 /** The longest time that a client holds a lock, in lease durations. It exceeds 1, so that leases must be renewed. */
@@ -128,7 +131,10 @@ export class Flow extends ClientLoop {
     return revision;
   }
 
-  /** Writes a key and reads it back after a failure, so that the history shows whether a rejected write took effect. */
+  /**
+   * Writes a key. If the write fails, reads the key, so that the linearizability checker can see whether the write took
+   * effect anyway.
+   */
   async #putAndVerify(key: string): Promise<void> {
     if ((await this.#put(key, this.#value())) !== undefined) return;
     await this.sleep(this.random.float() * this.load.settings.thinkMs);
@@ -149,7 +155,7 @@ export class Flow extends ClientLoop {
     if (swap?.ok === false) this.counters.count('conflicts');
   }
 
-  /** Increments a permanent counter or one with a TTL. */
+  /** Increments a random counter key, which either has a TTL or never expires. */
   async #incr(): Promise<void> {
     const isRate = chance(this.random, 0.4);
     const key = this.#key(isRate ? 'r' : 'n', 2);
@@ -193,7 +199,7 @@ export class Flow extends ClientLoop {
     await this.sleep(ttlMs * (0.9 + this.random.float() * 0.2));
     const again = chance(this.random, 0.25) ? this.#changeTtl(key) : this.#put(key, this.#value());
     if (chance(this.random, 0.7)) {
-      // The read may find the key expired while the write is in flight.
+      // Read while the write is still in flight, when the key may already have expired.
       await this.sleep(1 + this.random.float() * 10);
       await this.#get(key);
     }
@@ -228,7 +234,10 @@ export class Flow extends ClientLoop {
 
   // ---- less frequent requests
 
-  /** Scans keys, and records each entry as a read that started with the scan, because its page was read after that. */
+  /**
+   * Scans keys, and records each returned entry as a read for the linearizability checker. Each such read counts as
+   * starting when the scan started, because its page was fetched at some time after that.
+   */
   async #scan(): Promise<void> {
     const { recorder } = this.load;
     const startNs = recorder.nowNs;
@@ -244,7 +253,9 @@ export class Flow extends ClientLoop {
     });
   }
 
-  /** Imports a few rows, and records each as a separate write. */
+  /**
+   * Writes a few keys with the bulk import API, and records each as a separate write for the linearizability checker.
+   */
   async #loadRows(): Promise<void> {
     const { recorder, settings, names } = this.load;
     const rows = Array.from({ length: ROWS_LOADED }, () => {
@@ -270,7 +281,7 @@ export class Flow extends ClientLoop {
     await this.load.attempt('check', async () => {
       for await (const { partition, verdict, revision, reason } of this.client.check()) {
         this.counters.count(verdict === 'unknown' ? 'checksUndecided' : 'checksDone');
-        // At revision 0 the primary has lost its state, so there is nothing to compare.
+        // Revision 0 means that the primary has lost its state, so a mismatch with its replicas is not a bug.
         if (verdict === 'differs' && revision !== 0n)
           this.world.fail('R16', `check: partition ${partition} differs: ${reason}`);
       }
@@ -282,7 +293,7 @@ export class Flow extends ClientLoop {
     await this.load.attempt('ping', () => this.client.ping(undefined, { timeoutMs: 1000 }));
   }
 
-  // ---- locks
+  // ---- operations that acquire, hold and release locks
 
   async #locked(waitMs: number): Promise<void> {
     const { settings, guard, recorder } = this.load;
@@ -306,8 +317,8 @@ export class Flow extends ClientLoop {
   }
 
   /**
-   * Acquires a group of locks that other loops list in a different order (L11). After a failure, each lock is recorded
-   * as ambiguous, because it may have been held briefly.
+   * Acquires several locks in one call, while other clients request the same locks in a different order (L11). If the
+   * call fails, each acquisition is recorded with an unknown outcome, because the lock may have been held briefly.
    */
   async #lockedTogether(): Promise<void> {
     const { settings, guard, recorder, counters } = this.load;
@@ -341,8 +352,8 @@ export class Flow extends ClientLoop {
   }
 
   /**
-   * Adds a held lock to the check that holders never conflict. The lock's release is recorded in the history when the
-   * returned function is called or the lock is lost.
+   * Registers a held lock with the checker that detects conflicting holders. Returns a function that records the lock's
+   * release in the operation history. If the lock is lost first, the release is recorded automatically.
    */
   #claim(lock: Lock): () => Recorded {
     const { recorder, counters, modes } = this.load;
@@ -380,7 +391,8 @@ export class Flow extends ClientLoop {
         lock.value === null ? { v: null } : { v: inHistory(lock.value), ver: `${lock.revision}` },
       );
     } catch (error) {
-      recorder.failed(read, error); // S11: during a store outage a lock may be granted without its value.
+      // Reading `lock.value` can throw: while the durable store is down, a lock may be granted without its value (S11).
+      recorder.failed(read, error);
     }
     await this.sleep(this.random.float() * settings.leaseMs * settings.sectionOfLease);
     if (!lock.held) return;
@@ -449,7 +461,8 @@ export class Flow extends ClientLoop {
     );
     try {
       const lock = await this.client.lock(key, { waitMs, signal: aborter.signal });
-      // The lock is valid until the session's lease ends, which depends on the last renewal and not on this request.
+      // Record how long the lock is valid. It lasts until the session's lease ends, which depends on the session's last
+      // renewal and not on the time of this request.
       const leaseUntilMs = this.client.dispatcher.session.at(lock.partition).leaseUntilMs;
       recorded.asked.ttl = Math.max(0, Math.floor((leaseUntilMs - sentMs) * 1e6));
       recorder.answered(recorded, { got: true, token: `${lock.token}` });
@@ -467,10 +480,11 @@ export class Flow extends ClientLoop {
 }
 
 /**
- * Lowers a write's TTL in the history to the part that certainly remains when the reply arrives. A TTL starts when the
- * write is appended to the log (R23), which may be long before the client receives the reply.
+ * Reduces the TTL that is recorded for a write to the time that certainly remains when the client receives the reply. A
+ * TTL starts when the write is appended to the log (R23), which may be long before the reply arrives.
  */
 function recordRemainingTtl({ asked, outcome, sentNs, answeredNs }: Recorded): void {
-  const usedNs = Math.ceil((answeredNs - sentNs) / (1 - DRIFT_PPM / 1e6)); // The fastest clock measures this much.
+  // The duration of the request as measured by the fastest simulated clock.
+  const usedNs = Math.ceil((answeredNs - sentNs) / (1 - DRIFT_PPM / 1e6));
   asked.ttl = outcome === 'ok' ? Math.max(0, Number(asked.ttl) - usedNs) : 0;
 }

@@ -27,7 +27,10 @@ export class KeyNames {
     return this.#eras[this.partitionOf(base)] === Number(era);
   }
 
-  /** Switches one or all partitions to new key names, after a permitted data loss. */
+  /**
+   * Switches one or all partitions to new key names. Call it after a data loss that the design permits, such as the
+   * crash of all replicas, so that the checks ignore the lost keys.
+   */
   begin(partition: number | 'all'): void {
     for (const one of partition === 'all' ? this.#eras.keys() : [partition])
       this.#eras[one] = (this.#eras[one] as number) + 1;

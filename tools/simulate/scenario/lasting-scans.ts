@@ -1,7 +1,8 @@
 /**
- * Checks scans and ranges in the simulator while other keys are written and deleted and primaries change. A successful
- * one must return each permanent key within its bounds exactly once, and a range must return its keys in order. The
- * history checker cannot verify this, because a key that a scan missed looks like a key that was never read.
+ * Checks `scan` and `range` in the simulator while other keys are written and deleted and primaries change. A
+ * successful call must return each permanent (never deleted) key within its bounds exactly once, and `range` must
+ * return the keys in order. The linearizability checker cannot verify this, because to it a key that a scan missed
+ * looks like a key that was never read.
  */
 
 import type { BatchOperation } from '../../../src/client/requests/batch.ts';
@@ -9,15 +10,17 @@ import type { RangeOptions } from '../../../src/client/requests/scan.ts';
 import { chance } from '../../../src/testing/cluster/swarm.ts';
 import { ClientLoop } from './run-part.ts';
 
-/** The number of permanent keys, which is enough for several pages per partition. */
+/**
+ * The number of keys that are never deleted, and that every scan must return. They fill several pages per partition.
+ */
 const KEYS = 24;
 const PAGE_SIZE_MAX = 4;
 /** The probability of a pause after each scanned entry, so that a scan lasts long enough to overlap with faults. */
 const PAUSES = 0.5;
-/** The share of the listings that use `range` instead of `scan`. */
+/** The fraction of iterations that list the keys with `range` instead of `scan`. */
 const RANGES = 0.5;
 
-/** The simulator's keys are ASCII, so they compare as strings in byte order. */
+/** The bounds and direction of a range query. The simulator's keys are ASCII, so string comparison gives byte order. */
 interface Bounds extends RangeOptions {
   readonly from: string;
   readonly to: string;
@@ -77,8 +80,9 @@ export class LastingScans extends ClientLoop {
   }
 
   /**
-   * Writes any missing permanent keys, each with a temporary key next to it. Deleting those leaves gaps in the key
-   * table, so a replica that is rebuilt from a snapshot stores its keys at other positions than the primary.
+   * Writes those keys that every scan must return and that do not exist yet. A temporary key is written before each one
+   * and then deleted. This leaves gaps in the primary's key table, so a replica that is rebuilt from a snapshot stores
+   * its keys at other positions than the primary.
    */
   async #putMissing(): Promise<void> {
     const { lasting, names } = this.load;

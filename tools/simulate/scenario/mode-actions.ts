@@ -28,10 +28,13 @@ const WAITS_MS: readonly number[] = [0, 50, 1000, 6000];
 const KEYS = 2;
 const STEPS_MAX = 4;
 const CONVERSIONS = 0.5;
-/** The fraction of lock mode changes that the client aborts. It does so within one lease duration. */
+/** The fraction of lock mode changes that the client aborts, at a random time within one lease duration. */
 const ABORTS = 0.2;
 const NEVER_MS = 60_000;
-/** The fraction of locks that stay unavailable for up to one lease duration after their holder is lost (L13). */
+/**
+ * The fraction of locks that are acquired with a lock-delay of up to one lease duration. Such a lock stays unavailable
+ * for that time after its holder's session is lost (L13).
+ */
 const DELAYED = 0.2;
 
 export class ModeActions extends ClientLoop {
@@ -65,7 +68,10 @@ export class ModeActions extends ClientLoop {
     }
   }
 
-  /** Changes a held lock to a random mode. If the change fails, checks that the lock is still in a permitted mode. */
+  /**
+   * Converts a held lock to a random mode. If that fails, checks that the lock is in the old mode, the requested mode
+   * or `concurrent-read`.
+   */
   async #convert(key: string, lock: Lock, belief: Belief): Promise<void> {
     const { modes, counters, settings } = this.load;
     const previous = lock.mode;

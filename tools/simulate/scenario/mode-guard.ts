@@ -1,6 +1,6 @@
 /**
- * The simulator's checks of locks as their holders see them: compatible modes, increasing tokens, and agreement with
- * the nodes.
+ * The simulator's checks of locks from the clients' point of view: concurrent holders must have compatible modes,
+ * fencing tokens must increase, and the nodes must record the mode that the holder expects.
  */
 import { isCompatible, isDownward, LOCK_MODE_NAMES } from '../../../src/base/lock-mode.ts';
 import { modeOf } from '../../../src/client/input/lock-options.ts';
@@ -46,14 +46,16 @@ export class ModeGuard {
     this.#world = world;
   }
 
-  /** Registers and checks a new grant of the lock on `key`. */
+  /**
+   * Records that a client has been granted the lock on `key`, and checks that no other holder has a conflicting mode.
+   */
   begin(key: string, belief: Belief): void {
     const beliefs = this.#beliefs.get(key) ?? new Set();
     this.#beliefs.set(key, beliefs.add(belief));
     this.check(key, belief);
   }
 
-  /** Checks that a grant, whose mode may have changed, is compatible with all other grants that are still held. */
+  /** Checks that a holder's current lock mode is compatible with the modes of all other clients that hold the lock. */
   check(key: string, belief: Belief): void {
     for (const other of this.#beliefs.get(key) ?? []) {
       if (other === belief || isCompatible(other.mode, belief.mode)) continue;
@@ -80,7 +82,10 @@ export class LockGuard {
     this.#world = world;
   }
 
-  /** Checks the grant of the lock on `key` with `token`, which the loop `who` has just received or confirmed. */
+  /**
+   * Records that the client `who` holds the lock on `key` with the fencing token `token`. Fails the run if the lock has
+   * already been held with a newer token, or by another client with the same token.
+   */
   holds(key: string, token: bigint, who: string): void {
     const newest = this.#newest.get(key);
     if (newest === undefined || token > newest.token) {
@@ -110,7 +115,10 @@ export function checkRecordedMode(cluster: SimCluster, key: string, lock: Lock, 
   cluster.world.fail('L7', text);
 }
 
-/** Returns the lock's mode according to the nodes, or null if the token is ambiguous or the session has ended. */
+/**
+ * Returns the mode in which the nodes record this session's hold on the lock. Returns null if that is unknown, for
+ * example because the session has ended or several grants match the token.
+ */
 function recordedMode(cluster: SimCluster, key: string, { partition, token }: Lock, session: string): number | null {
   const state = settledStateOf(cluster, partition);
   if (state === null) return null;

@@ -1,4 +1,7 @@
-/** Checks that a simulated cluster works again after all faults have ended: it serves, accepts writes and grants locks. */
+/**
+ * Checks that a simulated cluster works again after all faults have ended: it serves requests, accepts writes and
+ * grants locks.
+ */
 
 import type { Client } from '../../../src/client/client.ts';
 import type { LockOptions } from '../../../src/client/input/lock-options.ts';
@@ -8,12 +11,16 @@ import type { PartitionPrimary } from '../../../src/node/partition/partition-pri
 import type { Follower } from '../../../src/replication/follower.ts';
 import { RunPart } from './run-part.ts';
 
-/** The extra recovery time with a durable store: loading a partition may wait for other nodes' data (S14, S15). */
+/**
+ * The extra recovery time allowed with a durable store. Before a partition is loaded from the store, the cluster may
+ * wait for other nodes that could have newer data (S14, S15).
+ */
 const LOADED_MS = 70_000;
 /** The time within which a cluster must serve after the network heals. Detecting a dead connection alone takes 15 s. */
 const HEALED_MS = 40_000;
 /**
- * The network is too slow to keep sessions alive if a socket buffer cannot drain this many times per lease duration.
+ * The network counts as too slow to keep sessions alive if it cannot transmit a full socket buffer this many times
+ * within one lease duration.
  */
 const RENEWALS_PER_LEASE = 6;
 /** The maximum number of attempts for a lock request if the network is too slow to keep sessions alive. */
@@ -128,7 +135,7 @@ async function acquireAndRelease(client: Client, key: string, options: LockOptio
   }
 }
 
-/** Writes a key. Retries once, because the first write after a long network partition may be ambiguous. */
+/** Writes a key. Retries once if the outcome is unknown, as can happen to the first write after a network partition. */
 async function putWithRetry(client: Client, key: string, value: string, timeoutMs: number): Promise<void> {
   try {
     await client.put(key, value, { timeoutMs });

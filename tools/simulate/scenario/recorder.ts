@@ -1,4 +1,7 @@
-/** Records the operations of simulated clients as an in-memory history (format kvh/1) with simulated timestamps. */
+/**
+ * Records the operations of simulated clients, with simulated timestamps, as a history for the linearizability checker.
+ * The history is held in memory and exported as JSON lines (keyval's format `kvh/1`).
+ */
 import { absorb, finish } from '../../../src/base/mix.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { Counters, Outcome } from '../../../src/testing/world/counters.ts';
@@ -20,18 +23,24 @@ export interface Recorded {
   readonly asked: Fields;
   /** The consistency level of a read. */
   readonly level: Level;
-  /** True if the key's partition has since had a permitted data loss, so the operation's outcome is not checked. */
+  /**
+   * True if the key's partition has since lost its data in a way that the design permits, such as a crash of all
+   * replicas. The operation's outcome is then not checked.
+   */
   isForgotten: boolean;
   answeredNs: number;
   outcome: Outcome | null;
   answer: Fields;
 }
 
-/** The clock drift that the history checker allows, in parts per million: the simulator's 8.3 % plus a margin. */
+/**
+ * The clock drift that the linearizability checker tolerates, in parts per million. Simulated clocks drift by up to 8.3
+ * %, and the rest is a margin.
+ */
 export const DRIFT_PPM = 85_000;
 /** Values longer than this are recorded in the history as their first characters and a hash. */
 const VALUE_CHARACTERS_MAX = 100;
-/** The hash of a long value samples its characters at this interval. */
+/** To save time, the hash of a long value includes only every nth character, where n is this number. */
 const SAMPLE_STEP = 13;
 export class Recorder {
   /** Called with each revision that a client receives. */
@@ -89,7 +98,10 @@ export class Recorder {
     return recorded;
   }
 
-  /** Marks pending operations on keys that may have been lost as unknown. Call this after a permitted data loss. */
+  /**
+   * Leaves the outcome of pending operations unknown if their keys may have been lost. Call this after a partition has
+   * lost its data in a way that the design permits.
+   */
   forget(): void {
     for (const recorded of this.#operations)
       if (recorded.outcome === null && !this.#names.isCurrent(recorded.key)) recorded.isForgotten = true;
@@ -108,7 +120,10 @@ export class Recorder {
     this.#end(recorded, known.outcome === 'not-done' ? 'fail' : 'unknown', {}, known.code);
   }
 
-  /** Counts an error, and fails the run if no fault can explain it. Returns null if it is not a KeyvalError. */
+  /**
+   * Counts a request's error and returns it. Fails the run if no injected fault can explain the error. Returns null if
+   * the error is not a KeyvalError.
+   */
   mustBeExpected(what: string, error: unknown): KeyvalError | null {
     if (!(error instanceof KeyvalError)) {
       const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
@@ -163,7 +178,7 @@ function linesOf({ id, who, kind, key, sentNs, asked, level, answeredNs, outcome
   return [call, JSON.stringify({ t: 'ret', id, ts: answeredNs, r: outcome, o: answer })];
 }
 
-/** Returns a value in the form in which the history records it. */
+/** Returns a value as the operation history records it: unchanged if short, and otherwise a prefix, length and hash. */
 export function inHistory(value: string): string {
   if (value.length <= VALUE_CHARACTERS_MAX) return value;
   let hash = 0;

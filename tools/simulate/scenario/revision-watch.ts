@@ -1,6 +1,7 @@
 /**
- * Checks that revisions and fencing tokens never repeat. Each new one must be greater than all that clients had received in its
- * partition when the request was sent. Unlike the history checker, this check spans lost partitions and restored disks.
+ * Checks that revisions and fencing tokens never repeat. Each new one must be greater than all that any client had
+ * received from the same partition before the request was sent. Unlike the linearizability checker, this check also
+ * applies across a partition's data loss and a restore of disks from a backup.
  */
 
 import type { World } from '../../../src/testing/world/world.ts';

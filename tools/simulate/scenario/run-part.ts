@@ -8,10 +8,15 @@ import type { Workload } from './workload.ts';
 
 const POLL_MS = 250;
 
-/** The cluster and the counters of a run. Checks that observe only the nodes need nothing else. */
+/**
+ * The simulated cluster and the run's statistics counters, which is all that a check needs if it observes only nodes.
+ */
 export type RunContext = Pick<Workload, 'cluster' | 'counters'>;
 
-/** A part of a run, with access to the run's workload, cluster, world and counters. */
+/**
+ * The base class of a simulation's checks, fault injectors and client loops. It gives them access to the workload, the
+ * cluster, the event scheduler (`world`) and the statistics counters.
+ */
 export abstract class RunPart<Load extends RunContext = Workload> {
   protected readonly load: Load;
   readonly cluster: SimCluster;
@@ -25,7 +30,10 @@ export abstract class RunPart<Load extends RunContext = Workload> {
     this.counters = load.counters;
   }
 
-  /** Runs the simulation until `problem` returns null, and fails with `rule` if that takes longer than `withinMs`. */
+  /**
+   * Runs the simulation until `problem` returns null. If that takes longer than `withinMs`, fails the run and reports
+   * `rule` as the violated invariant.
+   */
   protected async runUntil(
     rule: string,
     withinMs: number,
@@ -44,7 +52,10 @@ export abstract class RunPart<Load extends RunContext = Workload> {
   }
 }
 
-/** One loop of a simulated client, with its own name in the history and its own random numbers. */
+/**
+ * One request loop of a simulated client. It has its own random number generator, and its own name in the recorded
+ * operation history.
+ */
 export abstract class ClientLoop extends RunPart {
   protected readonly sim: SimClient;
   protected readonly client: Client;

@@ -69,9 +69,15 @@ export interface RunOptions {
   readonly load?: LoadKind;
   /** Runs this membership scenario (drills.ts), which then determines the length of the run. */
   readonly drill?: DrillKind;
-  /** The durable store of all nodes. It suffers faults too. By default, only runs with `ingredients` may have one. */
+  /**
+   * The durable store that all nodes use, which is subject to faults too. If omitted, the run has no store, unless
+   * `ingredients` is set, in which case the seed decides.
+   */
   readonly store?: StoreChoice | null;
-  /** The conditions, such as full memory, that the seed may mix (combined/plan.ts). Cannot be used with `drill`. */
+  /**
+   * The adverse conditions, such as full memory or store outages, from which the seed picks a subset
+   * (combined/plan.ts). Cannot be used with `drill`.
+   */
   readonly ingredients?: readonly Ingredient[];
   /** If true, clients connect only to a load balancer, and nodes relay their traffic. Cannot be used with `drill`. */
   readonly viaBalancer?: boolean;
@@ -89,7 +95,7 @@ export interface RunResult {
   readonly faults: readonly Fault[];
   /** The time at which the faults ended, or would have ended if the run had not failed earlier. */
   readonly untilSeconds: number;
-  /** The conditions, such as full memory, that this run mixed. Empty for an ordinary run. */
+  /** The adverse conditions, such as full memory or store outages, that this run combined. Empty if it added none. */
   readonly ingredients: readonly Ingredient[];
   readonly cluster: ClusterSettings;
   readonly load: LoadSettings;
@@ -97,26 +103,32 @@ export interface RunResult {
   readonly trace: readonly string[];
   /** The measurements of a membership scenario, as lines for the report. */
   readonly figures: readonly string[];
-  /** The last few operation histories that were checked, in the kvh/1 format. A long run has one per ten minutes. */
+  /**
+   * The last few histories of client operations that were checked for linearizability, each as JSON lines (format
+   * `kvh/1`). A long run produces one history per ten simulated minutes.
+   */
   readonly histories: readonly (readonly string[])[];
 }
 
 const SECONDS = 60;
 /**
- * Longer runs consist of stages. Each has its own kinds of faults, and ends with a recovery and a check of its history.
+ * A run that is longer than this is split into stages of this length. Each stage has its own kinds of faults, and ends
+ * with a recovery and a linearizability check.
  */
 const STAGE_MS = 600_000;
 /** The minimum average interval between faults, which limits the number of faults in a long run. */
 const FAULT_EVERY_MS = 2000;
-/** The extra faults for lock holders in the `locks` workload. */
+/** The extra faults that hit clients, and so lock holders, in runs with the lock-heavy workload (`--load locks`). */
 const HOLDER_FAULTS: readonly FaultKind[] = ['pauseClient', 'crashClient'];
 const HOLDER_FAULTS_COUNT = { least: 40, most: 80 } as const;
 /** The extra faults in runs with a durable store. */
 const STORE_FAULTS = { kinds: storeFaultKinds, least: 0, most: 10 } as const;
 const OUTAGES = { kinds: ['killAll'], least: 1, most: 3 } as const;
-/** The fraction of the ordinary faults that is kept in a run that adds special ones, such as store outages. */
+/** The fraction of the usual random faults that is kept in a run that adds conditions such as store outages. */
 const ORDINARY_SHARE = 0.3;
-/** The number of histories that the result retains for `--history`. */
+/**
+ * The number of recent operation histories that a run's result retains, for the `--history` option to write to files.
+ */
 const HISTORIES_MAX = 3;
 /** Faults start after this time, so that the cluster can bootstrap first. */
 const CALM_MS = 2000;
@@ -126,16 +138,18 @@ const LAST_REPLIES_MS = 40_000;
 const SWEEP_MS = 30_000;
 /** The time for which the workload continues after the faults have ended. */
 const AFTER_MS = 5000;
-/** The time allowed for dropping incomplete uploads. A node drops one after 30 s without a new chunk. */
+/**
+ * The time allowed for nodes to discard incomplete uploads of large values. A node does so after 30 s without a chunk.
+ */
 const UPLOADS_DROPPED_MS = 40_000;
-/** The limit on the history checker's search steps. */
+/** The maximum number of search steps that the linearizability checker may take. */
 const JUDGE_STEPS_MAX = 300_000;
 
 export async function runScenario(options: RunOptions): Promise<RunResult> {
   return new Scenario(options).run();
 }
 
-/** Returns the faults that the seed chooses, without running it. */
+/** Returns the faults that a run with these options would inject, without running the simulation. */
 export function plannedFaults(options: RunOptions): readonly Fault[] {
   return new Scenario(options).faults;
 }
@@ -225,7 +239,8 @@ class Scenario {
   }
 
   #lost(partition: number): void {
-    if (this.#store !== null) return; // The store's checks examine the partition when it is loaded.
+    // With a durable store, data loss is checked later, when the partition is reloaded (store/load-watch.ts).
+    if (this.#store !== null) return;
     if (this.#drill === null) this.#load.forget(partition);
     else this.#world.fail('partition lost', `partition ${partition} is lost, though a replica of it was to survive`);
   }
@@ -273,9 +288,12 @@ class Scenario {
   #nodeError({ host, disk }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
     if (disk.hasFailed || disk.isDamaged) return; // A node with a faulty disk is expected to log errors.
     if (this.#store?.mayLog(event)) return;
-    if (event === 'partitions lost') return; // The observer checks whether the loss was permitted (R9).
-    if (fields.message === removalText(disk.path)) return; // The node was removed, and the simulated operator wipes its directory (H12).
-    if (event === 'peer refuses') return; // The node restarted before its peer noticed the end of its previous incarnation.
+    // This error is expected. A separate check (`Observer`) verifies that the design permits the data loss (R9).
+    if (event === 'partitions lost') return;
+    // Expected after the node was removed from the cluster. The simulated operator then wipes its directory (H12).
+    if (fields.message === removalText(disk.path)) return;
+    // Expected if the node restarted so quickly that its peer has not yet noticed that the previous process ended.
+    if (event === 'peer refuses') return;
     this.#world.fail('node error', `${host}: ${event} ${JSON.stringify(fields)}`);
   }
 

@@ -9,7 +9,7 @@ import type { Fault } from '../../../src/testing/cluster/faults.ts';
 import { type RunOptions, type RunResult, runScenario } from './scenario.ts';
 
 export interface Shrunk {
-  /** The smallest run found that violates the same rule, with its full trace. */
+  /** The smallest run found that violates the same invariant as the original run, with its full trace. */
   readonly result: RunResult;
   readonly untilSeconds: number;
   readonly runs: number;
@@ -23,7 +23,7 @@ export async function shrink(failing: RunResult, options: RunOptions, runsMax: n
   let { faults, untilSeconds } = failing;
   let runs = 0;
 
-  /** Runs a smaller variant, and adopts it if it violates the same rule. */
+  /** Reruns the seed with fewer faults or a shorter duration. If the same invariant fails, continues from that run. */
   async function stillFails(fewer: readonly Fault[], seconds: number = untilSeconds): Promise<boolean> {
     if (runs >= runsMax) return false;
     runs += 1;
@@ -33,7 +33,7 @@ export async function shrink(failing: RunResult, options: RunOptions, runsMax: n
     return true;
   }
 
-  // End the run sooner. A violation that the final checks detect may have been caused early in the run.
+  // First try to end the run sooner. Even a violation that only the final checks detect may have an early cause.
   const startedBy = (seconds: number): Fault[] => faults.filter(({ atMs }) => atMs < seconds * 1000);
   const soon = Math.ceil((failing.breach?.atMs ?? 0) / 1000) + MARGIN_SECONDS;
   if (soon >= untilSeconds || !(await stillFails(startedBy(soon), soon))) {

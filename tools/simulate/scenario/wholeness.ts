@@ -31,8 +31,8 @@ export function writeProblemOf(cluster: SimCluster): string | null {
 }
 
 /**
- * Describes a problem, or returns null if all nodes serve, all partitions have exactly their replicas and all voters
- * run.
+ * Describes why the cluster is not fully healthy, or returns null if it is: all nodes serve requests, every partition
+ * is in sync on exactly its assigned replicas, and all Raft voters are running.
  */
 export function healthProblemOf(cluster: SimCluster): string | null {
   const commander = commanderOf(cluster)?.node ?? null;
@@ -53,8 +53,8 @@ export function healthProblemOf(cluster: SimCluster): string | null {
 }
 
 /**
- * Describes a zone with too many replicas or voters, or returns null if any zone may fail (H15). Assumes three zones
- * and three replicas.
+ * Describes an availability zone that has too many replicas or Raft voters, or returns null if the cluster can survive
+ * the loss of any one zone (H15). Assumes three zones and three replicas.
  */
 export function zoneProblemOf(cluster: SimCluster): string | null {
   const commander = commanderOf(cluster)?.node ?? null;

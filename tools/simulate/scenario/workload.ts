@@ -29,7 +29,7 @@ export class Workload {
   readonly names: KeyNames;
   /** The keys that are never deleted, so that every scan must return them. Keys from before a data loss are exempt. */
   readonly lasting: Set<string> = new Set();
-  /** Resolves when the current idle period ends; null outside idle periods. */
+  /** While the workload is paused, a promise that resolves when it resumes. Otherwise null. */
   resumed: Promise<void> | null = null;
   /** The number of times that the loops have been started. */
   #starts = 0;
@@ -49,7 +49,10 @@ export class Workload {
     this.#random = cluster.world.random('flows');
   }
 
-  /** Switches to new keys (key-names.ts) after one or all partitions have lost their data in a permitted way. */
+  /**
+   * Switches one or all partitions to new key names (key-names.ts), so that the checks ignore their old keys. Call it
+   * after a data loss that the design permits, such as the crash of all replicas.
+   */
   forget(partition: number | 'all'): void {
     this.names.begin(partition);
     this.recorder.forget();
@@ -105,7 +108,7 @@ export class Workload {
       });
   }
 
-  /** Starts an idle period, in which the loops send no new requests. The returned function ends it. */
+  /** Pauses the workload, so that the client loops send no new requests. Returns a function that resumes it. */
   pause(): () => void {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.resumed = promise;
@@ -132,7 +135,10 @@ export class Workload {
     await Promise.all(outdated.map((key) => this.attempt('sweep', () => client.delete(key))));
   }
 
-  /** Runs and counts a request that is not recorded in the history. It may fail, but only with an expected error. */
+  /**
+   * Runs a request that is not checked for linearizability, and counts its outcome. An error fails the run only if no
+   * injected fault can explain it.
+   */
   async attempt(kind: string, send: () => Promise<unknown>): Promise<void> {
     try {
       await send();

@@ -17,14 +17,17 @@ import { type RunContext, RunPart } from '../scenario/run-part.ts';
 import type { LoadWatch } from './load-watch.ts';
 
 const POLL_MS = 100;
-/** The longest time that a change may stay unstored: one second (S10), minus two polling intervals of this check. */
+/**
+ * The longest time that a change may take to reach the durable store: the guaranteed second (S10), minus two polling
+ * intervals of this check.
+ */
 const LAG_MS_MAX: number = 1000 - 2 * POLL_MS;
 /** The time allowed for writes to the store to resume after a failure. A node waits up to 5 s before it retries. */
 const RECOVERY_MS = 7000;
 
 export class CopyWatch extends RunPart<RunContext> {
   readonly #loads: LoadWatch;
-  /** For each primary, a change that is not stored yet and the time at which the check first saw it. */
+  /** For each primary, a change that has not reached the durable store yet, and the time at which it was first seen. */
   readonly #unstoredChanges: WeakMap<PartitionPrimary, { readonly position: number; readonly atMs: number }> =
     new WeakMap();
 
@@ -85,7 +88,7 @@ export class CopyWatch extends RunPart<RunContext> {
     return this.world.nowMs - store.waitedAtMs > POLL_MS && this.cluster.settings.memoryBytesMax === 0;
   }
 
-  /** Checks that a revision that a client has received is already stored, if the store is in `through` mode. */
+  /** In write-through mode, checks that a revision that a client has received is already in the durable store. */
   answered(partition: number, revision: Revision): void {
     const { seats, world } = this.cluster;
     const clusterMap = newestMapOf(this.cluster);

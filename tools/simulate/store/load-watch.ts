@@ -1,7 +1,8 @@
 /**
- * Checks each load of a partition from a simulated durable store. The partition must contain the rows that were read
- * (S17), and every write acknowledged before the time that the node logs as complete (S21). This module also reports
- * when the design permits a load to lose acknowledged writes; the history checker detects any other loss.
+ * Checks each load of a partition from a simulated durable store. The loaded partition must contain the rows that were
+ * read (S17). The node logs a time up to which the loaded data is complete, and every write acknowledged before that
+ * time must be present (S21). This module also reports when the design permits a load to lose acknowledged writes; the
+ * linearizability checker detects any other loss.
  */
 
 import { largestOf } from '../../../src/base/arrays.ts';
@@ -18,15 +19,18 @@ import { keysDigest } from '../../../src/testing/observers/replica-digest.ts';
 import { rowsDigest } from '../../../src/testing/store/sim-rows.ts';
 import { type RunContext, RunPart } from '../scenario/run-part.ts';
 
-/** Faults set wall clocks back by up to this much. */
+/** The largest amount by which an injected fault sets a machine's wall clock back. */
 const CLOCK_STEP_MS = 300;
-/** The number of changes that the check remembers per partition, which is more than a stored copy ever lags behind. */
+/** The number of recent changes that are remembered per partition. The durable store never lags by more than this. */
 const CHANGES_MAX = 20_000;
 
 /** A change of a key. `unixMs` is the time of the change according to the node whose clock is furthest ahead. */
 interface Change extends Revision {
   readonly unixMs: number;
-  /** False if the change is an expiry or the removal of an ephemeral key. A load from the store cannot lose those. */
+  /**
+   * False if the change is an expiry or the removal of an ephemeral key. Those changes cannot be lost, because such
+   * keys are also gone after a load from the durable store.
+   */
   readonly isWrite: boolean;
 }
 
@@ -35,7 +39,10 @@ interface History {
   changes: Change[];
   /** True if an operator has accepted that the partition lost data, and no key has changed since. */
   isLossAccepted: boolean;
-  /** The machines whose nodes stopped gracefully but could not store everything, with the last change that each had. */
+  /**
+   * The machines whose nodes shut down gracefully but could not write everything to the durable store, each with the
+   * revision of the last write that it held.
+   */
   readonly rescuers: Map<Seat, Revision>;
 }
 
@@ -43,7 +50,8 @@ export class LoadWatch extends RunPart<RunContext> {
   readonly #mayLack: (partition: number) => void;
   readonly #histories: History[];
   /**
-   * The partition contents that stopping nodes saved to local files instead of the store, by partition and revision.
+   * Checksums of the partition data that nodes saved to local files during shutdown, because they could not write it to
+   * the durable store. Keyed by partition and revision.
    */
   readonly #rescued: Map<string, ReturnType<typeof keysDigest>> = new Map();
 
@@ -126,7 +134,10 @@ export class LoadWatch extends RunPart<RunContext> {
     history.isLossAccepted = false;
   }
 
-  /** Returns the last committed write in the partition's current history, up to and including `upTo`. */
+  /**
+   * Returns the revision of the partition's last committed write, at or before `upTo` if given. Writes that an earlier
+   * load from the store has lost do not count.
+   */
   lastWrite(partition: number, upTo?: Revision): Revision {
     const { changes } = this.#histories[partition] as History;
     return (
@@ -135,14 +146,18 @@ export class LoadWatch extends RunPart<RunContext> {
     );
   }
 
-  /** Records that a stopping node has reported that it could not store its replica, whose log ends at `last`. */
+  /**
+   * Records that a node reported during shutdown that it could not write its replica of `partition` to the durable
+   * store. `last` is the replica's last log entry.
+   */
   rescued(seat: Seat, partition: number, last: Revision): void {
     (this.#histories[partition] as History).rescuers.set(seat, this.lastWrite(partition, last));
   }
 
   /**
-   * Checks a partition that was loaded from the store without the write `lost`. The load must not claim to be complete,
-   * and no running node may have saved that write to a local file during its shutdown (S32, S33).
+   * Checks a partition that was loaded from the durable store but lacks the committed write `lost`. That is a bug if
+   * the cluster reports the load as complete, or if a node that is running again had saved the write to a local file
+   * during its shutdown (S32, S33).
    */
   #checkLoss(partition: number, lost: Change, isComplete: boolean, rescuers: readonly [Seat, Revision][]): void {
     const { seats, world } = this.cluster;
@@ -160,7 +175,9 @@ export class LoadWatch extends RunPart<RunContext> {
   }
 
   /**
-   * Checks a partition that restarts at `firstEpoch`. `mark` is the last stored revision, or null if it starts empty.
+   * Checks which committed writes a partition has lost in a restart, and whether that is permitted. `firstEpoch` is its
+   * first epoch (leadership term) after the restart. `mark` is the last revision in the durable store, or null if the
+   * partition starts empty.
    */
   loaded(
     { clusterMap }: Node,

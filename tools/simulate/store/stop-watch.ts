@@ -33,7 +33,8 @@ export class StopWatch extends RunPart {
   }
 
   /**
-   * Checks a node that has finished its graceful stop. `isComplete` is true if it reported that everything is stored.
+   * Checks that a node's graceful shutdown lost no write silently. `isComplete` is true if the node reported that all
+   * its data is in the durable store.
    */
   stopped(seat: Seat, node: Node, isComplete: boolean): void {
     const held = latest(heldBy(node), this.#stopping.get(node));
@@ -73,7 +74,7 @@ export class StopWatch extends RunPart {
   }
 }
 
-/** Returns the last log entry of each partition. */
+/** Returns, for each partition, the revision of the last log entry in the node's replica. */
 function heldBy({ context }: Node): Revision[] {
   return Array.from(context.replicas, (replica) => (replica ? { ...replica.core.last } : NO_REVISION));
 }

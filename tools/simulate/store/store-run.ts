@@ -16,11 +16,14 @@ import { StopWatch } from './stop-watch.ts';
 
 const POLL_MS = 3000;
 /**
- * The time allowed for all changes to reach the store. It covers the retry backoff after a failure, the delay of a
- * backup's writes, and the next check of what the store contains.
+ * The time allowed for all changes to reach the durable store. It covers the retry backoff after a failure, the delay
+ * with which backup replicas write to the store, and the wait for the next check of the store's contents.
  */
 const STORED_MS = 30_000;
-/** A store has caught up when it stores every change within `CAUGHT_UP_LAG_MS`. It may take `CATCH_UP_MS` to get there. */
+/**
+ * The durable store counts as caught up when each change reaches it within `CAUGHT_UP_LAG_MS`. After the faults, it has
+ * `CATCH_UP_MS` to reach that state.
+ */
 const CAUGHT_UP_LAG_MS = 3000;
 const CATCH_UP_MS = 45_000;
 /** The errors that a node may log during any store outage. `DAMAGE_ERRORS` are allowed only if a store was damaged. */
@@ -28,7 +31,10 @@ const OUTAGE_ERRORS =
   /^(store fails|store refuses a row|stopped before everything was stored|partitions are not loaded|store is not in use|rescue file cannot be read)/;
 const DAMAGE_ERRORS = /^(copy is damaged|copy has gone back|store was restored|store is damaged)/;
 
-/** Adapts the settings for a durable store: no old nodes, and a lost partition is reloaded instead of emptied. */
+/**
+ * Adapts the cluster settings for a run with a durable store. All nodes run the current protocol version, and a
+ * partition that loses all replicas is reloaded from the store instead of restarting empty.
+ */
 export function withStore(chosen: ClusterSettings, store: StoreChoice): ClusterSettings {
   const { clusterMap } = chosen;
   return {
@@ -66,8 +72,9 @@ export class StoreRun extends RunPart {
   }
 
   /**
-   * Acts as an operator who accepts data loss, but only after a fault has damaged a store or disk. Otherwise a
-   * partition that waits for an operator fails the run.
+   * Simulates an operator who confirms that a blocked partition may be loaded despite data loss. The operator does so
+   * only after a fault has damaged a store or disk. In any other case, a partition that waits for confirmation fails
+   * the run.
    */
   #poll(): void {
     const { cluster } = this;
