@@ -65,7 +65,7 @@ async function onTerminal(address: string, ...args: string[]): Promise<string> {
 }
 
 needs('linux', 'script').serial(
-  'on a terminal, put and ttl print readable messages and status fits the width',
+  'on a terminal, `put`, `ttl` and `status` format their output for a human reader',
   async (t) => {
     const node = await readyNode(t);
     t.regex(await onTerminal(node.address, 'put', 'k', 'v'), /^OK, revision \d+\n$/);

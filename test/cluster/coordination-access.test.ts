@@ -56,34 +56,40 @@ function logIn(c: StoredCluster): Client {
   return c.sim.addClient({ user: 'anna', password: 'password' }).client;
 }
 
-scenario('C6: every operation of a transaction needs its own permission', WITH_SECRET, async (t, c) => {
-  const anna = logIn(c);
-  const allowed = { put: 'own/a', value: '1' };
-  for (const forbidden of [
-    { check: 'write/a', exists: false },
-    { get: 'write/a' },
-    { put: 'read/a', value: '1' },
-    { delete: 'read/a' },
-    { publish: 'read/a', value: '1' },
-    { incr: 'read/a' },
-    { incr: 'write/a' },
-  ]) {
-    await t.throwsAsync(anna.atomic([allowed, forbidden]), FORBIDDEN, JSON.stringify(forbidden));
-    await t.throwsAsync(anna.atomic([forbidden, allowed]), FORBIDDEN, JSON.stringify(forbidden));
-  }
-  const { key, token } = await c.client.lock('read/lock');
-  await t.throwsAsync(anna.atomic([allowed], { fence: { key, token } }), FORBIDDEN);
-  await t.throwsAsync(anna.atomic([allowed, { delete: 'other/a' }]), { message: /'other\/a'; .* file$/ });
-  await t.throwsAsync(anna.register('write/a', '1'), FORBIDDEN);
-  await t.throwsAsync(anna.register('lock/a', '1'), FORBIDDEN);
-  t.deepEqual(await c.content(), {});
-  t.not(await c.client.tryLock('lock/a'), null);
+scenario(
+  'C6: a transaction fails with KV_FORBIDDEN if the user lacks permission for any of its operations',
+  WITH_SECRET,
+  async (t, c) => {
+    const anna = logIn(c);
+    const allowed = { put: 'own/a', value: '1' };
+    for (const forbidden of [
+      { check: 'write/a', exists: false },
+      { get: 'write/a' },
+      { put: 'read/a', value: '1' },
+      { delete: 'read/a' },
+      { publish: 'read/a', value: '1' },
+      { incr: 'read/a' },
+      { incr: 'write/a' },
+    ]) {
+      await t.throwsAsync(anna.atomic([allowed, forbidden]), FORBIDDEN, JSON.stringify(forbidden));
+      await t.throwsAsync(anna.atomic([forbidden, allowed]), FORBIDDEN, JSON.stringify(forbidden));
+    }
+    const { key, token } = await c.client.lock('read/lock');
+    await t.throwsAsync(anna.atomic([allowed], { fence: { key, token } }), FORBIDDEN);
+    await t.throwsAsync(anna.atomic([allowed, { delete: 'other/a' }]), { message: /'other\/a'; .* file$/ });
+    await t.throwsAsync(anna.register('write/a', '1'), FORBIDDEN);
+    await t.throwsAsync(anna.register('lock/a', '1'), FORBIDDEN);
+    t.deepEqual(await c.content(), {});
+    t.not(await c.client.tryLock('lock/a'), null);
 
-  const fence = await anna.lock('lock/b');
-  await anna.atomic([{ check: 'read/a', exists: false }, { put: 'write/a', value: '1' }, { incr: 'own/a' }], { fence });
-  await anna.register('own/service', 'up');
-  t.deepEqual(await c.content(), { 'write/a': '1', 'own/a': '1', 'own/service': 'up' });
-});
+    const fence = await anna.lock('lock/b');
+    await anna.atomic([{ check: 'read/a', exists: false }, { put: 'write/a', value: '1' }, { incr: 'own/a' }], {
+      fence,
+    });
+    await anna.register('own/service', 'up');
+    t.deepEqual(await c.content(), { 'write/a': '1', 'own/a': '1', 'own/service': 'up' });
+  },
+);
 
 scenario(
   'C13: a watch fails with KV_FORBIDDEN unless the user may read its entire prefix',

@@ -37,7 +37,7 @@ async function guarded(t: ExecutionContext, options: NodeOptions = {}) {
 }
 
 needs('curl').serial(
-  'curl puts, gets, lists and locks over HTTPS with a user, as docs/reference/http.md shows it',
+  'the curl examples in docs/reference/http.md work over HTTPS for an authenticated user',
   async (t) => {
     using certificates = new Certificates();
     const { address, anna, ask } = await guarded(t, certificates.options);

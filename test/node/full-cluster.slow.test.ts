@@ -63,7 +63,7 @@ scenario('H9: a cluster at its memory limit can restart from its store', { ...FU
 });
 
 scenario(
-  'H9: a store that holds twice the memory limit is loaded, and new writes are rejected',
+  'H9: a cluster loads a store that is twice its memory limit, and then rejects new writes',
   { ...FULL, store: LOCAL_BEHIND },
   async (t, c) => {
     const keys = await fill(c);
@@ -163,7 +163,7 @@ scenario(
 );
 
 scenario(
-  'H9: many concurrent large writes exceed the memory limit by less than 3%',
+  'H9: many concurrent large writes push a node less than 3% over its memory limit',
   { ...FULL, nodes: 1 },
   async (t, c) => {
     const value = 'x'.repeat(50_000);
@@ -191,7 +191,7 @@ scenario('H9: a cluster at its memory limit still grants a limited number of loc
 });
 
 scenario(
-  'H9: a cluster at its memory limit adds TTLs to only a limited number of existing keys',
+  'H9: at the memory limit, `expire()` is eventually rejected for keys that have no TTL yet',
   FULL,
   async (t, c) => {
     const keys = await fill(c, 0.5, 'x');
@@ -230,7 +230,7 @@ scenario('status, log and metrics warn when a node approaches its memory limit',
 });
 
 scenario(
-  'a node logs what to do when a primary of an older release sends it no snapshot',
+  'a node logs advice to delete keys if a nearly full primary of an older release sends it no snapshot',
   { ...FULL, isUpgraded: true },
   async (t, c) => {
     await fill(c, 0.92);

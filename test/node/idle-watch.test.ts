@@ -42,7 +42,7 @@ scenario(
   },
 );
 
-scenario('a write to an idle cluster makes all nodes active again and reaches the store', setup, async (t, cluster) => {
+scenario('a write to an idle cluster wakes all nodes from idle mode and is persisted', setup, async (t, cluster) => {
   await untilIdle(cluster);
   await cluster.client.put('key', 'value');
   await cluster.sleep(120);
@@ -69,7 +69,7 @@ scenario('a key expires on time in an idle cluster', { partitions: 4 }, async (t
 });
 
 scenario(
-  'the Raft leader of an idle cluster marks an unresponsive member as down after 600 ms',
+  'the Raft leader of an idle cluster marks an unresponsive member as down within 750 ms',
   setup,
   async (t, cluster) => {
     for (const offsetMs of [0, 330, 660]) {

@@ -149,7 +149,7 @@ for (const { opcode, variant = '', parts, rights, version, waitsForStore, send }
   });
 
   scenario(
-    `${name} ${waitsForStore ? 'waits' : 'does not wait'} for a write-through store that is down`,
+    `the reply to ${name} ${waitsForStore ? 'waits' : 'does not wait'} for a write-through store that is down`,
     { stores: THROUGH },
     async (t, c) => {
       await c.client.put('k', '1');

@@ -11,7 +11,7 @@ const PATIENT = ['--timeout', '30s'];
 
 for (const listen of ['0.0.0.0', '::']) {
   needs('ip', 'veth', 'git-history').serial(
-    `an upgraded node on ${listen} retains its keys and serves clients of the older release`,
+    `a node with --listen ${listen} retains its keys after an upgrade and still serves older clients`,
     async (t) => {
       await using old = await released(RELEASED_VERSION_4);
       const { host } = await ContainerNetwork.create(t);

@@ -111,7 +111,7 @@ test('a node fails with KV_STORE if its database belongs to another cluster, and
 });
 
 needs('postgres')(
-  'the node status names keys rejected by the database only if the user can read all keys',
+  'the node status lists the keys that PostgreSQL rejected only to a user who may read all keys',
   async (t) => {
     await using postgres = await PostgresServer.create({ syncs: false });
     const [store, users] = [postgres.url(), join(folderFor(t), 'users.json')];

@@ -130,7 +130,7 @@ test.serial('kill -9 of npm leaves no node running', async (t) => {
   t.true(await areFree(addresses, freeWithinMs));
 });
 
-needs('pgrep').serial('kill -9 of the launcher leaves no node running', async (t) => {
+needs('pgrep').serial('killing the `npm start` launcher with SIGKILL leaves no node running', async (t) => {
   const { run, addresses } = await serve(t);
   process.kill(run.launcher, 'SIGKILL');
   t.true(await areFree(addresses, freeWithinMs));

@@ -19,7 +19,7 @@ async function burst(clients: readonly Client[], key: string): Promise<number> {
 }
 
 needs('git-history')(
-  'old and new clients can contend in transactions and barriers, on an old or a new node',
+  'old and new clients can share transaction keys and a `barrier()`, on a node of either release',
   async (t) => {
     t.timeout(180_000);
     await using version = await released(RELEASED_VERSION_5);

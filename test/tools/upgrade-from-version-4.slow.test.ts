@@ -44,7 +44,7 @@ for (const store of [
   { store: 'postgres', mode: 'behind' },
 ] as const) {
   testWith(store)(
-    `a cluster (${store.store}, ${store.mode}) is upgraded under load, with one rollback`,
+    `a rolling upgrade from protocol version 4 survives load and one rollback (${store.store}, ${store.mode})`,
     passes,
     (place) =>
       rollingUpgrade(version, {
@@ -65,7 +65,7 @@ for (const store of [
   { store: 'postgres', mode: 'through' },
 ] as const) {
   testWith(store)(
-    `state directories, store (${store.store}, ${store.mode}) and backups of protocol version 4 load intact`,
+    `current nodes load the state, store and backups written by protocol version 4 (${store.store}, ${store.mode})`,
     passes,
     (place) => openStores(version, { ...place, store, port: PORT + 10 }),
   );

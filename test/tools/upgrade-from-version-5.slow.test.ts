@@ -29,7 +29,7 @@ const passes = test.macro<[Scenario]>(async (t, scenario) => {
 });
 
 needs('git-history').serial(
-  'a cluster is upgraded from protocol version 5 under load from old and new clients, with one rollback',
+  'a rolling upgrade from protocol version 5 succeeds under load despite the rollback of one node',
   passes,
   (version, place) =>
     rollingUpgrade(version, {
@@ -45,7 +45,7 @@ needs('git-history').serial(
 );
 
 needs('git-history').serial(
-  'state directories, stores and backups of protocol version 5 load intact',
+  'current nodes load the state directories, stores and backups written by protocol version 5',
   passes,
   (version, place) => openStores(version, { ...place, store, port: PORT + 10 }),
 );

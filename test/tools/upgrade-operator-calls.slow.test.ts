@@ -65,7 +65,7 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
     ['mixed', 2],
   ] as const) {
     needs('git-history').serial(
-      `old and new clients work with a ${name} cluster of ${commit} that requires a secret`,
+      `old and new clients work with a ${name}-version cluster (release ${commit}) that requires a secret`,
       async (t) => {
         await using version = await released(commit);
         const old = await library(version);

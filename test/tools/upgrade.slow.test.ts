@@ -52,7 +52,7 @@ needs('git-history').serial(
       seed: 1,
     }),
 );
-needs('git-history').serial('current nodes load the state directories of the released version', holds, (place) =>
+needs('git-history').serial('current nodes load the state directories that an earlier release wrote', holds, (place) =>
   openDirectories(version, {
     ...place,
     port: PORT + 10,
@@ -72,13 +72,16 @@ needs('git-history').serial(
   },
 );
 needs('git-history').serial(
-  'programs for the released version still run, and old and new clients and nodes interoperate',
+  'programs written for an earlier release still run, with any mix of old and new clients and nodes',
   holds,
   (place) => runPrograms(version, { ...place, port: PORT + 20, all: false }),
 );
 
-needs('git-history')('released() rejects a commit that is not in the repository', async (t) => {
-  await t.throwsAsync(released('0123456789abcdef'), {
-    message: /commit 0123456789abcdef, is not in this repository: fetch/,
-  });
-});
+needs('git-history')(
+  'checking out an earlier release fails with advice to fetch if its commit is not in the repository',
+  async (t) => {
+    await t.throwsAsync(released('0123456789abcdef'), {
+      message: /commit 0123456789abcdef, is not in this repository: fetch/,
+    });
+  },
+);

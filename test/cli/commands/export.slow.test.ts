@@ -116,9 +116,12 @@ test.serial('importing an export recreates the same keys and values', async (t) 
   t.deepEqual(sortedLines(readFileSync(after, 'utf8')), sortedLines(readFileSync(before, 'utf8')));
 });
 
-needs('linux', 'script').serial('export does not mix rows with the progress line on a terminal', async (t) => {
-  const entry = fileURLToPath(new URL('../../../src/cli/keyval.ts', import.meta.url));
-  const line = `'${process.execPath}' '${entry}' export --prefix key-2996 --timeout 30s --endpoints ${node.address}`;
-  const { stdout } = await promisify(execFile)('script', ['-qec', line, '/dev/null']);
-  t.is(stdout.split('\r\n')[0], '{"key":"key-2996","value":"value-2996"}');
-});
+needs('linux', 'script').serial(
+  'on a terminal, export prints its first row without progress text on the same line',
+  async (t) => {
+    const entry = fileURLToPath(new URL('../../../src/cli/keyval.ts', import.meta.url));
+    const line = `'${process.execPath}' '${entry}' export --prefix key-2996 --timeout 30s --endpoints ${node.address}`;
+    const { stdout } = await promisify(execFile)('script', ['-qec', line, '/dev/null']);
+    t.is(stdout.split('\r\n')[0], '{"key":"key-2996","value":"value-2996"}');
+  },
+);

@@ -74,7 +74,7 @@ test.serial('a user can look up which nodes hold a key even without permission t
 // The raw client speaks only plain text.
 const inPlainText = process.env.TEST_TRANSPORT === 'tls' ? test.serial.skip : test.serial;
 
-inPlainText('a node does not reveal the address of the commander to an unauthenticated client', async (t) => {
+inPlainText("a node does not reveal the Raft leader's address to an unauthenticated client", async (t) => {
   const { address } = await readyNode(t, { secret: SECRET });
   const raw = await RawClient.connect(address);
   t.teardown(() => raw.destroy());

@@ -42,79 +42,94 @@ async function bash(t: ExecutionContext, script: string, files = {}, inTerminal 
 const linux = needs('linux', 'bash').serial;
 const terminal = needs('linux', 'bash', 'script').serial;
 
-linux('lock exits with 128 + n if real-time signal n kills the command or its process group', async (t) => {
-  const script = `
+linux(
+  "`keyval lock` exits with 128 + n if real-time signal n kills its command or that command's process group",
+  async (t) => {
+    const script = `
     ${LOCK} k -- bash -c 'kill -37 $$; sleep 60'; echo $?
     ${LOCK} k -- bash -c 'kill -64 0; sleep 60'; echo $?`;
-  t.is(await bash(t, script), '165\n192\n');
-});
+    t.is(await bash(t, script), '165\n192\n');
+  },
+);
 
 for (const inTerminal of [false, true]) {
   const where = inTerminal ? 'in a terminal' : 'without a terminal';
   const check = inTerminal ? terminal : linux;
 
-  check(`the command inherits open descriptors and none of keyval's own, ${where}`, async (t) => {
-    const script = `
+  check(
+    `a command under \`keyval lock\` inherits the caller's file descriptors plus one socket, ${where}`,
+    async (t) => {
+      const script = `
       ${LOCK} k -- bash -c 'echo a >&3; echo b >&9; echo c >&12; echo d >&200; cat <&5' 3>a 9>b 12>c 200>d 5< <(echo e)
       cat a b c d
       sh -c 'ls /proc/$$/fd >direct' 4>&1
       ${LOCK} k -- sh -c 'ls /proc/$$/fd >locked' 4>&1
       diff direct locked | grep '^[<>]'`;
-    t.is(await bash(t, script, {}, inTerminal), 'e\na\nb\nc\nd\n> 9\n', 'descriptor 9 is the marker socket');
-  });
+      t.is(await bash(t, script, {}, inTerminal), 'e\na\nb\nc\nd\n> 9\n', 'descriptor 9 is the marker socket');
+    },
+  );
 
-  check(`each process receives a signal once, whether it is sent to keyval or to its group, ${where}`, async (t) => {
-    const counter = `
+  check(
+    `each process under \`keyval lock\` gets a signal once, whether sent to keyval or its group, ${where}`,
+    async (t) => {
+      const counter = `
       let count = 0;
       const { writeFileSync } = require('node:fs');
       process.on('SIGINT', () => writeFileSync(process.argv[2] + '-' + ++count, ''));
       process.on('SIGTERM', () => { console.log(String(count)); process.exit(); });
       writeFileSync(process.argv[2] + '-0', '');
       setInterval(() => {}, 1000);`;
-    const job = `trap : INT; setsid -w '${process.execPath}' counter.cjs far & '${process.execPath}' counter.cjs near; wait`;
-    const script = `
+      const job = `trap : INT; setsid -w '${process.execPath}' counter.cjs far & '${process.execPath}' counter.cjs near; wait`;
+      const script = `
       set -m; ${LOCK} k -- sh job.sh </dev/null 2>/dev/null & set +m
       counted() { await test -e near-$1 -a -e far-$1; sleep 0.3; }
       counted 0; kill -INT $!; counted 1; kill -INT -- -$!; counted 2; kill -TERM $!; wait $!`;
-    t.is(await bash(t, script, { 'counter.cjs': counter, 'job.sh': job }, inTerminal), '2\n2\n');
-  });
+      t.is(await bash(t, script, { 'counter.cjs': counter, 'job.sh': job }, inTerminal), '2\n2\n');
+    },
+  );
 
-  check(`SIGTSTP also stops a process that ignores it, ${where}`, async (t) => {
-    const script = `
+  check(
+    `SIGTSTP to \`keyval lock\` suspends its command even if the command ignores that signal, ${where}`,
+    async (t) => {
+      const script = `
       set -m; ${LOCK} k -- sh -c "trap '' TSTP; echo \\$\\$ >pid; exec sleep 60" </dev/null & set +m
       state() { grep -q "^State:.$2" /proc/$1/status; }
       await test -s pid; kill -TSTP -- -$!
       await state $! T; state $(cat pid) T && echo stopped
       kill -CONT $!; await state $(cat pid) S; kill -TERM $!; wait $!; echo $?`;
-    t.is(await bash(t, script, {}, inTerminal), 'stopped\n143\n');
-  });
+      t.is(await bash(t, script, {}, inTerminal), 'stopped\n143\n');
+    },
+  );
 }
 
-linux('lock runs its command when file descriptors 3 to 9 are all in use', async (t) => {
+linux('`keyval lock` runs its command when file descriptors 3 to 9 are all in use', async (t) => {
   const script = `${LOCK} k -- sh -c 'echo a >&3; echo b >&9; echo c >&2; exit 7' 3>&1 4>&1 5>&1 6>&1 7>&1 8>&1 9>&1; echo $?`;
   t.is(await bash(t, script), 'a\nb\nc\n7\n');
 });
 
-terminal('the command can use the terminal when its standard input is a pipe', async (t) => {
+terminal('a command under `keyval lock` can write to the terminal when its standard input is a pipe', async (t) => {
   t.is(await bash(t, `echo data | ${LOCK} k -- sh -c 'cat >/dev/tty' >/dev/null`, {}, true), 'data\n');
 });
 
-linux('the command ignores SIGHUP only if keyval runs under nohup', async (t) => {
+linux('a command under `keyval lock` ignores SIGHUP only if keyval runs under nohup', async (t) => {
   const command = `${LOCK} k -- sh -c 'kill -HUP $$; echo alive' </dev/null`;
   t.is(await bash(t, `nohup ${command}; echo $?; ${command}; echo $?`), 'alive\n0\n129\n');
 });
 
-linux('the command inherits the environment, including unusual names and invalid UTF-8', async (t) => {
-  const script = String.raw`
+linux(
+  'a command under `keyval lock` inherits the environment, including unusual names and invalid UTF-8',
+  async (t) => {
+    const script = String.raw`
     greet() { echo hello; }; export -f greet; ln -s /usr/bin/env ./a=b
     run() { env IFS=: OPTIND=7 app.mode='%s \n é' LATIN=$'caf\xe9\n' $'N\xe4ME=1' "$@"; }
     list() { grep -azv -e ^_= -e ^KEYVAL_FENCE= -e ^KEYVAL_LOCK_KEY= -e ^KEYVAL_LOCK_JOB= -e ^SHLVL= | LC_ALL=C sort -z; }
     cmp <(run env -0 | list) <(run ${LOCK} k -- ./a=b -0 | list) && echo same
     ${LOCK} k -- bash -c greet`;
-  t.is(await bash(t, script), 'same\nhello\n');
-});
+    t.is(await bash(t, script), 'same\nhello\n');
+  },
+);
 
-linux('lock --kill-after kills a child of the command that ignores SIGTERM, and then exits with 137', async (t) => {
+linux('`keyval lock --kill-after` kills a descendant process that ignores SIGTERM, and exits with 137', async (t) => {
   const job = `(trap '' TERM; touch ready; exec sleep 60) & echo $! >pid; trap 'exit 0' TERM; wait`;
   const script = `
     ${LOCK} k --kill-after 200ms -- sh job.sh & await test -e ready -a -s pid; sleep 0.1
@@ -125,12 +140,12 @@ linux('lock --kill-after kills a child of the command that ignores SIGTERM, and 
   );
 });
 
-linux('if only the command is killed, its children get SIGTERM and time to clean up', async (t) => {
+linux('if the command under `keyval lock` is killed, its children get SIGTERM and time to clean up', async (t) => {
   const job = `(trap 'sleep 0.5; echo cleaned; exit' TERM; touch ready; sleep 60 & wait) & until [ -e ready ]; do :; done; kill -9 $$`;
   t.is(await bash(t, `${LOCK} k -- sh job.sh; echo $?`, { 'job.sh': job }), 'cleaned\n137\n');
 });
 
-linux('a background process that the command started keeps running after `keyval lock` exits normally', async (t) => {
+linux("`keyval lock` leaves its command's background processes running when the command exits normally", async (t) => {
   const script = `
     ${LOCK} k -- sh -c 'sleep 60 >/dev/null 2>&1 & echo $! >pid'; echo $?
     ${LOCK} k --wait 0 -- grep -c '^State:.S' /proc/$(cat pid)/status; kill $(cat pid)`;
@@ -153,17 +168,17 @@ terminal('a signal for one `keyval lock` does not affect another one in the same
   t.is(await bash(t, script, {}, true), '143\n0\n');
 });
 
-terminal('Ctrl-C stops the script that called keyval', async (t) => {
+terminal('Ctrl-C during `keyval lock` also stops the shell script that called it', async (t) => {
   const loop = `for round in 1 2; do ${LOCK} k -- sh -c "echo round $round; kill -INT 0; sleep 60"; done`;
   const script = `set -m; bash loop.sh </dev/null & set +m; wait $!; echo $?; ${LOCK} k --wait 0 -- echo free`;
   t.is(await bash(t, script, { 'loop.sh': loop }, true), 'round 1\n130\nfree\n');
 });
 
-terminal('keyval does not undo terminal settings that were changed while it ran', async (t) => {
+terminal('`keyval lock` does not undo the terminal settings that its command changed', async (t) => {
   t.is(await bash(t, `${LOCK} k -- stty -icanon; stty -a | grep -o -e '-\\?icanon'`, {}, true), '-icanon\n');
 });
 
-terminal('the command ignores SIGHUP if sh starts keyval in the background with nohup', async (t) => {
+terminal('a command under `keyval lock` ignores SIGHUP if sh starts keyval in the background with nohup', async (t) => {
   const script = `sh background.sh 2>/dev/null; grep -x alive nohup.out`;
   const background = `nohup ${LOCK} k -- sh -c 'kill -HUP $$; echo alive' & wait`;
   t.is(await bash(t, script, { 'background.sh': background }, true), 'alive\n');

@@ -26,7 +26,7 @@ gossiping(
 );
 
 gossiping(
-  'during an upgrade, members join and clients use only the nodes that support protocol version 4',
+  'during an upgrade, the upgraded nodes gossip and serve gossip requests without the older node',
   { isUpgraded: true },
   async (t, cluster, gossip) => {
     const [first, second] = cluster.seats as [Seat, Seat];
@@ -39,7 +39,7 @@ gossiping(
 );
 
 gossiping(
-  'a new node receives the gossiped map, and the others stop contacting it after its removal',
+  'a node receives the gossiped keys when it joins the cluster, and leaves the gossip group when removed',
   {},
   async (t, cluster, gossip) => {
     const [first] = cluster.seats as [Seat];
@@ -55,7 +55,7 @@ gossiping(
 );
 
 gossiping(
-  'V10: a forced recovery starts a separate gossip group that retains the existing values',
+  'V10: a node that is force-recovered as a new cluster retains its gossiped keys but ignores its old peers',
   { isObserved: false },
   async (t, cluster, gossip) => {
     const { primary, backups } = cluster;

@@ -9,18 +9,21 @@ for (const [source, list, check] of [
   ['/proc', listProcesses, needs('linux')],
   ['ps', listProcessesWithPs, needs('ps')],
 ] as const) {
-  check(`the process table from ${source} lists a child with its parent, group and state until it exits`, async (t) => {
-    const child = spawn('sleep', ['60'], { detached: true, stdio: 'ignore' });
-    t.teardown(() => child.kill('SIGKILL'));
-    const find = (pid = child.pid) => list().find((info) => info.pid === pid);
-    t.like(find(), { parent: process.pid, group: child.pid, session: child.pid, isStopped: false });
-    t.true((find()?.started ?? Number.NaN) >= (find(process.pid)?.started ?? Number.NaN));
-    child.kill('SIGSTOP');
-    while (!find()?.isStopped) await delay(10);
-    child.kill('SIGKILL');
-    await once(child, 'exit');
-    t.is(find(), undefined);
-  });
+  check(
+    `the process table (read from ${source}) lists a child's parent, group and state until the child exits`,
+    async (t) => {
+      const child = spawn('sleep', ['60'], { detached: true, stdio: 'ignore' });
+      t.teardown(() => child.kill('SIGKILL'));
+      const find = (pid = child.pid) => list().find((info) => info.pid === pid);
+      t.like(find(), { parent: process.pid, group: child.pid, session: child.pid, isStopped: false });
+      t.true((find()?.started ?? Number.NaN) >= (find(process.pid)?.started ?? Number.NaN));
+      child.kill('SIGSTOP');
+      while (!find()?.isStopped) await delay(10);
+      child.kill('SIGKILL');
+      await once(child, 'exit');
+      t.is(find(), undefined);
+    },
+  );
 }
 
 needs('linux')('findProcess parses the /proc entry of a process whose name has spaces and parentheses', async (t) => {

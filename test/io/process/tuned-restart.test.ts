@@ -41,7 +41,7 @@ test("on a small machine, V8's thread pool defaults to the number of cores minus
 });
 
 onLinux(
-  "the process does not re-execute itself to tune malloc if that would lose a file descriptor or a user's setting",
+  'the re-exec that tunes malloc is skipped if the user set the malloc threshold or passed an extra descriptor',
   (t) => {
     t.is(run([], { MALLOC_MMAP_THRESHOLD_: '1' }).threshold, '1');
     t.is(run(['--secret-file', '/dev/fd/63']).threshold, null);

@@ -238,22 +238,25 @@ test("S1: the store's contents match an in-memory Map after enough random writes
   await holds(t, await opened(t, site), expected());
 });
 
-(process.platform === 'linux' ? test : test.skip)('S22: every write to the journal is synchronous', async (t) => {
-  const { site } = await withRecords(t);
-  const journal = realpathSync(`${site.path}.journal`);
-  const flags = readdirSync('/proc/self/fd').flatMap((descriptor) => {
-    try {
-      if (readlinkSync(`/proc/self/fd/${descriptor}`) !== journal) return [];
-    } catch {
-      return []; // The descriptor was closed after it was listed.
-    }
-    return /flags:\s+(\d+)/.exec(readFileSync(`/proc/self/fdinfo/${descriptor}`, 'utf8'))?.slice(1) ?? [];
-  });
-  t.deepEqual(
-    flags.map((octal) => Number.parseInt(octal, 8) & constants.O_DSYNC),
-    [constants.O_DSYNC],
-  );
-});
+(process.platform === 'linux' ? test : test.skip)(
+  'S22: the journal file is opened with O_DSYNC, so that every write is synced to disk',
+  async (t) => {
+    const { site } = await withRecords(t);
+    const journal = realpathSync(`${site.path}.journal`);
+    const flags = readdirSync('/proc/self/fd').flatMap((descriptor) => {
+      try {
+        if (readlinkSync(`/proc/self/fd/${descriptor}`) !== journal) return [];
+      } catch {
+        return []; // The descriptor was closed after it was listed.
+      }
+      return /flags:\s+(\d+)/.exec(readFileSync(`/proc/self/fdinfo/${descriptor}`, 'utf8'))?.slice(1) ?? [];
+    });
+    t.deepEqual(
+      flags.map((octal) => Number.parseInt(octal, 8) & constants.O_DSYNC),
+      [constants.O_DSYNC],
+    );
+  },
+);
 
 test.serial(
   'S22: if a journal append fails, the store moves the write to the SQLite tables and reports a transient error',

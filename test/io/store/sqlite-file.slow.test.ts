@@ -47,15 +47,18 @@ test('a backup fails if SQLite cannot read the WAL file', async (t) => {
   await t.throwsAsync(backUpReadOnly(t, copy), { message: /keys\.db-wal may hold the latest writes/ });
 });
 
-ava('a snapshot notices a writer, while it is connected and after it has closed the file', async (t) => {
-  const { store, path } = await storeWithKeys(t);
-  await store.close();
-  utimesSync(path, 1, 1);
-  const snapshot = new SqliteSnapshot(path);
-  t.is(snapshot.findChange(), null);
-  const writer = new DatabaseSync(path);
-  writer.exec('DELETE FROM keyval_keys');
-  t.regex(String(snapshot.findChange()), /changed the file/);
-  writer.close();
-  t.regex(String(snapshot.findChange()), /changed the file/);
-});
+ava(
+  'SqliteSnapshot detects that another connection changed the file, before and after that connection closes',
+  async (t) => {
+    const { store, path } = await storeWithKeys(t);
+    await store.close();
+    utimesSync(path, 1, 1);
+    const snapshot = new SqliteSnapshot(path);
+    t.is(snapshot.findChange(), null);
+    const writer = new DatabaseSync(path);
+    writer.exec('DELETE FROM keyval_keys');
+    t.regex(String(snapshot.findChange()), /changed the file/);
+    writer.close();
+    t.regex(String(snapshot.findChange()), /changed the file/);
+  },
+);

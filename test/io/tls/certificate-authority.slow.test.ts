@@ -73,7 +73,7 @@ needs('openssl')("openssl's strict verification accepts the certificates that ke
 });
 
 for (const keyType of ['ec -pkeyopt ec_paramgen_curve:P-256', 'rsa:2048', 'ed25519', 'ed448']) {
-  needs('openssl')(`a CA that openssl created can issue certificates: ${keyType}`, (t) => {
+  needs('openssl')(`keyval can issue certificates from a CA that openssl created with key type ${keyType}`, (t) => {
     const folder = folderFor(t);
     const [cert, key] = [join(folder, 'ca.pem'), join(folder, 'ca.key')];
     openssl(

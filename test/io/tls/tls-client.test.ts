@@ -50,7 +50,7 @@ test('a client rejects a certificate that has expired or is signed by another CA
 });
 
 needs('openssl')(
-  'a server that presents a client certificate is rejected, even if the host name matches',
+  'the client rejects a server whose certificate is only for client authentication, even if the name matches',
   async (t) => {
     const host = 'localhost';
     const issued = authority.client(host, 1);

@@ -69,7 +69,7 @@ for (const names of [['anna', 'ben'], ['anna']]) {
   const setup = { secret, nodes: 1, replicas: 1, connectionsMax: 8 };
 
   scenario(
-    `with ${names.length} users, one user can open ${expected} of the 8 clients that a node allows`,
+    `one user may open ${expected} of a node's 8 client connections if the number of users is ${names.length}`,
     setup,
     async (t, cluster) => {
       setUsers(cluster, names);
@@ -80,7 +80,7 @@ for (const names of [['anna', 'ben'], ['anna']]) {
   );
 
   scenario(
-    `with ${names.length} users, one user can run ${expected} of the 8 exports that a node allows`,
+    `one user may run ${expected} of a node's 8 concurrent exports if the number of users is ${names.length}`,
     setup,
     async (t, cluster) => {
       setUsers(cluster, names);

@@ -2,7 +2,7 @@
 import { LOCAL_THROUGH, SHARED_BEHIND, scenario } from '../support/stored-cluster.ts';
 
 scenario(
-  'S26: `raiseEpochs()` makes later revisions start above the given epoch, also after a restart',
+  'S26: `raiseEpochs(n)` raises the epoch (the high 32 bits) of all later revisions above n, across restarts',
   { stores: [LOCAL_THROUGH, SHARED_BEHIND], partitions: 4 },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -26,7 +26,7 @@ scenario(
 );
 
 scenario(
-  'S26: `raiseEpochs()` rejects an epoch that is more than a day ahead of the current Unix time',
+  'S26: `raiseEpochs()` rejects an epoch (a term number in Unix seconds) more than a day in the future',
   {},
   async (t, c) => {
     const before = c.map.partitions[0]?.epoch as number;

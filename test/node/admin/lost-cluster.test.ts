@@ -38,7 +38,7 @@ scenario(
 );
 
 scenario(
-  'an in-memory node warns about the effect of restarting all nodes only once a second node joins',
+  'an in-memory node warns that a full restart loses all data, but not until a second node joins',
   { nodes: 1 },
   async (t, c) => {
     t.deepEqual(c.logged(NOTICE), []);

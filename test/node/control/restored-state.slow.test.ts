@@ -81,7 +81,7 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
   );
 
   scenario(
-    `L2: a clock jump of 70 years does not make the epoch (a partition's term) jump too (${shape})`,
+    `L2: a partition's epoch (term number) does not follow a wall clock that jumps 70 years ahead (${shape})`,
     setup,
     async (t, c) => {
       const before = epochOf(c);

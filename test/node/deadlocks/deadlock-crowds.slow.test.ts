@@ -94,7 +94,7 @@ for (const [role, seatOf] of [
   ['primary', primaryOfCrowd],
 ] as const) {
   scenario(
-    `a deadlock aborts only its newest lock request, even if the ${role} crashes during detection`,
+    `only the lock request that completed a deadlock is aborted, even if the ${role} crashes during detection`,
     SETUP,
     async (t, cluster) => {
       const crowd = await crowdIn(cluster, 'chain', 10_000);
@@ -146,7 +146,7 @@ scenario(
 );
 
 scenario(
-  'deadlocks are still resolved while another partition has no primary',
+  'deadlocks in available partitions are resolved while other partitions have no primary',
   { ...SETUP, replicas: 1 },
   async (t, cluster) => {
     const commander = commanderOf(cluster);

@@ -101,7 +101,7 @@ for (const nodes of [1, 3]) {
 }
 
 scenario(
-  "S29: `--store-adopt` needs `--accept-loss` if the store file of one of the old cluster's nodes is missing",
+  "S29: taking over another cluster's store needs --accept-loss if one old node's store file is missing",
   { ...SETUP, nodes: 1, replicas: 1 },
   async (t, c) => {
     await grow(c);
@@ -120,7 +120,7 @@ scenario(
 );
 
 scenario(
-  'S29: `--store-adopt` waits for an operator if a partition looks outdated and the store lists no members',
+  'S29: a store takeover waits for an operator if a partition looks outdated and the old members are unknown',
   { ...SETUP, nodes: 1 },
   async (t, c) => {
     await putAll(c, 'old');
@@ -141,7 +141,7 @@ scenario(
 );
 
 scenario(
-  "S29: a cluster that takes over another's store deletes the old member lists after storing every partition",
+  "S29: a cluster that takes over another cluster's store replaces the member list in it with its own",
   SETUP,
   async (t, c) => {
     await putAll(c, 'old');
@@ -158,7 +158,7 @@ scenario(
 const ON_LOSS_EMPTY = { ...defaultSettings, own: { ...defaultSettings.own, onLoss: 'empty' } } as const;
 
 scenario(
-  'S29: `--store-adopt` with an empty store serves no partition, even with on-loss=empty',
+  'S29: a cluster that is told to take over an empty store rejects reads, even with on-loss=empty',
   { stores: THROUGH, nodes: 1 },
   async (t, c) => {
     const heir = c.another({ clusterMap: ON_LOSS_EMPTY });

@@ -50,29 +50,37 @@ scenario(
   },
 );
 
-scenario('S11: a stale read on a backup waits until the write is stored', { stores: THROUGH }, async (t, c) => {
-  const reader = c.sim.addClient();
-  c.sim.network.cut(reader.process.host, c.primary.host);
-  t.is(await reader.client.get('a', { reads: 'stale' }), null);
-  const mend = c.suffer('stalled');
-  t.true(await c.waits(c.client.put('a', '1')));
-  const read = reader.client.get('a', { reads: 'stale' });
-  t.true(await c.waits(read));
-  mend();
-  t.is(await read, '1');
-});
+scenario(
+  "S11: in write-through mode, even a stale read on a backup waits until the key's last write is persisted",
+  { stores: THROUGH },
+  async (t, c) => {
+    const reader = c.sim.addClient();
+    c.sim.network.cut(reader.process.host, c.primary.host);
+    t.is(await reader.client.get('a', { reads: 'stale' }), null);
+    const mend = c.suffer('stalled');
+    t.true(await c.waits(c.client.put('a', '1')));
+    const read = reader.client.get('a', { reads: 'stale' });
+    t.true(await c.waits(read));
+    mend();
+    t.is(await read, '1');
+  },
+);
 
-scenario('S11: a retried write also waits for the store, and is applied once', { stores: THROUGH }, async (t, c) => {
-  const { client, process } = c.sim.addClient();
-  const mend = c.suffer('stalled');
-  const counted = client.incr('n');
-  t.true(await c.waits(counted));
-  c.sim.network.reset(process.host, c.primary.host);
-  await c.until(() => c.counters.happened.retried > 0);
-  t.true(await c.waits(counted));
-  mend();
-  t.is(Number(await counted), 1);
-});
+scenario(
+  'S11: in write-through mode, a retried write is applied once and acknowledged only when it is persisted',
+  { stores: THROUGH },
+  async (t, c) => {
+    const { client, process } = c.sim.addClient();
+    const mend = c.suffer('stalled');
+    const counted = client.incr('n');
+    t.true(await c.waits(counted));
+    c.sim.network.reset(process.host, c.primary.host);
+    await c.until(() => c.counters.happened.retried > 0);
+    t.true(await c.waits(counted));
+    mend();
+    t.is(Number(await counted), 1);
+  },
+);
 
 scenario(
   'S11: a new primary acknowledges a write that was waiting for the store when the previous primary died',
@@ -102,7 +110,7 @@ scenario(
 );
 
 scenario(
-  'S12: a backup does not count as durable while its store lacks an acknowledged write',
+  'S12: a backup does not count as a durable replica while its disk lacks an acknowledged write',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [full] = c.backups;

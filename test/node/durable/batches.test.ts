@@ -21,7 +21,7 @@ async function batchOfPut(c: StoredCluster): Promise<Batch> {
 }
 
 scenario(
-  "S34: a batch of writes is allowed to use the store's journal file only in write-through mode",
+  "S34: writes may be committed through the store's journal file in write-through mode, but not write-behind",
   { stores: [LOCAL_BEHIND, LOCAL_THROUGH] },
   async (t, c) => {
     t.is((await batchOfPut(c)).mayJournal, c.map.store?.mode === 'through');

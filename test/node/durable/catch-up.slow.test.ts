@@ -43,7 +43,7 @@ function positions(c: StoredCluster): number[] {
 }
 
 scenario(
-  'S4: after a long store outage, each partition is compared with the store at most once',
+  'S4: catching up after a long store outage takes at most one full scan of each stored partition',
   SETUP,
   async (t, c) => {
     await fill(c, MEMORY_BYTES / 8);

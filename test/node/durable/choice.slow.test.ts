@@ -3,7 +3,7 @@ import { LOCAL_BEHIND, LOCAL_THROUGH, SHARED_THROUGH, scenario, THROUGH } from '
 
 for (const store of [LOCAL_BEHIND, SHARED_THROUGH]) {
   scenario(
-    `S25: a rolling restart enables a ${store.kind} store once the last node has restarted`,
+    `S25: a rolling restart that adds --store turns on persistence (${store.kind}) only after the last node`,
     { partitions: 2 },
     async (t, c) => {
       await c.client.put('a', '1');
@@ -31,12 +31,16 @@ scenario(
   },
 );
 
-scenario('S25: a single in-memory node can enable a store by restarting', { nodes: 1 }, async (t, c) => {
-  await c.roll(LOCAL_THROUGH);
-  await c.client.put('a', '1');
-  await c.killAndStart();
-  t.deepEqual(await c.content(), { a: '1' });
-});
+scenario(
+  'S25: a single in-memory node starts to persist its keys when it is restarted with --store',
+  { nodes: 1 },
+  async (t, c) => {
+    await c.roll(LOCAL_THROUGH);
+    await c.client.put('a', '1');
+    await c.killAndStart();
+    t.deepEqual(await c.content(), { a: '1' });
+  },
+);
 
 scenario(
   'S25: a deleted key does not reappear when rolling restarts switch back to an earlier store',
@@ -57,14 +61,18 @@ scenario(
   },
 );
 
-scenario('S25: the store mode can be changed during a full shutdown', { store: LOCAL_BEHIND }, async (t, c) => {
-  await c.client.put('a', '1');
-  await c.stop();
-  for (const { store } of c.seats) store.choice = LOCAL_THROUGH;
-  await c.start();
-  t.is(await c.client.get('a'), '1');
-  t.is(c.facts().mode, 'through');
-});
+scenario(
+  'S25: a cluster switches from write-behind to write-through if all nodes stop and restart in that mode',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    await c.stop();
+    for (const { store } of c.seats) store.choice = LOCAL_THROUGH;
+    await c.start();
+    t.is(await c.client.get('a'), '1');
+    t.is(c.facts().mode, 'through');
+  },
+);
 
 scenario(
   'S25: the other nodes continue to write to their stores when one node restarts without --store',
@@ -98,7 +106,7 @@ for (const nodes of [1, 3]) {
 }
 
 scenario(
-  'S25: a node exits if its store has a different number of partitions',
+  'S25: a node exits if its store was written by a cluster with a different partition count',
   { store: SHARED_THROUGH, nodes: 1 },
   async (t, c) => {
     const other = c.another({ partitions: 2 });

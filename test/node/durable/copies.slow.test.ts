@@ -12,7 +12,7 @@ import {
 const PAGE = 'x'.repeat(60_000);
 
 scenario(
-  'S1: the store receives a consistent state even if keys change during a large write to it',
+  'S1: a large flush stores a point-in-time state even if clients change keys during the flush',
   { stores: BEHIND },
   async (t, c) => {
     const keys = Array.from({ length: 12 }, (_, index) => `k${index}`);
@@ -145,7 +145,7 @@ scenario(
 
 for (const nodes of [1, 3]) {
   scenario(
-    `S10: a clean stop of ${nodes} of ${nodes} nodes under load loses nothing`,
+    `S10: a clean shutdown of a ${nodes}-node cluster under load loses no acknowledged write`,
     { stores: EVERY_STORE, nodes, partitions: 2 },
     async (t, c) => {
       const { client } = c;
@@ -195,7 +195,7 @@ scenario(
 );
 
 scenario(
-  'S10: a node stops even if its store stays down, and logs the unstored partitions',
+  'S10: a node shuts down even if its store stays down, and logs how many partitions it could not persist',
   { stores: BEHIND, nodes: 1 },
   async (t, c) => {
     c.suffer('down');
@@ -206,7 +206,7 @@ scenario(
 );
 
 scenario(
-  'S19: a node deletes its stored copy of a partition only some time after the partition has moved away',
+  'S19: a node that is no longer a replica of a partition deletes its stored copy only after a delay',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     await c.sleep(FLOOR_MS);

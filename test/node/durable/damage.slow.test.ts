@@ -3,7 +3,7 @@ import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { LOCAL_THROUGH, SHARED_THROUGH, type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
 
 scenario(
-  'S24: a stored copy of a partition is skipped and rewritten if it has a flipped byte',
+  'S24: a restart loads a partition from another replica if one stored copy is corrupt, and repairs that copy',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -35,7 +35,7 @@ scenario(
 );
 
 scenario(
-  'S3: a failover loses no stored write after a damaged copy has been repaired',
+  'S3: a failover loses no persisted write after a corrupt database was loaded with --accept-loss',
   { store: SHARED_THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -115,7 +115,7 @@ scenario(
 );
 
 scenario(
-  'S19: a forced recovery saves stored rows separately if the surviving node does not have them',
+  'S19: a forced recovery from one node sets aside, rather than deletes, stored rows that this node lacks',
   { stores: THROUGH, isObserved: false },
   async (t, c) => {
     const { primary } = c;
@@ -135,7 +135,7 @@ scenario(
 );
 
 scenario(
-  'R9: new locks are delayed after a forced recovery, even if the store was loaded long before',
+  'R9: after a forced recovery from one node, new locks wait for old leases, even after an earlier store load',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');

@@ -53,7 +53,7 @@ async function restartWithWrongClock(c: StoredCluster, errorMs: number): Promise
 }
 
 scenario(
-  'S18: downtime is subtracted from TTLs only once, however often the cluster restarts',
+  'S18: each period of cluster downtime is subtracted from TTLs exactly once across repeated restarts',
   { ...ONE_NODE, stores: BEHIND },
   async (t, c) => {
     const excessMs = await putLongKey(c);
@@ -119,7 +119,7 @@ scenario(
 );
 
 scenario(
-  'S18: with ttl-downtime=pause, a TTL runs only while the partition is served',
+  'S18: with ttl-downtime=pause, TTLs do not count down while the cluster is down',
   { ...ONE_NODE, stores: BEHIND },
   async (t, c) => {
     await c.client.admin().changeSettings({ ttlDowntime: 'pause' });
@@ -217,7 +217,7 @@ for (const [name, errorMs] of [
   ['a year ahead', 365 * DAY_MS],
 ] as const) {
   scenario(
-    `S18: a node does not load its store while its clock is ${name}`,
+    `S18: a node does not load stored keys with TTLs while its wall clock is ${name}`,
     { ...ONE_NODE, stores: BEHIND },
     async (t, c) => {
       const excessMs = await putLongKey(c);

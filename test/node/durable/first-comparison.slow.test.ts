@@ -37,7 +37,7 @@ scenario(
 );
 
 scenario(
-  'S5: a rolling restart under lock traffic causes no full comparison with the shared store',
+  'S5: a rolling restart under lock traffic causes no full scan of a partition in the shared database',
   { store: SHARED_THROUGH, partitions: 4 },
   async (t, c) => {
     const { client } = c;

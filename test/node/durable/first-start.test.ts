@@ -42,7 +42,7 @@ for (const nodes of [1, 3]) {
 }
 
 scenario(
-  'S25: the nodes of a new cluster report that the store is inactive if one was started without --store',
+  'S25: a new cluster reports that persistence is inactive if one of its nodes was started without --store',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const fresh = unstarted(c);
@@ -56,7 +56,7 @@ scenario(
 
 for (const index of [0, 1, 2]) {
   scenario(
-    `S25: a new cluster acknowledges no write until initial member ${index} has the store too`,
+    `S25: a new cluster acknowledges no write while node ${index} is the only one that runs without --store`,
     { stores: THROUGH },
     async (t, c) => {
       const fresh = unstarted(c);
@@ -77,7 +77,7 @@ for (const index of [0, 1, 2]) {
 }
 
 scenario(
-  'S25: a new cluster becomes ready once its only node with --store restarts without that option',
+  'S25: a new cluster in which only one node has --store accepts writes once that node drops the option',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const fresh = unstarted(c);

@@ -37,20 +37,24 @@ for (const failure of ['down', 'stalled'] as const) {
   );
 }
 
-scenario('S20: a new primary reports no lag if every change is stored', { store: SHARED_BEHIND }, async (t, c) => {
-  await storeAndIdle(c);
-  c.suffer('down');
-  const first = c.primary;
-  c.kill([first]);
-  await c.sleep(10_000);
-  c.boot([first]);
-  await c.until(() => c.primary === first);
-  await c.sleep(10_000);
-  t.deepEqual(c.logged('store lags'), []);
-});
+scenario(
+  'S20: a new primary logs no store lag during a store outage if every change is already persisted',
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    await storeAndIdle(c);
+    c.suffer('down');
+    const first = c.primary;
+    c.kill([first]);
+    await c.sleep(10_000);
+    c.boot([first]);
+    await c.until(() => c.primary === first);
+    await c.sleep(10_000);
+    t.deepEqual(c.logged('store lags'), []);
+  },
+);
 
 scenario(
-  'S37: the store lag that a node reports includes the part of an outage before the node restarted',
+  'S37: a node that restarts during a store outage reports the store lag since the start of the outage',
   { stores: BEHIND },
   async (t, c) => {
     const first = c.primary;

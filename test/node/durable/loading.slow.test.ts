@@ -62,7 +62,7 @@ scenario(
 );
 
 scenario(
-  'S14: with on-loss=stop, the store is not loaded until an operator runs `keyval cluster load`',
+  'S14: with on-loss=stop, a restarted cluster loads its store only after `keyval cluster load`',
   { store: SHARED_THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -76,7 +76,7 @@ scenario(
 );
 
 scenario(
-  'S14: reads, including stale reads, wait until an unreachable store has been loaded',
+  'S14: a restarted node serves no reads, not even stale ones, until it has loaded its store',
   { stores: THROUGH, nodes: 1 },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -149,7 +149,7 @@ scenario(
 );
 
 scenario(
-  'S16: a partition is not loaded while every up-to-date store is unavailable',
+  'S16: a partition is not loaded from an outdated replica while the up-to-date stores are unavailable',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [late, other] = c.backups;
@@ -169,7 +169,7 @@ scenario(
 );
 
 scenario(
-  'S16: a store file that has lost its journal does not count as up to date when loading',
+  'S16: a partition is not loaded from a store file that has lost its journal of recent writes',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [late, truncated] = c.backups;
@@ -217,7 +217,7 @@ scenario('S17: a store on a full disk can still be loaded', { stores: BEHIND, no
 });
 
 scenario(
-  'S17, S19: a stored copy that was unavailable at one restart is not loaded at a later restart',
+  'S17, S19: writes that one restart skipped because their store was down do not reappear at the next restart',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const late = c.primary;
@@ -260,7 +260,7 @@ scenario(
 );
 
 scenario(
-  'S21: a backup that receives writes late does not overstate how recent its stored copy is',
+  'S21: a lagging backup never records its stored copy as complete up to a time after a write that it lacks',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const late = c.backups.find(({ node }) => !node?.context.control.isCommander) as Seat;
@@ -299,7 +299,7 @@ scenario(
 );
 
 scenario(
-  'S17: restarting one node does not delay locks if the cluster loaded its store long before',
+  'S17: a node restart does not repeat the wait for old lock leases that followed a full cluster restart',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');

@@ -13,12 +13,16 @@ async function loseFile(c: StoredCluster): Promise<void> {
   c.primary.store.database.makeUnreadable();
 }
 
-scenario('S8: an idle node rebuilds its store file from memory when the file is lost', SETUP, async (t, c) => {
-  await loseFile(c);
-  await c.sleep(12_000);
-  t.is(c.logged('store is damaged: a new file is filled from memory').length, 1);
-  t.deepEqual(c.storedKeys(), ['a']);
-});
+scenario(
+  'S8: an idle node rebuilds its store file from memory when the file becomes unreadable',
+  SETUP,
+  async (t, c) => {
+    await loseFile(c);
+    await c.sleep(12_000);
+    t.is(c.logged('store is damaged: a new file is filled from memory').length, 1);
+    t.deepEqual(c.storedKeys(), ['a']);
+  },
+);
 
 scenario('S8: a node that stops with an unreadable store file and a full disk loses no key', SETUP, async (t, c) => {
   await loseFile(c);

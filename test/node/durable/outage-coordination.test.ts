@@ -111,7 +111,7 @@ for (const [what, other] of [
 }
 
 scenario(
-  'S37: a node restarted during a store outage rejects only range reads that cover unstored changes',
+  'S37: a node restarted during a store outage rejects a range read only if the range has unpersisted changes',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('data/removed', 'x');
@@ -127,7 +127,7 @@ scenario(
 );
 
 scenario(
-  '`mirror()` works during a store outage even if many unrelated keys have expired',
+  '`mirror()` can copy and watch a prefix during a store outage even if many other keys have expired',
   { store: SHARED_THROUGH, memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     const { client } = c;

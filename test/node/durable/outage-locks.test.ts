@@ -69,7 +69,7 @@ scenario(
 );
 
 scenario(
-  "S11: a lock is granted without the key's value when the store hangs beyond the timeout",
+  "S11: `lock()` succeeds without the key's value if a write to that key is stuck in a hanging store",
   { store: SHARED_THROUGH, nodes: 1 },
   async (t, c) => {
     c.suffer('stalled');
@@ -81,7 +81,7 @@ scenario(
 );
 
 scenario(
-  'S11: a lock stays held if `release({ value })` fails during a store outage',
+  'S11: a lock stays held if releasing it together with a write fails because the store is down',
   { store: SHARED_THROUGH, nodes: 1 },
   async (t, c) => {
     const mend = await changeDuringOutage(c, 'unrelated');

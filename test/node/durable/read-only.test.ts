@@ -9,7 +9,7 @@ async function fill(c: StoredCluster): Promise<void> {
 }
 
 scenario(
-  'S6: a cluster can load its data from a read-only store, and writes to it once it is writable again',
+  'S6: a write-behind cluster starts from a read-only store, and persists its changes once that is writable',
   { store: SHARED_BEHIND, partitions: 4 },
   async (t, c) => {
     await fill(c);

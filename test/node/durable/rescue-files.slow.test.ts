@@ -64,7 +64,7 @@ scenario(
 );
 
 scenario(
-  'S32: a shutdown dump of unstored writes survives a crash before its rows reach the store',
+  'S32: writes that were restored from a shutdown dump survive a crash before they reach the store',
   { stores: BEHIND },
   async (t, c) => {
     await stopDuringOutage(c);
@@ -96,7 +96,7 @@ scenario(
 );
 
 scenario(
-  'S32: the newest shutdown dump of unstored writes is used, even if its node is slow to reach the store',
+  'S32: a restart waits for the node with the newest shutdown dump, even if it is slow to reach the store',
   { stores: BEHIND },
   async (t, c) => {
     const [first, second] = c.backups;
@@ -140,7 +140,7 @@ scenario(
 );
 
 scenario(
-  'S32: a shutdown dump of unstored writes becomes a backup file if it is found after the store was loaded',
+  'S32: a shutdown dump that turns up after the store was loaded is not applied but saved as a backup file',
   { store: SHARED_BEHIND },
   async (t, c) => {
     const [late] = c.backups;
@@ -177,7 +177,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   };
 
   scenario(
-    `S32: \`--store-adopt\` serves no data if the shutdown dump of unstored writes is ${what}`,
+    `S32: a cluster that takes over a store needs --accept-loss if the old cluster's shutdown dump is ${what}`,
     { store: SHARED_BEHIND, nodes: 1 },
     async (t, c) => {
       const { clusterId } = c.map.settings;
@@ -213,7 +213,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   );
 
   scenario(
-    `S32: an intact shutdown dump of unstored writes is used instead of one that is ${what}`,
+    `S32: a restart restores unpersisted writes from one node's shutdown dump if each other dump is ${what}`,
     { store: SHARED_BEHIND },
     async (t, c) => {
       await stopDuringOutage(c);
@@ -267,7 +267,7 @@ scenario(
 );
 
 scenario(
-  'S32: a shutdown dump of unstored writes needs --accept-loss if the store that it extends is damaged',
+  'S32: a restart needs --accept-loss if the store is corrupt, even with an intact dump of the later writes',
   { store: SHARED_BEHIND },
   async (t, c) => {
     await c.client.put('b', 'stored');

@@ -82,7 +82,7 @@ scenario(
 );
 
 scenario(
-  'S36: a restarted backup receives a write that it missed just after the cluster loaded its store',
+  'S36: a backup that restarts soon after a full cluster restart receives the write that it missed',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);
@@ -113,7 +113,7 @@ scenario('S36: a node that restarts alone receives only the writes that it misse
 });
 
 scenario(
-  'S36: a restarted backup does not compare its entire database with memory, even if clients write while it catches up',
+  'S36: a restarted backup catches up without a full scan of its store, even while clients keep writing',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);
@@ -135,7 +135,7 @@ scenario(
 );
 
 scenario(
-  "S36: a backup's store file that was edited offline is corrected at restart",
+  "S36: rows that were edited in a stopped backup's store file are corrected when the backup restarts",
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);
@@ -173,7 +173,7 @@ scenario(
 );
 
 scenario(
-  'S19, S36: a rejoining node saves its stored rows separately if the cluster restarted without them',
+  'S19, S36: a rejoining node sets aside, rather than deletes, stored rows that the restarted cluster lacks',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);
@@ -209,7 +209,7 @@ scenario(
 );
 
 scenario(
-  'S35: a node does not serve data that it read at startup if the store file has changed since',
+  'S35: a node discards the data that it preloaded at startup if the store file has changed since then',
   { store: LOCAL_BEHIND, nodes: 1 },
   async (t, c) => {
     const [seat] = c.seats as [Seat];
@@ -244,7 +244,7 @@ scenario(
 );
 
 scenario(
-  'S35: a node frees the data that it read from its store at startup if that data stays unused',
+  'S35: a node frees the data that it preloaded from its store if the partition stays offline',
   { store: LOCAL_BEHIND, nodes: 1 },
   async (t, c) => {
     await fill(c);
@@ -261,7 +261,7 @@ scenario(
 );
 
 scenario(
-  'status and log report the progress of reading the store',
+  'a starting node reports its progress in reading the store in its status and its log',
   { store: LOCAL_BEHIND, partitions: 4 },
   async (t, c) => {
     await fill(c);

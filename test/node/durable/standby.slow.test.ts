@@ -45,7 +45,7 @@ scenario(
 );
 
 scenario(
-  "S27: a member without the cluster's store gets no replicas, even when another node fails",
+  "S27: a node whose --store differs from the cluster's gets no replicas, even when another node fails",
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const seat = await join(c, SHARED_BEHIND);
@@ -58,7 +58,7 @@ scenario(
 
 for (const choice of [null, SHARED_BEHIND]) {
   scenario(
-    `S27: a member with a mismatched --store gets partitions once the cluster also changes to ${choice?.kind ?? 'no'} store`,
+    `S27: a node whose --store differs (${choice?.kind ?? 'no'} store) gets partitions once all other nodes match it`,
     { store: LOCAL_BEHIND, partitions: 4 },
     async (t, c) => {
       const initial = c.seats;
@@ -90,7 +90,7 @@ scenario(
 );
 
 scenario(
-  'S27: a member that restarted without the store retains its partitions and gets no more',
+  'S27: a node that restarts without --store retains its partitions but is assigned no new ones',
   { store: LOCAL_BEHIND, nodes: 5, replicas: 2, partitions: 16 },
   async (t, c) => {
     const [seat, other] = c.seats as [Seat, Seat];
@@ -138,10 +138,14 @@ for (const [asked, expected] of [
   ['stop', 'stop'],
   ['empty', 'auto'],
 ] as const) {
-  scenario(`S25: on-loss=${asked} becomes ${expected} when a store is added`, {}, async (t, c) => {
-    c.primary.node?.propose({ kind: 'settings', min: null, onLoss: asked, primaries: null });
-    await c.until(() => c.map.settings.onLoss === asked);
-    await c.roll(LOCAL_BEHIND);
-    t.like(c.map, { store: LOCAL_BEHIND, settings: { onLoss: expected } });
-  });
+  scenario(
+    `S25: the policy for lost partitions is on-loss=${expected} after a cluster with on-loss=${asked} adds a store`,
+    {},
+    async (t, c) => {
+      c.primary.node?.propose({ kind: 'settings', min: null, onLoss: asked, primaries: null });
+      await c.until(() => c.map.settings.onLoss === asked);
+      await c.roll(LOCAL_BEHIND);
+      t.like(c.map, { store: LOCAL_BEHIND, settings: { onLoss: expected } });
+    },
+  );
 }

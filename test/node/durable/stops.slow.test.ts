@@ -65,7 +65,7 @@ for (const isOutage of [false, true]) {
 }
 
 scenario(
-  'S30: backups store the last writes of a crashed primary when they are stopped',
+  'S30: backups that shut down right after the primary crashes persist its last writes',
   { stores: BEHIND },
   async (t, c) => {
     const { backups, primary } = c;
@@ -78,7 +78,7 @@ scenario(
 );
 
 scenario(
-  'S31: the last running backup saves a write at shutdown even if it is not known to be committed',
+  'S31: the last running backup dumps a write to a file at shutdown even if it has not seen it commit',
   { stores: BEHIND },
   async (t, c) => {
     const [survivor, other] = c.backups;
@@ -142,7 +142,7 @@ scenario(
 );
 
 scenario(
-  'S30: writes that were unstored before a switch to write-through mode survive a shutdown',
+  'S30: a shutdown loses no write that was still unpersisted when the cluster switched to write-through',
   { store: SHARED_BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -183,11 +183,15 @@ scenario(
   },
 );
 
-scenario('S33: after a crash in write-through mode, nothing is lost', { stores: THROUGH }, async (t, c) => {
-  await c.client.put('a', '1');
-  c.kill();
-  t.like(await restart(c), [{ loss: 'none', operationsLostAtLeast: 0 }]);
-});
+scenario(
+  'S33: after a crash in write-through mode, the cluster reports that no write was lost',
+  { stores: THROUGH },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    c.kill();
+    t.like(await restart(c), [{ loss: 'none', operationsLostAtLeast: 0 }]);
+  },
+);
 
 scenario(
   'S31: data loss is reported if a stopping node can neither store its writes nor dump them to a file',

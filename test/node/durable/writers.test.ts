@@ -23,7 +23,7 @@ scenario(
 
 for (const trouble of ['unanswered', 'cut'] as const) {
   scenario(
-    `S7: a store commit with an unknown outcome (${trouble}) is checked and applied once`,
+    `S7: a write is applied once if the node cannot tell whether its store commit succeeded (${trouble})`,
     { stores: THROUGH, nodes: 1 },
     async (t, c) => {
       const { copiesCompared } = c.counters.happened;
@@ -42,7 +42,7 @@ for (const trouble of ['unanswered', 'cut'] as const) {
 }
 
 scenario(
-  'S8: an idle cluster rewrites its database after that database is restored from a backup',
+  'S8: an idle cluster notices that its database was restored from a backup and rewrites it from memory',
   { store: SHARED_THROUGH },
   async (t, c) => {
     await c.client.put('old', '1');

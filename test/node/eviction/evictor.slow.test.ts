@@ -11,7 +11,7 @@ import { cacheScenario, cacheWith, evictedKeys, flood, fullest, HOUR_MS, keysOf,
 const OUT_OF_MEMORY = { code: 'KV_OUT_OF_MEMORY' };
 
 cacheScenario(
-  'writing ten times the memory limit succeeds and evicts no protected key or lock',
+  'writing ten times the memory limit evicts no lock and no persistent, ephemeral or `.keep` key',
   {},
   async (t, c, eviction) => {
     const kv = c.client;
@@ -36,19 +36,23 @@ cacheScenario(
   },
 );
 
-scenario('eviction is off by default, and the setting turns it on and off', { memoryBytesMax: LIMIT }, async (t, c) => {
-  await t.throwsAsync(flood(c, 2 * LIMIT, { loops: 1 }), OUT_OF_MEMORY);
-  t.is(evictedKeys(c), 0);
-  await c.client.admin().changeSettings({ eviction: 'ttl' });
-  await c.sleep(500);
-  await flood(c, 2 * LIMIT);
-  await c.client.admin().changeSettings({ eviction: 'none' });
-  await c.sleep(500);
-  const evicted = evictedKeys(c);
-  await t.throwsAsync(flood(c, LIMIT, { prefix: 'more/', loops: 1 }), OUT_OF_MEMORY);
-  t.is(evictedKeys(c), evicted);
-  await t.throwsAsync(c.client.admin().changeSettings({ eviction: 'lfu' as 'ttl' }), { code: 'KV_BAD_REQUEST' });
-});
+scenario(
+  'eviction is off by default, and the `eviction` cluster setting turns it on and off at runtime',
+  { memoryBytesMax: LIMIT },
+  async (t, c) => {
+    await t.throwsAsync(flood(c, 2 * LIMIT, { loops: 1 }), OUT_OF_MEMORY);
+    t.is(evictedKeys(c), 0);
+    await c.client.admin().changeSettings({ eviction: 'ttl' });
+    await c.sleep(500);
+    await flood(c, 2 * LIMIT);
+    await c.client.admin().changeSettings({ eviction: 'none' });
+    await c.sleep(500);
+    const evicted = evictedKeys(c);
+    await t.throwsAsync(flood(c, LIMIT, { prefix: 'more/', loops: 1 }), OUT_OF_MEMORY);
+    t.is(evictedKeys(c), evicted);
+    await t.throwsAsync(c.client.admin().changeSettings({ eviction: 'lfu' as 'ttl' }), { code: 'KV_BAD_REQUEST' });
+  },
+);
 
 scenario(
   'eviction=ttl: keys with long TTLs are not evicted while another node has keys with short TTLs',
@@ -101,17 +105,21 @@ cacheScenario('a watch reports an evicted key as a delete with the cause `evict`
   t.is(causes.at(-1), 'delete evict');
 });
 
-cacheScenario('a large write waits for eviction, unless its value can never fit', {}, async (t, c) => {
-  await flood(c, 5 * LIMIT, { valueBytes: 600_000, loops: 8 });
-  await flood(c, LIMIT, { prefix: 'small/' });
-  await c.sleep(500);
-  const before = await keysOf(c);
-  await t.throwsAsync(c.client.put('huge', 'v'.repeat(LIMIT), { ttlMs: HOUR_MS }), OUT_OF_MEMORY);
-  await c.sleep(500);
-  t.deepEqual(await keysOf(c), before);
-  await c.client.put('big', 'v'.repeat(0.7 * LIMIT), { ttlMs: 2 * HOUR_MS });
-  t.is((await c.client.get('big'))?.length, Math.floor(0.7 * LIMIT));
-});
+cacheScenario(
+  'a large write waits for eviction to free memory, but fails without evicting if it can never fit',
+  {},
+  async (t, c) => {
+    await flood(c, 5 * LIMIT, { valueBytes: 600_000, loops: 8 });
+    await flood(c, LIMIT, { prefix: 'small/' });
+    await c.sleep(500);
+    const before = await keysOf(c);
+    await t.throwsAsync(c.client.put('huge', 'v'.repeat(LIMIT), { ttlMs: HOUR_MS }), OUT_OF_MEMORY);
+    await c.sleep(500);
+    t.deepEqual(await keysOf(c), before);
+    await c.client.put('big', 'v'.repeat(0.7 * LIMIT), { ttlMs: 2 * HOUR_MS });
+    t.is((await c.client.get('big'))?.length, Math.floor(0.7 * LIMIT));
+  },
+);
 
 cacheScenario('when nothing evictable is left, a write fails without being retried', {}, async (t, c) => {
   await flood(c, LIMIT);

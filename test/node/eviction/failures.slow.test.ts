@@ -47,7 +47,7 @@ cacheScenario('evicted keys are also deleted from the durable store', STORED, as
 });
 
 cacheScenario(
-  'keys are evicted to fit a backup that has less memory than its primary',
+  'the primary evicts keys until the data fits on a backup that has a lower memory limit',
   { prepare: withoutLimits },
   async (t, c) => {
     const small = c.seats.find((seat) => nodeOf(seat).context.primaries.every((one) => one === null)) as Seat;

@@ -27,33 +27,37 @@ async function putKeys(kv: Client, prefix: string, count: number, valueBytes = 1
   return keys;
 }
 
-scenario('every kind of request counts as a use that protects its key from LRU eviction', LRU, async (t, c) => {
-  const kv = c.client;
-  const near = c.sim.addClient({ nearCache: { keys: 10 } }).client;
-  const uses: Record<string, (key: string) => Promise<unknown>> = {
-    get: (key) => kv.get(key),
-    getMany: (key) => kv.getMany([key]),
-    strict: (key) => kv.get(key, { reads: 'strict' }),
-    stale: (key) => kv.get(key, { reads: 'stale' }),
-    nearCache: (key) => near.get(key, { reads: 'cached' }),
-    transaction: (key) => kv.transaction(async (tx) => tx.get(key)),
-    touch: (key) => kv.expire(key, SHORT.ttlMs),
-    increment: (key) => kv.incr(key),
-    ifAbsent: (key) => kv.put(key, '1', { ...SHORT, ifAbsent: true }).catch(() => undefined),
-  };
-  for (const name of [...Object.keys(uses), 'unused']) await kv.put(`key/${name}`, '1', SHORT);
-  const revision = (await kv.getEntry('key/ifAbsent'))?.revision;
-  await churn(c, 2, 'cache/', () => Promise.all(Object.entries(uses).map(([name, use]) => use(`key/${name}`))));
-  t.deepEqual(
-    await keysOf(c, 'key/'),
-    Object.keys(uses)
-      .map((name) => `key/${name}`)
-      .sort(),
-  );
-  t.is((await kv.getEntry('key/ifAbsent'))?.revision, revision);
-  t.is(await kv.get('key/increment'), '21');
-  t.regex(metricsText(nodeOf(c.primary)), /^keyval_lru_idle_seconds (0\.|[1-9])/m);
-});
+scenario(
+  'reads in every mode, transactions, expire, incr and a rejected put all protect a key from LRU eviction',
+  LRU,
+  async (t, c) => {
+    const kv = c.client;
+    const near = c.sim.addClient({ nearCache: { keys: 10 } }).client;
+    const uses: Record<string, (key: string) => Promise<unknown>> = {
+      get: (key) => kv.get(key),
+      getMany: (key) => kv.getMany([key]),
+      strict: (key) => kv.get(key, { reads: 'strict' }),
+      stale: (key) => kv.get(key, { reads: 'stale' }),
+      nearCache: (key) => near.get(key, { reads: 'cached' }),
+      transaction: (key) => kv.transaction(async (tx) => tx.get(key)),
+      touch: (key) => kv.expire(key, SHORT.ttlMs),
+      increment: (key) => kv.incr(key),
+      ifAbsent: (key) => kv.put(key, '1', { ...SHORT, ifAbsent: true }).catch(() => undefined),
+    };
+    for (const name of [...Object.keys(uses), 'unused']) await kv.put(`key/${name}`, '1', SHORT);
+    const revision = (await kv.getEntry('key/ifAbsent'))?.revision;
+    await churn(c, 2, 'cache/', () => Promise.all(Object.entries(uses).map(([name, use]) => use(`key/${name}`))));
+    t.deepEqual(
+      await keysOf(c, 'key/'),
+      Object.keys(uses)
+        .map((name) => `key/${name}`)
+        .sort(),
+    );
+    t.is((await kv.getEntry('key/ifAbsent'))?.revision, revision);
+    t.is(await kv.get('key/increment'), '21');
+    t.regex(metricsText(nodeOf(c.primary)), /^keyval_lru_idle_seconds (0\.|[1-9])/m);
+  },
+);
 
 scenario(
   'listing a key in a scan or at the start of a watch does not protect it from LRU eviction',
@@ -72,7 +76,7 @@ scenario(
 );
 
 scenario(
-  'stale reads on a backup protect a key from eviction, with few reports to the primary',
+  'stale reads on a backup protect a key from LRU eviction without a message to the primary for each read',
   { ...LRU, partitions: 1 },
   async (t, c) => {
     const [key = ''] = await putKeys(c.client, 'hot/', 1);
@@ -93,7 +97,7 @@ scenario(
 );
 
 scenario(
-  'a backup that is short of memory causes no eviction of keys that are read on the primary',
+  "when a backup's low memory limit forces eviction, keys that clients read on the primary survive",
   { ...LRU, prepare: withoutLimits },
   async (t, c) => {
     const small = c.seats.find((seat) => nodeOf(seat).context.primaries.every((one) => one === null)) as Seat;

@@ -59,7 +59,7 @@ scenario('P4: a key with fewer reads than --hot-reads is not copied to other nod
 });
 
 scenario(
-  'P1, P2: a disconnected node that caches a hot key blocks no write, and its copy expires',
+  'P1, P2: a write does not wait for a disconnected node that caches the key, and the stale copy expires',
   APART,
   async (t, c) => {
     const client = await spread(c);
@@ -77,13 +77,17 @@ scenario(
   },
 );
 
-scenario('P2: a cached copy also expires when the wall clock jumps ahead', APART, async (t, c) => {
-  const client = await spread(c);
-  deafen(c).machine.jump(5000);
-  await c.client.put('a', 'new');
-  await c.sleep(20);
-  t.deepEqual(await valuesOf(client), ['new']);
-});
+scenario(
+  "P2: a node's cached copy of a hot key expires early if that node's wall clock jumps ahead",
+  APART,
+  async (t, c) => {
+    const client = await spread(c);
+    deafen(c).machine.jump(5000);
+    await c.client.put('a', 'new');
+    await c.sleep(20);
+    t.deepEqual(await valuesOf(client), ['new']);
+  },
+);
 
 scenario(
   "P1: a client rejects a cached copy of a hot key that is older than the client's own write",
@@ -96,13 +100,17 @@ scenario(
   },
 );
 
-scenario('P1: a client rejects a cached copy of a hot key that predates the lock it holds', APART, async (t, c) => {
-  const client = await spread(c);
-  deafen(c);
-  await c.client.put('a', 'new');
-  await client.lock('guard');
-  for (let round = 0; round < 3; round += 1) t.deepEqual(await valuesOf(client), ['new']);
-});
+scenario(
+  'P1: after acquiring a lock, a client rejects cached copies of a hot key that are older than the lock',
+  APART,
+  async (t, c) => {
+    const client = await spread(c);
+    deafen(c);
+    await c.client.put('a', 'new');
+    await client.lock('guard');
+    for (let round = 0; round < 3; round += 1) t.deepEqual(await valuesOf(client), ['new']);
+  },
+);
 
 scenario('P5: a client stops sending reads to a caching node that is frozen', APART, async (t, c) => {
   const client = await spread(c);
@@ -138,7 +146,7 @@ scenario(
 );
 
 scenario(
-  'with --hot-copy 0, neither nodes nor clients receive cached copies',
+  '`--hot-copy 0` disables the caching of hot keys on both nodes and clients',
   { hot: { hotReads: 40, hotCopyMs: 0 } },
   async (t, c) => {
     await spread(c);

@@ -33,7 +33,7 @@ async function queue(c: StoredCluster, count: number): Promise<Promise<Permit>[]
 }
 
 scenario(
-  "a crashed holder's semaphore permits go to waiters after its lease and post-expiry delay",
+  "waiters get a crashed holder's semaphore permits only after its lease and its `delayMs` have passed",
   {},
   async (t, c) => {
     const holder = c.sim.addClient({ leaseMs: 2000 });
@@ -127,7 +127,7 @@ scenario('aborting a semaphore acquire at any moment leaks no permit', {}, async
 });
 
 scenario(
-  'semaphore holders and waiters survive a move to a primary that was rebuilt from a snapshot',
+  'semaphore holders and waiters survive when a replica that was rebuilt from a snapshot becomes primary',
   {},
   async (t, c) => {
     const [lowest, rest] = [await gpus(c).acquire(), await gpus(c).acquire({ permits: 2 })];
@@ -172,7 +172,7 @@ scenario(
 );
 
 scenario(
-  'a client warns once a minute while its semaphore limit differs from that of another holder',
+  'a client warns once a minute while it and another holder give the same semaphore different limits',
   {},
   async (t, c) => {
     let warnings = 0;
@@ -214,7 +214,7 @@ for (const version of [VERSION_5, VERSION_6]) {
 }
 
 scenario(
-  'after a cluster restart, no permit is granted until the permits from before it have expired',
+  'after a cluster restart, no semaphore permit is granted until the leases of all old permits have expired',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const before = await gpus(c.sim.addClient({ leaseMs: 10_000 })).acquire({ permits: LIMIT });
@@ -253,15 +253,19 @@ for (const role of ['the primary', 'a backup']) {
   });
 }
 
-scenario('a semaphore needs only the lock permission for its name', { secret: Buffer.from('secret') }, async (t, c) => {
-  const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));
-  const users = [{ name: 'anna', passwordHash, read: ['data/'], write: ['data/'], lock: ['own/'] }];
-  for (const seat of c.seats) nodeOf(seat).context.access.replace({ users });
-  const { client } = c.sim.addClient({ user: 'anna', password: 'password' });
-  t.deepEqual(await client.semaphore('own/gpu', 2).withPermit(indexesOf), [0]);
-  for (const name of ['gpu', 'data/gpu', '{own/}gpu'])
-    await t.throwsAsync(client.semaphore(name, 2).acquire(), { code: 'KV_FORBIDDEN' });
-});
+scenario(
+  "a user needs lock permission on a semaphore's name to acquire it, but no read or write permission",
+  { secret: Buffer.from('secret') },
+  async (t, c) => {
+    const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));
+    const users = [{ name: 'anna', passwordHash, read: ['data/'], write: ['data/'], lock: ['own/'] }];
+    for (const seat of c.seats) nodeOf(seat).context.access.replace({ users });
+    const { client } = c.sim.addClient({ user: 'anna', password: 'password' });
+    t.deepEqual(await client.semaphore('own/gpu', 2).withPermit(indexesOf), [0]);
+    for (const name of ['gpu', 'data/gpu', '{own/}gpu'])
+      await t.throwsAsync(client.semaphore(name, 2).acquire(), { code: 'KV_FORBIDDEN' });
+  },
+);
 
 scenario(
   'waiting for a permit is not reported as a deadlock while another holder could still release one',

@@ -6,7 +6,7 @@ const LEASE_MS = 30_000;
 const SETUP = { clusterMap: { ...defaultSettings, maxLeaseMs: LEASE_MS }, store: LOCAL_BEHIND };
 
 scenario(
-  'C22: after a restart, registering a service does not let locks be granted before old leases expire',
+  'C22: after a restart, new locks still wait for old leases to expire even if a service has registered',
   SETUP,
   async (t, c) => {
     await c.sim.addClient().client.lock('job', { leaseMs: LEASE_MS, renew: false });

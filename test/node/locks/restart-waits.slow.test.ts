@@ -72,7 +72,7 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
   );
 
   scenario(
-    `L15: locks are available immediately after a crash if none was ever taken, with ${shape}`,
+    `L15: locks are available immediately after a crash if no lock was ever taken, with ${shape}`,
     setup,
     async (t, c) => {
       await c.client.put('a', '1');
@@ -114,7 +114,7 @@ scenario('L15: locks are available immediately after three nodes stop cleanly in
 });
 
 scenario(
-  'L15: locks are available immediately after five nodes with one replica stop cleanly',
+  'L15: locks are available immediately after a clean restart of five nodes with replication factor 1',
   { ...STORED, nodes: 5, replicas: 1, partitions: 8 },
   async (t, c) => {
     const keys = [...'abcdefghijklmnop'];
@@ -126,7 +126,7 @@ scenario(
 );
 
 scenario(
-  'L15: after a restart, new locks also wait out the post-expiry delay of old locks, up to the maximum lease',
+  "L15: after a restart, new locks also wait for an old lock's `delayMs`, capped at the maximum lease",
   { ...STORED, nodes: 1 },
   async (t, c) => {
     await c.client.lock('job', { leaseMs: 1000, delayMs: 20_000, renew: false });
@@ -140,7 +140,7 @@ scenario(
 );
 
 scenario(
-  'L15: the recorded limit on lock leases falls to the longest lease that is still in use',
+  'L15: the time that new locks must wait after a restart drops once the longest lease is released',
   { ...STORED, nodes: 1 },
   async (t, c) => {
     await c.client.lock('short', { leaseMs: 5000 });
@@ -154,7 +154,7 @@ scenario(
 );
 
 scenario(
-  'L15: the longest lock lease, which the cluster records to wait out after a restart, includes that of a waiting client',
+  'L15: the time that new locks must wait after a restart also covers the leases of queued requests',
   { ...STORED, nodes: 1 },
   async (t, c) => {
     await c.client.lock('job', { leaseMs: 5000 });
@@ -167,7 +167,7 @@ scenario(
 );
 
 scenario(
-  'L15: only the first lock on each primary causes a cluster map update',
+  'L15: each primary records the longest lock lease in the cluster map once, not for every lock',
   { ...IN_MEMORY, partitions: 8 },
   async (t, c) => {
     await c.sleep(5000);
@@ -177,16 +177,20 @@ scenario(
   },
 );
 
-scenario('L15: a lock is granted only after a lease limit that covers it is committed', IN_MEMORY, async (t, c) => {
-  await c.client.put('a', '1');
-  const ends = c.seats.map(({ disk }) => disk.slowDown(200));
-  await c.client.lock('job');
-  t.is(boundMs(c), 10_000);
-  for (const end of ends) end();
-});
+scenario(
+  'L15: a lock is granted only after the cluster map records a maximum lease at least as long as its own',
+  IN_MEMORY,
+  async (t, c) => {
+    await c.client.put('a', '1');
+    const ends = c.seats.map(({ disk }) => disk.slowDown(200));
+    await c.client.lock('job');
+    t.is(boundMs(c), 10_000);
+    for (const end of ends) end();
+  },
+);
 
 scenario(
-  'L15: the first lock is granted without delay during a store outage',
+  'L15: a cluster grants its first lock without delay even during a store outage',
   { ...STORED, store: LOCAL_THROUGH },
   async (t, c) => {
     c.suffer('down');
@@ -274,7 +278,7 @@ for (const [shape, setup] of [
   ['an empty start', IN_MEMORY],
 ] as const) {
   scenario(
-    `R9: a rolling restart after ${shape} does not make new locks wait for old leases again`,
+    `R9: after ${shape}, a rolling restart does not make new locks wait for old leases again`,
     setup,
     async (t, c) => {
       await c.client.lock('job', { renew: false });

@@ -51,56 +51,72 @@ scenario('waiters stay queued in order when another client takes the lock by for
   t.deepEqual(await order, [0, 1, 2, 3]);
 });
 
-scenario("taking a lock by force makes a reader's pending upgrade fail with KV_LOCK_BUSY", {}, async (t, c) => {
-  const [reader, converter, placeholder] = [
-    await newClient(c).lock('k', { mode: 'read' }),
-    await newClient(c).lock('k', { mode: 'read' }),
-    await newClient(c).lock('k', { mode: 'null' }),
-  ];
-  const conversion = converter.convert('exclusive').catch(({ code }) => code);
-  t.true(await c.waits(conversion));
-  const fromNull = placeholder.convert('read');
-  t.true(await c.waits(fromNull));
-  const thief = await steal(newClient(c));
-  t.is(await conversion, 'KV_LOCK_BUSY'); // The node ends the wait as it does when an operator breaks the lock.
-  t.true(await c.waits(fromNull));
-  t.deepEqual([reader.held, converter.held, placeholder.held], [false, false, true]);
-  await thief.release();
-  await fromNull;
-  t.deepEqual(await holderTokens(c), [placeholder.token]);
-});
+scenario(
+  "taking a lock by force makes a reader's pending upgrade to exclusive mode fail with KV_LOCK_BUSY",
+  {},
+  async (t, c) => {
+    const [reader, converter, placeholder] = [
+      await newClient(c).lock('k', { mode: 'read' }),
+      await newClient(c).lock('k', { mode: 'read' }),
+      await newClient(c).lock('k', { mode: 'null' }),
+    ];
+    const conversion = converter.convert('exclusive').catch(({ code }) => code);
+    t.true(await c.waits(conversion));
+    const fromNull = placeholder.convert('read');
+    t.true(await c.waits(fromNull));
+    const thief = await steal(newClient(c));
+    t.is(await conversion, 'KV_LOCK_BUSY'); // The node ends the wait as it does when an operator breaks the lock.
+    t.true(await c.waits(fromNull));
+    t.deepEqual([reader.held, converter.held, placeholder.held], [false, false, true]);
+    await thief.release();
+    await fromNull;
+    t.deepEqual(await holderTokens(c), [placeholder.token]);
+  },
+);
 
 for (const how of ['broken', 'stolen']) {
-  scenario(`a holder that waits to upgrade its lock gets a 'lost' event when the lock is ${how}`, {}, async (t, c) => {
-    await c.client.lock('k', { mode: 'read' });
-    const lock = await newClient(c).lock('k', { mode: 'read' });
-    const lost = new Promise((resolve) => lock.on('lost', resolve));
-    const conversion = t.throwsAsync(lock.convert('exclusive'), { code: 'KV_LOCK_BUSY' });
-    t.true(await c.waits(conversion));
-    await (how === 'stolen' ? steal(newClient(c)) : c.client.admin().breakLock('k', { token: lock.token }));
-    await conversion;
-    t.like(await lost, { cause: 'broken' });
-    await t.throwsAsync(lock.convert('exclusive'), { code: 'KV_LOCK_LOST' });
-  });
+  scenario(
+    `a reader that waits to upgrade to exclusive mode gets a 'lost' event when its lock is ${how}`,
+    {},
+    async (t, c) => {
+      await c.client.lock('k', { mode: 'read' });
+      const lock = await newClient(c).lock('k', { mode: 'read' });
+      const lost = new Promise((resolve) => lock.on('lost', resolve));
+      const conversion = t.throwsAsync(lock.convert('exclusive'), { code: 'KV_LOCK_BUSY' });
+      t.true(await c.waits(conversion));
+      await (how === 'stolen' ? steal(newClient(c)) : c.client.admin().breakLock('k', { token: lock.token }));
+      await conversion;
+      t.like(await lost, { cause: 'broken' });
+      await t.throwsAsync(lock.convert('exclusive'), { code: 'KV_LOCK_LOST' });
+    },
+  );
 }
 
-scenario('a lock that is taken by force during its post-expiry delay stays held after that delay', {}, async (t, c) => {
-  await newClient(c).lock('k', { delayMs: 3000, renew: false, leaseMs: 200 });
-  await c.sleep(500);
-  const { order } = await queue(c, 'exclusive');
-  const thief = await steal(newClient(c));
-  t.like((await c.client.admin().lock('k')).losses[0], { cause: 'delay-ended' });
-  await c.sleep(5000);
-  t.deepEqual(await holderTokens(c), [thief.token]);
-  await thief.release();
-  t.deepEqual(await order, [0]);
-});
+scenario(
+  "a client that steals a lock during an expired holder's `delayMs` still holds it when that delay ends",
+  {},
+  async (t, c) => {
+    await newClient(c).lock('k', { delayMs: 3000, renew: false, leaseMs: 200 });
+    await c.sleep(500);
+    const { order } = await queue(c, 'exclusive');
+    const thief = await steal(newClient(c));
+    t.like((await c.client.admin().lock('k')).losses[0], { cause: 'delay-ended' });
+    await c.sleep(5000);
+    t.deepEqual(await holderTokens(c), [thief.token]);
+    await thief.release();
+    t.deepEqual(await order, [0]);
+  },
+);
 
-scenario("taking a lock by force does not trigger the previous holder's post-expiry delay", {}, async (t, c) => {
-  await newClient(c).lock('k', { delayMs: 3000 });
-  await (await steal(c.client)).release({ confirm: true });
-  t.deepEqual(await holderTokens(c), []);
-});
+scenario(
+  'a stolen lock is free as soon as it is released, even if the previous holder had set `delayMs`',
+  {},
+  async (t, c) => {
+    await newClient(c).lock('k', { delayMs: 3000 });
+    await (await steal(c.client)).release({ confirm: true });
+    t.deepEqual(await holderTokens(c), []);
+  },
+);
 
 scenario(
   "taking a lock by force deletes the previous holder's ephemeral key before the new holder can read it",
@@ -151,7 +167,7 @@ scenario(
 );
 
 scenario(
-  'a lock request fails with AbortError if another client takes the lock by force before the reply arrives',
+  'a Web Locks request fails with AbortError if its lock is stolen before the grant reaches the client',
   {},
   async (t, c) => {
     const slow = c.sim.addClient({ timeoutMs: 20_000 });

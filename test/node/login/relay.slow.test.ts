@@ -170,7 +170,7 @@ test.serial('a client that reaches an HTTP server is told to use WebSocket', asy
 });
 
 needs('git-history').serial(
-  'an older node accepts a relayed secret but no relayed user, and cannot relay itself',
+  'an older node accepts a login relayed by another node only with the cluster secret, and relays none itself',
   async (t) => {
     await using version = await released(RELEASED_VERSION_4);
     const users = join(folderFor(t), 'users.json');

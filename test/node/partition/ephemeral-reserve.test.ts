@@ -51,25 +51,29 @@ scenario(
   },
 );
 
-scenario('a leader election that runs out of memory retries until memory is freed', LIMITED, async (t, c) => {
-  await fill(c);
-  const { client } = c.sim.addClient();
-  const value = 'x'.repeat(4000);
-  const registrations = await untilFull((index) => c.client.register(`large/${index}`, value));
-  const warnings: string[] = [];
-  client.on('warning', ({ code }) => warnings.push(code));
-  for (const waitMs of [0, 1000])
-    await t.throwsAsync(
-      client.lead('cleaner', { value, waitMs }, () => t.fail()),
-      FULL,
-    );
-  warnings.length = 0;
-  const leading = client.lead('cleaner', { value }, () => 'led');
-  await c.sleep(10_000);
-  t.deepEqual(warnings, [FULL.code]);
-  await registrations[0]?.close();
-  t.is(await leading, 'led');
-});
+scenario(
+  '`lead()` retries its election while the node is out of memory, and wins once memory is freed',
+  LIMITED,
+  async (t, c) => {
+    await fill(c);
+    const { client } = c.sim.addClient();
+    const value = 'x'.repeat(4000);
+    const registrations = await untilFull((index) => c.client.register(`large/${index}`, value));
+    const warnings: string[] = [];
+    client.on('warning', ({ code }) => warnings.push(code));
+    for (const waitMs of [0, 1000])
+      await t.throwsAsync(
+        client.lead('cleaner', { value, waitMs }, () => t.fail()),
+        FULL,
+      );
+    warnings.length = 0;
+    const leading = client.lead('cleaner', { value }, () => 'led');
+    await c.sleep(10_000);
+    t.deepEqual(warnings, [FULL.code]);
+    await registrations[0]?.close();
+    t.is(await leading, 'led');
+  },
+);
 
 scenario(
   'a transaction that writes a persistent key cannot use the memory set aside for ephemeral keys',

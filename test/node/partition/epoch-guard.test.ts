@@ -26,7 +26,7 @@ function nextToken(c: StoredCluster): Promise<bigint> {
 
 for (const [name, setup] of Object.entries(SETUPS))
   scenario(
-    `L2: fencing tokens keep increasing when a disk backup made with fast clocks is restored twice (${name})`,
+    `L2: fencing tokens increase across two restores of a backup taken while the clocks were ahead (${name})`,
     { ...setup, isObserved: false },
     async (t, c) => {
       await runWithClocksAhead(c);
@@ -45,7 +45,7 @@ for (const [name, setup] of Object.entries(SETUPS))
   );
 
 scenario(
-  'L2: restoring a disk backup does not push epoch numbers ahead of a correct wall clock',
+  "L2: restoring a disk backup does not push a partition's epoch (a term in Unix seconds) into the future",
   { store: LOCAL_THROUGH, nodes: 1 },
   async (t, c) => {
     await c.stop();
@@ -57,7 +57,7 @@ scenario(
 );
 
 scenario(
-  'L2: a node logs a warning at startup if its clock is a month ahead of its stored data',
+  'L2: a node warns at startup if its clock is a month ahead of the last write to its store',
   { store: LOCAL_THROUGH, nodes: 1 },
   async (t, c) => {
     await runWithClocksAhead(c);

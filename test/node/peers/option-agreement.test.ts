@@ -29,7 +29,7 @@ function differingOptions({ seats }: StoredCluster): string[] {
 }
 
 scenario(
-  'H25: nodes with equal options report no mismatch, even after restarts',
+  'H25: nodes that run with the same options report no configuration mismatch, even after restarts',
   { stores: EVERY_STORE },
   async (t, c) => {
     await c.roll(c.primary.store.choice);
@@ -59,7 +59,7 @@ scenario(
 );
 
 scenario(
-  'H25: a node is reported if it uses a different shared database than its peers',
+  'H25: nodes report a --store mismatch if one of them uses a different shared database',
   { store: SHARED_BEHIND },
   async (t, c) => {
     const [odd] = c.backups;
@@ -79,7 +79,7 @@ scenario(
 );
 
 scenario(
-  'H25: a voting-only node (witness) is not reported for having no persistent store',
+  'H25: a voting-only node (witness) without --store causes no configuration mismatch warning',
   { store: LOCAL_THROUGH, prepare: makeWitness },
   async (t, c) => {
     await c.client.put('key', 'value');

@@ -17,20 +17,24 @@ async function overwrite(c: StoredCluster, count: number): Promise<number> {
   return mostBytes;
 }
 
-scenario('H9: a primary retains no large values for a killed backup, which recovers later', SETUP, async (t, c) => {
-  await overwrite(c, 16);
-  const backup = c.seats.find((seat) => seat !== c.primary) as Seat;
-  c.kill([backup]);
-  t.is(await overwrite(c, 24), 0);
-  c.boot([backup]);
-  await overwrite(c, 24);
-  await c.until(() => c.map.partitions.every(({ isr }) => isr.length === 3));
-  await c.sleep(500);
-  for (const seat of c.seats) t.is(nodeOf(seat).context.memory.retained.bytes, 0);
-});
+scenario(
+  'H9: a primary does not hold overwritten large values in memory for a backup that has crashed',
+  SETUP,
+  async (t, c) => {
+    await overwrite(c, 16);
+    const backup = c.seats.find((seat) => seat !== c.primary) as Seat;
+    c.kill([backup]);
+    t.is(await overwrite(c, 24), 0);
+    c.boot([backup]);
+    await overwrite(c, 24);
+    await c.until(() => c.map.partitions.every(({ isr }) => isr.length === 3));
+    await c.sleep(500);
+    for (const seat of c.seats) t.is(nodeOf(seat).context.memory.retained.bytes, 0);
+  },
+);
 
 scenario(
-  'C36: memory that deletes have fragmented is compacted without eviction',
+  'C36: a node defragments its memory after many deletes without evicting any key',
   { memoryBytesMax: 8 * MIB },
   async (t, c) => {
     for (let key = 0; key < 800; key += 1) await c.client.put(`key ${key}`, 'x'.repeat(8000));

@@ -51,7 +51,7 @@ scenario(
   },
 );
 
-scenario('C31: a publish whose reply is lost is retried without a second message', {}, async (t, c) => {
+scenario('C31: subscribers receive a message once if `publish()` is retried after a lost reply', {}, async (t, c) => {
   const subscription = await newClient(c).subscribe({ channel });
   const sender = c.sim.addClient({ timeoutMs: 20_000 });
   await sender.client.publish(channel, 'first');

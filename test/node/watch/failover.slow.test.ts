@@ -41,7 +41,7 @@ const FAULTS: Readonly<Record<string, { statuses: string[]; cause(c: StoredClust
 for (const [name, { statuses, cause }] of Object.entries(FAULTS)) {
   for (const primaries of ['together', 'spread'] as const) {
     scenario(
-      `C8: a watch delivers every change once across ${name}, with primaries ${primaries}`,
+      `C8: a watch delivers every change exactly once despite ${name} (primaries=${primaries})`,
       { partitions: 8 },
       async (t, c) => {
         await c.client.admin().changeSettings({ primaries });
@@ -129,7 +129,7 @@ scenario('C13: a watcher reports `stale` within five seconds when all its packet
 });
 
 scenario(
-  'C13: with strict reads, `sync()` on a local copy of keys waits until the backups confirm the primary',
+  'C13: with strict reads, `sync()` on a key mirror waits until the primary has confirmed its leadership',
   {},
   async (t, c) => {
     const strict = await c.sim.addClient({ reads: 'strict' }).client.mirror(prefix);

@@ -82,7 +82,7 @@ scenario(
 );
 
 scenario(
-  'C32: existing watches do not prevent new ones once the node has reached its memory limit',
+  'C32: watches opened before a node hit its memory limit do not use up the memory reserved for new watches',
   { memoryBytesMax: MIB },
   async (t, c) => {
     const { client } = c.sim.addClient();
@@ -133,7 +133,7 @@ scenario(
 );
 
 scenario(
-  "C7: at the watch limit, a user's closed watches are evicted to make room for new ones",
+  "C7: at the watch limit, a node drops the change history of a user's closed watches to admit new ones",
   { nodes: 1 },
   async (t, c) => {
     const { client } = c.sim.addClient();

@@ -116,7 +116,7 @@ scenario(
 );
 
 scenario(
-  'C14, C17: a transaction during the initial listing of a watch is delivered as one change',
+  'C14, C17: a watch delivers all writes of a transaction that commits while it lists the existing keys',
   { nodes: 1 },
   async (t, c) => {
     const keys = Array.from({ length: 1200 }, (_, index) => `app/${1000 + index}`);

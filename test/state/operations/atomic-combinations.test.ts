@@ -12,26 +12,30 @@ function getBoth(client: Client): Promise<(string | null)[]> {
   return client.transaction((tx) => tx.getMany(['a', 'b']));
 }
 
-scenario('C1: concurrent transfers commit exactly once while the primary is killed', {}, async (t, c) => {
-  await putBoth(c.client, '0');
-  const first = c.primary;
-  let commits = 0;
-  const transfers = [1, 2, 3].map(async () => {
-    const { client } = c.sim.addClient({ timeoutMs: 20_000 });
-    for (let round = 0; round < 20; round += 1) {
-      await client.transaction(async (tx) => {
-        const [a, b] = await tx.getMany(['a', 'b']);
-        tx.put('a', `${Number(a) - 1}`);
-        tx.put('b', `${Number(b) + 1}`);
-      });
-      commits += 1;
-      if (commits === 30) c.kill([first]);
-    }
-  });
-  await Promise.all(transfers);
-  t.not(c.primary.host, first.host);
-  t.deepEqual(await getBoth(c.client), ['-60', '60']);
-});
+scenario(
+  'C1: concurrent balance-transfer transactions each commit exactly once even if the primary is killed',
+  {},
+  async (t, c) => {
+    await putBoth(c.client, '0');
+    const first = c.primary;
+    let commits = 0;
+    const transfers = [1, 2, 3].map(async () => {
+      const { client } = c.sim.addClient({ timeoutMs: 20_000 });
+      for (let round = 0; round < 20; round += 1) {
+        await client.transaction(async (tx) => {
+          const [a, b] = await tx.getMany(['a', 'b']);
+          tx.put('a', `${Number(a) - 1}`);
+          tx.put('b', `${Number(b) + 1}`);
+        });
+        commits += 1;
+        if (commits === 30) c.kill([first]);
+      }
+    });
+    await Promise.all(transfers);
+    t.not(c.primary.host, first.host);
+    t.deepEqual(await getBoth(c.client), ['-60', '60']);
+  },
+);
 
 scenario(
   'S13: a transaction fails with KV_AMBIGUOUS if the store rejects any of its rows',
@@ -102,7 +106,7 @@ scenario(
 );
 
 scenario(
-  'C3: a strict multi-key read waits until the backups confirm the primary, even if its read lease is valid',
+  "C3: a strict multi-key read waits for the backups to confirm the primary's leadership despite a valid lease",
   {},
   async (t, c) => {
     const { client } = c.sim.addClient({ reads: 'strict' });
@@ -133,7 +137,7 @@ const CHANGES: Readonly<Record<string, (client: Client) => Promise<() => Promise
 };
 
 for (const [name, prepare] of Object.entries(CHANGES)) {
-  scenario(`C6: the cached copies of a hot key are updated by ${name}`, HOT, async (t, c) => {
+  scenario(`C6: nodes that cache a hot key stop serving its old value after ${name}`, HOT, async (t, c) => {
     const change = await prepare(c.client);
     const { client } = c.sim.addClient({ reads: 'cached' });
     await readFor(c, client, 3500);

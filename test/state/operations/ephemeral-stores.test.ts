@@ -46,7 +46,7 @@ scenario(
 );
 
 scenario(
-  'S36: an incremental snapshot deletes a key from the durable store if the key has become ephemeral',
+  'S36: a backup that catches up deletes a key from its store if the key was recreated as ephemeral',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const others = Array.from({ length: 100 }, (_, index) => `other/${index}`).sort();

@@ -30,7 +30,7 @@ scenario(
 );
 
 scenario(
-  'C19: an ephemeral key is deleted as soon as its session expires, even if its lock stays blocked for longer',
+  'C19: an ephemeral key is deleted when its session expires, even while `delayMs` keeps its lock unavailable',
   {},
   async (t, c) => {
     const holder = c.sim.addClient({ leaseMs: 2000 });

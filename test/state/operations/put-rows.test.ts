@@ -128,7 +128,7 @@ scenario(
 );
 
 scenario(
-  "batch puts beyond a primary's limit of uncommitted bytes succeed when they are retried",
+  'a primary caps the uncommitted bytes of batch puts, and the excess batches succeed later',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await c.client.put('a', 'v');

@@ -23,7 +23,7 @@ needs(
   'linux',
   'redis',
   'etcd',
-)('the store benchmark reports a ratio for every measurement', async (t) => {
+)('the store benchmark prints a result with its range for every measurement', async (t) => {
   t.timeout(600_000, 'the benchmark starts several dozen servers');
   const stdout = await storeBench(t, `--keys 2000 --rounds 1 --seconds 0.05 --port 23240 --against ${root}`);
   const rows = stdout.split('\n').filter((line) => line.startsWith('| '));

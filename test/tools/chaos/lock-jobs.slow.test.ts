@@ -42,7 +42,7 @@ for (const inTerminal of [false, true]) {
     [inTerminal ? 'Ctrl-C' : 'SIGINT', 130],
   ] as const) {
     check(
-      `after ${disturbance} a command under keyval lock cleans up before the next lock holder starts, ${where}`,
+      `a command under \`keyval lock\` that gets ${disturbance} cleans up before the next holder starts, ${where}`,
       async (t) => {
         t.like(await trial(disturbance, inTerminal, cooperative), { overlapped: false, cleanedUp: true, exitCode });
       },

@@ -90,7 +90,7 @@ needs('dpkg', 'lintian').serial('lintian finds no error and no warning in the De
 });
 
 needs(...SANDBOX).serial(
-  'installing the Debian package creates private directories, enables the service and includes pg',
+  'installing the Debian package creates private directories, enables the service and provides the pg driver',
   async (t) => {
     sandbox = await openSandbox(packages);
     await allowServices(false);
@@ -108,7 +108,7 @@ needs(...SANDBOX, 'systemd-analyze').serial('systemd-analyze accepts the unit an
 });
 
 needs(...SANDBOX).serial(
-  'the commands of the systemd unit start a working node on loopback that exits with 0',
+  "the systemd unit's start commands run a node that serves on loopback and exits with 0 on SIGTERM",
   async (t) => {
     const listening = await sh(`
     KEYVAL_WORKER_THREADS=1 ${await commandOfUnit('ExecStart')} >/tmp/log 2>&1 &
@@ -164,7 +164,7 @@ needs(...SANDBOX).serial(
 );
 
 needs(...SANDBOX).serial(
-  'dpkg --remove stops the node and preserves data and configuration, and --purge deletes them',
+  'dpkg --remove stops the node but leaves its data and configuration, which dpkg --purge deletes',
   async (t) => {
     await sh('dpkg --remove keyval');
     await t.throwsAsync(sh('pgrep --uid keyval'), { code: 1 });

@@ -68,21 +68,24 @@ async function installAndRun(t: ExecutionContext, source: string): Promise<void>
   t.regex(await run(app, process.execPath, 'program.js'), /^fencing token \S+\n$/);
 }
 
-inClone('npm in a temporary clone installs neither Node.js nor the packages for tests', async (t) => {
-  t.timeout(TIMEOUT_MS);
-  // These are the options with which npm prepares a git dependency.
-  const options = ['--force', '--no-save', '--include=dev', '--include=peer', '--include=optional'];
-  const plan = await run(copy, 'npm', 'install', ...options, '--dry-run', '--ignore-scripts');
-  t.regex(plan, /^add typescript /m);
-  t.notRegex(plan, /^add (node|ava|pg|unstorage) /m);
-});
+inClone(
+  'preparing keyval as a git dependency installs TypeScript but neither Node.js nor the test packages',
+  async (t) => {
+    t.timeout(TIMEOUT_MS);
+    // These are the options with which npm prepares a git dependency.
+    const options = ['--force', '--no-save', '--include=dev', '--include=peer', '--include=optional'];
+    const plan = await run(copy, 'npm', 'install', ...options, '--dry-run', '--ignore-scripts');
+    t.regex(plan, /^add typescript /m);
+    t.notRegex(plan, /^add (node|ava|pg|unstorage) /m);
+  },
+);
 
-inClone('an installation from a git URL runs three nodes and the program of the README', async (t) => {
+inClone('keyval installed from a git URL runs a three-node cluster and the README example', async (t) => {
   t.timeout(TIMEOUT_MS);
   await installAndRun(t, `git+${pathToFileURL(copy)}`);
 });
 
-inClone('a first npm start serves with only the packages that it needs', async (t) => {
+inClone('`npm start` in a fresh clone installs only the packages that it needs and starts serving', async (t) => {
   t.timeout(TIMEOUT_MS);
   const start = new NpmStart(copy, ['--port', `${await reservePort()}`]);
   t.teardown(async () => {
@@ -96,7 +99,7 @@ inClone('a first npm start serves with only the packages that it needs', async (
   t.regex(await run(copy, 'npm', 'run', 'loadgen', '--', '--help'), /Usage/, 'npm start -- --load has its packages');
 });
 
-inClone('a tarball packed from a fresh clone runs three nodes and the program of the README', async (t) => {
+inClone("keyval installed from a fresh clone's tarball runs a three-node cluster and the README example", async (t) => {
   t.timeout(TIMEOUT_MS);
   const tarball = await run(copy, 'npm', 'pack', '--pack-destination', folder);
   await installAndRun(t, join(folder, tarball.trim().split('\n').at(-1) ?? ''));
