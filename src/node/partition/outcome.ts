@@ -74,7 +74,15 @@ export function replyOutcome(
       return replyFail(to, messageId, 'KV_AMBIGUOUS', FORGOTTEN_TEXT);
     case ApplyStatus.noSession:
       return replyFail(to, messageId, 'KV_NO_SESSION', NO_SESSION_TEXT);
-    default:
+    case ApplyStatus.attached:
+    case ApplyStatus.internal:
       return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);
+    default:
+      return replyFail(
+        to,
+        messageId,
+        'KV_INTERNAL',
+        `the write has the unknown status ${status}; please report this bug`,
+      );
   }
 }
