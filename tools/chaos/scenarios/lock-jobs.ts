@@ -52,7 +52,10 @@ export async function runLockJobs({ runs, seed, port }: Options): Promise<Outcom
     const args = ['--lease', '2s', ...(plan.children.includes('stubborn') ? ['--kill-after', '1500ms'] : [])];
     const outcome = await cluster.whileServing(runTrial(`job-${run}`, plan, { ...setting, args }));
     const fault = faultOf(plan, outcome);
-    if (fault !== null) failures.push(`run ${run}: ${fault}: ${JSON.stringify({ ...plan, ...outcome })}`);
+    if (fault !== null) {
+      console.log(`run ${run} failed: ${fault}`);
+      failures.push(`run ${run}: ${fault}: ${JSON.stringify({ ...plan, ...outcome })}`);
+    }
     const group = `${kindOf(plan.disturbance)}, ${plan.inTerminal ? 'terminal' : 'no terminal'}`;
     trials.push({ group, fault, goneAfterMs: outcome.goneAfterMs });
   }
