@@ -40,9 +40,9 @@ export class BrowserGuard {
    * Validates the request's host and origin, and adds the CORS response headers for an allowed origin.
    * @throws KeyvalError KV_FORBIDDEN if the host or the origin is not allowed.
    */
-  check(exchange: Pick<HttpExchange, 'headers' | 'connection' | 'answerHeaders'>): void {
+  check(exchange: Pick<HttpExchange, 'headers' | 'connection' | 'responseHeaders'>): void {
     this.checkHost(exchange);
-    const { headers, answerHeaders } = exchange;
+    const { headers, responseHeaders } = exchange;
     const { origin } = headers;
     if (origin === undefined) {
       const site = headers['sec-fetch-site'];
@@ -56,7 +56,7 @@ export class BrowserGuard {
       throw forbidden(
         `requests from the origin ${formatKey(origin)} are not allowed; add the origin to --http-origins`,
       );
-    answerHeaders.push('Access-Control-Allow-Origin', origin, 'Access-Control-Expose-Headers', EXPOSED);
+    responseHeaders.push('Access-Control-Allow-Origin', origin, 'Access-Control-Expose-Headers', EXPOSED);
   }
 
   /** @throws KeyvalError KV_FORBIDDEN if the host is not allowed. */
@@ -83,9 +83,9 @@ function isFromDashboard(headers: HttpExchange['headers']): boolean {
 /** Responds to a CORS preflight request. Browsers send these without credentials, so no login is required. */
 export function servePreflight(exchange: HttpExchange): void {
   exchange.connection.isLast = true;
-  exchange.answerHeaders.push('Access-Control-Allow-Methods', 'GET, HEAD, PUT, POST, DELETE');
-  exchange.answerHeaders.push('Access-Control-Allow-Headers', ALLOWED, 'Access-Control-Max-Age', '600');
-  exchange.answer(204, null);
+  exchange.responseHeaders.push('Access-Control-Allow-Methods', 'GET, HEAD, PUT, POST, DELETE');
+  exchange.responseHeaders.push('Access-Control-Allow-Headers', ALLOWED, 'Access-Control-Max-Age', '600');
+  exchange.respond(204, null);
 }
 
 function forbidden(message: string): KeyvalError {
@@ -113,7 +113,7 @@ export class WebSocketGate {
         throw new KeyvalError('KV_TLS', 'this node accepts only TLS connections (--tls require); connect with wss://');
       // Version 8 of the WebSocket protocol has another name for the header.
       const origin = headers.origin ?? (headers['sec-websocket-origin'] as string | undefined);
-      this.#browsers.check({ headers: { ...headers, origin }, connection, answerHeaders: [] });
+      this.#browsers.check({ headers: { ...headers, origin }, connection, responseHeaders: [] });
       return null;
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;

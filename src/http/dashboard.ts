@@ -47,30 +47,30 @@ export async function serveDashboard(
   path: string,
   loadFiles: LoadUiFiles | null,
 ): Promise<void> {
-  const { method, headers, answerHeaders } = exchange;
+  const { method, headers, responseHeaders } = exchange;
   exchange.connection.isLast = true; // Only connections that have logged in are kept alive.
   if (loadFiles === null)
     return sendNotFound(exchange, 'the dashboard is disabled on this node (--ui off); restart it with --ui on');
   if (method !== 'GET' && method !== 'HEAD') {
-    answerHeaders.push('Allow', 'GET, HEAD');
+    responseHeaders.push('Allow', 'GET, HEAD');
     return sendError(exchange, usage(`this path supports GET, HEAD, not ${method}`), 405);
   }
   if (!path.startsWith('/ui/')) {
-    answerHeaders.push('Location', 'ui/', 'Cache-Control', 'no-store');
-    return exchange.answer(302, Buffer.alloc(0));
+    responseHeaders.push('Location', 'ui/', 'Cache-Control', 'no-store');
+    return exchange.respond(302, Buffer.alloc(0));
   }
   const file = (await loadFiles()).find(({ name }) => name === (path.slice('/ui/'.length) || 'index.html'));
   if (file === undefined) return sendNotFound(exchange, 'the dashboard has no such file; open /ui/');
-  for (const [name, value] of Object.entries(HEADERS)) answerHeaders.push(name, value);
+  for (const [name, value] of Object.entries(HEADERS)) responseHeaders.push(name, value);
   // Browsers send Sec-Fetch-Site only to secure origins. On any other origin, they log an error for this policy.
-  if (headers['sec-fetch-site'] !== undefined) answerHeaders.push('Cross-Origin-Opener-Policy', 'same-origin');
-  answerHeaders.push('Content-Type', file.type, 'ETag', `W/"${file.hash}"`);
-  if (headers['if-none-match']?.includes(`"${file.hash}"`)) return exchange.answer(304, null);
+  if (headers['sec-fetch-site'] !== undefined) responseHeaders.push('Cross-Origin-Opener-Policy', 'same-origin');
+  responseHeaders.push('Content-Type', file.type, 'ETag', `W/"${file.hash}"`);
+  if (headers['if-none-match']?.includes(`"${file.hash}"`)) return exchange.respond(304, null);
   const compressed = Buffer.from(file.gzip64, 'base64');
   if (!/\bgzip\b(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))/i.test(exchange.header('accept-encoding') ?? ''))
-    return exchange.answer(200, gunzipSync(compressed));
-  answerHeaders.push('Content-Encoding', 'gzip');
-  exchange.answer(200, compressed);
+    return exchange.respond(200, gunzipSync(compressed));
+  responseHeaders.push('Content-Encoding', 'gzip');
+  exchange.respond(200, compressed);
 }
 
 function sendNotFound(exchange: HttpExchange, message: string): void {

@@ -166,7 +166,7 @@ function unknownPath(hasDashboard: boolean): KeyvalError {
 function rejectMethod(exchange: HttpExchange, methods: Methods, path: string): void {
   const allowed = Object.keys(methods).join(', ').replace('GET', 'GET, HEAD');
   const hint = HINTS[path] ?? (path.endsWith('/') ? '; for a key that ends in a slash, use the parameter key' : '');
-  exchange.answerHeaders.push('Allow', allowed);
+  exchange.responseHeaders.push('Allow', allowed);
   sendError(exchange, usage(`this path supports ${allowed}, not ${exchange.method}${hint}`), 405);
 }
 

@@ -107,7 +107,7 @@ export function linkNextPage(call: Call, lastKey: Buffer): void {
     `limit=${limitOf(call)}`,
     ...['reverse', 'values', 'details', 'local'].filter((name) => query.flag(name)),
   ];
-  exchange.answerHeaders.push('Link', `<?${parameters.join('&')}>; rel="next"`);
+  exchange.responseHeaders.push('Link', `<?${parameters.join('&')}>; rel="next"`);
 }
 
 export function limitOf({ query }: Call): number {

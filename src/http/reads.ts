@@ -64,8 +64,8 @@ function respond(call: Call, found: Found, sendLarge: SendLarge = sendStored): P
     throw new KeyvalError('KV_CONFLICT', `the key ${formatKey(key)} has revision ${revision}`, { revision });
   if (noneMatch !== undefined && matchesWeakly(noneMatch, revision)) {
     setRevisionHeaders(call, found);
-    exchange.answerHeaders.push('Cache-Control', 'no-store');
-    return exchange.answer(304, null);
+    exchange.responseHeaders.push('Cache-Control', 'no-store');
+    return exchange.respond(304, null);
   }
   if (call.query.flag('details')) {
     setRevisionHeaders(call, found);
@@ -73,8 +73,8 @@ function respond(call: Call, found: Found, sendLarge: SendLarge = sendStored): P
   }
   if (value === null && exchange.method !== 'HEAD') return sendLarge(call, found);
   setValueHeaders(call, found);
-  if (value === null) exchange.answerHeaders.push('Content-Length', `${size}`);
-  exchange.answer(200, value);
+  if (value === null) exchange.responseHeaders.push('Content-Length', `${size}`);
+  exchange.respond(200, value);
 }
 
 function sendStored(call: Call, outline: Outline<Buffer>): Promise<void> {
@@ -123,8 +123,8 @@ function setValueHeaders(call: Call, outline: Outline<Buffer>): void {
 }
 
 function setRevisionHeaders({ exchange }: Call, { revision, ttlMs }: Outline<Buffer>): void {
-  exchange.answerHeaders.push('ETag', `"${revision}"`);
-  if (ttlMs !== null) exchange.answerHeaders.push('X-TTL', `${Math.ceil(ttlMs / 1000)}`);
+  exchange.responseHeaders.push('ETag', `"${revision}"`);
+  if (ttlMs !== null) exchange.responseHeaders.push('X-TTL', `${Math.ceil(ttlMs / 1000)}`);
 }
 
 /** A weak tag, such as `W/"7"`, does not satisfy If-Match (RFC 9110, section 13.1.1). */
@@ -142,5 +142,5 @@ export function notFound({ exchange, key }: Call, message: string = `there is no
 }
 
 export function setAgeHeader({ exchange }: Call, ageMs: number): void {
-  exchange.answerHeaders.push('X-Age-Ms', ageMs === AGE_UNKNOWN ? 'unknown' : `${ageMs}`);
+  exchange.responseHeaders.push('X-Age-Ms', ageMs === AGE_UNKNOWN ? 'unknown' : `${ageMs}`);
 }

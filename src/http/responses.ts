@@ -31,12 +31,12 @@ export function statusOf({ code, outcome }: KeyvalError): number {
 
 /** Sets the Content-Type of the response, and the headers that disable caching and MIME type sniffing. */
 export function setContentType(exchange: HttpExchange, type: string): void {
-  exchange.answerHeaders.push('Content-Type', type, 'Cache-Control', 'no-store', 'X-Content-Type-Options', 'nosniff');
+  exchange.responseHeaders.push('Content-Type', type, 'Cache-Control', 'no-store', 'X-Content-Type-Options', 'nosniff');
 }
 
 export function sendBytes(exchange: HttpExchange, status: number, type: string, body: Buffer): void {
   setContentType(exchange, type);
-  exchange.answer(status, body);
+  exchange.respond(status, body);
 }
 
 export function sendJson(exchange: HttpExchange, status: number, document: object): void {
@@ -47,10 +47,10 @@ export function sendJson(exchange: HttpExchange, status: number, document: objec
 
 export function sendError(exchange: HttpExchange, error: KeyvalError, status: number = statusOf(error)): void {
   const { revision } = error;
-  const { answerHeaders } = exchange;
-  if (status === 401) answerHeaders.push('WWW-Authenticate', challengeFor(exchange));
-  if (status === 429 || status === 503) answerHeaders.push('Retry-After', '1');
-  if (revision) answerHeaders.push('ETag', `"${revision}"`);
+  const { responseHeaders } = exchange;
+  if (status === 401) responseHeaders.push('WWW-Authenticate', challengeFor(exchange));
+  if (status === 429 || status === 503) responseHeaders.push('Retry-After', '1');
+  if (revision) responseHeaders.push('ETag', `"${revision}"`);
   sendJson(exchange, status, errorToJson(error));
 }
 

@@ -26,7 +26,7 @@ export function getVineKey(call: Call): void {
   const stored = memberOf(call).get(keyOf(call))?.value;
   if (!stored) return notFound(call, `this node's copy of the gossiped map has no key ${formatKey(call.key)}`);
   const { type, body } = splitValue(stored);
-  call.exchange.answerHeaders.push('X-Value-Type', type);
+  call.exchange.responseHeaders.push('X-Value-Type', type);
   sendBytes(call.exchange, 200, 'application/octet-stream', body);
 }
 

@@ -80,7 +80,7 @@ async function sendUpdates(call: Call, range: WatchRange, stream: EventStream): 
     const isFirst = !stream.hasStarted;
     if (isFirst) {
       setContentType(exchange, EVENT_STREAM);
-      exchange.answerHeaders.push('X-Accel-Buffering', 'no');
+      exchange.responseHeaders.push('X-Accel-Buffering', 'no');
       stream.start();
     }
     if (exchange.method === 'HEAD') return;

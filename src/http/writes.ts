@@ -107,7 +107,7 @@ async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOption
   try {
     const revision = await putIfAbsent({ ...ttlOf(call), ...fenceOf(call, key) });
     const location = locationOf(key);
-    if (location.length <= LOCATION_LENGTH_MAX) exchange.answerHeaders.push('Location', location);
+    if (location.length <= LOCATION_LENGTH_MAX) exchange.responseHeaders.push('Location', location);
     respondStored(call, 201, revision);
   } catch (error) {
     const { code, revision } = error as KeyvalError;
@@ -143,7 +143,7 @@ export async function deleteKey(call: Call): Promise<void> {
 }
 
 function respondStored({ exchange }: Call, status: number, revision: bigint): void {
-  exchange.answerHeaders.push('ETag', `"${revision}"`);
+  exchange.responseHeaders.push('ETag', `"${revision}"`);
   sendJson(exchange, status, { revision: `${revision}` } satisfies KeyJson<'Stored'>);
 }
 

@@ -5,7 +5,7 @@ import { HttpServer } from '../../src/io/http/http-server.ts';
 
 /** Returns an HTTP server that passes every WebSocket to `accept` and replies to other requests with 404. */
 export function webSocketServer(accept: (channel: Channel) => ChannelHandler): HttpServer {
-  return new HttpServer(defaultHttpLimits, (exchange) => exchange.answer(404, null), {
+  return new HttpServer(defaultHttpLimits, (exchange) => exchange.respond(404, null), {
     accept,
     rejectionOf: () => null,
   });

@@ -33,7 +33,7 @@ async function setUp(t: ExecutionContext, limits: Partial<HttpLimits> = {}) {
   const opened: EventStream[] = [];
   const serve = (exchange: HttpExchange): void => {
     exchange.connection.all.admit(exchange.connection, 0);
-    if (exchange.url === '/plain') return exchange.answer(200, Buffer.from('plain'));
+    if (exchange.url === '/plain') return exchange.respond(200, Buffer.from('plain'));
     try {
       const stream = streams.open(exchange, checkPermission, 100 * MIB);
       stream.start();
@@ -81,7 +81,7 @@ test('an idle stream gets a heartbeat every 15 s, and ends when its reader disco
 });
 
 test('the response timeout closes an event stream whose client stops reading, but not one that has no events', async (t) => {
-  const { open, openBlocked } = await setUp(t, { phaseMs: { ...defaultHttpLimits.phaseMs, answer: 250 } });
+  const { open, openBlocked } = await setUp(t, { phaseMs: { ...defaultHttpLimits.phaseMs, response: 250 } });
   const idle = await open();
   const { stream, sent } = await openBlocked();
   await sent;

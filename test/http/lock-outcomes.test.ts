@@ -29,10 +29,10 @@ async function inLine() {
     clients: { withLockClient: (_: number, work: (through: unknown) => unknown) => work(dispatcher) },
     exchange: {
       connection: { signal: stopping.signal },
-      answerHeaders: [],
+      responseHeaders: [],
       body: async () => undefined,
       reserve: () => undefined,
-      answer: (status: number, body: Buffer) => Object.assign(told, { status }, JSON.parse(`${body}`)),
+      respond: (status: number, body: Buffer) => Object.assign(told, { status }, JSON.parse(`${body}`)),
     },
   };
   acquireLock(call as unknown as Call).catch((error) => Object.assign(told, { status: statusOf(error) }));

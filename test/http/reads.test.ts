@@ -20,7 +20,7 @@ for (const [method, headers, omit, status] of [
     t.plan(4);
     const world = await ClientWorld.connected({ version: 1, primaries: [0] });
     const node = { context: { primaries: [], partitionCount: 1 } };
-    const exchange = { method, headers, answerHeaders: [], answer: (told: number) => t.is(told, status) };
+    const exchange = { method, headers, responseHeaders: [], respond: (told: number) => t.is(told, status) };
     const call = { key, node, exchange, query: new Parameters('', []), clients: { keys: world.client } };
     for (const flag of [GotFlag.apart, GotFlag.fragmented]) {
       const answering = getKey(call as unknown as Call);

@@ -92,7 +92,7 @@ function userDocument(user: User): UserDocument {
 export function serveProbe(exchange: HttpExchange, path: '/livez' | '/readyz', node: Node): void {
   exchange.connection.isLast = true;
   if (exchange.method !== 'GET' && exchange.method !== 'HEAD') {
-    exchange.answerHeaders.push('Allow', 'GET, HEAD');
+    exchange.responseHeaders.push('Allow', 'GET, HEAD');
     return sendJson(exchange, 405, { error: 'only GET and HEAD are allowed' });
   }
   const hasFailed = node.controlStatus().state === 'failed';

@@ -19,7 +19,7 @@ export interface HttpLimits {
   readonly phaseMs: Readonly<Record<Phase, number>>;
 }
 
-type Phase = 'head' | 'body' | 'work' | 'answer' | 'idle' | 'closing';
+type Phase = 'head' | 'body' | 'work' | 'response' | 'idle' | 'closing';
 
 export const defaultHttpLimits: HttpLimits = {
   connectionsMax: 4096,
@@ -27,7 +27,7 @@ export const defaultHttpLimits: HttpLimits = {
   keptAliveMax: 1024,
   bodyBytesMax: 256 * 1024 * 1024,
   // The idle timeout is longer than that of common load balancers, so that the load balancer closes first.
-  phaseMs: { head: 5000, body: 10_000, work: Number.POSITIVE_INFINITY, answer: 30_000, idle: 75_000, closing: 2000 },
+  phaseMs: { head: 5000, body: 10_000, work: Number.POSITIVE_INFINITY, response: 30_000, idle: 75_000, closing: 2000 },
 };
 
 /** The minimum transfer rate of a request or response body. */
@@ -101,13 +101,13 @@ export class HttpConnection {
 
   onTransferred(bytes: number): void {
     if (this.phase === 'closing') return;
-    const creditMsMax = this.phase === 'answer' ? CREDIT_TIMEOUTS_MAX * this.all.limits.phaseMs.answer : 0;
+    const creditMsMax = this.phase === 'response' ? CREDIT_TIMEOUTS_MAX * this.all.limits.phaseMs.response : 0;
     this.#spentMs = Math.max(-creditMsMax, this.#spentMs - bytes / BYTES_PER_MS);
   }
 
   /** Suspends or resumes the response's timeout, which must not run while the node has nothing to send. */
   setAwaitingPart(isAwaiting: boolean): void {
-    if (this.phase !== 'answer') return;
+    if (this.phase !== 'response') return;
     this.#isAwaitingPart = isAwaiting;
     if (isAwaiting) this.#spentMs = Math.min(0, this.#spentMs);
   }

@@ -25,7 +25,7 @@ export class HttpExchange {
   readonly url: string;
   readonly headers: IncomingHttpHeaders;
   /** The response headers as a flat list: name, value, name, value, and so on. */
-  readonly answerHeaders: string[] = [];
+  readonly responseHeaders: string[] = [];
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
   #reservedBytes = 0;
@@ -145,7 +145,7 @@ export class HttpExchange {
    * Sends the response. Every exchange must get exactly one response, even if the client has disconnected, because
    * responding releases the reserved memory.
    */
-  answer(status: number, body: Buffer | null): void {
+  respond(status: number, body: Buffer | null): void {
     if (body !== null && body.length > SMALL_BYTES) return void this.stream(status, body.length, () => body);
     if (!this.#writeHead(status, body?.length)) return;
     if (body === null || this.method === 'HEAD') this.#response.end();
@@ -206,7 +206,7 @@ export class HttpExchange {
 
   /** Writes the status line and the headers. Returns false if the client has disconnected. */
   #writeHead(status: number, length: number | undefined): boolean {
-    const { connection, answerHeaders } = this;
+    const { connection, responseHeaders } = this;
     const response = this.#response;
     this.#bodyReader?.discard();
     if (connection.isClosed) {
@@ -214,12 +214,12 @@ export class HttpExchange {
       return false;
     }
     if (!this.#request.complete && this.#hasBody) connection.isLast = true;
-    if (length !== undefined) answerHeaders.push('Content-Length', `${length}`);
-    if (connection.isLast) answerHeaders.push('Connection', 'close');
+    if (length !== undefined) responseHeaders.push('Content-Length', `${length}`);
+    if (connection.isLast) responseHeaders.push('Connection', 'close');
     if (this.#reservedBytes > 0 || (length ?? 0) > SMALL_BYTES) response.once('close', () => this.#releaseMemory());
     else this.#isFinished = true;
-    connection.enter('answer');
-    response.writeHead(status, answerHeaders);
+    connection.enter('response');
+    response.writeHead(status, responseHeaders);
     return true;
   }
 

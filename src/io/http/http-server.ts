@@ -102,7 +102,7 @@ export class HttpServer {
     const text = `the request is not valid HTTP/1.1, or its body does not match Content-Length: ${message}`;
     // An earlier request is still being processed and may take effect. Do not send an error now, because the client
     // would mistake it for the response to that request.
-    if (connection.phase === 'work' || connection.phase === 'answer') {
+    if (connection.phase === 'work' || connection.phase === 'response') {
       connection.isLast = true;
       connection.parseError = new KeyvalError('KV_BAD_REQUEST', text);
       connection.abort();

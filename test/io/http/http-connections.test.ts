@@ -4,7 +4,7 @@ import test from 'ava';
 import { defaultHttpLimits, HttpConnection, HttpConnections } from '../../../src/io/http/http-connections.ts';
 
 /** Returns the time until the connection is closed. It counts sweeps, of which there are four per second. */
-function secondsAllowed(phase: 'body' | 'answer', bytesMoved: number): number {
+function secondsAllowed(phase: 'body' | 'response', bytesMoved: number): number {
   const facts = { isTls: false, certificateName: null, isPlainRejected: false };
   const socket = new PassThrough() as unknown as Socket;
   const connection = new HttpConnection(new HttpConnections(defaultHttpLimits), socket, facts);
@@ -17,7 +17,7 @@ function secondsAllowed(phase: 'body' | 'answer', bytesMoved: number): number {
 
 test('the HTTP timeout grows with the size of the response, but not with the size of the request body', (t) => {
   t.deepEqual(
-    [0, 160_000, 2 ** 26].map((bytes) => secondsAllowed('answer', bytes)),
+    [0, 160_000, 2 ** 26].map((bytes) => secondsAllowed('response', bytes)),
     [30, 40, 150],
   );
   t.is(secondsAllowed('body', 2 ** 26), 10);

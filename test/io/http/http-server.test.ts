@@ -24,7 +24,7 @@ async function echo(t: ExecutionContext, limits: Partial<HttpLimits>) {
     seen.push(exchange);
     try {
       exchange.connection.all.admit(exchange.connection, Number(exchange.header('user') ?? 0));
-      exchange.answer(200, await exchange.body(2 ** 25));
+      exchange.respond(200, await exchange.body(2 ** 25));
     } catch (error) {
       sendError(exchange, error as KeyvalError);
     }
@@ -49,7 +49,7 @@ test('a request whose head or body arrives too slowly gets a 408 that names the 
 });
 
 test('the server closes a connection that is idle or does not read its response', async (t) => {
-  const { send, seen, reserved } = await echo(t, { phaseMs: { ...phaseMs, idle: 500, answer: 500 } });
+  const { send, seen, reserved } = await echo(t, { phaseMs: { ...phaseMs, idle: 500, response: 500 } });
   const deaf = send(put(2 ** 24)).socket.pause();
   t.regex(await send(GET).closed, / 200 /);
   await until(() => seen.length === 2 && seen.every(({ connection }) => connection.isClosed) && reserved() === 0);
