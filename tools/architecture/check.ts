@@ -4,7 +4,10 @@ import { clientEntryRule, cycleRule, layerRule, packageRule, subfolderCycleRule 
 import type { Rule } from './source-tree.ts';
 import { coreWordRule, messageRule, simulatedWordRule, timerRule } from './word-rules.ts';
 
-/** Returns the rules by title. `dependencies` lists the packages that the source may use at run time. */
+/**
+ * Returns the architecture rules, keyed by their descriptions. `dependencies` lists the npm packages that the code in
+ * src/ may use at run time.
+ */
 export function rules(dependencies: readonly string[]): ReadonlyMap<string, Rule> {
   return new Map<string, Rule>([
     ['every import is allowed by the layer table', layerRule],

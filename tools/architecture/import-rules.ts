@@ -25,7 +25,7 @@ function checkRelativeImport(tree: SourceTree, layer: Layer, { target, isTypeOnl
   }
   const mayTypes = layer.mayTypes?.some((entry) => covers(entry, target)) ?? false;
   if (mayTypes) return isTypeOnly ? null : `may import ${target} with \`import type\` only`;
-  // package.json is outside src/, and is imported for the version number.
+  // Any layer that may use Node.js modules may also import package.json, which has keyval's version number.
   if (target === '../package.json' && (layer.builtins ?? 'none') !== 'none') return null;
   return `${layer.files} may not import ${target}`;
 }

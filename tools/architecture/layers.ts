@@ -117,8 +117,8 @@ export const layers: readonly Layer[] = [
       builtins: 'all',
     }),
   ),
-  // ui-files.ts imports the dashboard's bundler. The build replaces it, so only a node that runs from the sources
-  // loads the bundler.
+  // ui-files.ts imports the tool that bundles the web dashboard. The build replaces ui-files.ts with the bundled
+  // dashboard, so only a node that runs from the TypeScript sources loads that tool.
   { files: 'io/http/ui-files.ts', may: ['../tools/build/ui.ts'] },
   {
     files: 'io/store/',
@@ -177,7 +177,8 @@ export const layers: readonly Layer[] = [
     may: ['gossip/node/', 'gossip/core/', 'gossip/vine/member/', 'io/', 'base/'],
     mayTypes: ['node/context.ts'],
   },
-  // From node/, the gossip code may import only types and the code that sends replies, so the two stay separate (V1).
+  // From the server code in node/, the gossip code may import only types and the module that sends replies. This keeps
+  // gossip independent of the rest of the server (V1).
   {
     files: 'gossip/node/',
     may: [

@@ -76,12 +76,12 @@ const messageSearch = new RegExp(
 
 /** These files may inspect error texts, because the errors come from other software and have no codes. */
 const foreignMessageReaders: readonly string[] = [
-  'cli/shared/command-line.ts', // yargs
-  'cli/config/configuration.ts', // valibot, whose issues carry message templates
-  'cli/config/config-file.ts', // valibot, whose issues carry message templates
-  'io/store/libpq/connect.ts', // pg
-  'io/tls/tls-client.ts', // OpenSSL
-  'io/tls/tls-context.ts', // OpenSSL
+  'cli/shared/command-line.ts', // Reads the errors of yargs, the argument parser.
+  'cli/config/configuration.ts', // Reads the message templates in the errors of valibot, a schema validator.
+  'cli/config/config-file.ts', // Reads the message templates in the errors of valibot, a schema validator.
+  'io/store/libpq/connect.ts', // Reads the errors of pg, the PostgreSQL driver.
+  'io/tls/tls-client.ts', // Reads the errors of OpenSSL.
+  'io/tls/tls-context.ts', // Reads the errors of OpenSSL.
 ];
 
 /** Reports code outside protocol/ that searches, edits or compares the text of an error. */

@@ -8,8 +8,8 @@ import type { SeedEvent } from './attempt.ts';
 type Run = (seed: number, seconds: number) => Promise<string | null>;
 
 /**
- * Returns a function that runs one seed as `npm run simulate` does by default. `coordination` selects whether all seeds
- * or none add transactions and watches.
+ * Returns a function that simulates one seed with the default options of `npm run simulate`. If `coordination` is
+ * `all`, every run also tests transactions and watches. If it is `none`, no run does.
  */
 async function mixOf(coordination: 'all' | 'none'): Promise<Run> {
   const { runScenario } = await import('../simulate/scenario/scenario.ts');

@@ -14,7 +14,10 @@ const FIGURES = { rest: restFigures, changes: changeFigures, alarms: alarmFigure
 interface Options {
   readonly figures: readonly (typeof FIGURE_KINDS)[number][];
   readonly seed: number;
-  /** The packet loss in percent. `slow` is the percentage of slow members. */
+  /**
+   * The percentage of packets that are lost. The next field, `slow`, is the percentage of members that stall
+   * repeatedly.
+   */
   readonly loss: number;
   readonly slow: number;
   readonly minutes: number;

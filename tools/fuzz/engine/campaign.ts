@@ -76,7 +76,7 @@ export class Campaign {
     this.coverage.add(loaded.filter(({ path }) => files.some((prefix) => path.startsWith(prefix))));
     const fitting = inputs.filter((input) => input.length <= this.target.inputBytesMax);
     this.corpus.push(...(fitting.length === 0 ? [new Uint8Array(1)] : fitting));
-    this.#options.tracer.take([]); // Discard the coverage of the other targets.
+    this.#options.tracer.take([]); // Discard the coverage that other fuzz targets have produced so far.
     await this.#tryAll(this.corpus);
     this.coverage.add(this.#take());
   }
@@ -195,8 +195,9 @@ export class Campaign {
   }
 
   /**
-   * Returns the index from which a batch must be rerun to reproduce its input `index`: the first input after the fuzz
-   * target's last reset. If the target retains no state between inputs, returns the index passed as `stateless`.
+   * Fuzz inputs run in batches, and an input may depend on the state that earlier ones left in the fuzz target. Returns
+   * the index at which a rerun must start to reproduce input `index`, which is the first input after the target's last
+   * reset. If the target retains no state between inputs, returns the argument `stateless` instead.
    */
   #lifeFrom(index: number, stateless: number): number {
     const { inputsPerLife } = this.target;
@@ -209,8 +210,9 @@ export class Campaign {
   }
 
   /**
-   * Adds the last input of `life` (all inputs since the target's reset) to the corpus. The input is minimized first if
-   * it reaches the new code without the earlier inputs.
+   * Adds an input that has reached new code to the corpus. `life` has all inputs since the fuzz target's last reset,
+   * and the one to add is the last. That input is minimized first if it reaches the new code without the earlier
+   * inputs.
    */
   async #addToCorpus(life: readonly Uint8Array[]): Promise<void> {
     let input = (life.at(-1) as Uint8Array).slice();

@@ -24,7 +24,10 @@ class File {
   reached: Uint8Array = new Uint8Array(0);
   painted: Uint8Array = new Uint8Array(0);
   readonly edges: Set<number> = new Set();
-  /** One string for each function and set of executed blocks seen so far. A repeated string cannot be new coverage. */
+  /**
+   * The coverage results seen so far, each encoded as a string that names a function and the blocks of it that ran. A
+   * result that is already in this set cannot contain new coverage.
+   */
   readonly signatures: Set<string> = new Set();
 
   grow(length: number): void {

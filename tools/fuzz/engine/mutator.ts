@@ -231,7 +231,7 @@ export class Mutator {
     this.#length += size;
   }
 
-  /** Inserts the first frame of `other` at `at`. */
+  /** Copies the first protocol frame of the fuzz input `other` into the input that is being mutated, at offset `at`. */
   #insertFrame(other: Uint8Array, at: number): void {
     const from = this.#framesFrom as number;
     if (other.length < from + 12) return;

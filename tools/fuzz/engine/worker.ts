@@ -43,7 +43,10 @@ const ROOT = new URL('../../../', import.meta.url);
 export const COMMITTED: URL = new URL('test/tools/fuzz/corpus/', ROOT);
 /** The time for which one target is fuzzed before the worker switches to the next target. */
 const TURN_MS = 2000;
-/** A leak is reported if memory use grows by more than this, compared with the end of a target's first time slice. */
+/**
+ * The fuzzer reports a memory leak if memory use grows by more than this. Growth is measured from the end of the first
+ * period in which a target was fuzzed.
+ */
 const GROWTH_BYTES_MAX: number = 256 * 1024 * 1024;
 
 function send(message: WorkerMessage): void {

@@ -38,8 +38,8 @@ export function clientTarget(seeds: readonly Uint8Array[]): Target {
 }
 
 /**
- * Returns seed inputs that each contain a reply to a `range` request, with one entry and the flag for further pages.
- * There is one input for each message ID from 0 to 11, so that one of them matches the client's request.
+ * Returns seed inputs that each contain a reply to a `range` request. The reply has one entry and says that more pages
+ * follow. There is one input for each message ID from 0 to 11, so that one of them matches the client's request.
  */
 function rangeReplies(): Uint8Array[] {
   const entry = bytes(number(2, 6), number(4, 1), number(8, 5n), number(2, 0), number(4, 0), 'user:2v');

@@ -18,8 +18,8 @@ import { SESSION } from './requests.ts';
 const EPOCH = 1;
 const TIME_MS = 1000;
 /**
- * The ID under which the test session writes to the partition. A session registers with a partition through a log
- * entry, here the first one, and that entry's revision becomes the ID.
+ * The ID that identifies the fuzzer's client session in its writes. Before a session can write to a partition, it
+ * registers through a log entry, whose revision becomes this ID. Here that is the first entry of the log.
  */
 const ATTACHMENT: bigint = (BigInt(EPOCH) << 32n) + 1n;
 const TOKEN: bigint = ATTACHMENT + 1n;

@@ -26,7 +26,10 @@ import { ATTACHMENT, HELO, SESSION } from './requests.ts';
 
 const SELF = MEMBERS[2] as string;
 const LIFE = 40;
-/** The timestamp of the fuzzed node's request for a read lease. The fake peers echo it to grant the lease. */
+/**
+ * The timestamp that the fuzzed node sends when it asks its peers for a lease to serve reads. The fake peers grant the
+ * lease by sending the same timestamp back.
+ */
 const REQUESTED_MICROS = 700_000;
 /**
  * The connections from the two fake peers. The first byte of a fuzz input selects the connection on which the node

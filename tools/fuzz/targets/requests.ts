@@ -36,8 +36,8 @@ const EVENTS_MAX = 60;
 const LIFE = 40;
 
 /**
- * The ID under which the test session writes to a partition. A session registers with a partition through a log entry,
- * here the second one, and that entry's revision becomes the ID.
+ * The ID that identifies the fuzzer's client session in its writes. Before a session can write to a partition, it
+ * registers through a log entry, whose revision becomes this ID. Here that is the second entry of the log.
  */
 export const ATTACHMENT: bigint = (BigInt(FIRST_EPOCH) << 32n) + 2n;
 export const HELO: Uint8Array = frame(op.HELO, 0, hello({ name: 'fuzz' }));
@@ -93,8 +93,8 @@ export function requestsTarget(seeds: readonly Uint8Array[]): Target {
 }
 
 /**
- * Returns a bulk write request (PUTS) as a seed input. The recorded seed frames use protocol version 1, and
- * contain no such request.
+ * Returns a seed input that identifies the fuzzer's client session to the node, and then writes two keys with one bulk
+ * write request (PUTS).
  */
 function batchOfRows(): Uint8Array {
   const payload = rowsPayload(
@@ -119,8 +119,9 @@ function stolenSemaphore(): Uint8Array {
 }
 
 /**
- * Returns two seed inputs: one holds and waits for a Web Lock, and the other sends the queries of `kv.locks.query()`
- * (C29). They are separate because a query does not see lock requests from the same event-loop turn.
+ * Returns two seed inputs for the Web Locks API. The first has requests that hold and wait for one lock. The
+ * second lists the held and pending locks, as `kv.locks.query()` does (C29). They are separate inputs because that
+ * listing does not include lock requests from the same event-loop turn.
  */
 function queriedLocks(): Uint8Array[] {
   const key = '{k}/w';
@@ -190,7 +191,7 @@ async function settle(node: FuzzedNode, client: RecordingChannel, input: Uint8Ar
   if (turn % 4 === 0) node.advance(turn % 32 === 0 ? 12_000 : 100);
 }
 
-/** The minimum, maximum and actual number of replies for one message ID. */
+/** How many replies with one message ID the node must send at least, may send at most, and has actually sent. */
 interface Due {
   least: number;
   most: number;

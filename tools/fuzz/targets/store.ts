@@ -28,10 +28,14 @@ interface Format {
 
 const MARK = { cluster: 'c', epoch: 7, operation: 1, position: 1, logMs: 1, unixMs: 1, keys: 0, refused: 0 };
 /**
- * The header fields of the fuzzed journal file. `generation` is even, which puts the records at the start of the file.
+ * The header fields of the fuzzed journal file. A journal alternates between the two halves of its file, and an even
+ * `generation` selects the first half, so the records start at the beginning of the file.
  */
 const GENERATION = { id: 5, generation: 2, previousBytes: 0 };
-/** The size of a journal record's CRC, tag and length, which the target fills in. */
+/**
+ * The size of a journal record's header fields that the fuzz target computes instead of taking them from the input: the
+ * CRC, the journal's ID and generation number, and the record's length.
+ */
 const RECORD_PREFIX_BYTES = 18;
 
 const formats: readonly Format[] = [

@@ -100,7 +100,10 @@ export function nodeIdOf(member: number): number {
   return 1001 + member;
 }
 
-/** Returns the frames that the first fake peer sends to make `node` bootstrap a cluster of all three members. */
+/**
+ * Returns the frames that make the fuzzed `node` bootstrap a three-node cluster. The frames appear to come from the
+ * first of the two other members, which are faked.
+ */
 export function bootstrap({ node }: FuzzedNode): Uint8Array {
   const { settings: own, control, incarnation } = node.context;
   const founders = MEMBERS.map((address, member): Founder => {

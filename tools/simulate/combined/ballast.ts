@@ -140,9 +140,10 @@ export function startChurn(side: SideClient): () => void {
 const QUIET_MS: readonly number[] = [100, 400, 1200];
 
 /**
- * Runs two simulated clients that compete for one key or lock at a time, to expose rejected requests that still take
- * effect. The conflict ends right after each rejection, so a stray retry would succeed. The rejected client then stays
- * idle for a while, because its next write would make the primary ignore its earlier requests.
+ * Runs two simulated clients that compete for one key or lock at a time, to detect requests that take effect although
+ * they were rejected. After each rejection the winner frees the key or lock, so an erroneous retry of the rejected
+ * request would succeed. The loser then stays idle for a while, because a newer write from it would make the primary
+ * ignore such a retry and so hide the bug.
  */
 export function startContenders(
   cluster: SimCluster,

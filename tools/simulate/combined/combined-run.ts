@@ -36,8 +36,8 @@ export class CombinedRun extends RunPart {
   #stopChurn: (() => void) | null = null;
 
   /**
-   * Call this only after the workload has created its own clients. This constructor adds a client, and the planned
-   * faults select their target client by index.
+   * Call this constructor only after the main workload has created its clients. Scheduled faults select a client by its
+   * index, so the client that this constructor adds must come after those.
    */
   constructor(load: Workload, chosen: ReadonlySet<Ingredient>, events: RestartEvents) {
     super(load);
@@ -123,7 +123,8 @@ export class CombinedRun extends RunPart {
 }
 
 function nothing(): void {
-  // There is nothing to undo: the fault ends by itself, or when the run checks that the cluster has recovered.
+  // This is the cleanup callback of faults that need no cleanup. Such a fault ends by itself, or when the run checks
+  // that the cluster has recovered.
 }
 
 function ifDone(isDone: boolean): (() => void) | null {

@@ -18,8 +18,8 @@ const INGREDIENT_SHARE = 0.45;
 const STORE_SHARE = 0.85;
 const MEBIBYTE: number = 1024 * 1024;
 /**
- * The batch size for comparing a replica with its copy in the durable store. Small batches and slow row reads imitate a
- * large store, where a comparison takes several batches and a noticeable time.
+ * The number of keys per batch when a node compares its replica with the copy in the durable store. Small batches and
+ * slow row reads imitate a large store, where a comparison takes several batches and a noticeable time.
  */
 const COMPARED_KEYS_MAX = 30;
 const COMPARED_ROW_MS: readonly number[] = [5, 15, 20];

@@ -101,9 +101,9 @@ export class Restarts extends RunPart {
   }
 
   /**
-   * Causes two failovers in a row. The primary is isolated or loses power, so its successor misses its last entries.
-   * Soon afterwards the successor is stopped, so that a replica that had to discard those entries takes over. All nodes
-   * restart automatically.
+   * Causes two failovers in a row. First the primary is isolated or loses power, so the next primary lacks the last log
+   * entries, and other replicas must discard them. Soon afterwards that next primary is stopped too, so that one of
+   * those replicas takes over. All nodes restart automatically.
    */
   failOverTwice({ forMs, amount }: Fault): boolean {
     const { cluster } = this;

@@ -27,7 +27,10 @@ interface Call {
 
 const ignore = (): null => null;
 
-/** Returns the operations on the keys `a` and `b` from which the check picks a random sequence to pipeline. */
+/**
+ * Returns a list of client calls, such as get, put and delete, on the keys `a` and `b`. The simulated client picks
+ * calls from this list at random and pipelines them, to test that they take effect in order.
+ */
 function callsWith(a: string, b: string, value: string): Call[] {
   const read = (model: Model, key: string): string | null => model.get(key) ?? null;
   const put = (model: Model, key: string): null => {
@@ -73,7 +76,10 @@ export class CallOrderCheck {
   readonly #side: SideClient;
   readonly #ledger: Ledger;
   readonly #partition: number;
-  /** The expected value of each key. If a fault makes the values uncertain, the check switches to new keys. */
+  /**
+   * The value that each test key should have after the calls so far. If a fault makes these values uncertain, the
+   * simulated client continues with new keys.
+   */
   #model: Model = new Map();
   #keys: readonly [string, string] = ['', ''];
   #restarts = -1;
@@ -115,10 +121,11 @@ export class CallOrderCheck {
       if (chance(random, 0.2)) await side.sleep(spread(random, 0.1, 50));
     }
     const results = await Promise.all(pending);
-    // A write with an unknown outcome may still take effect at any time, so switch to new keys.
+    // A write with an unknown outcome may still take effect at any time, which makes the keys' values unpredictable.
+    // Setting `#restarts` to -1 makes the next sequence of calls use new keys.
     if (results.some((result) => result instanceof KeyvalError && result.outcome !== 'not-done')) this.#restarts = -1;
     const isKnown = this.#restarts === this.#currentRestarts;
-    // Transactions cannot read large values, so switch to new keys after writing one.
+    // Transactions cannot read large values, so after writing one, make the next sequence of calls use new keys.
     if (hasLarge) this.#restarts = -1;
     if (!isKnown) return;
     for (const [index, call] of calls.entries()) {

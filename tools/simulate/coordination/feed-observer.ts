@@ -36,8 +36,8 @@ export class FeedObserver extends RunPart {
   }
 
   /**
-   * Starts observing a node. Call it after `Ledger.started`, because this check reads the revisions that the ledger
-   * (the simulator's record of committed states) stores for each log entry.
+   * Starts observing a node's buffers for watches. Call `Ledger.started` for the node first: the ledger is the
+   * simulator's record of committed states, and this observer reads each log entry's revision from it.
    */
   started(node: Node): void {
     const { feedBudget } = node.context;
@@ -117,7 +117,8 @@ export class FeedObserver extends RunPart {
 }
 
 function bufferedBytesOf({ context }: Node): number {
-  // Reading `state` applies pending log entries (R27), which can shrink watch buffers. Do that before adding up sizes.
+  // Reading a replica's `state` makes it apply its pending log entries (R27), which can shrink its buffers of changes
+  // for watches. So read the state of every replica before adding up the buffer sizes.
   const tables = context.replicas.flatMap((replica) => replica?.state.feeds ?? []);
   let bytes = 0;
   for (const feeds of tables) for (let id = 0; id < feeds.capacity; id += 1) bytes += feeds.at(id)?.bytes ?? 0;

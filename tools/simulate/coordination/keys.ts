@@ -38,7 +38,7 @@ export const SERVICE_KEYS: readonly string[] = [`${PREFIX}{a}/service`, `${PREFI
 export const LEADER_KEY: string = `${PREFIX}{a}/leader`;
 export const EPHEMERAL_KEYS: readonly string[] = [...SERVICE_KEYS, LEADER_KEY];
 
-/** Returns the keys that only transactions write. */
+/** Returns the keys of a group that the simulated clients write only in transactions, never with plain writes. */
 export function transactionalKeysOf({ accounts, registers, counter, marker }: KeyGroup): string[] {
   return [...accounts, ...registers, counter, marker];
 }

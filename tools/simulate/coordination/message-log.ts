@@ -53,7 +53,8 @@ export class MessageLog extends RunPart {
         apply(log, position);
         const { revision } = partition;
         if (revision === before || log.kind(position) !== WriteKind.atomic) return;
-        // Record each transaction once. A retry of a committed one reports the original revision, not this entry's.
+        // Record each transaction once. If this log entry is a retry of a transaction that has already committed,
+        // `state` reports the revision of the original commit, which differs from this entry's revision.
         if (state.status === ApplyStatus.applied && revisionOf(state.epoch, state.operation) === revision)
           this.#record(id, state, revision);
       };

@@ -16,13 +16,14 @@ const CLIENT = { timeoutMs: 30_000, leaseMs: 10_000 } as const;
 const WITHIN_MS = 120_000;
 const TRANSACTIONS = 24;
 /**
- * The parameters of the slow-watcher check. The watcher needs 12 s to read the existing keys, but it reads events 2.5
- * times as fast as they are written, so it must catch up.
+ * The parameters of the check that a slow reader of a watch catches up. The reader needs 12 s for the keys that exist
+ * at the start, but it reads events 2.5 times as fast as they are written, so it must catch up eventually.
  */
 const SLOW_WATCH = { keys: 1200, eventMs: 10, writeMs: 25, valueBytes: 300 } as const;
 /**
- * The minimum memory that a node gets during these checks for buffering changes for watches. Each buffer is guaranteed
- * 1/16 of it (C9), or about 17 changes. That is fewer than are written while the slow watcher reads the existing keys.
+ * The minimum memory in which each node buffers changes for watches while this file's checks run. Each buffer is
+ * guaranteed 1/16 of it (C9), or about 17 changes. The check with a slow watch reader writes more changes than that
+ * while the reader is still listing the existing keys.
  */
 const FEED_BYTES_MIN = 128 * 1024;
 const FILL_BYTES: readonly number[] = [20_000, 500, 0];
@@ -194,7 +195,10 @@ export class CoordinationProgress extends RunPart {
     void topUp();
   }
 
-  /** Writes one new key to each partition. Returns true if any was accepted. */
+  /**
+   * Writes a new key with a value of size `bytes` to each partition, to fill the memory. Returns true if any write
+   * succeeded.
+   */
   async #putFillers(bytes: number): Promise<boolean> {
     const side = this.#side;
     const puts = Array.from({ length: this.cluster.settings.partitions }, (_, id) =>

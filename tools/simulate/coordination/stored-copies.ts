@@ -68,8 +68,8 @@ export class StoredCopies extends RunPart {
 }
 
 /**
- * Returns the values of the test keys among a store's `rows`. Keys are taken from the map and not from the rows' bytes,
- * which a fault may have damaged.
+ * Returns the values of the keys on which transactions and watches are tested, from the `rows` of a durable store. The
+ * key names come from the Map's keys, because a fault may have damaged the names in the rows' bytes.
  */
 function textsOf(rows: ReadonlyMap<string, SimRow>): Map<string, string> {
   const texts = new Map<string, string>();

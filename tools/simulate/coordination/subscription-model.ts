@@ -35,7 +35,10 @@ export class SubscriptionModel extends RunPart {
     this.scope = scope;
   }
 
-  /** Call this before each `subscribe`. The new subscription must resume after `cursor`. */
+  /**
+   * Call this before each `subscribe`. If an earlier subscription has set `this.cursor`, the new one is expected to
+   * resume from there.
+   */
   onOpening(): void {
     this.#isLive = false;
     if (this.cursor === undefined) this.#positions = this.#log.partitions.map(({ length }) => length);
@@ -91,7 +94,8 @@ export class SubscriptionModel extends RunPart {
     this.#revisions[id] = revision;
     this.counters.count('messagesDelivered');
     this.world.note(Number(BigInt.asIntN(32, revision)));
-    // In write-through mode, the keys that the message's transaction wrote must be in the durable store by now.
+    // In write-through mode, a subscriber may receive a message only after the keys that were written in the same
+    // transaction are in the durable store. `onRevision` checks that.
     if (expected.hasWrites && !this.#hasRestarted(id)) this.load.recorder.onRevision?.(channel, revision);
   }
 

@@ -48,7 +48,10 @@ export class TransactionModel extends RunPart {
     ledger.listeners.push({ onVersion: (_, version, previous) => this.#onVersion(version, previous) });
   }
 
-  /** Starts tracking a transaction. If it writes, the caller must make it write its ID to the key `group.marker`. */
+  /**
+   * Starts tracking a transaction and assigns it an ID. A transaction that writes must also write this ID to the key
+   * `group.marker`, so that the model can recognize its commit.
+   */
   propose(group: KeyGroup): Proposal {
     const id = `t${this.#proposals.size}`;
     const from = this.#ledger.of(group.marker).index;

@@ -91,7 +91,10 @@ export class WatchModel extends RunPart {
     this.scope = scope;
   }
 
-  /** Call this before each watch starts. The new watch must resume after `cursor`. */
+  /**
+   * Call this before each watch starts. If an earlier watch has set `this.cursor`, the new one is expected to resume
+   * from there.
+   */
   onOpen(): void {
     this.#isSynced = false;
     if (this.#phase === 'following') return this.counters.count('watchesResumed');
@@ -119,8 +122,8 @@ export class WatchModel extends RunPart {
     const hasCause =
       reason === 'start' ? this.#phase === 'new' : this.scope.partitions.some((one) => this.#explains(one, reason));
     if (!hasCause) this.#fail('C9: reset without a cause', `was reset with '${reason}' while ${this.#phase}`);
-    // A new watch picks its start revisions before it emits its first `reset` event, so the current positions would be
-    // too late. Keep those that `onOpen` recorded.
+    // Record from which committed state the watch lists the keys again. A new watch (reason `start`) chose that state
+    // before it emitted this `reset` event, so for it, keep the earlier positions that `onOpen` recorded.
     if (reason !== 'start') this.#positions = this.#ledger.indexes();
     this.#phase = 'listing';
     this.#state.clear();

@@ -102,8 +102,9 @@ export class MapModel implements Watcher {
   }
 
   /**
-   * Returns the writes whose value `members` may still hold, because none of them has reported a newer write. Older
-   * writes are included too if a newer deletion's tombstone may have expired.
+   * Returns those `writes` of a key that could still be its current value on `members`, because no member has reported
+   * a newer write. A write that was followed by a deletion is included too if the deletion's tombstone may have
+   * expired.
    */
   #possible(writes: readonly Write[], members: readonly SimMember[]): Write[] {
     const keptSinceMs = this.#world.nowMs - TOMBSTONE_MS;

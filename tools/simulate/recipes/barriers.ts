@@ -14,7 +14,7 @@ const ROUNDS = 2;
 const PATIENCE_MS = 3000;
 
 interface Round {
-  /** The clients that have called `wait` on the barrier in this round, except those whose call failed. */
+  /** The clients that have called `wait` for this use of the reusable barrier, except those whose call failed. */
   readonly waiting: SideClient[];
   /** True once all parties have been waiting at the barrier at the same time. The barrier must not open before that. */
   mayOpen: boolean;
@@ -62,7 +62,10 @@ export class Barriers extends Recipe {
     };
   }
 
-  /** Adds the client to `team`, and waits at the team's barrier once per round. Returns the error if a wait fails. */
+  /**
+   * Adds the client `side` to `team`, the fixed group of clients that share one barrier. The client then waits at that
+   * barrier several times in a row, once for each of `team.rounds`. Returns the error if a wait fails.
+   */
   async #join(side: SideClient, team: Team, waitMs: number | null): Promise<KeyvalError | null> {
     team.members.push(side);
     for (const round of team.rounds) {
@@ -103,8 +106,8 @@ export class Barriers extends Recipe {
   }
 
   /**
-   * Returns true if a client that waits in this round can still expect the barrier to open, for example because another
-   * party has already passed it.
+   * Returns true if a client that is waiting at the barrier can still expect it to open, for example because another
+   * party has already passed it in the same round of waiting.
    */
   #mustOpen({ restarts, members, size, isBroken }: Team, { hasOpened }: Round): boolean {
     if (this.restartsOf(NAME) !== restarts) return false;

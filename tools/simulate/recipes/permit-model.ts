@@ -116,8 +116,9 @@ export class PermitModel extends RunPart {
   }
 
   /**
-   * Checks repeatedly that `waiter`, for which enough permits are free, gets them or leaves the queue. Faults can delay
-   * a grant indefinitely, so a check counts towards `IDLE_POLLS_MAX` only if the primary is running, writable and idle.
+   * Polls until `waiter`, a queued request for which the semaphore has enough free permits, is granted or leaves the
+   * queue. The run fails after more than `IDLE_POLLS_MAX` polls. Faults can delay a grant indefinitely, so a poll
+   * counts only if the primary is running, writable and idle.
    */
   #mustBeGranted(waiter: Request, idlePrimary: PartitionPrimary | null, idlePolls: number): void {
     const { world, seats } = this.cluster;

@@ -15,7 +15,10 @@ export const PREFIX = 're/';
 
 export abstract class Recipe extends RunPart {
   abstract readonly name: string;
-  /** The number of concurrent loops in which each client calls `step`. */
+  /**
+   * The number of operations, such as acquiring a permit, that each simulated client runs concurrently. Each runs in
+   * its own loop that calls `step`.
+   */
   readonly loops: number = 1;
   protected readonly ledger: Ledger;
 
@@ -34,7 +37,8 @@ export abstract class Recipe extends RunPart {
   /** Performs one operation, such as acquiring a permit. It may block during faults, but must return after they end. */
   abstract step(side: SideClient): Promise<void>;
   /**
-   * Checks that the feature under test works again after the faults. If it resolves with a KeyvalError, it is retried.
+   * Checks that the primitive under test, such as a semaphore, works again after the faults. If the returned promise
+   * resolves with a KeyvalError, the simulator calls this method again.
    */
   abstract probe(sides: readonly SideClient[]): Promise<unknown>;
 

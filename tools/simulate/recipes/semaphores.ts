@@ -18,7 +18,10 @@ export class Semaphores extends Recipe {
   override readonly loops = 2;
   readonly #model: PermitModel;
   readonly #holders: Holders = new Holders('C24: two holders of a slot');
-  /** Functions that abort a permit request at the moment when it is granted, keyed by the request's label. */
+  /**
+   * For each semaphore request that is to be aborted at the very moment of its grant, the function that aborts it. The
+   * Map's key is the unique label that the client gave the request.
+   */
   readonly #races: Map<string, () => void> = new Map();
   readonly #defaultLimit: number;
   #requests = 0;

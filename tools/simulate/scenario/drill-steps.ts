@@ -13,9 +13,9 @@ import type { Workload } from './workload.ts';
 
 const POLL_MS = 100;
 /**
- * The time limit for one step of a membership scenario, after the faults end. It covers the timeout of an unresponsive
- * connection (15 s) and replacing a failed zone (ten times the `replace-after` setting, the downtime after which a node
- * is replaced).
+ * The time that a membership change, such as adding or removing a node, may take after the faults end. It covers the
+ * timeout of an unresponsive connection (15 s) and the replacement of a failed zone. The latter takes ten times the
+ * `replace-after` setting, which is the downtime after which the cluster replaces a single node.
  */
 const STEP_MS_MAX = 90_000;
 /**

@@ -45,7 +45,10 @@ const REPLACE_AFTER_MS = 2000;
 const NO_HEALING_MS = 600_000;
 /** The time for which the workload runs between two membership changes. */
 const BETWEEN_MS = 3000;
-/** In the large-cluster scenario, `LATECOMERS` members join after the bootstrap, and `LOSSES` members then fail. */
+/**
+ * In the scenario that measures a large cluster, `LATECOMERS` nodes join after the cluster has bootstrapped, and then
+ * `LOSSES` nodes fail.
+ */
 const LATECOMERS = 4;
 const LOSSES = 2;
 const IDLE_MS = 2000;

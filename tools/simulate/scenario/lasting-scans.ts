@@ -80,9 +80,9 @@ export class LastingScans extends ClientLoop {
   }
 
   /**
-   * Writes those keys that every scan must return and that do not exist yet. A temporary key is written before each one
-   * and then deleted. This leaves gaps in the primary's key table, so a replica that is rebuilt from a snapshot stores
-   * its keys at other positions than the primary.
+   * Creates any missing permanent keys, which are the keys that every scan must return. A temporary key is written
+   * before each one and then deleted. This leaves gaps in the primary's key table, so a replica that is rebuilt from a
+   * snapshot stores the keys at different positions, which a scan must tolerate after a failover.
    */
   async #putMissing(): Promise<void> {
     const { lasting, names } = this.load;

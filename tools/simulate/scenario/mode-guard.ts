@@ -116,8 +116,8 @@ export function checkRecordedMode(cluster: SimCluster, key: string, lock: Lock, 
 }
 
 /**
- * Returns the mode in which the nodes record this session's hold on the lock. Returns null if that is unknown, for
- * example because the session has ended or several grants match the token.
+ * Returns the lock mode in which `session` holds the lock according to the nodes' replicated state. Returns null if
+ * that is unknown, for example because the session has ended or several grants match the fencing token.
  */
 function recordedMode(cluster: SimCluster, key: string, { partition, token }: Lock, session: string): number | null {
   const state = settledStateOf(cluster, partition);

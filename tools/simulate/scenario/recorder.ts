@@ -99,8 +99,8 @@ export class Recorder {
   }
 
   /**
-   * Leaves the outcome of pending operations unknown if their keys may have been lost. Call this after a partition has
-   * lost its data in a way that the design permits.
+   * Marks the pending operations on lost keys, so that the history records their outcome as unknown. Call this after a
+   * partition has lost its data in a way that the design permits, such as a crash of all replicas.
    */
   forget(): void {
     for (const recorded of this.#operations)

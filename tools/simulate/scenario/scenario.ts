@@ -81,7 +81,10 @@ export interface RunOptions {
   readonly ingredients?: readonly Ingredient[];
   /** If true, clients connect only to a load balancer, and nodes relay their traffic. Cannot be used with `drill`. */
   readonly viaBalancer?: boolean;
-  /** If true, adds clients that use transactions, watches and ephemeral keys. Cannot be used with `drill: 'size'`. */
+  /**
+   * If true, adds clients that use transactions, watches and ephemeral keys. Cannot be used with the scenario that
+   * measures a large cluster (`drill: 'size'`).
+   */
   readonly coordination?: boolean;
   /** If true, retains the full trace instead of its last lines. */
   readonly trace?: boolean;
@@ -124,7 +127,10 @@ const HOLDER_FAULTS_COUNT = { least: 40, most: 80 } as const;
 /** The extra faults in runs with a durable store. */
 const STORE_FAULTS = { kinds: storeFaultKinds, least: 0, most: 10 } as const;
 const OUTAGES = { kinds: ['killAll'], least: 1, most: 3 } as const;
-/** The fraction of the usual random faults that is kept in a run that adds conditions such as store outages. */
+/**
+ * Some runs add targeted faults, such as store outages. Those runs inject only this fraction of the random faults that
+ * an ordinary run has.
+ */
 const ORDINARY_SHARE = 0.3;
 /**
  * The number of recent operation histories that a run's result retains, for the `--history` option to write to files.
@@ -134,7 +140,10 @@ const HISTORIES_MAX = 3;
 const CALM_MS = 2000;
 /** All pending requests must end within this time after the workload stops. */
 const LAST_REPLIES_MS = 40_000;
-/** The time allowed for deleting old keys between two stages of a long run. Leftovers are deleted one stage later. */
+/**
+ * A long run is split into stages, each with its own keys. This is the time allowed between two stages for deleting the
+ * keys of earlier ones. Any keys that remain are deleted after the next stage.
+ */
 const SWEEP_MS = 30_000;
 /** The time for which the workload continues after the faults have ended. */
 const AFTER_MS = 5000;
@@ -260,7 +269,8 @@ class Scenario {
         // All nodes may crash. A partition that loses all replicas restarts empty (R9), and the workload uses new keys.
         crashable: nodes,
         firstToCrash,
-        // Avoid disk losses while a member is being removed, because a single one could then destroy the Raft majority.
+        // In these runs a simulated operator may remove members. Inject no disk losses then, because a single one
+        // during a removal could destroy the Raft majority.
         kinds: store && isCareful ? kinds.filter((kind) => !DISK_LOSS_KINDS.has(kind)) : kinds,
         least: 5,
         most: Math.max(6, Math.round((untilMs - beginMs) / FAULT_EVERY_MS)),
@@ -278,7 +288,8 @@ class Scenario {
 
   #planCombined(settings: ClusterSettings, kinds: readonly FaultKind[], chosen: ReadonlySet<Ingredient>): CombinedPlan {
     const random = this.#world.random('combined faults');
-    // Avoid disk losses if the membership changes, because the plan cannot ensure that a majority retains its disks.
+    // Inject no disk losses in a run that adds and removes members. Faults are scheduled in advance, so the schedule
+    // cannot ensure that a majority of the members at that time retain their disks.
     const allowed = chosen.has('members') ? kinds.filter((kind) => !DISK_LOSS_KINDS.has(kind)) : kinds;
     const ordinary = this.#plan(settings, allowed, false).filter(() => chance(random, ORDINARY_SHARE));
     const untilMs = this.#seconds * 1000;
@@ -288,11 +299,14 @@ class Scenario {
   #nodeError({ host, disk }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
     if (disk.hasFailed || disk.isDamaged) return; // A node with a faulty disk is expected to log errors.
     if (this.#store?.mayLog(event)) return;
-    // This error is expected. A separate check (`Observer`) verifies that the design permits the data loss (R9).
+    // A node may log that partitions have lost their data. The simulator's `Observer` separately checks that the design
+    // permits each such loss (R9).
     if (event === 'partitions lost') return;
-    // Expected after the node was removed from the cluster. The simulated operator then wipes its directory (H12).
+    // A node is expected to log this error after it was removed from the cluster. The simulated operator then wipes the
+    // node's data directory (H12).
     if (fields.message === removalText(disk.path)) return;
-    // Expected if the node restarted so quickly that its peer has not yet noticed that the previous process ended.
+    // A peer may reject the connection of a node that restarted so quickly that the peer has not yet noticed the end of
+    // the node's previous process.
     if (event === 'peer refuses') return;
     this.#world.fail('node error', `${host}: ${event} ${JSON.stringify(fields)}`);
   }

@@ -31,7 +31,10 @@ export class Workload {
   readonly lasting: Set<string> = new Set();
   /** While the workload is paused, a promise that resolves when it resumes. Otherwise null. */
   resumed: Promise<void> | null = null;
-  /** The number of times that the loops have been started. */
+  /**
+   * How often the workload has been started. It is part of each client loop's random seed, so that a restarted loop
+   * makes different choices.
+   */
   #starts = 0;
   /** True from `start` until `stop`. */
   running = false;

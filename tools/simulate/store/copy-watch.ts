@@ -18,8 +18,8 @@ import type { LoadWatch } from './load-watch.ts';
 
 const POLL_MS = 100;
 /**
- * The longest time that a change may take to reach the durable store: the guaranteed second (S10), minus two polling
- * intervals of this check.
+ * The longest time that a change may take to reach the durable store. keyval guarantees one second (S10), from which
+ * two polling intervals of this check are subtracted.
  */
 const LAG_MS_MAX: number = 1000 - 2 * POLL_MS;
 /** The time allowed for writes to the store to resume after a failure. A node waits up to 5 s before it retries. */

@@ -28,8 +28,8 @@ const CHANGES_MAX = 20_000;
 interface Change extends Revision {
   readonly unixMs: number;
   /**
-   * False if the change is an expiry or the removal of an ephemeral key. Those changes cannot be lost, because such
-   * keys are also gone after a load from the durable store.
+   * False if the change is an expiry or the removal of an ephemeral key. It does not count as data loss if the durable
+   * store misses such a change, because loading a partition from the store drops those keys anyway.
    */
   readonly isWrite: boolean;
 }

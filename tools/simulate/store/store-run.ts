@@ -26,7 +26,10 @@ const STORED_MS = 30_000;
  */
 const CAUGHT_UP_LAG_MS = 3000;
 const CATCH_UP_MS = 45_000;
-/** The errors that a node may log during any store outage. `DAMAGE_ERRORS` are allowed only if a store was damaged. */
+/**
+ * Matches the errors that a node may log while the durable store is unavailable. The next pattern, `DAMAGE_ERRORS`,
+ * matches those that it may log only if a fault has damaged a store.
+ */
 const OUTAGE_ERRORS =
   /^(store fails|store refuses a row|stopped before everything was stored|partitions are not loaded|store is not in use|rescue file cannot be read)/;
 const DAMAGE_ERRORS = /^(copy is damaged|copy has gone back|store was restored|store is damaged)/;
