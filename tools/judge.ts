@@ -10,7 +10,10 @@ import { flag, integer, runTool, usage } from './options.ts';
 const ExitCode = { linearizable: 0, violation: 1, usage: 2, undecided: 3 } as const;
 type ExitCode = (typeof ExitCode)[keyof typeof ExitCode];
 
-/** When several files are checked, the first of these codes that occurs is the exit code. */
+/**
+ * The exit codes in order of priority. When several history files are checked, the tool exits with the first code in
+ * this list that any file produced.
+ */
 const byPriority: readonly ExitCode[] = [ExitCode.violation, ExitCode.usage, ExitCode.undecided, ExitCode.linearizable];
 
 interface Options {

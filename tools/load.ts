@@ -3,24 +3,30 @@
  * their load with it.
  */
 
-/** The limits of a run. The loops stop at the first limit that is reached, after completing their current steps. */
+/**
+ * Limits for `runLoops`, which calls an async function repeatedly in concurrent loops. The loops stop at the first
+ * limit that is reached, after their current calls have completed.
+ */
 export interface LoadLimits {
-  /** The number of concurrent loops, which is the number of steps in flight. */
+  /** The number of concurrent loops. Each repeatedly calls the caller's async function, one call at a time. */
   readonly loops: number;
-  /** The total number of steps in all loops. */
+  /** The maximum number of times that the caller's async function is called, summed over all concurrent loops. */
   readonly count?: number;
-  /** The duration of the run. Every loop runs at least one step, however short the duration is. */
+  /** How long to generate load. Each concurrent loop runs at least one iteration, however short the duration is. */
   readonly durationMs?: number;
-  /** A function that is called before every step, and returns true to end the loop. */
+  /** A stop condition that each loop checks before every iteration. The loop ends if it returns true. */
   readonly until?: () => boolean;
 }
 
-/** `index` numbers the steps of all loops in the order of their start, and `loop` numbers the loops. Both start at 0. */
+/**
+ * The function that concurrent loops call repeatedly to generate load. `index` numbers the calls of all loops in the
+ * order of their start, and `loop` identifies the calling loop. Both start at 0.
+ */
 export type Step = (index: number, loop: number) => Promise<unknown>;
 
 /**
- * Repeats `step` in concurrent loops, and returns the number of steps. If a step fails, the returned promise rejects
- * immediately and no further step starts.
+ * Calls `step` repeatedly in concurrent loops, and returns the number of calls. If a call fails, the returned promise
+ * rejects immediately and no further call starts.
  *
  * @example
  * await runLoops({ loops: 64, count: 10_000 }, (index) => client.put(`key${index}`, 'value'));
@@ -84,7 +90,7 @@ export function startLoops(loops: number, step: Step): RunningLoops {
   };
 }
 
-/** Runs the same loops as `runLoops`, and returns the latency of every step in milliseconds. */
+/** Calls `step` repeatedly in concurrent loops, like `runLoops`, and returns each call's latency in milliseconds. */
 export async function measureLatencies(limits: LoadLimits, step: Step): Promise<number[]> {
   const latencies: number[] = [];
   await runLoops(limits, async (index, loop) => {

@@ -56,7 +56,9 @@ export function integer<S extends DefaultNumber>(what: string, fallback: S, min 
   return { shown: shown(what, fallback), read: (values, name) => values.integerInRange(name, min, max) ?? fallback };
 }
 
-/** Declares a decimal option. Its value must be above 0, or at least `least` if that is given. */
+/**
+ * Declares an option whose value is a decimal number. The value must be at least `min`, or above 0 if `min` is omitted.
+ */
 export function decimal<S extends DefaultNumber>(
   what: string,
   fallback: S,
@@ -101,7 +103,9 @@ export function oneOf<T extends string>(what: string, choices: readonly T[], fal
   };
 }
 
-/** Declares a comma-separated subset of `choices`. The result has the order of `choices`. */
+/**
+ * Declares an option whose value is a comma-separated subset of `choices`. The parsed list has the order of `choices`.
+ */
 export function someOf<T extends string>(
   what: string,
   choices: readonly T[],

@@ -1,6 +1,7 @@
 /**
- * `npm test`, or with `--slow` `npm run test:slow`. Runs the stages in order and stops at the first failure, with its exit
- * code. At the end it lists the tests that were skipped because a program is missing.
+ * Implements `npm test` and, with `--slow`, `npm run test:slow`. Runs the stages (such as lint, type check, build and
+ * tests) in order, and exits with the code of the first one that fails. At the end it lists the tests that were skipped
+ * because a program is missing.
  */
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';

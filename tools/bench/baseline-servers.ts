@@ -1,6 +1,6 @@
 /**
- * The child process with the baseline servers: a TCP echo for the cluster benchmark, and for the HTTP benchmark a bare
- * `node:http` server that sends the same response to every request.
+ * A child process that runs the trivial servers with which keyval's speed is compared. The cluster benchmark uses a TCP
+ * echo server. The HTTP benchmark uses a bare `node:http` server that sends the same response to every request.
  */
 import { once } from 'node:events';
 import { createServer as createHttpServer } from 'node:http';

@@ -18,15 +18,21 @@ import type { Measurement, Slice } from './measure.ts';
 import { summaryOf } from './profile.ts';
 import { type Report, type Result, toMarkdown } from './report.ts';
 
-/** A system that the benchmark compares. Each has its own client process and its own servers. */
+/**
+ * One of the systems that the benchmark compares, such as keyval or Redis. Each has its own client process and its own
+ * servers.
+ */
 interface Contender extends AsyncDisposable {
   readonly name: string;
-  /** The operations that the system supports, or null if it supports all of them. */
+  /** The benchmark operations (such as get, put or lock) that this system is measured with, or null for all of them. */
   readonly operations: readonly Operation[] | null;
   measure(slice: Slice): Promise<Measurement>;
 }
 
-/** Starts a system's client process, and waits until it is ready. `program` is a file in this folder. */
+/**
+ * Starts the client process that sends requests to one benchmarked system, and waits until it is ready. `program` is
+ * the script of that process, a file in this folder.
+ */
 async function contenderOf(
   name: string,
   program: string,
@@ -101,7 +107,10 @@ export async function keyval(name: string, { checkout, port, keys, cpuProf, tls 
   };
 }
 
-/** The number of warm-up runs per case. One is too few, because V8 still optimizes code during the second run. */
+/**
+ * The number of warm-up runs before each benchmark case is measured. One is too few, because V8 still optimizes code
+ * during the second run.
+ */
 const TRIALS = 2;
 
 await runTool(

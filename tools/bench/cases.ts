@@ -33,7 +33,7 @@ const lock = [WRITE_KEY + KEY_BYTES, LOCKED_GOT + GOT_VALUE, WRITE_KEY + KEY_BYT
  */
 const lockValue = lock.map((bytes, at) => (at === 1 || at === 2 ? bytes + VALUE_BYTES : bytes));
 
-/** The sizes of each operation's frames in bytes, excluding their headers. */
+/** For each benchmark operation, the sizes of its request and reply frames in bytes, excluding their headers. */
 const frames: Readonly<Record<Operation, readonly number[]>> = {
   get,
   put,
@@ -68,8 +68,9 @@ export const cases: readonly Case[] = loopsOf.flatMap(([operation, ...all]) =>
 );
 
 /**
- * Returns the mean size of an operation's frames, including headers. Echo frames have the same size in both directions,
- * so with this size the echo transfers as many frames and bytes as the operation.
+ * Returns the mean size of an operation's request and reply frames, including headers. The benchmark's baseline, a TCP
+ * echo server, is sent frames of this size. An echo is as large as its request, so the mean makes the baseline transfer
+ * as many frames and bytes as the real operation.
  */
 export function frameBytes(operation: Operation): number {
   const sizes = frames[operation];
@@ -91,8 +92,9 @@ const OWN_KEYS = 64;
 const FILL_LOOPS = 256;
 
 /**
- * Implements the operations for any system that offers keys and locks. Keys are chosen uniformly at random, and every
- * value that is read is verified. During the warm-up, each lock is held for one event-loop turn to detect a second holder.
+ * Implements the benchmark's get, put and lock operations for any system that offers keys and locks. Keys are chosen
+ * uniformly at random, and every value that is read is verified. During the warm-up, each lock is held for one
+ * event-loop turn, to check that no other caller holds it at the same time.
  */
 export class KeySpace {
   readonly #keys: readonly string[];
@@ -104,7 +106,7 @@ export class KeySpace {
     this.#values = this.#keys.map((key) => flat(key.repeat(VALUE_BYTES / KEY_BYTES)));
   }
 
-  /** Stores every key with its value. */
+  /** Writes all of the benchmark's keys and their values to `store`. */
   async fill(store: Pick<Store, 'put'>): Promise<void> {
     await runLoops({ loops: FILL_LOOPS, count: this.#keys.length }, (index) =>
       store.put(this.#keys[index] as string, this.#values[index] as string),

@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- crossover`: finds the input size above which a task should run on a worker thread. The thresholds
- * in src/bulk/tasks.ts are based on its results. The criterion is the busy time of the main thread, because that is
- * what delays other requests.
+ * `npm run bench -- crossover`: finds the input size above which a CPU-heavy task, such as parsing or hashing rows,
+ * should run on a worker thread. The thresholds in src/bulk/tasks.ts are based on its results. The criterion is the
+ * busy time of the main thread, because that is what delays other requests.
  */
 import { Piscina } from 'piscina';
 import { WireRowWriter } from '../../src/base/wire-rows.ts';
@@ -10,7 +10,7 @@ import { runTask, type TaskKind } from '../../src/bulk/tasks.ts';
 import { digits, table } from '../figures.ts';
 import { decimal, flag, integers, runTool, someOf } from '../options.ts';
 
-/** For each task, a function that creates an input of approximately the given size. */
+/** For each task that can run on a worker thread, a function that creates an input of approximately the given size. */
 const inputs = {
   parseRows: (bytes: number) => encodeRows(packedRows(bytes)).slice(),
   encodeRows: packedRows,
@@ -97,7 +97,10 @@ function reportOf(kind: TaskKind, rows: readonly Row[]): string {
   return `${kind}: ${verdict}\n\n${table(columns, cells)}`;
 }
 
-/** Returns at least one packed row, with 16-byte keys and 64-byte values. */
+/**
+ * Returns about `bytes` of key-value rows in the binary format of bulk transfers, but at least one row. Keys have 16
+ * bytes and values 64.
+ */
 function packedRows(bytes: number): Uint8Array<ArrayBuffer> {
   const writer = new WireRowWriter();
   const value = Buffer.alloc(64, 'v');

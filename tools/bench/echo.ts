@@ -1,7 +1,7 @@
 /**
- * A minimal client for the TCP echo server, used as the baseline of the cluster benchmark. It uses one connection,
- * keeps one frame in flight per loop, and sends all frames of an event-loop turn in one write. Replies arrive in order,
- * so frames need no IDs. The server runs in a separate process.
+ * A minimal client for a TCP echo server, whose speed is the baseline of the cluster benchmark. It uses one connection,
+ * keeps one frame in flight per request loop, and sends all frames of an event-loop turn in one write. Replies arrive
+ * in order, so frames need no IDs. The server runs in a separate process.
  */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';

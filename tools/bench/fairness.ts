@@ -39,8 +39,8 @@ await runTool(
     let stolenMs = machineTime().stolenMs;
     const loopThatWants = async (loop: number): Promise<void> => {
       const client = all[loop % clients] as (typeof all)[number];
-      // Each loop runs past the end time if necessary, until it has measured at least one lock request. Otherwise a
-      // long stall could leave it without a sample.
+      // Each of the loops that compete for the lock runs past the end time if necessary, until it has measured at least
+      // one lock request. Otherwise a long stall could leave it without a sample.
       let isMeasured = false;
       for (let now = performance.now(); now < endMs || !isMeasured; now = performance.now()) {
         isMeasured = now >= beginMs;

@@ -39,7 +39,10 @@ class PhasedLoad extends LoadThread {
     if (kind === 'get' || kind === 'put') this.#single.record(ns);
   }
 
-  /** Runs `work`, and adds a table row for the operations that complete in the meantime. */
+  /**
+   * Runs `work`, one phase of the benchmark. Adds a report row with the throughput and latency of the background
+   * requests that complete in the meantime.
+   */
   async phase(name: string, work: () => Promise<unknown>): Promise<void> {
     const [single, all] = [this.#single, this.#all];
     single.reset();

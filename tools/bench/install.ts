@@ -38,7 +38,10 @@ async function megabytes(folder: string): Promise<number> {
   return Number.parseInt((await run('du', ['-sm', folder])).stdout, 10);
 }
 
-/** Prints one line for a commit, and returns the CPU time of `npm start` and of the installation. */
+/**
+ * Measures a first `npm start` and an installation from a git URL at `commit`. Prints the results on one line, and
+ * returns the two CPU times in seconds.
+ */
 async function measure(commit: string, port: number): Promise<readonly [number, number]> {
   using temporary = mkdtempDisposableSync(join(tmpdir(), 'keyval-install-'));
   const folder = temporary.path;

@@ -11,7 +11,10 @@ const RECORD_MS = 100;
 
 export interface Load {
   readonly cpuMs: number;
-  /** The longest delay of the sampling timer. It includes time in which the machine ran other processes. */
+  /**
+   * The longest event-loop stall, measured as the delay of a periodic timer. It includes time in which the machine ran
+   * other processes.
+   */
   readonly stallMs: number;
   /** The most CPU time that was used between two consecutive samples of the event loop. */
   readonly stallCpuMs: number;
@@ -24,7 +27,10 @@ export function probeArguments(folder: string): string[] {
   return [`--import=${import.meta.url}?${new URLSearchParams({ folder })}`];
 }
 
-/** Returns the combined load of all processes between two Unix times. */
+/**
+ * Reads the event-loop samples that the measured processes wrote to `folder`. Returns their total CPU time and their
+ * longest stalls between two Unix times.
+ */
 export function loadBetween(folder: string, fromMs: number, untilMs: number): Load {
   return readdirSync(folder)
     .flatMap((name) => readFileSync(join(folder, name), 'utf8').split('\n').slice(0, -1))

@@ -1,7 +1,7 @@
 /**
- * Measures throughput for short periods ("slices") inside the client process of a benchmarked system. With a single get
- * or put loop, tinybench times each operation. Otherwise the completed operations are counted and divided by the time
- * that actually elapsed.
+ * Measures throughput for short periods ("slices") inside the client process of a benchmarked system. If only one get
+ * or put is in flight at a time, the tinybench library times each operation. Otherwise the completed operations are
+ * counted and divided by the time that actually elapsed.
  */
 import { cpus } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -14,7 +14,7 @@ import { Profiler } from './profile.ts';
 /** Before operations are counted, the loops warm up for this fraction of the measurement's duration. */
 const RUN_IN = 0.1;
 
-/** The operation that one loop repeats. `check` throws if the reply is wrong. */
+/** A request that a benchmark loop sends again and again. `ask` sends it, and `check` throws if the reply is wrong. */
 export interface Repeated {
   ask(): Promise<unknown>;
   check(answer: unknown): void;
@@ -39,9 +39,15 @@ export interface Slice {
 }
 
 export interface Measurement {
-  /** Operations per second. If a single loop was timed call by call, this is 1 divided by the median latency. */
+  /**
+   * Operations per second. If operations ran one at a time and were timed individually, this is 1 divided by the median
+   * latency.
+   */
   readonly perSecond: number;
-  /** The round-trip times in microseconds, or null if operations were counted instead of timed. */
+  /**
+   * The median and 99th percentile of the round-trip time in microseconds, or null if the benchmark measured only
+   * throughput.
+   */
   readonly roundTrip: { readonly p50: number; readonly p99: number } | null;
   /** The CPU time that the client and the servers each used per operation, in microseconds. */
   readonly clientMicros: number;
@@ -97,7 +103,10 @@ async function measure(contender: Contender, { measured, seconds, isTrial }: Sli
 
 type Counted = [operations: number, roundTrip: Measurement['roundTrip'], before: Moment, after: Moment];
 
-/** Counts the operations in a period in which all loops are running. Rejects immediately if a loop fails. */
+/**
+ * Runs the request loops concurrently, and counts the operations that complete in a period in which all of them are
+ * running. Rejects immediately if a loop fails.
+ */
 async function count(contender: Contender, loops: readonly Repeated[], seconds: number): Promise<Counted> {
   let operations = 0;
   let isOver = false;

@@ -42,7 +42,8 @@ async function redlock(options?: Readonly<Record<string, number>>): Promise<Peer
         const held = await locks.lock(key, LOCK_MS);
         return () => held.unlock();
       } catch (error) {
-        // A LockError means that redlock has used up its retries. The loop still needs the lock, so it starts again.
+        // A LockError means that redlock has used up its retries. The benchmark still needs the lock, so it tries
+        // again.
         if ((error as Error).name !== 'LockError') throw error;
       }
     }

@@ -57,7 +57,7 @@ await runTool(
   },
 );
 
-/** Measures for a short period, and returns the requests per second. */
+/** Sends gets and puts through `kv` for a short period, `loops` at a time, and returns the requests per second. */
 async function rateOf(kv: Client, loops: number): Promise<number> {
   const startMs = performance.now();
   const count = await runLoops({ loops, durationMs: SLICE_MS }, (index) => {

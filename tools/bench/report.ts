@@ -1,6 +1,7 @@
 /**
- * Formats the results of the cluster benchmark as a Markdown table, with one row per case and system. Each sample of
- * another system is compared with the keyval sample of the same round.
+ * Formats the results of the cluster benchmark as a Markdown table, with one row per benchmark case and measured system
+ * (such as keyval or Redis). The systems take turns in rounds, and each sample of another system is compared with the
+ * keyval sample of the same round.
  */
 import {
   digits,

@@ -8,9 +8,10 @@ import type { KeyvalError } from '../../src/errors.ts';
 import { inBatches } from '../load.ts';
 
 /**
+ * The ways in which the waiting tasks of a deadlock detection test can depend on each other:
  * - `queue`: every task holds a lock of its own and waits for one hot lock.
- * - `locks`: the same, but there are only two waiters for each lock.
- * - `readers`: the same as `queue`, but the hot lock has half as many readers as it has waiting writers.
+ * - `locks`: the same, but there are many contended locks, with only two waiters each.
+ * - `readers`: the same as `queue`, but the hot lock is held by readers, half as many as there are waiting writers.
  * - `chain`: every task waits for the lock of the previous one, so deadlock detection must consider every wait.
  */
 export const crowdShapes = ['queue', 'locks', 'readers', 'chain'] as const;
@@ -18,7 +19,7 @@ export type CrowdShape = (typeof crowdShapes)[number];
 
 /** The number of waiting lock requests per client. It is below the server's limit for one session. */
 const WAITS_PER_CLIENT = 10_000;
-/** This many waiting tasks are started at a time. */
+/** The tasks that hold and wait for locks are started in batches of this size. */
 const BATCH = 500;
 
 export interface CrowdHost {
@@ -29,7 +30,10 @@ export interface CrowdHost {
 
 /** A task that holds one lock and can be told to request another. */
 export interface Holder {
-  /** Requests the lock `key`, and then releases both locks. Resolves with the request's error, or null if granted. */
+  /**
+   * Makes this task request the lock `key` while it holds its first lock, and then release both. Resolves with the
+   * request's error, or with null if the lock was granted.
+   */
   waitFor(key: string): Promise<KeyvalError | null>;
 }
 
@@ -61,11 +65,14 @@ export function hold(client: Client, key: string, mode: 'read' | 'exclusive' = '
 
 export interface Crowd {
   /**
-   * The task whose lock all other tasks wait for, directly or indirectly. In the `locks` layout, which has many
-   * separate locks with two waiters each, it holds only the last of those locks.
+   * The task that holds the lock for which all waiting tasks are queued, directly or indirectly. If the waiters are
+   * spread over many separate locks (the `locks` shape), it holds only the last of those locks.
    */
   readonly blocker: Holder;
-  /** The key of the lock held by the last waiting task. The `blocker` task causes a deadlock by requesting it. */
+  /**
+   * The key of the lock that the last waiting task holds. That task waits for the `blocker` task, so `blocker` causes a
+   * deadlock if it requests this key.
+   */
   readonly lastKey: string;
   /** The errors with which the waiting lock requests have failed. */
   readonly errors: readonly KeyvalError[];

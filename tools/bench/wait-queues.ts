@@ -41,7 +41,8 @@ await runTool(
 );
 
 /**
- * Calls `act` once per lock waiter, in batches. After each batch, it awaits `after` with the number of calls so far.
+ * Calls `act` once for each lock waiter of the benchmark, in batches. After each batch, it awaits the callback `after`,
+ * passing it the number of `act` calls so far.
  */
 type ForAll = (act: (client: Client, index: number) => unknown, after: (done: number) => unknown) => Promise<void>;
 

@@ -18,8 +18,8 @@ const ENTRIES: readonly RegExp[] = [
 ];
 
 /**
- * This module gets its own file so that index.js contains only `startNode`. A bundler can then skip index.js, and with
- * it the server, if an application imports only the client from `keyval`.
+ * The module named below is bundled into a file of its own, so that index.js contains only `startNode`. If an
+ * application imports only the client from `keyval`, its bundler can then skip index.js, and with it the server code.
  */
 const SEPARATE = 'server/running-node.js';
 
@@ -67,7 +67,10 @@ export async function bundle(compiled: string, dist: string): Promise<void> {
   }
 }
 
-/** Selects the modules that must keep their own path in the bundle, and returns their relative paths. */
+/**
+ * Given the modules of a bundle chunk, returns the relative paths of those that must stay at their original path,
+ * because they find other files relative to their own URL.
+ */
 type LocatedAmong = (moduleIds: readonly string[]) => string[];
 
 /** Returns true if the module's code, as opposed to a comment, refers to `import.meta`. */

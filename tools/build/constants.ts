@@ -1,12 +1,13 @@
 /**
- * Rewrites a chunk so that its imports, exports, functions and classes are plain `const` bindings.
+ * Rewrites a file of the bundle (a chunk) so that its imports, exports, functions and classes are plain `const`
+ * bindings.
  *
  * V8's optimizing compiler treats only such a binding as a constant. It reloads and checks an import, an exported
  * variable, a `var`, and a function or class declaration at every use, which on the hot path means every field offset,
  * opcode and helper call.
  *
- * Copying an import is equivalent to using it as long as no chunk exports a mutable variable, which is checked here,
- * and there are no import cycles, which test/architecture.test.ts checks.
+ * Copying an import into a constant is safe on two conditions. No chunk may export a mutable variable, which this
+ * module checks, and there must be no import cycles, which test/architecture.test.ts checks.
  */
 import type { parseAst } from 'rolldown/parseAst';
 

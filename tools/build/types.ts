@@ -1,7 +1,7 @@
 /**
  * Bundles the published type declarations into one file per entry point, containing only the public API. The
- * declarations need neither `@types/node` nor the DOM types, except through the library of an adapter. Each file is
- * written as `.d.ts` for ES modules and as `.d.cts` for CommonJS.
+ * declarations need neither `@types/node` nor the DOM types, unless they integrate keyval with a third-party library
+ * whose own types do. Each file is written as `.d.ts` for ES modules and as `.d.cts` for CommonJS.
  */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

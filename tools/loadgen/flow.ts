@@ -9,7 +9,10 @@ import type { Operations } from './operations.ts';
 import type { Pacer } from './pacer.ts';
 import type { Picker } from './zipf.ts';
 
-/** With `--verify`, this fraction of the operations are counter increments. The rest are chosen by `--mix`. */
+/**
+ * With `--verify`, this fraction of the operations increment counters that are checked for lost updates after the run.
+ * The rest are chosen by the weights in `--mix`.
+ */
 const INCREMENT_SHARE = 0.25;
 
 /** A loop pauses after an error, so that requests that fail immediately do not monopolize the event loop. */
@@ -22,7 +25,10 @@ export interface FlowHost {
   /** Schedules the operations. It is null if the run has no target rate. */
   readonly pacer: Pacer | null;
   readonly nowNs: () => number;
-  /** Returns true if the loop may start another operation, and counts that operation. */
+  /**
+   * Called by a request loop before each operation. Returns false if the run is over; otherwise it counts the operation
+   * as started and returns true.
+   */
   begin(): boolean;
   readonly stopped: boolean;
   answered(kind: Kind, durationNs: number, accepted: boolean): void;
@@ -33,7 +39,9 @@ export interface FlowHost {
 export interface FlowOptions {
   readonly random: Prng;
   readonly operations: Operations;
-  /** The functions that increment the counters, or null unless `--verify` is set. */
+  /**
+   * The functions that increment the counters with which `--verify` detects lost updates, or null without that option.
+   */
   readonly increments: Increments | null;
 }
 

@@ -15,8 +15,8 @@ export interface HistoryWriterOptions {
   /** The clock for the timestamps, in nanoseconds. */
   readonly nowNs: () => number;
   /**
-   * The index of this writer among the `writers` that record one run. Its nth operation gets the ID
-   * `writer + n * writers`, so the IDs of different writers never collide.
+   * Several history writers can record one run. This is the index of this one, and `writers` is their number. Its nth
+   * operation gets the ID `writer + n * writers`, so the IDs of different writers never collide.
    */
   readonly writer: number;
   readonly writers: number;
@@ -56,7 +56,9 @@ export class HistoryWriter {
     this.#line(`{"t":"ret","id":${id},"ts":${this.#nowNs()},"r":"${outcome}","o":{${answer}}}\n`);
   }
 
-  /** Writes the history's metadata line with these additional fields. */
+  /**
+   * Writes the line of the history file that describes the run. It holds the format version and the fields of `meta`.
+   */
   meta(meta: Readonly<Record<string, unknown>>): void {
     this.#line(`${JSON.stringify({ t: 'meta', fmt: 'kvh/1', ...meta })}\n`);
   }

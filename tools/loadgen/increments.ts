@@ -11,7 +11,10 @@ import type { Lock } from '../../src/index.ts';
 import { counterKey } from './operations.ts';
 import type { Requests } from './requests.ts';
 
-/** The number of counters for each method of incrementing. It is small, so that loops contend for every counter. */
+/**
+ * The number of counters that are incremented under a lock, and also the number incremented by compare-and-set. It is
+ * small, so that the request loops contend for every counter.
+ */
 export const COUNTERS_PER_WAY = 32;
 export const COUNTER_COUNT: number = 2 * COUNTERS_PER_WAY;
 
@@ -36,7 +39,7 @@ function isUnderLock(counter: number): boolean {
 interface IncrementsOptions {
   readonly requests: Requests;
   readonly random: Prng;
-  /** All loops of a thread add to these counts. */
+  /** The number of increments of each counter so far. All request loops of a thread share and update this object. */
   readonly counts: IncrementCounts;
   /** The ID of the run, which is part of the counters' keys. */
   readonly run: string;
@@ -44,7 +47,10 @@ interface IncrementsOptions {
   readonly skipLock: boolean;
 }
 
-/** Each function performs one increment. It returns false if it gave up after too many conflicts. */
+/**
+ * The two ways to increment a counter: under a lock, or by compare-and-set. Each function performs one increment, and
+ * returns false if it gave up after too many conflicts.
+ */
 export type Increments = Readonly<Record<'increment-lock' | 'increment-cas', () => Promise<boolean>>>;
 
 export function incrementsOf({ requests, random, counts, run, skipLock }: IncrementsOptions): Increments {
@@ -108,13 +114,13 @@ export interface IncrementReport {
   readonly unknown: number;
   /** Increments that were acknowledged but are missing from the counters. */
   readonly lost: number;
-  /** The amount by which the counters exceed the number of increments that were sent. */
+  /** The amount by which the counters are too high, even if every increment with an unknown outcome took effect. */
   readonly surplus: number;
   /** The number of counters that could not be read, and therefore were not checked. */
   readonly unread: number;
 }
 
-/** Sets the counters to 0. */
+/** Writes 0 to the keys of all counters that this load generator run will increment. */
 export async function beginCounters(requests: Requests, run: string): Promise<void> {
   await Promise.all(counters().map((counter) => requests.put(counterKey(run, counter), '0')));
 }
@@ -135,7 +141,10 @@ async function takeCounter(requests: Requests, key: string): Promise<number | nu
   return value;
 }
 
-/** Checks each counter separately, so that a lost increment in one cannot hide a duplicate in another. */
+/**
+ * Compares the final value of each counter with the number of increments that were made to it. Each counter is checked
+ * separately, so that a lost increment in one cannot hide a duplicate in another.
+ */
 export function compareCounters(
   values: readonly (number | null)[],
   counted: readonly IncrementCounts[],

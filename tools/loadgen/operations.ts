@@ -1,6 +1,6 @@
 /**
- * Implements the operations that the load generator's `--mix` can select, and names their keys. Operations reuse the
- * same keys in every run, whereas the counters of `--verify` include the run's ID.
+ * Implements the operations that the load generator's `--mix` can select, and names their keys. These operations reuse
+ * the same keys in every run. The counters with which `--verify` detects lost updates have the run's ID in their keys.
  */
 import type { MixKind } from './mix.ts';
 import type { Requests } from './requests.ts';
@@ -18,7 +18,9 @@ export function lockKey(index: number): string {
   return `loadgen:lock:${index}`;
 }
 
-/** Returns the key of a counter, which is also the key of its lock. */
+/**
+ * Returns the key of a counter that `--verify` increments to detect lost updates. The counter's lock has the same key.
+ */
 export function counterKey(run: string, counter: number): string {
   return `loadgen:${run}:counter:${counter}`;
 }

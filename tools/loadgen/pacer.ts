@@ -10,7 +10,10 @@
 /** A timer may fire late. Up to this much of that delay is not counted as latency, as the cluster did not cause it. */
 const TIMER_ERROR_NS = 2_000_000;
 
-/** A waiting loop checks at least this often whether the run has been stopped. */
+/**
+ * A request loop that waits for the scheduled time of its next operation checks at least this often whether the run has
+ * been stopped.
+ */
 const SLEEP_MS_MAX = 50;
 
 const NS_PER_MS = 1_000_000;

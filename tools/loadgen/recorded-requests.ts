@@ -132,7 +132,7 @@ export class RecordedRequests implements Requests {
     });
   }
 
-  /** Records that the client is about to close, which releases all locks of this loop. */
+  /** Records in the history file that the client is about to close, which releases all locks of this request loop. */
   leave(): void {
     this.#history.call(this.#owner, 'close', '', this.#session);
   }

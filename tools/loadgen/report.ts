@@ -30,9 +30,15 @@ export interface Report {
   readonly perSecond: number;
   readonly kinds: readonly KindReport[];
   readonly errors: readonly ErrorCount[];
-  /** The CPU time per operation, or null if it is unknown. An increment counts as one operation. */
+  /**
+   * The CPU time per operation, or null if it is unknown. A counter increment of `--verify` counts as one operation,
+   * although it takes several requests.
+   */
   readonly cpuMicrosPerOperation: { readonly client: number | null; readonly nodes: number | null };
-  /** The result of checking the counters for lost updates, or null unless `--verify` is set. */
+  /**
+   * The result of the check for lost updates, which compares counter keys with the increments made to them. It is null
+   * unless `--verify` is set.
+   */
   readonly increments: IncrementReport | null;
   readonly history: string | null;
 }

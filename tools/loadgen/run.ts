@@ -1,6 +1,6 @@
 /**
- * The main flow of the load generator: connects, populates the keys, runs the worker threads until the run ends, merges
- * their statistics, and verifies the counters.
+ * The main flow of the load generator: connects, populates the keys, runs the worker threads until the run ends, and
+ * merges their statistics. With `--verify`, it then checks that no counter increment was lost.
  */
 
 import { randomUUID } from 'node:crypto';
@@ -104,7 +104,8 @@ async function measure(
 
 /** Writes every key before the run, so that gets find a value from this run. `stop` ends the writing early. */
 async function prepare({ keys, mix, valueBytes }: LoadOptions, requests: Requests, stop: AbortSignal): Promise<void> {
-  // Each value includes its writer's ID, to be unique. This set-up uses ID 0, and the request loops use IDs from 1.
+  // To be unique, each generated value includes an ID of the code that wrote it. These initial writes use ID 0, and the
+  // request loops use IDs from 1.
   const values = new Values(0, valueBytes);
   const limits = { loops: CONCURRENCY, count: keys, until: () => stop.aborted };
   if (/get|put|cas|delete/.test(mix)) await runLoops(limits, (index) => requests.put(dataKey(index), values.next()));

@@ -34,7 +34,7 @@ export interface ThreadTask {
   readonly options: LoadOptions;
   /** `process.hrtime.bigint()` at the beginning of the run. */
   readonly originNs: bigint;
-  /** The ID of the run, which is part of the counters' keys. */
+  /** The ID of this load generator run. It is part of the keys of the counters that `--verify` increments. */
   readonly run: string;
   readonly skipLock: boolean;
 }
@@ -117,7 +117,7 @@ export class LoadThread implements FlowHost {
     if (!this.#isAborted) this.#tally.failed(kind, error);
   }
 
-  /** Runs all loops to their end. */
+  /** Runs this thread's request loops until all have ended, closes the client, and returns the thread's statistics. */
   async run(): Promise<ThreadCounts> {
     const { options } = this.#task;
     if (options.rate !== null) this.pacer = this.#pacer(NS_PER_SECOND / options.rate);
@@ -146,7 +146,10 @@ export class LoadThread implements FlowHost {
     if (recorded !== null) this.#owners.delete(recorded);
   }
 
-  /** Stops the loops after their current operation. An operation that exceeds `GRACE_MS` is aborted and not counted. */
+  /**
+   * Stops the request loops after their current operation. An operation that is still in flight `GRACE_MS` later is
+   * aborted and not counted.
+   */
   stop(): void {
     this.stopped = true;
     this.#grace ??= setTimeout(() => {

@@ -8,7 +8,10 @@ import { createHash } from 'node:crypto';
 
 const BASE = 36;
 const FILL = '~';
-/** The minimum size of a value that is guaranteed to be unique: it must fit the writer's ID and a sequence number. */
+/**
+ * Generated values are guaranteed to be unique only if they have at least this many bytes, because each must hold the
+ * ID of the request loop that wrote it and a sequence number.
+ */
 export const UNIQUE_VALUE_BYTES = 16;
 
 const IDENTITY = /^[0-9a-z]+\.[0-9a-z]+$/;

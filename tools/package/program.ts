@@ -1,7 +1,7 @@
 /**
- * Adds the executables to the Debian package: the two commands and, in /usr/lib/keyval, the compiled code, its
- * dependencies and Node.js. Debian's Node.js is too old, so the package bundles the version from package-lock.json,
- * which keyval is tested with. Nothing is downloaded.
+ * Adds the executables to the Debian package: the commands `keyval` and `keyval-node` and, in /usr/lib/keyval, the
+ * compiled code, its dependencies and Node.js. Debian's Node.js is too old, so the package bundles the version from
+ * package-lock.json, which keyval is tested with. Nothing is downloaded.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
@@ -51,8 +51,9 @@ export function addProgram(tree: Tree, root: string): void {
 }
 
 /**
- * Returns the directories of keyval's dependencies, `pg`, its installed optional dependencies (`bufferutil`), and all that
- * these need. The other peer dependencies belong to the adapters, which the commands do not load.
+ * Returns the directories of the npm packages to ship: keyval's dependencies, `pg`, the installed optional dependencies
+ * (`bufferutil`), and everything that these need. Peer dependencies other than `pg` are left out, because only keyval's
+ * integrations with third-party libraries use them, and the commands do not load those.
  */
 function libraries(root: string): Set<string> {
   const { dependencies = {}, optionalDependencies = {} } = manifestOf(root);

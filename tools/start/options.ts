@@ -17,7 +17,7 @@ export interface StartOptions {
   readonly load: boolean;
   readonly data: string;
   readonly empty: boolean;
-  /** The maximum lease in seconds, or null to use that of the previous run. */
+  /** The longest lease that a lock may have, in seconds, or null to use the value of the previous `npm start`. */
   readonly maxLease: number | null;
 }
 

@@ -33,7 +33,10 @@ const readyTimeoutMs = 60_000;
 /** A killed node stays down long enough for the user to see the other nodes take over. */
 const restartDelayMs = 5_000;
 
-/** How long nodes get to shut down gracefully, by the reason for the stop. `orphaned` means that npm has exited. */
+/**
+ * How long nodes get to shut down gracefully, depending on why `npm start` is stopping: it received a signal, or its
+ * parent npm process has exited (`orphaned`).
+ */
 const graceMs: Record<StopReason, number> = { signal: 40_000, orphaned: 1_000 };
 
 /** How `npm start` ended. `text` is the message to print for an exit that the user did not request. */

@@ -1,6 +1,6 @@
 /**
- * Preloaded into test runs over another transport (TLS, WebSocket or a TCP relay). It replaces the modules that read
- * options with versions that have other defaults, so production code needs no test switch.
+ * Preloaded when the tests are run over TLS, WebSocket or a TCP relay instead of plain TCP. It swaps the modules that
+ * parse client and node options for versions that default to that transport, so production code needs no test switch.
  */
 import { registerHooks } from 'node:module';
 
@@ -9,7 +9,8 @@ const urlOf = (path: string): string => new URL(path, import.meta.url).href;
 interface Replacement {
   readonly url: string;
   /**
-   * The URL of the only module whose imports are redirected to the replacement. By default, all imports are redirected.
+   * If set, the replacement module is used only for imports made by the module with this URL. By default, it is used
+   * for all imports.
    */
   readonly importer?: string;
 }

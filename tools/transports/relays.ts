@@ -1,7 +1,7 @@
 /**
- * Provides round-robin TCP load balancers ("relays") for `npm run test:transport -- relay`, one per list of endpoints. They run in
- * the test runner's process, because tests may block or pause their own process. Client settings are computed
- * synchronously, so a test requests a relay through files in a shared directory.
+ * Provides round-robin TCP load balancers ("relays") for `npm run test:transport -- relay`, one per list of endpoints.
+ * They run in the test runner's process, because tests may block or pause their own process. A client needs the relay's
+ * address synchronously while it parses its options, so a test requests a relay through files in a shared directory.
  */
 import { createHash, randomUUID } from 'node:crypto';
 import {

@@ -25,7 +25,10 @@ const NOT_OVER_TLS = [
   '!**/node-configuration.test.ts',
 ];
 
-/** These tests forbid writing files (`ulimit -f 0`), but a process must write a file to request a relay. */
+/**
+ * The tests that are skipped in `relay` mode. They forbid writing files (`ulimit -f 0`), but in that mode a process
+ * must write a file to ask the test runner for a TCP load balancer.
+ */
 const NOT_THROUGH_RELAY = ['!**/full-disk.slow.test.ts'];
 
 const [mode = '', ...given] = process.argv.slice(2);

@@ -71,8 +71,8 @@ async function measureFailover({ folder, port, watchers: count, roundMs }: Setti
   const figures: Figures = {
     [`start ${count.toLocaleString('en')} watchers: s`]: startSeconds,
     'SIGKILL until all partitions serve gets: s': (availableMs - killedMs) / 1000,
-    // A watcher that reconnects quickly reports no `synced` event. The recovery time is therefore taken to be at least
-    // the time until all partitions served gets again.
+    // A watcher emits `synced` when it has caught up after an outage, but not if it reconnected quickly. The recovery
+    // time is therefore taken to be at least the time until all partitions served gets again.
     'SIGKILL until all watchers are live: s': (Math.max(lastSyncedMs, availableMs) - killedMs) / 1000,
     'watchers that reported stale and then synced': resynced,
     'other gets afterwards: p99, ms': percentile(gets, 99),

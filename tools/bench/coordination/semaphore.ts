@@ -74,9 +74,10 @@ async function compareOnNodes(nodes: number, settings: Settings): Promise<Compar
 }
 
 /**
- * Runs the callers until `isOver` returns true. Requests that are pending at that time still complete. They count
- * towards the wait times and each caller's grants, so that starvation is visible, but not towards the throughput.
- * @throws Error if more callers work at a time than there are permits.
+ * Runs concurrent callers that each acquire a semaphore permit, hold it for `workMs` and release it, until `isOver`
+ * returns true. Requests that are pending at that time still complete. They count towards the wait times and each
+ * caller's grants, so that starvation is visible, but not towards the throughput.
+ * @throws Error if more callers hold a permit at a time than the semaphore allows.
  */
 export async function runCallers(
   acquire: Acquire,

@@ -16,7 +16,10 @@ const LOOPS = 64;
 
 interface Pair {
   readonly keys: readonly [string, string];
-  /** The number of committed transactions. Each increments both keys of the pair, so both must have this value. */
+  /**
+   * The number of transactions that have committed on this pair of keys. Each increments both keys, so both must have
+   * this value.
+   */
   count: number;
 }
 
@@ -25,14 +28,18 @@ interface System {
   get(key: string): Promise<string | null>;
   put(key: string, value: string): Promise<unknown>;
   /**
-   * Increments both keys in one round trip, with a transaction that first checks that they have the expected values.
+   * Increments both keys of `pair` in one round trip, with a transaction that first checks that they have the expected
+   * values.
    */
   checkAndWrite(pair: Pair): Promise<unknown>;
   /** Increments both keys in two round trips: reads them, and then writes them if they have not changed. */
   readModifyWrite(pair: Pair): Promise<unknown>;
 }
 
-/** Compares two-key transactions with etcd. Each loop increments its own pair of keys, so there is no contention. */
+/**
+ * Compares the throughput of two-key transactions in keyval and etcd. Each concurrent request loop increments its own
+ * pair of keys, so there is no contention.
+ */
 export async function compareTransactions(settings: Settings): Promise<Comparison[]> {
   const { folder, etcdFolder, port, rounds, roundMs } = settings;
   await using etcd = await EtcdCluster.start(etcdFolder);
@@ -128,7 +135,10 @@ function etcdSystem(client: Etcd3): System {
 const CLIENTS = 8;
 const RUNS_PER_COMMIT_MAX = 3;
 
-/** Repeats `round` on a new three-node cluster, and returns the results. The first round is an unreported warm-up. */
+/**
+ * Starts a three-node cluster, calls the measuring function `round` repeatedly, and returns its results. The first call
+ * is a warm-up, whose result is dropped.
+ */
 async function measureRounds(
   { folder, port, rounds }: Settings,
   round: (index: number, cluster: KeyvalCluster, clients: readonly Client[]) => Promise<Figures>,

@@ -18,8 +18,8 @@ export type WatchersRequest =
   /** Asks for a reply as soon as every watcher is up to date. The parent sends it once the failover has finished. */
   | { readonly type: 'recover' }
   /**
-   * The child replies with its `Recovery` statistics when every watcher is up to date and has received exactly `count`
-   * events.
+   * Asks the child process to reply with its failover statistics once every watcher is up to date and has received
+   * exactly `count` events.
    */
   | { readonly type: 'receive'; readonly count: number };
 

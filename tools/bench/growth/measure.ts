@@ -30,7 +30,10 @@ export interface Result {
 const WARM_UP_RUNS = 20;
 const IDLE_MS = 400;
 const BASELINE_SAMPLES = 3;
-/** The minimum CPU time of a sample. A shorter one would depend on whether it includes a garbage collection. */
+/**
+ * The work is repeated until one measurement covers at least this much CPU time. The result of a shorter measurement
+ * would depend on whether a garbage collection happened to fall into it.
+ */
 const SAMPLE_MS = 250;
 
 /** Reads the CPU time and the memory usage of one process. */
@@ -140,7 +143,10 @@ class Measurement {
     return this.#meters.map((_, at) => Math.min(...periods.map((rates) => rates[at] as number)));
   }
 
-  /** Returns the CPU time of one run, minus the CPU time that an idle process uses in the same period. */
+  /**
+   * Runs `job` `runs` times, and returns each process's CPU time per run. The CPU time that the process would have used
+   * anyway while idle is subtracted.
+   */
   async #cpuMs(job: Job, runs: number, idleRates: readonly number[]): Promise<number[]> {
     const { cpuMs, wallMs } = await this.#timed(async () => {
       for (let run = 0; run < runs; run += 1) await job.run(noPeak);

@@ -1,6 +1,6 @@
 /**
- * Computes how much a cost increases when the growth benchmark scales an input tenfold, checks the ratio against the
- * limit, and formats it as a table cell.
+ * The growth benchmark measures CPU time and memory at a typical input size and at ten times that size. This module
+ * computes the ratio of the two costs, checks that it is at most `RATIO_MAX`, and formats it as a table cell.
  */
 import { digits } from '../../figures.ts';
 

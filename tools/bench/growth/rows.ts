@@ -24,7 +24,10 @@ import { SimGossip } from '../../simulate/gossip/sim-gossip.ts';
 
 /** The work of a benchmark case for one input size. It can be run any number of times. */
 export interface Job {
-  /** Does the work, and calls `peak` when its memory usage is highest. Throws if a result is wrong. */
+  /**
+   * Runs the benchmarked work once. When its memory usage is highest, it calls `peak`, which measures the memory.
+   * Throws if the work gives a wrong result.
+   */
   run(peak: () => Promise<void>): Promise<void>;
   close?(): Promise<void>;
 }
@@ -34,8 +37,9 @@ export interface Row {
   /** The typical input size. The case is also measured at ten times this size. */
   readonly size: number;
   /**
-   * Set if the case runs server code inside the benchmark process instead of using a separate node. With `member`, the
-   * input size is a number of cluster members, and the costs are reported per member.
+   * Set if this benchmark case runs server code inside the benchmark process instead of using a separate node. The
+   * value `member` also means that the input size is a number of cluster members, and that the costs are reported per
+   * member.
    */
   readonly inProcess?: 'node' | 'member';
   /**
@@ -99,7 +103,9 @@ function inWaves<T, R>(items: readonly T[], call: (item: T) => Promise<R>): Prom
   return inBatches(items.length, 1000, (index) => call(items[index] as T));
 }
 
-/** Measures the memory while `call` is in flight. */
+/**
+ * Calls `peak`, which measures the memory usage, while the request `call` is in flight. Returns the request's result.
+ */
 async function inFlight<T>(call: Promise<T>, peak: Scene['peak']): Promise<T> {
   await peak();
   return call;

@@ -12,7 +12,10 @@ import { KeyTable } from '../../../src/keyspace/key-table.ts';
 export const KEY_BYTES = 16;
 export const VALUE_BYTES = 64;
 
-/** An arbitrary number that makes the second half of a key differ from the first. */
+/**
+ * A generated key consists of two hashes of its index. The index is XORed with this arbitrary number for the second
+ * hash, so that the two halves differ.
+ */
 const SALT = 0x2545f491;
 const digits: Uint8Array = Uint8Array.from(Buffer.from('0123456789abcdef', 'latin1'));
 
@@ -75,7 +78,9 @@ export class TableKeyspace implements Keyspace {
     return this.#tables.reduce((sum, table) => sum + table.size, 0);
   }
 
-  /** The memory of the hash tables and the ordered indexes, in bytes. */
+  /**
+   * The memory of the hash tables and of the indexes that keep their keys sorted, in bytes. Entries are not included.
+   */
   get indexBytes(): number {
     const entryBytes = this.arena.usedBytes - this.arena.orderBytes;
     return this.#tables.reduce((sum, table) => sum + table.bytes, 0) - entryBytes;

@@ -30,7 +30,7 @@ interface TableParts {
   readonly data: number;
   /** The overhead of the stored entries: their length and revision fields, and the allocator's padding. */
   readonly blocks: number;
-  /** The hash tables and ordered indexes. */
+  /** The bytes of the hash tables themselves, and of the indexes that keep their keys sorted. */
   readonly index: number;
   /** The remaining memory of the arena allocator: free blocks and allocation bitmaps. */
   readonly chunks: number;
@@ -74,7 +74,7 @@ export async function measureMemory(subject: Subject, keys: number, seconds: num
   };
 }
 
-/** The mixed workload reads the clock once per this many operations. */
+/** The workload of alternating gets and puts reads the clock once per this many operations. */
 const BATCH = 1000;
 
 export function inProcess(keyspace: Keyspace): Subject {
@@ -131,7 +131,7 @@ function scatteredKeys(keys: number): () => number {
 }
 
 const PORT = 27_100;
-/** The numbers of requests in flight while the server is filled, and in the mixed workload. */
+/** The numbers of requests in flight while the server is filled with keys, and while gets and puts alternate. */
 const FILL_LOOPS = 512;
 const MIX_LOOPS = 64;
 /** The number of keys written to warm up a node, so that its one-time allocations do not count as memory per key. */

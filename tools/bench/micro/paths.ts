@@ -115,7 +115,10 @@ function hashSlotPaths(): HotPath[] {
   ];
 }
 
-/** Returns a benchmark of `hashSlot`. It verifies the results against a CRC of the bytes `[from, to)` of each key. */
+/**
+ * Returns a benchmark of `hashSlot`, which maps a key to its hash slot. The benchmark verifies the slots against a CRC
+ * of the bytes `[from, to)` of each key.
+ */
 function hashing(keys: Uint8Array, from: number, to: number): () => void {
   let expected = 0;
   for (let at = 0; at < keys.length; at += KEY_BYTES) expected += plainCrc(keys.subarray(at + from, at + to)) % SLOTS;
@@ -203,7 +206,7 @@ class Sink implements Channel {
   destroy(): void {}
 }
 
-/** The number of operations in one timed call. */
+/** A single get or put is too fast to time, so each timed call of the benchmark runs this many of them. */
 const WINDOW = 1000;
 const WINDOWS = 64;
 
@@ -257,7 +260,10 @@ function fill(keyspace: Keyspace, keys: number): void {
   check(keyspace.size, keys, 'keys stored');
 }
 
-/** Precomputed keys and values. Each timed call uses the next `WINDOW` of them. */
+/**
+ * Keys and values that are generated before the measurement. Each timed call of the benchmark uses the next `WINDOW`
+ * entries.
+ */
 class Sample {
   readonly indexes: Uint32Array;
   readonly keys: Uint8Array;

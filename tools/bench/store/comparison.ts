@@ -10,9 +10,9 @@ export interface Settings {
   readonly folder: string;
   readonly port: number;
   readonly rounds: number;
-  /** The duration of one round of repeated requests. */
+  /** The benchmarks repeat each measurement in several rounds. This is how long one round sends requests. */
   readonly roundMs: number;
-  /** The path of another built checkout to compare with, or null. */
+  /** The path of a second, already built keyval checkout whose performance is compared with this one, or null. */
   readonly against: string | null;
 }
 
@@ -24,16 +24,22 @@ export interface Comparison {
   readonly referenceFigures: readonly number[];
 }
 
-/** A report row that has no other system to compare with. It holds one value per round. */
+/**
+ * A row of the benchmark report that shows keyval alone, without another system. It holds one value for each round
+ * (repetition) of the benchmark.
+ */
 export interface Measurement {
   readonly measure: string;
   readonly figures: readonly number[];
 }
 
-/** The values that one round has measured, keyed by their row titles in the report. */
+/** The results of one round (one repetition) of a benchmark, keyed by the titles of their rows in the report. */
 export type Figures = Record<string, number>;
 
-/** Regroups the figures of all rounds into one row per title. */
+/**
+ * Converts the results of a benchmark's rounds into report rows. Each row holds the values of one metric from all
+ * rounds.
+ */
 export function byMeasure(rounds: readonly Figures[]): Measurement[] {
   return Object.keys(rounds[0] ?? {}).map((measure) => ({
     measure,

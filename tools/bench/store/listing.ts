@@ -70,7 +70,7 @@ export async function comparePageCost(settings: Settings): Promise<Comparison[]>
   ];
 }
 
-/** Reads the page that starts at a key, and returns the number of keys in it. */
+/** Lists one page of at most `limit` keys, starting at the key `start`, and returns the number of keys in the page. */
 type PageReader = (filled: FilledCluster, start: string, limit: number) => Promise<number>;
 
 function rangePage({ client }: FilledCluster, from: string, limit: number): Promise<number> {

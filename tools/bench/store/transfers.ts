@@ -7,7 +7,10 @@ import { alternate, secondsFor } from '../sampling.ts';
 import type { Comparison, Settings } from './comparison.ts';
 import { fillRedis, KeyvalCluster } from './systems.ts';
 
-/** Compares the nodes' CPU time for an import, until all rows are in SQLite, with that of another checkout. */
+/**
+ * Compares two keyval checkouts by the CPU time that their nodes need to import the data set and write all of it to
+ * SQLite.
+ */
 export async function compareImport({ data, folder, port, rounds, against }: Settings): Promise<Comparison[]> {
   const cpuSeconds = async (version: { checkout?: string }): Promise<number> => {
     await using cluster = await KeyvalCluster.open({ nodes: 3, store: 'behind', folder, port, ...version });
