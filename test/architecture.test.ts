@@ -12,7 +12,7 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const { dependencies, peerDependenciesMeta } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 const tree = readTree(root);
 
-test('the architecture check finds the source files', (t) => {
+test('the list of source files whose imports are checked includes errors.ts', (t) => {
   t.true(tree.has('errors.ts'));
 });
 

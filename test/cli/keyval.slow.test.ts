@@ -109,7 +109,7 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   ],
 ];
 for (const [args, message] of mistakes) {
-  test(`keyval rejects [${args.join(' ')}] with: ${message}`, async (t) => {
+  test(`keyval rejects the arguments [${args.join(' ')}] with the usage error: ${message}`, async (t) => {
     await t.throwsAsync(program(args), { instanceOf: KeyvalError, code: 'KV_USAGE', message });
   });
 }

@@ -104,7 +104,7 @@ test('an ephemeral key (one tied to a lock) can be changed only by the holder, a
   t.like(await ask('PUT /kv/s/1?ephemeral', 'x', fence), { status: 412, json: { code: 'KV_FENCED' } });
 });
 
-test('an ephemeral key is deleted when its lease expires', async (t) => {
+test('an ephemeral key (one tied to a lock) is deleted when the lease of its lock expires', async (t) => {
   const { ask } = await setUp(t);
   await until(async () => {
     const { token = '1' } = (await ask('POST /lock/a?lease=300&wait=10s')).json;
@@ -114,7 +114,7 @@ test('an ephemeral key is deleted when its lease expires', async (t) => {
   t.like(await ask('PUT /kv/a'), { status: 200 });
 });
 
-test('PUT ?ephemeral is rejected without a fencing token, with a TTL or a large value, or for a persistent key', async (t) => {
+test('a PUT with ?ephemeral (which ties the key to a lock) is rejected if, for example, it has no fencing token or sets a TTL', async (t) => {
   const { ask } = await setUp(t);
   const fence = { 'fencing-token': (await ask('POST /lock/a?lease=1m')).json.token };
   t.like(await ask('PUT /kv/a?ephemeral'), { status: 400 });

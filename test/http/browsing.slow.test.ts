@@ -50,7 +50,7 @@ async function listAll(ask: Ask, query: string): Promise<string[]> {
   });
 }
 
-test('?delimiter groups random keys into folders as a reference implementation does, in both sort orders', async (t) => {
+test('a key listing with ?delimiter groups keys into the correct folders, for random keys and in both sort orders', async (t) => {
   const { root, client } = await start(t);
   const unit = fc.constantFrom('a', '/', '0', '\0', '\xff');
   const name = fc.oneof(
@@ -108,7 +108,7 @@ test('a key listing that groups keys into folders by a delimiter reads only a fe
   t.like(await folders.read(all, 50, readKeys), { keys: { length: 2 }, hasMore: true });
 });
 
-test('?details returns the size, revision and TTL of a key', async (t) => {
+test("a GET of a key or a key listing with ?details returns each key's value size, revision and TTL", async (t) => {
   const { root, client } = await start(t);
   const large = { key: 'd/large', bytes: 70_000, revision: `${await client.put('d/large', 'x'.repeat(70_000))}` };
   const small = { key: 'd/small', bytes: 2, revision: `${await client.put('d/small', 'é')}` };

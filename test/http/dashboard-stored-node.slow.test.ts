@@ -15,7 +15,7 @@ import { queueFor } from '../ui/support/locks.ts';
 
 const MIB = 1024 * 1024;
 
-test("the dashboard's API works over TLS after a node has reloaded its database, and while it is out of memory", async (t) => {
+test("the dashboard's HTTP routes work over TLS on a node that has restarted from its database, even when the node is out of memory", async (t) => {
   t.timeout(180_000);
   using certificates = new Certificates();
   const folder = folderFor(t);

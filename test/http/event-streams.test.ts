@@ -80,7 +80,7 @@ test('an idle stream gets a heartbeat every 15 s, and ends when its reader disco
   await until(() => stream.signal.aborted);
 });
 
-test('the response timeout closes an event stream whose client stops reading, but not one that has no events', async (t) => {
+test('a server-sent event stream times out if its client stops reading, but not if there are simply no events to send', async (t) => {
   const { open, openBlocked } = await setUp(t, { phaseMs: { ...defaultHttpLimits.phaseMs, response: 250 } });
   const idle = await open();
   const { stream, sent } = await openBlocked();
@@ -88,7 +88,7 @@ test('the response timeout closes an event stream whose client stops reading, bu
   t.deepEqual([stream.signal.aborted, idle.stream.signal.aborted], [true, false]);
 });
 
-test('when unsent events use too much memory, the node disconnects the client that stopped reading first', async (t) => {
+test('when unsent events use too much memory, the node closes the stream whose client has been stalled the longest', async (t) => {
   const { open, openBlocked, advance } = await setUp(t);
   const all = [(await open()).stream];
   for (let count = 0; count < 3; count += 1) {

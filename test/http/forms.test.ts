@@ -47,7 +47,7 @@ test('parseForm accepts the header and boundary variations that MIME allows', (t
   t.is(parsedValue(`${KEY}--b\r\nContent-Disposition: form-data; name=value\r\n\r\n${END}`), '');
 });
 
-test('a malformed or truncated multipart form is rejected with the reason', (t) => {
+test('parseForm rejects a malformed or truncated multipart form with an error that says what is wrong', (t) => {
   const value = part('name=value', 'v');
   const cases: [string, RegExp][] = [
     [`${KEY}${value}`, /closing boundary/],

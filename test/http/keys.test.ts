@@ -161,13 +161,13 @@ test('a listing encodes binary keys and values in base64, and returns only the s
   ]);
 });
 
-test('a listing with ?values includes every key, even if the values are too large to include', async (t) => {
+test('a key listing that also requests values (?values) still lists every key when the values exceed 1 MB each', async (t) => {
   const { ask } = await started;
   for (const name of 'abcde') await ask(`PUT /kv/blobs/${name}`, Buffer.alloc(1_100_000));
   t.is((await ask('GET /kv/blobs/?values')).json.length, 5);
 });
 
-test('FirstKeys returns the N smallest keys in sorted order', (t) => {
+test('FirstKeys, which collects one page of a key listing, returns the N smallest keys in sorted order', (t) => {
   const keys = fc.uniqueArray(fc.uint8Array({ minLength: 1, maxLength: 2 }), { selector: String, size: 'medium' });
   const property = fc.property(keys, fc.integer({ min: 1, max: 9 }), (all, limit) => {
     const found = new FirstKeys(limit, undefined);

@@ -93,7 +93,7 @@ test.serial('a user can list, search, inspect and forcibly release locks only as
 });
 
 test.serial(
-  '/locks/graph reports a deadlock, and the lock routes mark their results as incomplete if the majority is lost',
+  '/locks/graph reports a deadlock while the cluster is healthy, and marks its result as incomplete once most nodes are down',
   async (t) => {
     const { nodes, named, ops } = await start(t, PORT + 1);
     const [alice, bob] = await Promise.all([named('Alice'), named('Bob')]);

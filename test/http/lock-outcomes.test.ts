@@ -49,7 +49,7 @@ async function inLine() {
   return { world, node, request, told, grant, stop };
 }
 
-test('L4: the waitedMs field of a lock response never overstates the wait, even allowing for clock drift', async (t) => {
+test('L4: the wait time that a lock response reports (waitedMs) is reduced by the maximum clock drift, so that it is never too high', async (t) => {
   const { world, node, told, grant } = await inLine();
   await world.pass(12_000);
   await grant();
@@ -64,7 +64,7 @@ for (const [fate, status] of [
   ['unanswered', 504],
 ] as const) {
   for (const what of ['a granted lock that cannot be renewed', 'a lock request on a stopping node']) {
-    test(`R24: ${what} gets HTTP ${status} if the node's request to close the lock session is ${fate}`, async (t) => {
+    test(`R24: ${what} results in HTTP ${status} if the node's attempt to release the lock or cancel the wait is ${fate}`, async (t) => {
       const { world, node, told, grant, stop } = await inLine();
       await world.pass(100);
       if (what.includes('grant')) {

@@ -57,7 +57,7 @@ test('?prefix lists and deletes keys by a prefix that does not end in a slash', 
   t.is(await client.get('users'), 'v');
 });
 
-test("with httpPrefixDelete: 'explicit', DELETE /kv/PREFIX/ is rejected unless the request has ?all", async (t) => {
+test("when the option httpPrefixDelete is 'explicit', DELETE /kv/PREFIX/ deletes the keys under the prefix only if the URL has ?all", async (t) => {
   const ask = httpOf((await readyNode(t, { httpPrefixDelete: 'explicit' })).address);
   for (const key of ['a/1', 'b/1']) await ask(`PUT /kv/${key}`, 'v');
   for (const target of ['/kv/a/', '/kv/a/?all=false', '/kv/a/?strict'])

@@ -16,7 +16,7 @@ for (const [method, headers, omit, status] of [
   ['HEAD', {}, OmitFlag.any, 200],
   ['GET', { 'if-none-match': '"7"' }, OmitFlag.large, 304],
 ] as const) {
-  test(`a ${method} request that gets a ${status} without a body does not fetch the large value from the primary`, async (t) => {
+  test(`when a ${method} of a large value results in a ${status} response with no body, the node does not fetch the value from the primary`, async (t) => {
     t.plan(4);
     const world = await ClientWorld.connected({ version: 1, primaries: [0] });
     const node = { context: { primaries: [], partitionCount: 1 } };

@@ -113,19 +113,22 @@ test.serial(
   },
 );
 
-test.serial('the status routes report that the node has not joined a cluster yet', async (t) => {
-  t.timeout(90_000);
-  const nodes = clusterFor(t, { addresses: [1, 2, 3].map((host) => `127.0.0.${host}:${PORT + 1}`) });
-  nodes.node(0).launch();
-  const http = httpOf(nodes.endpoints[0] as string);
-  await until(() =>
-    http('GET /livez').then(
-      () => true,
-      () => false,
-    ),
-  );
-  const status = await statusWhen(http, () => true);
-  t.like(status, { health: { level: 'starting' }, partitions: null });
-  t.deepEqual(codesOf(status), ['not-joined']);
-  t.like(await http('GET /partitions'), { status: 503, json: { code: 'KV_NO_QUORUM' } });
-});
+test.serial(
+  "on a node that has not joined a cluster yet, /status reports 'starting' and /partitions responds with 503",
+  async (t) => {
+    t.timeout(90_000);
+    const nodes = clusterFor(t, { addresses: [1, 2, 3].map((host) => `127.0.0.${host}:${PORT + 1}`) });
+    nodes.node(0).launch();
+    const http = httpOf(nodes.endpoints[0] as string);
+    await until(() =>
+      http('GET /livez').then(
+        () => true,
+        () => false,
+      ),
+    );
+    const status = await statusWhen(http, () => true);
+    t.like(status, { health: { level: 'starting' }, partitions: null });
+    t.deepEqual(codesOf(status), ['not-joined']);
+    t.like(await http('GET /partitions'), { status: 503, json: { code: 'KV_NO_QUORUM' } });
+  },
+);

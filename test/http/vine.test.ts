@@ -9,7 +9,7 @@ import { PASSWORD, usersText } from '../helpers/users.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json; charset=utf-8' };
 
-test('the HTTP route /vine and the node.vine API share one gossiped key-value map, which is separate from /kv', async (t) => {
+test('the gossiped key-value map is the same over HTTP (/vine) and in the embedded API (node.vine), and is separate from /kv', async (t) => {
   const { address, vine } = await readyNode(t);
   const ask = httpOf(address);
   t.like(await ask('PUT /vine/text', 'é'), { status: 200, json: { accepted: true } });
@@ -50,7 +50,7 @@ test('listings of /vine (the gossiped key-value map) are sorted, and paged by co
   t.deepEqual((await ask('GET /vine/?after=p/29&values')).json, [{ key: 'q', value: '{"a":1}', type: 'json' }]);
 });
 
-test('/vine (the gossiped key-value map) rejects unsupported headers, keys and values, and stores nothing', async (t) => {
+test('a write to /vine (the gossiped key-value map) with an unsupported header, key or value is rejected and stores nothing', async (t) => {
   const { address, vine } = await readyNode(t);
   const ask = httpOf(address);
   for (const name of ['If-Match', 'If-None-Match', 'X-TTL', 'Fencing-Token'])
@@ -82,7 +82,7 @@ test("a user's key permissions are enforced on /vine and /kv, whether the key is
   t.is((await anna('POST /kv?overwrite', 'key=ro/k&value=v', form)).status, 403);
 });
 
-test('/vine (the gossiped key-value map) explains its error if gossip is off or the node has not joined a cluster', async (t) => {
+test('/vine (the gossiped key-value map) responds with 400 if gossip is off, and with 503 if the node has not joined a cluster', async (t) => {
   const off = httpOf((await readyNode(t, { gossip: 'off' })).address);
   const listen = '127.0.0.3:26905';
   await startedNode(t, { listen, peers: [listen, '127.0.0.4:26905'] });

@@ -69,7 +69,7 @@ test('an invalid watch request gets an HTTP error instead of a stream, and HEAD 
   t.like(await ask('HEAD /kv/a?watch'), { status: 200, headers: { 'content-type': 'text/event-stream' } });
 });
 
-test("a watch over more than 256 partitions cannot resume, so it gets a 'reset' event when it reconnects", async (t) => {
+test("a prefix watch that spans more than 256 partitions cannot resume after a reconnect, so it starts over with a 'reset' event", async (t) => {
   const { watch } = await setUp(t, { partitions: 512 });
   for (const [path, names] of Object.entries({ '/kv/a/': ['reset', 'synced'], '/kv/a': ['synced'] })) {
     const { lastId } = await watch(`${path}?watch`);

@@ -17,7 +17,7 @@ const binaries = new URL(
 );
 const canLoadBufferutil = existsSync(fileURLToPath(binaries)) && !('websocketMask' in http);
 
-test('the benchmark mode with native add-ons loads bufferutil, or fails if it is unavailable', async (t) => {
+test('when the benchmark runs with native add-ons, it loads the bufferutil add-on, or fails if bufferutil is unavailable', async (t) => {
   if (!canLoadBufferutil) {
     await t.throwsAsync(ask(native, request), { message: /bufferutil must be loaded/ });
     return;
@@ -26,7 +26,7 @@ test('the benchmark mode with native add-ons loads bufferutil, or fails if it is
   t.true(addons.some((path) => path.endsWith('bufferutil.node')));
 });
 
-test('the benchmark mode with WS_NO_BUFFER_UTIL=1 does not load bufferutil', async (t) => {
+test('when the benchmark runs with WS_NO_BUFFER_UTIL=1, it does not load the bufferutil add-on', async (t) => {
   const { addons } = await ask(withoutBufferutil, request);
   t.false(addons.some((path) => path.includes('bufferutil')));
 });

@@ -19,7 +19,7 @@ test('in a test run with add-ons disabled, the main thread and the worker thread
   t.true(outcome.testimonies.some(({ thread }) => thread > 0));
 });
 
-test('a test run without native add-ons passes only if its tests pass and its threads confirm that add-ons were off', (t) => {
+test('a run of the test suite with native add-ons disabled succeeds only if all tests pass and the threads report that no add-on was loaded', (t) => {
   const addon = '/somewhere/nice.node';
   t.true(verdictOf({ exitCode: 0, testimonies: [innocent] }).isGood);
   t.false(verdictOf({ exitCode: 1, testimonies: [innocent] }).isGood);

@@ -9,7 +9,7 @@ import { startedNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 
 for (const storeMode of ['behind', 'through'] as const) {
-  test(`in write-${storeMode} mode, an idle node whose SQLite file was deleted recreates it with its keys at shutdown`, async (t) => {
+  test(`in write-${storeMode} mode, if the SQLite file of an idle node is deleted, the node rewrites the file with its keys at shutdown`, async (t) => {
     t.timeout(120_000);
     const folder = folderFor(t);
     const file = join(folder, 'keys.db');

@@ -109,7 +109,7 @@ test('a node listens on the address in --peers that belongs to its machine', (t)
   t.like(check({ peers: ['localhost', ...STRANGERS] }), { settings: { address: 'localhost:6234' } });
 });
 
-test('a peer with the address of a network interface is recognized as this machine', (t) => {
+test("a node recognizes itself in --peers by the IP address of one of its machine's network interfaces", (t) => {
   const outward = Object.values(networkInterfaces()).flatMap((list) => list ?? []);
   const own = outward.find(({ internal, family }) => !internal && family === 'IPv4')?.address;
   if (own === undefined) return t.pass('this machine has no network card');
@@ -244,7 +244,7 @@ test('two spellings of the same IPv6 address in --peers are rejected as duplicat
   t.regex(refusal({ peers: ['::1', '0:0:0:0:0:0:0:1', STRANGERS[0]] }), /^KV_USAGE: --peers lists .* twice/);
 });
 
-test('if a node with peers listens on a wildcard address, the error suggests --advertise', (t) => {
+test('a node that listens on 0.0.0.0 and cannot find itself in --peers fails with an error that suggests --advertise', (t) => {
   const said = refusal({ peers: STRANGERS, listen: '0.0.0.0', insecure: true });
   t.regex(said, /--advertise one\.example:6234/);
 });
@@ -302,7 +302,7 @@ test('keyval-node uses a state directory by default even without peers, unless i
   t.true(check(withProcessDefaults({ port: 0 })).settings.isNew);
 });
 
-test('--min (the in-sync replicas that a write needs) cannot exceed --replicas, and its default is capped likewise', (t) => {
+test('--min (the number of in-sync replicas that a write needs) never exceeds --replicas: a higher value is rejected, the default is lowered', (t) => {
   t.is(check({ replicas: 1 }).settings.minInSync, 1, 'nobody asked for two');
   t.is(check({ replicas: 5, min: 5 }).settings.minInSync, 5);
   t.is(

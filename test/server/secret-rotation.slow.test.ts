@@ -118,7 +118,7 @@ needs('git-history')('rotating the cluster secret fails no request and loses no 
   for (const address of PEERS) await t.throwsAsync(connect(address, { secret: OLD }), { code: 'KV_UNAUTHORIZED' });
 });
 
-test('while a TLS cluster rotates its secret, no request fails for a client that reaches one node through another', async (t) => {
+test('while a TLS cluster rotates its secret, no request fails for a client whose connection to one node is relayed by another node', async (t) => {
   t.timeout(180_000);
   using certificates = new Certificates();
   const peers = PEERS.map((address) => address.replace('26790', '26791'));

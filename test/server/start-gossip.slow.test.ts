@@ -45,18 +45,21 @@ test.serial("gossip data reaches nodes and clients even if one node's secret has
   t.throws(() => kv.vine.set('k', 1), { code: 'KV_CLOSED' });
 });
 
-test.serial('a node and two clients each get their own vote in vine.election(), even within one process', async (t) => {
-  const node = await readyNode(t);
-  await using one = await connect(node.address, { ...PATIENT, codec: 'buffer' });
-  await using other = await connect(node.address, { ...PATIENT, codec: 'json' });
-  const told = await new Promise((resolve) => {
-    for (const vine of [node.vine, one.vine, other.vine] as SharedVine[]) {
-      vine.on('quorum', (_, value, { voters, token }) => resolve([value, voters.length, typeof token]));
-      vine.election({ topic: 'go', total: 3, min: 3 }).vote('go', true);
-    }
-  });
-  t.deepEqual(told, [true, 3, 'bigint']);
-});
+test.serial(
+  'in an election over gossip (vine.election), a node and two clients count as three voters even if they share a process',
+  async (t) => {
+    const node = await readyNode(t);
+    await using one = await connect(node.address, { ...PATIENT, codec: 'buffer' });
+    await using other = await connect(node.address, { ...PATIENT, codec: 'json' });
+    const told = await new Promise((resolve) => {
+      for (const vine of [node.vine, one.vine, other.vine] as SharedVine[]) {
+        vine.on('quorum', (_, value, { voters, token }) => resolve([value, voters.length, typeof token]));
+        vine.election({ topic: 'go', total: 3, min: 3 }).vote('go', true);
+      }
+    });
+    t.deepEqual(told, [true, 3, 'bigint']);
+  },
+);
 
 test.serial('gossip does not use UDP if TLS is required and there is no secret', async (t) => {
   const [one, other] = await pair(t, certificates.options);

@@ -27,7 +27,7 @@ test('a node creates its state directory, locks it while running and releases it
   t.pass();
 });
 
-test('a node waits for the state directory of a node that was just killed, and then starts', async (t) => {
+test('a new node starts successfully if the node that has locked its state directory is killed at the same time', async (t) => {
   const data = folder(t);
   const former = startKeyvalNode(t, ['--port', '0', '--data', data]);
   await former.logged('started');

@@ -60,12 +60,12 @@ test('a node that stops during a database outage saves its unstored writes to a 
   await mustHaveRescuedWrites(t, options);
 });
 
-test('a node with no state directory that stops during a database outage saves unstored writes beside the database', async (t) => {
+test('if a node without a state directory stops during a database outage, it saves its pending writes to a file beside the database', async (t) => {
   const { options, cluster } = await closeDuringOutage(t, false);
   await mustHaveRescuedWrites(t, { ...options, storeAdopt: cluster });
 });
 
-test('a node recovers the writes that it saved at shutdown if their file is copied into a new state directory', async (t) => {
+test('pending writes that a node saved to a file during a database outage are recovered even if the file is copied to a new state directory', async (t) => {
   const { folder, options, cluster, name, rescueFile } = await closeDuringOutage(t, true);
   const data = join(folder, 'new-state');
   mkdirSync(data);

@@ -32,7 +32,7 @@ test('S26: if a failover makes a backup reread a partition, the file contains on
   t.like((await partitionsIn(readFileSync(path)))[1], { partition: 1, epoch: 2, operation: 3 });
 });
 
-test('S26: a backup to a pipe can undo a half-read partition only while its rows are still buffered', async (t) => {
+test('S26: a backup to a pipe can discard the rows of a partition that it must reread, but only if they are still buffered', async (t) => {
   const written: Uint8Array[] = [];
   const output = new StreamOutput(async (bytes) => void written.push(bytes));
   await writeWithFailover(output);

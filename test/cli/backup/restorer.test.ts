@@ -68,7 +68,7 @@ const WITH_TTLS: readonly RowParts[] = [
   ['expired3', 'v', AGE_MS],
 ];
 
-test('S26: a restore subtracts the age of the backup from the TTLs of keys that it writes in a batch', async (t) => {
+test('S26: when a restore writes keys in batches, it shortens their TTLs by the age of the backup and skips expired keys', async (t) => {
   const client = await clientOf(t);
   await client.put('expired1', Buffer.from('other'));
   t.deepEqual(await restore(client, WITH_TTLS), { counts: { ...NONE, restored: 2, expired: 3 }, notes: [] });

@@ -37,19 +37,19 @@ function guarded({ clusterVersion = 5, isForbidden = false, acceptsLowerRevision
   return { restore, requests, notes };
 }
 
-test("S26: restoring another cluster's backup advances the revision counters only if they do not exceed the backup's", async (t) => {
+test("S26: restoring another cluster's backup advances the target's revision counters, unless they are already ahead of the backup", async (t) => {
   const { restore, requests } = guarded();
   for (const epoch of [7, 60, CLOCK, CLOCK + 1]) await restore('other', epoch);
   t.deepEqual(requests, [7, CLOCK + 1]);
 });
 
-test("S26: restoring a cluster's own backup advances the revision counters only if they are behind the backup's", async (t) => {
+test('S26: restoring a backup into the cluster that it came from advances the revision counters only if the backup is ahead of them', async (t) => {
   const { restore, requests } = guarded();
   for (const epoch of [50, 51]) await restore('own', epoch);
   t.deepEqual(requests, [51]);
 });
 
-test("S26: a restore fails if it must advance the revision counters and the cluster's protocol is too old for that", async (t) => {
+test("S26: a restore fails if the cluster's revisions must be raised above the backup's, but its protocol version does not support that", async (t) => {
   const { restore, requests, notes } = guarded({ clusterVersion: 4 });
   await restore('other', 49);
   await t.throwsAsync(restore('other', 50), { code: 'KV_STORE', message: /epoch 50.*requires cluster version 5/ });
@@ -57,7 +57,7 @@ test("S26: a restore fails if it must advance the revision counters and the clus
   await t.notThrowsAsync(guarded({ clusterVersion: 4, acceptsLowerRevisions: true }).restore('other', 50));
 });
 
-test('S26: a restore fails if it must advance the revision counters and the user has no admin permission', async (t) => {
+test("S26: a restore fails if the cluster's revisions must be raised above the backup's, but the user lacks the admin permission to do so", async (t) => {
   const { restore, notes } = guarded({ isForbidden: true });
   for (const epoch of [48, 49]) await restore('other', epoch);
   t.is(notes.length, 1);

@@ -82,7 +82,7 @@ test('an import reports all invalid lines in order, with their line numbers in t
   t.is(failures.at(-1)?.code, 'KV_BAD_KEY');
 });
 
-test('an import fails with KV_INTERNAL if a node counts a failed row but does not say which', async (t) => {
+test('an import fails with KV_INTERNAL if a node replies that a row failed but does not identify the row', async (t) => {
   const silent = { load: () => Promise.resolve({ rows: 0, failed: 1, failures: [] }), put: () => Promise.reject() };
   const loader = new ChunkLoader(silent, { timeoutMs: 1, retryForMs: 0, signal: new AbortController().signal });
   await t.throwsAsync(loader.load(chunkOf(rowsOf(1))), { code: 'KV_INTERNAL' });
@@ -101,7 +101,7 @@ test('an import fails without retrying if a row is rejected with KV_RESTARTED', 
   await t.throwsAsync(loader.load(chunkOf(rowsOf(1))), { code: 'KV_RESTARTED', message: /stop all nodes/ });
 });
 
-test('an import with almost no --retry-for time left sends at most 3 short requests and then fails', async (t) => {
+test('when the retry period of an import (--retry-for) is very short and every row fails, the import gives up after at most 3 requests', async (t) => {
   const times: number[] = [];
   const away = {
     load: (text: string | Uint8Array, options?: { readonly timeoutMs?: number }): Promise<LoadResult> => {

@@ -40,7 +40,7 @@ test('if an import has several lines for one key, the last one wins, even across
   t.is(await client.put('marker', Buffer.alloc(0)), before + 6n);
 });
 
-test('if a batch is rejected, its rows are retried one by one so that the error names the key at fault', async (t) => {
+test('if the user may not write one key of an import batch, the error names that key and the row before it is still stored', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText([{ name: 'ada', write: ['a'], read: ['a'] }]), { mode: 0o600 });
   const { address } = await readyNode(t, { users, secret: 's', partitions: 1 });

@@ -64,7 +64,7 @@ test('a slow or retried write delays later writes of the same key, but not of ot
   t.true(store.underWayMax > 10 && store.underWayMax <= 128);
 });
 
-test('an order-preserving import skips and reports invalid rows, but aborts if the cluster fails', async (t) => {
+test('an import that applies rows in file order skips and reports invalid rows, but aborts on a cluster error such as a restart', async (t) => {
   const store = new Store((value) => (value === 'bad' ? { turns: 1, code: 'KV_TOO_LARGE' } : { turns: 1 }));
   const { rows, failures } = await store
     .loader()

@@ -95,7 +95,7 @@ test('by default, a bulk command fails if a node is unreachable when the command
   await t.throwsAsync(life.during(failed, new Interruption(), WHY, 0), { code: 'KV_NO_QUORUM' });
 });
 
-test('if every write is stored on at least two nodes, a bulk command survives one node failure but not two', async (t) => {
+test('if every write is stored on at least two nodes, a bulk command such as import tolerates one node failure but not two', async (t) => {
   const run = async (fail: (cluster: Cluster) => void): Promise<boolean> => {
     const cluster = new Cluster();
     cluster.min = 2;

@@ -15,7 +15,7 @@ function clusterOf(names: string, targets: readonly string[], replicaBytes: numb
 
 const FOUR_NODES = ['abc', 'abd', 'acd', 'bcd'];
 
-test('the forecast for removing one of four nodes, each 90 % full, is that the other three run out of memory', (t) => {
+test('the memory forecast predicts that removing one of four nodes, each 90 % full, makes the other three run out of memory', (t) => {
   t.deepEqual(
     shortagesAfterRemoval(clusterOf('abcd', FOUR_NODES, 300), 'd'),
     [...'abc'].map((address) => ({ address, neededBytes: 1200, maxBytes: 1000, isLasting: true })),
@@ -34,7 +34,7 @@ test('the memory forecast for replacing a node depends only on the memory limit 
   t.like(shortagesAfterRemoval({ ...facts, memory }, 'd', 'e'), [{ address: 'e', neededBytes: 900, isLasting: true }]);
 });
 
-test('a predicted memory shortage is marked as temporary if rebalancing or eviction will resolve it', (t) => {
+test('a memory shortage that is predicted for a node removal is marked as temporary if rebalancing or eviction will resolve it', (t) => {
   const groups = shortagesAfterRemoval(clusterOf('abcdef', ['abc', 'def'], 600), 'f');
   t.like(groups, [{ address: 'a', neededBytes: 1200, isLasting: false }]);
   t.like(shortagesAfterRemoval(clusterOf('abcd', FOUR_NODES, 300, 'lru'), 'd'), [{ isLasting: false }]);

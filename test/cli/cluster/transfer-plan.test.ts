@@ -25,7 +25,7 @@ test('planTransfers moves each partition to the in-sync replica that is primary 
   t.deepEqual(stuck, []);
 });
 
-test('planTransfers reports a partition as stuck if its other replicas are down, leaving or out of sync', (t) => {
+test("planTransfers reports that a partition's primary role cannot move if the other replicas are down, leaving or out of sync", (t) => {
   const members = [member('a', 3), member('b', 0, 'down'), member('c', 9), member('d', 0, 'leaving')];
   const partitions = [
     partition(0, 'a', ['a', 'b', 'd']),
@@ -60,7 +60,7 @@ test('planTransfers rejects unknown addresses and a target that equals the sourc
   t.throws(() => planTransfers(members, [], 'a', 'a'), { message: '--to is the same node as --all-from' });
 });
 
-test('planTransfers either moves each primary to an in-sync replica or reports its partition as stuck', (t) => {
+test('for every partition that a node is primary of, planTransfers either picks another in-sync replica or reports that there is none', (t) => {
   const addresses = ['a', 'b', 'c', 'd'];
   const cases = fc.array(fc.subarray(addresses, { minLength: 1 }), { maxLength: 40 });
   fc.assert(

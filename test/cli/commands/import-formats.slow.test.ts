@@ -88,12 +88,15 @@ test.serial('an interrupted CSV import can be resumed only with its original opt
   t.deepEqual([await storedAt('r0'), await storedAt('r999'), await storedAt('r5999')], [undefined, '999', '5999']);
 });
 
-test.serial('a Consul-style row in NDJSON input is reported with a hint to use --format consul', async (t) => {
-  const input = '{"key":"a","value":"1"}\n{"key":"b","flags":0,"value":"MjU="}\n';
-  const { code, stderr } = await run(t, ['--dry-run', '-'], { input });
-  t.regex(stderr, /^line 2: KV_BAD_REQUEST: there is no member 'flags'.*\nkeyval: .* --format consul/);
-  t.is(code, 1);
-});
+test.serial(
+  'if NDJSON input contains a row that looks like a Consul export, import rejects the row and suggests --format consul',
+  async (t) => {
+    const input = '{"key":"a","value":"1"}\n{"key":"b","flags":0,"value":"MjU="}\n';
+    const { code, stderr } = await run(t, ['--dry-run', '-'], { input });
+    t.regex(stderr, /^line 2: KV_BAD_REQUEST: there is no member 'flags'.*\nkeyval: .* --format consul/);
+    t.is(code, 1);
+  },
+);
 
 test.serial('import stores JSON numbers exactly as written, such as 1.50 or a 20-digit integer', async (t) => {
   for (const concurrency of ['1', '6']) {

@@ -193,30 +193,33 @@ interface WholeNote extends Note {
   readonly failed: number;
 }
 
-test.serial('an import that --max-errors aborted resumes after the last invalid line that it reported', async (t) => {
-  const file = join(folderFor(t), 'rows.ndjson');
-  const lines = rows('resumed', 400).trimEnd().split('\n');
-  for (let at = 0; at < 400; at += 10) lines[at] = `wrong ${at}`;
-  writeFileSync(file, lines.join('\n'));
-  const first = await run(t, ['--max-errors', '2', file]);
-  t.is(first.code, 1);
-  t.regex(first.stderr, /\nkeyval: 21 lines of .* are done .* continue with: keyval import --resume /);
-  t.regex(first.stdout, / 3 failed, not complete\n$/);
-  const note = JSON.parse(readFileSync(`${file}.import-progress`, 'utf8')) as WholeNote;
-  t.like(note, { offset: lines.slice(0, 21).join('\n').length + 1, lines: 21, rows: 18, failed: 3 });
-  const second = await run(t, ['--resume', file]);
-  t.is(second.code, 1);
-  t.regex(second.stdout, /^imported 342 rows .* 37 failed \(3 before\)\n$/);
-  const reported = [first, second].flatMap(({ stderr }) => stderr.match(/(?<=^line )\d+/gm) ?? []);
-  t.deepEqual(
-    reported.map(Number),
-    Array.from({ length: 40 }, (_, at) => at * 10 + 1),
-  );
-  t.false(existsSync(`${file}.import-progress`));
-});
+test.serial(
+  'when an import has aborted because of --max-errors, --resume continues after the last invalid line that was reported',
+  async (t) => {
+    const file = join(folderFor(t), 'rows.ndjson');
+    const lines = rows('resumed', 400).trimEnd().split('\n');
+    for (let at = 0; at < 400; at += 10) lines[at] = `wrong ${at}`;
+    writeFileSync(file, lines.join('\n'));
+    const first = await run(t, ['--max-errors', '2', file]);
+    t.is(first.code, 1);
+    t.regex(first.stderr, /\nkeyval: 21 lines of .* are done .* continue with: keyval import --resume /);
+    t.regex(first.stdout, / 3 failed, not complete\n$/);
+    const note = JSON.parse(readFileSync(`${file}.import-progress`, 'utf8')) as WholeNote;
+    t.like(note, { offset: lines.slice(0, 21).join('\n').length + 1, lines: 21, rows: 18, failed: 3 });
+    const second = await run(t, ['--resume', file]);
+    t.is(second.code, 1);
+    t.regex(second.stdout, /^imported 342 rows .* 37 failed \(3 before\)\n$/);
+    const reported = [first, second].flatMap(({ stderr }) => stderr.match(/(?<=^line )\d+/gm) ?? []);
+    t.deepEqual(
+      reported.map(Number),
+      Array.from({ length: 40 }, (_, at) => at * 10 + 1),
+    );
+    t.false(existsSync(`${file}.import-progress`));
+  },
+);
 
 test.serial(
-  'import still stores the valid rows and exits with 1 for an invalid one if stdout and stderr are closed',
+  'when its stdout and stderr are closed, an import with one invalid row still stores the valid rows and exits with 1',
   async (t) => {
     const gone = startKeyval(t, node.address, ['import', '-'], { input: `wrong\n${rows('unread', 10)}` });
     gone.child.stdout?.destroy();

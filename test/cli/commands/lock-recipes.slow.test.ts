@@ -61,7 +61,7 @@ test.serial(
 );
 
 test.serial(
-  '`keyval lock --once-per` skips its command if another holder ran the job successfully while it waited',
+  'a waiting `keyval lock --once-per PERIOD` skips its command if the previous lock holder completed the job in the same period',
   async (t) => {
     await using kv = await connect((await server.node()).address, { timeoutMs: 60_000 });
     let waiting: Promise<unknown[]> = Promise.resolve([]);

@@ -165,18 +165,21 @@ test.serial(
   },
 );
 
-test.serial('SIGTERM while waiting for a lock exits with 143 and removes the waiter', async (t) => {
-  const held = await client.lock('awaited');
-  const waiting = start(t, ['awaited'], 'echo ran');
-  await untilWaiting(1);
-  waiting.child.kill('SIGTERM');
-  const { code, stdout, stderr } = await waiting.ended;
-  t.deepEqual([code, stdout, stderr], [143, '', '']);
-  await untilWaiting(0);
-  await held.release();
-  await using next = await client.lock('awaited', { waitMs: 0 });
-  t.true(next.held);
-});
+test.serial(
+  "a `keyval lock` that gets SIGTERM while waiting for its lock leaves the lock's queue and exits with 143",
+  async (t) => {
+    const held = await client.lock('awaited');
+    const waiting = start(t, ['awaited'], 'echo ran');
+    await untilWaiting(1);
+    waiting.child.kill('SIGTERM');
+    const { code, stdout, stderr } = await waiting.ended;
+    t.deepEqual([code, stdout, stderr], [143, '', '']);
+    await untilWaiting(0);
+    await held.release();
+    await using next = await client.lock('awaited', { waitMs: 0 });
+    t.true(next.held);
+  },
+);
 
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGWINCH'] as const) {
   test(`lock forwards ${signal} to the command and returns its exit code`, async (t) => {

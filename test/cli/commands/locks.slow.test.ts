@@ -73,20 +73,17 @@ test.serial('`keyval lock` labels its lock with the name of the command that it 
   t.deepEqual((await client.admin().lock('labelled')).losses, [], 'a normal release is not recorded as a loss');
 });
 
-test.serial(
-  '`keyval locks` exits with 3 if its action (show, why or break) names a key that was never locked',
-  async (t) => {
-    const [shown, why, broken] = await Promise.all([
-      locks(t, 'show', 'nobody'),
-      locks(t, 'why', 'nobody'),
-      locks(t, 'break', 'nobody', '--yes'),
-    ]);
-    t.deepEqual([shown.code, why.code, broken.code], [3, 3, 3]);
-    t.regex(shown.stdout, /^lock nobody, partition \d+: not held\n$/);
-    t.regex(why.stdout, /^no loss is recorded for nobody; the loss history of partition \d+ covers the last /);
-    t.is(broken.stderr, "keyval: KV_NOT_FOUND: the lock on 'nobody' is not held\n");
-  },
-);
+test.serial('`locks show`, `locks why` and `locks break` exit with 3 for a key that was never locked', async (t) => {
+  const [shown, why, broken] = await Promise.all([
+    locks(t, 'show', 'nobody'),
+    locks(t, 'why', 'nobody'),
+    locks(t, 'break', 'nobody', '--yes'),
+  ]);
+  t.deepEqual([shown.code, why.code, broken.code], [3, 3, 3]);
+  t.regex(shown.stdout, /^lock nobody, partition \d+: not held\n$/);
+  t.regex(why.stdout, /^no loss is recorded for nobody; the loss history of partition \d+ covers the last /);
+  t.is(broken.stderr, "keyval: KV_NOT_FOUND: the lock on 'nobody' is not held\n");
+});
 
 test.serial('`keyval locks` exits with 2 for an invalid action, option or key', async (t) => {
   const cases: readonly [readonly string[], RegExp][] = [

@@ -11,7 +11,7 @@ function noted(run: Run, text: string): Promise<boolean> {
 }
 
 test.serial(
-  "`keyval register` recreates its ephemeral key after an operator forcibly releases the key's lock",
+  '`keyval register`, which keeps a key alive while holding a lock on it, recreates the key after an operator breaks that lock',
   async (t) => {
     const { address } = await readyNode(t);
     await using kv = await connect(address, { timeoutMs: 60_000 });
@@ -55,19 +55,22 @@ test.serial('import and del fail for an ephemeral key but still process the othe
   t.like(await keyval(t, address, ['del', '{p}0', '{p}1']), { code: 6, stdout: 'deleted 1 key\n' });
 });
 
-test.serial('a restore skips ephemeral keys, and backups and exports omit them', async (t) => {
-  const { address } = await readyNode(t);
-  await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 60_000 });
-  const keys = ['{p}a', '{p}b', 'alone'];
-  await Promise.all(keys.map((key) => kv.put(key, 'old')));
-  const omitted = await kv.register('omitted', 'live');
-  const file = join(folderFor(t), 'keys.kvb');
-  t.is((await keyval(t, address, ['backup', file])).code, 0);
-  await Promise.all([omitted.close(), ...keys.map((key) => kv.delete(key))]);
-  await Promise.all(['{p}a', 'alone'].map((key) => kv.register(key, 'live')));
-  const { stderr } = await keyval(t, address, ['restore', file]);
-  t.deepEqual(stderr.match(/\S+(?= already exists with a different value)/g)?.sort(), ["'alone'", "'{p}a'"]);
-  t.deepEqual(await kv.getMany([...keys, 'omitted']), ['live', 'old', 'live', null]);
-  t.like(await keyval(t, address, ['export']), { code: 0, stdout: '{"key":"{p}b","value":"old"}\n' });
-  t.is((await keyval(t, address, ['check'])).code, 0);
-});
+test.serial(
+  "ephemeral keys (those tied to a client's lease) are omitted from backups and exports, and a restore does not overwrite them",
+  async (t) => {
+    const { address } = await readyNode(t);
+    await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 60_000 });
+    const keys = ['{p}a', '{p}b', 'alone'];
+    await Promise.all(keys.map((key) => kv.put(key, 'old')));
+    const omitted = await kv.register('omitted', 'live');
+    const file = join(folderFor(t), 'keys.kvb');
+    t.is((await keyval(t, address, ['backup', file])).code, 0);
+    await Promise.all([omitted.close(), ...keys.map((key) => kv.delete(key))]);
+    await Promise.all(['{p}a', 'alone'].map((key) => kv.register(key, 'live')));
+    const { stderr } = await keyval(t, address, ['restore', file]);
+    t.deepEqual(stderr.match(/\S+(?= already exists with a different value)/g)?.sort(), ["'alone'", "'{p}a'"]);
+    t.deepEqual(await kv.getMany([...keys, 'omitted']), ['live', 'old', 'live', null]);
+    t.like(await keyval(t, address, ['export']), { code: 0, stdout: '{"key":"{p}b","value":"old"}\n' });
+    t.is((await keyval(t, address, ['check'])).code, 0);
+  },
+);

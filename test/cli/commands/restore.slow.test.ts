@@ -103,7 +103,7 @@ test.serial('S26: restore subtracts the age of the backup from TTLs and skips ex
 });
 
 test.serial(
-  'S26: restore leaves TTLs unchanged with --keep-expired or for a backup in an older file format',
+  "S26: restore does not subtract the backup's age from TTLs if --keep-expired is given or the backup has an older file format",
   async (t) => {
     const { stdout } = await restore(t, agedBackup(3 * HOUR_MS), '--under', 'kept/', '--keep-expired');
     t.regex(stdout, /^restored 3 keys in .*, 1 kept despite having expired\n$/);

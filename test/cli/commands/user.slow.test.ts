@@ -59,7 +59,7 @@ test.serial('a failed user command leaves the file unchanged and does not print 
   t.is(readFileSync(users, 'utf8'), text);
 });
 
-test('user add stores both credentials if it is given --certificate and --password-file', async (t) => {
+test('`keyval user add` with --certificate and --password-file stores both the certificate name and the password hash', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(`${users}.password`, 'swordfish');
   await keyval(t, '', [

@@ -60,21 +60,24 @@ test.serial(
   },
 );
 
-test.serial('the commands watch, atomic and register enforce the permissions of a user', async (t) => {
-  const users = join(folderFor(t), 'users.json');
-  writeFileSync(users, usersText([{ name: 'anna', read: ['a/'] }]));
-  const { address } = await readyNode(t, { secret: 's', users });
-  const env = { KEYVAL_USER: 'anna', KEYVAL_PASSWORD: PASSWORD };
-  t.like(await keyval(t, address, ['watch', '--prefix', 'a/', '--once'], { env }), {
-    stdout: 'reset\tstart\nsynced\n',
-  });
-  for (const args of [
-    ['watch', '--prefix', ''],
-    ['atomic', '--operations', '[{"delete":"a/1"}]'],
-    ['register', 'a/1', 'v'],
-  ]) {
-    const { code, stdout, stderr } = await keyval(t, address, args, { env });
-    t.deepEqual([code, stdout], [1, '']);
-    t.regex(stderr, /^keyval: KV_FORBIDDEN: .*\n$/);
-  }
-});
+test.serial(
+  '`keyval watch`, `keyval atomic` and `keyval register` fail with KV_FORBIDDEN for keys that the user may not read or write',
+  async (t) => {
+    const users = join(folderFor(t), 'users.json');
+    writeFileSync(users, usersText([{ name: 'anna', read: ['a/'] }]));
+    const { address } = await readyNode(t, { secret: 's', users });
+    const env = { KEYVAL_USER: 'anna', KEYVAL_PASSWORD: PASSWORD };
+    t.like(await keyval(t, address, ['watch', '--prefix', 'a/', '--once'], { env }), {
+      stdout: 'reset\tstart\nsynced\n',
+    });
+    for (const args of [
+      ['watch', '--prefix', ''],
+      ['atomic', '--operations', '[{"delete":"a/1"}]'],
+      ['register', 'a/1', 'v'],
+    ]) {
+      const { code, stdout, stderr } = await keyval(t, address, args, { env });
+      t.deepEqual([code, stdout], [1, '']);
+      t.regex(stderr, /^keyval: KV_FORBIDDEN: .*\n$/);
+    }
+  },
+);

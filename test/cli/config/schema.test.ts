@@ -79,7 +79,7 @@ for (const [program, options] of [
     });
   }
 
-  test(`the JSON Schema for the configuration file of ${program} allows only known options and two metadata keys`, (t) => {
+  test(`the JSON Schema for the configuration file of ${program} allows only the known options, $schema and $from`, (t) => {
     const { additionalProperties } = jsonSchemaOf(program, options);
     t.false(additionalProperties);
     t.deepEqual(Object.keys(properties), ['$schema', '$from', ...options.map(({ name }) => name)]);

@@ -233,7 +233,7 @@ const rejected: readonly (readonly [input: string | Buffer, message: RegExp, opt
 ];
 
 for (const [index, [input, message, options]] of rejected.entries()) {
-  test(`import rejects invalid sample ${index} with an error that matches: ${message.source}`, async (t) => {
+  test(`import rejects malformed input (case ${index}) with an error that matches: ${message.source}`, async (t) => {
     await t.throwsAsync(read(input, options), { code: 'KV_BAD_REQUEST', message });
   });
 }
@@ -249,7 +249,7 @@ test('any value survives a round trip through a quoted CSV field', async (t) => 
   await fc.assert(property, { numRuns: 300, seed: 8 });
 });
 
-test('import reads a .env value as util.parseEnv() does, unless it prints a warning or an error', async (t) => {
+test("if import accepts a line of a .env file without a warning, it reads the same value as Node.js's util.parseEnv()", async (t) => {
   const unit = fc.constantFrom('a', 'n', 't', ' ', '#', '\\', '"', "'", '`', '=');
   const property = fc.asyncProperty(
     fc.constantFrom('', '"', "'", '`'),

@@ -58,7 +58,7 @@ for (const [kind, size, chunksExpected] of [
   ['input file is rejected after its first chunk is read', CONVERTED_BYTES_MAX + 1, 1],
   ['piped input is rejected when it exceeds 128 MiB', null, 129],
 ] as const) {
-  test(`an oversized ${kind}`, async (t) => {
+  test(`when import reads the .env format, an oversized ${kind}`, async (t) => {
     const chunk = Buffer.alloc(1024 * 1024, 'A=1\n');
     const seen = { chunks: 0, isClosed: false };
     async function* open(): AsyncGenerator<Uint8Array> {

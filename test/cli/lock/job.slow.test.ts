@@ -57,7 +57,7 @@ for (const inTerminal of [false, true]) {
   const check = inTerminal ? terminal : linux;
 
   check(
-    `a command under \`keyval lock\` inherits the caller's file descriptors plus one socket, ${where}`,
+    `a command under \`keyval lock\` inherits the caller's file descriptors and only one additional descriptor, ${where}`,
     async (t) => {
       const script = `
       ${LOCK} k -- bash -c 'echo a >&3; echo b >&9; echo c >&12; echo d >&200; cat <&5' 3>a 9>b 12>c 200>d 5< <(echo e)
@@ -70,7 +70,7 @@ for (const inTerminal of [false, true]) {
   );
 
   check(
-    `each process under \`keyval lock\` gets a signal once, whether sent to keyval or its group, ${where}`,
+    `a signal sent to \`keyval lock\` or to its process group reaches each process of its command exactly once, ${where}`,
     async (t) => {
       const counter = `
       let count = 0;

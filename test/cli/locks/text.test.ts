@@ -100,7 +100,7 @@ test('`locks ls` explains why its list is truncated or incomplete', (t) => {
   );
 });
 
-test('`locks ls` shows the time until a lock becomes free if its holder was lost without releasing it', (t) => {
+test("when a lock's holder has disappeared without releasing it, `locks ls` shows the time until the lock becomes free", (t) => {
   const lost: LockHolder = { ...holder, session: '', name: '', leaseMs: null, leaseLeftMs: null, abandonedForMs: 4200 };
   const text = lsText([{ ...lock, holders: [lost] }]);
   t.regex(text, /\(nobody\) .* lost; free in 4s /);
@@ -153,7 +153,7 @@ test('`locks why` describes each way in which a client can lose a lock', (t) => 
   t.is(of({ cause: 'something new' as PastLoss['cause'] }), `${who}: something new`);
 });
 
-test('if no client has lost a lock, `locks why` says so and states how far back its history goes', (t) => {
+test('`locks why`, which explains how clients lost a lock, says so if no client lost it, and states how far back its records go', (t) => {
   const text = whyText({ ...state, losses: [] }, NOW);
   t.is(text, 'no loss is recorded for job; the loss history of partition 4 covers the last 1h 0m');
 });

@@ -68,7 +68,7 @@ test('a holder that requests a stronger lock mode waits for the other holders, n
   t.deepEqual(cycles([lock('k', readers, converting)]), ['a b']);
 });
 
-test('the graph shows a holder that upgrades from the non-blocking `null` mode as queued behind earlier waiters', (t) => {
+test('when a client upgrades its lock from `null` mode (which blocks no one), the wait-for graph shows it behind earlier waiters', (t) => {
   const holders = [holds({ name: 'a' }, 5n), holds({ name: 'b', mode: 'null' }, 6n)];
   t.deepEqual(edges([lock('k', holders, [waits(c as Who), waits(b as Who, 6n)])]), [
     'c k a exclusive',
@@ -105,7 +105,7 @@ test('two independent deadlocks are listed as two cycles', (t) => {
   t.deepEqual(cycles([lock('k', [holds(a as Who)], [waits(a as Who)])]), ['a'], 'a flow that waits for itself');
 });
 
-test('a deadlock is marked as unconfirmed if it is unknown whether a client holds and waits in the same async task', (t) => {
+test('a deadlock is reported as unconfirmed if each client might be holding one lock and awaiting the other in independent async tasks', (t) => {
   const [e, f] = [
     { name: 'e', flow: 0 },
     { name: 'f', flow: 0 },
@@ -160,7 +160,7 @@ test('a deadlock among 5,000 readers and 5,000 writers is found with a linear nu
   t.regex(text, /\ncycle 1: w4999 flow 1 → k → r4999 flow 1 → l → w4999 flow 1$/);
 });
 
-test('of two overlapping deadlock cycles, the graph reports the certain one rather than the unconfirmed one', (t) => {
+test('when two cycles of waiting clients overlap and only one is certain to be a deadlock, the wait-for graph reports that one', (t) => {
   const plain = { name: 'plain', flow: 0 };
   const locks = [
     lock('x', [holds(a as Who)], [waits(plain), waits(b as Who)]),
@@ -186,7 +186,7 @@ test('a lock with a truncated waiter list marks the graph as incomplete in every
   t.regex(graphText(waitGraph([]), false), /incomplete/);
 });
 
-test('waiting for a semaphore is no deadlock if only one of its two holders is blocked', (t) => {
+test('the wait-for graph reports no deadlock for a client that waits for a semaphore if one of its two holders can still proceed', (t) => {
   const mode = 'concurrent-write';
   const holders = ['a', 'b'].map((name) => ({ ...holds({ name, mode }), permits: 1 }));
   const locks = [

@@ -388,7 +388,7 @@ test('--check-config reports a --listen address that does not belong to this mac
   t.deepEqual((await nodeConfiguration({ _: [] }, {}, { tryAddress: true })).problems, []);
 });
 
-test('the configuration summary omits the cluster size if the node discovers its peers through --join', async (t) => {
+test("the one-line summary of a node's configuration omits the cluster size if the node discovers its peers through --join", async (t) => {
   const { summary, problems } = await configured({ join: 'dns:kv', listen: '127.0.0.1' });
   t.deepEqual(problems, []);
   t.is(summary, 'cluster keyval, nodes discovered through --join, this node listens on 127.0.0.1:6234, no secret');

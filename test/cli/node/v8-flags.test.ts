@@ -15,9 +15,11 @@ test('v8Flags returns tuning flags only for the supported V8 version, and omits 
 
 const whereSet = v8Flags(process.versions.v8, []).length > 0 ? test : test.skip;
 
-whereSet('the V8 flags change when a node starts to load keys, and again when it is ready', (t) => {
-  // The version tag of cached code includes a hash of all flags.
-  const program = `
+whereSet(
+  'a starting node changes its V8 flags once its memory grows from loading keys, and again when it is ready to serve',
+  (t) => {
+    // The version tag of cached code includes a hash of all flags.
+    const program = `
     import { setTimeout } from 'node:timers/promises';
     import { cachedDataVersionTag } from 'node:v8';
     import { tuneV8During } from '${source}';
@@ -30,8 +32,9 @@ whereSet('the V8 flags change when a node starts to load keys, and again when it
     ready.resolve();
     await ready.promise;
     console.log(new Set([...tags, cachedDataVersionTag()]).size);`;
-  t.is(spawnSync(process.execPath, ['--input-type=module', '--eval', program], { encoding: 'utf8' }).stdout, '3\n');
-});
+    t.is(spawnSync(process.execPath, ['--input-type=module', '--eval', program], { encoding: 'utf8' }).stdout, '3\n');
+  },
+);
 
 whereSet('the tuned V8 flags make the garbage collector free short-lived buffers more often', (t) => {
   const scavengesAfter = (setUp: string): number => {

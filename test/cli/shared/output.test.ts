@@ -12,7 +12,7 @@ for (const [shown, from] of [
   ['\\x1b[31m\\x00', Buffer.from('\x1b[31m\0')],
   ['a\\xff\\x00\\\\', bytes(0x61, 0xff, 0, 0x5c)],
 ] as const) {
-  test(`oneLine prints bytes on one line with escapes: ${shown}`, (t) => {
+  test(`oneLine escapes a key or value so that it prints on a single line, as in: ${shown}`, (t) => {
     t.is(oneLine(from), shown);
   });
 }

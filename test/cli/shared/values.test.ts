@@ -41,7 +41,7 @@ const taken: readonly (readonly [keyof typeof readers, string, number | bigint |
   ['choice', 'json', 'json'],
 ];
 for (const [reader, text, value] of taken) {
-  test(`the ${reader} option parser accepts '${text}'`, (t) => {
+  test(`the parser for command-line options of type ${reader} accepts '${text}'`, (t) => {
     t.is(readers[reader](text), value);
   });
 }
@@ -71,7 +71,7 @@ const refused: readonly (readonly [keyof typeof readers, string])[] = [
   ['choice', ''],
 ];
 for (const [reader, text] of refused) {
-  test(`the ${reader} option parser rejects '${text}'`, (t) => {
+  test(`the parser for command-line options of type ${reader} rejects '${text}'`, (t) => {
     const error = t.throws(() => readers[reader](text), { instanceOf: KeyvalError, code: 'KV_USAGE' });
     t.true(error.message.startsWith('--x must be'), error.message);
     t.true(error.message.endsWith(`got '${text}'`), error.message);

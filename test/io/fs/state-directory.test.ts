@@ -304,7 +304,7 @@ async function opensAsCopy(path: string): Promise<boolean> {
   return disk.wasCopied;
 }
 
-test('L15: the detection of copied state directories does not flag one that was only reopened or renamed', async (t) => {
+test("L15: a node's state directory is not mistaken for a copy of the original when it is reopened or renamed", async (t) => {
   const path = join(folder(t), 'data');
   t.false(await opensAsCopy(path));
   t.false(await opensAsCopy(path));
@@ -312,7 +312,7 @@ test('L15: the detection of copied state directories does not flag one that was 
   t.false(await opensAsCopy(`${path}-moved`));
 });
 
-test('L15: a copied state directory is detected as a copy every time it is opened', async (t) => {
+test("L15: a copy of a node's state directory is recognized as a copy every time it is opened, not only the first time", async (t) => {
   const [path, copy] = [join(folder(t), 'data'), join(folder(t), 'copy')];
   await opensAsCopy(path);
   cpSync(path, copy, { recursive: true, preserveTimestamps: true });

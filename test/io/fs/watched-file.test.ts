@@ -78,7 +78,7 @@ test('an invalid watched file is not parsed again until it changes', async (t) =
 });
 
 test.serial(
-  'an unchanged but rejected file is parsed again when the clock crosses the start or end of its validity',
+  'a watched file that is valid only for a period, like a certificate, is parsed again after a rejection when that period starts or ends',
   async (t) => {
     const { now } = Date;
     t.teardown(() => Object.assign(Date, { now }));

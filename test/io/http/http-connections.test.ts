@@ -15,7 +15,7 @@ function secondsAllowed(phase: 'body' | 'response', bytesMoved: number): number 
   return Math.floor(sweeps / 4);
 }
 
-test('the HTTP timeout grows with the size of the response, but not with the size of the request body', (t) => {
+test('the time allowed for sending an HTTP response grows with its size, but the time for receiving a request body is fixed', (t) => {
   t.deepEqual(
     [0, 160_000, 2 ** 26].map((bytes) => secondsAllowed('response', bytes)),
     [30, 40, 150],

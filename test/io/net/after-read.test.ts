@@ -7,7 +7,7 @@ function deliver(received: () => void): void {
   deliverChunk({ received, drained: () => undefined, ended: () => undefined }, new Uint8Array(1));
 }
 
-test("afterRead() runs its first callback as soon as the socket's read handler returns, and defers the others", async (t) => {
+test("when a socket's read handler schedules several callbacks with afterRead(), the first runs as the handler returns and the rest later", async (t) => {
   const events: string[] = [];
   deliver(() => {
     afterRead(() => {
@@ -23,7 +23,7 @@ test("afterRead() runs its first callback as soon as the socket's read handler r
   t.deepEqual(events, ['handled', 'first', 'second', 'nested', 'outside']);
 });
 
-test("an afterRead() callback still runs later if the socket's read handler throws", async (t) => {
+test("a callback that a socket's read handler scheduled with afterRead() still runs later if the handler throws", async (t) => {
   let runs = 0;
   const failing = (): void => {
     afterRead(() => (runs += 1));

@@ -13,7 +13,7 @@ for (const [end, code] of [
   ['destroy', undefined],
 ] as const) {
   test.serial(
-    `when many clients call ${end}() together, the server handles only a few per event-loop iteration`,
+    `when many clients disconnect at the same time with ${end}(), the server handles only a few disconnects per event-loop iteration`,
     async (t) => {
       const reasons: unknown[] = [];
       const acceptor = await listen({ host: '127.0.0.1', port: 0 }, (channel) => ({

@@ -29,7 +29,7 @@ test('a node finds its own entry in --peers by the host name of its machine', as
   });
 });
 
-test('a node listens on all addresses if its name resolves only to loopback or does not resolve', async (t) => {
+test('a node listens on all addresses if its own host name in --peers resolves only to loopback or does not resolve', async (t) => {
   t.like(await withOwnPeer({ peers, port: 9000 }, machine('db1', '10.0.0.1')), {
     advertise: 'db1:9000',
     listen: '0.0.0.0:9000',
@@ -47,7 +47,7 @@ test('a node finds its own entry in --peers by resolving the entries and compari
   });
 });
 
-test('a node with --listen finds its own entry in --peers by resolving the entries to that address', async (t) => {
+test('a node with --listen ADDRESS identifies itself as the --peers entry that resolves to ADDRESS, or by host name if ADDRESS is 0.0.0.0', async (t) => {
   t.like(await withOwnPeer({ peers, listen: '0.0.0.0' }, machine('db2', '10.0.0.2')), {
     advertise: 'db2.example:6234',
     listen: '0.0.0.0:6234',
@@ -66,7 +66,7 @@ test('if several peer names refer to this machine, the error suggests --advertis
   });
 });
 
-test("the search for a node's own entry in --peers is skipped if the options already identify it or are invalid", async (t) => {
+test('a node makes no DNS lookups to find its own entry in --peers if its options already identify that entry or are invalid', async (t) => {
   const silent: Machine = { ...machine('db2', '10.0.0.2'), addressesOf: () => Promise.reject(new Error('asked')) };
   for (const options of [
     {},

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { SystemMemory } from '../../../src/io/process/process-memory.ts';
 
-test('sample() repeats its last memory reading if the process has run out of file descriptors', (t) => {
+test('if the process has run out of file descriptors, SystemMemory.sample() returns its previous reading of memory usage', (t) => {
   const memory = new SystemMemory();
   const previous = memory.sample();
   t.true(previous.residentBytes > 0);

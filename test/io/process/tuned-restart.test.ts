@@ -41,7 +41,7 @@ test("on a small machine, V8's thread pool defaults to the number of cores minus
 });
 
 onLinux(
-  'the re-exec that tunes malloc is skipped if the user set the malloc threshold or passed an extra descriptor',
+  'a node does not re-execute itself to tune malloc if MALLOC_MMAP_THRESHOLD_ is set or it was given an extra file descriptor',
   (t) => {
     t.is(run([], { MALLOC_MMAP_THRESHOLD_: '1' }).threshold, '1');
     t.is(run(['--secret-file', '/dev/fd/63']).threshold, null);

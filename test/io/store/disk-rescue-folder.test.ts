@@ -11,7 +11,7 @@ function folderOf(t: ExecutionContext): string {
   return path;
 }
 
-test('DiskRescueFolder writes, reads, lists and removes rescue files (writes that the database could not store)', async (t) => {
+test('DiskRescueFolder writes, reads, lists and removes the files in which a node saves writes that its database could not store', async (t) => {
   const folder = new DiskRescueFolder(folderOf(t));
   await folder.write('a.rescue', [Uint8Array.of(1, 2), Uint8Array.of(3)]);
   await folder.write('a.backup', [Uint8Array.of(4)]);

@@ -94,7 +94,7 @@ test('S34: reads return writes that are still in the journal and not yet in the 
   t.is(statSync(`${site.path}.journal`).mode & 0o777, 0o600);
 });
 
-test('S34: a SQLite store is marked as format 2 only while it has a journal file, and as format 1 otherwise', async (t) => {
+test("S34: a SQLite store records format version 2 while keyval's journal file exists beside it, and version 1 once that file is gone", async (t) => {
   const { site, store } = await withRecords(t);
   t.is(await formatOf(site), '2');
   await store.write(batchOf(step(3, [A], { keys: 3 })));
@@ -165,7 +165,7 @@ test('S6: the journal skips a write that does not directly follow the last store
   await holds(t, store, [B, C]);
 });
 
-test('S19: the journaled rows of a dropped partition do not reappear after a crash', async (t) => {
+test('S19: after a partition is deleted from the store, a crash does not bring its rows back from the journal file', async (t) => {
   const { site, store } = await withRecords(t);
   t.like(await store.drop(0, markOf(1, 1)), [{ partition: 0, rows: 1 }]);
   await store.write(journaled(step(0, [A])));

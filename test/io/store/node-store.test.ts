@@ -75,7 +75,7 @@ test('startNode rejects a SQLite path that is a folder or whose folder does not 
   await t.throwsAsync(start(data), { code: 'KV_USAGE', message: /is a folder, not a file/ });
 });
 
-test('S21: DiskProgressFile returns the last written bytes after it is reopened', async (t) => {
+test('S21: the file in which a node records how far it has applied each partition returns the last written bytes when reopened', async (t) => {
   const directory = StateDirectory.open(folderOf(t));
   t.teardown(() => directory.close());
   const file = new DiskProgressFile(directory.path);

@@ -206,7 +206,7 @@ const tablesOf = (site: Site, schema: string): Promise<string[]> =>
   site.sql(`SELECT tablename FROM pg_tables WHERE schemaname = '${schema}'`);
 
 for (const grant of [null, 'SELECT'])
-  test(`S23: a role with ${grant ?? 'no'} access to another cluster's tables creates separate tables in its own schema`, async (t) => {
+  test(`S23: a node whose PostgreSQL role has ${grant ?? 'no'} access to another cluster's tables creates its own tables in its own schema`, async (t) => {
     const site = await siteOf(t);
     const other = await opened(t, site, { cluster: 'bb' });
     await other.write(batchOf(step(0, [A])));
@@ -238,7 +238,7 @@ for (const [lost, object] of [
   ['INSERT, UPDATE, DELETE', 'ALL TABLES IN SCHEMA'],
   ['USAGE', 'SCHEMA'],
 ])
-  test(`S23: a restarted node fails instead of creating new tables if its role has lost ${lost} on ${object}`, async (t) => {
+  test(`S23: a restarted node fails instead of creating new tables if its PostgreSQL role has lost the privilege ${lost} on ${object}`, async (t) => {
     const site = await siteOf(t);
     await (await opened(t, site)).write(batchOf(step(0, [A])));
     const later = await roleAfter(site, 'ALL');

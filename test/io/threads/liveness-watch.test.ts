@@ -15,7 +15,7 @@ function run(forMs: number, lastTickMs: (nowMs: number) => number): { reports: n
 
 const every = (periodMs: number) => (nowMs: number) => nowMs - (nowMs % periodMs);
 
-test('the main thread is not reported as blocked if it shows activity at least every 250 ms', (t) => {
+test('the watchdog thread does not report the main thread as blocked if the main thread is active at least every 250 ms', (t) => {
   for (let periodMs = 50; periodMs <= 250; periodMs += 1) t.deepEqual(run(5000, every(periodMs)).reports, []);
 });
 
@@ -28,7 +28,7 @@ test('a blocked main thread is reported after 300 ms, and then every 100 ms unti
   t.deepEqual(reports, [1300, 1400, 1500, 1600, 1700, 1800, 1900]);
 });
 
-test('after a pause of the entire process, the watchdog needs a second check to report the main thread as blocked', (t) => {
+test('after the entire process was paused, the watchdog thread reports the main thread as blocked only if it still is at the next check', (t) => {
   const watch = new LivenessWatch();
   t.false(watch.check(50, 50));
   t.false(watch.check(5050, 5050));

@@ -69,7 +69,7 @@ withOpenssl('a certificate chain is rejected if any certificate in it is invalid
 });
 
 withOpenssl(
-  'a renewed certificate with a broken chain is rejected even on a single node without --tls-ca',
+  'a renewed certificate whose intermediate certificate does not match is rejected, even on a single node without --tls-ca',
   async (t) => {
     const root = issue('root', null, CA);
     const [first, second] = [issue('first', root, CA), issue('second', root, CA)];

@@ -33,7 +33,7 @@ async function call({ cert, key }: Issued, as: Partial<Address> = {}, ca = autho
 
 const refusal = (message: RegExp): object => ({ code: 'KV_TLS', message });
 
-test("a node's certificate must be valid for its host or for the DNS name through which it was discovered", async (t) => {
+test("a client accepts a node's certificate only if it is valid for the node's host or for the DNS name that led the client to the node", async (t) => {
   const issued = authority.node(['localhost', 'kv.test'], 1);
   t.true(await call(issued, { host: 'localhost' }));
   t.true(await call(issued, { foundAs: 'kv.test' }));

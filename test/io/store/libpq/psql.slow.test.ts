@@ -290,7 +290,7 @@ const WITHOUT_PSQL: readonly Case[] = [
 ];
 
 for (const one of WITHOUT_PSQL)
-  test(`keyval connects or fails as expected for a URL that cannot be compared with psql: postgres://${one[0]}`, (t) =>
+  test(`for a URL on which keyval is not compared with psql, keyval connects or fails as the test case specifies: postgres://${one[0]}`, (t) =>
     checkKeyval(t, one, environmentOf(t, one[2])));
 
 for (const [url, database] of [
@@ -298,7 +298,7 @@ for (const [url, database] of [
   ['app@{broken},{replica}/main', 'copy'],
   ['plain_only@{replica},{host}/main?sslmode=disable&target_session_attrs=read-only', 'copy'],
 ] as const)
-  test(`a node picks a host by whether it is writable, and reaches the database '${database}' for postgres://${url}`, async (t) => {
+  test(`among several PostgreSQL hosts, a node picks a writable or read-only one as needed: postgres://${url} reaches the database '${database}'`, async (t) => {
     const limits = { ...defaultLimits, replyMs: 30_000 };
     const postgres = new Postgres(fill(`postgres://${url}`), limits, false, () => undefined);
     t.teardown(() => postgres.close());

@@ -9,7 +9,7 @@ import { folderOf } from '../support/stores.ts';
 
 const BASE = 'postgres://u@db.test/d?';
 
-test('a PostgreSQL TLS setting causes a warning if earlier keyval releases interpreted it more strictly', (t) => {
+test('keyval warns about a PostgreSQL TLS setting, such as sslmode=require, that is less secure now than in earlier keyval releases', (t) => {
   const HOME = folderOf(t);
   const root = `sslrootcert=${join(HOME, 'ca.crt')}`;
   writeFileSync(join(HOME, 'ca.crt'), '');
