@@ -11,7 +11,7 @@ import { adapters, keysUnder, sessionOf } from './support/adapters.ts';
 const server = new FileNode();
 
 for (const [name, create] of Object.entries(adapters)) {
-  test(`${name}: clear() deletes earlier writes but not later ones`, async (t) => {
+  test(`the storage adapter for the ${name} library deletes earlier writes on clear(), but not later ones`, async (t) => {
     const store = create(await server.client(), { prefix: name });
     await Promise.all([store.write('old'), store.write('again')]);
     const calls = [store.write('earlier'), store.clear(), store.write('again'), store.write('later')];
@@ -20,7 +20,7 @@ for (const [name, create] of Object.entries(adapters)) {
     t.deepEqual(await Promise.all(['earlier', 'again', 'later'].map(store.has)), [false, true, true]);
   });
 
-  test(`${name}: the adapter can write and clear() through a keyval client from the old release 0.1.0`, async (t) => {
+  test(`the storage adapter for the ${name} library can write and clear() when it is given a keyval client of release 0.1.0`, async (t) => {
     const kv = await server.client();
     const text = Object.assign(kv.adapterView(), { sweep: undefined, getEntryUnordered: undefined });
     const store = create({ text } as never, { prefix: `old-${name}` });
@@ -44,7 +44,7 @@ for (const [version, Keyv] of [
 }
 
 for (const isIndexed of [false, true]) {
-  test(`the session store runs clear(), set() and touch() in call order, ${isIndexed ? 'with' : 'without'} a per-user index`, async (t) => {
+  test(`the express-session store runs clear(), set() and touch() in call order, ${isIndexed ? 'with' : 'without'} an index of sessions by user`, async (t) => {
     const kv = await server.client();
     const prefix = `steps-${isIndexed}/`;
     const store = new KeyvalSessionStore(kv, { prefix, ...(isIndexed && { userOf: ({ user }) => user }) });
@@ -60,7 +60,7 @@ for (const isIndexed of [false, true]) {
   });
 }
 
-test("clearing a prefix also deletes adapter entries whose names exceed keyval's maximum key length", async (t) => {
+test("when a library such as Keyv clears a key prefix, keys that had to be shortened to fit keyval's length limit are deleted too", async (t) => {
   const { text } = await server.client();
   const keys = new KeySpace('long/');
   const start = `${'x'.repeat(300)}a`;

@@ -16,7 +16,7 @@ import { adapters, keysUnder, sessionOf } from './support/adapters.ts';
 const server = new FileNode();
 
 for (const [name, create] of Object.entries(adapters)) {
-  test(`${name}: the adapter works regardless of its client's value codec, cache and read consistency`, async (t) => {
+  test(`the storage adapter for the ${name} library works whichever codec, cache and read consistency its keyval client uses`, async (t) => {
     for (const options of [{ codec: 'buffer' }, { codec: 'json', nearCache: true }, { reads: 'stale' }] as const) {
       await using kv = await connect<unknown>((await server.node()).address, options);
       const adapter = create(kv, { prefix: `codec/${name}` });
@@ -29,7 +29,7 @@ for (const [name, create] of Object.entries(adapters)) {
     }
   });
 
-  test(`${name}: clear() does not delete ephemeral keys or keys under similar or nested prefixes`, async (t) => {
+  test(`clearing the storage adapter for the ${name} library does not delete ephemeral keys or keys under similar or nested prefixes`, async (t) => {
     const kv = await server.client();
     const prefix = `clear/${name}/app`;
     const own = create(kv, { prefix });
@@ -53,7 +53,7 @@ for (const [name, create] of Object.entries(adapters)) {
     t.is(spared.length, 5);
   });
 
-  test(`${name}: creating the adapter throws if the client, URL or options are invalid`, async (t) => {
+  test(`creating the storage adapter for the ${name} library throws if the client, URL or options are invalid`, async (t) => {
     const kv = await server.client();
     t.throws(() => create(kv, { prefix: '' }), { code: 'KV_USAGE', message: /prefix must not be empty/ });
     t.throws(() => create(kv, { prefix: '\ud800' }), { code: 'KV_BAD_KEY' });
@@ -63,7 +63,7 @@ for (const [name, create] of Object.entries(adapters)) {
     t.throws(() => create('redis://127.0.0.1'), { code: 'KV_USAGE' });
   });
 
-  test(`${name}: an adapter created from a URL closes its own client when it is closed`, async (t) => {
+  test(`if the storage adapter for the ${name} library opened its own connection from a URL, closing the adapter closes that connection`, async (t) => {
     const adapter = create(`keyval://${(await server.node()).address}`, { prefix: `url/${name}` });
     await Promise.all([adapter.write('a'), adapter.write('b')]);
     t.true(await adapter.has('b'));
@@ -72,7 +72,7 @@ for (const [name, create] of Object.entries(adapters)) {
   });
 }
 
-test('every adapter recovers from a rejected login and needs permissions only for its own key prefix', async (t) => {
+test('the adapters for Keyv, unstorage and Express work with a user that may access only their key prefix, even if the first login failed', async (t) => {
   const secret = 'the secret of this test, 32 bytes';
   const app = { name: 'app', read: ['app/'], write: ['app/'] };
   const port = await reservePort();
@@ -97,7 +97,7 @@ test('every adapter recovers from a rejected login and needs permissions only fo
   for (const create of Object.values(adapters)) await t.throwsAsync(create(kv).write('a'), { code: 'KV_FORBIDDEN' });
 });
 
-test('the data of every adapter survives a restart from the durable store', async (t) => {
+test('data written through the adapters for Keyv, unstorage and Express is still there after a node restarts from its SQLite database', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-adapters-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const options = {
@@ -114,7 +114,7 @@ test('the data of every adapter survives a restart from the durable store', asyn
   t.deepEqual(await Promise.all(all.map((adapter) => adapter.has('a'))), [true, true, true, true]);
 });
 
-test('a process exits even if its adapters have not been closed', async (t) => {
+test('open adapters for Keyv, unstorage and Express do not prevent the process from exiting', async (t) => {
   const program = `import { adapters } from '${new URL('support/adapters.ts', import.meta.url)}';
     for (const [name, create] of Object.entries(adapters)) {
       const adapter = create('keyval://${(await server.node()).address}', { prefix: 'idle/' + name });

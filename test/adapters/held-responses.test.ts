@@ -19,7 +19,7 @@ const changes: Readonly<Record<string, [change: (request: Request) => unknown, u
 };
 
 for (const [name, [change, user]] of Object.entries(changes)) {
-  test(`an Express redirect after ${name} is not sent until the session write completes`, async (t) => {
+  test(`when an Express handler changes the session (${name}) and redirects, the response waits for the session store's write`, async (t) => {
     const kv = await node.client();
     const store = new KeyvalSessionStore(kv);
     const app = express();

@@ -21,7 +21,7 @@ function reported(...updates: WatchUpdate<string>[]): string[] {
   return all.flatMap((update) => changes.apply(update)).map((change) => change.join(' '));
 }
 
-test('KeyChanges turns watch events into update and remove events, ignoring the initial list of keys', (t) => {
+test("KeyChanges converts the events of a key watch to 'update' and 'remove' notifications, but not for the keys that existed at the start", (t) => {
   t.deepEqual(reported({ type: 'stale', cursor: '' }, synced, changed({ a: 4n, b: null })), ['update a', 'remove b']);
 });
 
@@ -34,7 +34,7 @@ test('KeyChanges reports only the keys that changed while a watch fell behind an
   ]);
 });
 
-test('KeyChanges reports every key as changed or removed after the cluster loses data', (t) => {
+test('when a watch reloads its keys after the cluster lost data, KeyChanges reports every key as updated or removed', (t) => {
   const updates = [reset('data-loss'), changed({ c: 3n }), reset('lagged'), changed({ a: 1n, b: 2n }), synced];
   const unchanged = [reset('lagged'), changed({ a: 1n, b: 2n }), synced];
   t.deepEqual(reported(...updates, ...unchanged), ['remove c', 'update a', 'update b']);

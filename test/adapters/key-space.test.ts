@@ -20,7 +20,7 @@ test('KeySpace encodes any key from a third-party library as a valid keyval key 
   );
 });
 
-test('two adapters never share a key, even if one prefix contains the other', (t) => {
+test("two storage adapters for third-party libraries never use the same keyval key, even if one's key prefix starts with the other's", (t) => {
   const spaces = ['app/', 'app/a/', 'app2/'].flatMap((prefix) => [
     new KeySpace(prefix),
     new KeySpace(prefix, KEEP_SUFFIX),

@@ -48,7 +48,7 @@ for (const [version, create] of [
   });
 }
 
-test('the Keyv store rejects a value that contains a function, and treats a negative TTL as a delete', async (t) => {
+test('the Keyv store rejects a value that contains a function, and deletes the key when set() is given a negative TTL', async (t) => {
   const store = new KeyvalStore(await server.client());
   await t.throwsAsync(store.set('a', { value: () => 1 }), { code: 'KV_USAGE', message: /serializer/ });
   await store.set('a', 'old');

@@ -72,7 +72,7 @@ needs('chromium')(
 );
 
 needs('chromium')(
-  `in Chromium, the page after a login redirect sees the session through another keyval client (${LOGINS} logins)`,
+  `in Chromium, the page after a login redirect sees the session even if it is read over a different keyval connection (${LOGINS} logins)`,
   async (t) => {
     t.is(await countLogins(t, (kv, other) => [new KeyvalSessionStore(kv), new KeyvalSessionStore(other)]), LOGINS);
   },

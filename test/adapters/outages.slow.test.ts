@@ -16,7 +16,7 @@ import { adapters } from './support/adapters.ts';
 /** A call that waited for this timeout would outlast the test. */
 const PATIENT = { timeoutMs: 3_600_000, failFast: true };
 
-test('an adapter created during a cluster outage fails with KV_UNREACHABLE until a node starts', async (t) => {
+test('if the adapters for Keyv, unstorage and Express are created while the cluster is down, their calls fail with KV_UNREACHABLE until a node starts', async (t) => {
   const port = await reservePort();
   const options = { ...PATIENT, cluster: 'shop', prefix: 'app' };
   const all = Object.values(adapters).map((create) => create(`keyval://127.0.0.1:${port}`, options));
@@ -54,7 +54,7 @@ test("unstorage's watch() does not time out while the cluster is down, and start
   t.is(await changed.promise, 'a');
 });
 
-test('adapters throw KV_USAGE for connection options that are invalid or passed with an existing client', async (t) => {
+test('the adapters for Keyv, unstorage and Express throw KV_USAGE if connection options are invalid or are given together with an existing client', async (t) => {
   await using kv = await connect(`127.0.0.1:${await reservePort()}`, { startOffline: true });
   for (const create of Object.values(adapters)) {
     t.throws(() => create(kv, { timeoutMs: 1 } as never), { code: 'KV_USAGE', message: /pass it to connect/ });

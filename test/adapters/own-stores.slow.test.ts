@@ -88,7 +88,7 @@ test("Keyv: iteration returns the same long and unusual keys as with Keyv's memo
   });
 });
 
-test('spreading a KeyvalStore into an options object sets the `store` option, as Keyv 3 and 4 require', async (t) => {
+test("keyval's store for Keyv can be passed in place of Keyv's options: spreading it yields a `store` property, as Keyv 3 and 4 require", async (t) => {
   const store = new KeyvalStore(await server.client());
   const options: Record<string, unknown> = { namespace: 'keyv', ...(store as object) };
   t.true(options.store === store);
@@ -257,7 +257,7 @@ test('unstorage: the driver accepts the options of a Nitro mount', async (t) => 
   t.throws(() => keyvalDriver({ ...mount, prefix: 'other' }), { code: 'KV_USAGE', message: /only one/ });
 });
 
-test('adapters store ordinary keys and values in the same format as earlier keyval releases', async (t) => {
+test('the adapters for Keyv, unstorage and express-session store ordinary keys and values in the same format as earlier keyval releases', async (t) => {
   const kv = await server.client();
   const storage = createStorage({ driver: keyvalDriver({ client: kv, prefix: 'format/items' }) });
   const longestName = 'x'.repeat(65_535 - 'format/items/'.length);

@@ -159,7 +159,7 @@ test('regenerating a session ID does not restore a session that destroySessionsO
   }
 });
 
-test("destroying a user's sessions does not block ID regeneration for exempt, newer or other users' sessions", async (t) => {
+test('after all sessions of a user are destroyed, a session that was exempted, created later or saved for another user can still get a new ID', async (t) => {
   const store = indexed(await server.client(), 'spare');
   for (const id of ['own', 'shared']) await store.set(id, sessionOf('ada'));
   const [own, shared] = [await startRotation(store, 'own'), await startRotation(store, 'shared')];

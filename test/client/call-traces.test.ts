@@ -59,7 +59,7 @@ const calls: Readonly<Record<string, (kv: Client) => Promise<unknown>>> = {
 };
 
 for (const [name, call] of Object.entries(calls)) {
-  test(`with traceCalls, the error stack includes the calling function ${name}()`, async (t) => {
+  test(`with the traceCalls option, the stack trace of a failed client call includes the application function that made the call (${name})`, async (t) => {
     const holder = await client(t, false);
     await holder.put('text', 'no number');
     await using _ = await holder.lock('taken', { waitMs: 10_000 });

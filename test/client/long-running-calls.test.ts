@@ -59,22 +59,26 @@ function expected(value: string): Record<string, string> {
 const RESUME_MS = 12_000 + 5000;
 
 for (const [name, begin] of Object.entries(OUTAGES)) {
-  scenario(`long-running calls such as watch() and lead() resume automatically after ${name}`, STORED, async (t, c) => {
-    const added = c.sim.addClient();
-    const { ended, observe } = startService(c, added.client);
-    await c.sleep(1000);
-    for (const outageMs of [1000, 6000, 60_000]) {
-      const end = await begin(c, added);
-      await c.sleep(outageMs);
-      await end();
-      await c.sleep(RESUME_MS);
-      t.deepEqual(await observe(`${outageMs}`), expected(`${outageMs}`));
-    }
-    t.deepEqual(ended, {});
-  });
+  scenario(
+    `long-running calls such as watch() and leader election resume automatically after an outage in which ${name}`,
+    STORED,
+    async (t, c) => {
+      const added = c.sim.addClient();
+      const { ended, observe } = startService(c, added.client);
+      await c.sleep(1000);
+      for (const outageMs of [1000, 6000, 60_000]) {
+        const end = await begin(c, added);
+        await c.sleep(outageMs);
+        await end();
+        await c.sleep(RESUME_MS);
+        t.deepEqual(await observe(`${outageMs}`), expected(`${outageMs}`));
+      }
+      t.deepEqual(ended, {});
+    },
+  );
 
   scenario(
-    `closing a client with its locks and ephemeral keys takes at most 5 s when ${name}`,
+    `closing a client, its locks and its ephemeral keys takes at most 5 s during an outage in which ${name}`,
     STORED,
     async (t, c) => {
       const added = c.sim.addClient({ leaseMs: 10_000 });
@@ -182,7 +186,7 @@ scenario('a mirror (a local copy of keys) emits `stale` and `close` when its sig
 });
 
 scenario(
-  "closing an ephemeral key's registration waits for the key's deletion, even after an earlier outage",
+  'closing the handle returned by register() waits until its ephemeral key is deleted, even if an earlier handle was closed during an outage',
   STORED,
   async (t, c) => {
     const added = c.sim.addClient();
@@ -200,7 +204,7 @@ scenario(
 
 for (const [name, begin] of Object.entries(OUTAGES)) {
   scenario(
-    `a leader's lead() callback that keeps updating an ephemeral key resumes after ${name}`,
+    `an elected leader whose lead() callback keeps updating an ephemeral key resumes the updates after an outage in which ${name}`,
     STORED,
     async (t, c) => {
       const added = c.sim.addClient();

@@ -66,15 +66,18 @@ test.serial('each lock holder can write a PostgreSQL row several times with the 
   t.deepEqual(await states(), ['paid', 'open']);
 });
 
-test.serial('a read-only SQL transaction with a fencing token makes later writes with older tokens fail', async (t) => {
-  const claimed = { key: 'invoices', token: 9n };
-  await fenced(db, claimed, () => db.query('SELECT state FROM invoice'));
-  await t.throwsAsync(
-    fenced(db, { ...claimed, token: 8n }, () => db.query("UPDATE invoice SET state = 'late'")),
-    late,
-  );
-  t.deepEqual(await states(), ['open', 'open']);
-});
+test.serial(
+  'in the PostgreSQL fencing example, even a read-only transaction records its fencing token, so a later write with an older token fails',
+  async (t) => {
+    const claimed = { key: 'invoices', token: 9n };
+    await fenced(db, claimed, () => db.query('SELECT state FROM invoice'));
+    await t.throwsAsync(
+      fenced(db, { ...claimed, token: 8n }, () => db.query("UPDATE invoice SET state = 'late'")),
+      late,
+    );
+    t.deepEqual(await states(), ['open', 'open']);
+  },
+);
 
 test.serial('an SQL transaction that rolls back does not record its fencing token', async (t) => {
   const fail = (): Promise<never> => Promise.reject(new RangeError('of the work'));
@@ -103,7 +106,7 @@ test.serial('the PostgreSQL example compares fencing tokens correctly above the 
   await t.throwsAsync(db.query('SELECT $1::bigint', [String(2n ** 63n)]), { message: /out of range/ });
 });
 
-test.serial('payOpenInvoices pays nothing while another client holds the lock', async (t) => {
+test.serial('the example function payOpenInvoices() pays no invoice while another client holds the lock', async (t) => {
   await using rival = await node.client();
   const lock = await rival.lock('invoices');
   const paying = payOpenInvoices(kv, db);
@@ -113,17 +116,20 @@ test.serial('payOpenInvoices pays nothing while another client holds the lock', 
   t.is(await paying, 2);
 });
 
-test.serial('payOpenInvoices pays nothing when the lock is lost before its transaction', async (t) => {
-  await using rival = await node.client();
-  const delayed: Connection = {
-    async query(text, values) {
-      if (text === 'BEGIN') {
-        await rival.admin().breakLock('invoices');
-        await rival.withLock('invoices', (lock) => fenced(db, lock, async () => undefined));
-      }
-      return db.query(text, values);
-    },
-  };
-  await t.throwsAsync(payOpenInvoices(kv, delayed), late);
-  t.deepEqual(await states(), ['open', 'open']);
-});
+test.serial(
+  'the example function payOpenInvoices() pays no invoice if another client takes over the lock before the SQL transaction starts',
+  async (t) => {
+    await using rival = await node.client();
+    const delayed: Connection = {
+      async query(text, values) {
+        if (text === 'BEGIN') {
+          await rival.admin().breakLock('invoices');
+          await rival.withLock('invoices', (lock) => fenced(db, lock, async () => undefined));
+        }
+        return db.query(text, values);
+      },
+    };
+    await t.throwsAsync(payOpenInvoices(kv, delayed), late);
+    t.deepEqual(await states(), ['open', 'open']);
+  },
+);

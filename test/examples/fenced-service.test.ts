@@ -67,7 +67,7 @@ function task(key: string, write: HolderTask['write'], url: string): HolderTask 
   return { address: node.address, key, leaseMs: LEASE_MS, write, url };
 }
 
-test('the fenced service rejects the late request of a paused lock holder', async (t) => {
+test('the example HTTP service that checks fencing tokens rejects a request from a client that lost its lock while it was paused', async (t) => {
   const { url } = await serve(t, fileFor(t));
   const former = await PausedHolder.of(t, task('report', 'request', url));
   await using lock = await kv.lock('report');
@@ -77,7 +77,7 @@ test('the fenced service rejects the late request of a paused lock holder', asyn
   t.is(await asHolder(url, lock, null), 'of the next holder');
 });
 
-test("a paused lock holder's late request fails and changes nothing if it uses the lock's abort signal", async (t) => {
+test("when a client loses its lock while paused and then sends an HTTP request with the lock's abort signal, the request fails and changes nothing", async (t) => {
   const { url } = await serve(t, fileFor(t));
   const former = await PausedHolder.of(t, task('signalled', 'requestWithSignal', url));
   await using lock = await kv.lock('signalled');
@@ -89,7 +89,7 @@ test("a paused lock holder's late request fails and changes nothing if it uses t
   t.is(await asHolder(url, lock, null), 'of the next holder');
 });
 
-test('after a read with a newer token, the fenced service rejects reads and writes with older tokens', async (t) => {
+test('once the example HTTP service has served a read with a newer fencing token, it rejects reads and writes with older tokens', async (t) => {
   const { url } = await serve(t, fileFor(t));
   await asHolder(url, holder(7n), 'first');
   t.is(await asHolder(url, holder(9n), null), 'first');
@@ -98,7 +98,7 @@ test('after a read with a newer token, the fenced service rejects reads and writ
   t.is(await asHolder(url, holder(9n), 'second'), 'second');
 });
 
-test('the fenced service remembers the highest token across restarts, whether from a read or a write', async (t) => {
+test('after a restart, the example HTTP service still knows the highest fencing token that it has seen in a read or a write', async (t) => {
   const file = fileFor(t);
   const first = await serve(t, file);
   await asHolder(first.url, holder(7n), 'kept');

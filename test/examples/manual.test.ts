@@ -12,7 +12,7 @@ import { describes, LOCK_EXAMPLES, printedLockExamples, TAKES_LOCK } from './sup
 /** The programs of other lock services, which docs/guide/migrating.md shows for comparison. */
 const FOREIGN_PROGRAM = /from '(?:redlock|etcd3)'/;
 
-test('every lock example in the manual has exactly one entry in the table of tested examples', (t) => {
+test('every code block in the manual that acquires a lock has exactly one entry in LOCK_EXAMPLES, the list of examples that the tests run', (t) => {
   const examples = printedLockExamples().filter(({ code }) => !FOREIGN_PROGRAM.test(code));
   t.deepEqual(
     examples.filter((example) => LOCK_EXAMPLES.filter((row) => describes(row, example)).length !== 1),
@@ -21,7 +21,7 @@ test('every lock example in the manual has exactly one entry in the table of tes
   t.is(examples.length, LOCK_EXAMPLES.length);
 });
 
-test('only the three example files that have their own tests acquire locks', (t) => {
+test('no file in examples/ acquires a lock except for three known files, which have their own tests', (t) => {
   t.deepEqual(
     exampleFiles().filter((file) => TAKES_LOCK.test(readText(file))),
     ['examples/fenced-rows.ts', 'examples/service-discovery.ts', 'examples/service/service.ts'],

@@ -73,7 +73,7 @@ test.serial('the example service runs its leader task only while it holds the le
 });
 
 test.serial(
-  'the example service responds to a report request with 503 while no semaphore permit is free',
+  'the example service responds with 503 to POST /reports while the semaphore that limits concurrent reports has no free permit',
   async (t) => {
     const { kv, service } = await setUp(t);
     const permit = await kv.semaphore(REPORTS, 2).acquire({ permits: 2 });
@@ -88,7 +88,7 @@ test.serial(
 );
 
 test.serial(
-  'the example service gets a semaphore permit if its limit is higher than that of the current holders',
+  'when a semaphore is full, the example service still gets a permit if it is configured with a higher limit than the current holders use',
   async (t) => {
     const { kv, service } = await setUp(t);
     kv.on('warning', () => undefined);

@@ -87,7 +87,7 @@ for (const index of [0, 1, 2]) {
   }
 }
 
-test("the replica consistency check reports 'unknown' for partitions with a replica on a crashed node", async (t) => {
+test("the check that compares the data of a partition's replicas reports 'unknown' if one replica is on a crashed node", async (t) => {
   const { cluster, kv, settle, pass, seatAt } = await start(t, 5);
   await settle(Promise.all(Array.from({ length: 40 }, (_, index) => kv.put(`k${index}`, 'v'))));
   const partitions = await settle(kv.admin().partitions());
@@ -144,7 +144,7 @@ test('locate() marks its result as stale when a majority of the nodes is down', 
   await t.throwsAsync(settle(kv.put('k', 'w')));
 });
 
-test('a lock wait that expires fails with KV_LOCK_BUSY, even with a very short timeoutMs', async (t) => {
+test('when lock() has waited waitMs for a held lock, it fails with KV_LOCK_BUSY, even if the request timeout (timeoutMs) is much shorter', async (t) => {
   const { kv, settle, pass } = await start(t, 3);
   await settle(kv.lock('k'));
   for (let round = 0; round < 10; round += 1) {

@@ -24,7 +24,7 @@ const partitionsOf = (answers: LocksAnswer[][]): unknown[] => {
   return [locks.map(({ partition }) => partition), matching, partitions];
 };
 
-test('merged lock listings count each partition once, even if two nodes report it', (t) => {
+test("when the client merges the lists of locks from all nodes, it counts each partition's locks once, even if two nodes report that partition", (t) => {
   const half = piece([[2, 10]], { partition: 2, slot: 5, epoch: 1 });
   t.deepEqual(partitionsOf([[piece([[0, 3]])], [piece([[1, 0]]), half, piece([[2, 4]])]]), [[0, 2, 2], 17, 3]);
   // Partition 0 moved from the first node to the second while both were queried.
@@ -44,7 +44,7 @@ test('merged lock listings count each partition once, even if two nodes report i
   t.deepEqual(partitionsOf([[piece([[0, 3]])], [piece([[2, 1]])]]), [[0, 2], 4, 2]);
 });
 
-test('a merged lock listing counts a partition once if two nodes running an old release both report it', (t) => {
+test('when the client merges the lists of locks from nodes on an old release, it counts a partition once even if two nodes report it', (t) => {
   const first = released(
     piece([
       [0, 1],

@@ -26,7 +26,7 @@ const listed: LockFacts = {
   waiterCount: 4,
 };
 
-test("the client discards earlier pages of a lock's waiter list if the node starts again from page one", async (t) => {
+test("when the client pages through a lock's waiters and the node starts again from page one, the client discards the pages received so far", async (t) => {
   const pages: LockPage[] = [
     { entries: waiters('ab'), isFirst: true, next: 'c' },
     { entries: waiters('bd'), isFirst: true, next: 'e' },

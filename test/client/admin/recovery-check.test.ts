@@ -10,7 +10,7 @@ const [A, B, C] = ['a:1', 'b:1', 'c:1'].map((address) => ({ address, clusterId: 
   SeenNode,
 ];
 
-test('forcing a node to recover the cluster alone is blocked while any other member is reachable', (t) => {
+test('an operator cannot force the cluster to recover from a single node while any other member is still reachable', (t) => {
   t.is(findRecoveryBlocker(A, [A]), null);
   t.is(findRecoveryBlocker(A, [B]), 'b:1 is still reachable; permanently stop every other member of the cluster first');
   t.regex(findRecoveryBlocker(A, [A, B, C]) ?? '', /^b:1, c:1 are still reachable; permanently stop/);

@@ -7,7 +7,7 @@ import { hotKeysAt, nearClient, readsAt } from '../../node/support/readers.ts';
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
 
 scenario(
-  'P4, P6: the client-side cache stores a key on its third read and evicts the least recently read key',
+  'P4, P6: the client-side cache stores a key only on its third read, and when full evicts the least recently read key',
   {},
   async (t, c) => {
     const { client } = c.sim.addClient({ nearCache: { keys: 2 } });
@@ -61,14 +61,18 @@ scenario('P2: a cached value is not served after the TTL of its key', {}, async 
   t.true(await c.waits(client.get('a')));
 });
 
-scenario('P3: a primary without a valid lease does not let clients cache its values', {}, async (t, c) => {
-  const { client } = await nearClient(c);
-  const { lender } = hotKeysAt(c.primary);
-  for (const { process } of c.backups) process?.pause();
-  await c.sleep(1000);
-  t.true(await c.waits(client.get('a')));
-  t.is(lender.lent.client, 1);
-});
+scenario(
+  'P3: a primary that has lost contact with its backup replicas stops letting clients cache its values',
+  {},
+  async (t, c) => {
+    const { client } = await nearClient(c);
+    const { lender } = hotKeysAt(c.primary);
+    for (const { process } of c.backups) process?.pause();
+    await c.sleep(1000);
+    t.true(await c.waits(client.get('a')));
+    t.is(lender.lent.client, 1);
+  },
+);
 
 scenario(
   'P3: a value larger than 64 KiB is always read from the primary instead of the client-side cache',

@@ -111,7 +111,7 @@ test('lookups of pending requests agree with a Map after random adds and removes
   fc.assert(run, { numRuns: 40 });
 });
 
-test('the timeout check does not iterate over pending requests until one reaches its deadline', (t) => {
+test('the client does not scan its pending requests for timeouts until the earliest of their deadlines is reached', (t) => {
   const pending = new Pending();
   const [parked, short] = [newOperation(), newOperation()];
   let visits = 0;
@@ -134,7 +134,7 @@ test('the timeout check does not iterate over pending requests until one reaches
   t.deepEqual([pending.due(10_000), visits], [[], 0]);
 });
 
-test('the deadline of a completed request does not trigger a timeout check', (t) => {
+test('once a request has completed, its deadline no longer makes the client scan the pending requests for timeouts', (t) => {
   const pending = new Pending();
   pending.remove(add(pending));
   t.false(pending.mayBeDue(100));

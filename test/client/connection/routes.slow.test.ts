@@ -58,7 +58,7 @@ function relayTo(kv: Client, { address }: Seat): string | null | undefined {
   return kv.dispatcher.links.find(({ endpoint, up }) => endpoint === address && up)?.relayedBy;
 }
 
-test('a client loses no write when it switches from relaying through another node to a direct connection', async (t) => {
+test('a client that reaches the primary through another node loses no write when it switches to a direct connection', async (t) => {
   const { cluster, add, pass, settle, primary, backups } = await start(t);
   const { client: kv, process } = add([backups[0].address]);
   cluster.network.cut(process.host, primary.host);
@@ -97,7 +97,7 @@ test('with directRouting: false, a client never connects to the addresses that n
 });
 
 for (const earlier of [0, 1, 2]) {
-  test(`a client behind a load balancer eventually connects to the primary (${earlier} clients connected before it)`, async (t) => {
+  test(`a client that can connect only through a load balancer eventually gets a connection to the primary (${earlier} other clients connected first)`, async (t) => {
     const { add, pass, settle, primary } = await start(t);
     for (let turn = 0; turn < earlier; turn += 1) await add([BALANCER]).client.close();
     const { client: kv } = add([BALANCER], { directRouting: false });
@@ -122,7 +122,7 @@ test('a client stops opening extra connections to an address that always reaches
 for (const fault of ['killed', 'frozen'] as const) {
   for (const victim of ['primary', 'first backup', 'second backup'] as const) {
     for (const earlier of [0, 1, 2]) {
-      test(`a lock held via a load balancer survives when the ${victim} is ${fault} (${earlier} clients connected before)`, async (t) => {
+      test(`a client that connects through a load balancer retains its lock when the partition's ${victim} is ${fault} (${earlier} other clients connected first)`, async (t) => {
         const { cluster, observer, add, pass, settle, primary, backups } = await start(t);
         // Each earlier connection advances the balancer's rotation, so the client's links get other relays.
         for (let turn = 0; turn < earlier; turn += 1) await add([BALANCER]).client.close();

@@ -162,7 +162,7 @@ test('an invalid operation in batch() gets its own error and does not fail the v
   t.is(await refusal(() => kv.batch({ get: 'b' } as Untyped)), 'batch expects an array of operations, got an object');
 });
 
-test('flow() and withLock() reject a missing or misplaced callback', async (t) => {
+test('the client methods that run a callback, withLock() and flow(), reject a callback that is missing or in the wrong argument position', async (t) => {
   const client = kv as Untyped;
   t.is(await refusal(() => client.flow()), 'flow requires a function, got undefined');
   const needed = 'withLock requires a function as its last argument';

@@ -97,7 +97,7 @@ test('the json codec reports encoding and decoding failures as KV_USAGE with a c
   t.true(t.throws(() => jsonCodec.encode(5n)).cause instanceof TypeError);
 });
 
-test('TextReader returns the current text, not an earlier result, after its buffer is replaced or modified', (t) => {
+test('TextReader, which decodes strings from a byte buffer, never returns outdated text after the buffer is replaced or modified', (t) => {
   const reader = new TextReader();
   const one = new Uint8Array(Buffer.from('first chunk'));
   const other = new Uint8Array(Buffer.from('..another chunk')).subarray(2);

@@ -126,7 +126,7 @@ function isAsked(t: ExecutionContext, world: ClientWorld, sequence: number): Ask
   return asked;
 }
 
-test('the client asks the node which locks it still holds when it is notified of a lost lock', async (t) => {
+test('when a node notifies the client of a lost lock, the client asks the node whether it still holds the lock before it emits `lost`', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: 3000 });
   await world.attach(A, 'job');
   const taking = world.client.lock('job');
@@ -190,7 +190,7 @@ test("the client detects a forced release even if the notification arrives befor
   t.false(held.held);
 });
 
-test('the client notices that its lock was forcibly released during a failed write-and-release call', async (t) => {
+test('if an operator forcibly releases a lock while a release({ value }) call is in flight and that call fails, the client notices that the lock is lost', async (t) => {
   const token = ATTACHMENT + 5n;
   for (const isToldFirst of [true, false]) {
     const world = await ClientWorld.connected({ version: 1, primaries: [0] });

@@ -206,7 +206,7 @@ test('a lock downgrade fails with KV_LOCK_LOST when the lease expires', async (t
   t.false((await comesBack(world)).some(({ opcode }) => opcode === 'LCKK'));
 });
 
-test('after a failed downgrade, release() identifies the lock by the request that first acquired it', async (t) => {
+test("after a lock downgrade has failed, the client's release request still refers to the original acquisition of the lock", async (t) => {
   const { world, lock } = await holder();
   const failed = codeOf(lock.convert('read'));
   await world.rest();
@@ -278,7 +278,7 @@ test('a waiting upgrade fails with KV_LOCK_LOST when the lease expires', async (
   t.is(await converting, 'KV_LOCK_LOST');
 });
 
-test('a lock holder resubscribes to notifications about waiting clients after it cancels a lock upgrade', async (t) => {
+test('after a lock holder cancels an upgrade of its lock, it asks the node again to notify it when other clients wait for the lock', async (t) => {
   const { world, lock } = await reader();
   lock.on('wanted', () => undefined);
   const stop = new AbortController();
@@ -302,7 +302,7 @@ test('a lock holder resubscribes to notifications about waiting clients after it
   );
 });
 
-test('releasing a lock with a final write aborts its pending upgrade, even if that write fails', async (t) => {
+test('release({ value }) aborts a pending upgrade of the lock, even if writing the value fails and the lock stays held', async (t) => {
   const { world, lock } = await holder();
   await Promise.all([lock.convert('protected-write'), world.rest().then(() => granted(world, TOKEN))]);
   const converting = codeOf(lock.convert('exclusive'));
@@ -335,7 +335,7 @@ test('a lock with a pending downgrade can be released, but cannot change its mod
   await again;
 });
 
-test('L6: release() aborts a two-step change of lock mode (downgrade, then upgrade) after the first step', async (t) => {
+test('L6: if a change of lock mode needs a downgrade and then an upgrade, calling release() during the downgrade prevents the upgrade', async (t) => {
   const { world, lock } = await reader();
   const converting = codeOf(lock.convert('concurrent-write'));
   await world.rest();
@@ -353,7 +353,7 @@ test('L6: release() aborts a two-step change of lock mode (downgrade, then upgra
   );
 });
 
-test("a granted lock upgrade succeeds even if the subsequent read of the key's value is aborted", async (t) => {
+test("when a lock upgrade has been granted and the client is still fetching the locked key's value, an abort does not fail the upgrade", async (t) => {
   const { world, lock } = await holder();
   await Promise.all([lock.convert('read'), world.rest().then(() => granted(world, TOKEN))]);
   const stop = new AbortController();

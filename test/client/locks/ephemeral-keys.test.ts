@@ -153,7 +153,7 @@ test.serial('a client cannot register() the same key twice', async (t) => {
 });
 
 test.serial(
-  'register() recreates a lost ephemeral key with the value of the last update() that succeeded',
+  'when register() recreates an ephemeral key after losing its lock, it writes the value of the last update() that succeeded',
   async (t) => {
     await using me = await kv.register('svc/g', 'old');
     const rejected = (): Promise<unknown> =>

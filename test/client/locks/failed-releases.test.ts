@@ -226,7 +226,7 @@ test('L6: a lock emits no `lost` event if its release races with a lock upgrade 
   holder.isNotTold(t);
 });
 
-test('L6: a lock emits `lost` if the node rejects its release both during and after a pending lock upgrade', async (t) => {
+test('L6: if a release is rejected with KV_NOT_HELD during a lock upgrade and again after the upgrade has ended, the lock emits `lost`', async (t) => {
   const [holder, cancel, release] = await givenUp(t, 'converted and taken');
   await holder.fails(release, 'KV_NOT_HELD');
   await holder.world.end(A).done(cancel, TOKEN + 1n);
@@ -264,7 +264,7 @@ test('L6: an expired lock emits `lost` only once, even if its automatic release 
   );
 });
 
-test('L6: only the outermost handle of a reentrant lock emits `lost` when the release fails', async (t) => {
+test('L6: when a lock was acquired reentrantly and its release fails, only the lock object of the outermost acquisition emits `lost`', async (t) => {
   const holder = await Holder.of(t, 'handles');
   const { world } = holder;
   await holder.release().then((asked) => world.end(A).done(asked, TOKEN + 1n));

@@ -30,7 +30,7 @@ async function section<T>(flows: Flows, body: (turn: FlowClaim) => Promise<T>, .
 
 const numberOf = (turn: FlowClaim | null): number | undefined => turn?.flow.number;
 
-test('nested and sequential critical sections count as the same lock owner, but concurrent ones do not', async (t) => {
+test('within a critical section, nested sections that run one after another share its lock owner ID, but two concurrent ones get different IDs', async (t) => {
   const flows = new Flows(random);
   await section(flows, async ({ flow }) => {
     await section(flows, async (second) => t.is(second.flow, flow));
@@ -44,7 +44,7 @@ test('nested and sequential critical sections count as the same lock owner, but 
   });
 });
 
-test("async work that outlives its critical section no longer counts as that section's lock owner", async (t) => {
+test("async work that continues after its critical section has ended no longer runs under that section's lock owner ID", async (t) => {
   const flows = new Flows(random);
   const begin = Promise.withResolvers<void>();
   const later = (): Promise<number | undefined>[] => [begin.promise.then(() => numberOf(flows.claim()))];
@@ -66,7 +66,7 @@ test("async work that outlives its critical section no longer counts as that sec
   t.deepEqual(await Promise.all(left), [undefined, undefined, undefined, undefined]);
 });
 
-test('Flows.run() returns a thenable from its callback unchanged, without calling then()', async (t) => {
+test("Flows.run(), which runs a callback as one lock owner, returns the callback's thenable result unchanged without calling then()", async (t) => {
   const flows = new Flows(random);
   const query: object = Object.fromEntries([['then', () => t.fail('the thenable must not be awaited')]]);
   t.is(
@@ -79,7 +79,7 @@ test('Flows.run() returns a thenable from its callback unchanged, without callin
   );
 });
 
-test('a nested critical section that is not awaited counts as a different lock owner than its caller', async (t) => {
+test("while a nested critical section runs without being awaited, its caller's next critical section gets a different lock owner ID", async (t) => {
   const flows = new Flows(random);
   const end = Promise.withResolvers<void>();
   await section(flows, async ({ flow }) => {
@@ -103,7 +103,7 @@ test('a nested critical section that is not awaited counts as a different lock o
   });
 });
 
-test('`lost` and `abort` listeners run outside the async context that triggered them', async (t) => {
+test('when a lock is lost inside a critical section, its `lost` and `abort` listeners cannot re-enter the locks of that section', async (t) => {
   const flows = new Flows(random);
   const [leader, lost] = [heldBy(flows, 'leader'), heldBy(flows, 'lost')];
   const seen: unknown[] = [];

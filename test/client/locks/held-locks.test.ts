@@ -16,7 +16,7 @@ function heldIn(partition: number): HeldLock {
   return new HeldLock(owner, request, null, 7n, LockMode.exclusive);
 }
 
-test("the client's table of held locks lists them correctly per partition after adds and deletes", (t) => {
+test("the client's table of held locks returns the right locks for each partition after locks are added and removed", (t) => {
   const held = new HeldLocks();
   const [a, b, c] = [heldIn(3), heldIn(3), heldIn(200)];
   for (const one of [a, b, c]) held.add(one);

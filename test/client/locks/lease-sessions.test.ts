@@ -78,7 +78,7 @@ scenario(
 );
 
 scenario(
-  'a lock with renew: false expires after the requested lease, even if its session has a longer one',
+  'a lock with renew: false expires after the requested leaseMs, even if the client acquired it in a session with a longer lease',
   withLimit(60_000),
   async (t, c) => {
     const client = newClient(c);

@@ -93,7 +93,7 @@ test('L11: a lock group releases the keys that it has acquired if it cannot acqu
   }
 });
 
-test('L11: a group that exceeds waitMs on its second key fails and releases the first', async (t) => {
+test('L11: when lock() is called with several keys and waitMs runs out at the second key, the call fails and releases the first key', async (t) => {
   const [one, two] = [await client(t), await client(t)];
   const keys = ['s4', 't4', 'u4'].sort((a, b) => slotOf(a) - slotOf(b)) as [string, string, string];
   const [first, second] = [await two.lock(keys[0]), await two.lock(keys[1])];
@@ -128,7 +128,7 @@ test('L11: a lock group accepts binary keys', async (t) => {
   await group.release();
 });
 
-test('L11: re-entering or checking a 200-key lock does not iterate over its individual locks', async (t) => {
+test("L11: when 200 keys are locked in one call, re-entering one key's lock or checking that all are held does not iterate over the 200 locks", async (t) => {
   const kv = await client(t);
   const keys = Array.from({ length: 200 }, (_, index) => `seat${index}`);
   await kv.withLock(keys, async (group) => {

@@ -124,7 +124,7 @@ test.serial('a program with its own signal handler retains its lock until it exi
 });
 
 test.serial(
-  'releaseOnExit does not stop a signal handler that ends the process only if it is the sole handler',
+  "if an application's SIGTERM handler ends the process only when no other handler is installed, it still does so with releaseOnExit: true",
   async (t) => {
     const program = new Program(t, { how: 'cleanUp', connect: { releaseOnExit: true } });
     await program.says();

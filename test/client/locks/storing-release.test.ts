@@ -27,7 +27,7 @@ async function holder(options = {}): Promise<{ world: ClientWorld; lock: Lock }>
   return { world, lock: await asking(world, NOTHING_THERE) };
 }
 
-test("L8: a lock reads its key's value with the strongest consistency even if the client allows stale reads", async (t) => {
+test('L8: when a lock holder reads the locked key, the client requests the strongest read consistency even if it is configured for stale reads', async (t) => {
   const world = await ClientWorld.connected(table, { reads: 'stale' });
   await world.attach(A, 'key');
   const taking = world.client.lock('key');
@@ -165,7 +165,7 @@ test('withLock succeeds if its callback releases the lock itself', async (t) => 
   t.is(await inside, 'stored');
 });
 
-test('L11: a waiting lock group fails with KV_LOCK_LOST if it loses a lock that it already holds', async (t) => {
+test('L11: when lock() is called with two keys and loses the first lock while it waits for the second, it fails with KV_LOCK_LOST', async (t) => {
   const world = await ClientWorld.connected(table, { leaseMs: 1000 });
   await world.attach(A, 'key');
   const taking = t.throwsAsync(world.client.lock(['key', 'other']), { code: 'KV_LOCK_LOST' });

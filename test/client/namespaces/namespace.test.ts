@@ -168,21 +168,25 @@ scenario(
   },
 );
 
-scenario('tx.in() rejects a namespace that belongs to another client', {}, async (t, cluster) => {
-  const foreign = cluster.sim.addClient().client.namespace('other/');
-  const running = cluster.client.namespace('own/').transaction((tx) => {
-    tx.put('a', '1');
-    tx.in(foreign).put('a', '1');
-  });
-  await t.throwsAsync(running, {
-    code: 'KV_USAGE',
-    message: /^tx.in: the namespace 'other\/' belongs to another client/,
-  });
-  t.deepEqual(await cluster.content(), {});
-});
+scenario(
+  'a transaction rejects an attempt to access, through tx.in(), a namespace that was created by another client',
+  {},
+  async (t, cluster) => {
+    const foreign = cluster.sim.addClient().client.namespace('other/');
+    const running = cluster.client.namespace('own/').transaction((tx) => {
+      tx.put('a', '1');
+      tx.in(foreign).put('a', '1');
+    });
+    await t.throwsAsync(running, {
+      code: 'KV_USAGE',
+      message: /^tx.in: the namespace 'other\/' belongs to another client/,
+    });
+    t.deepEqual(await cluster.content(), {});
+  },
+);
 
 scenario(
-  'an unawaited lock.put() in a namespace is applied before the release, even with a custom leaseMs',
+  'when a lock with a custom leaseMs is acquired through a namespace, an unawaited lock.put() is applied before the lock is released',
   {},
   async (t, cluster) => {
     const { client } = cluster.sim.addClient();

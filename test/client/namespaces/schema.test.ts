@@ -20,65 +20,73 @@ const schemas: Readonly<Record<string, (cluster: StoredCluster) => Schema<Item>>
 };
 
 for (const [name, schemaOf] of Object.entries(schemas)) {
-  scenario(`no method writes a value that the schema rejects (${name})`, {}, async (t, cluster) => {
-    const items = cluster.client.namespace('p/', { codec: 'json', schema: schemaOf(cluster) });
-    const rejected = {
-      code: 'KV_USAGE',
-      message: /the value for 'p\/a' does not match the schema: n: must be positive$/,
-    };
-    const good = { put: 'b', value: { n: 1 } };
-    await using lock = await items.lock('a');
-    const writes: (() => Promise<unknown>)[] = [
-      () => items.put('a', BAD),
-      () => items.cas('a', 0n, BAD),
-      () => items.publish('a', BAD),
-      () => items.namespace('a').put('', BAD),
-      () => lock.put(BAD),
-      () => lock.put(BAD, { ephemeral: true }),
-      () => lock.release({ value: BAD }),
-      () => items.batch([{ put: 'a', value: BAD }]).then(([result]) => result?.ok || Promise.reject(result?.error)),
-      () =>
-        items.transaction(async (tx) => {
-          tx.put('b', { n: 1 });
-          tx.put('a', BAD);
-          await cluster.sleep(20);
-        }),
-    ];
-    for (const write of writes) await t.throwsAsync(write, rejected);
-    const error = await t.throwsAsync<KeyvalError>(items.atomic([good, { put: 'a', value: BAD }]), rejected);
-    t.like(error, { index: 1, outcome: 'not-done', cause: { issues: [{ message: MESSAGE }] } });
-    await t.throwsAsync(items.atomic([{ put: 'a', value: BAD }, { incr: 'n' }]), { code: 'KV_USAGE' });
-    await t.throwsAsync(items.incr('a'), { message: /^incr cannot check/ });
-    t.true(lock.held);
-    t.deepEqual(await cluster.content(), {});
-  });
-
-  scenario(`no method returns or removes a stored value that fails the schema (${name})`, {}, async (t, cluster) => {
-    const items = cluster.client.namespace('p/', { codec: 'json', schema: schemaOf(cluster) });
-    const rejected = { code: 'KV_USAGE', message: /'p\/a'/ };
-    cluster.client.on('warning', () => undefined);
-    await items.put('b', { n: 1 });
-    for (const text of ['{"n":-1}', 'null', 'not JSON']) {
-      await cluster.client.put('p/a', text);
-      const reads: (() => Promise<unknown>)[] = [
-        () => items.get('a'),
-        () => items.getEntry('a'),
-        () => items.getMany(['b', 'a']),
-        () => items.getAndDelete('a'),
-        () => items.atomic([{ get: 'a' }, { delete: 'b' }]),
-        () => items.transaction((tx) => tx.get('a')),
-        () => items.withLock('a', (lock) => lock.get()),
-        () => items.withLock('a', (lock) => lock.value),
+  scenario(
+    `a namespace with a validation schema rejects an invalid value in every method that writes (${name})`,
+    {},
+    async (t, cluster) => {
+      const items = cluster.client.namespace('p/', { codec: 'json', schema: schemaOf(cluster) });
+      const rejected = {
+        code: 'KV_USAGE',
+        message: /the value for 'p\/a' does not match the schema: n: must be positive$/,
+      };
+      const good = { put: 'b', value: { n: 1 } };
+      await using lock = await items.lock('a');
+      const writes: (() => Promise<unknown>)[] = [
+        () => items.put('a', BAD),
+        () => items.cas('a', 0n, BAD),
+        () => items.publish('a', BAD),
+        () => items.namespace('a').put('', BAD),
+        () => lock.put(BAD),
+        () => lock.put(BAD, { ephemeral: true }),
+        () => lock.release({ value: BAD }),
+        () => items.batch([{ put: 'a', value: BAD }]).then(([result]) => result?.ok || Promise.reject(result?.error)),
+        () =>
+          items.transaction(async (tx) => {
+            tx.put('b', { n: 1 });
+            tx.put('a', BAD);
+            await cluster.sleep(20);
+          }),
       ];
-      for (const read of reads) await t.throwsAsync(read, rejected);
-      const entries = await Array.fromAsync(items.range(), (entry) => entry.error?.code ?? entry.value);
-      t.deepEqual(entries, ['KV_USAGE', { n: 1 }]);
-      await using mirror = await items.mirror();
-      t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['b', { n: 1 }]], ['a']]);
-    }
-    await items.withLock('a', (lock) => lock.release({ value: { n: 2 } }));
-    t.deepEqual(await items.getAndDelete('a'), { n: 2 });
-  });
+      for (const write of writes) await t.throwsAsync(write, rejected);
+      const error = await t.throwsAsync<KeyvalError>(items.atomic([good, { put: 'a', value: BAD }]), rejected);
+      t.like(error, { index: 1, outcome: 'not-done', cause: { issues: [{ message: MESSAGE }] } });
+      await t.throwsAsync(items.atomic([{ put: 'a', value: BAD }, { incr: 'n' }]), { code: 'KV_USAGE' });
+      await t.throwsAsync(items.incr('a'), { message: /^incr cannot check/ });
+      t.true(lock.held);
+      t.deepEqual(await cluster.content(), {});
+    },
+  );
+
+  scenario(
+    `when a stored value does not match a namespace's validation schema, no read method returns it, and getAndDelete() does not delete it (${name})`,
+    {},
+    async (t, cluster) => {
+      const items = cluster.client.namespace('p/', { codec: 'json', schema: schemaOf(cluster) });
+      const rejected = { code: 'KV_USAGE', message: /'p\/a'/ };
+      cluster.client.on('warning', () => undefined);
+      await items.put('b', { n: 1 });
+      for (const text of ['{"n":-1}', 'null', 'not JSON']) {
+        await cluster.client.put('p/a', text);
+        const reads: (() => Promise<unknown>)[] = [
+          () => items.get('a'),
+          () => items.getEntry('a'),
+          () => items.getMany(['b', 'a']),
+          () => items.getAndDelete('a'),
+          () => items.atomic([{ get: 'a' }, { delete: 'b' }]),
+          () => items.transaction((tx) => tx.get('a')),
+          () => items.withLock('a', (lock) => lock.get()),
+          () => items.withLock('a', (lock) => lock.value),
+        ];
+        for (const read of reads) await t.throwsAsync(read, rejected);
+        const entries = await Array.fromAsync(items.range(), (entry) => entry.error?.code ?? entry.value);
+        t.deepEqual(entries, ['KV_USAGE', { n: 1 }]);
+        await using mirror = await items.mirror();
+        t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['b', { n: 1 }]], ['a']]);
+      }
+      await items.withLock('a', (lock) => lock.release({ value: { n: 2 } }));
+      t.deepEqual(await items.getAndDelete('a'), { n: 2 });
+    },
+  );
 
   scenario(
     `operations on a key stay in order when only some go through a namespace with a schema (${name})`,
@@ -172,7 +180,7 @@ scenario('a write fails with KV_USAGE if the schema validator throws an exceptio
 for (const isAsync of [false, true]) {
   const kind = isAsync ? 'an asynchronous' : 'a synchronous';
   scenario(
-    `atomic() compares an expected value with the stored value after ${kind} schema has transformed it`,
+    `when an atomic() transaction checks a key's value, it compares the expected value with the result of ${kind} schema's transform`,
     {},
     async (t, cluster) => {
       const plain = z.object({ n: z.number().transform((n) => 2 * n), at: z.coerce.date().default(new Date(0)) });
@@ -218,7 +226,7 @@ scenario(
 );
 
 scenario(
-  "comparing a value in atomic() fails with KV_USAGE if the schema's output cannot be compared",
+  'a value check in an atomic() transaction fails with KV_USAGE if the schema yields objects with private fields or a different value on each read',
   {},
   async (t, cluster) => {
     class Secret {
@@ -301,7 +309,7 @@ const unawaited: Readonly<Record<string, (items: Items, kv: Client) => Promise<P
 
 for (const [name, schemaOf] of Object.entries(schemas))
   scenario(
-    `a lock release waits for an unawaited write that is fenced by the lock (${name})`,
+    `releasing a lock waits for an unawaited write that uses the lock's fencing token and must first pass schema validation (${name})`,
     {},
     async (t, cluster) => {
       const kv = cluster.client;

@@ -14,7 +14,7 @@ scenario(
 );
 
 scenario(
-  'a lock is granted while a stalled backing store blocks other calls with the same hash tag',
+  "when the backing store stalls and a client's reads and writes pile up, its lock requests for keys with the same hash tag are still granted",
   { stores: [LOCAL_THROUGH] },
   async (t, c) => {
     const { client } = c.sim.addClient();

@@ -85,7 +85,7 @@ test('two writes to one key are resent in order if the first is rejected as over
 });
 
 for (const isRetriedFirst of [false, true])
-  test(`a later read never returns older data, even if its reply arrives ${isRetriedFirst ? 'after' : 'before'} an earlier read is retried`, async (t) => {
+  test(`when the first of two reads of a key is retried, the second never returns older data, even if its reply arrives ${isRetriedFirst ? 'after' : 'before'} the retry's reply`, async (t) => {
     const world = await attached();
     const reads = [world.client.get('key'), world.client.get('key')];
     const [first, second] = await sent(world);
@@ -170,7 +170,7 @@ for (const version of [5, 6])
     t.true(requests[1]?.body.includes('first'));
   });
 
-test("the HTTP API's internal client sends concurrent calls for one key without queueing them", async (t) => {
+test('the client that a node uses to serve HTTP API requests sends concurrent calls for one key immediately instead of queueing them', async (t) => {
   const world = await attached();
   const context = { settings: { address: A }, clusterMap: {}, ports: { timers: world.time } } as unknown as NodeContext;
   const { keys } = new Clients(context, () => world.client as unknown as Client<Buffer>);
@@ -184,7 +184,7 @@ test("the HTTP API's internal client sends concurrent calls for one key without 
   t.is(distanceOf(requests[4] as Asked), 0);
 });
 
-test('write operations accept the `follows` flag, which orders a write after the previous one', (t) => {
+test('in the wire protocol, write operations accept the `follows` flag, which tells the node to apply a write only after the previous one', (t) => {
   const writes = operations.filter(
     ({ writesKey, payload, name }) => writesKey !== 'never' && payload !== null && name !== 'PUTS',
   );

@@ -16,7 +16,7 @@ const change = fc.oneof(
   { weight: 1, arbitrary: fc.record({ gate: fc.option(fc.nat(4)) }) },
 );
 
-test('a barrier picks the same next group of participants as a sorted-list model after random events', (t) => {
+test('after random arrivals and departures, a barrier selects the same waiting participants to release next as a simple reference implementation', (t) => {
   const property = fc.property(fc.array(change, { maxLength: 60, size: 'max' }), (changes) => {
     const state = new BarrierState(PREFIX, COUNT);
     const arrivals = new Map<number, { count: number; confirmed: number }>();

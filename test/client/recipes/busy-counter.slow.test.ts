@@ -21,7 +21,7 @@ const limiters: Readonly<Record<string, (kv: Client) => Promise<unknown>>> = {
 
 for (const [name, call] of Object.entries(limiters)) {
   scenario(
-    `${name} completes each of 600 rapid calls for one ID within a few round trips`,
+    `when 600 rate limit calls for one ID arrive in quick succession, each completes within a few round trips (limiter: ${name})`,
     { network },
     async (t, cluster) => {
       const { world } = cluster.sim;

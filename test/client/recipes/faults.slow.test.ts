@@ -94,39 +94,51 @@ for (const fault of ['killed', 'paused']) {
     },
   );
 
-  scenario(`C28: a oncePer() job is completed once even if its client is ${fault} at any point`, {}, async (t, c) => {
-    for (const stepMs of STEPS_MS) {
-      const [name, victim] = [`{once-${stepMs}}`, await connected(c)];
-      const run = (client: Client, atMostOnce: boolean, job: string): Promise<boolean> =>
-        client.oncePer(job, { ...YEAR, atMostOnce }, (fence) => client.incr(`${job}/runs`, 1, { fence }));
-      const first = run(victim.client, false, name).catch(() => false);
-      run(victim.client, true, `${name}/at-most`).catch(() => false);
-      await c.sleep(stepMs);
-      const disturbed = disturb(c, victim, fault);
-      const [ran] = await Promise.all([run(c.client, false, name), run(c.client, true, `${name}/at-most`), disturbed]);
-      if (fault === 'paused') t.false((await first) && ran);
-      t.not(await c.client.get(`${name}/runs`), null);
-      t.true(Number(await c.client.get(`${name}/at-most/runs`)) <= 1);
-      t.false(await run(c.client, false, name));
-      if (fault === 'paused') await victim.client.close();
-    }
-  });
+  scenario(
+    `C28: if a client is ${fault} at any point of a once-per-period job (oncePer), the job still runs, and later calls in that period skip it`,
+    {},
+    async (t, c) => {
+      for (const stepMs of STEPS_MS) {
+        const [name, victim] = [`{once-${stepMs}}`, await connected(c)];
+        const run = (client: Client, atMostOnce: boolean, job: string): Promise<boolean> =>
+          client.oncePer(job, { ...YEAR, atMostOnce }, (fence) => client.incr(`${job}/runs`, 1, { fence }));
+        const first = run(victim.client, false, name).catch(() => false);
+        run(victim.client, true, `${name}/at-most`).catch(() => false);
+        await c.sleep(stepMs);
+        const disturbed = disturb(c, victim, fault);
+        const [ran] = await Promise.all([
+          run(c.client, false, name),
+          run(c.client, true, `${name}/at-most`),
+          disturbed,
+        ]);
+        if (fault === 'paused') t.false((await first) && ran);
+        t.not(await c.client.get(`${name}/runs`), null);
+        t.true(Number(await c.client.get(`${name}/at-most/runs`)) <= 1);
+        t.false(await run(c.client, false, name));
+        if (fault === 'paused') await victim.client.close();
+      }
+    },
+  );
 }
 
-scenario('a barrier of 1,024 participants needs only one watch per client', {}, async (t, c) => {
-  const clients = (await Promise.all([connected(c, 10_000), connected(c, 10_000)])).map(({ client }) => client);
-  const wait = (index: number): Promise<void> => (clients[index % 2] as Client).barrier('large', 1024).wait();
-  const waits = Array.from({ length: 1023 }, (_, index) => wait(index));
-  t.true(await c.waits(Promise.race(waits)));
-  t.is(nodeOf(c.primary).dataPlane.polls.size, 2);
-  await Promise.all([...waits, wait(1023)]);
-  await c.sleep(100);
-  t.is(nodeOf(c.primary).dataPlane.polls.size, 0);
-});
+scenario(
+  'when 1,024 callers in two clients wait at one barrier, each client opens only one watch on the node',
+  {},
+  async (t, c) => {
+    const clients = (await Promise.all([connected(c, 10_000), connected(c, 10_000)])).map(({ client }) => client);
+    const wait = (index: number): Promise<void> => (clients[index % 2] as Client).barrier('large', 1024).wait();
+    const waits = Array.from({ length: 1023 }, (_, index) => wait(index));
+    t.true(await c.waits(Promise.race(waits)));
+    t.is(nodeOf(c.primary).dataPlane.polls.size, 2);
+    await Promise.all([...waits, wait(1023)]);
+    await c.sleep(100);
+    t.is(nodeOf(c.primary).dataPlane.polls.size, 0);
+  },
+);
 
 for (const ending of ['times out', 'aborts']) {
   scenario(
-    `C25: a barrier's participants all pass or all fail if one ${ending} just as the last participant arrives`,
+    `C25: if a participant of a barrier ${ending} just as the last one arrives, then either all participants pass the barrier or all fail`,
     {},
     async (t, c) => {
       const clients = (await Promise.all([connected(c), connected(c), connected(c)])).map(({ client }) => client);
@@ -275,7 +287,7 @@ scenario(
 
 for (const isDownFirst of [true, false]) {
   scenario(
-    `a coordination call that starts ${isDownFirst ? 'during' : 'before'} an outage waits no longer than waitMs`,
+    `a wait for leadership, a latch or a barrier that starts ${isDownFirst ? 'during' : 'before'} a cluster outage fails once waitMs has passed`,
     {},
     async (t, c) => {
       const { client } = await connected(c, 10_000);
@@ -301,7 +313,7 @@ for (const isDownFirst of [true, false]) {
 
 for (const leaseMs of [LEASE_MS, 10_000]) {
   scenario(
-    `lead() gives up after waitMs if all nodes fail just after the lock is granted (lease ${leaseMs} ms)`,
+    `a candidate in a leader election gives up after waitMs if all nodes fail just after it acquires the leader lock (lease ${leaseMs} ms)`,
     {},
     async (t, c) => {
       const candidate = await connected(c, leaseMs);
@@ -317,7 +329,7 @@ for (const leaseMs of [LEASE_MS, 10_000]) {
 }
 
 scenario(
-  'lead() still gives up after the original waitMs if its lease expires during the leader election',
+  "if a candidate's lease expires during a leader election and the cluster then goes down, lead() still gives up after the original waitMs",
   {},
   async (t, c) => {
     const candidate = await connected(c);
@@ -378,7 +390,7 @@ scenario(
 );
 
 scenario(
-  'countDown(), consume() and oncePer() fail on a node at its memory limit',
+  'counting down a latch, consuming rate limit quota and starting a once-per-period job fail on a node at its memory limit',
   { memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     const { client } = c;
@@ -421,7 +433,7 @@ scenario(
 );
 
 scenario(
-  'all coordination primitives except oncePer() fail with KV_VERSION while a node runs an old release',
+  'while a node runs an old release, coordination primitives such as barriers fail with KV_VERSION, but once-per-period jobs still work',
   { isUpgraded: true },
   async (t, c) => {
     const { client } = c.sim.addClient();

@@ -118,7 +118,7 @@ test('coordination primitives reject invalid arguments with KV_USAGE', async (t)
   t.deepEqual(await keysUnder('bad'), []);
 });
 
-test("lead() publishes the leader's value, fences writes and returns the result of its callback", async (t) => {
+test("the winner of a leader election can publish a value and fence writes inside its lead() callback, and lead() returns the callback's result", async (t) => {
   await using json = await connect<unknown>((await file.node()).address, { codec: 'json' });
   const seen = json.leaders('{codec}')[Symbol.asyncIterator]();
   t.is((await seen.next()).value, null);

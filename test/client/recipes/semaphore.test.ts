@@ -61,7 +61,7 @@ test('if callers pass different limits for one semaphore, each request is checke
   t.deepEqual(indexesOf(await waiting), [0]);
 });
 
-test('the client warns once per limit if a semaphore is requested with a different limit than its holders use', async (t) => {
+test("when a caller's limit for a semaphore differs from the limit that the current holders use, the client warns once for each differing limit", async (t) => {
   await using kv = await open();
   const warnings: string[] = [];
   kv.on('warning', ({ code, message }) => warnings.push(`${code} ${message.match(/'warned'|\d+/g)}`));

@@ -69,7 +69,7 @@ for (const [index, [fault, disturb]] of Object.entries(FAILOVERS).entries()) {
 }
 
 scenario(
-  'the checker used by these tests reports excess requests if a token bucket is reset in a failover',
+  'self-test: the rate limit checker of this file detects excess requests when a token bucket is deliberately reset during a failover',
   {},
   async (t, c) => {
     const load = await loadDuring(c, async () => {
@@ -112,7 +112,7 @@ scenario('a token bucket refills at the steady rate that retryAfterMs predicts',
 });
 
 scenario(
-  'when a temporary block on an ID ends, a token bucket retains its count but a fixed window resets',
+  "after a rate limiter's temporary block() of an ID ends, a token bucket still counts the ID's earlier requests, but a fixed window does not",
   {},
   async (t, c) => {
     const remaining: number[] = [];
@@ -254,7 +254,7 @@ const own = { ...defaultSettings.own, protocolVersion: VERSION_5 };
 const VERSION_5_NODES = { clusterMap: { ...defaultSettings, maxLeaseMs: 10_000, own } };
 
 scenario(
-  "token buckets, blocking an ID and changing a semaphore's limit need protocol version 6 on all nodes",
+  "until all nodes support protocol version 6, token buckets, a rate limiter's block() and changing a semaphore's limit are rejected",
   VERSION_5_NODES,
   async (t, c) => {
     const { client } = c.sim.addClient({ timeoutMs: 20_000 });

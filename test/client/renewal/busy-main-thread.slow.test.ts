@@ -61,7 +61,7 @@ test('without a background renewal thread, a blocked main thread loses its lock 
   t.is(cause, 'lease');
 });
 
-test('a lock is given up before its lease ends if the main thread blocks for longer than hangBudgetMs', async (t) => {
+test('if the main thread is blocked for longer than the configured maximum (hangBudgetMs), the client gives up its lock before the lease ends', async (t) => {
   const connect = { leaseMs: 60_000, hangBudgetMs: 500 };
   const holding = holder(t, { key: 'hung', blockMs: 2500, waits: true, connect });
   await holding.tells('granted');

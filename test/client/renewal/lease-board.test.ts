@@ -51,7 +51,7 @@ test('a late renewal reply does not extend a lease that has ended or been replac
   t.true(isAbout(main.untilMs(1), 2000), 'a new attachment has replaced it');
 });
 
-test('once a node reports a lease as unknown, only the main thread can make that lease valid again', (t) => {
+test('once a node has told the renewal thread that it does not know a lease, only the main thread can mark that lease as valid again', (t) => {
   const { main, thread } = shared();
   main.begin(0, 1000);
   thread.forget(0, thread.stamp(0));

@@ -230,7 +230,7 @@ test('the client emits a warning if the renewal thread fails for a lock with a c
   t.true(lock.held);
 });
 
-test('the client switches to a shorter lease if a recreated cluster has a lower maximum lease duration', async (t) => {
+test("if the cluster is recreated with a maximum lease duration below the client's current lease, the client switches to a shorter lease", async (t) => {
   const thread = new ScriptedThread();
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, {}, thread);
   const node = world.end(A);

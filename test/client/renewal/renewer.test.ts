@@ -119,7 +119,7 @@ test('L3: the renewal thread retries an unanswered renewal well before the lease
   t.deepEqual(thread.world.end(A).asked(), [], 'no further renewal is due');
 });
 
-test('the renewal thread ignores a late reply for a lease that has since been replaced', async (t) => {
+test('when a lease has ended and a new one has started, the renewal thread ignores a late reply to a renewal of the old lease', async (t) => {
   const thread = await Thread.on(t);
   thread.attach(0);
   await thread.pass(LATE_MS + LOOK_MS);

@@ -43,7 +43,7 @@ function unanswered({ client }: ClientWorld): number {
 }
 
 for (const [name, ask] of Object.entries({ ...questions, ...changes })) {
-  test(`aborting a pending ${name} rejects it and leaves no request or listener behind`, async (t) => {
+  test(`aborting a client call that is waiting for its reply rejects the call and leaves no request or abort listener behind (${name})`, async (t) => {
     const world = await connected();
     const stop = new AbortController();
     const code = name in changes ? 'KV_AMBIGUOUS' : 'KV_ABORTED';
@@ -61,7 +61,7 @@ for (const [name, ask] of Object.entries({ ...questions, ...changes })) {
     t.is(asked(world), 0);
   });
 
-  test(`${name} with an already aborted signal fails without sending a request`, async (t) => {
+  test(`a client call whose signal is already aborted fails without sending a request (${name})`, async (t) => {
     const world = await connected();
     const signal = AbortSignal.abort('too late');
     const asking = t.throwsAsync(ask(world.client, { signal }), { code: 'KV_ABORTED' });

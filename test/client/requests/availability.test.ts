@@ -90,7 +90,7 @@ scenario(
 for (const viaBalancer of [false, true]) {
   const route = viaBalancer ? 'through a balancer' : 'directly';
   scenario(
-    `R28: failovers and rolling restarts fail no call of a client that connects ${route}`,
+    `R28: a client with failFast that connects ${route} sees no failed call during failovers and rolling restarts`,
     { ...STORED, viaBalancer },
     async (t, c) => {
       const kv = c.sim.addClient({ failFast: true }).client;
@@ -146,7 +146,7 @@ scenario('without failFast, a call waits for its timeout, and its error names ev
 });
 
 scenario(
-  'library adapters fail fast in an outage unless the client sets timeoutMs or failFast: false',
+  'the adapters for libraries such as Keyv fail immediately in an outage by default, but wait if the client sets only timeoutMs, or failFast: false',
   STORED,
   async (t, c) => {
     const options = [{}, { timeoutMs: 4000, failFast: true }, { timeoutMs: 4000 }, { failFast: false }];
@@ -196,7 +196,7 @@ scenario('R28: the first call after a pause of the process waits for the client 
 });
 
 scenario(
-  'R28: while a write-through store is down, writes fail immediately and reads succeed',
+  'R28: with failFast, once a write has found the write-through backing store down, later writes fail immediately while reads still succeed',
   { store: SHARED_THROUGH },
   async (t, c) => {
     const kv = c.sim.addClient({ failFast: true }).client;

@@ -35,7 +35,7 @@ test('the client connects to nodes that join the cluster and disconnects from no
   );
 });
 
-test('ping() and status() skip vacant entries in the member list', async (t) => {
+test("ping() and status() skip entries with an empty address in the cluster's member list", async (t) => {
   const world = await ClientWorld.connected(table);
   await world.end(A).push({ version: 2, primaries: [0], members: [A, '', C] });
   const ping = world.client.ping();
@@ -194,14 +194,14 @@ test('requests wait until the cluster is bootstrapped and are sent with its firs
   t.is(await get, null);
 });
 
-test("the replica consistency check reports 'unknown' for a partition without a primary", async (t) => {
+test("the check that compares the data of a partition's replicas reports 'unknown' if the partition has no primary", async (t) => {
   const world = await ClientWorld.connected(table);
   await world.end(A).push({ version: 2, primaries: [0xffff] });
   const { first } = await world.startCheck();
   t.like((await first).value, { verdict: 'unknown', reason: 'the partition currently has no primary' });
 });
 
-test('the replica consistency check restarts at the new primary after a redirect', async (t) => {
+test("when a node redirects the check that compares a partition's replicas, the client sends the check to the new primary", async (t) => {
   const world = await ClientWorld.connected(table);
   const { first: check } = await world.startCheck();
   await world.end(A).moved(world.end(A).only(), 1);

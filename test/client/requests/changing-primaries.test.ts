@@ -536,7 +536,7 @@ for (const [title, body] of [
   });
 }
 
-test('a write retries opening its session until its own deadline if the node does not reply', async (t) => {
+test("when a write needs a session and the node does not reply to the request to open one, the client retries that request until the write's timeout", async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] });
   const patient = world.client.put('key', 'v', { timeoutMs: 40_000 });
   const hasty = t.throwsAsync(world.client.put('other', 'v', { timeoutMs: 12_000 }), {

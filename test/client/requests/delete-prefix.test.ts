@@ -106,7 +106,7 @@ scenario('lock requests and close() do not wait for a running deletePrefix', {},
 });
 
 scenario(
-  'a transaction stays ordered after deletePrefix even if delete() is patched to publish a message',
+  'a transaction issued after deletePrefix() takes effect after it, even if the application has wrapped delete() to also publish a message',
   {},
   async (t, cluster) => {
     const kv = cluster.client;

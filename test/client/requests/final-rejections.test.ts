@@ -47,7 +47,7 @@ const conditionalCalls: Record<string, (client: Client) => Promise<unknown>> = {
 };
 
 for (const [name, call] of Object.entries(conditionalCalls)) {
-  test(`${name} tells the node that no duplicate is in flight only if every earlier attempt got a reply`, async (t) => {
+  test(`the client flags a ${name} request as having no duplicate in flight only if all earlier attempts to send it got a reply`, async (t) => {
     const world = await attachedWorld();
     call(world.client).catch(() => undefined);
     const first = await nextWrite(world);
@@ -61,7 +61,7 @@ for (const [name, call] of Object.entries(conditionalCalls)) {
     t.false(isOnlyAttempt(await nextWrite(world)), 'the second attempt may still arrive');
   });
 
-  test(`${name} does not send the no-duplicate-in-flight flag (onlyAttempt) to a node too old to support it`, async (t) => {
+  test(`the client never flags a ${name} request as having no duplicate in flight if the node is too old to know that flag`, async (t) => {
     const world = await attachedWorld(VERSION_5 - 1);
     call(world.client).catch(() => undefined);
     t.false(isOnlyAttempt(await nextWrite(world)));
@@ -79,7 +79,7 @@ for (const code of ['KV_OUT_OF_MEMORY', 'KV_FORBIDDEN', 'KV_DEADLINE', 'KV_VERSI
   });
 }
 
-test("if a write's first attempt got no reply, only errors like KV_CONFLICT prove that it was not applied", (t) => {
+test("when a write is retried after getting no reply, only errors about the key's state, such as KV_CONFLICT, prove that it was never applied", (t) => {
   const ignore = (): void => undefined;
   const write = new Operation(op.PUTK, 'key', null, 0, ignore, ignore);
   const notDone = (Object.keys(codes) as Code[]).filter((code) => codes[code].outcome === 'not-done');

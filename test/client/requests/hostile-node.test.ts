@@ -62,7 +62,7 @@ test('scan() fails with KV_BAD_FRAME if a page has fewer entries than its header
   t.is((await errorOf(t, world, first)).code, 'KV_BAD_FRAME');
 });
 
-test('get() fails with KV_BAD_FRAME if the node replies as if it had queued a lock request', async (t) => {
+test("get() fails with KV_BAD_FRAME if the node sends a 'queued' reply, which is meant for lock requests", async (t) => {
   const world = await connected();
   const get = world.client.get('key');
   await world.rest();

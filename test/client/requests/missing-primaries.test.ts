@@ -2,7 +2,7 @@
 import { SHARED_BEHIND, scenario } from '../../node/support/stored-cluster.ts';
 
 scenario(
-  'without a backing store, the error for a partition that lost its data says how to restart it empty',
+  "when a partition has lost all its data and there is no backing store, the client's error names the setting that restarts it without data",
   {},
   async (t, c) => {
     const clients = [c.sim.addClient().client, c.sim.addClient({ failFast: true }).client];
@@ -19,7 +19,7 @@ scenario(
 );
 
 scenario(
-  'with a backing store, the error for an unavailable partition never suggests restarting it empty',
+  "when a partition is unavailable because its backing store is down, the client's error does not suggest restarting the partition without data",
   { store: SHARED_BEHIND },
   async (t, c) => {
     const kv = c.sim.addClient().client;

@@ -131,7 +131,7 @@ test('range() sends only one request to each primary if few keys match', async (
   t.like(cluster, { requests: 3, entriesSent: 10 });
 });
 
-test('a range with a limit of 1,000 fetches fewer than 2,000 entries from 32 partitions', async (t) => {
+test('a range query with a limit of 1,000 over 32 partitions transfers fewer than 2,000 entries in total', async (t) => {
   for (const isMerged of [true, false]) {
     const cluster = new Cluster(32, 3, NUMBERED);
     cluster.canList = () => isMerged;

@@ -137,7 +137,7 @@ scenario('R23: a range returns no expired key from any partition', PARTITIONS, a
 });
 
 scenario(
-  'S11: range() waits until the backing store has persisted pending writes, whatever their partition',
+  'S11: with a write-through backing store, range() waits until a pending write is persisted, even if its key is not in the first partition',
   { ...PARTITIONS, store: LOCAL_THROUGH },
   async (t, c) => {
     t.not((await c.client.locate('a')).partition, 0);

@@ -106,7 +106,7 @@ for (const [when, expected] of [
   ['before', 'KV_MOVED not-done'],
   ['after', 'KV_AMBIGUOUS unknown'],
 ]) {
-  test(`R24: a streamed write fails with '${expected}' if the primary changes ${when} it is sent`, async (t) => {
+  test(`R24: if the primary changes ${when} the end of a streamed value is sent, the write fails with the error code and outcome '${expected}'`, async (t) => {
     const { world, written, result, finish } = await writing();
     if (when === 'after') await finish();
     await world.end(B).push(primaryB);

@@ -193,7 +193,7 @@ test.serial('an error for an invalid atomic() operation names the unknown field 
 });
 
 test.serial(
-  'if atomic() times out because a key that it reads keeps changing, the error suggests not reading it',
+  'when an atomic() transaction times out because a key that it reads keeps changing, the error suggests removing the read',
   async (t) => {
     await kv.put('contended', '0');
     const decode = (): string => {

@@ -104,7 +104,7 @@ for (const count of [1, 8]) {
 }
 
 scenario(
-  'a transaction waiting behind conflicting ones that keep committing times out only with explicit timeoutMs',
+  'a transaction that is queued behind conflicting transactions does not time out while they keep committing, unless timeoutMs was set explicitly',
   {},
   async (t, c) => {
     const body: Body = (tx) => increment(tx).then(() => c.sleep(100));
@@ -196,7 +196,7 @@ scenario('a slow transaction that reads many keys finishes despite continuous wr
 for (const isSameClient of [false, true]) {
   const whose = isSameClient ? 'its own' : 'another';
   scenario(
-    `a transaction that reads a key named by another key finishes while ${whose} client keeps writing both`,
+    `when a transaction follows a pointer from one key to another, it finishes even if ${whose} client keeps changing the pointer`,
     {},
     async (t, c) => {
       const [reader, other] = (await clientsOf(c, 2)) as [Client, Client];
@@ -223,7 +223,7 @@ for (const isSameClient of [false, true]) {
   );
 
   scenario(
-    `transactions and atomic calls with gets commit despite concurrent increments by ${whose} client`,
+    `read-modify-write transactions on a key commit although ${whose} client keeps incrementing that key`,
     {},
     async (t, c) => {
       const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
@@ -343,7 +343,7 @@ scenario(
 
 for (const isSameClient of [false, true]) {
   scenario(
-    `an abort or timeout ends the wait of a transaction queued ${isSameClient ? 'in the client' : 'at the primary'}`,
+    `when a transaction is queued ${isSameClient ? 'in the client' : 'at the primary'} behind a hung transaction on the same keys, an abort or a timeout ends its wait`,
     {},
     async (t, c) => {
       const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
@@ -482,7 +482,7 @@ scenario('a large write does not overtake an earlier write that is waiting for a
 });
 
 scenario(
-  'a retried transaction does not wait for an unpersisted write to a key that only its first attempt read',
+  'when a retried transaction no longer reads a key, it does not wait for the backing store to persist a write to that key',
   { stores: THROUGH },
   async (t, c) => {
     const [reader, writer] = (await clientsOf(c, 2)) as [Client, Client];

@@ -51,7 +51,7 @@ function work({ process }: SimClient, ms: number): Promise<void> {
 }
 
 scenario(
-  "V23: duplicate votes and votes beyond the expected total do not count towards an election's majority",
+  'V23: when clients vote on a value, repeated votes and votes beyond the expected number of voters do not count towards the majority',
   {},
   async (t, cluster) => {
     const poll = new Poll(cluster, { expire: 2000 });
@@ -67,7 +67,7 @@ scenario(
 );
 
 scenario(
-  'V24: only the client whose vote completes the majority is notified of the election result',
+  'V24: when clients vote on a value, only the client whose vote completes the majority is notified of the result',
   {},
   async (t, cluster) => {
     const poll = new Poll(cluster);
@@ -90,7 +90,7 @@ const losses: Record<string, (voter: SimClient) => unknown> = {
 };
 for (const [how, lose] of Object.entries(losses)) {
   scenario(
-    `V24: another voter is notified of the election result if the first voter is ${how} while handling it`,
+    `V24: when clients vote on a value and the client that is handling the result is ${how}, another voter is notified of the result`,
     {},
     async (t, cluster) => {
       const poll = new Poll(cluster, { expire: 1000 });
@@ -107,7 +107,7 @@ for (const [how, lose] of Object.entries(losses)) {
 }
 
 scenario(
-  'V24: an election result is not redelivered to another voter if its listener closes its own client',
+  'V24: when the listener that handles the result of a vote closes its own client, the result is not delivered again to another voter',
   {},
   async (t, cluster) => {
     const poll = new Poll(cluster);
@@ -147,7 +147,7 @@ scenario(
 );
 
 scenario(
-  'an election reports KV_USAGE if voters pass different options or its key holds unrelated data',
+  "a voter gets a KV_USAGE error if its election options differ from those of other voters, or if the election's key holds unrelated data",
   {},
   async (t, cluster) => {
     await cluster.client.put('vine/elections/taken', 'null');
@@ -162,7 +162,7 @@ scenario(
 );
 
 scenario(
-  'V23, V24: a surviving voter handles the election result if a primary and a voter crash',
+  'V23, V24: when a primary and a voting client crash while clients vote on a value, a surviving voter handles the result',
   {},
   async (t, cluster) => {
     const random = cluster.sim.world.random('elections');
@@ -190,7 +190,7 @@ scenario(
 );
 
 scenario(
-  'V24: an election result that no client has handled is delivered to a client that votes later',
+  'V24: if all voters close before any of them handles the result of their vote, the result is delivered to a client that votes later',
   {},
   async (t, cluster) => {
     const poll = new Poll(cluster);
@@ -206,7 +206,7 @@ scenario(
 );
 
 scenario(
-  "V24: closing the client while handling one election's result does not lose another election's result",
+  'V24: when a client receives the results of two votes together and closes while handling the first, another voter receives the second',
   {},
   async (t, cluster) => {
     const topics = ['{mail}1', '{mail}2']; // These topics share a partition, so their replies arrive together.
@@ -237,14 +237,18 @@ scenario(
   },
 );
 
-scenario('clients vote again if the cluster has lost the state of an open election', {}, async (t, cluster) => {
-  const poll = new Poll(cluster, { expire: 60_000 });
-  await poll.inTurn('a=x');
-  await cluster.client.delete('vine/elections/mail');
-  await cluster.sleep(1000);
-  await poll.inTurn('b=x');
-  t.deepEqual(poll.events, ['b: x']);
-});
+scenario(
+  'if the key that stores the votes of an undecided election is lost, the clients that had voted send their votes again',
+  {},
+  async (t, cluster) => {
+    const poll = new Poll(cluster, { expire: 60_000 });
+    await poll.inTurn('a=x');
+    await cluster.client.delete('vine/elections/mail');
+    await cluster.sleep(1000);
+    await poll.inTurn('b=x');
+    t.deepEqual(poll.events, ['b: x']);
+  },
+);
 
 scenario('votes for objects that differ only in property order count as the same choice', {}, async (t, cluster) => {
   const poll = new Poll(cluster);

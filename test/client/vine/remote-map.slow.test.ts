@@ -3,7 +3,7 @@ import { DELETIONS_RETAINED } from '../../../src/gossip/node/change-feed.ts';
 import { gossiping } from '../../gossip/node/support/gossiping-cluster.ts';
 
 gossiping(
-  'gossip map calls take effect in order, and keys() returns results that span several pages',
+  'calls to the gossip-replicated key-value map take effect in order, and keys() lists all keys even if that needs several pages',
   {},
   async (t, { client: { vine } }) => {
     const keys = Array.from({ length: 600 }, (_, index) => `k${index}`).sort();
@@ -15,7 +15,7 @@ gossiping(
 );
 
 gossiping(
-  'an isolated node serves ordinary gossip map calls but fails quorum writes',
+  'a node that is cut off from the others still serves reads and writes of the gossip-replicated map, except for writes that require a quorum',
   {},
   async (t, cluster, gossip) => {
     const { vine } = cluster.client;
@@ -134,7 +134,7 @@ gossiping(
 );
 
 gossiping(
-  "a `member` listener is notified when the client's own node dies and when it returns",
+  'a listener for gossip membership changes is notified when the node that its client uses dies, and again when that node returns',
   {},
   async (t, cluster, gossip) => {
     const [own] = await gossip.seatsOf(cluster.client);
@@ -150,7 +150,7 @@ gossiping(
 );
 
 gossiping(
-  'a quorum read fails after about a minute, even with a much longer timeout',
+  'if a read of the gossip-replicated map cannot reach a quorum, it fails after about a minute, even if its timeout is much longer',
   { nodes: 1 },
   async (t, cluster) => {
     const call = cluster.client.vine.get('k', { n: 3, timeoutMs: 86_400_000 });
@@ -159,7 +159,7 @@ gossiping(
 );
 
 gossiping(
-  "one client's flood of quorum calls does not block those of other clients",
+  'when one client floods a node with quorum reads of the gossip-replicated map, the quorum reads of other clients still complete',
   { nodes: 1 },
   async (t, cluster) => {
     const stuck = Array.from({ length: 2100 }, () =>
@@ -218,21 +218,25 @@ gossiping(
   },
 );
 
-gossiping('with failFast, calls fail immediately in an outage and work again after it', {}, async (t, cluster) => {
-  const { client, process } = cluster.sim.addClient({ failFast: true });
-  await client.vine.ready();
-  cluster.kill();
-  await cluster.sleep(3000);
-  const calledAtMs = process.clock.monotonicMs();
-  await t.throwsAsync(client.vine.get('k'), { code: 'KV_UNREACHABLE' });
-  t.is(process.clock.monotonicMs(), calledAtMs);
-  cluster.boot();
-  await cluster.until(() => client.connected);
-  t.is(await client.vine.set('k', 1).get('k'), 1);
-});
+gossiping(
+  'with failFast, a read of the gossip-replicated map fails immediately during an outage and succeeds again afterwards',
+  {},
+  async (t, cluster) => {
+    const { client, process } = cluster.sim.addClient({ failFast: true });
+    await client.vine.ready();
+    cluster.kill();
+    await cluster.sleep(3000);
+    const calledAtMs = process.clock.monotonicMs();
+    await t.throwsAsync(client.vine.get('k'), { code: 'KV_UNREACHABLE' });
+    t.is(process.clock.monotonicMs(), calledAtMs);
+    cluster.boot();
+    await cluster.until(() => client.connected);
+    t.is(await client.vine.set('k', 1).get('k'), 1);
+  },
+);
 
 gossiping(
-  'close() sends all pending gossip map writes, even if that takes longer than the timeout',
+  "close() sends all pending writes to the gossip-replicated map, even if that takes longer than the client's request timeout",
   {},
   async (t, cluster) => {
     const { client } = cluster.sim.addClient({ timeoutMs: 20 });

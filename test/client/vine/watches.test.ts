@@ -23,7 +23,7 @@ test('a gossip map listener for all keys continues after a failover even if one 
   t.deepEqual(refused, ['lost']);
 });
 
-test('a restarted member is reported as alive again after its old process is reported as dead', async (t) => {
+test('when a gossip member restarts and its old process is reported as dead only later, the membership listener is told again that the member is alive', async (t) => {
   const events: string[] = [];
   const timers = {
     after(_ms: number, run: () => void) {

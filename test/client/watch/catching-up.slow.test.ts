@@ -208,7 +208,7 @@ const SLOW_NETWORK: Setup = {
 };
 
 scenario(
-  "the initial load of mirror() is limited by its own timeoutMs, not by the client's timeout",
+  "the initial load of a mirror (a local copy of keys) is limited by the timeoutMs passed to mirror(), not by the client's request timeout",
   SLOW_NETWORK,
   async (t, c) => {
     await putKeys(c, 5000);

@@ -104,7 +104,7 @@ scenario(
 );
 
 scenario(
-  'a mirror (a local copy of keys) validates a large value unless it has been overwritten meanwhile',
+  'a mirror (a local copy of keys) reports a large value that fails its schema, but not if the value was overwritten before it could be validated',
   {},
   async (t, cluster) => {
     let whileChecking = async (): Promise<unknown> => undefined;
@@ -131,7 +131,7 @@ scenario(
 );
 
 scenario(
-  'a mirror resumes validating large values after an outage',
+  'if the cluster restarts while a mirror (a local copy of keys) is validating large values against its schema, the mirror still validates them all',
   { stores: [LOCAL_THROUGH] },
   async (t, cluster) => {
     const { kv } = jsonClient(cluster);

@@ -111,20 +111,23 @@ both('request() rejects a lock name that starts with a hyphen, but allows hyphen
   t.true(await isAvailable(locks, 'a-'));
 });
 
-both('conflicting options reject with a NotSupportedError', async (t, locks, name) => {
-  const { signal } = new AbortController();
-  const conflicts: WebLockOptions[] = [
-    { steal: true, ifAvailable: true },
-    { steal: true, mode: 'shared' },
-    { steal: true, signal },
-    { ifAvailable: true, signal },
-  ];
-  for (const options of conflicts)
-    await t.throwsAsync(
-      locks.request(name, options, () => t.fail()),
-      NOT_SUPPORTED,
-    );
-});
+both(
+  'request() rejects with a NotSupportedError if options conflict, such as `steal` with `ifAvailable`',
+  async (t, locks, name) => {
+    const { signal } = new AbortController();
+    const conflicts: WebLockOptions[] = [
+      { steal: true, ifAvailable: true },
+      { steal: true, mode: 'shared' },
+      { steal: true, signal },
+      { ifAvailable: true, signal },
+    ];
+    for (const options of conflicts)
+      await t.throwsAsync(
+        locks.request(name, options, () => t.fail()),
+        NOT_SUPPORTED,
+      );
+  },
+);
 
 both('a TypeError takes precedence over a NotSupportedError', async (t, locks) => {
   await t.throwsAsync(untyped(locks, '-a', { mode: 'other' }, t.fail), TYPE_ERROR);
@@ -187,7 +190,7 @@ both('the callback receives one read-only lock object', async (t, locks, name) =
   });
 });
 
-both('the callback is never called synchronously', async (t, locks, name) => {
+both('request() never calls its callback synchronously', async (t, locks, name) => {
   let calls = 0;
   const { signal } = new AbortController();
   const request = locks.request(name, { signal }, () => ++calls);

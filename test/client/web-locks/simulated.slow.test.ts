@@ -94,17 +94,21 @@ scenario('aborting a request just before or after it is granted never leaves the
   t.deepEqual([...outcomes].sort(), ['AbortError', 'granted']);
 });
 
-scenario('in an outage, 100 queued calls fail within a few timeouts instead of one timeout each', {}, async (t, c) => {
-  const { locks } = c.sim.addClient({ timeoutMs: 1000, leaseMs: 2000 }).client;
-  const holder = await held(locks, 'a');
-  c.kill();
-  let failures = 0;
-  for (const n of numbers(100)) (n % 10 === 9 ? locks.query() : hold(locks, 'b').result).catch(() => ++failures);
-  await c.sleep(4000); // The simulated time of four timeouts.
-  t.is(failures, 100);
-  await t.throwsAsync(holder.result, ABORT_ERROR);
-  t.true((await holder.granted).signal.aborted);
-});
+scenario(
+  'when the cluster is down, 100 queued Web Locks calls all fail within four request timeouts, instead of timing out one after another',
+  {},
+  async (t, c) => {
+    const { locks } = c.sim.addClient({ timeoutMs: 1000, leaseMs: 2000 }).client;
+    const holder = await held(locks, 'a');
+    c.kill();
+    let failures = 0;
+    for (const n of numbers(100)) (n % 10 === 9 ? locks.query() : hold(locks, 'b').result).catch(() => ++failures);
+    await c.sleep(4000); // The simulated time of four timeouts.
+    t.is(failures, 100);
+    await t.throwsAsync(holder.result, ABORT_ERROR);
+    t.true((await holder.granted).signal.aborted);
+  },
+);
 
 scenario(
   'after a cluster restart, lock requests wait in order until earlier leases have expired',
@@ -160,7 +164,7 @@ scenario(
 
 for (const role of ['the primary', 'a backup']) {
   scenario(
-    `until ${role} is upgraded, Web Locks work but the \`steal\` option fails with KV_VERSION`,
+    `while ${role} still runs an old release, Web Locks work, but a forced takeover with \`steal\` fails with KV_VERSION`,
     { isUpgraded: true },
     async (t, c) => {
       const [old] = c.backups;

@@ -15,7 +15,7 @@ test('the graph of lock waits draws a deadlock cycle in one row, with other wait
   t.true(c.x === b.x && c.y > b.y);
 });
 
-test('in any graph, every vertex has a box inside the picture, and no boxes overlap', (t) => {
+test('for any graph of lock waits, the layout places the box of every vertex inside the drawing, and no two boxes overlap', (t) => {
   const id = fc.nat(15).map(String);
   fc.assert(
     fc.property(
