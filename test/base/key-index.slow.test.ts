@@ -200,7 +200,7 @@ test('clear frees all blocks and leaves the index usable', (t) => {
   t.is(insert(index, bytesOf('a')), 0);
 });
 
-test('the index throws an AssertionError for a duplicate key, an invalid size or an unused slot', (t) => {
+test('KeyIndex throws an AssertionError if a key is inserted twice, a key or payload has an invalid size, or a missing entry is modified', (t) => {
   const index = new KeyIndex(new Arena());
   const slot = insert(index, bytesOf('a'));
   const crashes = (act: () => void) => t.throws(act, { instanceOf: AssertionError });

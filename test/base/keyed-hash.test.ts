@@ -26,7 +26,7 @@ test('keyedHash reads only the given byte range', (t) => {
   }
 });
 
-test('inputs that collide under one secret hash key spread over many buckets under another', (t) => {
+test('inputs that all hash to the same bucket are spread over many buckets when the secret key of the hash function changes', (t) => {
   const one = { low: 1, high: 2 };
   const other = { low: 1, high: 3 };
   const places = 256;

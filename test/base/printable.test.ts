@@ -20,7 +20,7 @@ test('printable() escapes only control characters, separators, direction marks a
   t.is(printable('שלום 👩‍🔧 \ufffd'), 'שלום 👩‍🔧 \ufffd');
 });
 
-test('the modes of printable() differ in how they escape line feeds, tabs and backslashes', (t) => {
+test("printable() escapes line feeds and tabs unless its mode is 'lines', and escapes backslashes only in the mode 'exact'", (t) => {
   const text = '\\\n\t\r\x1b\x9b\u202e\udcfc';
   t.is(printable(text), String.raw`\\n\t\r\x1b\u009b\u202e\xfc`);
   t.is(printable(printable(text)), printable(text));

@@ -99,7 +99,7 @@ test('float() is uniform in [0, 1) and uses all 53 bits', (t) => {
   t.true(odd > 24_000 && odd < 26_000, String(odd));
 });
 
-test('fork(name) returns the same random sequence, however many numbers its parent has generated', (t) => {
+test('a child generator created by fork(name) yields the same numbers, however many numbers the parent generator has already produced', (t) => {
   const parent = new Prng(8);
   const before = draws(parent.fork('network'), 8);
   draws(parent, 1_000);

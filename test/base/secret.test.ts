@@ -28,7 +28,7 @@ function spells(own: Uint8Array, other: Uint8Array): boolean {
 }
 
 for (const own of readings(SECRET)) {
-  test(`a secret file matches the same secret in any other encoding or line ending: ${own.name}`, (t) => {
+  test(`a node accepts its shared secret in any common text encoding and line ending, when its own secret file is ${own.name}`, (t) => {
     t.is(Buffer.from(normalizeSecret(own.bytes)).toString(), SECRET);
     for (const other of readings(SECRET)) t.true(spells(own.bytes, other.bytes), other.name);
     t.false(spells(own.bytes, Buffer.from('correct horse')));
@@ -36,11 +36,11 @@ for (const own of readings(SECRET)) {
   });
 }
 
-test('secretVariants() lists the unmodified secret before its other encodings', (t) => {
+test('secretVariants(), which lists the accepted encodings of a secret, returns the unmodified bytes first', (t) => {
   for (const { bytes } of readings(SECRET)) t.is(secretVariants(bytes).next().value, bytes);
 });
 
-test('non-ASCII characters, spaces and inner line breaks are part of the secret', (t) => {
+test('a secret with non-ASCII characters or inner line breaks matches across UTF-8 and UTF-16, but not if its spaces are removed', (t) => {
   for (const secret of ['zwölf Boxkämpfer 🥊', ' two\n lines ']) {
     const [utf8, , utf16] = readings(secret) as [Reading, Reading, Reading];
     t.true(spells(utf8.bytes, utf16.bytes));
@@ -55,7 +55,7 @@ test('a binary secret is left unchanged, and matches with or without a trailing 
   t.true(spells(drawn, Buffer.concat([drawn, Buffer.from('\n')])));
 });
 
-test('a secret file that ends in a blank line or is UTF-16BE still matches if its last byte is stripped', (t) => {
+test('a secret that was read from a file without the last byte still matches that file, even if the file is UTF-16BE or ends in a blank line', (t) => {
   for (const file of [Buffer.from(`${SECRET}\n\n`), Buffer.from(`\ufeff${SECRET}\n`, 'utf16le').swap16()]) {
     const option = file.subarray(0, -1);
     t.true(spells(option, file));
@@ -63,7 +63,7 @@ test('a secret file that ends in a blank line or is UTF-16BE still matches if it
   }
 });
 
-test('converting a secret to other encodings never replaces its bytes with the guessable U+FFFD', (t) => {
+test('the accepted encodings of a non-ASCII secret never contain the replacement character U+FFFD, which would make it easier to guess', (t) => {
   for (const secret of [Buffer.from('пароль из слов'), Buffer.alloc(20, 0xe0)]) {
     for (const one of secretVariants(secret)) t.false(Buffer.from(one).toString('latin1').includes('\xef\xbf\xbd'));
   }

@@ -8,7 +8,7 @@ function takeAll(shares: Shares, user: number, limit: number): number {
   return taken;
 }
 
-test('a user can take at most 7/8 of what other users have left free of a shared limit', (t) => {
+test('when users share a resource limit, each user can take at most 7/8 of the capacity that the other users have left free', (t) => {
   const shares = new Shares();
   t.deepEqual(
     [1, 2, 3, 4, 5].map((user) => takeAll(shares, user, 512)),
@@ -18,12 +18,12 @@ test('a user can take at most 7/8 of what other users have left free of a shared
   t.is(takeAll(shares, 5, 512), 392);
 });
 
-test("an anonymous caller or a cluster's only user can use up an entire shared limit", (t) => {
+test('the per-user cap on a shared resource does not apply to a caller without a user ID, or if the cluster has only one user', (t) => {
   t.is(takeAll(new Shares(), NO_USER, 512), 512);
   t.is(takeAll(new Shares({ isShared: false }), 1, 512), 512);
 });
 
-test('with a shared limit of eight, a user that already holds seven items is denied the last one', (t) => {
+test('when users share a resource with a capacity of eight, a user that holds seven units is denied the last one, but another user gets it', (t) => {
   const users = new Array<number>(7).fill(1);
   t.false(admitsAnother({ isShared: true }, 1, users, 8));
   t.true(admitsAnother({ isShared: true }, 2, users, 8));

@@ -4,7 +4,7 @@ import { ManualTurn } from '../helpers/manual-turn.ts';
 
 const nothing = (): void => undefined;
 
-test('an item queued with mark() is flushed once, at the end of the event loop iteration', (t) => {
+test('an output buffer that is registered with mark() is flushed once, at the end of the event loop iteration', (t) => {
   const manual = new ManualTurn();
   let flushes = 0;
   manual.turn.mark({ flush: () => (flushes += 1) });
@@ -14,7 +14,7 @@ test('an item queued with mark() is flushed once, at the end of the event loop i
   t.false(manual.isAwaited);
 });
 
-test('queued items are flushed in FIFO order', (t) => {
+test('output buffers are flushed in the order in which they were registered during the event loop iteration', (t) => {
   const manual = new ManualTurn();
   const order: string[] = [];
   for (const name of ['a', 'b', 'c']) manual.turn.mark({ flush: () => order.push(name) });
@@ -22,7 +22,7 @@ test('queued items are flushed in FIFO order', (t) => {
   t.deepEqual(order, ['a', 'b', 'c']);
 });
 
-test('queuing several items in one event loop iteration schedules only one flush callback', (t) => {
+test('registering several output buffers in one event loop iteration schedules only one callback to flush them', (t) => {
   let scheduled = 0;
   const turn = new Turn(() => (scheduled += 1));
   turn.mark({ flush: nothing });
@@ -34,7 +34,7 @@ test('queuing several items in one event loop iteration schedules only one flush
   t.is(scheduled, 2);
 });
 
-test('onEnd() hooks run before the queued items are flushed', (t) => {
+test('at the end of an event loop iteration, the hooks added with onEnd() run before pending output is flushed', (t) => {
   const manual = new ManualTurn();
   const order: string[] = [];
   let closed = false;
@@ -49,7 +49,7 @@ test('onEnd() hooks run before the queued items are flushed', (t) => {
   t.deepEqual(order, ['hook', 'reply', 'batch', 'hook']);
 });
 
-test('wake() makes the onEnd() hooks run even if there is nothing to flush', (t) => {
+test('after wake(), the hooks for the end of the event loop iteration run even if there is no output to flush', (t) => {
   const manual = new ManualTurn();
   let runs = 0;
   manual.turn.onEnd(() => (runs += 1));
@@ -58,7 +58,7 @@ test('wake() makes the onEnd() hooks run even if there is nothing to flush', (t)
   t.is(runs, 1);
 });
 
-test('a removed onEnd() hook no longer runs', (t) => {
+test('a hook for the end of the event loop iteration no longer runs after removeHook()', (t) => {
   const manual = new ManualTurn();
   let runs = 0;
   const hook = (): void => {
@@ -72,7 +72,7 @@ test('a removed onEnd() hook no longer runs', (t) => {
   t.is(runs, 0);
 });
 
-test('an item queued during a flush is flushed in the same event loop iteration', (t) => {
+test('output that is queued while other output is being flushed is flushed in the same event loop iteration', (t) => {
   const manual = new ManualTurn();
   const order: string[] = [];
   const answer = { flush: () => order.push('answer') };
@@ -87,7 +87,7 @@ test('an item queued during a flush is flushed in the same event loop iteration'
   t.false(manual.isAwaited);
 });
 
-test('an item that queues itself again on every flush does not block the event loop', (t) => {
+test('an output buffer that requests another flush every time it is flushed does not block the event loop', (t) => {
   const manual = new ManualTurn();
   let flushes = 0;
   const endless = {
@@ -105,7 +105,7 @@ test('an item that queues itself again on every flush does not block the event l
   t.true(flushes > before);
 });
 
-test('under load, the flush of queued items is postponed once so that more work joins the batch', (t) => {
+test('when the event loop is busy, flushing the output is postponed once, so that more output can be sent in the same batch', (t) => {
   const scheduled: (() => void)[] = [];
   const turn = new Turn((run) => scheduled.push(run), { busyAt: 3 });
   let flushes = 0;
@@ -124,7 +124,7 @@ test('under load, the flush of queued items is postponed once so that more work 
   t.is(flushes, 1, 'the next turn may wait again');
 });
 
-test('an event loop iteration with little work flushes its queued items without delay', (t) => {
+test('when an event loop iteration has done little work, its output is flushed without delay', (t) => {
   const scheduled: (() => void)[] = [];
   const turn = new Turn((run) => scheduled.push(run), { busyAt: 3 });
   let flushes = 0;
@@ -135,7 +135,7 @@ test('an event loop iteration with little work flushes its queued items without 
   t.is(scheduled.length, 0);
 });
 
-test('a flush is delayed only if the event loop is busy or hold() was called', (t) => {
+test('flushing the output is postponed only if the event loop is busy or a caller has requested a delay with hold()', (t) => {
   const soon: (() => void)[] = [];
   const later: (() => void)[] = [];
   const turn = new Turn((run) => later.push(run), { soon: (run) => soon.push(run), busyAt: 3, lingers: 2 });
@@ -159,7 +159,7 @@ test('a flush is delayed only if the event loop is busy or hold() was called', (
   t.is(flushes, 3);
 });
 
-test('hold() mostly stops postponing flushes once postponing has repeatedly failed to batch more work', (t) => {
+test('when postponing an output flush has repeatedly failed to enlarge the batch, most further requests to postpone are ignored', (t) => {
   const soon: (() => void)[] = [];
   const later: (() => void)[] = [];
   const turn = new Turn((run) => later.push(run), { soon: (run) => soon.push(run) });
@@ -182,7 +182,7 @@ test('hold() mostly stops postponing flushes once postponing has repeatedly fail
   t.is(flushes, FUTILE_HOLDS_MAX + 5 * HOLD_RETRY_PERIOD + 100);
 });
 
-test('hurry() prevents a flush from being delayed, even if the event loop is busy', (t) => {
+test('after a call to hurry(), pending output is flushed without the delay that a busy event loop would otherwise add', (t) => {
   const scheduled: (() => void)[] = [];
   const turn = new Turn((run) => scheduled.push(run), { busyAt: 3, lingers: 2 });
   let flushes = 0;

@@ -6,7 +6,7 @@ function counts(primaries: readonly number[], members: number): number[] {
   return Array.from({ length: members }, (_, member) => primaries.filter((primary) => primary === member).length);
 }
 
-test("a partition's first-choice node becomes its primary if that node can take another primary role", (t) => {
+test("balancePrimaries makes a partition's most preferred node its primary if that node is below its quota of primaries", (t) => {
   t.deepEqual(
     balancePrimaries(
       [
@@ -20,7 +20,7 @@ test("a partition's first-choice node becomes its primary if that node can take 
   );
 });
 
-test("a partition's second-choice node becomes its primary if the first has its maximum of primary roles", (t) => {
+test("balancePrimaries picks a partition's second preferred node as primary if the most preferred node has reached its quota of primaries", (t) => {
   t.deepEqual(
     balancePrimaries(
       [
@@ -33,15 +33,15 @@ test("a partition's second-choice node becomes its primary if the first has its 
   );
 });
 
-test('a partition switches to another primary to free the only node that a second partition can use', (t) => {
+test("when a partition can use only one node as primary and that node's quota is used up, balancePrimaries moves another primary off that node", (t) => {
   t.deepEqual(balancePrimaries([[0, 1], [0]], [1, 1]), [1, 0]);
 });
 
-test('several partitions switch primaries in a chain to free the only node that another one can use', (t) => {
+test('balancePrimaries moves a chain of primaries from node to node to make room for a partition that can use only one node as primary', (t) => {
   t.deepEqual(balancePrimaries([[0, 1], [1, 2], [2, 3], [0]], [1, 1, 1, 1]), [1, 2, 3, 0]);
 });
 
-test("a partition's first-choice node becomes its primary if all candidates are already fully loaded", (t) => {
+test("when all nodes that could be a partition's primary have reached their quota of primaries, balancePrimaries picks the most preferred one", (t) => {
   t.deepEqual(balancePrimaries([[0], [0], [1, 0]], [1, 1]), [0, 0, 1]);
 });
 
@@ -63,7 +63,7 @@ function mostWithinCaps(candidates: readonly (readonly number[])[], caps: readon
   return Math.max(without, ...withEach);
 }
 
-test('balancePrimaries overloads members no more than the best solution found by brute force', (t) => {
+test("balancePrimaries assigns as many primaries within the nodes' quotas as a brute-force search does", (t) => {
   const MEMBERS = 4;
   const partition = fc.shuffledSubarray([...Array(MEMBERS).keys()], { minLength: 1, maxLength: 3 });
   const caps = fc.array(fc.nat(3), { minLength: MEMBERS, maxLength: MEMBERS });

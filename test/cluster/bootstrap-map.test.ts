@@ -44,7 +44,7 @@ test("each partition's first epoch number is the cluster's creation time in seco
   t.true(partitions.every(({ epoch, firstEpoch }) => epoch === FOUNDED_AT_SECONDS && firstEpoch === epoch));
 });
 
-test('after bootstrap, locks are withheld for one maximum lease time unless the cluster is flagged as new', (t) => {
+test('a bootstrapped cluster grants no locks for the maximum lease time, unless it is declared new and so cannot have earlier lock holders', (t) => {
   t.is(mapOf(1).partitions[0]?.locksFromMs, 0);
   t.is(mapOf(1, { isNew: false }).partitions[0]?.locksFromMs, FOUNDED_AT_SECONDS * 1_000 + 60_000);
 });

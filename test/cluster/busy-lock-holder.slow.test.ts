@@ -28,7 +28,7 @@ async function isKept(t: ExecutionContext, holder: HolderProcess, other: Client)
   t.true(next.token > BigInt(token));
 }
 
-test.serial('a holder with a blocked event loop keeps its lock when the primary is killed', async (t) => {
+test.serial("a client keeps its lock if the primary is killed while the client's event loop is blocked", async (t) => {
   const cluster = await servingCluster(t, PORT);
   const { endpoints: addresses } = cluster;
   const other = await watcher(t, addresses);

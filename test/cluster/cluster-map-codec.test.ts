@@ -135,7 +135,7 @@ function* broken(value: unknown, instead: unknown): Generator<unknown> {
 }
 
 for (const instead of [-1, 0.5, 'x', null, {}, true, 2 ** 60]) {
-  test(`the decoder rejects or exactly preserves a cluster map or command with a field set to ${JSON.stringify(instead)}`, (t) => {
+  test(`when any field of an encoded cluster map or command is replaced by ${JSON.stringify(instead)}, decoding either fails or preserves the data exactly`, (t) => {
     const good = after(lost, down(1));
     for (const json of broken(jsonOf(encodeMap(good)), instead)) {
       const clusterMap = decodeMap(bytesOf(json));

@@ -140,7 +140,7 @@ test('the cluster map keeps its old encoding until the cluster upgrades its prot
   t.deepEqual(decodeMap(encodeMap(upgraded(clusterMap))), upgraded(clusterMap));
 });
 
-test('a protocol upgrade keeps an explicit in-sync minimum and data loss policy, and makes defaults automatic', (t) => {
+test('when the cluster upgrades its protocol, the settings for minimum in-sync replicas and data loss switch to automatic unless they were set explicitly', (t) => {
   const settingsOf = (clusterMap: ClusterMap, own?: OwnOptions): unknown[] => {
     const { min, onLoss } = upgraded(clusterMap, own).settings;
     return [min, onLoss];
@@ -159,7 +159,7 @@ test('R8: the default minimum number of in-sync replicas depends on the number o
   t.is(wantedMin(mapOf(2, { min: 2 })), 2, 'an explicit min is unchanged');
 });
 
-test('R8: a raised minimum of in-sync replicas applies to a partition only once that many are in sync', (t) => {
+test('R8: when cluster growth raises the minimum number of in-sync replicas, a partition keeps the old minimum until it has enough replicas in sync', (t) => {
   const two = mapWith(2, { isr: [0], min: 1 }, { min: 0 });
   const three = after(two, join(3));
   t.is(wantedMin(three), 2);
@@ -170,7 +170,7 @@ test('R8: a raised minimum of in-sync replicas applies to a partition only once 
   t.regex(applyCommand(risen, shrink(1)(risen)).refused ?? '', /fewer than 2 in-sync members/);
 });
 
-test('a protocol upgrade reassigns partitions automatically only if that requires no data copying', (t) => {
+test('after a protocol upgrade, the cluster switches to the new partition placement by itself only if no data has to be copied between nodes', (t) => {
   const setsOf = ({ partitions }: ClusterMap): number =>
     new Set(partitions.map(({ target }) => target.toSorted().join())).size;
   const three = placed(upgraded(formerMap(3, { partitions: 64 })));
@@ -183,7 +183,7 @@ test('a protocol upgrade reassigns partitions automatically only if that require
   t.is(setsOf(asked), 2);
 });
 
-test('the in-sync minimum and data loss policy can be changed, but the minimum cannot exceed the replica count', (t) => {
+test('the settings for minimum in-sync replicas and data loss can be changed later, but a minimum above the replica count is rejected', (t) => {
   const change = { kind: 'settings', min: null, onLoss: null, primaries: null } as const;
   const clusterMap = mapOf(3, { min: 0, onLoss: 'auto' });
   t.is(applyCommand(clusterMap, change).clusterMap, clusterMap);
@@ -197,13 +197,13 @@ test('the in-sync minimum and data loss policy can be changed, but the minimum c
   t.regex(applyCommand(clusterMap, { ...change, min: 4 }).refused ?? '', /min must not exceed replicas \(3\), got 4/);
 });
 
-test('R8: out-of-sync replicas can no longer become primary once a lowered in-sync minimum allows writes', (t) => {
+test('R8: when the minimum of in-sync replicas is lowered so that writes can resume, the out-of-sync replicas can no longer be elected primary', (t) => {
   const clusterMap = mapWith(3, { isr: [0], eligible: [1, 2], min: 2 });
   const lower = after(clusterMap, { kind: 'settings', min: 1, onLoss: null, primaries: null });
   t.deepEqual([partitionOf(lower).min, partitionOf(lower).eligible], [1, []]);
 });
 
-test('R8: if a partition has no primary, lowering its in-sync minimum disqualifies no candidate for primary', (t) => {
+test('R8: when the minimum of in-sync replicas is lowered while a partition has no primary, its failed replicas can still be elected on their return', (t) => {
   const away = after(mapWith(5, { min: 2 }, { replicas: 2 }), down(0), down(1));
   const { isr, eligible } = partitionOf(away);
   t.deepEqual([isr, eligible], [[1], [0]]);
@@ -213,7 +213,7 @@ test('R8: if a partition has no primary, lowering its in-sync minimum disqualifi
   t.deepEqual([back.primary, back.isr, back.eligible], [0, [0], []], 'entries now commit without the other replica');
 });
 
-test('H18: from protocol version 3 on, a replica stays in the in-sync set while its replacement is down', (t) => {
+test('H18: from protocol version 3 on, when a replica is reassigned to a node that is down, the old replica stays in the in-sync set', (t) => {
   const inSyncAt = (clusterVersion: number): readonly number[] =>
     partitionOf(after(mapWith(4, {}, { clusterVersion }), down(3), retarget(0, 1, 3))).isr;
   t.deepEqual(inSyncAt(SETTINGS_VERSION), [0, 1]);

@@ -177,7 +177,7 @@ test('a member is marked down if its heartbeats stop during a graceful shutdown'
   t.deepEqual(told(post.decide(clusterMap)), [['down', 1]]);
 });
 
-test('the cluster leader proposes the same command again only after one second or a cluster map change', (t) => {
+test('the cluster leader repeats a proposal that has not taken effect only after one second has passed or the cluster map has changed', (t) => {
   const clusterMap = mapOf(2);
   const post = new Post();
   post.hear(clusterMap, 1);
@@ -230,7 +230,7 @@ test('R18: an isolated primary is never replaced by a replica that may lack comm
   t.deepEqual(told(post.decide(clusterMap)), []);
 });
 
-test('R18: the cluster leader can choose itself as the new primary', (t) => {
+test("R18: when a primary cannot reach its backups, the cluster leader can choose its own node as the partition's new primary", (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const post = new Post();
   post.hear(clusterMap, 1, 2);
@@ -369,7 +369,7 @@ test('the cluster leader asks a primary again to transfer its role if the first 
   t.is(transferRequests.length, 2);
 });
 
-test('the 2 s wait before a preferred node becomes primary again starts over if the node falls out of sync', (t) => {
+test("when a partition's preferred primary falls out of sync again, it must be in sync for another two seconds before it gets the primary role back", (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const out = mapWith(3, { primary: 1, isr: [1, 2] });
   const post = new Post();
@@ -398,7 +398,7 @@ test('the primary role is not transferred to a member that is unstable, shutting
   }
 });
 
-test('R20: a primary is asked to transfer its role if it fails often or its partition was reassigned', (t) => {
+test("R20: the cluster leader asks a primary to hand over its role if the primary's node fails often or the partition was moved to other nodes", (t) => {
   const moved = after(mapWith(4, {}), retarget(3, 1, 2));
   const flapping = withHealth(mapWith(3, { primary: 1, isr: [1, 2], target: [0, 1, 2] }), 1, { failuresMs: FLAPPING });
   for (const [clusterMap, to] of [
@@ -476,7 +476,7 @@ function upgradesAfter(clusterMap: ClusterMap, ...times: number[]): Decision['co
   });
 }
 
-test('H19: a protocol upgrade does not wait for a member that has been down for the --replace-after time', (t) => {
+test('H19: a protocol upgrade proceeds without a down member once that member has been down for the time set by --replace-after', (t) => {
   const before = after(mapOf(3, { clusterVersion: 1 }), down(2));
   const [, early, commands = []] = upgradesAfter(before, 0, 59_999, 1);
   t.deepEqual(early, []);

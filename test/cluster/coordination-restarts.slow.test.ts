@@ -59,7 +59,7 @@ for (const [index, [name, happen]] of Object.entries(EVENTS).entries()) {
   } as const;
   for (const setup of [withStores, empty]) {
     scenario(
-      `C22: after a restart, services can register while locks still wait for old leases, if ${name}`,
+      `C22: after a full cluster restart, a service can register itself while ordinary locks are still blocked until old leases expire (${name})`,
       setup,
       async (t, c) => {
         const { world } = c.sim;

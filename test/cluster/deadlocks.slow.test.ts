@@ -74,7 +74,7 @@ function deadlockIn(t: ExecutionContext, error: unknown): KeyvalError {
   throw t.fail('no KV_DEADLOCK') as never;
 }
 
-test('when two clients lock two keys in opposite order, the later one fails with KV_DEADLOCK', async (t) => {
+test('when two clients lock two keys in opposite order, the client that started waiting last fails with KV_DEADLOCK', async (t) => {
   const node = await readyNode(t, FAST);
   const [one, two] = [await client(t, node.address, { name: 'one' }), await client(t, node.address, { name: 'two' })];
   const [first, second] = await meet(

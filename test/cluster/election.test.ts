@@ -12,14 +12,14 @@ test("R14: the first in-sync replica in a partition's preference order is electe
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 2);
 });
 
-test('R14: an in-sync replica is preferred as primary to an out-of-sync one with all committed data', (t) => {
+test('R14: a primary election prefers an in-sync replica, even if a replica outside the in-sync set also has all committed data', (t) => {
   const clusterMap = mapWith(3, { isr: [2], eligible: [0], target: [0, 1, 2] });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 2);
   const silent = withHealth(clusterMap, 2, { health: 'down' });
   t.is(choosePrimary(partitionOf(silent), silent, NOW_MS), 0);
 });
 
-test("R14: if none of a partition's assigned members is in sync, the longest-serving in-sync one is elected", (t) => {
+test('R14: when a partition is moving to nodes that are not in sync yet, the in-sync replica that joined the cluster first is elected primary', (t) => {
   const clusterMap = withHealth(mapWith(4, { isr: [2, 3], target: [0, 1] }), 2, { joinedAt: 7 });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 3);
 });

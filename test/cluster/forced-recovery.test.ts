@@ -68,7 +68,7 @@ async function asked<T>(world: World, { incarnation }: Seat, ask: (node: Node) =
 }
 
 for (const seed of [1, 2]) {
-  test(`R9, seed ${seed}: after two of three nodes are wiped, forced recovery rebuilds the cluster from the third`, async (t) => {
+  test(`R9, seed ${seed}: when two of three nodes lose their disks, an operator can force the surviving node to rebuild the cluster from its own data`, async (t) => {
     const { world, cluster } = await servingCluster(seed);
     const { client } = cluster.addClient({ timeoutMs: 50_000, leaseMs: 2000 });
     for (const key of KEYS) await awaited(world, `put ${key}`, client.put(key, `value of ${key}`));

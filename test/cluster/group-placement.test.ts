@@ -52,7 +52,7 @@ test('H24: placement gives each member an equal share of the replicas', (t) => {
   );
 });
 
-test('H24: a member has partitions in common with at most four other members, whatever the cluster size', (t) => {
+test('H24: each member shares the replicas of its partitions with at most four other members, however large the cluster is', (t) => {
   for (const count of [3, 6, 7, 8, 9, 50]) {
     const sets = copysetsOf([...Array(count).keys()], 3, 1024);
     const others = (slot: number): number =>
@@ -72,7 +72,7 @@ test('H23: the bootstrap placement matches recorded values, so that all initial 
   t.is(targets(6), '420 420 420 420 531 531 531 531');
 });
 
-test("primaries: 'together' puts the primaries on few members, and 'spread' distributes them over all", (t) => {
+test("the setting primaries='together' concentrates the partitions' primaries on a few members, and 'spread' distributes them over all members", (t) => {
   const primariesOf = (count: number, primaries: 'together' | 'spread'): number[] => {
     const clusterMap = founded(count, { primaries });
     return countsOf(
@@ -90,7 +90,7 @@ test("primaries: 'together' puts the primaries on few members, and 'spread' dist
   for (const count of primariesOf(7, 'spread')) t.true(count === 9 || count === 10);
 });
 
-test("a failed primary's partitions go to one member with primaries: 'together', and to two with 'spread'", (t) => {
+test("when one of three nodes fails, one node takes over all its primary roles with the setting primaries='together', and two share them with 'spread'", (t) => {
   const heirs = (primaries: 'together' | 'spread'): number => {
     const clusterMap = founded(3, { primaries });
     const gone = clusterMap.partitions[0]?.primary as number;
@@ -133,7 +133,7 @@ test('H23: the replicas of a removed member are reassigned to the remaining memb
   t.is(setsOf(back).size, 2);
 });
 
-test('H24: a new node at the address of a failed member takes over its replicas with few extra copies', (t) => {
+test('H24: when a new node replaces a failed member at the same address, hardly more replicas are copied than the failed member held', (t) => {
   const before = founded(9);
   const gone = after(before, down(4), join(10, { address: before.members[4]?.address as string }));
   const clusterMap = placed(gone);

@@ -102,7 +102,7 @@ test('H1, H2: the replicas of a down member move to others only after the --repl
   t.is(five.moved, moved, 'nothing moves after the healing is complete');
 });
 
-test('H4: while a down member is replaced, each member sends at most 2 and receives at most 4 copies at a time', (t) => {
+test('H4: while the replicas of a down member are rebuilt elsewhere, each member sends at most 2 and receives at most 4 partitions at a time', (t) => {
   const five = ward(5);
   five.do(down(4, five.unixMs));
   five.run(REPLACE_AFTER_MS + 2 * SECOND, 100 * SECOND);
@@ -115,7 +115,7 @@ test('H4: while a down member is replaced, each member sends at most 2 and recei
   t.is(five.moved, moved, 'nothing moves after the member has returned');
 });
 
-test('H2: a down replica is replaced after 1/6 of the --replace-after time if its partition cannot take writes', (t) => {
+test('H2: when a partition has too few live replicas to accept writes, a down replica is replaced after only 1/6 of the --replace-after delay', (t) => {
   const five = ward(5);
   five.do(down(3, five.unixMs), down(4, five.unixMs));
   t.is(five.replicas, 1);
@@ -224,7 +224,7 @@ test('under random member outages, each partition keeps two in-sync replicas and
   );
 });
 
-test('H15: moving a replica off a member that has just come back up triggers a rebalance', (t) => {
+test('H15: if a replica is reassigned away from a member that has just recovered, the cluster is marked as needing a rebalance', (t) => {
   const founded = mapOf(4, { partitions: PARTITIONS, clusterVersion: PROTOCOL_VERSION });
   const slot = partitionOf(founded).target[2] as number;
   const back = placed(after(founded, down(slot), up(slot, NOW_MS + REPLACE_AFTER_MS)));

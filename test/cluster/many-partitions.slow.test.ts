@@ -9,7 +9,7 @@ function isRestored({ map }: StoredCluster): boolean {
 }
 
 scenario(
-  `with ${PARTITIONS} partitions, restarting the primary takes fewer than ${VERSIONS_MAX} cluster map updates`,
+  `in a cluster with ${PARTITIONS} partitions, restarting the node that is their primary causes fewer than ${VERSIONS_MAX} updates of the cluster map`,
   { partitions: PARTITIONS, isObserved: false },
   async (t, cluster) => {
     await cluster.client.put('key', 'value');

@@ -97,7 +97,7 @@ for (const { from, partitions, replicas, timesMost } of [
   { from: 20, partitions: 1_024, replicas: 3, timesMost: 1.5 },
   { from: 5, partitions: 1_024, replicas: 1, timesMost: 1.25 },
 ]) {
-  test(`removing 1 of ${from} members copies at most ${timesMost}x as many replicas as it held (${partitions} partitions, ${replicas} replicas)`, (t) => {
+  test(`when 1 of ${from} members is removed, at most ${timesMost} times as many replicas are copied as it held (${partitions} partitions, ${replicas} replicas)`, (t) => {
     const members = membersOf(from);
     const before = place(members, partitions, replicas);
     const keptByOne = (partitions * replicas) / from;
@@ -109,7 +109,7 @@ for (const { from, partitions, replicas, timesMost } of [
   });
 }
 
-test('when a member is removed, few partitions whose primary is another member change their primary', (t) => {
+test('removing a member changes the primary of only a few partitions besides those for which that member was primary', (t) => {
   const members = membersOf(5);
   const before = place(members, 256, 3);
   for (const left of members) {

@@ -41,7 +41,7 @@ test('a new member reuses the member number of a removed one', (t) => {
   t.is(clusterMap.members.length, 3);
 });
 
-test('R20: placement assigns partitions to a new member without changing any in-sync set', (t) => {
+test('R20: assigning partitions to a new member does not immediately change their primaries or in-sync replicas', (t) => {
   const before = mapOf(3, { partitions: 64 });
   const clusterMap = placed(after(before, join(4)));
   t.true(clusterMap.partitions.some((partition) => partition.target.includes(3)));
@@ -132,7 +132,7 @@ test('R14: when the primary is marked down, an in-sync replica takes over in a n
   t.like(memberOfSlot(clusterMap, 0), { health: 'down', failuresMs: [NOW_MS] });
 });
 
-test('R8: a failed replica loses eligibility as primary if writes can continue without it', (t) => {
+test('R8: a failed replica cannot be elected primary if the remaining replicas can continue to accept writes without it', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2))), {
     primary: 0,
     isr: [0, 1],
@@ -141,25 +141,25 @@ test('R8: a failed replica loses eligibility as primary if writes can continue w
   });
 });
 
-test('R8: a failed replica can still become primary if its failure leaves too few replicas to accept writes', (t) => {
+test("R8: when a backup's failure leaves too few replicas to accept writes, that backup misses no write and can still be elected primary later", (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2), down(1))), { primary: 0, isr: [0], eligible: [1] });
 });
 
-test('R8: a failed primary can be re-elected if its failure leaves too few replicas to accept writes', (t) => {
+test("R8: when a primary's failure leaves too few replicas to accept writes, that node misses no write and can be elected primary again later", (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2), down(0))), { primary: 1, isr: [1], eligible: [0] });
 });
 
-test('R8: out-of-sync replicas can no longer become primary once enough replicas are in sync again', (t) => {
+test('R8: once enough replicas are in sync for writes to resume, a replica that is still out of sync can no longer be elected primary', (t) => {
   const frozen = after(mapWith(3, {}), down(2), down(1));
   t.like(partitionOf(after(frozen, up(2), expand(2))), { isr: [0, 2], eligible: [] });
 });
 
-test('R8: out-of-sync replicas stay eligible as primary while too few are in sync to accept writes', (t) => {
+test('R8: while too few replicas are in sync to accept writes, a replica that dropped out with all committed data can still be elected primary', (t) => {
   const frozen = mapWith(3, { isr: [0], eligible: [1, 2] }, { min: 3 });
   t.like(partitionOf(after(frozen, expand(1))), { isr: [0, 1], eligible: [2] });
 });
 
-test('R8: removing one of two data members lowers the in-sync minimum, so that the other can commit alone', (t) => {
+test('R8: when one of two data nodes is removed from the cluster, the required number of in-sync replicas drops to one', (t) => {
   const frozen = after(mapOf(2), down(1));
   t.like(partitionOf(frozen), { isr: [0], eligible: [1] });
   t.like(partitionOf(after(frozen, remove(1))), { isr: [0], eligible: [], lost: null });
@@ -222,13 +222,13 @@ test('an undetected crash and restart counts as a failure, but a graceful stop d
   t.deepEqual(memberOfSlot(after(mapOf(3), down(0), restart(1)), 0).failuresMs, [NOW_MS]);
 });
 
-test('R17: a member that is shutting down leaves the in-sync set, unless it is primary or too few would remain', (t) => {
+test('R17: a backup that is shutting down leaves the in-sync set only if enough replicas remain, and a primary that is shutting down stays in it', (t) => {
   t.deepEqual(partitionOf(after(mapWith(3, {}), leaving(1))).isr, [0, 2]);
   t.deepEqual(partitionOf(after(mapWith(3, { isr: [0, 1] }), leaving(1))).isr, [0, 1]);
   t.like(partitionOf(after(mapWith(3, {}), leaving(0))), { primary: 0, isr: [0, 1, 2] });
 });
 
-test('R17: a primary that is shutting down leaves the in-sync set after its handover, if enough replicas remain', (t) => {
+test('R17: when a primary hands over its role during shutdown, it leaves the in-sync set as soon as enough other replicas are in sync', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), leaving(0), handOver(1))), { primary: 1, isr: [1, 2] });
   t.like(partitionOf(after(mapWith(3, { isr: [0, 1] }), leaving(0), handOver(1))), { primary: 1, isr: [1, 0] });
   const waited = after(mapWith(3, { isr: [0, 1] }), leaving(0), handOver(1), expand(2));

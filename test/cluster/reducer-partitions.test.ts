@@ -56,7 +56,7 @@ test('R1: a command for a partition that does not exist is rejected', (t) => {
   t.is(applyCommand(clusterMap, { kind: 'touch', partition: 5, version: 1 }).refused, 'there is no partition 5');
 });
 
-test('R17: a no-op `touch` command invalidates the commands proposed earlier for its partition', (t) => {
+test("R17: the `touch` command only raises a partition's version, so that commands based on the previous version are rejected", (t) => {
   const clusterMap = mapWith(3, {});
   const { clusterMap: touched, refused } = applyCommand(clusterMap, { kind: 'touch', partition: 0, version: 1 });
   t.is(refused, null);
@@ -113,7 +113,7 @@ test('R19: only a live data member that is assigned the partition can join its i
   refuses(t, mapWith(3, {}), nobody, /no member has slot 9/);
 });
 
-test('R19: a replica with all committed data can rejoin the in-sync set after its partition was reassigned', (t) => {
+test('R19: a replica that has all committed data can rejoin the in-sync set even if the partition is no longer assigned to its node', (t) => {
   const clusterMap = mapWith(4, { isr: [0], eligible: [3], target: [0, 1, 2] });
   t.deepEqual(partitionOf(after(clusterMap, expand(3))).isr, [0, 3]);
 });
@@ -149,7 +149,7 @@ test('R18: the cluster leader can replace a primary with any replica that has al
   t.like(eligible, { primary: 2, isr: [2], eligible: [0] });
 });
 
-test('R18: a replaced primary cannot be elected again if enough other replicas stay in sync', (t) => {
+test('R18: when the cluster leader replaces a primary and enough other replicas are in sync, the old primary is no longer a candidate for election', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), handOver(1, NO_MEMBER))), { primary: 1, isr: [1, 2], eligible: [] });
 });
 

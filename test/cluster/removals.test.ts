@@ -75,7 +75,7 @@ test('the replicas of a draining member go to the successor that the operator na
   t.like(decided(after(mapWith(6, { target: [0, 1, 2] }), drain(2, 5)))[0], { target: [0, 1, 5] });
 });
 
-test('H10: partitions are rebalanced if draining a member stalls on an overloaded replacement node', (t) => {
+test('H10: when moving replicas off a departing member stalls and the receiving node is assigned too many, the partitions are redistributed evenly', (t) => {
   const start = after(mapOf(5, { partitions: 4 }), drain(3, 4));
   // Member 4 is assigned all four partitions and has not received the second one, which the leaving member still holds.
   const targets = [
@@ -145,7 +145,7 @@ test('removing a down member that has the only copy of a partition is rejected u
   t.not(partitionOf(after(alone, drop(2, true))).lost, null);
 });
 
-test('a new placement assigns no partitions to a draining member', (t) => {
+test('when partitions are rebalanced, none is assigned to a member that is being drained for removal', (t) => {
   for (const replicas of [1, 3]) {
     const before = after(mapOf(4, { partitions: 8, replicas, min: 1, primaries: 'spread' }), drain(3), join(5));
     const [placing] = placingOf(before);

@@ -17,7 +17,7 @@ const WRITES = (2 * MEMORY_BYTES) / VALUE.length;
 /** Shorter than the TTL of a session, so that these keys are evicted first, but longer than the test. */
 const CACHE_TTL_MS = 3_600_000;
 
-test("eviction removes a restricted user's cache keys, but not its semaphore permits or library adapter data", async (t) => {
+test('when a user limited to one key prefix fills the memory, eviction removes its cache keys but not, for example, its semaphore permits', async (t) => {
   t.timeout(120_000);
   using certificates = new Certificates();
   const cluster = await LocalCluster.on(PORT, {

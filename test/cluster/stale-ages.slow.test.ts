@@ -131,7 +131,7 @@ class AgeWorld {
 }
 
 for (const seed of [5, 7]) {
-  test(`R13, seed ${seed}: under faults, the data of a stale read is never older than the age that it reports`, async (t) => {
+  test(`R13, seed ${seed}: under random faults, a stale read never returns data that is older than the maximum age stated in its reply`, async (t) => {
     const ages = new AgeWorld(seed);
     await ages.run();
     t.deepEqual(ages.broken, []);

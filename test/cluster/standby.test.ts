@@ -13,7 +13,7 @@ function withStore(clusterVersion: number, adopts = false): ClusterMap {
   return applyCommand(mapOf(3, { clusterVersion }), command).clusterMap;
 }
 
-test('S27: in a cluster with persistence, a new node is a standby without partitions until it is admitted', (t) => {
+test('S27: a node that joins a cluster with persistence holds no partitions until a separate `admit` command makes it a data node', (t) => {
   const joined = applyCommand(withStore(5), join(4)).clusterMap;
   const { role, incarnation } = memberOfSlot(joined, 3);
   t.deepEqual([role, joined.unplacedSince], ['standby', 0]);
@@ -24,13 +24,13 @@ test('S27: in a cluster with persistence, a new node is a standby without partit
   t.deepEqual([memberOfSlot(admitted, 3).role, admitted.unplacedSince], ['data', admitted.version]);
 });
 
-test("S27, S29: below protocol version 5, no node joins as a standby and no other cluster's data is adopted", (t) => {
+test("S27, S29: below protocol version 5, a joining node is a data node immediately, and no partition is marked as expecting another cluster's data", (t) => {
   t.is(memberOfSlot(applyCommand(withStore(4), join(4)).clusterMap, 3).role, 'data');
   const isMarked = (version: number): unknown => withStore(version, true).store?.partitions.every(isAdopting);
   t.deepEqual([isMarked(4), isMarked(5)], [false, true]);
 });
 
-test("S26: the `raise-epochs` command never lowers a partition's epoch or changes its primary", (t) => {
+test("S26: the `raise-epochs` cluster command raises a partition's epoch to a given number without changing its primary, and never lowers it", (t) => {
   const before = withStore(5);
   const { epoch, primary, firstEpoch } = partitionOf(before);
   const raised = applyCommand(before, { kind: 'raise-epochs', epoch: epoch + 9 }).clusterMap;

@@ -60,7 +60,7 @@ function reasonOf(node: RunningNode, wanted: RegExp): Promise<string> {
   );
 }
 
-test('a node with --data none joins the cluster as a non-voting member', async (t) => {
+test('a node without a state directory (--data none) joins the cluster as a non-voting member', async (t) => {
   const peers = hosts(PORT, 1, 2);
   await founded(t, peers, temporary(t));
   const [, , third] = hosts(PORT, 1, 2, 3);

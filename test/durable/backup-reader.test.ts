@@ -39,7 +39,7 @@ test('arbitrary rows round-trip through a backup, whatever the chunk size of the
   await fc.assert(property, { seed: 26 });
 });
 
-test('a backup preserves the longest key with a value that ends near a block boundary or has the maximum size', async (t) => {
+test('a backup file preserves a row with a maximum-length key, whether the value ends near a block boundary of the file or has the maximum size', async (t) => {
   const room = 256 * 1024 - 20 - KEY_BYTES_MAX;
   for (const length of [room - 1, room, room + 1, room + 2 ** 21, room + 2 ** 21 + 1, VALUE_BYTES_MAX]) {
     const rows = [row('a', '1'), row('k'.repeat(KEY_BYTES_MAX), Buffer.alloc(length, 'seven b')), row('z', '2')];

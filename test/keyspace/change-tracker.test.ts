@@ -65,7 +65,7 @@ class Subject {
   }
 }
 
-test('S1, S3: a copy that receives only the changed keys stays equal to the table, despite concurrent writes', (t) => {
+test('S1, S3: copying only the keys that the change tracker reports keeps a copy of a table identical to the original, despite concurrent writes', (t) => {
   const rounds = fc.array(fc.tuple(changes, changes, fc.boolean()), { minLength: 2, maxLength: 4 });
   const property = fc.property(rounds, (all) => {
     const subject = new Subject();
@@ -122,7 +122,7 @@ test('S4: a key that is written 1,000 times is recorded as one change', (t) => {
   );
 });
 
-test("S11: a removed key still counts as changed after the tracker drops the key's name to save memory", (t) => {
+test('S11: the change tracker still reports a deleted key as changed after it has discarded the names of deleted keys to save memory', (t) => {
   const subject = new Subject();
   const keys = Array.from({ length: 3000 }, (_, key) => key);
   const apply = (kind: Change['kind'], some: readonly number[]): void =>
@@ -178,7 +178,7 @@ function putAndRemove({ notes, table }: Subject, name: string, lifetime = 0): vo
   table.remove(table.put(key, 0, key.length, key, 0, 0, 1, notes.position, lifetime));
 }
 
-test('S11: with few changes, a key prefix counts as changed if and only if a key under it has changed', (t) => {
+test('S11: when few keys have changed, the change tracker reports a prefix as changed if and only if a key with that prefix has changed', (t) => {
   const small = changes.map((all) => all.map((change) => ({ ...change, bytes: 1 })));
   const rounds = fc.array(fc.tuple(small, fc.constantFrom('nothing', 'drop names', 'restart')), { maxLength: 4 });
   const property = fc.property(small, rounds, (stored, all) => {
@@ -199,7 +199,7 @@ test('S11: with few changes, a key prefix counts as changed if and only if a key
   t.notThrows(() => fc.assert(property, { numRuns: 100 }));
 });
 
-test('S11: the tracker needs less than 64 KiB to record under which prefixes 20,000 keys were removed', (t) => {
+test("S11: after 20,000 keys are deleted, the change tracker's summary of the affected key prefixes takes less than 64 KiB", (t) => {
   const subject = new Subject();
   const names = Array.from({ length: 20_000 }, (_, index) => `app/${index % 2 ? 'rate' : 'session'}/${index * 7919}`);
   for (const name of names) putAndRemove(subject, name);

@@ -27,7 +27,7 @@ test('valueFitsBlock is true until the key, header and value exceed the largest 
   t.false(valueFitsBlock(16, room - 15));
 });
 
-test('a key over 16 KiB does not count toward the size limit for storing its value inline', (t) => {
+test("when a key is longer than 16 KiB, its length is ignored in deciding whether the value fits into the entry's memory block", (t) => {
   const room = BLOCK_BYTES_MAX - KEY_LENGTH_BYTES - ENTRY_HEADER_BYTES;
   t.true(valueFitsBlock(16_384, room - 16_384));
   t.false(valueFitsBlock(16_384, room - 16_383));

@@ -209,7 +209,7 @@ test('a snapshot stays consistent while thousands of keys are added, removed and
   t.deepEqual(sorted(collector.entries), expected);
 });
 
-test('a write succeeds and aborts the snapshot if there is no memory to preserve the old value', (t) => {
+test("when there is no memory to preserve a key's old value for an open snapshot, the write to the key succeeds and the snapshot is aborted", (t) => {
   const subject = new Subject();
   for (let index = 0; index < 10; index += 1) subject.put(`key-${index}`, 50_000, 0);
   let room = 300_000;

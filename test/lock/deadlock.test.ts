@@ -85,7 +85,7 @@ test('the deadlock search finds both cycles if one waiting request is part of tw
   ]);
 });
 
-test("a lock upgrade can deadlock with another owner, but never with the upgrader's own hold on the lock", (t) => {
+test('a client that waits to upgrade its read lock can be in a deadlock with another client, but is never reported as waiting for itself', (t) => {
   const own = grant(1, 5, protectedRead);
   const converting = wait(1, 700, { converts: { epoch: 1, operation: 5 } });
   t.deepEqual(deadlocksIn([lock(1, [own], [converting])], AFTER_MS), []);
@@ -183,7 +183,7 @@ for (const [name, crowd] of Object.entries(crowds)) {
   });
 }
 
-test('resolving a deadlock that involves the last of 20,000 waiters fails only one request', (t) => {
+test('when the last of 20,000 waiters for a lock is in a deadlock, only one deadlock is reported, without the waiters ahead of it', (t) => {
   const queue = range(20_000, (flow) => wait(flow, 600), 2);
   const locks = [lock(1, [grant(1, 5)], queue), lock(2, [grant(20_001, 6)], [wait(1, 900)])];
   t.deepEqual(flowsOf(deadlocksIn(locks, AFTER_MS)), [[20_001, 1]]);

@@ -17,7 +17,7 @@ test('L7: readers share a lock, and a writer waits until all of them have releas
   t.deepEqual(locks.holders('a'), ['dora write 8']);
 });
 
-test('L7: compatible waiters are granted together, with the same fencing token', (t) => {
+test('L7: when a writer releases a lock, all waiting readers get it at the same time and with the same fencing token', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   locks.acquire('a', 'bert', 'read');
@@ -133,7 +133,7 @@ test('L5, L7: a lock upgrade queues behind an earlier waiting upgrade, even if i
   t.deepEqual(locks.news, ['carl read']);
 });
 
-test("L7: a holder's lock upgrade skips ahead of a waiting upgrade that this holder already blocks", (t) => {
+test("L7: when holder A's lock upgrade is already waiting for holder B, an upgrade by B is granted ahead of it", (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl']) locks.acquire('a', who, 'concurrent read');
   t.is(locks.convert('a', 'anna', 'write'), 'queued');
@@ -143,7 +143,7 @@ test("L7: a holder's lock upgrade skips ahead of a waiting upgrade that this hol
   t.deepEqual(locks.waiters('a'), ['bert concurrent write']);
 });
 
-test("L5, L7: a holder's lock upgrade queues behind a waiting upgrade that only other holders block", (t) => {
+test("L5, L7: when holder A's lock upgrade is waiting only for holders other than B, a conflicting upgrade by B queues behind it", (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl', 'dora']) locks.acquire('a', who, 'concurrent read');
   locks.convert('a', 'dora', 'concurrent write');
@@ -193,7 +193,7 @@ test("L7: a held lock cannot switch directly between the modes 'concurrent write
   t.deepEqual(locks.holders('a'), ['anna read 7', 'bert read 6']);
 });
 
-test("L5, L7: upgrading a placeholder lock (mode 'null') queues like a new request", (t) => {
+test("L5, L7: when a client upgrades a lock from mode 'null', which blocks no other mode, it waits at the end of the queue like a new request", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'null');
@@ -233,7 +233,7 @@ test("L7: a placeholder lock (mode 'null') is upgraded immediately if no holder 
   t.deepEqual(locks.holders('a'), ['anna read 3', 'bert read 2']);
 });
 
-test("L7: a lock upgrade goes ahead of queued requests, unless the lock is only a placeholder (mode 'null')", (t) => {
+test("L7: a holder's lock upgrade goes ahead of queued requests, unless it holds the lock only in mode 'null', which blocks no other mode", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent read');
   locks.acquire('a', 'bert', 'read');
@@ -303,7 +303,7 @@ test('L5, L7: undoing a lock upgrade has no effect if the lock has been downgrad
   t.is(locks.table.requests.sequence(locks.grantOf('a', 'anna')), 2);
 });
 
-test('L5, L7: after two lock upgrades in a row, an undo restores the mode from before the second', (t) => {
+test('L5, L7: when a lock is upgraded twice and the second upgrade is rolled back, the lock returns to the mode of the first upgrade', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent read');
   locks.convert('a', 'anna', 'read');
@@ -312,7 +312,7 @@ test('L5, L7: after two lock upgrades in a row, an undo restores the mode from b
   t.deepEqual(locks.holders('a'), ['anna read 2']);
 });
 
-test('L5, L7: undoing a lock upgrade that followed a downgrade restores the downgraded mode', (t) => {
+test('L5, L7: when a lock is downgraded and then upgraded, rolling back the upgrade returns the lock to the downgraded mode', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.convert('a', 'anna', 'write');
@@ -366,7 +366,7 @@ test("L7: the list of a lock's holders has the writers before all other holders"
   t.deepEqual(locks.holders('a'), ['bert null 2', 'anna concurrent read 1']);
 });
 
-test('L9: a fencing token stays valid after a lock upgrade if the previous mode allowed writing', (t) => {
+test('L9: when a lock is upgraded, its previous fencing token stays valid only if the previous lock mode allowed writing', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'protected write');
   locks.convert('a', 'anna', 'write');

@@ -131,7 +131,7 @@ test('L1, L6: the lock table matches a reference model for exclusive locks', (t)
   t.pass();
 });
 
-test('L2: a session that holds a shared lock three times has a unique token and sequence pair for each', (t) => {
+test('L2: when one session acquires the same shared lock three times, the three grants differ in fencing token or request sequence number', (t) => {
   const locks = new CheckedLocks(KEYS, SESSIONS);
   for (const mode of [protectedRead, protectedRead, concurrentRead]) locks.acquire('a', 0, mode, 0, true);
   const grants = locks.model.requests.map(({ grant }) => grant as Grant);

@@ -22,7 +22,7 @@ test('L1: an exclusive lock has one holder at a time, and further requests are q
   t.is(locks.table.waiting, 2);
 });
 
-test("L2: a waiter's fencing token is the number of the log entry that handed the lock to it", (t) => {
+test("L2: when a released lock passes to a waiter, the waiter's fencing token is the number of the log entry that released the lock", (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna');
   locks.acquire('a', 'bert');
@@ -134,7 +134,7 @@ test('L6: the held locks and the waits of a session are listed oldest first', (t
   t.is(table.firstWait(CARL), NONE);
 });
 
-test('L6: findHolder() uses the sequence number to tell apart read locks with the same session and token', (t) => {
+test('L6: when a session holds two read locks on a key with the same fencing token, findHolder() tells them apart by request sequence number', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'bert');
   locks.acquire('a', 'anna', 'read');
@@ -197,7 +197,7 @@ test('iterating over the lock table yields every held lock with its key', (t) =>
   t.true(table.bytes > 0);
 });
 
-test('L12: scanCost() counts all 4,096 locks of a session if two have the same request sequence number', (t) => {
+test("L12: when two of a session's 4,096 locks have the same request sequence number, scanCost() reports that a lookup may scan all 4,096", (t) => {
   const { table } = new NamedLocks();
   const key = Buffer.from('l');
   for (let held = 0; held < 4096; held += 1) {

@@ -26,14 +26,14 @@ function times(losses: Iterable<Loss>): number[] {
   return [...losses].map(({ atMs }) => atMs);
 }
 
-test('the history of lost locks returns the records of a key, newest first', (t) => {
+test('the history of locks that ended without a normal release, such as by lease expiry, returns the records of a key newest first', (t) => {
   const losses = new Losses();
   for (const [at, key] of ['a', 'b', 'a', 'ab'].entries()) losses.add(loss(key, at + 1));
   t.deepEqual(times(losses.of(Buffer.from('a'))), [3, 1]);
   t.deepEqual(times(losses.of(Buffer.from('c'))), []);
 });
 
-test('the history retains only the 64 most recently lost locks', (t) => {
+test('the history of locks that ended without a normal release, such as by lease expiry, retains only the latest 64 records', (t) => {
   const losses = new Losses();
   losses.sinceMs = 1;
   for (let at = 1; at <= LOSSES_MAX + 10; at += 1) losses.add(loss('k', at * 100));
@@ -44,7 +44,7 @@ test('the history retains only the 64 most recently lost locks', (t) => {
   t.is(losses.of(Buffer.from('k')).length, LOSSES_MAX);
 });
 
-test('the history of lost locks truncates long keys, names and labels without splitting a character', (t) => {
+test('the record of a lock that ended without a normal release truncates a long key, client name or label without splitting a character', (t) => {
   const losses = new Losses();
   const long = `${'x'.repeat(LOSS_TEXT_MAX - 1)}😀`;
   const key = 'k'.repeat(1000);
@@ -57,7 +57,7 @@ test('the history of lost locks truncates long keys, names and labels without sp
   t.is(losses.of(Buffer.from('k'.repeat(999))).length, 0, 'a key of a different length does not match');
 });
 
-test('restore() copies the history of lost locks from another replica', (t) => {
+test("restore() reproduces another replica's history of the locks that ended without a normal release, such as by lease expiry", (t) => {
   for (const count of [0, 3, LOSSES_MAX, LOSSES_MAX + 5]) {
     const losses = new Losses();
     for (let at = 1; at <= count; at += 1) losses.add(loss('k', at));

@@ -21,7 +21,7 @@ function record(attachments: Attachments, slot: number, sequence: number): void 
   attachments.outcomes.record(slot, sequence, 0, RecordStatus.applied, 9, 4, 0, 0);
 }
 
-test('R22: a client session can be looked up by its ID or by the log entry that registered it', (t) => {
+test('R22: a client session can be looked up by its ID, or by the epoch and number of the log entry that registered it', (t) => {
   const attachments = new Attachments();
   const slot = add(attachments, 'ab', 9, 2);
   t.is(attachments.find(9, 2), slot);
@@ -57,7 +57,7 @@ test('R22: a client session that is removed and registered again keeps none of i
   t.false(attachments.renewals.isEnding(present));
 });
 
-test('R22: client sessions registered under the same log entry number in different epochs are distinct', (t) => {
+test('R22: two client sessions are not confused if the log entries that registered them have the same number but different epochs', (t) => {
   const attachments = new Attachments();
   const older = add(attachments, 'ab', 9, 2);
   const newer = add(attachments, 'cd', 10, 2);
@@ -68,7 +68,7 @@ test('R22: client sessions registered under the same log entry number in differe
   t.is(attachments.find(10, 2), newer);
 });
 
-test('L6: hasSessionPrefix() matches a session ID only by a lowercase hex prefix of even length', (t) => {
+test('L6: hasSessionPrefix() matches the start of a session ID only if the prefix is given as whole bytes in lowercase hex', (t) => {
   const attachments = new Attachments();
   const slot = add(attachments, 'a\x9f', 9, 2);
   for (const digits of ['', '61', '61c29f00', `61c29f${'0'.repeat(26)}`])

@@ -130,7 +130,7 @@ test('R15: on a log mismatch, a backup reports the last entry that it may have i
   }
 });
 
-test('R15: a backup that rejects several entries in a row keeps reporting the same position to resume from', (t) => {
+test('R15: when a backup rejects several mismatching entries in a row, each rejection tells the primary to resume from the same log position', (t) => {
   const backup = new Backup(fill(fill(new Replica(), 3, 4), 5, 2));
   for (const sent of [barrier(7, 4, 9), plain(7, 2), barrier(8, 7, 2), plain(8, 2)]) {
     t.is(accept(backup, { ...sent, configuration: 9 }), mismatch);
@@ -209,7 +209,7 @@ test("a backup's commit index never decreases or passes the end of its log", (t)
   t.is(backup.replica.commit, 3);
 });
 
-test('R5: a backup ignores a commit notification from an epoch other than that of its last log entry', (t) => {
+test("R5: a backup does not advance its commit index if the primary's commit notice names a different epoch than the backup's last log entry", (t) => {
   const backup = backupAt(3);
   t.false(backup.committed(4, 3));
   t.false(backup.committed(6, 3));
@@ -277,13 +277,13 @@ function backupWithFastReading(): Backup {
   return backup;
 }
 
-test("R23: a backup adopts the clock of a new primary, even if the backup's time then goes backwards", (t) => {
+test("R23: a backup's estimate of the primary's clock is reset by the first entry from a new primary, even if the estimate moves backwards", (t) => {
   const backup = backupWithFastReading();
   accept(backup, { ...barrier(6, 5, 3), nowMs: 400 });
   t.is(backup.replica.logTimeAt(450), 1050);
 });
 
-test("R23: a backup that overwrites a log entry resets its clock to the new entry's timestamp", (t) => {
+test("R23: when a backup replaces a conflicting log entry, its estimate of the primary's clock is reset to the new entry's timestamp", (t) => {
   const backup = backupAt(3);
   accept(backup, barrier(6, 5, 3));
   backup.replica.observeTime(60_000, 100);
@@ -292,7 +292,7 @@ test("R23: a backup that overwrites a log entry resets its clock to the new entr
   t.is(backup.replica.logTimeAt(450), 1050);
 });
 
-test("R23: a delayed entry from the same primary does not move a backup's clock backwards", (t) => {
+test("R23: a log entry that arrives late does not move a backup's estimate of the primary's clock backwards if the primary has not changed", (t) => {
   const backup = backupWithFastReading();
   accept(backup, { ...plain(5, 4), nowMs: 400 });
   t.is(backup.replica.logTimeAt(450), 60_350);

@@ -50,7 +50,7 @@ test('the replication log and the wire protocol agree on the entry header size a
   t.deepEqual({ ...AckStatus }, { ...AcceptStatus });
 });
 
-test('the status codes of results stored for retries equal those of freshly applied requests', (t) => {
+test('the request results that are stored to answer client retries use the same numeric status codes as the results of a first attempt', (t) => {
   const { none: _, pending: __, ...kept } = RecordStatus;
   t.like(ApplyStatus, kept);
 });

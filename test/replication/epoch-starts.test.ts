@@ -52,7 +52,7 @@ function build(epochs: readonly (readonly [gap: number, entries: number])[]): Su
 const epochs = fc.array(fc.tuple(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 4 })), { maxLength: 6 });
 const name = fc.record({ epoch: fc.nat(20), operation: fc.nat(6) });
 
-test('EpochStarts finds the log position of a revision only if the log contains that revision', (t) => {
+test('EpochStarts maps an epoch and entry number to a log position, and finds no position for an entry that is not in the log', (t) => {
   const found = fc.property(epochs, name, (sizes, { epoch, operation }) => {
     const { starts, list } = build(sizes);
     const { length: next } = list.names;
@@ -65,7 +65,7 @@ test('EpochStarts finds the log position of a revision only if the log contains 
   fc.assert(found);
 });
 
-test('EpochStarts returns the revision of the entry that precedes a given log position', (t) => {
+test('EpochStarts returns the epoch and entry number of the log entry that precedes a given log position', (t) => {
   const named = fc.property(epochs, (sizes) => {
     const { starts, list } = build(sizes);
     const { length: next } = list.names;
@@ -76,7 +76,7 @@ test('EpochStarts returns the revision of the entry that precedes a given log po
   fc.assert(named);
 });
 
-test('R15: lastNotAbove() returns the last log entry at or below a given revision', (t) => {
+test('R15: lastNotAbove() returns the last log entry whose epoch and entry number are not above the given ones', (t) => {
   const walked = fc.property(epochs, name, (sizes, { epoch, operation }) => {
     const { starts, list } = build(sizes);
     // Operation 0 of an existing epoch would mean the predecessor of its barrier. No replica queries it.
@@ -130,7 +130,7 @@ test('truncate() forgets the epochs that start at or after a given log position'
   fc.assert(cut);
 });
 
-test('EpochStarts still finds the remaining entries after the start of the log is compacted', (t) => {
+test('after log compaction, EpochStarts still maps the epoch and number of each remaining entry to its log position', (t) => {
   const forgotten = fc.property(epochs, fc.nat(30), name, (sizes, at, { epoch, operation }) => {
     const { starts, list } = build(sizes);
     const { length: next } = list.names;

@@ -30,7 +30,7 @@ function isKept(outcomes: Outcomes, sequence: number): boolean {
   );
 }
 
-test('R22: the result cache for retries has a result for a recorded request and none for other requests', (t) => {
+test('R22: the cache of request results, which is used to answer retries, has a result only for the requests that were recorded in it', (t) => {
   const outcomes = newOutcomes();
   record(outcomes, 3, 0);
   t.true(isKept(outcomes, 3));
@@ -47,7 +47,7 @@ test('R22: a stored request result keeps an epoch above 2³¹ without overflow',
   t.deepEqual([outcomes.payloadHigh(SLOT, 1), outcomes.payloadLow(SLOT, 1)], [-1, -2]);
 });
 
-test('R22: a request counts as pending from when it is logged until its result is stored', (t) => {
+test('R22: the cache that detects retries reports a request as pending from when it is appended to the log until its result is stored', (t) => {
   const outcomes = newOutcomes();
   outcomes.markPending(SLOT, 5, 1234);
   t.is(outcomes.status(SLOT, 5), pending);

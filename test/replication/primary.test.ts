@@ -270,7 +270,7 @@ test('a late acknowledgement makes the primary skip the entries that it was abou
   t.is(one.sent, 3);
 });
 
-test('R4: the primary discards the progress of a follower that has lost its data', (t) => {
+test('R4: when a follower has lost its data, the primary forgets which log entries it has sent to that follower and which were acknowledged', (t) => {
   const { primary, one } = pair();
   append(primary);
   primary.onAcknowledged(one, 5, 2);

@@ -175,7 +175,7 @@ test('append copies the entry, so later changes to the source buffer do not affe
   t.deepEqual(entryAt(log, 0).body, bytesOf('before'));
 });
 
-test("the log drops its reference to an entry's owner object when the entry is removed from either end", (t) => {
+test("when an entry is compacted or truncated, the log drops its reference to the requester that was waiting for the entry's reply", (t) => {
   const log = new ReplicationLog();
   const nothing = new Uint8Array(0);
   for (let count = 1; count <= 3; count += 1) {
@@ -200,7 +200,7 @@ test('dropping or truncating at a position outside the log throws an AssertionEr
   t.is(log.first, 2);
 });
 
-test('the log reuses the buffer of a large batch until releaseSpareBytes is called', (t) => {
+test('after a large entry is dropped, the log keeps its enlarged buffer for reuse until releaseSpareBytes() is called', (t) => {
   const log = new ReplicationLog();
   const bytesAtFirst = log.bytes;
   const batch = new Uint8Array(50_000).fill(7);

@@ -72,7 +72,7 @@ for (const nodes of [1, 3]) {
     ['no', FLOOR_MS],
   ] as const) {
     for (const hasRosters of [true, false]) {
-      const title = `--store-adopt waits for the store files of members that joined later (${nodes} nodes, ${copies} copies)`;
+      const title = `taking over an old cluster's store waits for the files of nodes that joined that cluster later (${nodes} initial nodes with ${copies} copies)`;
       scenario(
         `S29: ${title}${hasRosters ? '' : ' (no member lists stored)'}`,
         { ...SETUP, nodes, replicas: nodes },
@@ -101,7 +101,7 @@ for (const nodes of [1, 3]) {
 }
 
 scenario(
-  "S29: taking over another cluster's store needs --accept-loss if one old node's store file is missing",
+  "S29: when a new cluster takes over an old cluster's store files and one node's file is missing, loading the data requires --accept-loss",
   { ...SETUP, nodes: 1, replicas: 1 },
   async (t, c) => {
     await grow(c);
@@ -120,7 +120,7 @@ scenario(
 );
 
 scenario(
-  'S29: a store takeover waits for an operator if a partition looks outdated and the old members are unknown',
+  "S29: a new cluster waits for an operator before it loads an old cluster's store if a partition looks outdated and the store lists no members",
   { ...SETUP, nodes: 1 },
   async (t, c) => {
     await putAll(c, 'old');
@@ -141,7 +141,7 @@ scenario(
 );
 
 scenario(
-  "S29: a cluster that takes over another cluster's store replaces the member list in it with its own",
+  "S29: when a new cluster takes over an old cluster's store, the old member list in the store is replaced by that of the new cluster",
   SETUP,
   async (t, c) => {
     await putAll(c, 'old');
@@ -158,7 +158,7 @@ scenario(
 const ON_LOSS_EMPTY = { ...defaultSettings, own: { ...defaultSettings.own, onLoss: 'empty' } } as const;
 
 scenario(
-  'S29: a cluster that is told to take over an empty store rejects reads, even with on-loss=empty',
+  "S29: when a new cluster is told to take over an old cluster's store but finds it empty, it rejects reads instead of starting without data",
   { stores: THROUGH, nodes: 1 },
   async (t, c) => {
     const heir = c.another({ clusterMap: ON_LOSS_EMPTY });

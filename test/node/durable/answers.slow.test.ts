@@ -83,7 +83,7 @@ scenario(
 );
 
 scenario(
-  'S11: a new primary acknowledges a write that was waiting for the store when the previous primary died',
+  'S11: when a primary dies while a write is waiting to be persisted, the new primary persists the write and acknowledges it',
   { stores: THROUGH },
   async (t, c) => {
     c.suffer('stalled', [c.primary]);
@@ -96,7 +96,7 @@ scenario(
 );
 
 scenario(
-  'S12: writes do not wait for the store of a backup whose disk is full',
+  'S12: in write-through mode, a write is acknowledged even if one backup cannot persist it because its disk is full',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const [full] = c.backups;

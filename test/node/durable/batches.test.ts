@@ -21,7 +21,7 @@ async function batchOfPut(c: StoredCluster): Promise<Batch> {
 }
 
 scenario(
-  "S34: writes may be committed through the store's journal file in write-through mode, but not write-behind",
+  'S34: a node may persist a write by appending to a journal file in write-through mode, but not in write-behind mode',
   { stores: [LOCAL_BEHIND, LOCAL_THROUGH] },
   async (t, c) => {
     t.is((await batchOfPut(c)).mayJournal, c.map.store?.mode === 'through');
@@ -29,7 +29,7 @@ scenario(
 );
 
 scenario(
-  "S34: the store's journal file is not used while the cluster runs a protocol version below 5",
+  'S34: a node does not persist writes through a journal file while the cluster runs a protocol version below 5',
   { stores: [LOCAL_THROUGH], nodes: 1 },
   async (t, c) => {
     const { context } = c.primary.node as Node;

@@ -3,7 +3,7 @@ import { LOCAL_BEHIND, LOCAL_THROUGH, SHARED_THROUGH, scenario, THROUGH } from '
 
 for (const store of [LOCAL_BEHIND, SHARED_THROUGH]) {
   scenario(
-    `S25: a rolling restart that adds --store turns on persistence (${store.kind}) only after the last node`,
+    `S25: when a rolling restart adds --store to each node, persistence to the ${store.kind} store starts only after the last node has restarted`,
     { partitions: 2 },
     async (t, c) => {
       await c.client.put('a', '1');
@@ -43,7 +43,7 @@ scenario(
 );
 
 scenario(
-  'S25: a deleted key does not reappear when rolling restarts switch back to an earlier store',
+  'S25: when a cluster switches to another durable store, deletes a key and later returns to the first store, the key does not reappear',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');

@@ -12,7 +12,7 @@ import {
 const PAGE = 'x'.repeat(60_000);
 
 scenario(
-  'S1: a large flush stores a point-in-time state even if clients change keys during the flush',
+  'S1: a large batch of changes is persisted as a consistent snapshot, even if clients modify the same keys while it is being written',
   { stores: BEHIND },
   async (t, c) => {
     const keys = Array.from({ length: 12 }, (_, index) => `k${index}`);
@@ -44,19 +44,23 @@ scenario(
   },
 );
 
-scenario('S3: writes, deletions and TTL changes are stored incrementally', { stores: BEHIND }, async (t, c) => {
-  for (const key of ['deleted', 'expired', 'again', 'limited']) await c.client.put(key, '1');
-  await c.stored();
-  const { copiesCompared } = c.counters.happened;
-  await c.client.delete('deleted');
-  await c.client.expire('expired', 10);
-  await c.client.expire('limited', 600_000);
-  await c.client.delete('again');
-  await c.client.put('again', '2');
-  await c.stored();
-  t.deepEqual(c.storedKeys(), ['again', 'limited']);
-  t.is(c.counters.happened.copiesCompared, copiesCompared);
-});
+scenario(
+  'S3: writes, deletions and TTL changes are persisted without a full scan of the stored partition',
+  { stores: BEHIND },
+  async (t, c) => {
+    for (const key of ['deleted', 'expired', 'again', 'limited']) await c.client.put(key, '1');
+    await c.stored();
+    const { copiesCompared } = c.counters.happened;
+    await c.client.delete('deleted');
+    await c.client.expire('expired', 10);
+    await c.client.expire('limited', 600_000);
+    await c.client.delete('again');
+    await c.client.put('again', '2');
+    await c.stored();
+    t.deepEqual(c.storedKeys(), ['again', 'limited']);
+    t.is(c.counters.happened.copiesCompared, copiesCompared);
+  },
+);
 
 scenario(
   'S3: a restarted node removes a key from its store file if the key was deleted while it was down',
@@ -114,7 +118,7 @@ scenario(
 );
 
 scenario(
-  'S10: in write-behind mode, the primary stores a write within a second, before the backups do',
+  'S10: in write-behind mode, the primary persists a write within a second, and the backups persist it a few seconds later',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const { batches } = c.facts();

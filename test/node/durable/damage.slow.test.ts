@@ -35,7 +35,7 @@ scenario(
 );
 
 scenario(
-  'S3: a failover loses no persisted write after a corrupt database was loaded with --accept-loss',
+  'S3: after an operator has loaded a corrupt database with --accept-loss, a new write stays in the database across a failover',
   { store: SHARED_THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -100,7 +100,7 @@ async function recoverFrom(c: StoredCluster, survivor: Seat): Promise<void> {
 }
 
 scenario(
-  'S9: after a forced recovery, the cluster loads its store and continues to write to it',
+  'S9: after an operator forces a cluster to recover from a single node, the cluster loads its durable store and persists new writes to it',
   { stores: THROUGH },
   async (t, c) => {
     const [survivor] = c.backups;
@@ -115,7 +115,7 @@ scenario(
 );
 
 scenario(
-  'S19: a forced recovery from one node sets aside, rather than deletes, stored rows that this node lacks',
+  'S19: when an operator forces recovery from a node that missed a write, the stored row of that write is set aside instead of being deleted',
   { stores: THROUGH, isObserved: false },
   async (t, c) => {
     const { primary } = c;
@@ -135,7 +135,7 @@ scenario(
 );
 
 scenario(
-  'R9: after a forced recovery from one node, new locks wait for old leases, even after an earlier store load',
+  'R9: when a cluster has restarted from its store and is then forced to recover from one node, it grants no lock until old leases have expired',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');

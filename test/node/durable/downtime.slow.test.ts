@@ -162,7 +162,7 @@ scenario(
 );
 
 scenario(
-  'S18: TTLs in an idle partition are not extended when a new cluster takes over the store',
+  "S18: when a new cluster takes over an old cluster's store, keys keep their expiry times even if their partition had been idle before the shutdown",
   { ...ONE_NODE, stores: BEHIND },
   async (t, c) => {
     const excessMs = await putLongKey(c);
@@ -180,7 +180,7 @@ scenario(
 );
 
 scenario(
-  'S18: an idle partition with TTLs periodically updates its timestamp in the store',
+  'S18: an idle partition that has keys with TTLs periodically writes the current time to the durable store',
   { ...ONE_NODE, stores: BEHIND },
   async (t, c) => {
     const { store, machine } = c.primary;
@@ -242,7 +242,7 @@ for (const [name, errorMs] of [
 
 for (const acceptsLoss of [false, true]) {
   scenario(
-    `S18: \`keyval cluster load${acceptsLoss ? ' --accept-loss' : ''}\` loads the store despite an apparent downtime of a year`,
+    `S18: when a wrong clock suggests a year of downtime, an operator can still load the stored data with \`keyval cluster load${acceptsLoss ? ' --accept-loss' : ''}\``,
     { store: SHARED_BEHIND },
     async (t, c) => {
       await c.client.put('kept', '1');

@@ -37,7 +37,7 @@ scenario(
 );
 
 scenario(
-  'S5: a rolling restart under lock traffic causes no full scan of a partition in the shared database',
+  'S5: a rolling restart while a client acquires and releases locks does not make any node rescan a partition in the shared database',
   { store: SHARED_THROUGH, partitions: 4 },
   async (t, c) => {
     const { client } = c;

@@ -77,7 +77,7 @@ for (const index of [0, 1, 2]) {
 }
 
 scenario(
-  'S25: a new cluster in which only one node has --store accepts writes once that node drops the option',
+  'S25: when only one node of a new cluster was started with --store, the cluster accepts writes after that node restarts without --store',
   { store: LOCAL_THROUGH },
   async (t, c) => {
     const fresh = unstarted(c);

@@ -18,7 +18,7 @@ async function moveTo(c: StoredCluster, seat: Seat): Promise<void> {
 
 for (const failure of ['down', 'stalled'] as const) {
   scenario(
-    `S20: the reported store lag stays accurate across a primary change while the store is ${failure}`,
+    `S20: when the primary changes while the durable store is ${failure}, the new primary still reports how long persistence has been lagging`,
     { stores: BEHIND },
     async (t, c) => {
       await storeAndIdle(c);
@@ -38,7 +38,7 @@ for (const failure of ['down', 'stalled'] as const) {
 }
 
 scenario(
-  'S20: a new primary logs no store lag during a store outage if every change is already persisted',
+  'S20: during an outage of the durable store, a new primary does not warn that persistence is lagging if every change is already persisted',
   { store: SHARED_BEHIND },
   async (t, c) => {
     await storeAndIdle(c);
@@ -54,7 +54,7 @@ scenario(
 );
 
 scenario(
-  'S37: a node that restarts during a store outage reports the store lag since the start of the outage',
+  'S37: a node that restarts during an outage of the durable store reports that persistence has been lagging since before its restart',
   { stores: BEHIND },
   async (t, c) => {
     const first = c.primary;

@@ -93,7 +93,7 @@ scenario(
 );
 
 scenario(
-  'S14: a wiped store is not loaded as an empty partition without --accept-loss',
+  "S14: when a node finds its durable store wiped at restart, it waits for an operator's --accept-loss before it serves the partition empty",
   { stores: THROUGH, nodes: 1 },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -217,7 +217,7 @@ scenario('S17: a store on a full disk can still be loaded', { stores: BEHIND, no
 });
 
 scenario(
-  'S17, S19: writes that one restart skipped because their store was down do not reappear at the next restart',
+  "S17, S19: when a cluster restarts without the writes in one node's unavailable store, those writes do not reappear at the next restart",
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const late = c.primary;
@@ -260,7 +260,7 @@ scenario(
 );
 
 scenario(
-  'S21: a lagging backup never records its stored copy as complete up to a time after a write that it lacks',
+  'S21: when a backup lags behind the primary, the "complete up to" timestamp in its store is never later than the first write that it lacks',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const late = c.backups.find(({ node }) => !node?.context.control.isCommander) as Seat;
@@ -280,7 +280,7 @@ scenario(
 );
 
 scenario(
-  'S21: a restart from the store reports lost writes even if the disk has been full since the previous restart',
+  'S21: when a node restarts twice while its disk is full, the second restart reports that the writes made in between were lost',
   { store: LOCAL_BEHIND, nodes: 1 },
   async (t, c) => {
     for (let index = 0; index < 10; index += 1) await c.client.incr('kept');
@@ -299,7 +299,7 @@ scenario(
 );
 
 scenario(
-  'S17: a node restart does not repeat the wait for old lock leases that followed a full cluster restart',
+  'S17: once old lock leases have been waited out after a full cluster restart, restarting a single node does not block new locks again',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');

@@ -24,11 +24,15 @@ scenario(
   },
 );
 
-scenario('S8: a node that stops with an unreadable store file and a full disk loses no key', SETUP, async (t, c) => {
-  await loseFile(c);
-  const mend = c.suffer('full');
-  await c.stop();
-  mend();
-  await c.start();
-  t.deepEqual(await c.content(), { a: '1' });
-});
+scenario(
+  'S8: when a node shuts down while its store file is unreadable and its disk is full, its keys are still there after the next start',
+  SETUP,
+  async (t, c) => {
+    await loseFile(c);
+    const mend = c.suffer('full');
+    await c.stop();
+    mend();
+    await c.start();
+    t.deepEqual(await c.content(), { a: '1' });
+  },
+);

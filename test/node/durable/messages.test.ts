@@ -20,12 +20,12 @@ function bodyOf(clusterVersion: number): Uint8Array {
   return frames.buffer.slice(FRAME_HEADER_BYTES, frames.length);
 }
 
-test('a replica reports how far it has persisted its data as JSON before protocol version 5, then in binary', (t) => {
+test('the message in which a replica reports its persistence progress is JSON before protocol version 5, and binary from then on', (t) => {
   t.deepEqual(JSON.parse(new TextDecoder().decode(bodyOf(4))), MARKS);
   t.is(bodyOf(5).length, 41);
   for (const version of [4, 5]) t.deepEqual(decodeMessage(bodyOf(version)), MARKS);
 });
 
-test("a replica's binary report of how far it has persisted its data is rejected if it is truncated", (t) => {
+test('the binary message in which a replica reports its persistence progress fails to decode if it is truncated', (t) => {
   for (const length of [2, 20, 40]) t.is(decodeMessage(bodyOf(5).subarray(0, length)), null);
 });

@@ -15,7 +15,7 @@ async function stall(c: StoredCluster, change: (client: Client) => Promise<unkno
 }
 
 scenario(
-  '`lead()` elects the next candidate when the leader resigns during a store outage',
+  'leader election with `lead()` keeps working during an outage of the durable store: when the leader resigns, the next candidate takes over',
   { stores: THROUGH },
   async (t, c) => {
     const resign = Promise.withResolvers<void>();
@@ -32,7 +32,7 @@ scenario(
 );
 
 scenario(
-  'service discovery and pub/sub work during a store outage while other keys have unstored changes',
+  'service discovery and pub/sub keep working while the durable store hangs and writes to other keys are waiting to be persisted',
   { stores: THROUGH },
   async (t, c) => {
     const { client } = c;
@@ -61,7 +61,7 @@ scenario(
 );
 
 scenario(
-  'a key written by `register()` is not visible until an earlier delete of that key is stored',
+  'when a key is deleted and then recreated as an ephemeral key, readers do not see the new value until the delete has been persisted',
   { stores: THROUGH },
   async (t, c) => {
     const { client } = c;
@@ -111,7 +111,7 @@ for (const [what, other] of [
 }
 
 scenario(
-  'S37: a node restarted during a store outage rejects a range read only if the range has unpersisted changes',
+  'S37: when a node restarts and becomes primary during a store outage, it rejects range reads only for ranges with unpersisted changes',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('data/removed', 'x');
@@ -127,7 +127,7 @@ scenario(
 );
 
 scenario(
-  '`mirror()` can copy and watch a prefix during a store outage even if many other keys have expired',
+  'during a store outage, a client can start a live local copy of a key prefix with `mirror()`, even if many keys outside that prefix have expired',
   { store: SHARED_THROUGH, memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     const { client } = c;

@@ -15,7 +15,7 @@ async function changeDuringOutage(c: StoredCluster, key: string): Promise<() => 
 }
 
 scenario(
-  'S11: unchanged keys stay readable and lockable during a store outage, even after mass expiry and a failover',
+  'S11: during a store outage, unchanged keys can still be read and locked, even after many other keys have expired and the primary has failed over',
   { stores: THROUGH, memoryBytesMax: 2 ** 22 },
   async (t, c) => {
     const { client } = c;
@@ -44,7 +44,7 @@ scenario(
 );
 
 scenario(
-  'S11: a key with an unstored write can be locked during a store outage, but its value cannot be read',
+  'S11: when a store outage keeps a write to a key from being persisted, the key can still be locked, but the holder cannot read its value',
   { stores: THROUGH },
   async (t, c) => {
     const mend = await changeDuringOutage(c, 'a');
@@ -69,7 +69,7 @@ scenario(
 );
 
 scenario(
-  "S11: `lock()` succeeds without the key's value if a write to that key is stuck in a hanging store",
+  'S11: when a write to a key is stuck because the durable store hangs, `lock()` on that key succeeds, but `lock.value` throws',
   { store: SHARED_THROUGH, nodes: 1 },
   async (t, c) => {
     c.suffer('stalled');
@@ -81,7 +81,7 @@ scenario(
 );
 
 scenario(
-  'S11: a lock stays held if releasing it together with a write fails because the store is down',
+  'S11: when a call that writes a value and releases a lock fails because the durable store is down, the client still holds the lock',
   { store: SHARED_THROUGH, nodes: 1 },
   async (t, c) => {
     const mend = await changeDuringOutage(c, 'unrelated');

@@ -24,7 +24,7 @@ async function checkReads(t: ExecutionContext, { client }: StoredCluster): Promi
 }
 
 scenario(
-  'S37: after every node has restarted during a store outage, only keys with unstored changes are unreadable',
+  'S37: after the nodes restart one by one during a store outage, reads fail only for keys whose changes have not been persisted',
   { stores: THROUGH },
   async (t, c) => {
     const { client } = c;
@@ -45,7 +45,7 @@ scenario(
 );
 
 scenario(
-  'S37: a fully stored partition can be scanned after every node has restarted during a store outage',
+  'S37: after the nodes restart one by one during a store outage, a partition without unpersisted changes can still be read in full',
   { stores: THROUGH },
   async (t, c) => {
     await c.client.put('a', '1');

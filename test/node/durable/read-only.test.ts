@@ -78,7 +78,7 @@ function twinOf(c: StoredCluster): [twin: StoredCluster, mend: () => void] {
 }
 
 scenario(
-  'S9: a cloned cluster loads nothing from a read-only store while the original is running',
+  'S9: when a copy of a running cluster is started on the same read-only database, the copy detects the original and loads no data',
   { store: SHARED_BEHIND, nodes: 1 },
   async (t, c) => {
     await fill(c);
@@ -90,7 +90,7 @@ scenario(
 );
 
 scenario(
-  "S9: a cloned cluster does not write to the original cluster's store once that store becomes writable",
+  'S9: when a cluster and a copy of it run on the same read-only database and it becomes writable, only the original cluster writes to it',
   { store: SHARED_BEHIND, nodes: 1 },
   async (t, c) => {
     await c.client.put('a', '1');

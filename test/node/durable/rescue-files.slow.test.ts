@@ -31,7 +31,7 @@ async function stopDuringOutage(c: StoredCluster): Promise<void> {
 }
 
 scenario(
-  'S32: changes that were dumped to a file at shutdown during a store outage are restored at restart',
+  'S32: when nodes shut down during a store outage, they dump their unpersisted changes to files and restore them at the next start',
   { stores: BEHIND, partitions: 2 },
   async (t, c) => {
     const large = 'large'.repeat(60_000);
@@ -64,7 +64,7 @@ scenario(
 );
 
 scenario(
-  'S32: writes that were restored from a shutdown dump survive a crash before they reach the store',
+  'S32: when a cluster restores unpersisted writes from the dump files of its last shutdown, they survive a crash before they are persisted',
   { stores: BEHIND },
   async (t, c) => {
     await stopDuringOutage(c);
@@ -96,7 +96,7 @@ scenario(
 );
 
 scenario(
-  'S32: a restart waits for the node with the newest shutdown dump, even if it is slow to reach the store',
+  'S32: when nodes dumped unpersisted writes to files at shutdown, the restart waits for the node with the newest file, even if its store opens late',
   { stores: BEHIND },
   async (t, c) => {
     const [first, second] = c.backups;
@@ -116,7 +116,7 @@ scenario(
 );
 
 scenario(
-  'S32: an outdated shutdown dump of unstored writes never reverts a key to an older value',
+  'S32: an outdated file of unpersisted writes, left by an earlier shutdown, never reverts a key to an older value at restart',
   { stores: BEHIND },
   async (t, c) => {
     const [seat] = c.backups;
@@ -140,7 +140,7 @@ scenario(
 );
 
 scenario(
-  'S32: a shutdown dump that turns up after the store was loaded is not applied but saved as a backup file',
+  'S32: when a node rejoins a restarted cluster too late, the unpersisted writes that it dumped at shutdown are saved as a backup file, not applied',
   { store: SHARED_BEHIND },
   async (t, c) => {
     const [late] = c.backups;
@@ -177,7 +177,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   };
 
   scenario(
-    `S32: a cluster that takes over a store needs --accept-loss if the old cluster's shutdown dump is ${what}`,
+    `S32: taking over an old cluster's store requires --accept-loss if the file of unpersisted writes that it left at shutdown is ${what}`,
     { store: SHARED_BEHIND, nodes: 1 },
     async (t, c) => {
       const { clusterId } = c.map.settings;
@@ -196,7 +196,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   );
 
   scenario(
-    `S32: loading the store needs --accept-loss if the only shutdown dump of unstored writes is ${what}`,
+    `S32: a restart requires --accept-loss if the only file to which unpersisted writes were dumped at shutdown is ${what}`,
     { store: SHARED_BEHIND, nodes: 1 },
     async (t, c) => {
       await stopDuringOutage(c);
@@ -213,7 +213,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
   );
 
   scenario(
-    `S32: a restart restores unpersisted writes from one node's shutdown dump if each other dump is ${what}`,
+    `S32: when all nodes dumped unpersisted writes to files at shutdown, one intact file restores them even if each of the other files is ${what}`,
     { store: SHARED_BEHIND },
     async (t, c) => {
       await stopDuringOutage(c);
@@ -226,7 +226,7 @@ for (const [what, damage] of Object.entries(DAMAGES)) {
 }
 
 scenario(
-  'S32: a shutdown dump of unstored writes is not applied to a database restored to an earlier state',
+  'S32: unpersisted writes that were dumped to a file at shutdown are not applied if the database has since been rolled back to an older backup',
   { store: SHARED_BEHIND, nodes: 1 },
   async (t, c) => {
     const restore = c.sim.database.backUp();
@@ -267,7 +267,7 @@ scenario(
 );
 
 scenario(
-  'S32: a restart needs --accept-loss if the store is corrupt, even with an intact dump of the later writes',
+  'S32: a restart requires --accept-loss if the store is corrupt, even if the file of unpersisted writes from the last shutdown is intact',
   { store: SHARED_BEHIND },
   async (t, c) => {
     await c.client.put('b', 'stored');

@@ -173,7 +173,7 @@ scenario(
 );
 
 scenario(
-  'S19, S36: a rejoining node sets aside, rather than deletes, stored rows that the restarted cluster lacks',
+  'S19, S36: when a node rejoins a restarted cluster with stored rows that the cluster does not have, it sets them aside instead of deleting them',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await fill(c);
@@ -209,7 +209,7 @@ scenario(
 );
 
 scenario(
-  'S35: a node discards the data that it preloaded at startup if the store file has changed since then',
+  "S35: when the store file changes after a starting node has read it ahead of time, the node serves the file's new contents",
   { store: LOCAL_BEHIND, nodes: 1 },
   async (t, c) => {
     const [seat] = c.seats as [Seat];
@@ -244,7 +244,7 @@ scenario(
 );
 
 scenario(
-  'S35: a node frees the data that it preloaded from its store if the partition stays offline',
+  'S35: a starting node frees the memory of a partition that it read from its store ahead of time if the partition does not come online',
   { store: LOCAL_BEHIND, nodes: 1 },
   async (t, c) => {
     await fill(c);

@@ -58,7 +58,7 @@ scenario(
 
 for (const choice of [null, SHARED_BEHIND]) {
   scenario(
-    `S27: a node whose --store differs (${choice?.kind ?? 'no'} store) gets partitions once all other nodes match it`,
+    `S27: a node that joins with a different --store setting (${choice?.kind ?? 'no'} store) gets partitions once the other nodes restart with that setting`,
     { store: LOCAL_BEHIND, partitions: 4 },
     async (t, c) => {
       const initial = c.seats;
@@ -73,7 +73,7 @@ for (const choice of [null, SHARED_BEHIND]) {
 }
 
 scenario(
-  'S27: a rolling restart without --store disables the store even if the state directories are wiped',
+  "S27: restarting each node in turn without --store turns persistence off, even if each node's state directory is also wiped",
   { store: SHARED_BEHIND },
   async (t, c) => {
     await c.client.put('a', '1');
@@ -115,7 +115,7 @@ scenario(
 );
 
 scenario(
-  'S28: an outdated store is not loaded after nodes without a store have acknowledged newer writes',
+  'S28: when nodes have acknowledged writes while running without --store, a later restart does not load the now outdated store',
   { stores: BEHIND },
   async (t, c) => {
     const [holder, ...others] = c.seats as [Seat, Seat, Seat];
@@ -139,7 +139,7 @@ for (const [asked, expected] of [
   ['empty', 'auto'],
 ] as const) {
   scenario(
-    `S25: the policy for lost partitions is on-loss=${expected} after a cluster with on-loss=${asked} adds a store`,
+    `S25: enabling persistence in a cluster whose data loss policy is on-loss=${asked} results in the policy on-loss=${expected}`,
     {},
     async (t, c) => {
       c.primary.node?.propose({ kind: 'settings', min: null, onLoss: asked, primaries: null });

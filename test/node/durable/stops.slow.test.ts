@@ -78,7 +78,7 @@ scenario(
 );
 
 scenario(
-  'S31: the last running backup dumps a write to a file at shutdown even if it has not seen it commit',
+  'S31: when the other nodes have crashed, a backup that shuts down saves its last write to a file, even without knowing that it was committed',
   { stores: BEHIND },
   async (t, c) => {
     const [survivor, other] = c.backups;
@@ -98,7 +98,7 @@ scenario(
 );
 
 scenario(
-  'S30: a rolling restart under load is quick and leaves no dump file of unstored writes',
+  'S30: during a rolling restart under load, each node stops within two seconds and logs no failure to persist its writes',
   { stores: EVERY_STORE, partitions: 4 },
   async (t, c) => {
     const { client } = c;

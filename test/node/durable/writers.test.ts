@@ -2,7 +2,7 @@
 import { SHARED_BEHIND, SHARED_THROUGH, scenario, THROUGH } from '../support/stored-cluster.ts';
 
 scenario(
-  'S6: a delayed batch from a deposed primary does not change the store',
+  "S6: when a replaced primary's write to the shared database arrives late, it does not overwrite what the new primary has stored",
   { store: SHARED_BEHIND },
   async (t, c) => {
     const former = c.primary;
