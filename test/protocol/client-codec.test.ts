@@ -71,7 +71,7 @@ test('a FAIL frame preserves every error code and any message text', (t) => {
   );
 });
 
-test('a log position of 2³¹ - 1 in a lock grant reads the same as a signed and as an unsigned integer', (t) => {
+test('a lock grant with the log position 2³¹ - 1 decodes to the same position whether the field is read as signed or unsigned', (t) => {
   const { body } = decodeOne(encoded((writer) => codec.writeLocked(writer, op.LKDK, 1, 1, 2 ** 31 - 1)));
   t.is(readI32(body, codec.LOCKED_OPERATION), readU32(body, codec.LOCKED_OPERATION));
 });

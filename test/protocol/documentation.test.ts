@@ -96,7 +96,7 @@ function sizeOf(type: string): number | null {
 }
 
 for (const { heading, rows } of tables.filter((table) => table.columns[0] === 'offset')) {
-  test(`the documented offsets under '${heading}' match the field sizes (${rows[0]?.[1]} …)`, (t) => {
+  test(`in the protocol.md table under '${heading}' that starts with ${rows[0]?.[1]}, each offset is the sum of the preceding field sizes`, (t) => {
     let at: number | null = rows[0]?.[0] === '·' ? null : 0;
     for (const [offset = '', field = '', type = ''] of rows) {
       t.is(offset, at === null ? '·' : String(at), field);

@@ -33,7 +33,7 @@ const cases: readonly [Code, string, ErrorReason | undefined][] = [
 ];
 
 for (const [code, message, reason] of cases) {
-  test(`the ${code} error message "${message.slice(0, 50)}" is classified as: ${reason?.kind ?? 'none'}`, (t) => {
+  test(`a ${code} error from a node with the message "${message.slice(0, 50)}" is parsed to the machine-readable reason: ${reason?.kind ?? 'none'}`, (t) => {
     t.deepEqual(reasonOf(decode(code, message)), reason);
   });
 }
@@ -43,7 +43,7 @@ test('parseObstacle() recognizes the status message of a replica that is out of 
   t.is(texts.parseObstacle(null), undefined);
 });
 
-test("the cause that was parsed from an error's message is retained when the key name is added to the message", (t) => {
+test('an error retains its machine-readable reason when the name of the key is added to its message', (t) => {
   t.is(reasonOf(withKeyInMessage(decode('KV_NO_QUORUM', TOO_EARLY), 'job'))?.kind, 'too-early');
 });
 
@@ -52,7 +52,7 @@ test('an error is not misclassified if its key contains the text of another erro
   t.is(reasonOf(error), undefined);
 });
 
-test("the cause that was parsed from an error's message is invisible to inspect() and deepStrictEqual()", (t) => {
+test('the machine-readable reason that is attached to a received error is invisible to inspect() and deepStrictEqual()', (t) => {
   const error = decode('KV_NO_QUORUM', TOO_EARLY);
   const plain = new KeyvalError('KV_NO_QUORUM', TOO_EARLY);
   plain.stack = error.stack as string;

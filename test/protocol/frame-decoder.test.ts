@@ -150,7 +150,7 @@ test('the decoder accepts the minimum and the maximum frame length', (t) => {
   t.true(shown(frames).join() === shown([smallest, largest]).join());
 });
 
-test('a decoder with the 4 KiB login limit accepts a larger frame only after its limit has been raised', (t) => {
+test('a decoder that is limited to 4 KiB frames, as during login, accepts a larger frame only after that limit has been raised', (t) => {
   const small = encode([decoded('HELO', 0, numbered(LOGIN_FRAME_LENGTH_MAX - 8))]);
   const large = encode([decoded('PUTK', 1, numbered(LOGIN_FRAME_LENGTH_MAX - 7))]);
   const decoder = new FrameDecoder(LOGIN_FRAME_LENGTH_MAX);

@@ -164,7 +164,7 @@ test('decoding a greeting (HELO) or login reply (WLCM) that ends inside a field 
     if (!welcomeEnds.includes(end)) cutShort(t, () => codec.decodeWelcome(welcomeBody.subarray(0, end)));
 });
 
-test('a greeting (HELO) or login reply (WLCM) from an older node decodes with node ID 0 and an empty cluster ID', (t) => {
+test("when an older node omits the node ID and cluster ID from a greeting (HELO) or login reply (WLCM), they decode as 0 and ''", (t) => {
   const former = codec.decodeHello(helloBody.subarray(0, helloEnds[0]));
   t.deepEqual(former.peer, { ...peer, nodeId: 0, clusterId: '' });
   const { nodeId, clusterId, address } = codec.decodeWelcome(welcomeBody.subarray(0, welcomeEnds[0]));
@@ -232,7 +232,7 @@ test("the login reply (WLCM) encodes the maximum lease duration in the field aft
   t.is(codec.decodeWelcome(body).maxLeaseMs, 5000);
 });
 
-test('the greeting (HELO) fields for proxying through another node are decoded in protocol version 5, not in 4', (t) => {
+test('a greeting (HELO) in protocol version 5, but not in version 4, can carry the fields that let one node proxy a client to another node', (t) => {
   fc.assert(
     fc.property(anyHello, text, text, (fields, target, onBehalfOf) => {
       const client = { ...fields, version: 5, role: codec.Role.client, peer: null, owner: new Uint8Array(8) };
@@ -245,7 +245,7 @@ test('the greeting (HELO) fields for proxying through another node are decoded i
   );
 });
 
-test("a login reply (WLCM) forwarded by another node carries that node's address in protocol versions 4 and 5", (t) => {
+test('a login reply (WLCM) can carry the address of the node that proxied it, in protocol versions 4 and 5', (t) => {
   fc.assert(
     fc.property(anyWelcome, text, (fields, relayedBy) => {
       for (const welcome of [

@@ -10,7 +10,7 @@ function body(stamp: number, lentMs = 1000): Uint8Array {
   return bytes;
 }
 
-test("P2: a new value pushed by the primary does not extend the lifetime of a hot key's cached copy", (t) => {
+test('P2: when the primary pushes a new value to a node that caches a hot key, the cached copy still expires at its original time', (t) => {
   const copy = new LentCopy(body(5), { askedMs: 0, askedUnixMs: 0 }, 300);
   t.is(copy.ageMs(500, 0), 600);
   copy.update(body(7, 9000), 700);
@@ -19,7 +19,7 @@ test("P2: a new value pushed by the primary does not extend the lifetime of a ho
   t.deepEqual([copy.ageMs(799, 0), copy.ageMs(800, -5000), copy.ageMs(750, 800)], [959, -1, -1]);
 });
 
-test('isCopy() rejects a message with a cached value (COPY) if it is shorter than its header declares', (t) => {
+test("isCopy() rejects a message that carries a hot key's cached value (COPY) if the message is shorter than its header declares", (t) => {
   const bytes = body(1);
   t.true(isCopy(bytes, 0, bytes.length));
   t.false(isCopy(bytes, 0, bytes.length - 1));

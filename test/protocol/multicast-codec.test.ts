@@ -10,7 +10,7 @@ const address = fc.option(fc.stringMatching(/^[a-z0-9.]{1,250}:1$/), { nil: null
 const cluster = fc.stringMatching(/^[A-Za-z0-9._-]{1,64}$/);
 const datagrams = fc.record({ nonce, cluster, address });
 
-test("a discovery query or reply decodes only with the sender's secret, and replies are the smaller of the two", (t) => {
+test('a multicast discovery datagram decodes only if the receiver has the same secret as the sender', (t) => {
   fc.assert(
     fc.property(datagrams, fc.constantFrom(secret, null), (datagram, key) => {
       const bytes = encodeDatagram(datagram, key, systemCrypto);

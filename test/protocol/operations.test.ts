@@ -102,7 +102,7 @@ const WRITES: readonly Write[] = [
   },
 ];
 
-test('every write operation in the operation table has a test case in this file', (t) => {
+test("every write request type in the protocol's table of operations has a test case in this file", (t) => {
   const writes = operations.filter(({ entryKind }) => entryKind !== null).map(({ name }) => name);
   t.deepEqual([...new Set(WRITES.map(({ opcode }) => opcode))].sort(), writes.sort());
 });
@@ -149,7 +149,7 @@ for (const { opcode, variant = '', parts, rights, version, waitsForStore, send }
   });
 
   scenario(
-    `the reply to ${name} ${waitsForStore ? 'waits' : 'does not wait'} for a write-through store that is down`,
+    `while a write-through store is down, a ${name} request ${waitsForStore ? 'gets no reply until the store is back' : 'still gets a reply'}`,
     { stores: THROUGH },
     async (t, c) => {
       await c.client.put('k', '1');

@@ -11,7 +11,7 @@ const anyU32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });
 const anyU48 = fc.integer({ min: 0, max: 2 ** 48 - 1 });
 const anyIncarnation = fc.uint8Array({ minLength: 8, maxLength: 8 });
 
-test("sameIncarnation() recognizes a node's 8-byte process ID at any offset in a message", (t) => {
+test('sameIncarnation() returns true if a message contains the given 8-byte ID of a node process at the given offset', (t) => {
   fc.assert(
     fc.property(anyIncarnation, fc.nat(20), (incarnation, at) => {
       const body = new Uint8Array(40).fill(0xee);

@@ -135,7 +135,7 @@ test('every multi-key request type has a test case in this file', (t) => {
   for (const { name, writesKey } of multiKeyRows) t.is(CASES[name]?.writing === null, writesKey === 'never', name);
 });
 
-test('in the table of write operations, exactly the multi-key ones have a function that lists their keys', (t) => {
+test("in the protocol's table of operations, a write has a function that lists its keys if and only if it is a multi-key write", (t) => {
   for (const { name, payload, keys } of operations)
     if (payload !== null) t.is(keys !== null, payload === Payload.keys, name);
 });
@@ -181,7 +181,7 @@ for (const row of multiKeyRows) {
     t.is(session.stored(FIRST), 'first');
   });
 
-  test(`a multi-key ${name} request treats its second key as absent if it has expired but is still in memory`, (t) => {
+  test(`when the second key of a multi-key ${name} request has expired but is still in memory, the request treats that key as absent`, (t) => {
     const session = new Session().withValue(1);
     session.node.advance(1);
     t.is(session.stored(SECOND), 'old');
@@ -190,7 +190,7 @@ for (const row of multiKeyRows) {
     t.not(outcome, new Session().withValue().outcomeOf(row, reading(SECOND)));
   });
 
-  test(`a multi-key ${name} request can read an ephemeral key as its second key, and leaves it unchanged`, (t) => {
+  test(`when the second key of a multi-key ${name} request is ephemeral (deleted with its lock), the request can read it and leaves it unchanged`, (t) => {
     const session = new Session().withEphemeralValue();
     t.is(session.outcomeOf(row, reading(SECOND)), new Session().withValue().outcomeOf(row, reading(SECOND)));
     t.is(session.stored(SECOND), 'old');
@@ -198,14 +198,14 @@ for (const row of multiKeyRows) {
 
   if (writing === null) continue;
 
-  test(`a multi-key ${name} request writes nothing if its second key would overwrite an ephemeral key`, (t) => {
+  test(`a multi-key ${name} request writes none of its keys if the second key that it would overwrite is ephemeral (deleted with its lock)`, (t) => {
     const [persistent, ephemeral] = [new Session().withValue(), new Session().withEphemeralValue()];
     t.not(ephemeral.outcomeOf(row, writing(SECOND)), persistent.outcomeOf(row, writing(SECOND)));
     t.not(persistent.stored(SECOND), 'old');
     t.deepEqual([ephemeral.stored(FIRST), ephemeral.stored(SECOND)], ['first', 'old']);
   });
 
-  test(`the memory estimate and the list of written keys of a multi-key ${name} request include its second key`, (t) => {
+  test(`a node includes the second key of a multi-key ${name} request when it estimates the request's memory use and lists the keys that it writes`, (t) => {
     const long = SECOND.padEnd(2000, 'x');
     const [short, body] = [bodyOf(row, writing(SECOND)), bodyOf(row, writing(long))];
     t.true(bytesAddedBy(row, body, 0, body.length) > bytesAddedBy(row, short, 0, short.length) + 1900);

@@ -16,7 +16,7 @@ function isTaken(bytes: Buffer): boolean {
   return isEntry(bytes, 0, bytes.length);
 }
 
-test('L8: a log entry that releases a lock may refer to an uploaded value only with the STORE flag and a full reference', (t) => {
+test('L8: a log entry that releases a lock and writes a previously uploaded value is rejected if its upload reference is truncated or its STORE flag is unset', (t) => {
   const reference = bodies.uploadReference(5, 70_000);
   const storing = entry(WriteKind.release, bodies.STORE | bodies.UPLOADED, reference);
   t.true(isTaken(storing));
@@ -53,7 +53,7 @@ test('L7: a log entry that acquires a lock is rejected if its options are malfor
   t.false(acquire(labelled('l'.repeat(256))), 'the label is too long');
 });
 
-test('L7: a log entry that changes the mode of a held lock must identify the lock and a known mode', (t) => {
+test('L7: a log entry that changes the mode of a held lock is rejected if it names no lock grant or no valid target mode', (t) => {
   const convert = (payload: Uint8Array): boolean => isTaken(entry(WriteKind.acquire, 0, payload, 9n));
   t.true(convert(bodies.conversionOf(3, 0)));
   t.true(convert(bodies.conversionOf(0, -1)));
@@ -65,7 +65,7 @@ test('L7: a log entry that changes the mode of a held lock must identify the loc
   t.false(isTaken(entry(WriteKind.acquire, 0, bodies.conversionOf(3, 0))), 'the conversion refers to no grant');
 });
 
-test('L6: a log entry that releases one particular lock acquisition is rejected without its sequence number', (t) => {
+test('L6: a log entry that is flagged as releasing one specific lock grant is rejected if the sequence number of that grant is missing or truncated', (t) => {
   const release = (flags: number, ...payload: Uint8Array[]): boolean =>
     isTaken(entry(WriteKind.release, bodies.NAMES_GRANT | flags, Buffer.concat(payload)));
   const grant = bodies.u32(5);

@@ -118,7 +118,7 @@ test('R22: a late duplicate of a request has no effect once the client has ackno
   t.is(applied.state.payloadLow, 2);
 });
 
-test("R22: a resent lock request returns 'queued' or 'granted' even after the client has sent later requests", (t) => {
+test("R22: when a client resends a pending lock request after later requests, the result is the request's current status ('queued' or 'granted')", (t) => {
   const applied = new Applied();
   applied.attach('a');
   applied.attach('b');

@@ -89,7 +89,7 @@ const addRoot = `install ${common}`;
 const addAll = `install --workspaces --workspace=tools/dev --include-workspace-root ${common}`;
 const ci = [addNode, addAll];
 
-test('set-up installs dependencies on the first run only', (t) => {
+test('the set-up script installs dependencies on its first run only', (t) => {
   const checkout = new Checkout(t);
   checkout.lock(ava);
   t.is(checkout.setUp().status, 0);
@@ -131,7 +131,7 @@ test('npm start does not install the dev dependencies, and a later npm test adds
   t.deepEqual(checkout.calls, [addNode, addRoot, addAll]);
 });
 
-test("as npm's prepare hook, set-up installs the workspaces only for a plain npm install or npm ci in the checkout", (t) => {
+test('when npm runs the set-up script as its prepare hook, the script installs missing packages only for a plain npm install or npm ci in the checkout', (t) => {
   const checkout = new Checkout(t);
   checkout.lock({ ...ava, ...pino });
   checkout.installed(pino);

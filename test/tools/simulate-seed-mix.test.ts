@@ -5,7 +5,7 @@ import { DEFAULT_MIX, replayCommand, runOptions } from '../../tools/simulate/see
 
 const SEEDS = Array.from({ length: 50 }, (_, index) => index + 1);
 
-test('the first ten default simulation seeds cover every kind of simulation', (t) => {
+test('the first ten default seeds select every kind of simulation, such as runs with a durable store, with hot keys or with several features combined', (t) => {
   const runs = SEEDS.slice(0, 10).map((seed) => runOptions(seed, DEFAULT_MIX));
   const kinds = runs.map(({ ingredients, drill, store, load }) => {
     if (ingredients !== undefined) return 'combined';
@@ -15,7 +15,7 @@ test('the first ten default simulation seeds cover every kind of simulation', (t
   t.deepEqual(runs[0]?.ingredients, ingredients);
 });
 
-test('the first 50 default seeds inject faults that include full memory, node replacement and stopping all nodes', (t) => {
+test('the faults planned for the first 50 default simulation seeds include running out of memory, replacing a node and stopping all nodes', (t) => {
   const kinds = new Set(SEEDS.flatMap((seed) => plannedFaults(runOptions(seed, DEFAULT_MIX))).map(({ kind }) => kind));
   const wanted = [
     'fillMemory',

@@ -113,7 +113,7 @@ test.serial('when a node is killed, the others keep serving and the node is rest
   t.true(await areFree(addresses, 0), 'the restarted node is stopped too');
 });
 
-test.serial('the commands that npm start suggests still work after the first node is killed', async (t) => {
+test.serial('the example shell commands that npm start prints still work after the first node is killed', async (t) => {
   const { run, addresses } = await serve(t, 3);
   const suggested = run.output.match(/^ {2}(?:export|npx) .*$/gm) ?? [];
   t.is(suggested.length, 4);

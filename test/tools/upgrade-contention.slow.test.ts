@@ -19,7 +19,7 @@ async function burst(clients: readonly Client[], key: string): Promise<number> {
 }
 
 needs('git-history')(
-  'old and new clients can share transaction keys and a `barrier()`, on a node of either release',
+  'clients of the old and the current release can run transactions on the same key and wait at the same barrier, on a node of either release',
   async (t) => {
     t.timeout(180_000);
     await using version = await released(RELEASED_VERSION_5);

@@ -44,7 +44,7 @@ for (const store of [
   { store: 'postgres', mode: 'behind' },
 ] as const) {
   testWith(store)(
-    `a rolling upgrade from protocol version 4 survives load and one rollback (${store.store}, ${store.mode})`,
+    `a rolling upgrade from protocol version 4 succeeds under load despite the rollback of one node (${store.store}, ${store.mode})`,
     passes,
     (place) =>
       rollingUpgrade(version, {

@@ -7,7 +7,7 @@ const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000 };
 
 for (const commit of [RELEASED, RELEASED_VERSION_4]) {
   needs('git-history').serial(
-    `the current client rounds lock leases and respects --max-lease on a node of older release ${commit}`,
+    `the current client respects the --max-lease limit of a node that runs the older release ${commit}`,
     async (t) => {
       await using version = await released(commit);
       const { startNode } = await library(version);

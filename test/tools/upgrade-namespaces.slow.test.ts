@@ -20,7 +20,7 @@ for (const [name, oldNodes] of [
   ['current', 0],
 ] as const) {
   needs('git-history').serial(
-    `a restricted user can use namespaces and the session store on a ${name}-version TLS cluster`,
+    `a user with access to only some key prefixes can use key namespaces and the web session store over TLS on a ${name}-version cluster`,
     async (t) => {
       await using version = await released(RELEASED_VERSION_5);
       using certificates = new Certificates();

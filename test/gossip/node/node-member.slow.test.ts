@@ -26,7 +26,7 @@ gossiping(
 );
 
 gossiping(
-  'during an upgrade, the upgraded nodes gossip and serve gossip requests without the older node',
+  'when only two of three nodes are upgraded to a release with gossip, those two form a gossip group and serve gossip requests',
   { isUpgraded: true },
   async (t, cluster, gossip) => {
     const [first, second] = cluster.seats as [Seat, Seat];

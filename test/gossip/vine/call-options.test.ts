@@ -20,7 +20,7 @@ test('the election option `expire` accepts a date or a duration and rejects othe
     t.throws(() => electionRulesOf({ topic: 't', total: 1, expire }, NOW_MS), { message: /expire must be/ });
 });
 
-test('V23: the votes needed to win an election (`min`) must be a majority of `total`, by default the smallest', (t) => {
+test('V23: the number of votes needed to win an election (`min`) defaults to a simple majority, and must lie between that and the number of voters', (t) => {
   t.deepEqual(electionRulesOf({ topic: 't', total: 4 }, NOW_MS), { topic: 't', total: 4, min: 3, leftMs: 60_000 });
   for (const min of [2, 5])
     t.throws(() => electionRulesOf({ topic: 't', total: 4, min }, NOW_MS), { message: /from 3 to 4/ });

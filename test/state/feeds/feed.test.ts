@@ -95,7 +95,7 @@ test("one user's many small watches do not displace the buffered events of anoth
   t.true(budget.bytes > 900_000 && budget.bytes <= 1_000_000);
 });
 
-test("when watch buffers run out of memory, other users' old events are dropped for one user's new large batch", (t) => {
+test('when watch event buffers run out of memory, a large new batch of events for one user displaces the old events of other users', (t) => {
   const budget = new FeedBudget(1_000_000);
   const feeds = Array.from({ length: 1000 }, (_, id) => new Feed(id, EPOCH, 1, id));
   for (const feed of feeds) append(budget, feed, 2, 1000, 0);

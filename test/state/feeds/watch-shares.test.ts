@@ -3,7 +3,7 @@ import { NO_USER, SHARE_MAX } from '../../../src/base/shares.ts';
 import { WatchShares } from '../../../src/state/feeds/watch-shares.ts';
 import fc from '../../helpers/fast-check.ts';
 
-test('if one user fills the quota of 1,024 watches, a second user can still add 128 and a third 16', (t) => {
+test('when one caller has used up the limit of 1,024 watches, a second user may still exceed the limit by 128 watches and a third by 16', (t) => {
   const shares = new WatchShares();
   for (const owner of [NO_USER, 2, 3]) while (shares.admits(owner, 1, 1024)) shares.add(owner, 1);
   t.deepEqual([shares.heldBy(NO_USER), shares.heldBy(2), shares.heldBy(3)], [1024, 128, 16]);
@@ -11,7 +11,7 @@ test('if one user fills the quota of 1,024 watches, a second user can still add 
   t.deepEqual([shares.used, shares.usedUpTo(100)], [144, 16]);
 });
 
-test('the watches of all users together never exceed the quota by more than a fixed fraction', (t) => {
+test('the watches of all users together never exceed the watch limit by more than one seventh', (t) => {
   const requests = fc.array(fc.tuple(fc.nat(5), fc.integer({ min: 1, max: 300 })), { maxLength: 50, size: 'max' });
   const property = fc.property(requests, (steps) => {
     const shares = new WatchShares();

@@ -38,7 +38,7 @@ scenario(
 );
 
 scenario(
-  'S13: a transaction fails with KV_AMBIGUOUS if the store rejects any of its rows',
+  'S13: a transaction fails with KV_AMBIGUOUS if the write-through store rejects any of the keys that it writes',
   { store: SHARED_THROUGH },
   async (t, c) => {
     c.sim.database.refuses = (key) => key === 'bad';
@@ -64,7 +64,7 @@ scenario(
 );
 
 scenario(
-  'S11: no transaction reveals a write that has not yet reached a stalled write-through store',
+  "S11: while a write-through store is stalled, a transaction that reads or checks a key waits until the key's latest write is persisted",
   { stores: THROUGH },
   async (t, c) => {
     const { client } = c;
@@ -106,7 +106,7 @@ scenario(
 );
 
 scenario(
-  "C3: a strict multi-key read waits for the backups to confirm the primary's leadership despite a valid lease",
+  "C3: with `reads: 'strict'`, a multi-key read waits until the backups confirm that the primary is still the primary",
   {},
   async (t, c) => {
     const { client } = c.sim.addClient({ reads: 'strict' });

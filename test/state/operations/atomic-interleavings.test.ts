@@ -75,7 +75,7 @@ scenario(
 );
 
 scenario(
-  "C3: a transaction's callback restarts if another commit changes its keys between two reads",
+  "C3: a transaction's callback is run again if, between two of the callback's reads, another client changes the keys being read",
   {},
   async (t, c) => {
     const setBalances = (a: string, b: string) =>

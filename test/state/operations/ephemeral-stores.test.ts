@@ -46,7 +46,7 @@ scenario(
 );
 
 scenario(
-  'S36: a backup that catches up deletes a key from its store if the key was recreated as ephemeral',
+  'S36: if a key was recreated as ephemeral (never persisted) while a backup node was down, that node deletes the key from its durable store on return',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     const others = Array.from({ length: 100 }, (_, index) => `other/${index}`).sort();
@@ -68,7 +68,7 @@ scenario(
 );
 
 scenario(
-  'S32: a shutdown dump of unstored writes contains complete transactions and no ephemeral keys',
+  'S32: when nodes shut down while the durable store is down, the files that save their pending writes hold complete transactions and no ephemeral keys',
   { stores: BEHIND },
   async (t, c) => {
     const { client, process } = c.sim.addClient();

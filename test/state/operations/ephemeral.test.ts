@@ -49,7 +49,7 @@ scenario(
 );
 
 scenario(
-  "C22: `register()` of a key that a crashed client had registered waits until that client's session expires",
+  "C22: when a client crashes, another client's `register()` of the same ephemeral key waits until the crashed client's session expires",
   {},
   async (t, c) => {
     const crashed = c.sim.addClient({ leaseMs: 2000 });
@@ -65,7 +65,7 @@ scenario(
 );
 
 scenario(
-  'C22: a key written by `register()` is restored with its latest value after a network partition heals',
+  'C22: when a network partition deletes an ephemeral key created by `register()`, the client recreates it with the latest value on reconnecting',
   {},
   async (t, c) => {
     const { client, process } = c.sim.addClient({ leaseMs: 2000 });

@@ -3,7 +3,7 @@ import { KeyChange, type KeyListener } from '../../../src/state/operations/key-l
 import { LOCAL_BEHIND, scenario } from '../../node/support/stored-cluster.ts';
 
 scenario(
-  'key listeners on every replica see each write, TTL change, deletion and expiry once',
+  'on every replica, a listener for key changes is called once for each write, TTL change, deletion and expiry',
   { stores: [LOCAL_BEHIND] },
   async (t, c) => {
     const { client: kv } = c;

@@ -128,7 +128,7 @@ scenario(
 );
 
 scenario(
-  'a primary caps the uncommitted bytes of batch puts, and the excess batches succeed later',
+  'while a primary cannot commit, it limits how many bytes of batch puts it appends to its log, and the remaining batches succeed later',
   { store: LOCAL_BEHIND },
   async (t, c) => {
     await c.client.put('a', 'v');

@@ -130,7 +130,7 @@ test('a full snapshot is sent instead of an incremental one if too many keys wou
   t.deepEqual([state.keys.size, state.storedDifference], [3, null]);
 });
 
-test('the key checksum `BucketDigest` matches a known test vector, and decode() rejects an invalid length', (t) => {
+test('`BucketDigest`, the checksum that replicas use to compare their keys, matches a known test vector and rejects encodings of invalid length', (t) => {
   const digest = new BucketDigest(8);
   put(digest, 'key', ['value', 7, 2 ** 40]);
   t.deepEqual([digest.lastBucket, ...digest.total()], [0, 976_015_331, 1_591_322_024]);

@@ -32,17 +32,17 @@ function transfer(changes: UnsettledChanges | null): UnsettledChanges | null {
   return loader.unsettled;
 }
 
-test("a snapshot's list of changes not yet written to the durable store is restored even if it spans chunks", (t) => {
+test('a snapshot carries the list of keys whose changes are not yet persisted, and the receiver restores that list even if it spans several chunks', (t) => {
   const received = transfer(CHANGES);
   t.deepEqual(received, CHANGES);
   t.deepEqual(received?.prefixes.listAfter(0), prefixes.listAfter(0));
 });
 
-test('a snapshot loads even if it has no list of changes not yet written to the durable store', (t) => {
+test('a snapshot loads even if it omits the optional list of keys whose changes are not yet persisted', (t) => {
   t.is(transfer(null), null);
 });
 
-test('a snapshot is rejected if its list of not yet persisted changes has inconsistent log positions', (t) => {
+test('a snapshot is rejected if the log positions in its list of changes that are not yet persisted contradict each other', (t) => {
   for (const wrong of [
     { settled: 101 },
     { lastChange: 101 },

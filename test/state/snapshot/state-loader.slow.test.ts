@@ -505,7 +505,7 @@ for (const [title, parts, isGood = false] of cases) {
   });
 }
 
-test('R21, L5: a snapshot preserves the queue position of a request to convert a null-mode lock to a read lock', (t) => {
+test('R21, L5: when a lock holder is queued to change its lock to read mode, a snapshot preserves its position in the wait queue', (t) => {
   const history = new History();
   const take = (what: string, session: number, drawn: number, further: number): void =>
     void history.take({ what, session, key: 0, drawn, further });

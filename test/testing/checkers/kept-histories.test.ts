@@ -36,7 +36,7 @@ function kept(folder: 'bad' | 'good'): Kept[] {
 }
 
 for (const { name, path, note } of kept('bad')) {
-  test(`the checker reports the expected violation in the history bad/${name}`, (t) => {
+  test(`the linearizability checker reports the expected violation in the example history bad/${name}`, (t) => {
     const { verdict, violations } = judgeHistory(path);
     t.is(verdict, 'violation', note.wrong);
     t.deepEqual(
@@ -49,13 +49,13 @@ for (const { name, path, note } of kept('bad')) {
 }
 
 for (const { name, path, note } of kept('good')) {
-  test(`the checker accepts the history good/${name} as linearizable`, (t) => {
+  test(`the linearizability checker accepts the example history good/${name}`, (t) => {
     const { verdict, violations } = judgeHistory(path);
     t.is(verdict, 'linearizable', `${note.right} ${violations[0]?.rule}: ${violations[0]?.why}`);
   });
 }
 
-test('every rule of the checker is violated by at least one example history', (t) => {
+test('for every kind of violation that the linearizability checker can report, there is an example history that contains it', (t) => {
   const broken = new Set(kept('bad').map(({ note }) => note.rule));
   t.deepEqual(
     Object.keys(rules).filter((rule) => !broken.has(rule as Rule)),

@@ -13,7 +13,7 @@ function bestOf(items: readonly Item[]): number | undefined {
   return items.length === 0 ? undefined : Math.max(...items.map(({ worth }) => worth));
 }
 
-test('PrefixBest returns the maximum of the items whose timestamp is before, or at, a given time', (t) => {
+test('given timestamped items, PrefixBest returns the highest-ranked item before (or up to and including) a given time', (t) => {
   const property = fc.property(fc.array(item), fc.integer({ min: -1, max: 21 }), (items, moment) => {
     const index = new PrefixBest(
       items,

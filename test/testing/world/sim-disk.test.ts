@@ -357,7 +357,7 @@ test('a corrupted Raft log either fails to open or still has every acknowledged 
   t.true(refused > 200);
 });
 
-test('readIdentity() returns null after a crash has wiped the simulated disk', async (t) => {
+test('after a crash has wiped the simulated disk, readIdentity() finds no stored node identity and returns null', async (t) => {
   const { machine, directory } = await crashed(1, 1e9, false, (disk) => {
     disk.loseInCrash('everything');
   });

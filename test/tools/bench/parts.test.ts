@@ -4,14 +4,14 @@ import { cases, frameBytes, KeySpace, lockKeys, type Store } from '../../../tool
 import type { Measurement } from '../../../tools/bench/measure.ts';
 import { toMarkdown } from '../../../tools/bench/report.ts';
 
-test("the echo server used as a baseline transfers as many bytes as keyval's requests and replies", (t) => {
+test("the benchmark's baseline, a plain TCP echo server, uses frames of the average size of keyval's requests and replies", (t) => {
   t.is(frameBytes('get') * 2, 12 + 7 + 16 + (12 + 15 + 64));
   t.is(frameBytes('put') * 2, 12 + 37 + 16 + 64 + (12 + 9));
   t.is(frameBytes('mix') * 2, frameBytes('get') + frameBytes('put'));
   t.is(frameBytes('lock'), Math.round((2 * (12 + 37 + 16) + (12 + 8 + 15) + (12 + 9)) / 4));
 });
 
-test('benchmark workers each lock their own keys, except in the `lock-16-keys` workload, where they share 16', (t) => {
+test('each benchmark worker locks its own keys, except in the `lock-16-keys` workload, where all workers share 16 keys', (t) => {
   const keysOf = (operation: 'lock' | 'lock-16-keys'): string[] =>
     [0, 1, 2].flatMap((loop) => lockKeys(operation, loop));
   t.is(new Set(keysOf('lock')).size, 3 * 64);

@@ -64,7 +64,7 @@ test('the bank-transfer checker rejects a backup that has a wrong total balance 
   t.regex(check({ ...all, [tellerOf(3)]: '' }), /contains the ephemeral key bank\/\{3\}\/teller/);
 });
 
-test('the bank-transfer checker expects an acknowledged transfer to apply once, and an uncertain one at most once', (t) => {
+test('the bank-transfer checker requires an acknowledged transfer to be applied exactly once, and a transfer with an unknown outcome at most once', (t) => {
   const check = (...reads: number[]): string =>
     failuresOf((audit) => {
       const counter = new CounterAudit(audit, 'counter');
@@ -86,14 +86,14 @@ test('the bank-transfer checker rejects a watch that repeats a transfer, skips o
   t.regex(watchFailures(changes(2, { [FROM]: '900' }), changes(2, { [TO]: '1100' })), /has the balances 900,1000/);
 });
 
-test('the bank-transfer checker accepts a watch reset only if all keys are resent and no data loss is reported', (t) => {
+test('when a watch restarts from scratch, the bank-transfer checker fails unless the watch resends all keys and reports no data loss', (t) => {
   const listing = [changes(9, { [COUNTER]: '7' }), changes(9, balancesOf([0])), SYNCED];
   t.is(watchFailures({ type: 'reset', reason: 'lagged', cursor: '' }, ...listing), '');
   t.regex(watchFailures({ type: 'reset', reason: 'lagged', cursor: '' }, SYNCED), /has the balances NaN/);
   t.regex(watchFailures({ type: 'reset', reason: 'data-loss', cursor: '' }, ...listing), /reported data loss/);
 });
 
-test('the bank-transfer checker records a watch reset caused by lag, but not the reset that starts every watch', (t) => {
+test("the bank-transfer checker records a 'reset' event of a watch that fell behind, but not the initial 'reset' event that every watch emits", (t) => {
   const audit = new Audit();
   const watch = new WatchAudit(audit, 'watch', prefixOf(0));
   watch.onUpdate({ type: 'reset', reason: 'start', cursor: '' });
@@ -102,7 +102,7 @@ test('the bank-transfer checker records a watch reset caused by lag, but not the
   t.deepEqual(audit.resets, ['watch was reset (lagged)']);
 });
 
-test("findDifference reports a key that is missing, outdated or extra in a client's local copy of a prefix", (t) => {
+test("findDifference compares a client's local copy of the keys under a prefix with the cluster, and reports a missing, outdated or extra key", (t) => {
   const actual = mapOf({ 'a/1': 'new', 'b/1': 'other' });
   t.is(findDifference('a/', mapOf({ 'a/1': 'new' }), actual), null);
   t.is(findDifference('a/', mapOf({}), actual), 'has undefined for a/1, but the cluster has new');

@@ -9,7 +9,7 @@ for (const [store, mode] of [
   ['postgres', 'through'],
 ] as const) {
   (store === 'postgres' ? needs('postgres') : test).serial(
-    `killing all nodes loses no more writes than write-${mode} mode allows, with a ${store} store`,
+    `with a ${store} store in write-${mode} mode, killing all nodes loses only the acknowledged writes, if any, that this mode allows to be lost`,
     async (t) => {
       t.timeout(240_000);
       const { rounds, faults } = await crashes({ store, mode, keys: 2000, rounds: 1, seconds: 0.8, port: 25_950 });

@@ -22,7 +22,7 @@ needs('postgres').serial(
 );
 
 needs('git-history').serial(
-  'a store that an older release filled to the memory limit still loads with the same limit',
+  'when an older release has filled a SQLite store up to the memory limit, current nodes can load that store with the same limit',
   async (t) => {
     await using filledBy = await released(RELEASED_VERSION_4);
     await recover(t, { store: 'sqlite', filledBy });

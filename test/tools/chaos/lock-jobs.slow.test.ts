@@ -42,7 +42,7 @@ for (const inTerminal of [false, true]) {
     [inTerminal ? 'Ctrl-C' : 'SIGINT', 130],
   ] as const) {
     check(
-      `a command under \`keyval lock\` that gets ${disturbance} cleans up before the next holder starts, ${where}`,
+      `when a command run by \`keyval lock\` is interrupted by ${disturbance} ${where}, it finishes its cleanup before the next lock holder starts`,
       async (t) => {
         t.like(await trial(disturbance, inTerminal, cooperative), { overlapped: false, cleanedUp: true, exitCode });
       },

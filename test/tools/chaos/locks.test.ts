@@ -162,7 +162,7 @@ test('the checker reports a write that was accepted with an outdated fencing tok
   t.regex(found[0] ?? '', /p1\.1\/1\/woken's write \d+ under 7 was let through behind 8/);
 });
 
-test('the checker expects a counter to include every acknowledged increment and no rejected one', (t) => {
+test("the lock chaos checker requires a counter's final value to include every acknowledged increment and no rejected increment", (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   for (const _ of [1, 2, 3]) journal.answered(journal.call('p1.1/1', 'put', COUNT, { v: '1 a' }), {});
@@ -175,7 +175,7 @@ test('the checker expects a counter to include every acknowledged increment and 
   t.deepEqual([2, 3, 4, 5, null].map(found), [1, 0, 0, 1, 1]);
 });
 
-test("the checker requires a lock's fencing token after the run to be higher than all its tokens during the run", (t) => {
+test('the lock chaos checker fails if a lock that is acquired after the run gets a fencing token no higher than one issued during the run', (t) => {
   const lives = new Lives(t);
   grant(lives, lives.begin(), 'p1.1/1', '7', [0, 10]);
   const grants = grantsIn(lives.operations);
@@ -185,7 +185,7 @@ test("the checker requires a lock's fencing token after the run to be higher tha
 
 const pause: Harmed = { kind: 'pause', name: 'p1.1', leaseMs: 1000, fromNs: 50 * MS, untilNs: 2550 * MS };
 
-test('lockFigures computes wait times and counts expired leases and late writes from a lock history', (t) => {
+test('lockFigures computes statistics from a lock history, such as wait times, expired leases and writes attempted after a lease expired', (t) => {
   const lives = new Lives(t);
   const [one, two, three] = [lives.begin(), lives.begin(), lives.begin()];
   grant(lives, one, 'p1.1/1', '1', [0, 10]);
@@ -224,7 +224,7 @@ test('an injected client pause is recorded in the history without affecting the 
   );
 });
 
-test('a lock chaos run passes only if all checks pass and at least one write by an expired holder was rejected', (t) => {
+test('a lock chaos run passes only if it finds no violation and has exercised fencing, by rejecting at least one write from an expired lock holder', (t) => {
   const lives = new Lives(t);
   const journal = lives.begin();
   grant(lives, journal, 'p1.1/1', '1', [0, 10]);

@@ -87,18 +87,18 @@ const FAULTS: Record<string, [Line[], RegExp]> = {
 };
 
 for (const [fault, [lines, expected]] of Object.entries(FAULTS)) {
-  test(`the checker reports ${fault}`, (t) => {
+  test(`the checker for coordination primitives fails a history that contains ${fault}`, (t) => {
     t.regex(failuresOf([...CORRECT, ...lines])[0] ?? 'no failure', expected);
   });
 }
 
-test('the checker accepts a client killed while waiting at a barrier, and pub/sub message loss that was reported', (t) => {
+test('the checker for coordination primitives tolerates a client that is killed at a barrier, and lost pub/sub messages if the subscriber is notified', (t) => {
   const barrier = [killedWaiter, ...wait('a', 101, 120, true), ...wait('b', 104, 120, true)];
   const messages = [message('published', 3), at(60, { t: 'gap', reason: 'lagged' }), message('received', 4)];
   t.deepEqual(failuresOf([...CORRECT, ...barrier, ...messages]), []);
 });
 
-test('the checker requires each surviving client to make progress after the last fault', (t) => {
+test('the checker for coordination primitives fails a run in which a surviving client makes no progress after the last injected fault', (t) => {
   const failures = failuresOf(CORRECT, 60);
   t.is(failures.length, 8);
   for (const failure of failures) t.regex(failure, /^a has not .* since the last fault$/);

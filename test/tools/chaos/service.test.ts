@@ -64,17 +64,17 @@ test('the chaos checker passes a run in which the example service had no errors 
   t.is(problemsOf({ rounds: FAULTS.map((fault) => round(fault)), exits: [exit(0, 6000)] }), '');
 });
 
-test('the checker counts a service exit without SIGTERM as a crash, even with exit code 0', (t) => {
+test('if the example service exits without having been sent SIGTERM, the chaos checker reports a crash even for exit code 0', (t) => {
   t.is(problemsOf({ exits: [exit(null, 5)] }), 'failure: a crashed with 0');
 });
 
-test('the checker requires a service process to exit with 0 within 6 s of SIGTERM', (t) => {
+test('the chaos checker requires each process of the example service to exit with 0 within 6 s of SIGTERM', (t) => {
   t.is(problemsOf({ exits: [exit(0, 6001)] }), 'delay: a ended 6,001 ms after SIGTERM');
   t.regex(problemsOf({ exits: [exit(0, 10, 1)] }), /^failure: a ended with 1 after SIGTERM/);
   t.regex(problemsOf({ exits: [exit(0, 60_000, 'SIGKILL')] }), /^failure: a ended with SIGKILL/);
 });
 
-test("the checker reports a split brain if the leader's fencing token decreases or two instances share a token", (t) => {
+test("the chaos checker reports two leaders if an instance of the example service leads with an outdated fencing token or another instance's token", (t) => {
   const overlapping = [claim('a', 1n, 0), claim('b', 2n, 100), claim('a', 1n, 200)];
   t.is(problemsOf({ claims: overlapping }), 'failure: two leaders: a led with token 1 after b with 2');
   t.regex(problemsOf({ claims: [claim('a', 1n, 0), claim('b', 1n, 100)] }), /^failure: two leaders/);
@@ -86,12 +86,12 @@ test('the checker does not mistake successive leaders, or the leaders of separat
   t.is(problemsOf({ claims: [claim('b', 2n, 0, 'other'), claim('a', 1n, 100)] }), '');
 });
 
-test('a chaos run of the example service fails if it saw no leader, or sent no request during a failover', (t) => {
+test('a chaos run of the example service fails if no instance ever became leader, or if no HTTP request was sent while a node was killed', (t) => {
   t.regex(problemsOf({ claims: [] }), /^failure: no copy ever said/);
   t.regex(problemsOf({ rounds: [{ ...round('kill-node'), visits: [] }] }), /^failure: .* no request was sent$/);
 });
 
-test('the checker tolerates failed requests only while the entire cluster is down', (t) => {
+test('the chaos checker tolerates a failed HTTP request to the example service only if the entire keyval cluster was down', (t) => {
   const failed = [visit('/orders', 5000, 5, '503')];
   for (const fault of ['kill-node', 'rolling-restart', 'deployment'] as const) {
     t.regex(problemsOf({ rounds: [round(fault, failed)] }), /^failure: .* 1 request failed, such as \/orders of a/);
@@ -99,7 +99,7 @@ test('the checker tolerates failed requests only while the entire cluster is dow
   t.is(problemsOf({ rounds: [round('kill-all', failed)] }), '');
 });
 
-test('the checker fails a run if a cluster outage slows down a web page that does not use keyval', (t) => {
+test('the chaos checker fails a run if a keyval outage slows down a page of the example service that does not use keyval', (t) => {
   const problemsWith = (late: Visit, fault: Fault = 'kill-all'): string =>
     problemsOf({ rounds: [round(fault, [late])] });
   for (const fault of FAULTS.filter((name) => /-all|black-hole/.test(name))) {
@@ -113,13 +113,13 @@ test('the checker fails a run if a cluster outage slows down a web page that doe
   t.is(problemsWith(visit('/orders', FAULT_MS + 3000, 5000)), '');
 });
 
-test("the checker considers an outage to start at each service instance's last successful transaction", (t) => {
+test("when the chaos checker judges page latency during a keyval outage, it counts the outage from the service instance's last successful transaction", (t) => {
   const served = [probe('transaction', FAULT_MS + 990)];
   t.is(problemsOf({ rounds: [round('stop-all', [visit('/products', FAULT_MS + 3999, 500)], served)] }), '');
   t.regex(problemsOf({ rounds: [round('stop-all', [visit('/products', FAULT_MS + 4000, 500)], served)] }), /^delay/);
 });
 
-test('during an outage, the checker lets a page that does not use keyval fail only if its server is shutting down', (t) => {
+test('during a keyval outage, the chaos checker tolerates a failed request for a page that does not use keyval only if the web server is shutting down', (t) => {
   const rounds = [round('kill-all', [visit('/', 5000, 5, 'ECONNRESET')])];
   t.is(problemsOf({ rounds, exits: [exit(5001, 5600)] }), '');
   t.regex(problemsOf({ rounds, exits: [exit(4000, 4600)] }), /^failure/);
@@ -136,12 +136,12 @@ for (const feature of FEATURES) {
   });
 }
 
-test('the checker counts a service feature as working again only if it succeeds after the cluster has recovered', (t) => {
+test("the chaos checker reports that a feature of the example service did not resume if the feature's only success was before the cluster recovered", (t) => {
   const probes = FEATURES.map((feature) => probe(feature, feature === 'cache' ? 0 : SERVES_MS + 1));
   t.regex(problemsOf({ rounds: [{ ...round('kill-all'), probes }] }), /^failure: .*'cache' of a did not resume$/);
 });
 
-test('the checker allows extra recovery time only for service features that must wait for a lease to expire', (t) => {
+test('after an outage, the chaos checker allows extra recovery time only for features that must wait for a lease to expire, such as leader election', (t) => {
   const allowed = (fault: Fault, tookMs: number): Feature[] =>
     FEATURES.filter((feature) => problemsOf({ rounds: [resumingAfter(fault, feature, tookMs)] }) === '');
   t.deepEqual(allowed('kill-all', 17_000), ['leader', 'semaphore']);

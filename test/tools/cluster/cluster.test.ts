@@ -37,7 +37,7 @@ test.serial('the launcher starts every node with the same peer list and an equal
 });
 
 test.serial(
-  'restarting a node preserves its data directory, unless the `forget` option asks to delete it',
+  "when the cluster launcher restarts a node, it preserves the node's data directory unless the `forget` option is set",
   async (t) => {
     const node = (await prepare(t, undefined, { hasState: true, isNew: false })).node(0);
     mkdirSync(node.directory);

@@ -16,19 +16,19 @@ function counted() {
 
 const acknowledged = { underLock: 10 * COUNTERS_PER_WAY, byCas: 10 * COUNTERS_PER_WAY, unknown: COUNTER_COUNT };
 
-test('compareCounters reports no error whether or not increments with an unknown outcome were applied', (t) => {
+test('when loadgen verifies its counters, an increment with an unknown outcome is no error, whether or not it was applied', (t) => {
   const values = Array.from({ length: COUNTER_COUNT }, (_, counter) => (counter % 2 === 0 ? 10 : 11));
   t.deepEqual(compareCounters(values, counted()), { ...acknowledged, lost: 0, surplus: 0, unread: 0 });
 });
 
-test('extra increments on one counter do not hide lost increments on another', (t) => {
+test('when loadgen verifies its counters, extra increments on one counter do not hide lost increments on another', (t) => {
   const values: number[] = new Array(COUNTER_COUNT).fill(10);
   values[0] = 7;
   values[COUNTER_COUNT - 1] = 14;
   t.deepEqual(compareCounters(values, counted()), { ...acknowledged, lost: 3, surplus: 3, unread: 0 });
 });
 
-test('compareCounters reports a counter that could not be read as unread, not as having lost increments', (t) => {
+test('when loadgen verifies its counters, a counter that cannot be read is reported as unread, not as having lost increments', (t) => {
   const values: (number | null)[] = new Array(COUNTER_COUNT).fill(10);
   values[3] = null;
   t.deepEqual(compareCounters(values, counted()), { ...acknowledged, lost: 0, surplus: 0, unread: 1 });

@@ -3,7 +3,7 @@ import test from 'ava';
 import { KeyvalError } from '../../../src/errors.ts';
 import { Mix, parseMix } from '../../../tools/loadgen/mix.ts';
 
-test('parseMix reads a weight for each operation', (t) => {
+test("parseMix parses a --mix option such as 'get=80,put=15' into operations and their weights", (t) => {
   t.deepEqual(parseMix('get=80,put=15,lock=5'), [
     ['get', 80],
     ['put', 15],

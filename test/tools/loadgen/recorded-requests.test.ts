@@ -112,7 +112,7 @@ for (const [name, act, ends, call, ret] of requests) {
   });
 }
 
-test("leave() records a session close in loadgen's operation history", async (t) => {
+test("when a loadgen client ends its session with leave(), a 'close' operation is recorded in the operation history", async (t) => {
   const lines = await linesOf(
     () => null,
     async (all) => all.leave(),

@@ -18,20 +18,20 @@ test('a generated value is truncated if the requested size is too small for its 
   t.is(new Values(12_345, 2).next().length, 2);
 });
 
-test('the history records a generated value without its padding, and an integer unchanged', (t) => {
+test("loadgen's operation history records a generated value without its padding, and records an integer value unchanged", (t) => {
   t.is(inHistory(new Values(36, 64).next(), 64), '10.1');
   t.is(inHistory('17', 64), '17');
   t.is(inHistory('-9223372036854775808', 64), '-9223372036854775808');
 });
 
-test('the history records a corrupted value as its SHA-256 hash', (t) => {
+test("loadgen's operation history records a corrupted value as its SHA-256 hash", (t) => {
   const value = new Values(1, 64).next();
   for (const damaged of [value.slice(1), `${value}~`, value.slice(0, -1), value.replace('~~', '~!'), '', '1.1']) {
     t.regex(inHistory(damaged, 64), /^sha256:[0-9a-f]{64}$/);
   }
 });
 
-test('the history records different values as different strings, none of which needs JSON escaping', (t) => {
+test("loadgen's operation history records different values as different strings, none of which needs JSON escaping", (t) => {
   const text = fc.string({ unit: 'binary', maxLength: 40 });
   const property = fc.property(text, text, (a, b) => {
     const [one, other] = [inHistory(a, UNIQUE_VALUE_BYTES), inHistory(b, UNIQUE_VALUE_BYTES)];

@@ -38,7 +38,7 @@ test('a second npm start on the same port cannot open the data directory and del
   t.not(visit(root, { port: 7000 }), null);
 });
 
-test('npm start remembers --max-lease, and lets it change only if --empty wipes the existing data', (t) => {
+test('npm start reuses the --max-lease value of its previous run, and accepts a different value only if --empty wipes the existing data', (t) => {
   const root = checkout(t);
   visit(root, { maxLease: 30 });
   t.is(visit(root)?.maxLeaseSeconds, 30);

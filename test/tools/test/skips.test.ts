@@ -8,7 +8,7 @@ import { describeSkips, findSkips } from '../../../tools/test/skips.ts';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
 
-test('tests that need a shell that is not installed are skipped and listed, and CI counts them as failures', async (t) => {
+test('when a shell such as zsh is not installed, the tests that need it are skipped and listed, and CI counts them as failures', async (t) => {
   const args = ['node_modules/ava/entrypoints/cli.js', 'test/cli/completion.test.ts'];
   const { stdout } = await promisify(execFile)(process.execPath, args, {
     cwd: root,

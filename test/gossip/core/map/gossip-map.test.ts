@@ -147,7 +147,7 @@ test('V15: a deleted key can be written again even if its previous write was tim
   t.deepEqual([a.get('k'), b.get('k')], [again, again]);
 });
 
-test('V15: pruning the version vector spares a member whose writes are still in the map', (t) => {
+test('V15: when the version vector drops idle writers, it retains a writer whose values are still in the map', (t) => {
   const { a, b } = replicas();
   const entry = { ...b.write('k', VALUE), timeMs: 0 };
   a.applyRemote(entry);

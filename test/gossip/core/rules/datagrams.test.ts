@@ -34,7 +34,7 @@ for (const secret of [null, 'a secret']) {
     t.deepEqual(told(/./), []);
   });
 
-  test(`V3: a member sends only 64-byte handshake replies to a forged sender address, ${how}`, async (t) => {
+  test(`V3: if datagrams have a forged sender address, a member sends that address nothing but 64-byte handshake replies, ${how}`, async (t) => {
     const { sim, a } = await scene(1, { secret });
     const sent: Datagram[] = [];
     sim.network.block((_, to, protocol) => to === a.host && protocol === 'udp');

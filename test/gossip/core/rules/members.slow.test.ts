@@ -103,7 +103,7 @@ test('V7: two members that were isolated together for over 10 minutes do not dec
   t.deepEqual(told(/m[45]: m[45] dead/), []);
 });
 
-test('V7: when an isolated member reconnects just after declaring a peer dead, the others do not adopt its verdict', async (t) => {
+test('V7: if an isolated member declares a peer dead and then reconnects, the other members do not declare that peer dead', async (t) => {
   const { sim, e, told } = await scene(6);
   const heal = sim.cut([e]);
   t.true(await sim.run(MINUTE, () => told(/m5: .* dead/).length > 0));

@@ -28,7 +28,7 @@ test('V20: during a network partition, quorum writes succeed only on the side wi
   t.deepEqual(valuesOf(all, 'k'), ['yes']);
 });
 
-test('V20: after 10 minutes of a network partition, only the majority side stops using the other side as replicas', async (t) => {
+test("V20: after 10 minutes of a network partition, the majority side removes unreachable members from a key's replicas, but the minority side does not", async (t) => {
   const { sim, a, c, d, e } = await scene(5);
   const places = (): number[] => [a, e].map(({ gossip }) => gossip.replicasOf('k', 5).length);
   sim.cut([d, e]);
@@ -41,7 +41,7 @@ test('V20: after 10 minutes of a network partition, only the majority side stops
   t.deepEqual(places(), [2, 5]);
 });
 
-test('V20: a quorum read finds an existing key even if its replica is a new member that is still syncing', async (t) => {
+test('V20: a quorum read finds an existing key even if the key is assigned to a new member that has not received it yet', async (t) => {
   const { sim, a } = await scene(2);
   const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
   for (let key = 0; key < 30; key += 1) a.gossip.set(`ballast${key}`, new Uint8Array(60_000));

@@ -32,7 +32,7 @@ test('V16: with 10 % packet loss, a change reaches 32 members within one second 
   t.true((await bytesPerSecond(sim, () => sim.run(10_000))) < 1000);
 });
 
-test('V16: for each member, there is one peer that sends it every change at least twice', async (t) => {
+test('V16: every member receives each change at least twice from one particular peer', async (t) => {
   const { sim, all, a } = await scene(12);
   const sent = tapped(sim);
   const values = ['first', 'second', 'third', 'fourth'];

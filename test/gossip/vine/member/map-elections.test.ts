@@ -51,7 +51,7 @@ class Voters extends SimGossip {
 const forEver = (): Promise<never> => new Promise(() => undefined);
 
 test.serial(
-  "V24: an election's result event fires on exactly one voter when all vote concurrently under packet loss",
+  "V24: when all members vote concurrently under packet loss, exactly one voter is notified of the election's result",
   async (t) => {
     for (let seed = 1; seed <= 12; seed += 1) {
       const sim = new Voters({ seed, loss: 0.3 });
@@ -65,7 +65,7 @@ test.serial(
 );
 
 test.serial(
-  "V24: an election's result event does not fire on a second voter while the first is still handling it",
+  "V24: while one voter is still handling an election's result, no second voter is notified of that result",
   async (t) => {
     for (let seed = 1; seed <= 8; seed += 1) {
       const sim = new Voters({ seed });
@@ -81,7 +81,7 @@ test.serial(
 );
 
 test.serial(
-  "V24: an election's result event fires on only one voter, even if that voter's vote reaches a peer late",
+  "V24: only one voter is notified of an election's result, even if that voter's own vote reaches a peer late",
   async (t) => {
     const sim = new Voters();
     sim.act = forEver;

@@ -22,7 +22,7 @@ const written: readonly Written[] = [
   { f: 'put', a: { v: 'u' }, call: 1 },
 ];
 
-test('PendingList lists an operation as a candidate to linearize only after all earlier operations are removed', (t) => {
+test('PendingList offers an operation to the linearizability search only after all operations that ended before it began have been removed', (t) => {
   const list = new PendingList(operationsOf(written), false);
   t.deepEqual(ids(list), [1, 4, 2]);
   t.is(list.barrier, 10);
@@ -40,7 +40,7 @@ test('PendingList returns to its initial state when removed operations are put b
   t.deepEqual(ids(list), [1, 4, 2]);
 });
 
-test('PendingList optionally orders the operations of one client even if clock skew makes them overlap', (t) => {
+test("PendingList can be configured to offer one client's operations to the linearizability search in order, even if clock skew makes them overlap", (t) => {
   const skewed: readonly Written[] = [
     { f: 'get', p: 'c1', call: 0, ret: 10, o: { v: null } },
     { f: 'get', p: 'c1', call: 20, ret: 30, o: { v: null } },

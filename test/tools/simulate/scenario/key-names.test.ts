@@ -9,7 +9,7 @@ function partitionOf(key: string): number {
   return partitionOfSlot(hashSlot(bytes, 0, bytes.length), PARTITIONS);
 }
 
-test('after simulated data loss in a partition, its keys get fresh names that map to the same partition', (t) => {
+test('after a partition loses its data, the simulated workload switches to new key names that map to the same partition', (t) => {
   const names = new KeyNames(PARTITIONS);
   const bases = Array.from({ length: 40 }, (_, key) => `k${key}`);
   const before = bases.map((base) => names.of(base));
@@ -25,7 +25,7 @@ test('after simulated data loss in a partition, its keys get fresh names that ma
   t.true(bases.every((base, index) => !names.isCurrent(before[index] as string) && names.isCurrent(names.of(base))));
 });
 
-test('after simulated data loss in a partition, a string that contains one of its old key names counts as outdated', (t) => {
+test('after a partition loses its data and the simulated workload renames its keys, isCurrent() is false for any text that contains an old key name', (t) => {
   const names = new KeyNames(PARTITIONS);
   const told = `guarded by ${names.of('lock0')}`;
   t.true(names.isCurrent(told));

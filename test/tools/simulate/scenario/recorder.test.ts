@@ -5,7 +5,7 @@ import { World } from '../../../../src/testing/world/world.ts';
 import { KeyNames } from '../../../../tools/simulate/scenario/key-names.ts';
 import { Recorder } from '../../../../tools/simulate/scenario/recorder.ts';
 
-test('after simulated data loss, the history omits the outcomes of pending and later operations on the lost keys', (t) => {
+test('after simulated data loss, the recorded operation history omits the results of pending and later operations on the lost keys', (t) => {
   const names = new KeyNames(1);
   const recorder = new Recorder(new World(1), new Counters(), names);
   const old = names.of('k0');

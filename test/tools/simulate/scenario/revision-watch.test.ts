@@ -10,7 +10,7 @@ function setUp(): { world: World; names: KeyNames; recorder: Recorder } {
   return { world, names, recorder: new Recorder(world, new Counters(), names) };
 }
 
-test('a simulation fails if a revision number is issued again as a fencing token, even after data loss', async (t) => {
+test("a simulation fails if a lock's fencing token repeats the revision number of an earlier write, even after data loss", async (t) => {
   const { world, names, recorder } = setUp();
   recorder.answered(recorder.call('c1', 'put', names.of('k0'), { v: 'one' }), { ver: '7' });
   names.begin('all');
@@ -19,7 +19,7 @@ test('a simulation fails if a revision number is issued again as a fencing token
   t.is(world.breach?.rule, 'revision repeats');
 });
 
-test('the check for reused revision numbers accepts concurrent writes in any order, and reads of older revisions', async (t) => {
+test('the simulation does not report a reused revision number when concurrent writes are acknowledged out of order or a read returns an earlier revision', async (t) => {
   const { world, names, recorder } = setUp();
   const slow = recorder.call('c1', 'put', names.of('k0'), { v: 'one' });
   await world.run(1);
