@@ -59,7 +59,7 @@ export class CountingWrites {
 export interface Read {
   readonly key: string;
   readonly mode: ReadMode;
-  /** The last value that had been acknowledged when the read was sent. */
+  /** The last value whose write had been acknowledged when this read was sent. A lower result is a stale read. */
   readonly least: number;
   /** Whether the read was sent while the node was paused. */
   readonly isAcrossPause: boolean;
@@ -71,10 +71,10 @@ export function isStale({ answer, least }: Read): boolean {
   return typeof answer === 'number' && answer < least;
 }
 
-/** Reads all keys repeatedly over one connection to one node. */
+/** Repeatedly reads the test keys over one connection to one node, and records the results to detect stale reads. */
 export class DirectReader {
   readonly reads: Read[] = [];
-  /** The scenario sets this while the node is paused. */
+  /** The stale-reads scenario sets this while it has paused the node with SIGSTOP. */
   isPaused = false;
   readonly #wire: Wire;
   readonly #writes: CountingWrites;

@@ -25,18 +25,18 @@ export interface Fault {
   /** The duration of the fault. After a kill, the node stays down for this long. */
   readonly lastsMs: number;
   /**
-   * For a kill: whether the node restarts without its state directory. For the permanent loss of a machine: whether the
-   * first replacement node is lost too.
+   * The meaning depends on the kind of fault. If a node is killed, true means that it restarts without its state
+   * directory. If a machine is lost permanently, true means that the first node to replace it is lost too.
    */
   readonly forgets: boolean;
   /**
-   * For a network partition: whether bytes are dropped instead of delayed. For the permanent loss of a machine: whether
-   * its node is removed from the cluster immediately.
+   * The meaning depends on the kind of fault. In a network partition, true means that bytes are dropped instead of
+   * delayed. If a machine is lost permanently, true means that its node is removed from the cluster immediately.
    */
   readonly loses: boolean;
   /** Whether a one-way partition blocks the traffic to the node instead of the traffic from it. */
   readonly inwards: boolean;
-  /** The fraction of the other nodes from which the node is cut off. */
+  /** In a network partition, the fraction of the other nodes from which the targeted node is cut off. */
   readonly share: number;
 }
 
@@ -83,7 +83,7 @@ function kill(random: Prng): Fault {
 }
 
 function partition(index: number, random: Prng): Fault {
-  // Clients are cut off from a primary, because they would not notice if any other node were unreachable.
+  // This fault disconnects the clients from one node. That node must be a primary, or the clients would not notice.
   if (index % 5 === 4) return { ...fault(random, 'clients cut off', CUT_MS), aim: 'primary' };
   return fault(random, index % 2 === 0 ? 'full partition' : 'one-way partition', CUT_MS);
 }

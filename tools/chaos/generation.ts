@@ -46,8 +46,8 @@ export interface GenerationOptions {
 }
 
 /**
- * Runs until `stop` aborts and all requests have completed, and then reads every key. Returns the number of unreadable
- * keys.
+ * Runs the workload on one set of keys until `stop` aborts and all requests have completed, and then reads each of
+ * those keys. Returns the number of keys that could not be read.
  */
 export async function runGeneration(options: GenerationOptions, stop: AbortSignal): Promise<number> {
   const { index, keys, clients, loopsPerClient, seed, watch } = options;

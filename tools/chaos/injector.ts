@@ -91,7 +91,8 @@ export class Injector {
     const up = this.#scene.cluster.up;
     const commander = up.find(({ address }) => address === now.commander);
     if (aim === 'commander' && commander !== undefined) return commander;
-    // A fault aimed at a primary avoids the commander (the Raft leader), because other faults target that node.
+    // When the target is a primary, avoid the Raft leader (the commander), because other faults already target it.
+    // plan.
     const leading = up.filter((node) => node !== commander && partitionsOf(now, node.address).length > 0);
     const among = aim === 'primary' && leading.length > 0 ? leading : up;
     return among[this.#random.below(among.length)] as ClusterNode;
@@ -133,7 +134,8 @@ export class Injector {
     const add = (): ClusterNode => cluster.add(this.#spares.shift() as NodeHosts);
     const remove = (node: ClusterNode): Promise<string | null> =>
       untilRemoved(client, node.address, true, RECOVERY_MS_MAX);
-    // This new node is killed permanently as soon as it has joined, while it is still receiving its replicas.
+    // Simulates the loss of a replacement node: adds a node, and kills it permanently as soon as it has joined, while
+    // it is still receiving its replicas.
     const addAndLose = async (): Promise<string | null> => {
       const node = add();
       const blocker = await untilMember(client, node.address, RECOVERY_MS_MAX);

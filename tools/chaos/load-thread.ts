@@ -23,7 +23,9 @@ export interface LoadTask {
   /** `process.hrtime.bigint()` at the beginning of the run. */
   readonly originNs: bigint;
   readonly keys: number;
-  /** The first key index. Two workloads on the same cluster must use different ranges. */
+  /**
+   * The workload's keys are numbered, starting at this index. Workloads that share a cluster must use separate ranges.
+   */
   readonly firstKey?: number | undefined;
   readonly rate: number;
   readonly seed: number;

@@ -22,7 +22,7 @@ export function untilMember(client: Client, address: string, waitMs: number): Pr
   });
 }
 
-/** Removes a member, and waits until it is off the cluster map. */
+/** Removes a node from the cluster, and waits until it is no longer listed as a member. */
 export function untilRemoved(client: Client, address: string, isLost: boolean, waitMs: number): Promise<string | null> {
   return untilUnblocked(waitMs, async () => {
     const { members } = await client.admin().members();

@@ -33,13 +33,13 @@ function hasNoFaults({ cut, delayMs, jitterMs, bytesPerSecond }: Lane): boolean 
   return cut === 'open' && delayMs === 0 && jitterMs === 0 && bytesPerSecond === Infinity;
 }
 
-/** The relay stops reading from a sender while more than this many of its bytes are queued. */
+/** The proxy stops reading from a sender while more than this many of the sender's bytes are queued. */
 const WAITING_BYTES_MAX: number = 4 * 1024 * 1024;
 
 export interface RelayAddress {
-  /** Where the relay listens, as `host:port`. */
+  /** The address on which the proxy listens, as `host:port`. */
   readonly listen: string;
-  /** The address to forward to. With several addresses, the relay is a round-robin load balancer. */
+  /** The address to forward to. With several addresses, the proxy is a round-robin load balancer. */
   readonly target: string | readonly string[];
 }
 
@@ -56,7 +56,7 @@ export class RelayNetwork {
     this.#tampered = tampered;
   }
 
-  /** Resolves when all relays listen. @throws Error if an address is in use */
+  /** Starts the TCP proxies, and resolves when all of them listen. @throws Error if an address is in use */
   static async start(relays: readonly RelayAddress[], tampers = false): Promise<RelayNetwork> {
     const network = new RelayNetwork(
       tampers ? relays.flatMap(({ target }) => target).map((target) => parse(target).host) : [],
@@ -206,7 +206,7 @@ interface Waiting {
   readonly dueMs: number;
 }
 
-/** One direction of one connection. */
+/** Forwards the bytes that flow in one direction of a proxied connection, and applies the network faults to them. */
 class Direction {
   readonly #from: Socket;
   readonly #to: Socket;
@@ -229,7 +229,10 @@ class Direction {
     to.on('drain', () => this.#readOn());
   }
 
-  /** True if a network cut has dropped bytes and has now ended. The rest of the stream would be corrupt. */
+  /**
+   * True if a network fault has dropped bytes of this stream and has since ended. Forwarding the remaining bytes would
+   * deliver a corrupt stream.
+   */
   get isCorrupt(): boolean {
     return this.#lost && this.#lane.cut !== 'drop';
   }

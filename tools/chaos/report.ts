@@ -7,7 +7,7 @@ import type { Judgement } from './judging.ts';
 import type { LoadEnd } from './load.ts';
 import type { Recorded } from './load-thread.ts';
 
-/** At most this fraction of the requests may have an unknown outcome. */
+/** A run fails if more than this fraction of its requests end without the client knowing whether they took effect. */
 export const UNKNOWN_SHARE_MAX = 0.05;
 
 /** The result of a scenario. */

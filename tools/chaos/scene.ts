@@ -51,8 +51,9 @@ export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rat
   /** The base name of the history files. By default, they are written to `folder`. */
   readonly history?: string | null;
   /**
-   * `entry` is the path of the node program. `ownArgs` returns extra options for the node with a given state directory
-   * (see `NodeSettings`). `firstKey` is the index of the workload's first key (see `LoadTask`).
+   * The path of the node program. Of the next two fields, `ownArgs` returns extra command-line options for the node
+   * with a given state directory (see `NodeSettings`), and `firstKey` is the index of the workload's first key (see
+   * `LoadTask`).
    */
   readonly entry?: string;
   readonly ownArgs?: ((directory: string) => readonly string[]) | undefined;

@@ -32,7 +32,7 @@ export interface Figures {
  */
 const answers: readonly string[] = ['KV_LOCK_BUSY', 'KV_NOT_HELD'];
 
-/** Collects the statistics of all loops in a thread. */
+/** Collects the latencies and errors of all requests that the workload sends from one thread. */
 export class Watch {
   readonly sightings: Sightings;
   readonly nowNs: () => number;

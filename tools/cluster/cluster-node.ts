@@ -17,7 +17,8 @@ const TAIL_LINES = 10;
 /** Matches the log lines that indicate a bug. */
 const BUG = /uncaught|KV_INTERNAL|"level":(?:60|"fatal")|Assertion|(?<!Experimental)Warning:/;
 /**
- * With the option `watchesMemory`, a process's peak memory is polled at this interval, as it is unreadable after exit.
+ * How often a node's peak memory usage is polled if the option `watchesMemory` is set. Polling is needed because the
+ * peak cannot be read after the process has exited.
  */
 const PEAK_INTERVAL_MS = 100;
 const MIB = 1024 * 1024;
@@ -41,8 +42,8 @@ export interface NodeSettings {
   /** Whether the nodes run with `--new`, which skips the startup wait for old lock leases. The default is true. */
   readonly isNew?: boolean | undefined;
   /**
-   * Whether to poll the peak memory periodically. The memory limit check in `complaints` then also covers a process
-   * that crashes, or that grows during its shutdown.
+   * Whether to poll the node's peak memory usage periodically. The check that the node stayed within its memory limit
+   * (see `complaints`) then also covers a process that crashes, or that grows during its shutdown.
    */
   readonly watchesMemory?: boolean;
 }

@@ -32,7 +32,10 @@ export class TestStore implements AsyncDisposable {
     return this.#postgres?.url() ?? `sqlite:${sqliteFile(directory)}`;
   }
 
-  /** Returns the `--store` and `--store-mode` options for the node with this state directory. Use it as `ownArgs`. */
+  /**
+   * Returns the `--store` and `--store-mode` options for the node with this state directory. Pass this function as the
+   * `ownArgs` option of `ProcessCluster`, which calls it to get each node's extra command-line options.
+   */
   readonly argsOf = (directory: string): string[] =>
     this.#setup.store === 'none' ? [] : ['--store', this.urlOf(directory), '--store-mode', this.#setup.mode];
 

@@ -16,7 +16,7 @@ export interface AttackContext {
   /** The address of a standalone node that has a secret and user accounts. */
   readonly guarded: string;
   readonly secret: string;
-  /** The users file and the log file of the standalone node. */
+  /** The users file and the log file of the node that requires authentication, which runs apart from the cluster. */
   readonly usersFile: string;
   readonly guardedLog: string;
   /** The folder of the certificate authority, if the cluster requires TLS. */
@@ -39,9 +39,15 @@ export interface Attack {
   readonly name: string;
   /** Describes what the attack sends, and how the node must react. */
   readonly does: string;
-  /** If false, the attack targets another cluster, so the latency of the well-behaved clients is not checked. */
+  /**
+   * If false, the latency of the well-behaved clients that run during the attack is not checked. This suits an attack
+   * that starts its own cluster, which those clients do not use.
+   */
   readonly timed?: boolean;
-  /** If true, the well-behaved clients connect to the standalone node instead of the cluster. */
+  /**
+   * If true, the well-behaved clients that run during the attack use the standalone node that requires authentication,
+   * instead of the cluster.
+   */
   readonly isAtGuarded?: boolean;
   /** If true, the attack runs against a cluster that requires TLS. */
   readonly needsTls?: boolean;
@@ -97,7 +103,10 @@ export class Tally {
   }
 }
 
-/** Repeats `step` for `seconds`, with at most `atATime` steps in flight and `perSecond` starts per second. */
+/**
+ * Calls the function `step` repeatedly for `seconds`. It starts at most `perSecond` calls per second, and at most
+ * `atATime` calls run concurrently.
+ */
 export async function untilOver(
   seconds: number,
   { atATime, perSecond }: { atATime: number; perSecond: number },

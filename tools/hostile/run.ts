@@ -203,8 +203,9 @@ class AttackRunner implements AsyncDisposable {
   }
 
   /**
-   * Returns the memory growth after an attack. If it exceeds the limit, the nodes first collect garbage, because V8 may
-   * retain the garbage of earlier attacks and a young generation of up to 128 MiB indefinitely.
+   * Returns how much the nodes' memory has grown after an attack. If the growth is more than allowed, it makes the
+   * nodes collect garbage and measures again, because V8 may indefinitely retain the garbage of earlier attacks and a
+   * young generation of up to 128 MiB.
    */
   async #settledGrowth(notes: string[]): Promise<number> {
     await pause(QUIET_STEP_MS);

@@ -38,7 +38,7 @@ export interface Targets extends AsyncDisposable {
   readonly cluster: ProcessCluster;
   readonly lone: ProcessCluster;
   readonly load: Load;
-  /** The well-behaved clients of the standalone node. */
+  /** The well-behaved clients that use the standalone node, which requires authentication and is not in the cluster. */
   readonly usersLoad: Load;
   readonly caFile: string | undefined;
   /** The addresses, files and secret that each attack receives. */

@@ -7,7 +7,9 @@ import { type Check, expectNone } from '../chaos/check.ts';
 import { library, type Version } from './versions.ts';
 
 const KEYS = 300;
-/** The long TTL outlasts the upgrade, and the short one expires before the final check. */
+/**
+ * The TTLs of the test keys. The long one outlasts the upgrade, and the short one expires before the keys are verified.
+ */
 const LONG_MS = 3_600_000;
 const SHORT_MS = 4000;
 const TIMEOUT_MS = 20_000;

@@ -167,8 +167,9 @@ async function compareCommands(released: Version, endpoints: readonly string[]):
 }
 
 /**
- * Lists what the new version's output lacks. JSON output must keep every field, because programs parse it. For plain
- * text, only the first word is compared.
+ * Compares the output of a CLI command in the released version (`before`) and the current one (`after`), and describes
+ * what is missing, or returns null. JSON output must keep every field, because programs parse it. For plain text, only
+ * the first word is compared.
  */
 function missingIn(before: string, after: string): string | null {
   if (!/^[{[]/.test(before)) return wordIn(before) === wordIn(after) ? null : `prints ${after}`;

@@ -135,7 +135,7 @@ async function upgradeAll(scene: Scene, released: Version, options: RollingOptio
   };
 }
 
-/** Starts the release's own workload, which uses the release's client. */
+/** Starts the chaos workload from the released version's source tree, so that it uses that version's client library. */
 async function releasedLoad({ root }: Version, task: Parameters<typeof Load.start>[0]): Promise<ReleasedLoad> {
   const module = await import(join(root, 'tools', 'chaos', 'load.ts'));
   const load = await module.Load.start(task, PARTITIONS);
@@ -143,8 +143,8 @@ async function releasedLoad({ root }: Version, task: Parameters<typeof Load.star
     begin: () => load.begin(),
     end: async () => {
       const { losses, ...end } = await load.end();
-      // The first release has no `unread` total. It counts unreadable keys per workload period in `losses`, so sum
-      // those.
+      // The first release does not report the total of unreadable keys (`unread`). It reports one count for each period
+      // of the workload in `losses`, so add those up.
       const unread = end.unread ?? losses.reduce((sum: number, loss: { unread: number }) => sum + loss.unread, 0);
       return { ...end, unread };
     },

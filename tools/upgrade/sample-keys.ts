@@ -1,4 +1,7 @@
-/** A set of keys that covers every row layout of stores and backups, and the check that a cluster still holds it. */
+/**
+ * Writes sample keys that cover each way in which durable stores and backups encode data, such as empty values, chunked
+ * values, binary keys and TTLs. Also checks that a cluster still holds these keys.
+ */
 import { randomBytes } from 'node:crypto';
 import type { Client } from '../../src/index.ts';
 

@@ -25,7 +25,10 @@ export interface StoresOptions {
   readonly folder: string;
   /** The test listens on `port` and `port + 1`. */
   readonly port: number;
-  /** The store under test. Write-through nodes are killed and write-behind nodes get SIGTERM. No write may be lost. */
+  /**
+   * The durable store under test. The nodes are stopped with SIGKILL in write-through mode, and with SIGTERM in
+   * write-behind mode. In both cases, no write may be lost.
+   */
   readonly store: StoreSetup;
   readonly say: Say;
 }
@@ -103,7 +106,7 @@ async function withClient<T>(cluster: ProcessCluster, use: (client: Client<Uint8
   return await use(client);
 }
 
-/** Waits until every node has written all changes to its store, so that the first node's store has all keys. */
+/** Waits until every node has written all changes to its durable store, so that the first node's store has all keys. */
 async function untilStored(client: Client<Uint8Array>): Promise<void> {
   const isStored = async (): Promise<boolean> => {
     const stores = (await client.status()).nodes.map((node) => ('store' in node ? node.store : null));

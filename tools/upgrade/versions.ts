@@ -55,7 +55,10 @@ export async function released(commit: string = RELEASED): Promise<ReleasedVersi
   return { name: 'released', root, [Symbol.asyncDispose]: remove };
 }
 
-/** Imports a version's library. It is given the current version's types, with which a release must be compatible. */
+/**
+ * Imports the client library of the given keyval version. The result is typed as the current library, so a released
+ * version must be compatible with the current types.
+ */
 export function library({ root }: Version): Promise<typeof import('../../src/index.ts')> {
   return import(join(root, 'src', 'index.ts'));
 }

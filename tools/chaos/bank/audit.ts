@@ -59,8 +59,8 @@ export class Audit extends Checklist<CheckName> {
 }
 
 /**
- * Checks that each transfer of one client loop is applied exactly once. Every transfer increments a counter key, and
- * this class tracks the range of values that the counter may have.
+ * Checks that each money transfer made by one client loop is applied exactly once. Every transfer also increments a
+ * counter key. This class tracks the lowest and highest value that the counter may have, and checks each value read.
  */
 export class CounterAudit {
   readonly key: string;

@@ -23,7 +23,10 @@ export class Observers {
   readonly #copies: Comparison[] = [];
   readonly #tellers: Comparison[] = [];
 
-  /** Starts a mirror and a watch for each bank and for all banks together, and registers an ephemeral key per bank. */
+  /**
+   * Starts a watch and a mirror (a local copy of the keys) on each bank's key prefix, and on the prefix of all banks.
+   * Also registers one ephemeral key per bank.
+   */
   static async start(clients: readonly Client[], audit: Audit): Promise<Observers> {
     const observers = new Observers(audit);
     const clientAt = (index: number): Client => clients[index % clients.length] as Client;
@@ -46,8 +49,8 @@ export class Observers {
     const mirror = await client.mirror(prefix);
     mirror.on('change', (events) => {
       for (const bank of banks) audit.checkTotal('totals in mirrors', name, bank, mirror);
-      // A mirror (a local copy of a prefix) emits no event for reloading its keys. A change with the cause `list` or
-      // `reset` can only come from a reload, so it is recorded as one.
+      // A mirror (a client's local copy of a key prefix) sometimes reloads all its keys, but has no event for that.
+      // Changes with the cause `list` or `reset` occur only in a reload, so they are used to detect and record reloads.
       if (events.some(({ cause }) => cause === 'list' || cause === 'reset')) audit.onReset(name, 'mirror listed again');
     });
     mirror.on('error', (error) => audit.fail(`${name} stopped: ${error.message}`));

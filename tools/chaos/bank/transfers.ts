@@ -35,8 +35,8 @@ export class TransferLoop {
   readonly #audit: Audit;
   readonly #random: Prng;
   /**
-   * Each transfer also increments a counter key, of which this loop has one per bank. These objects, indexed by bank,
-   * check the counters to detect a transfer that was lost or applied twice.
+   * Detects lost or duplicate transfers. Each transfer also increments a counter key that belongs to this client loop
+   * and to the bank. This array holds the checker of each such counter, indexed by bank number.
    */
   readonly #counters: readonly CounterAudit[];
 
@@ -98,7 +98,10 @@ export class TransferLoop {
     });
   }
 
-  /** Transfers in one atomic batch. The debit is last, so an overdraft tests that the earlier steps are rolled back. */
+  /**
+   * Transfers money in one atomic batch. The debit is the batch's last operation, so when it fails for lack of funds,
+   * the cluster must roll back the earlier operations.
+   */
   async #transferWithAtomic({ bank, from, to, amount, counter }: Transfer): Promise<void> {
     const { sum } = await this.#client.atomic([
       { incr: counter.key },

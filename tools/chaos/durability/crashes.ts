@@ -47,7 +47,7 @@ export interface Round {
 
 export interface CrashReport {
   readonly rounds: readonly Round[];
-  /** The number of rows that plain SQL read from the store at the end. */
+  /** The number of rows that the durable store must hold at the end. The actual rows are read with SQL and compared. */
   readonly rows: number;
   readonly faults: readonly string[];
 }
@@ -160,8 +160,9 @@ export function isAnswered({ answeredMs }: Write): boolean {
 }
 
 /**
- * Returns null if the writes before a crash and the values after it are linearizable, or else the violation. A write
- * that was acknowledged at or after `promisedMs` is allowed to be lost.
+ * Checks that the writes before a crash and the values read after the restart are linearizable. Returns the violation,
+ * or null. `promisedMs` is the time up to which the store guarantees durability: a write that was acknowledged at or
+ * after that time may be lost.
  */
 export function faultOf(before: Values, writes: readonly Write[], after: Values, promisedMs: number): string | null {
   const beganMs = writes[0]?.calledMs ?? 0;

@@ -1,6 +1,7 @@
 /**
- * Writes several times the memory limit to three real nodes with `--eviction ttl`, while a client holds locks. Each
- * round uses a different value size, and writes as many bytes as the limit.
+ * Tests eviction on three node processes that run with `--eviction ttl`. It writes several times as much data as the
+ * memory limit allows, while a client holds locks. Each round uses a different value size, and writes as many bytes as
+ * the memory limit.
  */
 
 import { setTimeout } from 'node:timers/promises';

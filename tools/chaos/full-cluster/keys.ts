@@ -12,7 +12,10 @@ const LOOPS = 32;
 /** The pause before rejected writes are retried, in which replicas can report that they have free memory again. */
 const SETTLE_MS = 1000;
 
-/** The value sizes to write, each up to its `share` of the memory limit. The smallest size fills the remainder. */
+/**
+ * The value sizes with which the cluster is filled. Values of each size are written until they take up the fraction
+ * `share` of the memory limit. Values of the smallest size then fill the remaining memory.
+ */
 const SIZES = [
   { bytes: 1_500_000, share: 0.2 },
   { bytes: 50_000, share: 0.3 },

@@ -1,4 +1,7 @@
-/** Fills three real nodes to their memory limit, puts them through every kind of recovery, and reads all keys after each. */
+/**
+ * Fills three node processes to their memory limit, and checks that the cluster still survives restarts, crashes and
+ * the replacement of a node, and can be backed up. All keys are verified after each of these steps.
+ */
 
 import { join } from 'node:path';
 import type { Client } from '../../../src/index.ts';
@@ -28,11 +31,13 @@ export interface RecoveryOptions {
 
 export interface Step {
   readonly name: string;
-  /** The duration of the step, excluding the time to read the keys afterwards. */
+  /**
+   * The duration of this recovery step, such as a rolling restart, excluding the time to verify the keys afterwards.
+   */
   readonly seconds: number;
   /** The number of keys that were read and verified after this recovery step. */
   readonly keys: number;
-  /** The memory usage of the fullest node after the step, as a fraction of its limit. */
+  /** The highest memory usage of any node after this recovery step, as a fraction of the node's memory limit. */
   readonly fullest: number;
   readonly residentBytes: number;
 }
@@ -111,7 +116,9 @@ export async function recoverFullCluster(options: RecoveryOptions): Promise<Step
   return steps;
 }
 
-/** Takes and releases a lock with a new client, and one over HTTP. */
+/**
+ * Checks that a full cluster still grants locks: one to a newly connected client, which releases it, and one over HTTP.
+ */
 async function takeLocks(kv: Client, address: string): Promise<void> {
   await kv.withLock('by-client', () => undefined);
   const response = await fetch(`http://${address}/lock/by-http?lease=1s`, { method: 'POST' });

@@ -1,4 +1,7 @@
-/** Checks that the resident memory of a cache reaches a plateau, and stays within the size that the manual advises. */
+/**
+ * Checks that the resident memory of nodes that evict keys stops growing under continuous writes, and stays within the
+ * process size that the documentation recommends for their memory limit.
+ */
 import { processBytesFor } from '../../../src/node/memory-limits.ts';
 
 const MIB = 1024 * 1024;
@@ -13,7 +16,9 @@ const VARIATION_BYTES = 32 * MIB;
 const VARIATION_SHARE = 0.1;
 
 export interface Plateau {
-  /** The highest resident memory in the first two thirds of the rounds, and in the last third. */
+  /**
+   * The peak resident memory in the first two thirds of the test's write rounds, and (`lastBytes`) in the last third.
+   */
   readonly earlierBytes: number;
   readonly lastBytes: number;
 }

@@ -38,7 +38,7 @@ export const CHILDREN = {
 export interface Plan {
   readonly disturbance: Disturbance;
   readonly inTerminal: boolean;
-  /** True if keyval's standard input is a pipe. */
+  /** True if the standard input of the `keyval lock` command is a pipe. */
   readonly isPiped: boolean;
   readonly children: readonly (keyof typeof CHILDREN)[];
   /**
@@ -52,7 +52,7 @@ export interface Outcome {
   readonly overlapped: boolean;
   /** The time from the interruption of the first job until all of its processes had exited. */
   readonly goneAfterMs: number;
-  /** True if the worker in the foreground finished its clean-up. */
+  /** True if the job's foreground child process had time to finish its clean-up after the job was interrupted. */
   readonly cleanedUp: boolean;
   readonly exitCode: number;
 }
@@ -62,7 +62,7 @@ export interface Setting {
   readonly endpoint: string;
   /** The path of the `keyval` program. */
   readonly program: string;
-  /** Further options for the first `keyval lock`. */
+  /** Extra options for the `keyval lock` command that runs the first job, which is the job that gets interrupted. */
   readonly args: readonly string[];
 }
 

@@ -79,7 +79,8 @@ export class Claim {
   }
 
   /**
-   * Reads a counter and writes it back incremented, with the fencing token. An overlapping holder would lose an update.
+   * Reads a counter key and writes it back incremented, with the lock's fencing token. If two clients held the lock at
+   * the same time, an increment would be lost, which the final check of the counter detects.
    */
   async count(): Promise<void> {
     const key = hotKey('count', this.#tag);
@@ -113,7 +114,8 @@ export class Claim {
   }
 
   /**
-   * Records the value that was returned with the lock grant, as if a get of the lock's key had been sent at `sentNs`.
+   * A lock request can also fetch the value stored under the lock's key. This records that value in the history, as if
+   * a get of the key had been sent at `sentNs`.
    */
   recordFetch(sentNs: number): void {
     const { value, revision } = this.lock;

@@ -13,7 +13,7 @@ const NS_PER_MS = 1e6;
 /** The numbers of fenced writes that lock holders sent on resuming from SIGSTOP, by outcome. */
 export interface LateWrites {
   readonly refused: number;
-  /** The writes that were accepted because the client still held the lock. */
+  /** The writes sent after a process pause that were accepted, because the client still held the lock. */
   readonly accepted: number;
   readonly unanswered: number;
 }
@@ -32,7 +32,7 @@ export interface LockFigures {
   readonly late: LateWrites;
   /** The time from the kill of a holder to the grant to a client that was already waiting. */
   readonly afterKillMs: Percentiles;
-  /** The times in `afterKillMs`, as multiples of the killed holder's lease. */
+  /** The time from the kill of a lock holder to the next grant of its lock, as a multiple of the holder's lease. */
   readonly afterKillLeases: Percentiles;
   readonly perLoop: { readonly loops: number; readonly min: number; readonly max: number };
 }

@@ -39,7 +39,10 @@ export interface Harmed {
 const EVERY_MS = 2500;
 const KILLS = 0.3;
 const CUTS = 0.2;
-/** How long a client stays paused or disconnected, in multiples of its lease. A run's first pause is its longest. */
+/**
+ * The range of times for which a client process is paused or disconnected, as multiples of its lease duration. The
+ * first pause of a run is always the longest.
+ */
 const LEASES = { min: 0.5, max: 10 } as const;
 const LONGEST_LEASES = 10.3;
 const CUT_LEASES_MAX = 4;

@@ -13,7 +13,10 @@ const STOPPED_MS = 150;
  * the fault arrives while a lock is held.
  */
 const LINGER_MS = 400;
-/** A write after a pause is retried while its outcome is unknown, up to this many attempts. */
+/**
+ * After resuming from SIGSTOP, the process sends a fenced write for each of its locks. Each write is retried while its
+ * outcome is unknown, up to this many attempts.
+ */
 const LATE_ATTEMPTS_MAX = 5;
 
 export class HeldClaims {

@@ -83,7 +83,9 @@ export class Journal {
     this.append({ t: 'note', what, p, ts: this.nowNs(), code, message } satisfies JournalNote);
   }
 
-  /** Writes one line. The recipes scenario uses it for its own events. */
+  /**
+   * Appends one JSON line to the history file. The chaos scenario `recipes` also calls it to log its own event types.
+   */
   append(line: object): void {
     writeFileSync(this.#file, `${JSON.stringify(line)}\n`);
   }

@@ -1,6 +1,7 @@
 /**
- * Verifies the chaos lock scenario after the run. Merges the journals of all client processes into one history and
- * checks it. Also reads the guarded keys and runs the additional mutual exclusion checks in witness.ts.
+ * Verifies the chaos lock scenario after the run. Merges the operation logs (journals) of all client processes into one
+ * history and checks it. Also reads the final values of the keys that the locks protect, and runs the additional mutual
+ * exclusion checks in witness.ts.
  */
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import type { Client } from '../../../src/index.ts';
@@ -55,7 +56,9 @@ export async function readLast(client: Client, hotKeys: number): Promise<Last> {
   return { sums, tokens };
 }
 
-/** Merges the journals into the history `file`, and runs all checks on it. */
+/**
+ * Merges the operation logs (journals) of the client processes into one history in `file`, and runs all checks on it.
+ */
 export async function judgeLocks(
   journals: readonly string[],
   last: Last,
@@ -91,7 +94,10 @@ export function lockFailures(judged: Omit<JudgedLocks, 'operations' | 'grants' |
   ];
 }
 
-/** Merges the journals into `file`. It adds a note for each injected fault, to help a person who reads the history. */
+/**
+ * Merges the operation logs (journals) of the client processes into `file`. It adds a note for each injected fault, to
+ * help a person who reads the history.
+ */
 export function mergeJournals(journals: readonly string[], file: string, harmed: readonly Harmed[] = []): void {
   writeFileSync(file, '{"t":"meta","fmt":"kvh/1"}\n');
   for (const journal of journals) {

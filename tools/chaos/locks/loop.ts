@@ -36,7 +36,7 @@ export interface LoopOptions {
   readonly journal: Journal;
   readonly held: HeldClaims;
   readonly random: Prng;
-  /** The name of the loop, which the history uses for both the client and the session. */
+  /** The name of this client loop. The operation history uses it as both the client name and the session name. */
   readonly owner: string;
   readonly leaseMs: number;
   readonly hotKeys: number;
@@ -105,13 +105,14 @@ export class LockLoop {
       return this.#granted(id, lock, tag);
     } catch (error) {
       if (isBusy(error)) journal.answered(id, { got: false });
-      else journal.doubtful(id, owner, error); // The lock may be held until the client has cancelled the request.
+      // The outcome is unknown: the client may hold the lock until it has cancelled the request.
+      else journal.doubtful(id, owner, error);
       this.#recordIfEarly(error, waitMs, sentNs);
       return null;
     }
   }
 
-  /** Records a note if a wait failed with KV_LOCK_BUSY before its time was up. */
+  /** Adds a note to the history if a lock request failed with KV_LOCK_BUSY before its wait time had elapsed. */
   #recordIfEarly(error: unknown, waitMs: number, sentNs: number): void {
     const { journal, owner } = this.#options;
     const waitedMs = (journal.nowNs() - sentNs) / NS_PER_MS;
@@ -157,7 +158,7 @@ export class LockLoop {
     for (const claim of claims) held.delete(claim);
   }
 
-  /** Runs a critical section under all the locks. It ends early if one of them is lost. */
+  /** Runs a critical section while holding all the given locks. The section ends early if one of the locks is lost. */
   async #work(claims: readonly Claim[]): Promise<void> {
     const { leaseMs } = this.#options;
     await Promise.all(claims.map((claim) => claim.write()));

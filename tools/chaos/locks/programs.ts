@@ -26,7 +26,7 @@ export interface ProgramsOptions
   readonly hosts: readonly string[];
   /** The script to run for each client process, by index. The default is `program.ts` of this checkout. */
   readonly entries?: readonly string[];
-  /** The folder for journals and logs. */
+  /** The folder for the operation histories (journals) and the logs of the client processes. */
   readonly folder: string;
 }
 
@@ -139,7 +139,7 @@ export class Program {
 
 export class Programs implements AsyncDisposable {
   readonly all: readonly Program[];
-  /** The clock for the timestamps in the client processes' journals. */
+  /** The clock for the timestamps in the operation histories that the client processes write. */
   readonly nowNs: () => number;
 
   /** Resolves when all processes are connected. @throws Error if one of them does not connect */
@@ -169,7 +169,10 @@ export class Programs implements AsyncDisposable {
     ];
   }
 
-  /** The journal files that exist. A process may be killed before it creates its journal. */
+  /**
+   * The paths of the client processes' operation histories. A process that was killed before it created its file is
+   * omitted.
+   */
   get journals(): string[] {
     return this.all.flatMap(({ journals }) => journals).filter((path) => existsSync(path));
   }

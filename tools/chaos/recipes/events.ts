@@ -1,6 +1,6 @@
 /**
- * The names that the recipes scenario uses, and the events that its client processes write to their journals. All times
- * are nanoseconds on the machine's monotonic clock, which the processes share.
+ * Defines the names of the semaphores, election and other primitives in the chaos scenario `recipes`, and the events
+ * that its client processes log. All times are nanoseconds on the machine's monotonic clock, which the processes share.
  */
 import { readFileSync } from 'node:fs';
 import type { JournalNote } from '../locks/journal.ts';
@@ -18,7 +18,7 @@ export const CHANNEL: string = `${ROOT}news`;
 
 /** An event that a client process records. Tokens and revisions are decimal strings. */
 export type Report =
-  /** The process held a permit or the leadership at the time `ns`. */
+  /** The process held a semaphore permit, or was the leader of the election, at the time `ns`. */
   | { t: 'held'; name: string; hold: number; token: string; slots: readonly number[]; ns: number }
   /** The holder of semaphore permit number `slot` incremented that permit's counter to `count`, with a fenced write. */
   | { t: 'fenced'; name: string; slot: number; token: string; count: number }
@@ -41,7 +41,10 @@ export type Report =
 export type RecipeEvent = Report & { readonly p: string; readonly ns: number };
 export type Line = RecipeEvent | JournalNote;
 
-/** Reads journals in order. It skips an incomplete last line, which a kill or a concurrent write can leave. */
+/**
+ * Reads the event logs of the client processes in order. It skips an incomplete last line, which a kill or a concurrent
+ * write can leave.
+ */
 export function readJournals(paths: readonly string[]): Line[] {
   return paths.flatMap((path) => readFileSync(path, 'utf8').split('\n').slice(0, -1)).map((line) => JSON.parse(line));
 }

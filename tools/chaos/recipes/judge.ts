@@ -22,7 +22,9 @@ const CHECKS = [
 type Checks = Checklist<(typeof CHECKS)[number]>;
 
 export interface History {
-  /** The lines of each process are in the order in which it wrote them. */
+  /**
+   * The events that all client processes logged. The events of each process are in the order in which it wrote them.
+   */
   readonly lines: readonly Line[];
   /** For each killed process, a timestamp by which it had certainly exited. */
   readonly killedNs: ReadonlyMap<string, number>;
@@ -66,7 +68,10 @@ export function judgeRecipes(history: History): Checks {
   return checks;
 }
 
-/** Checks that every client could use every primitive after the last fault. Returns a problem or null per check. */
+/**
+ * Checks that after the last fault, each client could still use each coordination primitive (semaphore, election and so
+ * on). Returns one entry per check: the problem, or null if the check passed.
+ */
 export function progressOf({ lines, healedNs, survivors }: Omit<History, 'killedNs'>): (string | null)[] {
   const holds = holdsIn(lines).filter(({ fromNs }) => fromNs > healedNs);
   const newLeaders = new Set(holds.filter(({ name }) => name === ELECTION).map(({ token }) => `${token}`));
@@ -90,7 +95,10 @@ function select<T extends Line['t']>(lines: readonly Line[], ...types: T[]): (Li
   return lines.filter((line): line is Line & { t: T } => types.includes(line.t as T));
 }
 
-/** Merges the `held` events of each grant into the interval in which it was held. Sorts the intervals by start. */
+/**
+ * Returns the time intervals in which clients held a semaphore permit or the leadership, sorted by start. A holder logs
+ * `held` events repeatedly, and its interval runs from the first of these events to the last.
+ */
 function holdsIn(lines: readonly Line[]): Hold[] {
   const holds = new Map<string, Hold>();
   for (const { p, hold, name, token, slots, ns } of select(lines, 'held')) {
@@ -141,7 +149,10 @@ function* pairsIn<T>(items: readonly T[], groupOf: (item: T) => string): Generat
   }
 }
 
-/** Checks the order of fenced writes. Each one increments a counter, which reveals their order without a clock. */
+/**
+ * Checks that writes were accepted in the order of their fencing tokens. Each write increments a counter, which reveals
+ * the order of the writes without a clock.
+ */
 function checkFencedWrites(checks: Checks, lines: readonly Line[]): void {
   const writes = select(lines, 'fenced').sort((a, b) => a.count - b.count);
   for (const [last, { name, slot, count, token }] of pairsIn(writes, (write) => `${write.name} ${write.slot}`)) {
@@ -158,7 +169,10 @@ function checkObservers(checks: Checks, lines: readonly Line[]): void {
   }
 }
 
-/** Checks that a client passed the barrier only if enough clients were waiting together at some point in its wait. */
+/**
+ * Checks that a client passed the barrier only if, at some moment while it waited, the required number of clients were
+ * waiting at the barrier.
+ */
 function checkBarrier(checks: Checks, { lines, killedNs }: History): void {
   const ends = new Map(select(lines, 'left').map((left) => [`${left.p}/${left.wait}`, left]));
   const waits = select(lines, 'arrived').map(({ p, wait, ns }) => {
@@ -189,7 +203,10 @@ function checkLatches(checks: Checks, lines: readonly Line[]): void {
   }
 }
 
-/** A subscriber must report a gap or receive every message that was acknowledged or delivered to another subscriber. */
+/**
+ * Checks pub/sub delivery. Unless a subscriber reported that it may have missed messages, it must receive every message
+ * that was acknowledged to the publisher or delivered to another subscriber.
+ */
 function checkMessages(checks: Checks, lines: readonly Line[]): void {
   const revisions = new Map<string, string>();
   for (const { value, revision } of select(lines, 'published', 'received')) {

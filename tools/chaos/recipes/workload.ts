@@ -1,4 +1,7 @@
-/** The loops of one client process in the recipes scenario. They record what they observe, and judge.ts checks it. */
+/**
+ * The workload of one client process in the chaos scenario `recipes`. Its loops use semaphores, an election and other
+ * coordination primitives, and log what they observe. judge.ts checks the logs.
+ */
 import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
@@ -26,7 +29,7 @@ const LATCH_PERIOD_MS = 1000;
 const LATCH_TTL_MS = 600_000;
 const PUBLISH_PAUSE_MS_MAX = 100;
 const DRAIN_MS_MAX = 12_000;
-/** The value that a new leader publishes until it replaces it with its fencing token. */
+/** The placeholder that a newly elected leader publishes as its value. The leader then publishes its fencing token. */
 const NO_TOKEN = 'elected';
 
 export class Workload {
@@ -152,7 +155,10 @@ export class Workload {
     }
   }
 
-  /** Waits until `offsetMs` after the clients next move on to a new countdown latch, and returns that latch's name. */
+  /**
+   * All clients switch to a new countdown latch at a fixed interval. This waits until `offsetMs` after the next switch,
+   * and returns the name of the new latch.
+   */
   async #nextLatch(offsetMs: number): Promise<string> {
     const nowMs = this.#journal.nowNs() / 1e6;
     const period = Math.ceil(nowMs / LATCH_PERIOD_MS);
@@ -191,7 +197,10 @@ export class Workload {
     }
   }
 
-  /** Detects leaked permits by acquiring all permits and the leadership. Closing the client first would hide leaks. */
+  /**
+   * Checks that no semaphore permit or leadership has leaked, by acquiring all of them. It must run before the client
+   * is closed, because closing would release the leaked ones.
+   */
   async #drain(): Promise<void> {
     const drain = async (name: string, acquire: () => Promise<unknown>): Promise<void> => {
       const result = await retryUntil(acquire, performance.now() + DRAIN_MS_MAX, RETRY_MS);

@@ -97,7 +97,10 @@ class BankRun {
     if (result !== 'KV_FORBIDDEN') this.#audit.fail(`a write outside the banks ended with ${result}, not KV_FORBIDDEN`);
   }
 
-  /** Runs transfers and backups for as long as `disturb` takes, and then checks the final state. */
+  /**
+   * Runs money transfers and backups while the callback `disturb` injects faults or restarts nodes. Then checks the
+   * final state.
+   */
   async #runPhase<T>(observers: Observers, disturb: () => Promise<T>): Promise<T> {
     const end = new AbortController();
     const transfersBefore = this.#transfers;

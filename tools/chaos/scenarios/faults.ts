@@ -31,7 +31,10 @@ export async function runFaults(course: Course): Promise<Outcome> {
   return faultsOutcome({ planned: plan.length, incidents, ...run });
 }
 
-/** Starts a cluster under load, runs `play`, and checks the recorded histories. `progress` returns a status line. */
+/**
+ * Starts a cluster and its workload, runs the scenario's callback `play`, and checks the recorded histories. `progress`
+ * returns the status line that is printed periodically.
+ */
 export async function underLoad(
   course: Course,
   progress: () => string,

@@ -67,7 +67,10 @@ export async function runMemory(course: Course): Promise<Outcome> {
   };
 }
 
-/** Writes each size of value in turn during one fault, then waits for the cluster to heal. Returns the bytes written. */
+/**
+ * Injects one fault, writes values of each size while it lasts, and then waits for the cluster to recover. Returns the
+ * number of bytes written.
+ */
 async function runRound(scene: Scene, round: Round): Promise<number> {
   const [writerHost, readerHost] = scene.programHosts as [string, string];
   await scene.client.admin().changeSettings({ eviction: round.isCache ? 'ttl' : 'none' });

@@ -105,7 +105,7 @@ async function playFault(
 
   const repairMs = performance.now();
   await repair();
-  // The killed node must be ready too, because a browser's EventSource may connect directly to that node.
+  // Also wait for the restarted node to be ready, because a browser's EventSource may connect directly to that node.
   if (round.fault === 'kill-node') await Promise.all(site.cluster.nodes.map(untilReady));
   if (!(await site.untilServing(RECOVERY_MS_MAX))) throw new Error('the cluster does not serve after the repair');
   const servesMs = performance.now();
@@ -205,7 +205,10 @@ async function untilSteady(site: Site, users: Users, sinceMs: number, stop?: Abo
   return false;
 }
 
-/** Returns the current leader of each pair of service instances: the instance that last claimed the role. */
+/**
+ * The service instances run in pairs, and each pair elects a leader. Returns the instance of each pair that most
+ * recently reported being the leader.
+ */
 function leadersIn(site: Site, claims: readonly Claim[]): Copy[] {
   return site.copies.filter(
     ({ options }) => claims.findLast(({ election }) => election === options.shop)?.copy === options.name,

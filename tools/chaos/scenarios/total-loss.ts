@@ -1,7 +1,8 @@
 /**
- * The chaos scenario that kills all nodes simultaneously and restarts them with their state directories, once for each
- * `--on-loss` policy. The cluster must keep its identity, fencing tokens must keep increasing, lost partitions must
- * follow the policy, and the log must report the loss.
+ * The chaos scenario in which all data is lost: it kills all nodes simultaneously and restarts them with their state
+ * directories. It runs once for each `--on-loss` policy, which decides whether a partition that lost its data restarts
+ * empty or stops serving. The cluster must keep its ID, fencing tokens must keep increasing, the partitions must follow
+ * the policy, and the log must report the loss.
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -95,7 +96,7 @@ async function prepare(scene: Scene): Promise<Before> {
   return { identity: (await scene.whoIsWho()).identity, token, revision };
 }
 
-/** Checks `--on-loss empty`, under which the lost partitions restart empty. */
+/** Checks the `--on-loss empty` policy: partitions that lost their data resume service with no keys. */
 async function checkEmpty(client: Client, before: Before, held: Lock): Promise<Check[]> {
   const startMs = performance.now();
   const revision = await retryDuringRecovery(() => client.put(KEYS[0] as string, 'after'));

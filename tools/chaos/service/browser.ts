@@ -1,11 +1,15 @@
 /**
- * Simulates a browser in a child process, which needs `--experimental-eventsource`. It runs the script of the example
- * service's page in each tab, and reports to the parent which banner text each tab displays.
+ * Simulates a browser in a child process, which needs `--experimental-eventsource`. The example service's web page
+ * shows a banner text that it updates through an EventSource. Each simulated tab runs the page's script, and the
+ * process reports each tab's current banner text to its parent.
  */
 import { runInNewContext } from 'node:vm';
 import { answerQuestions } from '../../child.ts';
 
-/** A request to open a tab with this name and HTML, or null to only read the banners of the open tabs. */
+/**
+ * A request from the parent process: open a tab with this name and HTML. Null only asks for the text that each open tab
+ * displays.
+ */
 export type BrowserQuestion = { readonly tab: string; readonly html: string } | null;
 
 const banners = new Map<string, { textContent: string }>();

@@ -137,9 +137,10 @@ function judgeIndependentPages({ rounds, exits }: Observations): Verdict {
 }
 
 /**
- * Returns the requests that must be fast although the whole cluster is down: those for pages that do not depend on it.
- * For each service instance, it skips the first 3 s after its last successful transaction, in which its client may not
- * fail fast yet. It also skips the last 100 ms of the outage, in which restarting nodes may slow down the service.
+ * Returns the requests that must be fast even though the whole cluster is down, because their pages do not need the
+ * cluster. Two periods are excluded. One is the 3 s after a service instance's last successful transaction, when its
+ * keyval client may still wait instead of failing fast. The other is the last 100 ms of the outage, when restarting
+ * nodes may slow down the service.
  */
 function visitsDuringOutage({ round, faultMs, repairMs, visits, probes }: RoundRecord): Visit[] {
   if (!isFullOutage(round.fault)) return [];
@@ -202,7 +203,10 @@ function isFullOutage(fault: Fault): boolean {
   return !INVISIBLE_FAULTS.includes(fault) && fault !== 'store-outage';
 }
 
-/** Returns true if the feature can recover from this fault only after the leases of its old locks have expired. */
+/**
+ * Returns true if, after this fault, the service's feature works again only once the leases of the locks that were held
+ * before the fault have expired.
+ */
 function waitsForOldLeases(feature: Feature, fault: Fault): boolean {
   if (feature === 'registration') return fault.startsWith('black-hole');
   return (feature === 'leader' || feature === 'semaphore') && isFullOutage(fault);

@@ -1,4 +1,4 @@
-/** Chooses the rounds of the service scenario from a seed. */
+/** Plans the chaos scenario for the example service: chooses from a seed which fault to inject in each round. */
 import type { Prng } from '../../../src/base/prng.ts';
 
 export const FAULTS = [
@@ -72,7 +72,8 @@ export function planRounds({ rounds, faults, longestOutage }: PlanOptions, rando
   const fixedMs: Partial<Record<Fault, number[]>> = {
     'stop-all': [longestMs, SHORTEST_MS],
     'kill-all': [longestMs, SHORTEST_MS],
-    // With the default options, this outage outlasts the leader's lease, so the other service instance takes over.
+    // With the default options, the leading service instance is cut off for longer than its lease, so its peer takes
+    // over.
     'black-hole-leader': [halfMs],
   };
   const planned = Array.from({ length: rounds }, (_, index): Round => {

@@ -98,7 +98,7 @@ export class Site implements AsyncDisposable {
     this.#started = started;
   }
 
-  /** Returns the banner text that the page of each service instance displays. */
+  /** Returns the banner text that the simulated browser currently shows on the web page of each service instance. */
   readTabs(): Promise<Record<string, string>> {
     this.#tabs ??= this.#browser.ask<Record<string, string>>(null).finally(() => {
       this.#tabs = null;
@@ -106,7 +106,9 @@ export class Site implements AsyncDisposable {
     return this.#tabs;
   }
 
-  /** Changes the `banner` setting of all service instances. It does nothing while the cluster is down. */
+  /**
+   * Sets the banner text that the service instances show on their web pages. Does nothing while the cluster is down.
+   */
   async setBanners(text: string): Promise<void> {
     await Promise.all(SHOPS.map((shop) => this.#operate('PUT', `/kv/${shop}/settings/banner`, text)));
   }

@@ -23,7 +23,10 @@ export class Users {
   readonly #site: Site;
   readonly #pending: Set<Promise<unknown>> = new Set();
   readonly #timer: NodeJS.Timeout;
-  /** The newest timestamp that each feature of each service instance has shown. */
+  /**
+   * The simulated users read regularly updated timestamps to detect stale data. This holds the newest timestamp seen so
+   * far, for each feature of each service instance.
+   */
   readonly #newest: Map<string, number> = new Map();
   #lastId = 0;
 
@@ -81,7 +84,10 @@ export class Users {
     return { sessions: cart?.text === JSON.stringify([id]) };
   }
 
-  /** Requests a new product twice. The second response must come from the cache and have a rate limit header. */
+  /**
+   * Requests the page of a product that is not cached yet, and then requests it again. The second response must come
+   * from the cache and have a rate limit header.
+   */
   async #viewProduct(copy: Copy, id: string): Promise<Results> {
     const first = await this.#request(copy, 'GET', `/products/${id}`);
     // Let the clock advance, so that a cache miss would give the second response a different `loadedAt` timestamp.
@@ -126,7 +132,10 @@ export class Users {
     }
   }
 
-  /** Checks that a feature's data is recent. It uses the newest timestamp seen, as writes can arrive out of order. */
+  /**
+   * Checks that the data which a feature of the service returns is recent, judging by the timestamp in that data. It
+   * uses the newest timestamp seen so far, because writes can arrive out of order.
+   */
   #freshness(copy: Copy, feature: Feature, timestamp: number): Results {
     if (Number.isNaN(timestamp)) return { [feature]: false };
     const key = `${copy.options.name} ${feature}`;

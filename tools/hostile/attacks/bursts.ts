@@ -82,7 +82,10 @@ async function oneBurst({ tally }: AttackContext, wire: Wire, bytes: Buffer, ans
   tally.expect(wire.failure !== null, 'the connection was closed without a word');
 }
 
-/** Adds `step` to the sequence number and the lowest unacknowledged sequence number of every write in `bytes`. */
+/**
+ * Prepares the write requests in `bytes` to be sent again as new requests. Adds `step` to two fields of each one: its
+ * sequence number, and the lowest sequence number that the client has not seen acknowledged.
+ */
 function nextSequences(bytes: Buffer, step: number): void {
   for (let at = 0; at < bytes.length; at += 4 + bytes.readUInt32BE(at)) {
     for (const field of [at + 24, at + 28]) bytes.writeUInt32BE(bytes.readUInt32BE(field) + step, field);
@@ -103,7 +106,10 @@ function gets(table: RoutingTable, count: number, elsewhere = false): Buffer[] {
   return row('GETK', count, (index) => all[index % KEYS] as Buffer);
 }
 
-/** Returns the settings for a burst of writes. Their `frames` function opens a session and builds the requests. */
+/**
+ * Defines an attack that sends a burst of write requests. The `frames` function of the result opens a session and
+ * builds the requests.
+ */
 function writes(
   opcode: string,
   parts: Partial<bodies.WriteParts>,
@@ -126,7 +132,10 @@ function writes(
   return { areWrites: true, frames };
 }
 
-/** A transaction is nearly 1 MiB, so a burst contains only one transaction for this many ordinary requests. */
+/**
+ * Each test transaction is nearly 1 MiB, so an attack sends one transaction where it would send this many small
+ * requests.
+ */
 const REQUESTS_PER_TRANSACTION = 1000;
 const TRANSACTION_VALUE_BYTES = 8000;
 
@@ -243,7 +252,8 @@ const attacks: readonly Burst[] = [
     frames: async ({ requests, random }, table) =>
       same('KEEP', Math.ceil(requests / 10), bodies.keep(newSession(random), [...table.primaries.keys()])),
   },
-  // The transaction attacks run last, because their large values would fill every page of the scan and range attacks.
+  // The transaction attacks run last. The large values that they write would otherwise fill every result page in the
+  // attacks that send scans and range reads.
   {
     name: 'burst-transactions',
     does: 'transactions with 128 checks, 128 writes and nearly 1 MiB',

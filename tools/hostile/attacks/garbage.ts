@@ -22,7 +22,8 @@ const LEASE_MS = 20_000;
 
 /**
  * Returns one valid request frame of each type that a logged-in client can send. The frames can be replayed on any
- * connection: they contain a session registration ID, and registering the same session again yields the same ID.
+ * connection. They contain the ID that the node assigned when the session was registered, and that ID stays valid
+ * because registering the same session again returns the same ID.
  */
 async function conversation({ nodes, random }: AttackContext): Promise<Buffer[]> {
   const { wire, welcome } = await Wire.login(nodes[0] as string);
@@ -180,7 +181,8 @@ const attacks: readonly ExchangeAttack[] = [
       const intact = Buffer.concat([HELO, ...(await conversation(context))]);
       return () => {
         const bytes = Buffer.from(intact);
-        // Most bytes belong to one large value, so half of the attempts flip bits only near the start, in other fields.
+        // Most of the bytes belong to one large value. So that other fields are corrupted too, half of the attempts
+        // flip bits only near the start.
         const within = random.below(2) === 0 ? bytes.length : 1200;
         for (let flips = 1 + random.below(8); flips > 0; flips -= 1) {
           const at = random.below(within);

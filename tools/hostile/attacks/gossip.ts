@@ -32,7 +32,8 @@ function forged(random: Prng): Buffer {
 
 async function mustAllTakeWrite({ nodes, tally }: AttackContext): Promise<void> {
   await using kv = await connect(nodes, { connectTimeoutMs: patience.hangMs, timeoutMs: patience.hangMs });
-  // Wait until all members count as alive, because the quorum write fails immediately if one is considered dead.
+  // Wait until gossip reports all nodes as alive. The write below needs an acknowledgement from every node, and fails
+  // immediately if one is considered dead.
   const living = async (): Promise<number> => (await kv.vine.members()).filter(({ state }) => state === 'alive').length;
   await poll(living, (count) => count >= nodes.length, { timeoutMs: patience.hangMs, intervalMs: 100 });
   const all = { n: nodes.length, w: nodes.length, timeoutMs: patience.hangMs };

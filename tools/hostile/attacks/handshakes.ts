@@ -36,7 +36,8 @@ const refused: Attack['run'] = async ({ seconds, tally, nodes: [address = ''], a
   const authority = CertificateAuthority.open(folder as string);
   using foreign = new Certificates();
   const bad = [authority.client('expired', 0), foreign.authority.client('foreign', 1), authority.node(['other'], 1)];
-  await pause(1000); // The certificate named "expired" is still valid during its first second.
+  // Wait for the "expired" certificate to expire. It was issued for 0 days, but is valid during its first second.
+  await pause(1000);
   await untilOver(seconds, { atATime: 10, perSecond: 50 }, async (number) => {
     const pair = bad[number % (bad.length + 1)];
     const tls = pair && { caFile: authority.cert, certFile: pair.cert, keyFile: pair.key };

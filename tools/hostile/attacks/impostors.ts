@@ -182,7 +182,10 @@ const peerFrames: Attack = {
 
 /** The attack uses this many keys whose primary is the attacked node, and as many whose primary is another node. */
 const KEYS = 16;
-/** The number of session registration IDs to guess. The IDs are log revisions, so the lowest are the most likely. */
+/**
+ * A node assigns an ID to each session that registers with it, and the attack guesses this many of those IDs. The IDs
+ * are revisions in the replication log, so the lowest numbers are the most likely.
+ */
 const GUESSES = 30n;
 const inTheNameOfOthers: readonly [opcode: string, parts: Partial<bodies.WriteParts>][] = [
   ['PUTK', { payload: 'stolen' }],
