@@ -92,7 +92,6 @@ export class Injector {
     const commander = up.find(({ address }) => address === now.commander);
     if (aim === 'commander' && commander !== undefined) return commander;
     // When the target is a primary, avoid the Raft leader (the commander), because other faults already target it.
-    // plan.
     const leading = up.filter((node) => node !== commander && partitionsOf(now, node.address).length > 0);
     const among = aim === 'primary' && leading.length > 0 ? leading : up;
     return among[this.#random.below(among.length)] as ClusterNode;
