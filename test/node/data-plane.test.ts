@@ -82,7 +82,7 @@ test("R12: a primary's read lease is valid only while all in-sync backups have g
   t.regex(session.read().join(), /GOTK nothing/);
 });
 
-test('R12: a read lease from the backups is invalid until the primary has caught up with their cluster configuration', (t) => {
+test('R12: when the backups have a newer cluster configuration than the primary, the read lease that they grant is invalid until the primary catches up', (t) => {
   const { planes } = cluster();
   planes.decide(withMember(planes.clusterMap, 2, { zone: 'east' }), [1, 2]);
   planes.beat(6);
@@ -175,7 +175,7 @@ test('R6, R21: a backup loses no acknowledged write when it receives a snapshot 
   t.deepEqual(sizes(planes), [5, 5, 5]);
 });
 
-test('R9: a partition that was reset to empty grants no lock until earlier leases have expired', (t) => {
+test('R9: after a partition is reset and loses its data, it grants no lock until any lock from before the reset must have expired', (t) => {
   const { planes, session } = cluster();
   session.put('k', 'one');
   planes.beat();

@@ -230,7 +230,7 @@ scenario('status, log and metrics warn when a node approaches its memory limit',
 });
 
 scenario(
-  'a node logs advice to delete keys if a nearly full primary of an older release sends it no snapshot',
+  'when a restarted node gets no snapshot because its primary runs an older release and is nearly out of memory, the node logs advice to delete keys',
   { ...FULL, isUpgraded: true },
   async (t, c) => {
     await fill(c, 0.92);

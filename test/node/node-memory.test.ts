@@ -9,7 +9,7 @@ function measured(memory: NodeMemory, ticks: number): number {
   return Array.from({ length: ticks }, () => memory.isDue()).filter((isDue) => isDue).length;
 }
 
-test('a node measures its memory on every tick at startup and near its limit, and otherwise on every fourth tick', (t) => {
+test('a node measures its memory use on every fourth timer tick, but on every tick just after startup or when it is near its memory limit', (t) => {
   const memory = new NodeMemory(new Arena(), 1000);
   t.is(measured(memory, 50), 50);
   t.is(measured(memory, 40), 10);
@@ -17,7 +17,7 @@ test('a node measures its memory on every tick at startup and near its limit, an
   t.is(measured(memory, 40), 40);
 });
 
-test('H9: the sorted key index counts toward the memory limit for writes, but not for restoring a replica', (t) => {
+test('H9: the memory of the sorted key index counts against the limit when a node admits a write, but not when it restores a replica', (t) => {
   const arena = new Arena();
   const keys = new KeyTable(arena);
   for (let number = 0; number < 2000; number += 1) {

@@ -72,7 +72,7 @@ test('a node buffers less output for slow clients when other buffers in its proc
   t.is(process.memory.bufferBytesMax, 64 * MIB);
 });
 
-test('a node that evicts keys lowers its memory limit by up to 75% while its process is low on memory', (t) => {
+test('while its process is low on memory, a node with eviction enabled lowers its memory limit for data by up to 75%', (t) => {
   const process = new Process(256);
   const { memory } = process;
   const withheld = [436, 468, 500, 600, 400].map((resident) => {
@@ -113,7 +113,7 @@ test('a node with a small memory limit (64 MiB) also lowers that limit when its 
   t.true(process.memory.withheldBytes >= 32 * MIB);
 });
 
-test('a process that is low on memory gives exports only the memory that is reserved for them', (t) => {
+test("while a node's process is low on memory, exports can use only a fixed memory reserve", (t) => {
   const process = new Process(256);
   const { memory, budget } = process;
   memory.pinnedBytes = 0;

@@ -3,7 +3,7 @@ import test from 'ava';
 import type { Log } from '../../../src/base/ports.ts';
 import { AcceptedSecretLog } from '../../../src/node/access/accepted-secret-log.ts';
 
-test('during a secret rotation, a node logs one line per external client that still uses the old secret', (t) => {
+test('during a secret rotation, a node logs each client that still uses the old secret once, except for its own built-in clients', (t) => {
   const logged: unknown[] = [];
   const write: Log['write'] = (_level, _event, fields) => void logged.push(fields?.client);
   const log = new AcceptedSecretLog({ write } as Log, () => ['db1:6234']);

@@ -88,7 +88,7 @@ test('repeated wrong passwords or secrets temporarily block only the address tha
   }
 });
 
-test('an address that guesses many user names is blocked, except for users who logged in from it before', async (t) => {
+test('after an IP address has tried too many user names, only users who have logged in from that address before can still log in from it', async (t) => {
   const door = new Door();
   await door.knock(RIGHT);
   for (let count = 0; count < GUESSES_PER_SOURCE; count += 1) await door.knock({ name: `n${count}`, password: 'x' });
@@ -120,7 +120,7 @@ test("logins are grouped by the client's IPv4 address or IPv6 /64 prefix", (t) =
   t.deepEqual(sources, ['10.0.0.1', '10.0.0.1', '2001:db8:0:0', '2001:db8:0:0']);
 });
 
-test('the hashes that nodes exchange to compare their secrets differ per secret and per process start', (t) => {
+test('nodes compare their secrets by exchanging hashes, and a hash changes whenever the secret changes or the process restarts', (t) => {
   const accessWith = (secret: string): Access => {
     const clock = { monotonicMs: () => 0, unixMs: () => 0 };
     const access = new Access(Buffer.from(secret), { crypto: simCrypto, clock }, { sessionKey: Buffer.from('key') });

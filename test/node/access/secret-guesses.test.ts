@@ -47,7 +47,7 @@ test('after too many wrong secrets from one address, even the correct secret is 
   );
 });
 
-test('known clients and cluster members can still log in from an address that is blocked for wrong secrets', (t) => {
+test('when an IP address is blocked for sending wrong secrets, cluster members and clients that have logged in before can still log in from it', (t) => {
   const node = guarded();
   logIn(node, client(-1), SECRET);
   answersTo((id) => logIn(node, client(id), 'guess'));

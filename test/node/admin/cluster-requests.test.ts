@@ -89,7 +89,7 @@ test('status counts each partition in one health category only, the most severe 
   t.is(goesOnWithout, 0);
 });
 
-test('status computes how many nodes can fail from both the Raft voters and the partition replicas', (t) => {
+test('the number of node failures that the status says a cluster can tolerate depends on both its Raft voters and its partition replicas', (t) => {
   t.is(summaryOf(withMember(three, 2, { health: 'down' })).goesOnWithout, 0, 'two of three voters are the majority');
   const five = mapOf({ addresses: [...addresses, '10.0.0.4:6234', '10.0.0.5:6234'], replicas: 5, min: 2 });
   t.is(summaryOf(five).goesOnWithout, 1, 'three vote');

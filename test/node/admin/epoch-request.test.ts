@@ -2,7 +2,7 @@
 import { LOCAL_THROUGH, SHARED_BEHIND, scenario } from '../support/stored-cluster.ts';
 
 scenario(
-  'S26: `raiseEpochs(n)` raises the epoch (the high 32 bits) of all later revisions above n, across restarts',
+  'S26: after `raiseEpochs(n)`, every new revision has an epoch (its high 32 bits) greater than n, even after a restart',
   { stores: [LOCAL_THROUGH, SHARED_BEHIND], partitions: 4 },
   async (t, c) => {
     await c.client.put('a', '1');

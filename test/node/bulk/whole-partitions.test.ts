@@ -169,7 +169,7 @@ function hash(revision: bigint, timeLeftMs: number = PLENTY_MS): Buffer {
   return Buffer.concat([u32(timeLeftMs), u8(1), u16(0), u64(revision), u16(0)]);
 }
 
-test("a HASH request returns a partition's checksum at a given revision, unless later writes were already applied", (t) => {
+test("a request for a partition's checksum (HASH) waits for the given revision, and is told if the partition is already past that revision", (t) => {
   const { node, caller } = subject();
   caller.put('a', '1');
   const now = Buffer.from((caller.ask('HASH', hash(0n))[0] as DecodedFrame).body);

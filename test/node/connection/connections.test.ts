@@ -81,7 +81,7 @@ test('a client counts as connected until its connection closes', (t) => {
   t.deepEqual([connections.clients, connections.size], [1, 1]);
 });
 
-test('backpressure starts at a lower threshold on every connection while the node has much unsent output', (t) => {
+test('while the total unsent output of a node is high, every connection applies backpressure at a lower threshold', (t) => {
   const { client, sweep, manual } = bench();
   const one = client();
   const other = client();

@@ -34,7 +34,7 @@ test('the fair scheduler counts each frame as one unit of work, plus one unit pe
   t.deepEqual([0, 255, 256, 65_536].map(unitsOf), [1, 1, 2, 257]);
 });
 
-test('a connection can use the entire work budget of an event-loop iteration if no other one waits', (t) => {
+test('if no other connection is waiting, one connection can use all of the work that a node allows per event-loop iteration', (t) => {
   const { share, turns } = bench();
   t.is(share.allowance, TURN_UNITS);
   share.charge(10);
@@ -86,7 +86,7 @@ test('3000 waiting connections are all served without exceeding the work budget 
   t.true(eaters.every((eater) => eater.served.length <= 2));
 });
 
-test('throttled connections are served only on timer ticks while the node is congested, and normally afterwards', (t) => {
+test('while a node is congested, it serves throttled connections only on timer ticks instead of in every event-loop iteration', (t) => {
   const turns: (() => void)[] = [];
   let congested = false;
   const share = new FairShare(

@@ -17,19 +17,19 @@ function bypassed(forbidden: readonly Buffer[], ...admitted: Buffer[]): Buffer |
   return admitted.at(-1);
 }
 
-test('a pipelined write does not wait for earlier writes that were denied permission', (t) => {
+test('when a pipelined write is denied for lack of permission, the writes that were ordered after it do not wait for it', (t) => {
   t.deepEqual(bypassed([encode(2, 1), encode(3, 2)], encode(4, 3)), encode(4, 1));
   t.deepEqual(bypassed([encode(2, null)], encode(3, 2)), encode(3, null));
   const later = { lowestUnanswered: 2 };
   t.deepEqual(bypassed([encode(2, 1)], encode(3, 2, later)), encode(3, null, later));
 });
 
-test('a write that is denied permission does not change the ordering of writes in another session or partition', (t) => {
+test('when a write is denied for lack of permission, the order of pipelined writes in other sessions and partitions is unaffected', (t) => {
   for (const other of [{ attachment: 2n }, { attachment: 2n ** 32n + 1n }, { key: 'b' }])
     t.deepEqual(bypassed([encode(2, null, other)], encode(3, 2)), encode(3, 2));
 });
 
-test('a node forgets a write that was denied permission once its retry is allowed, or after 256 more denials', (t) => {
+test('a node remembers a denied write so that later pipelined writes can skip it, but only until a retry is permitted or 256 more writes are denied', (t) => {
   t.deepEqual(bypassed([encode(2, null)], encode(2, null), encode(3, 2)), encode(3, 2));
   const many = Array.from({ length: 257 }, (_, index) => encode(index + 1, null));
   t.deepEqual(bypassed(many, encode(300, 1)), encode(300, 1));

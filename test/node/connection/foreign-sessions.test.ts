@@ -85,7 +85,7 @@ test.serial('L3: a client cannot use, renew or close a session that belongs to a
 });
 
 test.serial(
-  'an anonymous connection can write with an existing session only after it has renewed that session',
+  'a connection that logged in without a client ID can write with an existing session only after it has renewed that session',
   async (t) => {
     const session = new RawSession(victim, PARTITIONS);
     const [key = ''] = keys;

@@ -13,7 +13,7 @@ import { codeIn } from '../../helpers/raw-session.ts';
 
 const MIB = 1024 * 1024;
 
-test('a PING is served while another connection requests many digests of a large value', async (t) => {
+test('a node answers a PING while another connection floods it with requests for the checksum of a large value', async (t) => {
   const node = await readyNode(t);
   await using client = await connect([node.address], { codec: 'buffer' });
   await client.put('large', Buffer.alloc(16 * MIB, 7));

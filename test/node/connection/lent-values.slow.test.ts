@@ -26,7 +26,7 @@ test('a slow reader is disconnected when unsent replies keep too many overwritte
   t.deepEqual([...cut], [0]);
 });
 
-test('a client whose stalled read keeps an overwritten value in memory gets 2 seconds before it is disconnected', (t) => {
+test('when a client is slow to read a reply whose value has since been overwritten, the node waits 2 seconds before disconnecting it to free memory', (t) => {
   const time = new ManualTime();
   let cuts = 0;
   const loan = { value: new Uint8Array(11), isStored: () => false, cutOff: () => cuts++ };
@@ -37,7 +37,7 @@ test('a client whose stalled read keeps an overwritten value in memory gets 2 se
   t.is(cuts, 1);
 });
 
-test('if stalled reads of five clients keep deleted 60 MiB values in memory, only the first client is disconnected', async (t) => {
+test('when five clients stop reading 60 MiB values that are then deleted, the node disconnects only the first client to free memory', async (t) => {
   const node = await readyNode(t);
   await using kv = await node.client<Buffer>({ codec: 'buffer', timeoutMs: 60_000 });
   const value = Buffer.alloc(60 * 2 ** 20);

@@ -19,7 +19,7 @@ function refuses(t: ExecutionContext, code: KeyvalError['code'], run: () => unkn
   t.is(t.throws<KeyvalError>(run)?.code, code);
 }
 
-test('the chunks of an upload are joined into one value, which can be retrieved only once', (t) => {
+test('the chunks of an upload are joined into one value, which the node can take out of the upload buffer only once', (t) => {
   const uploads = newUploads();
   t.false(piece(uploads, 9, 8, 0, Buffer.from('one')));
   t.is(uploads.take(9), null);

@@ -9,7 +9,7 @@ function locksFromMs(isNew: boolean, third: Partial<Founder>): number | undefine
   return firstMap({ ...set, settings: { ...set.settings, isNew } }).partitions[0]?.locksFromMs;
 }
 
-test('R9: a new cluster grants locks immediately only if its nodes can rule out locks from an earlier cluster', (t) => {
+test('R9: a new cluster delays its first lock grants unless it is certain that no client still holds a lock from an earlier cluster', (t) => {
   const afterMaxLease = 61_000;
   t.is(locksFromMs(false, {}), 0);
   t.is(locksFromMs(true, { isVolatile: true }), 0);

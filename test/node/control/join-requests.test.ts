@@ -81,7 +81,7 @@ test('R3: a delayed join request from before a restart is ignored', (t) => {
   t.is(proposed.length, 2);
 });
 
-test('R3: a join request is accepted only from the currently connected process of a node', (t) => {
+test("R3: a join request is ignored unless it comes from the same run of the node's process as the current connection", (t) => {
   const { requests, proposed, peers } = setUp();
   peers.add('n2:1', { nodeId: 2, clusterId: '', incarnation: new Uint8Array(8).fill(0xcd), protocolVersion: 1 });
   requests.onRequest(peer(2, { incarnation: 'ab'.repeat(8) }), clusterMap);
@@ -90,7 +90,7 @@ test('R3: a join request is accepted only from the currently connected process o
   t.is(proposed.length, 1);
 });
 
-test('a join request that conflicts with an existing member is logged once and not proposed to Raft', (t) => {
+test('when a new node asks to join with the address of an existing member, the conflict is logged once and nothing is proposed to Raft', (t) => {
   const { requests, proposed, lines } = setUp();
   const other = peer(9, { address: 'n2:1' });
   requests.onRequest(other, clusterMap);

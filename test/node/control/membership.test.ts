@@ -112,7 +112,7 @@ test('a witness (vote-only node) becomes a voter even if that makes the number o
   t.is(changeOf({ voters: seven, learners: [100], clusterMap: [...seven, 100], askingForVotes: [100] }), 'none');
 });
 
-test('H14: a voter that has been down for long is demoted before a learner is promoted to replace it', (t) => {
+test('H14: when a Raft voter has been down for a long time, it loses its vote first, and only then is a learner promoted to replace it', (t) => {
   const five = { voters: [1, 2, 3], clusterMap: [1, 2, -3, 4], silent: [3], learners: [4], askingForVotes: [4] };
   t.is(changeOf(five), 'none');
   t.is(changeOf({ ...five, away: [3] }), 'remove 3');

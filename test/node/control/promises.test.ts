@@ -60,7 +60,7 @@ test('a restarted node accepts the same bootstrap proposal again', (t) => {
   t.deepEqual(next.answers('n1:1'), ['promised']);
 });
 
-test("a node that has accepted a bootstrap proposal rejects a new one after the proposer's disk was wiped", (t) => {
+test('after accepting a proposal to bootstrap a cluster, a node rejects a second proposal from a proposer that has come back with a wiped disk', (t) => {
   const plane = asked();
   plane.ask('n1:1', setOf([A, plane.self, C], X));
   plane.answers('n1:1');
@@ -70,7 +70,7 @@ test("a node that has accepted a bootstrap proposal rejects a new one after the 
   t.regex(plane.answers('n1:1')[0] ?? '', /^it has accepted a different proposal/);
 });
 
-test('a node accepts a second bootstrap proposal if the proposer has restarted and has no state directory', (t) => {
+test('after accepting a proposal to bootstrap a cluster, a node accepts a second one if the proposer stores no state on disk and has restarted', (t) => {
   const plane = asked();
   const volatile = { ...A, isVolatile: true };
   plane.ask('n1:1', setOf([volatile, plane.self, C], X));

@@ -62,7 +62,7 @@ for (const [shape, setup] of Object.entries(SHAPES)) {
   );
 
   scenario(
-    `L2: revisions still increase when a backup is restored after quick restarts of ${shape}`,
+    `L2: after several quick restarts of ${shape}, restoring an earlier disk backup does not make revisions go backwards`,
     { ...setup, isObserved: false },
     async (t, c) => {
       synchronizeClocks(c);
@@ -116,7 +116,7 @@ scenario(
 );
 
 scenario(
-  'L2: fencing tokens still increase after the Raft log is truncated',
+  'L2: fencing tokens still increase after a node restarts with the second half of its Raft log missing',
   { ...IN_MEMORY, nodes: 1, isObserved: false },
   async (t, c) => {
     for (let restart = 0; restart < 3; restart += 1) await c.killAndStart();

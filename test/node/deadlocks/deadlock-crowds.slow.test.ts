@@ -233,7 +233,7 @@ scenario('deadlocks are resolved throughout a rolling upgrade', { ...SETUP, isUp
 });
 
 scenario(
-  'L19: a small deadlock is resolved while the analysis of thousands of other waiting requests is stuck',
+  'L19: a deadlock between two tasks is resolved even while the search for deadlocks among thousands of other lock requests is stuck',
   SETUP,
   async (t, cluster) => {
     const crowd = await crowdIn(cluster, 'chain', 6000);

@@ -131,7 +131,7 @@ test('deadlock detection ignores waiters that have only just queued, hold no loc
   }
 });
 
-test('deadlock detection ignores lock holders that block no request or have no async task ID', (t) => {
+test('deadlock detection ignores a lock holder that blocks no request, or whose client did not say which async task holds the lock', (t) => {
   const scene = new Scene();
   scene.ask('k', 0, 0, protectedRead);
   scene.ask('k', 0, 2, nullMode);
@@ -146,7 +146,7 @@ test('deadlock detection ignores lock holders that block no request or have no a
   );
 });
 
-test('a report for deadlock detection merges waiters that cannot be deadlocked into one entry per lock mode', (t) => {
+test("when a primary reports a lock's queue to the deadlock detector, it merges waiters that cannot be deadlocked into one entry per lock mode", (t) => {
   const scene = new Scene();
   scene.ask('k', 0, 2);
   for (const mode of [exclusive, protectedRead, exclusive]) scene.ask('k', 2, 6, mode);
@@ -165,7 +165,7 @@ test('a report for deadlock detection merges waiters that cannot be deadlocked i
   );
 });
 
-test('a report for deadlock detection lists the upgrade of a read lock ahead of new lock requests', (t) => {
+test("when a primary reports a lock's queue to the deadlock detector, a reader that waits to upgrade is listed ahead of new lock requests", (t) => {
   const scene = new Scene();
   const nothing = scene.ask('k', 0, 2, nullMode);
   const reader = scene.ask('k', 1, 4, protectedRead);
@@ -216,13 +216,13 @@ function crowded(count: number): { scene: Scene; flows: number[] } {
   return { scene, flows };
 }
 
-test('a report of lock holders includes only locks that have waiters', (t) => {
+test('when a primary reports its lock holders to the deadlock detector, it omits locks that have no waiters', (t) => {
   const scene = waiting();
   scene.ask('uncontended', 2, 8);
   t.deepEqual([...holdersReport(scene.primaries(), 500)].at(-1)?.holders?.buckets, ownersOf(0, [1]).buckets);
 });
 
-test('a deadlock-detection report on one waiter merges the thousands of waiters ahead of it into one entry', (t) => {
+test('when the deadlock detector asks a primary about one waiter, the reply merges the thousands of waiters ahead of it into one entry', (t) => {
   const { scene } = crowded(5000);
   const pages = [...waitsReport(scene.after(500).primaries(), 500, ownersOf(1, [4000]))];
   t.deepEqual(
@@ -249,7 +249,7 @@ test("a report for deadlock detection is reassembled intact when one lock's wait
   t.deepEqual(round.locks, scene.report());
 });
 
-test('a report for deadlock detection is marked as partial if the primary steps down or loses its read lease', (t) => {
+test('a primary marks its report to the deadlock detector as partial if it steps down or loses its read lease', (t) => {
   const { scene, flows } = crowded(3000);
   scene.ask('short', 0, 2);
   scene.ask('short', 1, 3);

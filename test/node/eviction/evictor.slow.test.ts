@@ -11,7 +11,7 @@ import { cacheScenario, cacheWith, evictedKeys, flood, fullest, HOUR_MS, keysOf,
 const OUT_OF_MEMORY = { code: 'KV_OUT_OF_MEMORY' };
 
 cacheScenario(
-  'writing ten times the memory limit evicts no lock and no persistent, ephemeral or `.keep` key',
+  'under heavy eviction, locks, ephemeral keys, keys without a TTL and keys whose name ends in `/.keep` all survive',
   {},
   async (t, c, eviction) => {
     const kv = c.client;

@@ -28,7 +28,7 @@ async function putKeys(kv: Client, prefix: string, count: number, valueBytes = 1
 }
 
 scenario(
-  'reads in every mode, transactions, expire, incr and a rejected put all protect a key from LRU eviction',
+  'any access to a key protects it from LRU eviction, including a stale read, a transaction, a TTL change and a rejected put',
   LRU,
   async (t, c) => {
     const kv = c.client;

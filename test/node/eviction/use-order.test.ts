@@ -77,7 +77,7 @@ test('the LRU index orders keys by last use, even if keys change while it is bei
   fc.assert(property);
 });
 
-test('a newly built LRU index puts keys that were written under earlier primaries first', (t) => {
+test('when the LRU index is built from existing keys, the keys that were written under an earlier primary become the first to be evicted', (t) => {
   const table = new Table();
   table.epoch = 2 ** 31 + 1;
   table.put('newest');
@@ -106,7 +106,7 @@ test('LRU eviction skips recently used keys, even when the timestamp wraps aroun
   }
 });
 
-test("a backup treats keys that are older than the primary's least recently used key as recently used", (t) => {
+test('when a key has been idle on a backup for longer than any key on the primary, the backup infers a read on the primary and marks the key as recently used', (t) => {
   const table = new Table();
   const order = table.track();
   for (const name of 'abcd') {
@@ -139,14 +139,14 @@ function sharesOf(bytes: number, ...sources: [idleMs: number, count: number, key
   return [...planLruEviction(all, bytes).shares];
 }
 
-test('LRU eviction frees memory from similarly idle partitions in proportion to their size', (t) => {
+test('when the oldest keys of several partitions have been idle about equally long, LRU eviction takes more from the larger partitions', (t) => {
   t.deepEqual(sharesOf(4000, [950, 400, 100], [1000, 240, 100], [500, 9000, 100]), [
     [1, 1500],
     [0, 2500],
   ]);
 });
 
-test('an LRU eviction of a few bytes affects only the partition with the least recently used key', (t) => {
+test('when LRU eviction needs to free only a few bytes, it evicts only from the partition with the least recently used key', (t) => {
   t.deepEqual(sharesOf(100, [990, 2, 1e6], [1000, 2, 1e6], [980, 2, 1e6]), [[1, 100]]);
 });
 

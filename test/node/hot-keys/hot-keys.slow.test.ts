@@ -52,11 +52,15 @@ scenario(
   },
 );
 
-scenario('P4: a key with fewer reads than --hot-reads is not copied to other nodes', {}, async (t, c) => {
-  await spread(c);
-  t.is(holdersIn(c).length, 0);
-  t.deepEqual(hotKeysAt(c.primary).mostRead, []);
-});
+scenario(
+  'P4: a key that is read less often than the --hot-reads threshold is not cached on other nodes',
+  {},
+  async (t, c) => {
+    await spread(c);
+    t.is(holdersIn(c).length, 0);
+    t.deepEqual(hotKeysAt(c.primary).mostRead, []);
+  },
+);
 
 scenario(
   'P1, P2: a write does not wait for a disconnected node that caches the key, and the stale copy expires',
@@ -119,7 +123,7 @@ scenario('P5: a client stops sending reads to a caching node that is frozen', AP
   t.deepEqual(await Promise.race([valuesOf(client), c.sleep(50)]), ['old']);
 });
 
-scenario('P3: after a failover, caching nodes get their copies from the new primary', HOT, async (t, c) => {
+scenario('P3: after a failover, the nodes that cache a hot key fetch it from the new primary', HOT, async (t, c) => {
   const client = await spread(c);
   c.kill([c.primary]);
   await c.client.put('a', 'new');
@@ -156,7 +160,7 @@ scenario(
 );
 
 scenario(
-  'nodes of an older release cache no hot keys, and return the current value instead',
+  'until a cluster has been upgraded, its nodes cache no hot keys, and a read that allows a cached copy gets the current value',
   { ...HOT, isUpgraded: true },
   async (t, c) => {
     await c.client.put('a', 'old');

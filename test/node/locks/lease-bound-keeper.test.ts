@@ -86,7 +86,7 @@ function withBound(leaseMs: number): { scene: Scene; session: TestSession } {
   return { scene, session };
 }
 
-test('a lock is granted only after Raft has committed an upper bound on lease durations that covers its lease', (t) => {
+test("a primary grants a lock only after Raft has recorded a maximum lease duration that is at least as long as the lock's lease", (t) => {
   const scene = new Scene();
   const session = scene.session(10_000);
   t.false(scene.admitsLock(session));
@@ -99,7 +99,7 @@ test('a lock is granted only after Raft has committed an upper bound on lease du
   t.deepEqual(decodeMap(encodeMap(scene.map))?.leases, scene.map.leases);
 });
 
-test('a late duplicate of a Raft proposal to lower the upper bound on lock leases does not undo a later increase', (t) => {
+test('when the maximum lock lease recorded in Raft is lowered and then raised, a late duplicate of the proposal to lower it has no effect', (t) => {
   const { scene, session } = withBound(10_000);
   scene.idle();
   const lowering = scene.proposed.splice(0);
@@ -110,7 +110,7 @@ test('a late duplicate of a Raft proposal to lower the upper bound on lock lease
   t.is(scene.boundMs, 10_000);
 });
 
-test('a deposed primary cannot lower the upper bound on lock lease durations that is stored in Raft', (t) => {
+test('a deposed primary cannot lower the maximum lock lease duration that is recorded in Raft', (t) => {
   const { scene } = withBound(10_000);
   scene.idle();
   t.not(scene.proposed.length, 0);
@@ -119,7 +119,7 @@ test('a deposed primary cannot lower the upper bound on lock lease durations tha
   t.is(scene.boundMs, 10_000);
 });
 
-test('a primary does not lower the upper bound on lock lease durations while a lock request is uncommitted', (t) => {
+test('while a lock request is uncommitted, the primary does not propose to lower the maximum lock lease duration that is recorded in Raft', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsLock(session));
   session.lock('job', 0);
@@ -127,7 +127,7 @@ test('a primary does not lower the upper bound on lock lease durations while a l
   t.deepEqual(scene.proposed, []);
 });
 
-test('a session gets a longer lease only after Raft has committed a higher upper bound on lease durations', (t) => {
+test('a session can lengthen its lease only after the maximum lease duration that is recorded in Raft has been raised to match', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsAttach(session.id, 10_000));
   t.false(scene.admitsAttach(session.id, 30_000));
@@ -136,20 +136,20 @@ test('a session gets a longer lease only after Raft has committed a higher upper
   t.is(scene.boundMs, 30_000);
 });
 
-test('new locks wait until the upper bound on lease durations covers a session that is still being opened', (t) => {
+test('while a session with a longer lease than the maximum recorded in Raft is being opened, new lock requests have to wait', (t) => {
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsAttach(new Uint8Array(16).fill(1), 30_000));
   t.false(scene.admitsLock(session));
 });
 
-test('below protocol version 5, locks are granted without storing an upper bound on lease durations in Raft', (t) => {
+test('below protocol version 5, a primary grants locks without first recording the maximum lease duration in Raft', (t) => {
   const scene = new Scene(STORE_VERSION);
   t.true(scene.admitsLock(scene.session(60_000)));
   scene.idle();
   t.deepEqual(scene.proposed, []);
 });
 
-test('when a cluster adopts existing persisted data, it assumes that old locks may have the longest allowed lease', (t) => {
+test('when a cluster starts to use a store that already has data, it assumes that locks with the longest allowed lease may still be held', (t) => {
   const { scene } = withBound(10_000);
   scene.commit([
     { kind: 'use-store', choice: { kind: 'local', mode: 'behind' }, adopts: true, onLoss: 'auto', nowMs: 1 },

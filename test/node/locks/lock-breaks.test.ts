@@ -179,7 +179,7 @@ test('a forced release succeeds even if the holder has just downgraded the lock'
   }
 });
 
-test('L14: the history of lost locks records the token that a forced release named, even if upgrades replaced it', (t) => {
+test('L14: when an operator force-releases a lock by a fencing token that mode upgrades have since replaced, the release is recorded under that old token', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a') as [TestSession];
   const token = take(world, anna, 'job', { payload: lockPayload(1, 0, 0, '') });
@@ -209,7 +209,7 @@ test('a forced release does not affect a lock that was released and acquired aga
   t.is(world.primary.state.locks.size, 1);
 });
 
-test('a forced release immediately frees a lock that has expired but is still blocked by its `delayMs` option', (t) => {
+test('when an expired lock is still unavailable because of its lock-delay (`delayMs`), a forced release frees it immediately', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna] = sessions(world, 'a', 'b') as [TestSession];
   const token = take(world, anna, 'job', { payload: lockPayload(5, 0, 600_000, '') });
@@ -228,7 +228,7 @@ test('a forced release immediately frees a lock that has expired but is still bl
   t.is([...world.primary.state.losses.from(0)][0]?.delayMs, 600_000);
 });
 
-test('the history of lost locks records the cause of each loss, and omits normal releases', (t) => {
+test('a partition records the cause whenever a client loses a lock, for example by session expiry, but does not record normal releases', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert, carl, dora] = sessions(world, 'a', 'b', 'c', 'd') as [
     TestSession,
@@ -253,7 +253,7 @@ test('the history of lost locks records the cause of each loss, and omits normal
   ]);
 });
 
-test('the history of lost locks survives a failover', (t) => {
+test('after a failover, the new primary still has the record that an operator forcibly released a lock', (t) => {
   const world = new PartitionWorld({ backups: 2 });
   const [anna] = sessions(world, 'a') as [TestSession];
   const token = take(world, anna);
@@ -268,7 +268,7 @@ test('the history of lost locks survives a failover', (t) => {
   t.deepEqual(causes(world, 1), [`${LossCause.broken} job host:${anna.hex} ops:1`]);
 });
 
-test('the history of lost locks is restored from a snapshot', (t) => {
+test("a partition's records of which clients lost their locks, and why, survive a round trip through a snapshot", (t) => {
   const world = new PartitionWorld();
   for (let round = 0; round < 70; round += 1) {
     const session = new TestSession(world, String.fromCharCode(200 + round));
@@ -293,7 +293,7 @@ test('the history of lost locks is restored from a snapshot', (t) => {
   t.is(copy.sinceMs, losses.sinceMs);
 });
 
-test('a snapshot with a malformed history of lost locks is rejected', (t) => {
+test('a snapshot is rejected if its records of which clients lost their locks are malformed', (t) => {
   const head = (added: number): Uint8Array => {
     const writer = new ByteWriter();
     writer.u48(added);
@@ -311,7 +311,7 @@ test('a snapshot with a malformed history of lost locks is rejected', (t) => {
   }
 });
 
-test('a log entry that cancels a lock request is invalid if its length matches neither of its two formats', (t) => {
+test('a log entry that cancels a lock request is rejected as malformed if it has an invalid length', (t) => {
   const cancel = (length: number): boolean => {
     const bytes = new Uint8Array(length + 100);
     bytes[0] = 10;

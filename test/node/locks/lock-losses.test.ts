@@ -5,7 +5,7 @@ import { contextOf } from '../support/context.ts';
 import { PartitionWorld } from '../support/partition.ts';
 import { sessions, type TestSession } from '../support/session.ts';
 
-test('a primary reports lost locks only for a session that expires while holding locks, not for one that closes', (t) => {
+test('a primary reports lost locks when a session expires while holding locks, but not when a client closes its session', (t) => {
   const world = new PartitionWorld();
   const [anna, bert] = sessions(world, 'a', 'b', 'c') as [TestSession, TestSession];
   anna.lock('one', 0);

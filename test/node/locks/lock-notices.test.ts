@@ -145,7 +145,7 @@ test('notifications about waiters stop when the holder releases the lock', (t) =
   t.deepEqual(heard(listener), []);
 });
 
-test('a lock holder is notified of waiters only if it routes its own requests and is connected to the primary', (t) => {
+test('a lock holder is notified of waiters only if it is a cluster-aware client with a direct connection to the primary', (t) => {
   const [anna, bert, , world] = three();
   anna.lock('l', 0);
   const own = want(world, anna, FIRST);
@@ -166,7 +166,7 @@ test('L12: a holder that asks to be notified of waiters gets one notification fo
   t.is(listener.units, 0);
 });
 
-test('L12: the fair scheduler charges no extra work for a cancel, retry or subscription on a long lock queue', (t) => {
+test("L12: cancelling or retrying a request in a long lock queue costs the connection no extra share of the node's processing time", (t) => {
   const [anna, bert, , world] = three();
   const { locks } = world.primary.state;
   anna.lock('l', 0);

@@ -76,7 +76,7 @@ test('each read-lock holder that subscribes to waiters is notified once per lock
   t.is(scene.noticed.length, 3 * COUNT, 'the first waiter of a new queue notifies them again');
 });
 
-test('asking to be notified of waiters does not scan the lock queue', (t) => {
+test('when a lock holder asks to be notified of waiters, the primary does not scan the whole lock queue', (t) => {
   const scene = new Scene();
   for (const holder of scene.askMany(COUNT, exclusive)) {
     scene.notices.watch(holder, scene.listener);
@@ -95,7 +95,7 @@ test("queueing a request to change a lock's mode does not scan the mode changes 
   t.true(scene.visits < VISITS_MAX, `${scene.visits}`);
 });
 
-test('the cached set of lock modes that waiters want matches the lock queue after random operations', (t) => {
+test("after random lock operations, the cached summary of which lock modes are being waited for still matches the lock's queue", (t) => {
   const operation = fc.tuple(fc.constantFrom('ask', 'end', 'end', 'convert'), fc.nat(200), fc.nat(5));
   fc.assert(
     fc.property(fc.array(operation, { minLength: 100, maxLength: 400 }), (operations) => {

@@ -193,7 +193,7 @@ scenario(
 
 for (const version of [VERSION_5, VERSION_6]) {
   for (const mixesLimits of [false, true]) {
-    test(`requests for one semaphore can differ in their permit limit only from protocol version 6 (version ${version}, mixesLimits: ${mixesLimits})`, (t) => {
+    test(`requests for one semaphore may give different permit limits only from protocol version 6 on (version ${version}, request flag mixesLimits=${mixesLimits})`, (t) => {
       const own = { ...defaultSettings.own, protocolVersion: version };
       const node = new ScriptedNode({ partitions: 1, own });
       const connection = node.connect();

@@ -6,7 +6,7 @@ const LEASE_MS = 30_000;
 const SETUP = { clusterMap: { ...defaultSettings, maxLeaseMs: LEASE_MS }, store: LOCAL_BEHIND };
 
 scenario(
-  'C22: after a restart, new locks still wait for old leases to expire even if a service has registered',
+  'C22: after a cluster restart, a call to `register()` does not end the period in which new locks wait for pre-restart leases to expire',
   SETUP,
   async (t, c) => {
     await c.sim.addClient().client.lock('job', { leaseMs: LEASE_MS, renew: false });

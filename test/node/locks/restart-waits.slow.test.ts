@@ -140,7 +140,7 @@ scenario(
 );
 
 scenario(
-  'L15: the time that new locks must wait after a restart drops once the longest lease is released',
+  'L15: after the lock with the longest lease is released, the cluster shortens the time for which a restart would block new locks',
   { ...STORED, nodes: 1 },
   async (t, c) => {
     await c.client.lock('short', { leaseMs: 5000 });
@@ -167,7 +167,7 @@ scenario(
 );
 
 scenario(
-  'L15: each primary records the longest lock lease in the cluster map once, not for every lock',
+  'L15: granting 50 locks with the same lease updates the maximum lease in the cluster configuration only once per primary',
   { ...IN_MEMORY, partitions: 8 },
   async (t, c) => {
     await c.sleep(5000);
@@ -178,7 +178,7 @@ scenario(
 );
 
 scenario(
-  'L15: a lock is granted only after the cluster map records a maximum lease at least as long as its own',
+  "L15: a lock is granted only after the cluster configuration records a maximum lease that is at least as long as the lock's lease",
   IN_MEMORY,
   async (t, c) => {
     await c.client.put('a', '1');
@@ -229,7 +229,7 @@ scenario(
 const RESTORED: Setup = { ...STORED, nodes: 1, isObserved: false };
 
 scenario(
-  'L15: after a start from a copied state directory, new locks wait for the longest possible lease',
+  'L15: when a node starts from a copy of its state directory, it grants no lock for the duration of the longest allowed lease',
   RESTORED,
   async (t, c) => {
     await c.stop();
@@ -245,7 +245,7 @@ scenario(
 );
 
 scenario(
-  "L15: if the store is newer than the node's state directory, new locks wait for the longest possible lease",
+  "L15: when a node's state directory is older than its durable store, it grants no lock for the duration of the longest allowed lease",
   RESTORED,
   async (t, c) => {
     await c.stop();

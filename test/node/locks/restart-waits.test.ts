@@ -34,7 +34,7 @@ function waitMs(world: PartitionWorld, { agoMs, isLoaded = false, isReplayed = t
   return Math.max(0, waits.locksFromMs(world.primary, entry) - world.nowMs);
 }
 
-test('a node does not delay new locks when it replays an hour-old partition reset from its Raft log', (t) => {
+test('when a node replays a Raft entry that reset a partition an hour ago, it does not block new locks, because the old leases have long expired', (t) => {
   t.is(waitMs(new PartitionWorld(), { agoMs: 3_600_000 }), 0);
 });
 
@@ -49,7 +49,7 @@ test('after a restart, the wait for old lock leases to expire counts from when t
   t.is(waitMs(world, { agoMs: 30_000, isLoaded: true }), grantorWaitMs(MAX_LEASE_MS) - 30_000);
 });
 
-test('a new primary does not wait for pre-restart leases to expire if a lock was already granted after the restart', (t) => {
+test('once a lock has been granted after a cluster restart, a new primary does not wait again for pre-restart leases to expire', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.attach();
@@ -57,7 +57,7 @@ test('a new primary does not wait for pre-restart leases to expire if a lock was
   t.is(waitMs(world, { agoMs: 80_000 }), 0);
 });
 
-test('the post-restart wait for old leases to expire does not start again when the history of lost locks overflows', (t) => {
+test('when a partition discards its oldest records of lost locks, it does not start to wait again for pre-restart leases to expire', (t) => {
   const world = new PartitionWorld();
   world.pass(80_000);
   const loss = { atMs: world.primary.logTimeMs(), key: new Uint8Array(1), name: '', label: '', by: '' } as Loss;

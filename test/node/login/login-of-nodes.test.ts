@@ -32,7 +32,7 @@ function login(version: number, named: string, members: readonly string[]): Said
   return { challenge, answer: `${answer?.opcode} ${text}` };
 }
 
-test("on protocol version 2, a peer's login proof is valid only if it covers the address that the peer dialled", (t) => {
+test('on protocol version 2, a peer can log in only if its proof of the cluster secret also signs the address that it connected to', (t) => {
   const { challenge, answer } = login(2, ADDRESS, [ADDRESS, OTHER]);
   t.deepEqual([...challenge.body.subarray(16)], [0, 2], 'who does not know the secret is told nothing more');
   t.regex(answer, /^WLCM/);
@@ -47,7 +47,7 @@ test('a node rejects a peer that dialled an address other than the advertised on
   );
 });
 
-test('a peer on protocol version 1 can omit the dialled address from its login until the cluster requires a newer version', (t) => {
+test('a peer on protocol version 1 can log in without signing the address that it connected to, unless the cluster requires a newer version', (t) => {
   const { challenge, answer } = login(1, '', [ADDRESS, OTHER]);
   t.is(challenge.body.length, 16);
   t.regex(answer, /^WLCM/);

@@ -170,7 +170,7 @@ test.serial('a client that reaches an HTTP server is told to use WebSocket', asy
 });
 
 needs('git-history').serial(
-  'an older node accepts a login relayed by another node only with the cluster secret, and relays none itself',
+  'a node of an older release accepts a client connection relayed by another node only if the client logs in with the cluster secret',
   async (t) => {
     await using version = await released(RELEASED_VERSION_4);
     const users = join(folderFor(t), 'users.json');

@@ -27,7 +27,7 @@ function bench(): { clearance: Clearance; turns: (() => void)[]; endTurn: () => 
   return { clearance, turns, endTurn: () => turns.shift()?.() };
 }
 
-test('a large background cleanup in one partition is split across several event-loop iterations', (t) => {
+test('when a partition has many expired keys or locks to remove, the work is split across several event-loop iterations', (t) => {
   const { clearance, turns, endTurn } = bench();
   const partition = new Partition(2.5 * CLEARED_PER_TURN);
   clearance.wait(partition);
@@ -38,7 +38,7 @@ test('a large background cleanup in one partition is split across several event-
   t.is(turns.length, 0, 'then nothing is scheduled any more');
 });
 
-test('partitions take turns at cleanup, with a limit on the total work per event-loop iteration', (t) => {
+test('partitions take turns at removing expired keys and locks, with a limit on the total removals per event-loop iteration', (t) => {
   const { clearance, turns, endTurn } = bench();
   const partitions = Array.from({ length: 100 }, () => new Partition(1000));
   for (const partition of partitions) clearance.wait(partition);

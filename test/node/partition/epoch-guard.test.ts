@@ -26,7 +26,7 @@ function nextToken(c: StoredCluster): Promise<bigint> {
 
 for (const [name, setup] of Object.entries(SETUPS))
   scenario(
-    `L2: fencing tokens increase across two restores of a backup taken while the clocks were ahead (${name})`,
+    `L2: fencing tokens keep increasing when a backup that was taken while the clocks were ahead is restored twice (${name})`,
     { ...setup, isObserved: false },
     async (t, c) => {
       await runWithClocksAhead(c);

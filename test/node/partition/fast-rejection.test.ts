@@ -46,7 +46,7 @@ const scenarios: Record<string, Scenario> = {
 
 for (const [name, { block, unblock, send, rejection }] of Object.entries(scenarios)) {
   for (const failover of [false, true]) {
-    test(`R24: if the retry of ${name} was rejected, the delayed original is rejected too${failover ? ', even at a new primary' : ''}`, (t) => {
+    test(`R24: when ${name} is delayed and its retry is rejected, the original request is also rejected on arrival${failover ? ', even at a new primary' : ''}`, (t) => {
       const world = new PartitionWorld({ backups: 2 });
       const [session, other] = [new TestSession(world, 'a'), new TestSession(world, 'b')];
       const replyTo = (options: WriteOptions): string => {

@@ -70,7 +70,7 @@ test('R12: read replies are not sent if any read lease that they relied on has e
   t.true(caller.closed);
 });
 
-test('R12: a clock jump drops the unsent read replies of the current event-loop iteration, but not later ones', (t) => {
+test('R12: when the clock jumps, a node discards the read replies that it prepared in the current event-loop iteration, but serves later reads', (t) => {
   const world = new World();
   const asked = new Caller();
   t.true(world.answers.may(world.lease, asked));

@@ -67,7 +67,7 @@ for (const [when, waitMs] of [
   ['after', 11_000],
 ] as const) {
   scenario(
-    `R23, S18: an old primary's fast clock does not shorten TTLs if the cluster restarts ${when} the next checkpoint`,
+    `R23, S18: the fast clock of a previous primary does not shorten TTLs when the cluster restarts ${when} the new primary's first store checkpoint`,
     { ...EXACT_CLOCKS, store: SHARED_BEHIND },
     async (t, c) => {
       await c.client.admin().changeSettings({ ttlDowntime: 'pause' });

@@ -24,7 +24,7 @@ class ElectedNode {
   }
 }
 
-test('L6: a forwarded request that waits for a new primary to take over still runs as its original client', (t) => {
+test('L6: when a forwarded request has to wait for a new primary to take over, it still runs with the identity of the client that sent it', (t) => {
   const node = new ElectedNode();
   const link = new Caller();
   for (const [messageId, owner] of [
@@ -57,7 +57,7 @@ test('a read that had to wait fails with KV_OVERLOADED if its connection has too
   t.deepEqual(caller.read(), ['3 FAIL KV_OVERLOADED']);
 });
 
-test('a deferred request without a deadline does not gain one through floating-point rounding', (t) => {
+test('when a request without a deadline waits for its partition to become available, floating-point rounding does not give it a deadline', (t) => {
   // For about a quarter of these readings, (nowMs + 0xffffffff) - nowMs is slightly more than 0xffffffff.
   for (let step = 1; step <= 100; step += 1) {
     const context = contextOf({ primaries: [null], nowMs: 1000 + step / 7 });

@@ -161,7 +161,7 @@ function uploaded(number: number): Uploads {
   return uploads;
 }
 
-test('a backup stores a large value that was uploaded ahead of its log entry only once that entry commits', (t) => {
+test('when a large value is uploaded to a backup ahead of its log entry, the backup writes the key only once that entry commits', (t) => {
   const partition = newBackup();
   const { replica } = partition;
   take(partition, [barrier(), attached]);
@@ -176,7 +176,7 @@ test('a backup stores a large value that was uploaded ahead of its log entry onl
   t.is(replica.namedBytes, 0);
 });
 
-test("a backup rejects the next log entry if it has not received the entry's large value", (t) => {
+test('a backup rejects a log entry that refers to a separately uploaded large value if that value has not arrived', (t) => {
   const partition = newBackup();
   take(partition, [barrier(), attached]);
   t.false(canTake(partition, uploadedPut(3, 6)));
@@ -187,7 +187,7 @@ test("a backup rejects the next log entry if it has not received the entry's lar
   t.true(canTake(partition, entry));
 });
 
-test('R15: a backup stores the large value of an entry that replaces divergent log entries', (t) => {
+test("R15: when a new primary overwrites a backup's divergent log entries with a write of a large value, the backup stores that value", (t) => {
   const partition = newBackup();
   const { replica } = partition;
   take(partition, [barrier(), attached, barrier(6, 5, 2)]);
@@ -250,7 +250,7 @@ test('a backup applies all committed entries before its state is read (R27)', (t
   t.is(keys.size, 2);
 });
 
-test('a backup does not batch committed entries during write-through persistence, checksums or large uploads (R27)', (t) => {
+test('a backup applies each committed entry immediately, without batching, during write-through persistence, a checksum or a large upload (R27)', (t) => {
   for (const prepare of [
     (replica: PartitionReplica) => Object.assign(replica, { gate: {} as DurablePartition }),
     (replica: PartitionReplica) => Object.assign(replica.state, { onApplied: () => undefined }),

@@ -86,7 +86,7 @@ test('L5: when a queued writer times out, the readers behind it get the lock', (
   t.deepEqual([bert.read(), carl.read()], [['2 FAIL KV_LOCK_BUSY'], ['2 LKDK 9.8']]);
 });
 
-test('L6: if a session holds a read lock twice under one token, a release with only that token is rejected', (t) => {
+test('L6: when a session holds a read lock twice with the same fencing token, a release is rejected unless it says which acquisition it ends', (t) => {
   const { world, anna, bert } = three();
   bert.lock('l', 0);
   anna.share('l', protectedRead, 1000);
@@ -250,7 +250,7 @@ test('L5, L7: cancelling a lock upgrade has no effect once the lock has been dow
   t.regex(anna.unlockGrant('l', granted).join(), /^7 DONE applied/);
 });
 
-test('L5, L7: cancelling two successive upgrades of a lock from `null` mode (blocks no one) leaves other waiters queued', (t) => {
+test("L5, L7: when a holder upgrades its lock twice and then cancels both upgrades, another client's request stays queued until the lock is free", (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', NULL, 0);
   t.deepEqual(anna.convert('l', FIRST, protectedRead, 0), ['3 LKDK 9.6']);
@@ -282,7 +282,7 @@ test('L7: a lock cannot change directly between the modes `concurrent-write` and
   t.deepEqual(anna.convert('m', FIRST, protectedRead, 0), ['6 FAIL KV_NOT_HELD']);
 });
 
-test('L5, L7: upgrading a placeholder lock (mode `null`) queues behind earlier waiters, even across a failover', (t) => {
+test('L5, L7: when a holder upgrades a lock from mode `null`, which blocks no one, it queues behind earlier waiters, even across a failover', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [anna, bert, carl] = sessions(world, 'a', 'b', 'c') as [TestSession, TestSession, TestSession];
   const all = [anna, bert, carl];
@@ -358,7 +358,7 @@ test('L9: after a read lock is upgraded, a fenced write needs the new token inst
   t.deepEqual(under('9.5'), ['5 FAIL KV_FENCED']);
 });
 
-test("L9: a shared write lock's fencing token stays valid after an upgrade, but not after a downgrade to read mode", (t) => {
+test('L9: the fencing token of a `concurrent-write` lock still permits writes after an upgrade to exclusive mode, but not after a downgrade to read mode', (t) => {
   const { anna } = three();
   anna.share('l', concurrentWrite, 0);
   anna.convert('l', FIRST, exclusive, 0);
@@ -472,7 +472,7 @@ test('L13: closing a session frees its locks immediately, ignoring the `delayMs`
   t.deepEqual(bert.read(), ['2 LKDK 9.7']);
 });
 
-test('L13: a lock that its client reports as lost stays unavailable for its `delayMs`, like an expired lock', (t) => {
+test('L13: when a client gives up a lock because it considers the lock lost, the next waiter gets it only after the lock-delay (`delayMs`)', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.lock('l', 60_000);
@@ -485,7 +485,7 @@ test('L13: a lock that its client reports as lost stays unavailable for its `del
   t.regex(bert.read().join(), /^2 LKDK/);
 });
 
-test('L7, L13: queued readers get the lock when a reader that waits to upgrade reports its lock as lost', (t) => {
+test('L7, L13: when a reader that is waiting to upgrade gives up its lock as lost, the readers that queued behind the upgrade get the lock', (t) => {
   const { world, anna, bert, carl } = three();
   anna.share('l', protectedRead, 0, { lock: { delayMs: 700 } });
   bert.share('l', protectedRead, 0);

@@ -103,7 +103,7 @@ test('R5, R7: a pending write commits only once the minimum number of replicas i
   t.deepEqual(session.read(), ['2 DONE applied 9.3']);
 });
 
-test('R7: the no-quorum error gives the reason for each missing replica', (t) => {
+test('R7: when too few replicas are in sync, the error message says why each missing replica is unavailable', (t) => {
   const { world } = cluster();
   world.freeze();
   world.obstacles.set(1, 'replica a: the link broke').set(2, 'replica b: not connected yet');
@@ -230,7 +230,7 @@ test('R22: a request whose sequence number skips far ahead is rejected if there 
   );
 });
 
-test('writes fail with KV_OVERLOADED while the client has left too many replies of its session unacknowledged', (t) => {
+test('writes fail with KV_OVERLOADED while a client has not yet confirmed the receipt of too many earlier replies in its session', (t) => {
   const { world, session } = cluster();
   for (let count = 0; count < RECORDS_MAX - 1; count += 1) session.put('k', '');
   // Sequences begin at 1, the window of a new attachment at 0.

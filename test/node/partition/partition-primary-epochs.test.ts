@@ -210,7 +210,7 @@ test('R23: after a failover, log timestamps keep increasing regardless of the wa
   t.deepEqual(session.get('k'), ["3 GOTK 'one' 9.3 for 700"]);
 });
 
-test('R23: a re-elected primary continues the log timestamps from its own monotonic clock', (t) => {
+test('R23: when a primary is re-elected, the timestamps in its log continue to advance with its monotonic clock', (t) => {
   const { world, session } = withSession(0);
   world.nowMs += 100;
   session.put('k', 'one', { span: 1000 });

@@ -62,7 +62,7 @@ test('R23: a scan waits until the expiries of its expired keys have committed', 
   t.deepEqual(session.read(), ['5 SCND 7 at 9.7 done: kept=…']);
 });
 
-test('R23: an expired key is neither read nor removed while too few replicas are in sync', (t) => {
+test('R23: while too few replicas are in sync, a read of an expired key fails with KV_NO_QUORUM and the key is not removed', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'one', { span: 10 });

@@ -27,7 +27,7 @@ test('a maximum-length key of NUL bytes can hold an empty value', (t) => {
   t.deepEqual(session.get('\0'), ['4 GOTK nothing']);
 });
 
-test('a value larger than 64 KiB is sent in chunks', (t) => {
+test('the reply to a read is sent in chunks if the value is larger than 64 KiB', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   const large = new Uint8Array(64 * 1024 + 1);
@@ -109,7 +109,7 @@ test('a write from a closed connection is applied, and its reply is dropped', (t
   t.deepEqual(session.get('k'), ["4 GOTK 'one' 9.3"]);
 });
 
-test('a scan page has the partition, the commit point and a cursor for the next page', (t) => {
+test('each page of a scan includes the partition number, the latest committed revision and a cursor for the next page', (t) => {
   const session = new TestSession(new PartitionWorld());
   t.deepEqual(session.scan(), ['2 SCND 7 at 9.2 done:']);
   for (const key of ['ab', 'b', 'ac', 'ad']) session.put(key, key.toUpperCase());

@@ -57,7 +57,7 @@ test('R22: a retry on a new connection gets its reply on that connection', (t) =
   t.deepEqual(broken.read(), []);
 });
 
-test('R22: if a late duplicate of a pending request arrives on an old connection, the new one is told to retry', (t) => {
+test("R22: when a late duplicate of a pending request arrives on a client's old connection, the client is told on its new connection to retry", (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const [holder, session] = [new TestSession(world, 'a'), new TestSession(world, 'b')];
   holder.lock('l', 0);
@@ -88,7 +88,7 @@ test('R22: a retry fails with KV_AMBIGUOUS if the result of its first attempt is
   t.deepEqual(session.get('n'), ["5 GOTK '2' 9.4"]);
 });
 
-test('R22: a late write fails with KV_AMBIGUOUS if a newer request said that the client no longer awaits its reply', (t) => {
+test('R22: a delayed write is not applied, and fails with KV_AMBIGUOUS, if the client has meanwhile told the primary that it stopped waiting for it', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.put('k', 'v', { sequence: 2, lowestUnanswered: 2 });
@@ -123,7 +123,7 @@ test('R22, L5: a cancelled lock request is not granted even after many failed `t
   t.regex(session.lock('l', 1000, next).join(), /LKDK/, 'the next request is granted');
 });
 
-test('R22: a request fails with KV_NO_SESSION if its session handle is unknown or closed', (t) => {
+test('R22: a request fails with KV_NO_SESSION if it refers to an unknown or closed session', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   const { attachment } = session;
@@ -213,7 +213,7 @@ test('R22: retrying a large write succeeds without uploading the value again', (
   t.deepEqual(session.putUploaded('k', 6, { sequence: 1 }), ['3 DONE applied 9.3']);
 });
 
-test('a client that acknowledges replies with invalid sequence numbers does not break other sessions', (t) => {
+test('when a client sends invalid sequence numbers to confirm which replies it has received, other sessions keep working', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   const far = RECORDS_MAX + 904;
@@ -228,7 +228,7 @@ test('a client that acknowledges replies with invalid sequence numbers does not 
   t.regex(other.read().join(), /^2 DONE applied/);
 });
 
-test('a delete or lock request that wrongly claims to have an uploaded value does not crash the primary', (t) => {
+test('the primary does not crash when a delete or lock request wrongly sets the flag that says its value was uploaded separately', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   const uploaded = { flags: UPLOADED, sequence: 5000, lowestUnanswered: 5000 };

@@ -59,7 +59,7 @@ test('L3: registering a session with a partition again renews its lease', (t) =>
   t.is(world.primary.state.attachments.size, 1);
 });
 
-test('L3: a session that re-registers before its lease ends does not expire while the registration is uncommitted', (t) => {
+test('L3: when a session registers with a partition again just before its lease ends, it does not expire while that registration waits to commit', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   session.lock('l', 0);

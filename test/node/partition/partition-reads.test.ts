@@ -15,7 +15,7 @@ const obstacles: Record<string, (planes: Planes) => unknown> = {
 };
 
 for (const [name, bringAbout] of Object.entries(obstacles)) {
-  test(`${name}, so a client in the node's own process cannot read through the synchronous fast path`, (t) => {
+  test(`${name}, so a client that runs in the node's own process cannot read the key synchronously from memory`, (t) => {
     const planes = new Planes(3, 2);
     const { reads, state } = planes.primary;
     t.is(reads.slotNow(KEY), -1);
@@ -26,7 +26,7 @@ for (const [name, bringAbout] of Object.entries(obstacles)) {
   });
 }
 
-test('a read (GETK) can ask for only the length instead of the value, either always or for values over 64 KiB', async (t) => {
+test('a read (GETK) can ask the node to return the length of a value instead of the value itself, either always or only above 64 KiB', async (t) => {
   const node = await readyNode(t);
   await using client = await node.client();
   const raw = await RawClient.login(node.address);

@@ -96,7 +96,7 @@ test('L8, R22: retrying a lock release that writes a value does not write the va
   );
 });
 
-test("L8, L5: a lock grant includes the key's value if the latest retry of the queued request asked for the value", (t) => {
+test("L8, L5: when a queued lock request is retried with the option to also read the locked key, the reply that grants the lock includes the key's value", (t) => {
   const { anna, bert } = two();
   anna.lock('l', 0);
   bert.lock('l', 60_000, { sequence: 5, lowestUnanswered: 5 });
@@ -126,7 +126,7 @@ test('L8, R23: an expired value is not returned with the lock', (t) => {
   t.regex(lines, /LKDK 9\.\d, (nothing|ask for it)/);
 });
 
-test("L8: when a session's end passes many locks to waiters, the grants carry only about 1 MiB of key values in total", (t) => {
+test('L8: when a session ends and its locks go to many waiters that also asked to read the locked keys, the replies include only about 1 MiB of values', (t) => {
   const { world, anna, bert } = two();
   const keys = Array.from({ length: 40 }, (_, index) => `l${index}`);
   for (const key of keys) {

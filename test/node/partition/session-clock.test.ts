@@ -28,7 +28,7 @@ test('L3: session leases count down only while the primary is able to renew them
   t.is(clock.nowMs, 170);
 });
 
-test('L3: a long pause of the node takes at most 500 ms off session leases', (t) => {
+test("L3: when a node's process is paused for a minute, at most 500 ms of the pause count against session leases", (t) => {
   const clock = new SessionClock(0);
   clock.advance(60_000, 0, ALWAYS);
   t.true(clock.nowMs > 0);

@@ -50,7 +50,7 @@ for (const [names, share] of [
   });
 }
 
-test('when expired locks in their `delayMs` use too much memory, only new locks that set `delayMs` are rejected', (t) => {
+test('when expired locks that are waiting out their lock-delay (`delayMs`) use too much memory, only new locks with a lock-delay are rejected', (t) => {
   const context = contextOf({ settings: { memoryBytesMax: 2 ** 20 } });
   context.access.replace({ users: ['anna', 'ben'].map((name) => ({ name, certificate: name })) });
   const state = new PartitionState(context.arena, () => KEY, context.feedBudget);

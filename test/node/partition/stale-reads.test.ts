@@ -109,7 +109,7 @@ test('R13: a primary reports the time since its read lease expired as the stalen
   t.is(member.get('k')?.ageMs, 2000);
 });
 
-test('R9, R11, R13: a primary reports unknown staleness while it is starting or the cluster has no Raft leader', (t) => {
+test('R9, R11, R13: a primary answers a stale read with an unknown staleness while it is starting or the cluster has no Raft leader', (t) => {
   const world = worldWith(['k', 'one']);
   world.primary.lacksCommander = true;
   t.deepEqual(new Member(world, 0).get('k'), { value: 'one', ttlMs: 0, ageMs: AGE_UNKNOWN });
@@ -191,7 +191,7 @@ test('R12, R13: stale reads report unknown staleness after a clock jump', (t) =>
   t.is(member.get('k')?.ageMs, AGE_UNKNOWN);
 });
 
-test('R9, R13: a replica that is reset forgets when it was last known to be up to date', (t) => {
+test('R9, R13: when a replica is reset, it discards the time at which it was last known to be up to date, from which it computes staleness', (t) => {
   const world = worldWith(['k', 'one']);
   const member = new Member(world, 1);
   member.vouchedFor();

@@ -95,7 +95,7 @@ test('R10: a strict read returns the data that is committed when the backups hav
   t.deepEqual(subject.caller.read(), ["1 GOTK 'late' 9.3"]);
 });
 
-test('R10: a strict read ignores confirmations from backups for a different epoch', (t) => {
+test('R10: when a strict read waits for the backups to confirm the primary, confirmations for a different epoch (term) do not count', (t) => {
   const subject = new Subject();
   subject.get();
   subject.reads.endOfTurn();

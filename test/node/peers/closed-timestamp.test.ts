@@ -23,7 +23,7 @@ function hear(time: ClosedTimestamp, beat: Beat, applied = VERSION): void {
   time.onHeartbeat(vouches, sent * 1000, asked, version, applied);
 }
 
-test('R13: two successive heartbeats from the primary tell a backup up to what time its data is current', (t) => {
+test('R13: from two successive heartbeats of the primary, a backup can derive a time before which it has every committed write', (t) => {
   const time = heard([
     { sent: 70_000, asked: 400 },
     { sent: 70_100, asked: 500 },
@@ -48,12 +48,12 @@ for (const [title, first, second] of [
   });
 }
 
-test('R13: heartbeats that span a long pause of the primary prove a backup up to date only until the pause began', (t) => {
+test('R13: when the primary pauses for a long time between two heartbeats, a backup considers itself up to date only as of the start of the pause', (t) => {
   const time = heard([{ sent: 0 }, { sent: 100, asked: 1000 }, { sent: 60_100, asked: 61_000 }]);
   t.is(time.untilMs, 1000 - 120, 'what was committed before it slept may not have been told');
 });
 
-test('R13: if the cluster map changes between two heartbeats, they prove a backup up to date only for the older map', (t) => {
+test('R13: when the cluster configuration changes between two heartbeats of the primary, a backup counts as up to date only under the older configuration', (t) => {
   const time = heard([
     { sent: 0, version: 1 },
     { sent: 100, asked: 1000, version: 2 },
@@ -70,7 +70,7 @@ test('R13: after a reconnect, a backup needs two new heartbeats to prove again t
   t.is(time.untilMs, 1200 - 120);
 });
 
-test('R12, R13: after a clock jump, heartbeats that echo a pre-jump timestamp do not prove a backup up to date', (t) => {
+test('R12, R13: after its clock jumps, a backup counts as up to date again only when a heartbeat of the primary echoes a timestamp from after the jump', (t) => {
   const time = heard([{ sent: 0 }, { sent: 100, asked: 1000 }]);
   time.void(1500);
   t.is(time.untilMs, Number.NEGATIVE_INFINITY);

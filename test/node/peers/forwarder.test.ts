@@ -97,7 +97,7 @@ test('a duplicate reply to a forwarded request is dropped', (t) => {
   t.deepEqual(forwarding.caller.read(), []);
 });
 
-test('a forwarded lock request receives the lock after the interim reply that it is queued', (t) => {
+test('when a forwarded lock request has to queue, the client receives both the interim WAIT reply and the later grant', (t) => {
   const forwarding = new Forwarding();
   forwarding.forward(7, op.LCKK, put);
   forwarding.reply(forwarding.last(), 'WAIT', Buffer.alloc(0));

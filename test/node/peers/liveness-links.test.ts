@@ -72,7 +72,7 @@ function linked(): { bench: Bench; link: ScriptedConnection } {
   return { bench, link };
 }
 
-test('a peer counts as stalled for 300 ms after each report that its event loop is blocked', (t) => {
+test('when a peer reports that its event loop is blocked, the node treats that peer as stalled for the next 300 ms', (t) => {
   const { bench, link } = linked();
   t.false(bench.isStalled);
   link.send(stall());
@@ -120,7 +120,7 @@ test("R3: a peer's report that its event loop is blocked is ignored if it has th
   t.false(bench.isStalled);
 });
 
-test('a peer can open a health-check connection only after the same process has opened its main connection', (t) => {
+test('a peer can open its separate connection for health checks only if the same run of its process has already opened the main connection', (t) => {
   const bench = new Bench();
   const refusal = /^FAIL HELO: 127\.0\.0\.1:6234 must open a control connection/;
   t.regex(bench.login(Role.liveness).said, refusal);

@@ -13,7 +13,7 @@ test('R12: a read lease expires on the node that holds it before it expires on t
   t.true(grantor.grantedUntilMs > holder.untilMs);
 });
 
-test("R12: a read lease becomes valid only once its holder has caught up with the granting node's cluster map", (t) => {
+test('R12: when a peer with a newer cluster configuration grants a read lease, the lease is valid only once the recipient has applied that configuration', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 8, 7, 1000);
   t.is(lease.untilMs, Number.NEGATIVE_INFINITY);
@@ -23,7 +23,7 @@ test("R12: a read lease becomes valid only once its holder has caught up with th
   t.is(lease.untilMs, 1000 + LEASE_MS);
 });
 
-test('a read lease is not shortened by a renewal that arrives out of order or requires a newer cluster map', (t) => {
+test('a read lease is not shortened by a renewal that arrives out of order or that comes from a peer with a newer cluster configuration', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 7, 7, 1000);
   lease.received(1100, 8, 7, 1100);
@@ -45,7 +45,7 @@ test('R12: an invalidated read lease becomes valid again only when a peer grants
   t.is(lease.untilMs, 1200 + LEASE_MS);
 });
 
-test('R3, R12: when a peer restarts, a node drops the read lease from that peer but honors the one it granted', (t) => {
+test('R3, R12: when a peer restarts, a node discards the read lease that it got from the peer, but still honors the lease that it granted to the peer', (t) => {
   const lease = new PeerLease();
   lease.heardSent = 5;
   lease.granted(1000);
@@ -55,7 +55,7 @@ test('R3, R12: when a peer restarts, a node drops the read lease from that peer 
   t.is(lease.grantedUntilMs, 1000 + GRACE_MS);
 });
 
-test('L3: a read lease that is renewed after it has expired counts as held only from the time of the renewal', (t) => {
+test('L3: when a read lease expires and is then renewed, the node does not count the gap as time during which it held the lease', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 7, 7, 1002);
   lease.received(1100, 7, 7, 1102);

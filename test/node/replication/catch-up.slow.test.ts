@@ -136,7 +136,7 @@ test('H7: both nodes abort a snapshot transfer that makes no progress', (t) => {
   t.is(fill.loadedBytes, 0);
 });
 
-test('H8: a snapshot transfer slows down when latency rises, unless writes are waiting for it', (t) => {
+test('H8: a snapshot transfer slows down when latency rises, unless the partition cannot accept writes until the transfer completes', (t) => {
   const [free, delayed, belowMin] = [new Fill(), new Fill(), new Fill()];
   belowMin.planes.change({ isr: [0], target: [0, 2] });
   free.release();

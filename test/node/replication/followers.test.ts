@@ -27,7 +27,7 @@ test('the primary retains under 1 MiB of log for an unresponsive follower, and n
   t.false(isKept(0, null));
 });
 
-test('C35: with eviction on, a node near its memory limit retains no log for a disconnected follower', (t) => {
+test('C35: when eviction is enabled and memory is nearly full, a primary retains no log entries for a disconnected follower', (t) => {
   const peer = { control: null, state: 'connecting', lostAtMs: 40_000 };
   t.true(isKept(0.2, peer, { pinnedBytes: 0, chargedBytes: 90, limits: { spare: 90 } }));
   t.false(isKept(0.2, peer, { pinnedBytes: 0, chargedBytes: 91, limits: { spare: 90 } }));

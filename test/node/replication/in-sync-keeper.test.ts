@@ -131,7 +131,7 @@ test('R18: if one of two unresponsive backups recovers, the primary proposes to 
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 'shrink', 2)]);
 });
 
-test('R1: a pending change of the in-sync set is proposed again after the cluster map has changed', (t) => {
+test('R1: when the cluster configuration changes while a proposal to change the in-sync set is pending, the primary sends the proposal again', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.silence(2);
   keeper.tick();
@@ -222,7 +222,7 @@ test('the primary adds no backup to the in-sync set that is unresponsive, just r
   t.deepEqual(primaryEpoch.takeProposed(), []);
 });
 
-test('R8: a replica with all committed writes can rejoin the in-sync set even if its partition was assigned elsewhere', (t) => {
+test('R8: a replica that has all committed writes can rejoin the in-sync set even if the partition is no longer assigned to its node', (t) => {
   const { primaryEpoch, keeper } = subject();
   primaryEpoch.change({ isr: [0], eligible: [1], target: [0, 2] });
   primaryEpoch.peer(2).state = 'silent';

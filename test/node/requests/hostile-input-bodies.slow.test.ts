@@ -113,7 +113,7 @@ for (const opcode of ['PUTK', 'CASK', 'DELK', 'INCR', 'TTLK', 'LCKK', 'ULKK', 'C
   });
 }
 
-test('a nonexistent partition causes a session registration or scan to fail, but is skipped in a session renewal', (t) => {
+test('a session registration or scan that names a nonexistent partition fails, while a session renewal just skips that partition', (t) => {
   const connection = attached();
   t.is(answer(connection, 'ATCH', bodies.attach({ partition: PARTITIONS, session })), BAD_REQUEST);
   t.is(answer(connection, 'SCAN', bodies.scan({ partition: 65_535 })), BAD_REQUEST);

@@ -24,7 +24,7 @@ function fenced(opcode: string, payload: Uint8Array, key = GUARDED, flags = 0): 
   return session.write(opcode, { key, flags: flags | FENCED, payload }).then(codeIn);
 }
 
-test('fenced writes succeed with the current token, and fail with KV_FENCED with an older one', async (t) => {
+test("a write succeeds with the lock's current fencing token, and fails with KV_FENCED if its token is older", async (t) => {
   const holding = fence(TOKEN, '{job}');
   const former = fence(TOKEN - 1n, '{job}');
   for (const [opcode, payload, key] of [
@@ -57,7 +57,7 @@ test('a fencing token can accompany both the largest single-frame value and a va
   await reader.close();
 });
 
-test('a write fails with KV_FENCE_PARTITION if its fencing lock is in another partition', async (t) => {
+test('a write with a fencing token fails with KV_FENCE_PARTITION if the lock and the written key are in different partitions', async (t) => {
   const elsewhere = Array.from({ length: 99 }, (_, index) => `k${index}`).find(
     (key) => partitionOf(key, PARTITIONS) !== partitionOf('{job}', PARTITIONS),
   );

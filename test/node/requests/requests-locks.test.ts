@@ -50,7 +50,7 @@ test('an exclusive lock is refused while another session holds it, and is grante
   t.true((await taken(other, 'free')) > token, 'tokens grow');
 });
 
-test('L13: a lock request fails with KV_BAD_REQUEST if it asks to stay blocked for over an hour after it expires', async (t) => {
+test('L13: a lock request fails with KV_BAD_REQUEST if its lock-delay (how long the lock stays unavailable after it expires) exceeds one hour', async (t) => {
   const session = newSession();
   const [longest, longer] = [3_600_000, 3_600_001].map((delayMs) => bodies.lockOf(5, { delayMs }));
   for (const span of [0, FOREVER_MS]) {

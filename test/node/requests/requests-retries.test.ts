@@ -110,7 +110,7 @@ test('a retry fails with KV_AMBIGUOUS if the client has already acknowledged the
   t.is(await storedAt('forgotten'), '2');
 });
 
-test('a node ignores an attempt by a client to lower the sequence number up to which it has acknowledged replies', async (t) => {
+test('once a client has confirmed all replies up to a sequence number, a later request cannot lower that number', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const attachment = await session.attachment('back');
   const put = (sequence: number, lowestUnanswered: number): Promise<RawFrame> =>
@@ -196,7 +196,7 @@ test('registering a session again returns the same handle unless the session was
   t.true(revisionIn(await client.request('ATCH', nextMessageId(), attach)) > first);
 });
 
-test('a renewal reply lists the partitions that renewed the session, and a close reply those where it is now gone', async (t) => {
+test('the reply to a session renewal lists only the partitions that know the session, while the reply to a close lists all requested partitions', async (t) => {
   const session = new RawSession(client, PARTITIONS);
   const partition = partitionOf('kept', PARTITIONS);
   await session.attachment('kept');

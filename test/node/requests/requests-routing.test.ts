@@ -135,7 +135,7 @@ for (const member of [0, 1, 2]) {
 }
 
 for (const member of [1, 2]) {
-  test(`a cluster-aware client is redirected if it asks the wrong node for a key of member ${member}`, async (t) => {
+  test(`a cluster-aware client is redirected if it sends a request to the wrong node for a key whose primary is node ${member}`, async (t) => {
     const key = keyAt(member, 'routes');
     const partition = partitionOf(key, PARTITIONS);
     const attachment = await session.attachment(key);

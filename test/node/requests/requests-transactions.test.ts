@@ -132,7 +132,7 @@ test('a transaction with 128 checks and 128 writes commits under one revision', 
   t.deepEqual(multiGet(several(128, get)).body, Buffer.concat([u8(1), revision, ...Array(128).fill(entry)]));
 });
 
-test('a transaction replies with the result of its first increment, or on failure with the failed operation and reason', (t) => {
+test('the reply to a transaction has the result of its first increment on success, and says which operation failed and why on failure', (t) => {
   const { body } = atomic([put('{k}text'), increment('{k}n', -7n), increment('{k}m', 1n)]);
   t.deepEqual([body[0], body.readBigInt64BE(9)], [1, -7n]);
   const failure = (reason: number): Buffer => Buffer.concat([u8(0), body.subarray(1, 9), u32(reason), u32(1)]);
@@ -160,13 +160,13 @@ function readInTurn(id: number, key: string): Uint8Array {
   return withTurn(bodies.multiGet([get(key)], TurnFlag.named), id, [0]);
 }
 
-test('a multi-get that asks to queue behind competing transactions fails with KV_BAD_REQUEST if it is truncated', (t) => {
+test('a truncated multi-get fails with KV_BAD_REQUEST when it uses the option to queue behind other transactions on the same keys', (t) => {
   const body = readInTurn(1, '{k}cut');
   for (let length = 0; length < body.length; length += 1)
     t.is(client.request('MGET', body.subarray(0, length)).kind, 'KV_BAD_REQUEST');
 });
 
-test('the reads of transactions that compete for one key are served in arrival order, and wait at most one second', (t) => {
+test('when several transactions queue to read the same key, they are served in arrival order and none waits longer than one second', (t) => {
   const own = new ScriptedNode();
   const reader = new ScriptedClient(own);
   const ids = (replies: Reply[]): number[] => replies.map(({ messageId }) => messageId);
@@ -182,7 +182,7 @@ test('the reads of transactions that compete for one key are served in arrival o
   t.is(own.node.dataPlane.turns.bytes, 0);
 });
 
-test('the reads of transactions that compete for one key skip the wait queue once that queue is at its memory limit', (t) => {
+test('when the queue of transactions that wait to read the same key reaches its memory limit, further reads are served without queueing', (t) => {
   const own = new ScriptedNode();
   const reader = new ScriptedClient(own);
   const frames = Array.from({ length: 100 }, (_, id) =>

@@ -142,7 +142,7 @@ test('if no primary has changed, a new routing table goes only to clients that g
   t.deepEqual(scene.told(), { '': 4 });
 });
 
-test('a new routing table is sent to many clients in batches, starting with active and redirected ones', (t) => {
+test('when many clients are connected, a new routing table is sent in batches, first to clients that recently sent a request or were redirected', (t) => {
   const scene = new Scene(3 * TABLES_AT_A_TIME);
   const last = 3 * TABLES_AT_A_TIME - 1;
   scene.ask(last);

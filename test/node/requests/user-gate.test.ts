@@ -133,7 +133,7 @@ test.serial('a user can list and inspect only the locks under its prefix', async
 });
 
 test.serial(
-  "a forbidden import row or large put fails without affecting the same user's permitted writes",
+  "when a user lacks permission for one row of a bulk load or for a large put, that user's permitted writes still succeed",
   async (t) => {
     const options = { password: PASSWORD, timeoutMs: 30_000, connectTimeoutMs: 30_000 };
     await using kv = await connect(addresses, { ...options, user: 'tenant' });
@@ -180,7 +180,7 @@ test.serial('a user cannot use the session of another user, even with its ID', a
 });
 
 test.serial(
-  'a lock grant omits a value that the user may not read, even if the request is retried with a readable key',
+  'a user cannot read a forbidden key by asking for its value in a lock request, even by retrying the request with a different, readable key',
   async (t) => {
     await root.put('unread', 'classified');
     const session = new RawSession(await as(t, 'no-read'), 1);
@@ -214,7 +214,7 @@ test.serial('a deadlock error hides keys that the user may not see, even when it
 });
 
 test.serial(
-  'a user can list the waiters of a lock only under its own key prefix, and cannot list all contended locks',
+  'a user who is restricted to a key prefix can list lock waiters only for keys under that prefix',
   async (t) => {
     const tenant = await connect(addresses, { user: 'tenant', password: PASSWORD, renewal: 'main' });
     t.teardown(() => tenant.close());

@@ -71,7 +71,7 @@ scenario('C31: subscribers receive a message once if `publish()` is retried afte
 });
 
 scenario(
-  'C31: a subscriber that has missed nothing can resume on a replica that was rebuilt from a snapshot',
+  'C31: a subscriber that has received every message can resume without a gap after a replica is rebuilt from a snapshot and becomes primary',
   {},
   async (t, c) => {
     const subscription = await c.client.subscribe({ channel });
@@ -111,7 +111,7 @@ scenario(
 );
 
 scenario(
-  'C31: a message in a transaction is delivered only once the write in that transaction is persisted',
+  'C31: in write-through mode, when a transaction publishes a message and writes a key, the message is delivered only once the key is persisted',
   { stores: THROUGH },
   async (t, c) => {
     const subscription = await newClient(c).subscribe({ channel });

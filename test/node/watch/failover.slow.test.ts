@@ -129,7 +129,7 @@ scenario('C13: a watcher reports `stale` within five seconds when all its packet
 });
 
 scenario(
-  'C13: with strict reads, `sync()` on a key mirror waits until the primary has confirmed its leadership',
+  "C13: with strict reads, `sync()` on a client's local copy of a key prefix (`mirror()`) waits until the primary has confirmed its leadership",
   {},
   async (t, c) => {
     const strict = await c.sim.addClient({ reads: 'strict' }).client.mirror(prefix);

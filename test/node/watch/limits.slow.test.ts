@@ -45,7 +45,7 @@ async function fill(c: StoredCluster): Promise<void> {
 }
 
 scenario(
-  'C7: watches, local key mirrors and subscriptions can start on a cluster at its memory limit',
+  'C7: a client can still start a watch, a local copy of a key prefix (`mirror()`) or a subscription when the cluster is at its memory limit',
   { memoryBytesMax: MIB },
   async (t, c) => {
     const { client } = c;
@@ -82,7 +82,7 @@ scenario(
 );
 
 scenario(
-  'C32: watches opened before a node hit its memory limit do not use up the memory reserved for new watches',
+  'C32: a node at its memory limit still accepts a new watch even if another user opened many watches before the memory filled up',
   { memoryBytesMax: MIB },
   async (t, c) => {
     const { client } = c.sim.addClient();
@@ -133,7 +133,7 @@ scenario(
 );
 
 scenario(
-  "C7: at the watch limit, a node drops the change history of a user's closed watches to admit new ones",
+  "C7: when a user reaches the limit on watches, the node makes room by discarding the changes that it had retained for that user's closed watches",
   { nodes: 1 },
   async (t, c) => {
     const { client } = c.sim.addClient();

@@ -83,7 +83,7 @@ test('a malformed watch poll is rejected without starting a watch', (t) => {
   t.deepEqual([polls.size, node.node.context.primaries[0]?.state.feeds.size], [0, 0]);
 });
 
-test('a watch poll that cannot resume from the requested revision gets a status code for the specific cause', (t) => {
+test('when a watch cannot resume from the requested revision, the reply to its long-poll request has a status code that says why', (t) => {
   const world = new World();
   const parts = world.start('p');
   const head = parts.positions[0]?.[1] as bigint;
@@ -97,7 +97,7 @@ test('a watch poll that cannot resume from the requested revision gets a status 
   t.is(statusOf({ positions: [[0, head + 9n]] }), 4);
 });
 
-test('watch events have the documented layout, with and without values', (t) => {
+test('watch events are encoded in the documented binary format, with and without values', (t) => {
   const world = new World();
   const parts = world.start('p');
   const key = keyIn(0, 'p');
@@ -167,7 +167,7 @@ test("waiting polls use at most a sixteenth of the node's memory", (t) => {
   t.deepEqual(other.send(many(1, parts)), []);
 });
 
-test("once watches use a quarter of a node's memory, a new watch is accepted only if an idle one can be evicted", (t) => {
+test("once watches use a quarter of a node's memory, a new watch is rejected until an existing watch has been idle long enough to be dropped", (t) => {
   const world = new World({ memoryBytesMax: 16 * MIB });
   const register = (number: number): string =>
     world.writer.request('POLL', bodies.firstPoll(`${number}`.padEnd(60_000), [0, 1, 2, 3])).kind;
@@ -192,7 +192,7 @@ test('one write is delivered to hundreds of watches on nested prefixes of its ke
   t.true(sections.every(({ status, batches }) => status === 0 && batches.length === 1));
 });
 
-test('a large write that matches 70 nested prefix watches reaches only 64 of them, and the others must resync', (t) => {
+test('when a large write matches 70 watches on nested prefixes, only 64 watches receive it, and the rest are told that they missed changes', (t) => {
   const world = new World({ partitions: 1 });
   const polls = Array.from({ length: 70 }, (_, length) => world.start('p'.repeat(length)));
   world.put('p'.repeat(70), Buffer.alloc(60_000));
@@ -247,7 +247,7 @@ test('writes cause no work for a watcher while it is not reading from its connec
   t.is(new Set(idsOf(client.take())).size, 100);
 });
 
-test('when watch replies hit their size limit, successive polls take turns among the partitions that have changes', (t) => {
+test('when the changes for a watch do not fit into one reply, successive replies rotate through the partitions so that none is starved', (t) => {
   const world = new World();
   const parts = world.start('p', [0, 1, 2, 3]);
   for (let write = 0; write < 12; write += 1) world.put(keyIn(write % 2, 'p'), Buffer.alloc(60_000));

@@ -87,7 +87,7 @@ scenario(
 );
 
 scenario(
-  'C11: a watch reports `data-loss` if recovery from a minority of nodes loses a change that it has delivered',
+  'C11: a watch reports `data-loss` if it has delivered a change that is then lost in a forced recovery from a single surviving node',
   { isObserved: false },
   async (t, c) => {
     const watch = await synced(c, { prefix });
