@@ -17,6 +17,18 @@ test('a node measures its memory use on every fourth timer tick, but on every ti
   t.is(measured(memory, 40), 40);
 });
 
+test('H9: a node measures its memory again when the writes since the last measurement could exceed its limit', (t) => {
+  const memory = new NodeMemory(new Arena(), 1000);
+  let measurements = 0;
+  memory.remeasure = () => {
+    measurements += 1;
+  };
+  t.true(memory.admit(600));
+  t.is(measurements, 0);
+  memory.admit(600);
+  t.is(measurements, 1);
+});
+
 test('H9: the memory of the sorted key index counts against the limit when a node admits a write, but not when it restores a replica', (t) => {
   const arena = new Arena();
   const keys = new KeyTable(arena);

@@ -178,6 +178,8 @@ scenario('S10: a full shutdown waits for a store that is temporarily down', { st
   await c.client.put('a', '1');
   await c.sleep(1000);
   await Promise.all([c.stop(), c.sleep(12_000).then(mend)]);
+  // Without waiting, all three nodes would save the write in rescue files, and the key would still be there.
+  t.true(c.logged('stopped before everything was stored').length < 3);
   await c.start();
   t.is(await c.client.get('a'), '1');
 });
