@@ -7,7 +7,7 @@ import { runKeyval } from '../cluster/checkout.ts';
 import { TestStore } from '../cluster/store.ts';
 import type { Login } from './client.ts';
 import { HEALING_ARGS } from './scenarios/faults.ts';
-import { type Course, type Scene, withScene } from './scene.ts';
+import { type Course, type Scene, startScene } from './scene.ts';
 
 /** The credentials of the nodes, the backup command and the clients in a chaos run. */
 export interface Access {
@@ -48,6 +48,6 @@ export async function withDeployment<T>(
   const access = options.user ? await createUsers(folder, root) : OPEN_ACCESS;
   await using store = await TestStore.prepare({ store: options.store, mode: options.storeMode });
   const nodeArgs = [...access.nodeArgs, ...(options.losses > 0 ? HEALING_ARGS : [])];
-  const choices = { programs, nodeArgs, ownArgs: store.argsOf, login: access.operator };
-  return await withScene(course, choices, (scene) => play(scene, access));
+  await using scene = await startScene(course, { programs, nodeArgs, ownArgs: store.argsOf, login: access.operator });
+  return await play(scene, access);
 }

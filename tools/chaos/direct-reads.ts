@@ -28,16 +28,15 @@ export class CountingWrites {
   readonly keys: readonly string[];
   readonly acknowledged: Map<string, number> = new Map();
   readonly #client: Client;
-  #loops: RunningLoops | null = null;
 
   constructor(client: Client, keys: readonly string[]) {
     this.#client = client;
     this.keys = keys;
   }
 
-  start(): void {
+  start(): RunningLoops {
     const sent = this.keys.map((key) => this.acknowledged.get(key) ?? 0);
-    this.#loops = startLoops(this.keys.length, async (_, loop) => {
+    return startLoops(this.keys.length, async (_, loop) => {
       const [key, value] = [this.keys[loop] as string, (sent[loop] as number) + 1];
       sent[loop] = value;
       try {
@@ -48,10 +47,6 @@ export class CountingWrites {
       }
       await delay(WRITE_EVERY_MS);
     });
-  }
-
-  async stop(): Promise<void> {
-    await this.#loops?.stop();
   }
 }
 

@@ -15,7 +15,7 @@ import { Values } from '../loadgen/values.ts';
 import { LEASE_MS } from './client.ts';
 import { times } from './faults.ts';
 import { retryUntil } from './retry.ts';
-import type { Watch } from './watch.ts';
+import { partitionOfKey, type Watch } from './watch.ts';
 
 /**
  * The percentage of each operation in the workload. There are no deletes, because a delete with an unknown outcome is
@@ -69,6 +69,26 @@ export async function runGeneration(options: GenerationOptions, stop: AbortSigna
   const unread = await readAll(recorded(clients[0] as Client, 'end'), keys);
   history.close();
   return unread;
+}
+
+/**
+ * Returns `count` key indexes, starting at `first`. The numbers of keys in any two partitions differ by at most one.
+ * Every partition then receives the same request rate, so a gap in its replies indicates an outage.
+ */
+export function evenKeys(first: number, count: number, partitions: number): number[] {
+  const each = Math.floor(count / partitions);
+  const taken: number[] = new Array(partitions).fill(0);
+  let extra = count - each * partitions;
+  const indexes: number[] = [];
+  for (let index = first; indexes.length < count; index += 1) {
+    const partition = partitionOfKey(dataKey(index), partitions);
+    const before = taken[partition] as number;
+    if (before > each || (before === each && extra === 0)) continue;
+    if (before === each) extra -= 1;
+    taken[partition] = before + 1;
+    indexes.push(index);
+  }
+  return indexes;
 }
 
 function flowHostOf({ keys, watch, rate }: GenerationOptions, stop: AbortSignal): FlowHost {

@@ -5,13 +5,14 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
+import { poll } from '../until.ts';
 import { type Fault, type FaultKind, randomShare } from './faults.ts';
 import type { NodeHosts } from './hosts.ts';
 import { untilMember, untilRemoved, untilReplicatedOn } from './members.ts';
 import { pauseProcess } from './pause.ts';
 import { NO_FAULTS } from './relay.ts';
 import type { Scene } from './scene.ts';
-import { partitionsOf, type WhoIsWho } from './who-is-who.ts';
+import { partitionsOf, type WhoIsWho, whoIsWho } from './who-is-who.ts';
 
 /** Describes an injected fault and its effects. */
 export interface Incident {
@@ -64,7 +65,7 @@ export class Injector {
    */
   async inject(fault: Fault): Promise<Incident> {
     const { load } = this.#scene;
-    const before = await this.#scene.whoIsWho();
+    const before = await whoIsWho(this.#scene.client);
     const node = this.#target(fault, before);
     const led = partitionsOf(before, node.address);
     const unknownBefore = load.sightings.totals.unknown;
@@ -109,8 +110,10 @@ export class Injector {
     const gone = node.kill();
     this.#mark();
     await gone;
-    await this.#scene.untilSeen(watched, FAILOVER_MS_MAX);
-    const failovers = watched.map((partition) => sightings.firstSuccessNs(partition) ?? Number.POSITIVE_INFINITY);
+    // Waits until each partition has replied to a request that was sent after the kill.
+    const read = (): number[] => watched.map((partition) => sightings.firstSuccessNs(partition) ?? Infinity);
+    const options = { timeoutMs: FAILOVER_MS_MAX, intervalMs: 50 };
+    const failovers = await poll(read, (all) => all.every(Number.isFinite), options);
     await delay(lastsMs);
     return failovers.map((ns) => ns / NS_PER_MS);
   }

@@ -19,10 +19,8 @@ export interface Judgement {
 }
 
 /** Checks each history file. @throws Error if the checker itself fails */
-export async function judgeHistories(histories: readonly string[]): Promise<Judgement[]> {
-  const judgements: Judgement[] = [];
-  for (const history of histories) judgements.push(await judgeOne(history));
-  return judgements;
+export function judgeHistories(histories: readonly string[]): Promise<Judgement[]> {
+  return Array.fromAsync(histories, judgeOne);
 }
 
 interface JudgeOutput {

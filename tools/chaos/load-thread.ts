@@ -7,8 +7,7 @@ import type { Client } from '../../src/index.ts';
 import { clockFrom } from '../loadgen/clock.ts';
 import { serve } from '../thread.ts';
 import { connectFrom, type Login } from './client.ts';
-import { evenKeys } from './even-keys.ts';
-import { runGeneration } from './generation.ts';
+import { evenKeys, runGeneration } from './generation.ts';
 import { Sightings } from './sightings.ts';
 import { type Figures, Watch } from './watch.ts';
 

@@ -85,9 +85,10 @@ export class RelayNetwork {
     const from = caller.remoteAddress ?? '?';
     const to = parse(target);
     const node = dial({ ...to, noDelay: true, allowHalfOpen: true });
-    const lanes = { there: this.#lane(from, to.host), back: this.#lane(to.host, from) };
-    const changes = this.#tampered.includes(from) ? (): Change => this.#tamperer.direction() : (): Change => same;
-    const connection = new RelayedConnection(caller, node, lanes, changes, () => this.#connections.delete(connection));
+    const change = (): Change => (this.#tampered.includes(from) ? this.#tamperer.direction() : same);
+    const there = new Direction(caller, node, this.#lane(from, to.host), change());
+    const back = new Direction(node, caller, this.#lane(to.host, from), change());
+    const connection = new RelayedConnection(there, back, () => this.#connections.delete(connection));
     this.#connections.add(connection);
   }
 
@@ -153,33 +154,23 @@ const same: Change = (chunk) => chunk;
 /** One proxied connection: pipes data between the caller's socket and the proxy's socket to the node. */
 class RelayedConnection {
   readonly there: Lane;
-  readonly #sockets: readonly [Socket, Socket];
   readonly #directions: readonly [Direction, Direction];
   readonly #gone: () => void;
 
-  constructor(
-    caller: Socket,
-    node: Socket,
-    lanes: { there: Lane; back: Lane },
-    changes: () => Change,
-    gone: () => void,
-  ) {
-    this.there = lanes.there;
-    this.#sockets = [caller, node];
+  constructor(there: Direction, back: Direction, gone: () => void) {
+    this.there = there.lane;
+    this.#directions = [there, back];
     this.#gone = gone;
-    this.#directions = [
-      new Direction(caller, node, lanes.there, changes()),
-      new Direction(node, caller, lanes.back, changes()),
-    ];
-    for (const socket of this.#sockets) socket.on('error', () => undefined);
-    caller.on('close', () => this.#closed(0));
-    node.on('close', () => this.#closed(1));
+    for (const direction of this.#directions) {
+      direction.from.on('error', () => undefined);
+      direction.from.on('close', () => this.#onClose(direction));
+    }
   }
 
   /** When one socket closes, closes the other after forwarding the queued bytes. A network cut delays the close too. */
-  #closed(side: 0 | 1): void {
-    this.#directions[side].finish('reset');
-    if (this.#sockets.every(({ destroyed }) => destroyed)) this.#forget();
+  #onClose(direction: Direction): void {
+    direction.finish('reset');
+    if (this.#directions.every(({ from }) => from.destroyed)) this.#forget();
   }
 
   laneChanged(): void {
@@ -189,7 +180,7 @@ class RelayedConnection {
 
   reset(): void {
     this.#forget();
-    for (const socket of this.#sockets) socket.resetAndDestroy();
+    for (const { from } of this.#directions) from.resetAndDestroy();
   }
 
   #forget(): void {
@@ -208,9 +199,9 @@ interface Waiting {
 
 /** Forwards the bytes that flow in one direction of a proxied connection, and applies the network faults to them. */
 class Direction {
-  readonly #from: Socket;
+  readonly from: Socket;
+  readonly lane: Lane;
   readonly #to: Socket;
-  readonly #lane: Lane;
   /** The queue of chunks. Their due times never decrease. */
   readonly #waiting: Waiting[] = [];
   #waitingBytes = 0;
@@ -221,9 +212,9 @@ class Direction {
   #stopped = false;
 
   constructor(from: Socket, to: Socket, lane: Lane, change: Change) {
-    this.#from = from;
+    this.from = from;
     this.#to = to;
-    this.#lane = lane;
+    this.lane = lane;
     from.on('data', (chunk: Buffer) => this.#received(change(chunk)));
     from.on('end', () => this.finish('finish'));
     to.on('drain', () => this.#readOn());
@@ -234,16 +225,16 @@ class Direction {
    * deliver a corrupt stream.
    */
   get isCorrupt(): boolean {
-    return this.#lost && this.#lane.cut !== 'drop';
+    return this.#lost && this.lane.cut !== 'drop';
   }
 
   #received(chunk: Buffer): void {
-    if (this.#lane.cut === 'drop') {
+    if (this.lane.cut === 'drop') {
       this.#lost = true;
       return;
     }
-    if (this.#waiting.length === 0 && hasNoFaults(this.#lane)) {
-      if (!this.#to.write(chunk)) this.#from.pause();
+    if (this.#waiting.length === 0 && hasNoFaults(this.lane)) {
+      if (!this.#to.write(chunk)) this.from.pause();
       return;
     }
     this.#waitingBytes += chunk.length;
@@ -252,22 +243,22 @@ class Direction {
 
   finish(end: End): void {
     if (this.#stopped) return;
-    if (this.#lane.cut === 'drop') this.#lost = true;
+    if (this.lane.cut === 'drop') this.#lost = true;
     else this.#queue(end);
   }
 
   #queue(item: Buffer | End): void {
-    const { delayMs, jitterMs } = this.#lane;
+    const { delayMs, jitterMs } = this.lane;
     const last = this.#waiting.at(-1)?.dueMs ?? 0;
     this.#waiting.push({ item, dueMs: Math.max(last, performance.now() + delayMs + Math.random() * jitterMs) });
-    if (this.#waitingBytes > WAITING_BYTES_MAX) this.#from.pause();
+    if (this.#waitingBytes > WAITING_BYTES_MAX) this.from.pause();
     this.pump();
   }
 
   /** Forwards all chunks that are due. */
   pump(): void {
     clearTimeout(this.#timer);
-    while (!this.#stopped && this.#lane.cut === 'open') {
+    while (!this.#stopped && this.lane.cut === 'open') {
       const next = this.#waiting[0];
       if (next === undefined) return this.#readOn();
       const leftMs = Math.max(next.dueMs, this.#freeAtMs) - performance.now();
@@ -283,7 +274,7 @@ class Direction {
   #pass(item: Buffer | End): void {
     if (typeof item !== 'string') {
       this.#waitingBytes -= item.length;
-      this.#freeAtMs = performance.now() + (item.length / this.#lane.bytesPerSecond) * 1000;
+      this.#freeAtMs = performance.now() + (item.length / this.lane.bytesPerSecond) * 1000;
       this.#to.write(item);
     } else if (item === 'finish') this.#to.end();
     else if (this.#to.writableEnded) this.#to.destroySoon();
@@ -291,7 +282,7 @@ class Direction {
   }
 
   #readOn(): void {
-    if (this.#waitingBytes <= WAITING_BYTES_MAX && !this.#to.writableNeedDrain) this.#from.resume();
+    if (this.#waitingBytes <= WAITING_BYTES_MAX && !this.#to.writableNeedDrain) this.from.resume();
   }
 
   stop(): void {

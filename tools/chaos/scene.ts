@@ -15,7 +15,7 @@ import { type Hosts, hostsOf, TOOL_HOST } from './hosts.ts';
 import { Load } from './load.ts';
 import type { ChaosOptions } from './options.ts';
 import type { RelayNetwork } from './relay.ts';
-import { findBlocker, viewsOf, type WhoIsWho, whoIsWho } from './who-is-who.ts';
+import { findBlocker, viewsOf } from './who-is-who.ts';
 
 /** The number of partitions. It is low, so that each partition gets several requests even during a short failover. */
 export const PARTITIONS = 64;
@@ -62,15 +62,10 @@ export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rat
   readonly login?: Login | undefined;
 }
 
-/** Starts the cluster, proxies and workload, and runs `play`. Everything is stopped afterwards, even if it throws. */
-export async function withScene<T>(
-  { options, folder, say }: Course,
-  choices: Partial<SceneOptions>,
-  play: (scene: Scene) => Promise<T>,
-): Promise<T> {
+/** Starts the cluster, proxies and workload of a scenario. Disposing of the result stops everything. */
+export function startScene({ options, folder, say }: Course, choices: Partial<SceneOptions> = {}): Promise<Scene> {
   say('starting the nodes');
-  await using scene = await Scene.start({ ...options, folder, ...choices });
-  return await play(scene);
+  return Scene.start({ ...options, folder, ...choices });
 }
 
 export class Scene implements AsyncDisposable {
@@ -140,10 +135,6 @@ export class Scene implements AsyncDisposable {
     return this.hosts.clients.slice(CLIENTS);
   }
 
-  whoIsWho(): Promise<WhoIsWho> {
-    return whoIsWho(this.client);
-  }
-
   /** Returns null as soon as all replicas are in sync, or the blocking reason after `timeoutMs`. */
   untilHealthy(timeoutMs: number): Promise<string | null> {
     const read = async (): Promise<string | null> => findBlocker(await viewsOf(this.client), this.cluster.nodes.length);
@@ -153,12 +144,6 @@ export class Scene implements AsyncDisposable {
   /** Like `untilHealthy`, but first waits until a node that was just launched is ready. */
   async untilRecovered(node: ClusterNode, timeoutMs: number): Promise<string | null> {
     return (await node.untilReady()) ?? (await this.untilHealthy(timeoutMs));
-  }
-
-  /** Waits for at most `waitMs` until each partition has replied to a request that was sent after the latest fault. */
-  async untilSeen(partitions: readonly number[], waitMs: number): Promise<void> {
-    const hasReplied = (partition: number): boolean => this.load.sightings.firstSuccessNs(partition) !== null;
-    await poll(() => partitions.every(hasReplied), Boolean, { timeoutMs: waitMs, intervalMs: 50 });
   }
 
   /**

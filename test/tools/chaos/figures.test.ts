@@ -1,8 +1,8 @@
 /** Tests the statistics, fault plan and pass criteria of the chaos report. */
 import test from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
-import { evenKeys } from '../../../tools/chaos/even-keys.ts';
 import { planFaults } from '../../../tools/chaos/faults.ts';
+import { evenKeys } from '../../../tools/chaos/generation.ts';
 import type { Incident } from '../../../tools/chaos/injector.ts';
 import type { LoadEnd } from '../../../tools/chaos/load.ts';
 import { type FaultsReport, faultsOutcome } from '../../../tools/chaos/report.ts';

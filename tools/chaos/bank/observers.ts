@@ -119,7 +119,5 @@ export class Observers {
 }
 
 async function readBanks(client: Client): Promise<Keys> {
-  const keys = new Map<string, string | null>();
-  for await (const { key, value } of client.range({ prefix: ROOT })) keys.set(key, value);
-  return keys;
+  return new Map(await Array.fromAsync(client.range({ prefix: ROOT }), ({ key, value }) => [key, value] as const));
 }

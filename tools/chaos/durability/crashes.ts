@@ -5,7 +5,7 @@
  */
 
 import { setTimeout } from 'node:timers/promises';
-import type { Client } from '../../../src/index.ts';
+import type { Client, ConnectOptions } from '../../../src/index.ts';
 import { formatVerdict, judgeHistory } from '../../../src/testing/checkers/index.ts';
 import type { ProcessCluster } from '../../cluster/cluster.ts';
 import { type StoreSetup, TestStore } from '../../cluster/store.ts';
@@ -24,10 +24,7 @@ import {
 const LOOPS = 64;
 /** The workload writes and checks at most this many of the preloaded keys. The remaining keys must not change. */
 const WRITTEN_KEYS_MAX = 20_000;
-export const PATIENT: { readonly timeoutMs: number; readonly connectTimeoutMs: number } = {
-  timeoutMs: 120_000,
-  connectTimeoutMs: 60_000,
-};
+export const PATIENT: ConnectOptions = { timeoutMs: 120_000, connectTimeoutMs: 60_000 };
 
 export interface CrashOptions extends StoreSetup {
   readonly keys: number;

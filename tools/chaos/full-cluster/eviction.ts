@@ -50,12 +50,21 @@ export async function overfillCache({ maxMemory, rounds, port, onRound }: Evicti
   await until(async () => (await memoriesOf(holder)).every(({ eviction }) => eviction === 'ttl'));
   const locks = await Promise.all(Array.from({ length: LOCKS }, (_, index) => holder.lock(`lock/${index}`)));
   const permanent: string[] = [];
+  const writeRound = (round: number, writes: number, bytes: number): Promise<unknown> => {
+    const value = 'v'.repeat(bytes);
+    return runLoops({ loops: bytes > 100_000 ? 4 : 128, count: writes }, (index) => {
+      const key = `${round}/${index}`;
+      const isPermanent = (index + 1) % PERMANENT_EVERY === 0;
+      if (isPermanent) permanent.push(key);
+      return kv.put(key, value, isPermanent ? {} : { ttlMs: HOUR_MS });
+    });
+  };
   const results: Round[] = [];
   for (let round = 0; round < rounds; round += 1) {
     const valueBytes = VALUE_BYTES[round % VALUE_BYTES.length] as number;
     const writes = Math.ceil(maxMemory / valueBytes);
     const startMs = performance.now();
-    const written = writeRound(kv, `${round}/`, writes, valueBytes, permanent).then(() => performance.now());
+    const written = writeRound(round, writes, valueBytes).then(() => performance.now());
     const samples: MemoryFacts[] = [];
     while ((await Promise.race([written, setTimeout(SAMPLE_MS, null)])) === null)
       samples.push(...(await memoriesOf(holder)));
@@ -80,22 +89,6 @@ export async function overfillCache({ maxMemory, rounds, port, onRound }: Evicti
   }
   for (const key of permanent) if ((await kv.get(key)) == null) throw new Error(`${key} has no TTL, but is missing`);
   return results;
-}
-
-async function writeRound(
-  kv: Client,
-  prefix: string,
-  writes: number,
-  bytes: number,
-  permanent: string[],
-): Promise<void> {
-  const value = 'v'.repeat(bytes);
-  await runLoops({ loops: bytes > 100_000 ? 4 : 128, count: writes }, (index) => {
-    const key = `${prefix}${index}`;
-    const isPermanent = (index + 1) % PERMANENT_EVERY === 0;
-    if (isPermanent) permanent.push(key);
-    return kv.put(key, value, isPermanent ? {} : { ttlMs: HOUR_MS });
-  });
 }
 
 /** Returns the memory usage of every node that is up. */

@@ -52,10 +52,11 @@ export function lockFigures({ operations, grants, harmed, loops }: FiguresInput)
     if (holdsAt(before, acquire.call)) waits.push(acquire);
     if (holdsAt(before, acquire.ret) || before.end?.client.endsWith(LOST) === true) afterExpiry += 1;
   }
-  const pauses = holdersAmong(harmed, 'pause', grants);
+  const all = [...grants.values()].flat();
+  const pauses = harmed.filter((harm) => harm.kind === 'pause' && all.some((grant) => isHeldWhenHit(grant, harm)));
   const handOvers = afterKills(grants, harmed);
   return {
-    grants: [...grants.values()].reduce((sum, { length }) => sum + length, 0),
+    grants: all.length,
     afterWait: waits.length,
     afterExpiry,
     waitsMs: percentilesOf(undisturbed(waits, harmed).map(({ call, ret }) => (ret - call) / NS_PER_MS)),
@@ -64,7 +65,7 @@ export function lockFigures({ operations, grants, harmed, loops }: FiguresInput)
     late: lateWrites(operations, harmed),
     afterKillMs: percentilesOf(handOvers.map(({ ms }) => ms)),
     afterKillLeases: percentilesOf(handOvers.map(({ ms, leaseMs }) => ms / leaseMs)),
-    perLoop: perLoop(grants, loops),
+    perLoop: perLoop(all, loops),
   };
 }
 
@@ -84,17 +85,9 @@ export function lengthMs({ fromNs, untilNs }: Harmed): number {
   return (untilNs - fromNs) / NS_PER_MS;
 }
 
-/** Returns the faults of this kind that hit a process while it held a lock. */
-function holdersAmong(harmed: readonly Harmed[], kind: Harmed['kind'], grants: Grants): Harmed[] {
-  const all = [...grants.values()].flat();
-  return harmed.filter(
-    (harm) =>
-      harm.kind === kind && all.some((grant) => lifeOf(grant.owner) === harm.name && heldFrom(grant, harm.fromNs)),
-  );
-}
-
-function heldFrom(grant: LockGrant, moment: number): boolean {
-  return grant.acquire.ret <= moment && holdsAt(grant, moment);
+/** Returns whether the process that a fault hit held this lock when the fault started. */
+function isHeldWhenHit(grant: LockGrant, { name, fromNs }: Harmed): boolean {
+  return lifeOf(grant.owner) === name && grant.acquire.ret <= fromNs && holdsAt(grant, fromNs);
 }
 
 function undisturbed(waits: readonly Operation[], harmed: readonly Harmed[]): Operation[] {
@@ -124,9 +117,7 @@ function afterKills(grants: Grants, harmed: readonly Harmed[]): { readonly ms: n
   });
 }
 
-function perLoop(grants: Grants, loops: number): LockFigures['perLoop'] {
-  const counts = new Map<string, number>();
-  for (const { owner } of [...grants.values()].flat()) counts.set(loopOf(owner), (counts.get(loopOf(owner)) ?? 0) + 1);
-  const min = counts.size < loops ? 0 : Math.min(...counts.values());
-  return { loops, min, max: Math.max(0, ...counts.values()) };
+function perLoop(grants: readonly LockGrant[], loops: number): LockFigures['perLoop'] {
+  const counts = [...Map.groupBy(grants, ({ owner }) => loopOf(owner)).values()].map(({ length }) => length);
+  return { loops, min: counts.length < loops ? 0 : Math.min(...counts), max: Math.max(0, ...counts) };
 }

@@ -19,16 +19,13 @@ export type Grants = ReadonlyMap<number, readonly LockGrant[]>;
 
 export function grantsIn(operations: readonly Operation[]): Grants {
   const ends = endsIn(operations);
-  const grants = new Map<number, LockGrant[]>();
-  for (const acquire of operations) {
-    const parts = partsOf(acquire.key);
-    if (acquire.kind !== 'acquire' || acquire.accepted !== true || parts === null) continue;
-    const owner = acquire.session as string;
-    const grant = { acquire, token: BigInt(acquire.token as string), owner, end: ends.get(endKey(acquire)) ?? null };
-    const list = grants.get(parts.tag);
-    if (list === undefined) grants.set(parts.tag, [grant]);
-    else list.push(grant);
-  }
+  const all = operations
+    .filter(({ kind, accepted, key }) => kind === 'acquire' && accepted === true && partsOf(key) !== null)
+    .map((acquire): LockGrant => {
+      const end = ends.get(endKey(acquire)) ?? null;
+      return { acquire, token: BigInt(acquire.token as string), owner: acquire.session as string, end };
+    });
+  const grants = Map.groupBy(all, ({ acquire }) => partsOf(acquire.key)?.tag as number);
   for (const list of grants.values()) list.sort((a, b) => (a.token < b.token ? -1 : 1));
   return grants;
 }

@@ -37,9 +37,7 @@ function harmTable({ harmed, incidents }: LocksReport): string {
     const those = harmed.filter((harm) => harm.kind === kind);
     const ms = Math.max(0, ...those.map(lengthMs));
     const leases = Math.max(0, ...those.map((harm) => lengthMs(harm) / harm.leaseMs));
-    return kind === 'kill'
-      ? [kind, rounded(those.length), '', '']
-      : [kind, rounded(those.length), rounded(ms), leases.toFixed(1)];
+    return [kind, rounded(those.length), ...(kind === 'kill' ? ['', ''] : [rounded(ms), leases.toFixed(1)])];
   });
   return `${tableText(heads, rows)}\ndone to nodes: ${tally(incidents.map(({ kind }) => kind)) || 'nothing'}`;
 }

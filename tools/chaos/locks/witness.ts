@@ -25,23 +25,20 @@ export function letThrough(operations: readonly Operation[], grants: Grants): st
 /** Counts the increments that lock holders made to one counter key, by outcome. */
 export interface Sections {
   readonly key: string;
-  acknowledged: number;
+  readonly acknowledged: number;
   /** The increments whose outcome is unknown. */
-  unknown: number;
+  readonly unknown: number;
 }
 
 const counters: ReadonlySet<Kind> = new Set(['lock', 'count']);
 
 export function sectionsIn(operations: readonly Operation[]): Sections[] {
-  const sections = new Map<string, Sections>();
-  for (const { kind, key, outcome } of operations) {
-    if (kind !== 'put' || !counters.has(partsOf(key)?.kind as Kind)) continue;
-    const known = sections.get(key) ?? { key, acknowledged: 0, unknown: 0 };
-    sections.set(key, known);
-    if (outcome === 'ok') known.acknowledged += 1;
-    else if (outcome === 'unknown') known.unknown += 1;
-  }
-  return [...sections.values()];
+  const puts = operations.filter(({ kind, key }) => kind === 'put' && counters.has(partsOf(key)?.kind as Kind));
+  return [...Map.groupBy(puts, ({ key }) => key)].map(([key, own]) => ({
+    key,
+    acknowledged: own.filter(({ outcome }) => outcome === 'ok').length,
+    unknown: own.filter(({ outcome }) => outcome === 'unknown').length,
+  }));
 }
 
 /** Returns a message for each counter that is unreadable, or whose final value does not match the increments made. */

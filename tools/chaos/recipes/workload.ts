@@ -1,12 +1,12 @@
 /**
- * The workload of one client process in the chaos scenario `recipes`. Its loops use semaphores, an election and other
- * coordination primitives, and log what they observe. judge.ts checks the logs.
+ * The entry point and the workload of one client process in the chaos scenario `recipes`. Its loops use semaphores, an
+ * election and other coordination primitives, and log what they observe. judge.ts checks the logs.
  */
 import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Client, Leadership, Permit } from '../../../src/index.ts';
-import type { Control, ProgramTask } from '../locks/client-process.ts';
+import { type Control, type ProgramTask, runClientProcess } from '../locks/client-process.ts';
 import type { Journal } from '../locks/journal.ts';
 import { retryUntil } from '../retry.ts';
 import { BARRIER, BARRIER_COUNT, CHANNEL, ELECTION, LATCH_COUNT, type Report, ROOT, SEMAPHORES } from './events.ts';
@@ -32,7 +32,7 @@ const DRAIN_MS_MAX = 12_000;
 /** The placeholder that a newly elected leader publishes as its value. The leader then publishes its fencing token. */
 const NO_TOKEN = 'elected';
 
-export class Workload {
+class Workload {
   readonly #client: Client;
   readonly #journal: Journal;
   readonly #task: ProgramTask;
@@ -215,3 +215,5 @@ export class Workload {
     ]);
   }
 }
+
+await runClientProcess((client, journal, task, control) => new Workload(client, journal, task, control).run());

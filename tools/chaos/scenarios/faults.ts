@@ -9,7 +9,7 @@ import { type Fault, planFaults } from '../faults.ts';
 import { type Incident, Injector } from '../injector.ts';
 import { judgeHistories } from '../judging.ts';
 import { type FaultsReport, faultsOutcome, type Outcome } from '../report.ts';
-import { type Course, type Scene, type SceneOptions, withScene } from '../scene.ts';
+import { type Course, type Scene, type SceneOptions, startScene } from '../scene.ts';
 
 /** How long the workload runs before the first fault, so that clients can connect and the JIT can warm up. */
 export const WARM_UP_MS = 3000;
@@ -42,13 +42,15 @@ export async function underLoad(
   play: (scene: Scene) => Promise<void>,
 ): Promise<Pick<FaultsReport, 'end' | 'judgements' | 'complaints'>> {
   const { say } = course;
-  const { end, complaints } = await withScene(course, choices, async (scene) => {
+  const record = async (): Promise<Pick<FaultsReport, 'end' | 'complaints'>> => {
+    await using scene = await startScene(course, choices);
     using _progress = scene.reportProgress(say, progress);
     await scene.load.begin();
     await play(scene);
     say('reading all keys');
     return { end: await scene.load.end(), complaints: scene.cluster.complaints };
-  });
+  };
+  const { end, complaints } = await record();
   say(`judging ${end.histories.length} histories`);
   return { end, complaints, judgements: await judgeHistories(end.histories) };
 }

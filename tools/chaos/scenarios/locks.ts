@@ -14,7 +14,7 @@ import { judgeLocks, readLast } from '../locks/judging.ts';
 import { Programs, type ProgramsOptions } from '../locks/programs.ts';
 import { type LocksReport, locksOutcome } from '../locks/report.ts';
 import type { Outcome } from '../report.ts';
-import { type Course, type Scene, withScene } from '../scene.ts';
+import { type Course, type Scene, startScene } from '../scene.ts';
 import { HEALING_ARGS, injectAll } from './faults.ts';
 
 const WARM_UP_MS = 2000;
@@ -26,13 +26,9 @@ const END_MS_MAX = 60_000;
 const PROGRESS_MS = 10_000;
 
 export async function runLocks(course: Course): Promise<Outcome> {
-  const { lockClients, losses } = course.options;
-  const choices = { programs: lockClients, nodeArgs: losses > 0 ? HEALING_ARGS : [] };
-  return await withScene(course, choices, (scene) => play(scene, course));
-}
-
-async function play(scene: Scene, course: Course): Promise<Outcome> {
   const { options, folder, say } = course;
+  const nodeArgs = options.losses > 0 ? HEALING_ARGS : [];
+  await using scene = await startScene(course, { programs: options.lockClients, nodeArgs });
   const loops = options.lockClients * options.lockLoops;
   const hotKeys = Math.max(HOT_KEYS_MIN, Math.ceil(loops / LOOPS_PER_KEY));
   await using programs = await startPrograms(scene, course, { hotKeys });

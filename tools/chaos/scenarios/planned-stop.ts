@@ -9,7 +9,7 @@ import { milliseconds, percentilesOf, rounded, tableText } from '../../figures.t
 import { DEADLINE_MS } from '../client.ts';
 import { loadFailures, type Outcome, requestLines } from '../report.ts';
 import type { Course, Scene } from '../scene.ts';
-import { partitionsOf } from '../who-is-who.ts';
+import { partitionsOf, whoIsWho } from '../who-is-who.ts';
 import { underLoad, WARM_UP_MS } from './faults.ts';
 
 /** The wait after stopping a node. It exceeds the request deadline, so all earlier requests have ended by then. */
@@ -49,7 +49,7 @@ export async function runPlannedStop(course: Course): Promise<Outcome> {
 async function stopAndStart(scene: Scene, node: ClusterNode): Promise<Stop> {
   const { sightings, nowNs } = scene.load;
   const { address } = node;
-  const before = await scene.whoIsWho();
+  const before = await whoIsWho(scene.client);
   const used = new Set(sightings.seen);
   const led = partitionsOf(before, address).filter((partition) => used.has(partition));
   const failedRequests = (): number => sightings.totals.refused + sightings.totals.unknown;

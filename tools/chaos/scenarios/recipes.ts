@@ -14,7 +14,7 @@ import { incidentFailures, type Outcome } from '../report.ts';
 import type { Course, Scene } from '../scene.ts';
 import { injectAllWithHarms, startPrograms } from './locks.ts';
 
-const ENTRY = fileURLToPath(new URL('../recipes/program.ts', import.meta.url));
+const ENTRY = fileURLToPath(new URL('../recipes/workload.ts', import.meta.url));
 const RECOVERY_MS_MAX = 60_000;
 const RECOVERY_CHECK_MS = 500;
 const END_MS_MAX = 60_000;

@@ -11,9 +11,9 @@ import { count, rounded, tableText } from '../../figures.ts';
 import { CountingWrites, DirectReader, isStale, type Read, readModes } from '../direct-reads.ts';
 import { pauseProcess } from '../pause.ts';
 import type { Outcome } from '../report.ts';
-import { type Course, PARTITIONS, type Scene, withScene } from '../scene.ts';
+import { type Course, PARTITIONS, type Scene, startScene } from '../scene.ts';
 import { partitionOfKey } from '../watch.ts';
-import { partitionsOf } from '../who-is-who.ts';
+import { partitionsOf, whoIsWho } from '../who-is-who.ts';
 
 const KEYS = 40;
 const BEFORE_MS = 500;
@@ -32,23 +32,22 @@ interface Round {
 export async function runStaleReads(course: Course): Promise<Outcome> {
   const { options, say, stop } = course;
   const random = new Prng(options.seed).fork('stale reads');
-  return await withScene(course, {}, async (scene) => {
-    const keys = Array.from({ length: KEYS }, (_, index) => `chaos:stale:${index}`);
-    const writes = new CountingWrites(scene.client, keys);
-    writes.start();
-    await delay(BEFORE_MS);
-    const rounds: Round[] = [];
-    while (rounds.length < options.pauses && !stop.aborted && rounds.every(({ blocker }) => blocker === null)) {
-      const round = await oneRound(scene, writes, random);
-      say(`pause ${rounds.push(round)} of ${options.pauses}: ${rounded(round.taken)} partitions taken over`);
-    }
-    await writes.stop();
-    return outcomeOf(rounds, options.pauses, scene.cluster.complaints);
-  });
+  await using scene = await startScene(course);
+  const keys = Array.from({ length: KEYS }, (_, index) => `chaos:stale:${index}`);
+  const writes = new CountingWrites(scene.client, keys);
+  const writing = writes.start();
+  await delay(BEFORE_MS);
+  const rounds: Round[] = [];
+  while (rounds.length < options.pauses && !stop.aborted && rounds.every(({ blocker }) => blocker === null)) {
+    const round = await oneRound(scene, writes, random);
+    say(`pause ${rounds.push(round)} of ${options.pauses}: ${rounded(round.taken)} partitions taken over`);
+  }
+  await writing.stop();
+  return outcomeOf(rounds, options.pauses, scene.cluster.complaints);
 }
 
 async function oneRound(scene: Scene, writes: CountingWrites, random: Prng): Promise<Round> {
-  const before = await scene.whoIsWho();
+  const before = await whoIsWho(scene.client);
   const leadingKeys = (node: ClusterNode): string[] => {
     const led = new Set(partitionsOf(before, node.address));
     return writes.keys.filter((key) => led.has(partitionOfKey(key, PARTITIONS)));
@@ -64,7 +63,7 @@ async function oneRound(scene: Scene, writes: CountingWrites, random: Prng): Pro
   for (const reader of readers) reader.isPaused = true;
   await awake;
   for (const reader of readers) reader.isPaused = false;
-  const after = await scene.whoIsWho();
+  const after = await whoIsWho(scene.client);
   await delay(AFTER_MS);
   for (const reader of readers) reader.close();
   const led = new Set(keys.map((key) => partitionOfKey(key, PARTITIONS)));

@@ -12,7 +12,8 @@ import { connectFrom, freshToken, LEASE_MS } from '../client.ts';
 import { TOOL_HOST } from '../hosts.ts';
 import type { Outcome } from '../report.ts';
 import { retryUntil } from '../retry.ts';
-import { type Course, type Scene, withScene } from '../scene.ts';
+import { type Course, type Scene, startScene } from '../scene.ts';
+import { whoIsWho } from '../who-is-who.ts';
 
 const NODES = 3;
 const KEYS = Array.from({ length: 100 }, (_, index) => `chaos:key:${index}`);
@@ -32,9 +33,7 @@ export async function runTotalLoss(course: Course): Promise<Outcome> {
   const checks: Check[] = [];
   for (const policy of policies) {
     if (course.stop.aborted) break;
-    const nodeArgs = ['--on-loss', policy, '--max-lease', MAX_LEASE];
-    const choices = { nodes: NODES, isNew: false, nodeArgs, folder: join(course.folder, policy) };
-    const found = await withScene(course, choices, (scene) => tryPolicy(scene, policy, course));
+    const found = await tryPolicy(policy, course);
     checks.push(...found.map((check) => ({ ...check, what: `${policy}: ${check.what}` })));
   }
   const broken = checks.filter(({ held }) => !held);
@@ -51,16 +50,19 @@ interface Before {
   readonly revision: bigint;
 }
 
-async function tryPolicy(scene: Scene, policy: Policy, { say }: Course): Promise<Check[]> {
-  const before = await prepare(scene);
+async function tryPolicy(policy: Policy, course: Course): Promise<Check[]> {
+  const nodeArgs = ['--on-loss', policy, '--max-lease', MAX_LEASE];
+  const folder = join(course.folder, policy);
+  await using scene = await startScene(course, { nodes: NODES, isNew: false, nodeArgs, folder });
+  const before = await prepare(scene.client);
   await using holder = await connectFrom(scene.hosts.clients[0] as string, scene.endpoints, 'chaos holder');
   const held = await cutOffHolder(scene, holder);
-  say(`${policy}: killing all nodes`);
+  course.say(`${policy}: killing all nodes`);
   await scene.cluster.kill();
   scene.cluster.launch();
   await using client = await connectFrom(TOOL_HOST, scene.endpoints, 'chaos after');
   const found = policy === 'empty' ? await checkEmpty(client, before, held) : await checkStopped(client);
-  const { identity } = await scene.whoIsWho();
+  const { identity } = await whoIsWho(scene.client);
   const lost = scene.cluster.nodes
     .flatMap((node) => node.logLines())
     .filter((line) => /partition.*\blost\b|\blost\b.*partition/i.test(line));
@@ -88,12 +90,11 @@ async function cutOffHolder({ hosts, relays }: Scene, holder: Client): Promise<L
   return lock;
 }
 
-async function prepare(scene: Scene): Promise<Before> {
-  const { client } = scene;
+async function prepare(client: Client): Promise<Before> {
   await Promise.all(KEYS.map((key) => client.put(key, 'before')));
   const token = await freshToken(client, LOCK, { waitMs: RECOVERY_MS_MAX });
   const revision = await client.put(KEYS[0] as string, 'before, again');
-  return { identity: (await scene.whoIsWho()).identity, token, revision };
+  return { identity: (await whoIsWho(client)).identity, token, revision };
 }
 
 /** Checks the `--on-loss empty` policy: partitions that lost their data resume service with no keys. */
