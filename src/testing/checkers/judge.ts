@@ -5,10 +5,10 @@
  */
 
 import { Effort } from './effort.ts';
-import { type Finding, Findings } from './finding.ts';
+import type { Finding } from './finding.ts';
 import type { History } from './history/history-reader.ts';
-import type { Operation, OperationKind } from './history/operation.ts';
-import { checkFence, judgeLock } from './lock/judge-lock.ts';
+import { families, type Operation } from './history/operation.ts';
+import { judgeFence, judgeLock } from './lock/judge-lock.ts';
 import type { SessionEvents } from './lock/lock-history.ts';
 import { order } from './prefix-best.ts';
 import { judgeRegister } from './register/judge-register.ts';
@@ -55,24 +55,6 @@ export interface JudgeOptions {
 
 const DEFAULT_MAX_STEPS = 2_000_000;
 
-const families: Readonly<Record<OperationKind, Family | 'session'>> = {
-  get: 'register',
-  put: 'register',
-  del: 'register',
-  cas: 'register',
-  incr: 'register',
-  expire: 'register',
-  acquire: 'lock',
-  renew: 'lock',
-  release: 'lock',
-  holder: 'lock',
-  keepalive: 'session',
-  close: 'session',
-  fwrite: 'fence',
-  sadd: 'set',
-  sread: 'set',
-};
-
 /**
  * Checks every key of a parsed history and returns the combined verdict.
  * @throws KeyvalError KV_USAGE if an `acquire` has no lease duration.
@@ -107,7 +89,5 @@ function judgeKey(
   if (family === 'register') return judgeRegister(key, operations, meta, effort);
   if (family === 'lock') return judgeLock(operations, sessions, meta);
   if (family === 'set') return judgeSet(operations);
-  const findings = new Findings();
-  checkFence(operations, findings);
-  return findings.best;
+  return judgeFence(operations);
 }

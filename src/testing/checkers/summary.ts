@@ -26,34 +26,21 @@ export interface Summary extends Counts {
   readonly unknownShare: number;
 }
 
-type Mutable = { -readonly [Field in keyof Counts]: number };
-
 export function summarize({ operations }: History): Summary {
-  const counts = new Map<OperationKind, Mutable>(operationKinds.map((kind) => [kind, noCounts()]));
-  const keys = new Set<string>();
-  const clients = new Set<string>();
-  const total = noCounts();
-  for (const operation of operations) {
-    add(counts.get(operation.kind) as Mutable, operation);
-    add(total, operation);
-    if (operation.key !== '') keys.add(operation.key);
-    clients.add(operation.client);
-  }
+  const byKind = Map.groupBy(operations, ({ kind }) => kind);
+  const total = countsOf(operations);
   return {
     ...total,
-    byKind: [...counts].filter(([, { calls }]) => calls > 0).map(([kind, count]) => ({ kind, ...count })),
-    keys: keys.size,
-    clients: clients.size,
+    byKind: operationKinds.filter((kind) => byKind.has(kind)).map((kind) => ({ kind, ...countsOf(byKind.get(kind)) })),
+    keys: new Set(operations.map(({ key }) => key).filter((key) => key !== '')).size,
+    clients: new Set(operations.map(({ client }) => client)).size,
     durationNs: spanOf(operations),
     unknownShare: total.unknown / total.calls,
   };
 }
 
-function noCounts(): Mutable {
-  return { calls: 0, ok: 0, fail: 0, unknown: 0 };
-}
-
-function add(counts: Mutable, { outcome }: Operation): void {
-  counts.calls++;
-  counts[outcome]++;
+function countsOf(operations: readonly Operation[] = []): Counts {
+  const counts = { calls: operations.length, ok: 0, fail: 0, unknown: 0 };
+  for (const { outcome } of operations) counts[outcome]++;
+  return counts;
 }

@@ -228,7 +228,7 @@ export class SimCluster {
 
   #launchNode(seat: Seat): void {
     if (seat.isRetired) return;
-    const { cluster, partitions, replicas, secret, memoryBytesMax, connectionsMax, busyTurn, expect } = this.settings;
+    const { cluster, partitions, replicas, secret, memoryBytesMax, connectionsMax, expect } = this.settings;
     seat.incarnations += 1;
     this.network.machineUp(seat.host);
     const process = this.#createProcess(`${seat.host}.${seat.incarnations}`, seat.host, seat.machine);
@@ -264,14 +264,11 @@ export class SimCluster {
       connectionsMax,
       version: 'simulated',
     };
-    const { world, network } = this;
-    const onError = (event: string, fields: Readonly<Record<string, unknown>>): void =>
-      this.#events.nodeError(seat, event, fields);
-    world.trace.line(process.name, 'starts');
-    const hosts = (): string[] => this.seats.map(({ host }) => host);
-    const disk = seat.disk.attach(process);
+    this.world.trace.line(process.name, 'starts');
     try {
-      seat.incarnation = startIncarnation({ world, network, process, settings, disk, store, busyTurn, hosts, onError });
+      seat.incarnation = startIncarnation(this, seat, process, settings, (event, fields) =>
+        this.#events.nodeError(seat, event, fields),
+      );
     } catch (error) {
       process.crash(false);
       throw error;

@@ -3,7 +3,7 @@
  * simulated clock, network, disk and durable store.
  */
 
-import type { Disk, Log, LogLevel } from '../../base/ports.ts';
+import type { Log, LogLevel } from '../../base/ports.ts';
 import { Turn } from '../../base/turn.ts';
 import { InlineWorkers } from '../../bulk/worker-pool.ts';
 import { bulkWriterOf } from '../../client/bulk/put-rows.ts';
@@ -12,12 +12,11 @@ import { clientSettings } from '../../client/input/options.ts';
 import { Node } from '../../node/node.ts';
 import type { BulkWriter, NodePorts } from '../../node/ports.ts';
 import type { NodeSettings } from '../../node/settings.ts';
-import type { MachineStore } from '../store/machine-store.ts';
 import { simStore } from '../store/sim-store.ts';
-import type { SimNetwork } from '../world/sim-network.ts';
 import type { SimProcess } from '../world/sim-process.ts';
 import { simCrypto } from '../world/sim-random.ts';
 import type { World } from '../world/world.ts';
+import type { Seat, SimCluster } from './sim-cluster.ts';
 
 /** One run of a node, from start to exit: the node and its simulated process. */
 export interface NodeIncarnation {
@@ -25,32 +24,27 @@ export interface NodeIncarnation {
   readonly node: Node;
 }
 
-export interface NodeIncarnationOptions {
-  readonly world: World;
-  readonly network: SimNetwork;
-  readonly process: SimProcess;
-  readonly settings: NodeSettings;
-  /** The node's state directory, or null if the node persists nothing. */
-  readonly disk: Disk | null;
-  readonly store: MachineStore;
-  /** The amount of work at which an event-loop turn counts as busy and postpones its flush to batch more output. */
-  readonly busyTurn: number;
-  /** Returns the hosts to which every simulated DNS lookup resolves. */
-  readonly hosts: () => readonly string[];
-  /** Called when the node logs an event at level `error` or `fatal`. */
-  readonly onError: (event: string, fields: Readonly<Record<string, unknown>>) => void;
-}
+/** Called when the node logs an event at level `error` or `fatal`. */
+type OnError = (event: string, fields: Readonly<Record<string, unknown>>) => void;
 
 /** The latency of a simulated DNS lookup. */
 const DNS_LOOKUP_MS = 5;
 
 /** Starts a node that listens on its address. */
-export function startIncarnation(options: NodeIncarnationOptions): NodeIncarnation {
-  const { network, process, settings, disk, store, busyTurn } = options;
+export function startIncarnation(
+  cluster: SimCluster,
+  seat: Seat,
+  process: SimProcess,
+  settings: NodeSettings,
+  onError: OnError,
+): NodeIncarnation {
+  const { store } = seat;
+  const disk = seat.disk.attach(process);
+  const hosts = (): string[] => cluster.seats.map(({ host }) => host);
   const { clock, timers, random, transport } = process;
   const turn = new Turn((run) => timers.atTurnEnd(run), {
     soon: (run) => timers.soon(run),
-    busyAt: busyTurn,
+    busyAt: cluster.settings.busyTurn,
     lingers: 2,
   });
   const ports: NodePorts = {
@@ -59,11 +53,11 @@ export function startIncarnation(options: NodeIncarnationOptions): NodeIncarnati
     random,
     crypto: simCrypto,
     transport,
-    log: simLog(options),
+    log: simLog(cluster.world, process, onError),
     turn,
     workers: new InlineWorkers(),
     lookUps: {
-      hosts: () => new Promise((resolve) => void timers.after(DNS_LOOKUP_MS, () => resolve(options.hosts()))),
+      hosts: () => new Promise((resolve) => void timers.after(DNS_LOOKUP_MS, () => resolve(hosts()))),
       services: () => Promise.resolve([]),
     },
     disk,
@@ -76,7 +70,7 @@ export function startIncarnation(options: NodeIncarnationOptions): NodeIncarnati
     processFacts: () => ({ pid: process.number, cpuMicros: 0, residentBytes: 0 }),
   };
   const node = new Node(settings, ports);
-  network.listen(settings.address, process, (channel) => node.accept(channel));
+  cluster.network.listen(settings.address, process, (channel) => node.accept(channel));
   node.start();
   return { process, node };
 }
@@ -87,7 +81,7 @@ async function bulkWriter(ports: NodePorts, { address, cluster, secret }: NodeSe
   return bulkWriterOf(client);
 }
 
-function simLog({ world, process, onError }: NodeIncarnationOptions): Log {
+function simLog(world: World, process: SimProcess, onError: OnError): Log {
   return {
     write(level: LogLevel, event: string, fields: Readonly<Record<string, unknown>>): void {
       if (level === 'error' || level === 'fatal') onError(event, fields);

@@ -12,6 +12,7 @@ import type { NearCacheSettings } from '../../client/input/options.ts';
 import type { StoreChoice } from '../../cluster/map-store.ts';
 import type { HotSettings, NodeSettings } from '../../node/settings.ts';
 import { PROTOCOL_VERSION } from '../../protocol/limits.ts';
+import { majorityOf } from '../../raft/quorum.ts';
 import type { NetworkOptions } from '../world/sim-network.ts';
 
 export interface ClusterSettings {
@@ -175,11 +176,6 @@ export function clusterSettings(random: Prng): ClusterSettings {
       giveUpMs: pick(random, [2000, 5000, 12_000]),
     },
   };
-}
-
-/** Returns the size of the smallest majority of `nodes` nodes. */
-function majorityOf(nodes: number): number {
-  return Math.floor(nodes / 2) + 1;
 }
 
 function loadSettings(random: Prng): LoadSettings {

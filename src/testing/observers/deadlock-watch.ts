@@ -9,7 +9,6 @@
  */
 import { isCompatible } from '../../base/lock-mode.ts';
 import type { Node } from '../../node/node.ts';
-import type { PartitionPrimary } from '../../node/partition/partition-primary.ts';
 import type { PartitionState } from '../../state/partition-state.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { Counters } from '../world/counters.ts';
@@ -128,20 +127,12 @@ export class DeadlockWatch {
    */
   #findCycles(): string[][] {
     const waits = [...this.#waits().values()].filter((wait) => wait.owner !== '' && this.#isClientConnected(wait));
-    return waits.flatMap((wait) => {
-      const cycle = findCycleThrough(wait, waits);
-      return cycle === null ? [] : [cycle];
-    });
+    return waits.map((wait) => findCycleThrough(wait, waits)).filter((cycle) => cycle !== null);
   }
 
   #isClientConnected({ partition, request }: Wait): boolean {
-    const primary = this.#primaryOf(partition);
-    return primary?.locks.waits.isConnected(request) === true;
-  }
-
-  #primaryOf(partition: number): PartitionPrimary | null {
     const primaries = this.#cluster.seats.flatMap(({ node }) => node?.context.primaries[partition] ?? []);
-    return primaries.find(({ serving }) => serving) ?? null;
+    return primaries.find(({ serving }) => serving)?.locks.waits.isConnected(request) === true;
   }
 
   // ---- reading the lock state
@@ -170,18 +161,17 @@ function waitsIn({ locks, attachments }: PartitionState, partition: number): Wai
     for (let held = locks.firstGranted(slot); held !== NONE; held = locks.grantedAfter(held))
       holders.push({ request: held, owner: ownerOf(held), mode: requests.mode(held) });
     const queue: Wait[] = [];
-    const add = (request: number, ahead: readonly Wait[]): void => {
+    const add = (request: number): void => {
       const attachment = attachments.atSlot(requests.attachment(request));
       const name = `${partition} ${attachment?.epoch} ${attachment?.operation} ${locks.waitSequence(request)}`;
       const conversion = locks.conversionOf(request);
       const holds = conversion !== undefined || (requests.flow(request) & 1) !== 0;
       const owner = holds ? ownerOf(request) : '';
       const mode = locks.wantedMode(request);
-      queue.push({ name, owner, mode, holders, ahead, request, partition });
+      queue.push({ name, owner, mode, holders, ahead: [...queue], request, partition });
     };
-    for (let wait = locks.firstConverting(slot); wait !== NONE; wait = locks.convertingAfter(wait))
-      add(wait, [...queue]);
-    for (let wait = locks.firstWaiter(slot); wait !== NONE; wait = locks.waiterAfter(wait)) add(wait, [...queue]);
+    for (let wait = locks.firstConverting(slot); wait !== NONE; wait = locks.convertingAfter(wait)) add(wait);
+    for (let wait = locks.firstWaiter(slot); wait !== NONE; wait = locks.waiterAfter(wait)) add(wait);
     for (const wait of queue) waits.push(wait);
   }
   return waits;

@@ -1,4 +1,5 @@
 /** Gives the checks access to the partition states and cluster maps of a simulated cluster's nodes. */
+import { compareRevisions, type Revision } from '../../base/revision.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Node } from '../../node/node.ts';
 import type { PartitionReplica } from '../../node/partition/partition-replica.ts';
@@ -10,7 +11,8 @@ import type { SimCluster } from '../cluster/sim-cluster.ts';
  * Replicas apply only committed entries, so this is the latest committed state.
  */
 export function newestStateOf(cluster: SimCluster, partition: number): PartitionState | null {
-  return furthestOf(cluster, partition, ({ state }) => [state.appliedEpoch, state.appliedOperation])?.state ?? null;
+  const appliedOf = ({ state }: PartitionReplica) => ({ epoch: state.appliedEpoch, operation: state.appliedOperation });
+  return furthestOf(cluster, partition, appliedOf)?.state ?? null;
 }
 
 /**
@@ -19,29 +21,21 @@ export function newestStateOf(cluster: SimCluster, partition: number): Partition
  * replica.
  */
 export function settledStateOf(cluster: SimCluster, partition: number): PartitionState | null {
-  const newest = furthestOf(cluster, partition, ({ core: { last } }) => [last.epoch, last.operation]);
+  const newest = furthestOf(cluster, partition, ({ core }) => core.last);
   return newest === null || newest.applied < newest.log.next ? null : newest.state;
 }
 
 /**
- * Returns the partition's replica for which `revisionOf` returns the highest [epoch, operation], or null if there is no
- * replica. The first replica wins a tie.
+ * Returns the partition's replica for which `revisionOf` returns the highest revision, or null if there is no replica.
+ * The first replica wins a tie.
  */
 function furthestOf(
   { seats }: SimCluster,
   partition: number,
-  revisionOf: (replica: PartitionReplica) => readonly [number, number],
+  revisionOf: (replica: PartitionReplica) => Revision,
 ): PartitionReplica | null {
-  let furthest: PartitionReplica | null = null;
-  let [epoch, operation] = [0, 0];
-  for (const { node } of seats) {
-    const replica = node?.context.replicas[partition] ?? null;
-    if (replica === null) continue;
-    const [itsEpoch, itsOperation] = revisionOf(replica);
-    if (furthest !== null && (itsEpoch < epoch || (itsEpoch === epoch && itsOperation <= operation))) continue;
-    [furthest, epoch, operation] = [replica, itsEpoch, itsOperation];
-  }
-  return furthest;
+  const replicas = seats.flatMap(({ node }) => node?.context.replicas[partition] ?? []);
+  return replicas.sort((one, other) => compareRevisions(revisionOf(other), revisionOf(one)))[0] ?? null;
 }
 
 /** Returns the newest cluster map that any node has applied, or null if no node has one. */

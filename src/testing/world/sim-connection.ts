@@ -120,7 +120,7 @@ export class SimEnd implements Channel {
     if (silently || unread) this.#out.close();
     else this.#out.senderClosed();
     if (!silently && unread) this.#reset();
-    if (other !== null) other.#out.receiverDied();
+    if (other !== null) other.#out.resumeDelivery();
     this.#net.ended(this);
   }
 

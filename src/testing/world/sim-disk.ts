@@ -12,6 +12,7 @@
  * The disk can also be full, slow, wiped or silently corrupted. A node must detect lost or corrupt state, so that it
  * never contradicts a vote or promise that it made earlier.
  */
+import { concatBytes } from '../../base/bytes.ts';
 import { grantorWaitMs } from '../../base/clock-drift.ts';
 import type { Disk, DiskStep } from '../../base/ports.ts';
 import type { Prng } from '../../base/prng.ts';
@@ -54,8 +55,8 @@ interface Writing {
 export class SimDisk {
   readonly path: string;
   readonly files: Map<string, Uint8Array> = new Map();
-  /** The number of completed steps, torn appends, rejected writes, wipes and corruptions on this disk. */
-  readonly counters = { steps: 0, torn: 0, refused: 0, wiped: 0, damaged: 0 };
+  /** The number of torn appends, rejected writes, wipes and corruptions on this disk. */
+  readonly counters = { torn: 0, refused: 0, wiped: 0, damaged: 0 };
   /** True if a file has been corrupted, in which case the node is allowed to fail at startup. */
   isDamaged = false;
   /** The files were restored in a way that a node can detect (io/fs/directory-origin.ts). */
@@ -242,7 +243,6 @@ export class SimDisk {
     const step = writing.steps[writing.next];
     if (step === undefined) return this.#end(writing, null);
     if (this.#full > 0 && (step.kind === 'append' || step.kind === 'create')) return this.#failAsFull(writing, step);
-    this.counters.steps += 1;
     this.#apply(step);
     writing.next += 1;
     if (writing.next === writing.steps.length) this.#end(writing, null);
@@ -339,10 +339,6 @@ export class SimDisk {
   }
 
   #append(name: string, bytes: Uint8Array): void {
-    const before = this.files.get(name) ?? new Uint8Array(0);
-    const after = new Uint8Array(before.length + bytes.length);
-    after.set(before);
-    after.set(bytes, before.length);
-    this.files.set(name, after);
+    this.files.set(name, concatBytes(this.files.get(name) ?? new Uint8Array(0), bytes));
   }
 }

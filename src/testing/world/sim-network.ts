@@ -79,8 +79,8 @@ export class SimNetwork {
     let link = this.#links.get(name);
     if (link === undefined) {
       const random = this.world.random(`link ${name}`);
-      const { delayMs, jitterMs, bytesPerMs, tears } = this.#options.quality;
-      const worse = { delayMs: delayMs * (1 + random.float()), jitterMs, bytesPerMs, tears };
+      const { quality } = this.#options;
+      const worse = { ...quality, delayMs: quality.delayMs * (1 + random.float()) };
       link = new SimLink(from === to ? LOOPBACK : worse, random);
       this.#links.set(name, link);
     }

@@ -98,14 +98,6 @@ export class SimPipe {
   }
 
   /**
-   * Reschedules delivery after the receiving process has died, so that its kernel answers in-flight data with a reset.
-   */
-  receiverDied(): void {
-    const first = this.#inFlight[0];
-    if (first !== undefined && this.#stalledSinceMs < 0 && !this.#closed) this.#scheduleArrival(first.arriveAtMs);
-  }
-
-  /**
    * Ends the stream because the sender has closed or died. Data in the socket buffer is still delivered, but data still
    * in the sender's own buffer is lost.
    */
@@ -163,7 +155,10 @@ export class SimPipe {
     );
   }
 
-  /** Resumes delivery after the receiver has resumed reading. */
+  /**
+   * Reschedules delivery after the receiver has resumed reading, or after the receiving process has died, so that its
+   * kernel answers in-flight data with a reset.
+   */
   resumeDelivery(): void {
     const first = this.#inFlight[0];
     if (first !== undefined && this.#stalledSinceMs < 0) this.#scheduleArrival(first.arriveAtMs);

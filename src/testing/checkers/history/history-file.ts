@@ -4,6 +4,7 @@
  */
 
 import { closeSync, openSync, readSync } from 'node:fs';
+import { copyInto } from '../../../base/arrays.ts';
 import { KeyvalError, usage } from '../../../errors.ts';
 
 /** The read size, which is large enough to amortize system calls and small enough to fit in the CPU cache. */
@@ -36,33 +37,23 @@ function* linesOf(file: number, path: string): Generator<string, void, undefined
     const read = orUnreadable(path, () => readSync(file, buffer, filled, buffer.length - filled, null));
     if (read === 0) break;
     filled += read;
-    const rest = yield* completeLines(buffer, filled);
-    filled = buffer.copy(buffer, 0, rest, filled);
+    const data = buffer.subarray(0, filled);
+    let start = 0;
+    for (let end = data.indexOf(NEWLINE); end !== -1; end = data.indexOf(NEWLINE, start)) {
+      yield data.toString('utf8', start, end);
+      start = end + 1;
+    }
+    // Move the incomplete last line to the start of the buffer.
+    filled = data.copy(buffer, 0, start);
     if (filled === buffer.length) buffer = grow(buffer, path);
   }
   if (filled > 0) yield buffer.toString('utf8', 0, filled);
 }
 
-/**
- * Yields the complete lines in the first `filled` bytes of the buffer, and returns the offset of the incomplete
- * remainder.
- */
-function* completeLines(buffer: Buffer, filled: number): Generator<string, number, undefined> {
-  let start = 0;
-  for (;;) {
-    const end = buffer.indexOf(NEWLINE, start);
-    if (end === -1 || end >= filled) return start;
-    yield buffer.toString('utf8', start, end);
-    start = end + 1;
-  }
-}
-
 function grow(buffer: Buffer, path: string): Buffer {
   const bytes = buffer.length * 2;
   if (bytes > LINE_BYTES_MAX) throw usage(`${path}: a line is longer than ${LINE_BYTES_MAX} bytes`);
-  const larger = Buffer.allocUnsafe(bytes);
-  buffer.copy(larger);
-  return larger;
+  return copyInto(Buffer.allocUnsafe(bytes), buffer);
 }
 
 /** Runs a file operation, and reports its failure as KV_USAGE. */

@@ -17,7 +17,7 @@ import {
   textField,
   valueField,
 } from './fields.ts';
-import { type Level, Operation, type OperationKind, type Outcome, operationKinds } from './operation.ts';
+import { families, type Level, Operation, type OperationKind, type Outcome, operationKinds } from './operation.ts';
 
 /** A parsed response (`ret`) line that has not yet been paired with its request. */
 export interface Answer {
@@ -29,9 +29,6 @@ export interface Answer {
 }
 
 const NO_FIELDS: Fields = {};
-
-/** The operation kinds that apply to a session and therefore have no key. */
-const KEYLESS: ReadonlySet<OperationKind> = new Set(['keepalive', 'close']);
 
 const KINDS: ReadonlySet<unknown> = new Set(operationKinds);
 const LEVELS: ReadonlySet<unknown> = new Set(['lin', 'stale', 'mono']);
@@ -46,7 +43,8 @@ export function parseCall(json: Fields, line: number): Operation {
   if (!KINDS.has(kind)) throw new LineError(`"f" is ${JSON.stringify(kind)}, which is not a kvh/1 operation`);
   const level = json.lvl ?? 'lin';
   if (!LEVELS.has(level)) throw new LineError(`"lvl" is ${JSON.stringify(level)}; it must be lin, stale or mono`);
-  const key = KEYLESS.has(kind as OperationKind) ? '' : textField(json, 'k');
+  // An operation that applies to a session has no key.
+  const key = families[kind as OperationKind] === 'session' ? '' : textField(json, 'k');
   const operation = new Operation(
     integerField(json, 'id'),
     textField(json, 'p'),

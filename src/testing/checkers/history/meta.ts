@@ -37,14 +37,7 @@ export interface Meta {
   readonly initial: ReadonlyMap<string, string>;
 }
 
-export const defaultMeta: Meta = {
-  ttlNs: undefined,
-  driftPpm: 0,
-  skewNs: 0,
-  lateNs: Number.POSITIVE_INFINITY,
-  denyFree: false,
-  initial: new Map(),
-};
+export const defaultMeta: Meta = parseMeta({ fmt: FORMAT });
 
 /**
  * Parses a `meta` line and fills in defaults.
@@ -55,10 +48,10 @@ export function parseMeta(json: Fields): Meta {
     throw new LineError(`"fmt" is ${JSON.stringify(json.fmt)}; the only supported format is ${FORMAT}`);
   return {
     ttlNs: optional(durationField, json, 'ttl'),
-    driftPpm: driftField(json) ?? defaultMeta.driftPpm,
-    skewNs: optional(durationField, json, 'skew') ?? defaultMeta.skewNs,
-    lateNs: optional(durationField, json, 'late') ?? defaultMeta.lateNs,
-    denyFree: optional(flagField, json, 'denyFree') ?? defaultMeta.denyFree,
+    driftPpm: driftField(json) ?? 0,
+    skewNs: optional(durationField, json, 'skew') ?? 0,
+    lateNs: optional(durationField, json, 'late') ?? Number.POSITIVE_INFINITY,
+    denyFree: optional(flagField, json, 'denyFree') ?? false,
     initial: parseInitial(json.init),
   };
 }
@@ -77,9 +70,6 @@ function driftField(json: Fields): number | undefined {
 }
 
 function parseInitial(json: unknown): ReadonlyMap<string, string> {
-  const initial = new Map<string, string>();
-  if (json === undefined) return initial;
-  const fields = asFields(json, '"init"');
-  for (const key of Object.keys(fields)) initial.set(key, textField(fields, key));
-  return initial;
+  const fields = json === undefined ? {} : asFields(json, '"init"');
+  return new Map(Object.keys(fields).map((key) => [key, textField(fields, key)]));
 }

@@ -3,25 +3,27 @@
  * holds the fields of all operation kinds, because a history can have millions of operations.
  */
 
-export const operationKinds = [
-  'get',
-  'put',
-  'del',
-  'cas',
-  'incr',
-  'expire',
-  'acquire',
-  'renew',
-  'release',
-  'keepalive',
-  'close',
-  'holder',
-  'fwrite',
-  'sadd',
-  'sread',
-] as const;
+/** The operation kinds in the order in which reports list them, each with the type of object that it acts on. */
+export const families = {
+  get: 'register',
+  put: 'register',
+  del: 'register',
+  cas: 'register',
+  incr: 'register',
+  expire: 'register',
+  acquire: 'lock',
+  renew: 'lock',
+  release: 'lock',
+  keepalive: 'session',
+  close: 'session',
+  holder: 'lock',
+  fwrite: 'fence',
+  sadd: 'set',
+  sread: 'set',
+} as const;
 
-export type OperationKind = (typeof operationKinds)[number];
+export type OperationKind = keyof typeof families;
+export const operationKinds: readonly OperationKind[] = Object.keys(families) as OperationKind[];
 
 /**
  * The outcome of an operation. `ok` means that it took effect, and `fail` that it definitely did not. `unknown` means

@@ -42,18 +42,13 @@ function checkDefiniteHolder(query: Operation, grant: Grant, findings: Findings)
 type Holds = ReadonlyMap<string, PrefixBest<Interval>>;
 
 function possibleHolds({ grants, unknownAcquires }: LockHistory): Holds {
-  const intervals = new Map<string, Interval[]>();
-  const add = (name: string, interval: Interval) => {
-    const list = intervals.get(name);
-    if (list === undefined) intervals.set(name, [interval]);
-    else list.push(interval);
-  };
-  for (const { acquire, possibly } of grants) {
-    add(sessionKey(acquire.session), possibly);
-    add(ownerKey(acquire), possibly);
-  }
-  // An acquire with an unknown outcome could have been granted any token.
-  for (const { acquire, possibly } of unknownAcquires) add(unknownAcquireKey(acquire.session), possibly);
+  const holds = [
+    ...grants.map(({ acquire, possibly }) => ({ name: sessionKey(acquire.session), ...possibly })),
+    ...grants.map(({ acquire, possibly }) => ({ name: ownerKey(acquire), ...possibly })),
+    // An acquire with an unknown outcome could have been granted any token.
+    ...unknownAcquires.map(({ acquire, possibly }) => ({ name: unknownAcquireKey(acquire.session), ...possibly })),
+  ];
+  const intervals = Map.groupBy(holds, ({ name }) => name);
   const index = (list: readonly Interval[]) =>
     new PrefixBest(
       list,

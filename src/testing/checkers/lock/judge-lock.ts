@@ -67,7 +67,8 @@ function checkRejectedAcquires(history: LockHistory, findings: Findings): void {
  * Checks a resource that is guarded by fencing tokens: after it has accepted a token, it must reject all lower tokens
  * (L2, L9).
  */
-export function checkFence(operations: readonly Operation[], findings: Findings): void {
+export function judgeFence(operations: readonly Operation[]): Finding | null {
+  const findings = new Findings();
   const accepted = operations.filter((operation) => operation.certain && operation.accepted === true);
   const greatest = new PrefixBest(
     accepted,
@@ -80,4 +81,5 @@ export function checkFence(operations: readonly Operation[], findings: Findings)
     const why = `${nameOf(write)} was accepted, but ${nameOf(before)} had been accepted before that write was sent.`;
     findings.add('fence-broken', [before, write], why);
   }
+  return findings.best;
 }

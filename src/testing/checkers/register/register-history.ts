@@ -17,7 +17,7 @@ export interface Relaxations {
    */
   readonly relaxed?: ReadonlySet<Operation>;
   /** If set, the key may initially have any value. With `any expiring`, that value may also expire at any time. */
-  readonly start?: 'any' | 'any expiring';
+  readonly start?: 'any' | 'any expiring' | undefined;
 }
 
 export class RegisterHistory {

@@ -46,7 +46,7 @@ class Shrinker {
   /** The operations of the current counterexample, sorted by invocation time. */
   #operations: readonly RegisterOperation[];
   #relaxed: ReadonlySet<Operation> = new Set();
-  #start: 'any' | 'any expiring' | null = null;
+  #start: Relaxations['start'];
 
   constructor(history: RegisterHistory, effort: Effort) {
     this.#history = history;
@@ -58,7 +58,7 @@ class Shrinker {
     const last = this.#findEnd();
     this.#findWindow(last);
     for (let size = this.#unrelaxed().length >>> 1; size >= 1; size >>>= 1) this.#relaxBlocks(size);
-    return { last, operations: this.#withWriters(this.#unrelaxed()), anyStart: this.#start !== null };
+    return { last, operations: this.#withWriters(this.#unrelaxed()), anyStart: this.#start !== undefined };
   }
 
   /**
@@ -110,8 +110,7 @@ class Shrinker {
     const unrelaxed = this.#unrelaxed();
     for (let at = 0; at < unrelaxed.length; at += size) {
       const relaxed = new Set([...this.#relaxed, ...unrelaxed.slice(at, at + size)]);
-      const relaxations: Relaxations = this.#start === null ? { relaxed } : { relaxed, start: this.#start };
-      if (this.#fails(this.#operations, relaxations)) this.#relaxed = relaxed;
+      if (this.#fails(this.#operations, { relaxed, start: this.#start })) this.#relaxed = relaxed;
     }
   }
 

@@ -12,19 +12,19 @@ import { ABSENT } from './value-table.ts';
 export function checkUpdates(history: RegisterHistory, findings: Findings): void {
   const updates = history.operations.filter(({ certain, source }) => certain && source.kind === 'cas');
   const succeeded = updates.filter(({ changes }) => changes);
-  for (const [version, group] of groupBy(succeeded, ({ needsVersion }) => needsVersion)) {
+  for (const [version, group] of Map.groupBy(succeeded, ({ needsVersion }) => needsVersion)) {
     if (version > VERSION_ABSENT) reportLostUpdates(group, 1, `version ${group[0]?.source.expectedVersion}`, findings);
   }
   if (history.dynamic) return;
   const writes = countWrites(history);
-  for (const [value, group] of groupBy(succeeded, ({ needs }) => needs)) {
+  for (const [value, group] of Map.groupBy(succeeded, ({ needs }) => needs)) {
     if (value === NONE || value === ABSENT) continue;
     reportLostUpdates(group, writes.get(value) ?? 0, show(history.values.valueOf(value)), findings);
   }
 }
 
 /** Returns the maximum number of times that each value can have been written. The initial value counts as one write. */
-function countWrites(history: RegisterHistory): ReadonlyMap<number, number> {
+export function countWrites(history: RegisterHistory): ReadonlyMap<number, number> {
   const writes = new Map<number, number>([[history.initial, 1]]);
   for (const { makes } of history.operations) writes.set(makes, (writes.get(makes) ?? 0) + 1);
   return writes;
@@ -44,14 +44,4 @@ function reportLostUpdates(
     const names = proof.map(nameOf).join(' and ');
     findings.add('lost-update', proof, `${names} all succeeded from ${what}, which was ${times}.`);
   }
-}
-
-function groupBy<T>(items: readonly T[], keyOf: (item: T) => number): ReadonlyMap<number, T[]> {
-  const groups = new Map<number, T[]>();
-  for (const item of items) {
-    const group = groups.get(keyOf(item));
-    if (group === undefined) groups.set(keyOf(item), [item]);
-    else group.push(item);
-  }
-  return groups;
 }

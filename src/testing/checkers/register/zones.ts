@@ -16,6 +16,7 @@ import { order, PrefixBest } from '../prefix-best.ts';
 import type { Rule } from '../rules.ts';
 import type { RegisterHistory } from './register-history.ts';
 import { NONE, type RegisterOperation } from './register-operation.ts';
+import { countWrites } from './updates.ts';
 import { ABSENT } from './value-table.ts';
 
 interface Zone {
@@ -68,10 +69,8 @@ function extend(zone: Zone, operation: RegisterOperation): void {
 
 /** Returns the IDs of the values that can have been written only once. The initial value counts as one write. */
 export function writtenOnce(history: RegisterHistory): ReadonlySet<number> {
-  const writes = new Map<number, number>([[history.initial, 1]]);
-  for (const { makes } of history.operations) writes.set(makes, (writes.get(makes) ?? 0) + 1);
   const once = new Set<number>();
-  for (const [value, count] of writes) {
+  for (const [value, count] of countWrites(history)) {
     const computed = history.dynamic && history.values.integerOf(value) !== null;
     if (count === 1 && !computed) once.add(value);
   }
