@@ -10,7 +10,7 @@ import { LOAD_FAILURES_MAX } from '../../protocol/limits.ts';
 import type { LoadFailure, LoadResult } from '../../protocol/load-codec.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { Attempts, isTransient, type LoaderOptions, linesText, reportsRestart } from './attempts.ts';
-import type { LineChunk } from './line-chunks.ts';
+import { endOfLine, type LineChunk } from './line-chunks.ts';
 import { putEachRow } from './ordered-loader.ts';
 
 /** The number of rows stored from a chunk, and the lines that failed permanently, sorted by 1-based line number. */
@@ -25,8 +25,6 @@ interface Line {
   readonly number: number;
   readonly text: Uint8Array;
 }
-
-const NEWLINE = 0x0a;
 
 export class ChunkLoader {
   readonly #client: Pick<BytesClient, 'load' | 'put'>;
@@ -147,8 +145,7 @@ function linesToRetry(chunk: LineChunk, { failed, failures }: LoadResult, known:
 function linesOf({ text, firstLine, lines }: LineChunk): Line[] {
   let start = 0;
   return Array.from({ length: lines }, (_, at) => {
-    const newline = text.indexOf(NEWLINE, start);
-    const end = newline < 0 ? text.length : newline + 1;
+    const end = endOfLine(text, start);
     const line = { number: firstLine + at, text: text.subarray(start, end) };
     start = end;
     return line;

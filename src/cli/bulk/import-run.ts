@@ -5,7 +5,7 @@ import type { LoadFailure } from '../../protocol/load-codec.ts';
 import type { ChunkOutcome } from './chunk-loader.ts';
 import type { ImportProgressFile } from './import-progress.ts';
 import type { Interruption } from './interruption.ts';
-import { type LineChunk, quoteLiteralValues } from './line-chunks.ts';
+import { endOfLine, type LineChunk, quoteLiteralValues } from './line-chunks.ts';
 import type { ProgressCounters } from './progress.ts';
 import type { RateLimiter } from './rate-limiter.ts';
 
@@ -26,7 +26,6 @@ export interface ImportJob {
 
 /** The maximum number of chunks (about 64 MiB) that are started while an earlier chunk is still incomplete. */
 const PENDING_MAX = 256;
-const NEWLINE = 0x0a;
 const SPACE = 0x20;
 
 interface PendingChunk {
@@ -134,8 +133,7 @@ function progressUpTo(
   let bytes = 0;
   let filled = 0;
   for (let left = lines; left > 0; left -= 1) {
-    const newline = text.indexOf(NEWLINE, bytes);
-    const lineEnd = newline < 0 ? text.length : newline + 1;
+    const lineEnd = endOfLine(text, bytes);
     if (text.subarray(bytes, lineEnd).some((byte) => byte > SPACE)) filled += 1;
     bytes = lineEnd;
   }

@@ -35,74 +35,46 @@ const NEWLINE = 0x0a;
  * @throws KeyvalError KV_TOO_LARGE if a line is longer than the largest possible row.
  */
 export async function* lineChunks(blocks: AsyncIterable<Uint8Array>, limits: ChunkLimits): AsyncGenerator<LineChunk> {
-  const cutter = new LineSplitter(limits);
-  for await (const block of blocks) yield* cutter.take(block);
-  yield* cutter.rest();
+  let { offset, firstLine } = limits;
+  /** The buffered start of a line whose newline has not arrived yet. */
+  const parts: Uint8Array[] = [];
+  let partsBytes = 0;
+  for await (const block of blocks) {
+    const lineEnd = block.lastIndexOf(NEWLINE) + 1;
+    if (lineEnd > 0) {
+      const complete = block.subarray(0, lineEnd);
+      yield* cut(parts.length === 0 ? complete : Buffer.concat([...parts.splice(0), complete]));
+      partsBytes = 0;
+    }
+    if (lineEnd < block.length) parts.push(block.subarray(lineEnd));
+    partsBytes += block.length - lineEnd;
+    if (partsBytes > EXPORT_TEXT_BYTES_MAX) {
+      const text = `line ${firstLine} has more than ${EXPORT_TEXT_BYTES_MAX} bytes, which is too long for a row`;
+      throw new KeyvalError('KV_TOO_LARGE', text);
+    }
+  }
+  // The last line is still buffered if the stream does not end with a newline.
+  yield* cut(Buffer.concat(parts.splice(0)));
+
+  function* cut(text: Uint8Array): Generator<LineChunk> {
+    for (let start = 0, end = 0; start < text.length; start = end) {
+      let lines = 0;
+      for (; lines < limits.linesMax && end < text.length; lines += 1) {
+        const next = endOfLine(text, end);
+        if (lines > 0 && next - start > CHUNK_BYTES) break;
+        end = next;
+      }
+      offset += end - start;
+      yield { text: text.subarray(start, end), firstLine, lines, end: offset, long: end - start > LOAD_BYTES_MAX };
+      firstLine += lines;
+    }
+  }
 }
 
-class LineSplitter {
-  readonly #linesMax: number;
-  #end: number;
-  #line: number;
-  /** The buffered start of a line whose newline has not arrived yet. */
-  #parts: Uint8Array[] = [];
-  #partsBytes = 0;
-
-  constructor({ linesMax, offset, firstLine }: ChunkLimits) {
-    this.#linesMax = linesMax;
-    this.#end = offset;
-    this.#line = firstLine;
-  }
-
-  *take(block: Uint8Array): Generator<LineChunk> {
-    const lineEnd = block.lastIndexOf(NEWLINE) + 1;
-    if (lineEnd > 0) yield* this.#cutAll(this.#joined(block.subarray(0, lineEnd)));
-    if (lineEnd === block.length) return;
-    this.#parts.push(lineEnd === 0 ? block : block.subarray(lineEnd));
-    this.#partsBytes += block.length - lineEnd;
-    if (this.#partsBytes <= EXPORT_TEXT_BYTES_MAX) return;
-    throw new KeyvalError(
-      'KV_TOO_LARGE',
-      `line ${this.#line} has more than ${EXPORT_TEXT_BYTES_MAX} bytes, which is too long for a row`,
-    );
-  }
-
-  /** Yields the last line if the stream does not end with a newline. */
-  *rest(): Generator<LineChunk> {
-    yield* this.#cutAll(this.#joined(new Uint8Array(0)));
-  }
-
-  #joined(text: Uint8Array): Uint8Array {
-    if (this.#partsBytes === 0) return text;
-    const joined = Buffer.concat([...this.#parts, text]);
-    this.#parts = [];
-    this.#partsBytes = 0;
-    return joined;
-  }
-
-  *#cutAll(text: Uint8Array): Generator<LineChunk> {
-    for (let start = 0; start < text.length; ) {
-      const chunk = this.#cut(text, start);
-      start += chunk.text.length;
-      yield chunk;
-    }
-  }
-
-  #cut(text: Uint8Array, start: number): LineChunk {
-    const firstLine = this.#line;
-    let end = start;
-    for (let lines = 0; lines < this.#linesMax && end < text.length; lines += 1) {
-      const newline = text.indexOf(NEWLINE, end);
-      const next = newline < 0 ? text.length : newline + 1;
-      if (lines > 0 && next - start > CHUNK_BYTES) break;
-      end = next;
-      this.#line += 1;
-    }
-    const chunk = text.subarray(start, end);
-    this.#end += chunk.length;
-    const lines = this.#line - firstLine;
-    return { text: chunk, firstLine, lines, end: this.#end, long: chunk.length > LOAD_BYTES_MAX };
-  }
+/** Returns the offset just past the line that starts at `start`, including its newline if it has one. */
+export function endOfLine(text: Uint8Array, start: number): number {
+  const newline = text.indexOf(NEWLINE, start);
+  return newline < 0 ? text.length : newline + 1;
 }
 
 const JSON_SPACE = String.raw`[ \t\r]*`;

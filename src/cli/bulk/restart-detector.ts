@@ -125,15 +125,9 @@ export class RestartDetector {
   }
 
   async #unreachableNodes(): Promise<string[]> {
-    const pings = [...this.#known.keys()].map(async (node) => {
-      try {
-        await this.#client.ping(node, { timeoutMs: PROBE_MS });
-        return [];
-      } catch {
-        return [node];
-      }
-    });
-    return (await Promise.all(pings)).flat();
+    const nodes = [...this.#known.keys()];
+    const pings = await Promise.allSettled(nodes.map(async (node) => this.#client.ping(node, { timeoutMs: PROBE_MS })));
+    return nodes.filter((_, at) => pings[at]?.status === 'rejected');
   }
 
   async #restartedError(consequence: string): Promise<KeyvalError> {
@@ -160,18 +154,15 @@ export function checkNoRestart(before: ClusterIdentity, now: ClusterIdentity, co
   if (before.cluster !== now.cluster) {
     throw usage(`the interrupted run used the cluster '${before.cluster}', not '${now.cluster}'; ${consequence}`);
   }
-  const nodes = Object.entries(before.nodes);
-  const restarted = nodes.flatMap(([node, incarnation]) =>
-    now.nodes[node] === undefined || now.nodes[node] === incarnation ? [] : [node],
-  );
+  const nodes = Object.keys(before.nodes);
+  const common = nodes.filter((node) => now.nodes[node] !== undefined);
+  const restarted = common.filter((node) => now.nodes[node] !== before.nodes[node]);
   if (restarted.length > 0) {
     throw usage(
       `${restarted.join(', ')} ${restarted.length === 1 ? 'was' : 'were'} restarted since the interrupted run started; ${consequence}`,
     );
   }
-  if (!nodes.some(([node]) => now.nodes[node] !== undefined)) {
-    throw usage(`the interrupted run used other nodes: ${nodes.map(([node]) => node).join(', ')}; ${consequence}`);
-  }
+  if (common.length === 0) throw usage(`the interrupted run used other nodes: ${nodes.join(', ')}; ${consequence}`);
 }
 
 /** Returns true if a value parsed from a progress file is a valid record of the cluster and its node incarnations. */

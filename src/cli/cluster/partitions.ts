@@ -2,7 +2,7 @@
 import type { PartitionFacts } from '../../protocol/cluster-facts.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';
-import { fittedTable } from '../shared/table.ts';
+import { fittedTable, joinParagraphs } from '../shared/table.ts';
 import { orDash, timestampText, toMemberAddress } from './text.ts';
 
 export const partitionsAction: Action = {
@@ -24,9 +24,7 @@ const OPTIONAL_COLUMNS = ['ELIGIBLE', 'TARGET', 'VERSION', 'EPOCH'];
 
 export function partitionsText(partitions: readonly PartitionFacts[]): string {
   if (partitions.length === 0) return 'no partitions match';
-  return [fittedTable([HEADINGS, ...partitions.map(rowOf)], OPTIONAL_COLUMNS), lostText(partitions)]
-    .filter((text) => text !== '')
-    .join('\n\n');
+  return joinParagraphs([fittedTable([HEADINGS, ...partitions.map(rowOf)], OPTIONAL_COLUMNS), lostText(partitions)]);
 }
 
 function rowOf({ partition, state, epoch, version, primary, inSync, eligible, target }: PartitionFacts): string[] {

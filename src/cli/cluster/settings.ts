@@ -4,11 +4,11 @@
  */
 import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
 import { parseDurationMs } from '../../base/quantities.ts';
-import { ExitCode, usage } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import type { ClusterSummary, SettingsChange } from '../../protocol/cluster-facts.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printReport } from '../shared/output.ts';
-import { table } from '../shared/table.ts';
+import { joinParagraphs, table } from '../shared/table.ts';
 import { bestView } from './status.ts';
 
 const MS_PER_SECOND = 1000;
@@ -25,7 +25,7 @@ interface ClusterSetting {
   change(value: string): SettingsChange | null;
   shown(settings: Settings): string;
   /** Returns a note on where the current value comes from, such as an operator or a default. */
-  origin(settings: Settings): string;
+  origin?(settings: Settings): string;
 }
 
 function oneOf<T extends string>(
@@ -38,7 +38,7 @@ function oneOf<T extends string>(
 /**
  * Returns the `origin` function for a setting that is derived from the number of members unless an operator has set it.
  */
-function explicitOrDerived(name: string): ClusterSetting['origin'] {
+function explicitOrDerived(name: string): (settings: Settings) => string {
   return ({ asked = [] }) => (asked.includes(name) ? 'set explicitly' : 'derived from the number of members');
 }
 
@@ -82,7 +82,6 @@ const clusterSettings: readonly ClusterSetting[] = [
       'whether partitions on the same nodes share one primary, which halves the number of messages, or primaries are spread evenly',
     change: oneOf(['together', 'spread'], (primaries) => ({ primaries })),
     shown: ({ primaries = 'spread' }) => primaries,
-    origin: () => '',
   },
   {
     name: 'replicas',
@@ -90,7 +89,6 @@ const clusterSettings: readonly ClusterSetting[] = [
     summary: 'the number of copies of each key',
     change: (value) => (/^[1-9]\d{0,2}$/.test(value) ? { replicas: Number(value) } : null),
     shown: ({ replicas }) => `${replicas}`,
-    origin: () => '',
   },
   {
     name: 'ttl-downtime',
@@ -98,7 +96,6 @@ const clusterSettings: readonly ClusterSetting[] = [
     summary: 'whether TTLs keep running while the cluster is down and its keys exist only in the store',
     change: oneOf(['count', 'pause'], (ttlDowntime) => ({ ttlDowntime })),
     shown: ({ ttlDowntime = 'pause' }) => ttlDowntime,
-    origin: () => '',
   },
   {
     name: 'eviction',
@@ -107,7 +104,6 @@ const clusterSettings: readonly ClusterSetting[] = [
       'which keys with a TTL a node evicts near its memory limit: the least recently used (lru, for caches) or those closest to expiry (ttl)',
     change: oneOf(EVICTION_POLICIES, (eviction) => ({ eviction })),
     shown: ({ eviction = 'none' }) => eviction,
-    origin: () => '',
   },
 ];
 
@@ -144,9 +140,7 @@ export const settingsAction: Action = {
     const after = operand === '' ? before : await summary();
     const { settings, clusterVersion = 1 } = after;
     const warning = warningText(before, after, startsEmptying(before, after) && (await hasStore()));
-    const text = [settingsText(after), warning].filter((part) => part !== '').join('\n\n');
-    await printReport(format, { ...settings, clusterVersion }, text);
-    return ExitCode.ok;
+    await printReport(format, { ...settings, clusterVersion }, joinParagraphs([settingsText(after), warning]));
 
     /** The setting has already changed, so a failure to ask the nodes must not fail the command. */
     async function hasStore(): Promise<boolean> {
@@ -169,7 +163,7 @@ export function settingsText({ settings, partitions, clusterVersion = 1 }: Clust
   const fixed = 'fixed at bootstrap';
   return table([
     ['SETTING', 'VALUE', ''],
-    ...clusterSettings.map(({ name, shown, origin }) => [name, shown(settings), origin(settings)]),
+    ...clusterSettings.map(({ name, shown, origin }) => [name, shown(settings), origin?.(settings) ?? '']),
     ['partitions', `${partitions.total}`, fixed],
     ['max-lease', `${settings.maxLeaseMs / 1000}s`, fixed],
     ['protocol', `${clusterVersion}`, 'supported by every member'],

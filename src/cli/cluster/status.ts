@@ -20,7 +20,7 @@ import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';
-import { fittedTable } from '../shared/table.ts';
+import { fittedTable, joinParagraphs } from '../shared/table.ts';
 import { nonZero, orDash, timestampText } from './text.ts';
 
 export const statusAction: Action = {
@@ -71,14 +71,13 @@ export function statusText(views: readonly ClusterView[], found: ClusterStatus |
   const { ok = 0, incomplete = 0 } = best?.cluster?.partitions ?? {};
   const isBlocked = found !== null && serving !== null && serving < ok + incomplete;
   const obstacles = isBlocked ? upNodes(found).flatMap((node) => obstacleText(node) ?? []) : [];
-  const paragraphs = [
+  return joinParagraphs([
     headline(best, isBlocked ? serving : null),
     fittedTable([HEADINGS, ...views.map(rowOf)], OPTIONAL_COLUMNS),
     upgradeText(views),
     problemsText(views),
     obstacles.join('\n'),
-  ];
-  return paragraphs.filter((paragraph) => paragraph !== '').join('\n\n');
+  ]);
 }
 
 /**

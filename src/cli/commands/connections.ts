@@ -4,7 +4,7 @@ import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
 import { printResults } from '../shared/output.ts';
-import { bytesText, durationText, fittedTable } from '../shared/table.ts';
+import { bytesText, durationText, fittedTable, joinParagraphs } from '../shared/table.ts';
 
 const HEADINGS = ['NODE', 'FROM', 'NAME', 'ROLE', 'AGE', 'FRAMES IN', 'BYTES IN', 'UNSENT', 'MEMORY', 'READ'];
 /** The columns to drop, in this order, if the terminal is too narrow. */
@@ -51,7 +51,6 @@ export function connectionsText(found: readonly NodeConnections[]): string {
   const down = found.flatMap(({ endpoint, error }) =>
     error === null ? [] : [`${endpoint} is down: ${error.code}: ${error.message}`],
   );
-  return [fittedTable([hasTls ? [...HEADINGS, 'TLS'] : HEADINGS, ...rows], OPTIONAL_COLUMNS), down.join('\n')]
-    .filter((paragraph) => paragraph !== '')
-    .join('\n\n');
+  const headings = hasTls ? [...HEADINGS, 'TLS'] : HEADINGS;
+  return joinParagraphs([fittedTable([headings, ...rows], OPTIONAL_COLUMNS), down.join('\n')]);
 }

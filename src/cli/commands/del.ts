@@ -9,7 +9,7 @@ import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
-import { keyField, keyOf, keyOptions, prefixInsteadOf, quoted } from '../shared/key.ts';
+import { keyField, keyNotFound, keyOf, keyOptions, prefixInsteadOf, quoted } from '../shared/key.ts';
 import { bytesField, type Document, documentText, type Format, jsonText, printResult } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
@@ -63,8 +63,7 @@ export const del: Command = {
     const absent = results.filter(({ deleted }) => !deleted);
     if (results.length > (isSingle ? absent.length : 0)) await print(outputOf(results, { format, prints, isSingle }));
     throwIfAnyFailed(settled);
-    if (absent.length === 0) return;
-    throw new KeyvalError('KV_NOT_FOUND', `key not found: ${absent.map(({ operand }) => quoted(operand)).join(', ')}`);
+    if (absent.length > 0) throw keyNotFound(absent.map(({ operand }) => operand));
   },
 };
 

@@ -1,8 +1,7 @@
 /** `keyval digest` prints the SHA-256 hash of a value without downloading the value. */
-import { KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
-import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
+import { keyField, keyNotFound, keyOf, keyOptions } from '../shared/key.ts';
 import { printResult } from '../shared/output.ts';
 
 export const digest: Command = {
@@ -18,7 +17,7 @@ export const digest: Command = {
   async run({ operands: [operand = ''], values, format }) {
     const key = keyOf(operand, values);
     const found = await withClient(values, (client) => client.digest(key));
-    if (found === null) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${quoted(operand)}`);
+    if (found === null) throw keyNotFound([operand]);
     const { sha256, length, revision } = found;
     await printResult(format, { ...keyField(key), sha256, bytes: length, revision: `${revision}` }, sha256);
   },

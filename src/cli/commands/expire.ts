@@ -1,11 +1,10 @@
 /** `keyval expire KEY TTL` sets or removes the TTL of a key. */
 
-import { KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
-import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
+import { keyField, keyNotFound, keyOf, keyOptions } from '../shared/key.ts';
 import { printResult } from '../shared/output.ts';
 import { NEVER, parseTtlOperand, withUnit } from '../shared/ttl.ts';
 
@@ -30,7 +29,7 @@ export const expire: Command = {
     const ifRevision = values.revision('if-revision');
     const options = { ...(ifRevision === undefined ? {} : { ifRevision }), ...fenceOf(key, values) };
     const exists = await withClient(values, (client) => client.expire(key, ttlMs, options));
-    if (!exists) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${quoted(operand)}`);
+    if (!exists) throw keyNotFound([operand]);
     const document = { ...keyField(key), ttlMs: span === NEVER ? null : ttlMs };
     await printResult(format, document, span === NEVER ? 'never expires' : `expires in ${withUnit(span)}`);
   },

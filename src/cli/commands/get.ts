@@ -3,11 +3,11 @@
 import type { Entry } from '../../client/connection/reply-decoders.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { ReadMode } from '../../client/input/options.ts';
-import { KeyvalError, usage } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
-import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
+import { keyField, keyNotFound, keyOf, keyOptions } from '../shared/key.ts';
 import { bytesField, type Document, documentText, formatOf, jsonText } from '../shared/output.ts';
 import { print, printRaw } from '../shared/streams.ts';
 
@@ -47,14 +47,14 @@ export const get: Command = {
     const reads = values.oneOf('reads', READ_MODES);
     const options = reads === undefined ? {} : { reads };
     const entries = await withClient(values, (client) => Promise.all(keys.map((key) => client.getEntry(key, options))));
-    const absent = operands.filter((_, index) => entries[index] === null).map(quoted);
+    const absent = operands.filter((_, index) => entries[index] === null);
     const found = entries.flatMap((entry, index) => (entry === null ? [] : [{ key: keys[index] as Key, ...entry }]));
     const documents = format === 'table' ? [] : found.map((one) => documentOf(one, reads));
     if (raw) await printRaw(Buffer.concat(found.map(({ value }) => value)));
     else if (format === 'table') await print(Buffer.concat(found.flatMap(({ value }) => [value, LINE_END])));
     else if (format === 'json' && keys.length > 1) await print(jsonText(documents));
     else await print(documents.map((document) => `${documentText(format, document)}\n`).join(''));
-    if (absent.length > 0) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${absent.join(', ')}`);
+    if (absent.length > 0) throw keyNotFound(absent);
   },
 };
 

@@ -13,6 +13,7 @@ import { codes, ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { LABEL_BYTES_MAX, PERMITS_MAX } from '../../protocol/write.ts';
+import { delay } from '../../waiting.ts';
 import { Job } from '../lock/job.ts';
 import { type Catcher, catchSignals, FORWARDED, TERMINATING } from '../lock/signals.ts';
 import { waitAcrossOutages } from '../lock/wait.ts';
@@ -223,17 +224,13 @@ function rejectConflictingOptions(values: Values): void {
 async function holdUntil(untilMs: number, lost: AbortSignal, signals: Catcher): Promise<void> {
   const leftMs = untilMs - systemClock.monotonicMs();
   if (leftMs <= 0) return;
-  const over = Promise.withResolvers<void>();
-  const timer = systemTimers.after(leftMs, over.resolve);
-  lost.addEventListener('abort', () => over.resolve(), { once: true });
-  if (lost.aborted) over.resolve();
+  const interruption = new AbortController();
   signals.forwardTo({
-    forward: (signal) => (signal === 'SIGWINCH' ? undefined : over.resolve()),
+    forward: (signal) => (signal === 'SIGWINCH' ? undefined : interruption.abort()),
     suspend: () => Promise.resolve(),
     resume: () => undefined,
   });
-  await over.promise;
-  timer.cancel();
+  await delay(systemTimers, leftMs, AbortSignal.any([lost, interruption.signal]));
 }
 
 /**

@@ -23,7 +23,15 @@ import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { type Document, printResults } from '../shared/output.ts';
-import { bytesText, durationText, reportWidth, shortened, splitTable, wrapLines } from '../shared/table.ts';
+import {
+  bytesText,
+  durationText,
+  joinParagraphs,
+  reportWidth,
+  shortened,
+  splitTable,
+  wrapLines,
+} from '../shared/table.ts';
 
 export const status: Command = {
   name: 'status',
@@ -82,29 +90,28 @@ export function statusText(
   width: number = reportWidth(),
 ): string {
   const { total, serving } = countPartitions(found);
-  const up = upNodes(found).length;
+  const up = upNodes(found);
   const count = counted(found.nodes.length, 'node');
-  const first = `cluster ${found.cluster}: ${count}, ${up} up; ${serving} of ${counted(total, 'partition accepts', 'partitions accept')} writes`;
+  const first = `cluster ${found.cluster}: ${count}, ${up.length} up; ${serving} of ${counted(total, 'partition accepts', 'partitions accept')} writes`;
   const headline = `${first}${faultToleranceText(best)}`;
   const problems = found.nodes.map(problemOf).filter((line) => line !== null);
-  const workers = upNodes(found).map(workersOf);
   const nodes = splitTable([HEADINGS, ...found.nodes.map(rowOf)], width);
   const paragraphs = [
     headline,
     nodes,
-    workers.join('\n'),
-    upNodes(found).flatMap(gossipOf).join('\n'),
+    up.map(workersOf).join('\n'),
+    up.flatMap(gossipOf).join('\n'),
     problems.join('\n'),
-    optionProblems(upNodes(found))
+    optionProblems(up)
       .map(({ text, fix }) => `${text}; ${fix}`)
       .join('\n'),
-    upNodes(found)
+    up
       .flatMap(memoryProblems)
       .map(({ code, text }) => (code === 'memory-full' ? `${text}; delete keys or raise the limit` : text))
       .join('\n'),
-    upNodes(found).flatMap(storeOf).join('\n') || NO_STORE_WARNING,
+    up.flatMap(storeOf).join('\n') || NO_STORE_WARNING,
   ];
-  return wrapLines(paragraphs.filter((paragraph) => paragraph !== '').join('\n\n'), width);
+  return wrapLines(joinParagraphs(paragraphs), width);
 }
 
 const HEADINGS = [

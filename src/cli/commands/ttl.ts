@@ -2,11 +2,10 @@
 import { type Outline, Shape } from '../../client/connection/reply-decoders.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { sendCustomRead } from '../../client/requests/requester.ts';
-import { KeyvalError } from '../../errors.ts';
 import { LISTING_FLAG, OmitFlag } from '../../protocol/client-codec.ts';
 import type { Command } from '../shared/command.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
-import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
+import { keyField, keyNotFound, keyOf, keyOptions } from '../shared/key.ts';
 import { printResult } from '../shared/output.ts';
 import { durationText } from '../shared/table.ts';
 import { NEVER } from '../shared/ttl.ts';
@@ -25,7 +24,7 @@ export const ttl: Command = {
   async run({ operands: [operand = ''], values, format }) {
     const key = keyOf(operand, values);
     const entry = await withClient(values, (client) => readOutline(client, key));
-    if (entry === null) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${quoted(operand)}`);
+    if (entry === null) throw keyNotFound([operand]);
     await printResult(format, { ...keyField(key), ttlMs: entry.ttlMs }, textOf(entry.ttlMs));
   },
 };

@@ -21,13 +21,9 @@ export interface Kind {
   /** True if repeating the option on the command line concatenates the values. Otherwise the last value wins. */
   readonly isList: boolean;
   /**
-   * True if the value is a path. A relative path is resolved against the directory of the configuration file, or
-   * against the working directory.
+   * Resolves a relative path, which may be embedded in a larger value such as `sqlite:PATH`, against `folder`. That is
+   * the directory of the configuration file, or the working directory.
    */
-  readonly isPath: boolean;
-  /** A keyword such as `none` that is accepted instead of a path and is not resolved. */
-  readonly noPath?: string;
-  /** Resolves a path that is embedded in a larger value, such as `sqlite:PATH`, against `folder`. */
   readonly resolvePath?: (value: string, folder: string) => string;
   /** The suggestions for the value in shell completion. */
   readonly completes: Completes;
@@ -47,15 +43,13 @@ export interface Kind {
 }
 
 /** Resolves any relative path in an option's value against `folder`. Other values are returned unchanged. */
-export function resolvePaths({ isPath, noPath, resolvePath }: Kind, value: Setting, folder = '.'): Setting {
-  if (resolvePath !== undefined) return resolvePath(value as string, folder);
-  return isPath && value !== noPath ? resolve(folder, value as string) : value;
+export function resolvePaths({ resolvePath }: Kind, value: Setting, folder = '.'): Setting {
+  return resolvePath === undefined ? value : resolvePath(value as string, folder);
 }
 
 const plain = {
   isFlag: false,
   isList: false,
-  isPath: false,
   completes: 'nothing',
   ofText: (value: string): unknown => value,
 } as const;
@@ -83,13 +77,15 @@ export function text(rule: string, form: RegExp): Kind {
 /** Returns the option type for a file path. */
 export function path(): Kind {
   const schema = nonEmptyString(' must be a file path, got %');
-  return { ...plain, isPath: true, completes: 'files', rule: '', schema, jsonSchema: NON_EMPTY_STRING };
+  const resolvePath = (value: string, folder: string): string => resolve(folder, value);
+  return { ...plain, resolvePath, completes: 'files', rule: '', schema, jsonSchema: NON_EMPTY_STRING };
 }
 
 /** Returns the option type for a directory path. The keyword `noPath` is accepted to mean no directory. */
 export function directory(noPath: string): Kind {
   const schema = nonEmptyString(` must be a directory path or ${noPath}, got %`);
-  return { ...path(), noPath, rule: `a path, or ${noPath}`, schema };
+  const resolvePath = (value: string, folder: string): string => (value === noPath ? value : resolve(folder, value));
+  return { ...path(), resolvePath, rule: `a path, or ${noPath}`, schema };
 }
 
 /**

@@ -10,7 +10,7 @@ import { orDash } from '../cluster/text.ts';
 import type { Action } from '../shared/action-command.ts';
 import { keyField, keyOf } from '../shared/key.ts';
 import { type Document, printReport, printResults } from '../shared/output.ts';
-import { fittedTable } from '../shared/table.ts';
+import { fittedTable, joinParagraphs } from '../shared/table.ts';
 import {
   flowText,
   holderName,
@@ -71,7 +71,7 @@ export function showText(state: LockState, nowMs: number): string {
   const head = `lock ${keyText(state)}, partition ${state.partition}`;
   const paragraphs = lock === null ? [`${head}: not held`] : [head, holdersText(lock), waitersText(lock)];
   const losses = state.losses.length === 0 ? '' : `LOST BEFORE\n${whyText(state, nowMs)}`;
-  return [...paragraphs, losses].filter((paragraph) => paragraph !== '').join('\n\n');
+  return joinParagraphs([...paragraphs, losses]);
 }
 
 /** The columns to drop, in this order, if the terminal is too narrow. */

@@ -68,21 +68,15 @@ export async function nodeConfiguration(
   const single = [...problems, ...secrets.problems, ...usersProblems(options.users), ...checkMemoryLimit(found)];
   // The combination of options can only be validated if each option is valid by itself.
   const combined = problems.length > 0 ? { checked: null, problems: [] } : await checkCombination(options, found);
-  const foreign =
-    combined.checked === null || !tryAddress ? [] : await checkListenAddress(combined.checked.listen, found);
-  const store = checkStoreSettings(combined.checked, environment);
+  const { checked } = combined;
+  const foreign = checked === null || !tryAddress ? [] : await checkListenAddress(checked.listen, found);
+  const store = checkStoreSettings(checked, environment);
   return {
     options,
-    found: combined.checked === null ? [...found.values()] : withDerived(found, combined.checked),
-    problems: [
-      ...single,
-      ...combined.problems,
-      ...foreign,
-      ...store.problems,
-      ...(await tlsProblems(combined.checked)),
-    ],
+    found: checked === null ? [...found.values()] : withDerived(found, checked),
+    problems: [...single, ...combined.problems, ...foreign, ...store.problems, ...(await tlsProblems(checked))],
     warnings: store.warnings,
-    summary: combined.checked === null ? '' : summaryOf(combined.checked, found),
+    summary: checked === null ? '' : summaryOf(checked, found),
   };
 }
 

@@ -4,7 +4,7 @@
  */
 import { printable } from '../../base/printable.ts';
 import { emptyKeyError, type Key, requireChannel } from '../../client/input/key-buffer.ts';
-import { usage } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { flag, type OptionTable } from './command-line.ts';
 import { bytesField, type Document } from './output.ts';
@@ -82,6 +82,11 @@ const SHOWN_LENGTH_MAX = 100;
 /** Formats a key for use in a message: quoted, escaped, and truncated if it is long. */
 export function quoted(operand: string): string {
   return `'${printable(operand.length > SHOWN_LENGTH_MAX ? `${operand.slice(0, SHOWN_LENGTH_MAX)}…` : operand)}'`;
+}
+
+/** Returns the error for KEY operands that do not exist. */
+export function keyNotFound(operands: readonly string[]): KeyvalError {
+  return new KeyvalError('KV_NOT_FOUND', `key not found: ${operands.map(quoted).join(', ')}`);
 }
 
 export const valueDetails = 'VALUE is stored byte for byte. Pass - to read it from standard input.';

@@ -94,6 +94,11 @@ export function wrapLines(text: string, width: number): string {
   return lines.join('\n');
 }
 
+/** Joins the paragraphs that are not empty, with a blank line between them. */
+export function joinParagraphs(paragraphs: readonly string[]): string {
+  return paragraphs.filter((paragraph) => paragraph !== '').join('\n\n');
+}
+
 function widthOf(text: string): number {
   return text.split('\n').reduce((widest, line) => Math.max(widest, line.trimEnd().length), 0);
 }
