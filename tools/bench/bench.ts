@@ -22,7 +22,7 @@ import { type Report, type Result, toMarkdown } from './report.ts';
  * One of the systems that the benchmark compares, such as keyval or Redis. Each has its own client process and its own
  * servers.
  */
-interface Contender extends AsyncDisposable {
+interface Contender {
   readonly name: string;
   /** The benchmark operations (such as get, put or lock) that this system is measured with, or null for all of them. */
   readonly operations: readonly Operation[] | null;
@@ -34,19 +34,15 @@ interface Contender extends AsyncDisposable {
  * the script of that process, a file in this folder.
  */
 async function contenderOf(
+  stack: AsyncDisposableStack,
   name: string,
   program: string,
   args: readonly string[] = [],
   operations: readonly Operation[] | null = null,
 ): Promise<Contender> {
-  const client = new Child(new URL(program, import.meta.url), { args });
+  const client = stack.use(new Child(new URL(program, import.meta.url), { args }));
   await client.ask(null);
-  return {
-    name,
-    operations,
-    measure: (slice) => client.ask(slice),
-    [Symbol.asyncDispose]: () => client[Symbol.asyncDispose](),
-  };
+  return { name, operations, measure: (slice) => client.ask(slice) };
 }
 
 const PEERS: readonly (readonly [name: string, peer: string, ...Operation[]])[] = [
@@ -62,31 +58,28 @@ const peerOperations: readonly Operation[] = PEERS.flatMap(([, , ...operations])
 /**
  * Starts the servers and client processes of Redis and redlock, with which keyval is compared. Requires redis-server.
  */
-function startPeers(keys: number): Promise<Contender[]> {
+function startPeers(stack: AsyncDisposableStack, keys: number): Promise<Contender[]> {
   return Promise.all(
-    PEERS.map(([name, peer, ...operations]) => contenderOf(name, './peers.ts', [peer, `${keys}`], operations)),
+    PEERS.map(([name, peer, ...operations]) => contenderOf(stack, name, './peers.ts', [peer, `${keys}`], operations)),
   );
 }
 
 interface KeyvalOptions {
-  readonly checkout: string;
+  readonly checkout?: string;
   readonly port: number;
   readonly keys: number;
   /** The folder for CPU profiles of the client and of one node, or null to record none. */
-  readonly cpuProf: string | null;
+  readonly cpuProf?: string | null;
   readonly tls?: Certificates;
 }
 
 /** Starts three nodes and a client, all from the same checkout. */
-export async function keyval(name: string, { checkout, port, keys, cpuProf, tls }: KeyvalOptions): Promise<Contender> {
-  const cluster = await startBuiltCluster({
-    port,
-    checkout,
-    args: tls?.args ?? [],
-    execArgv: cpuProf === null ? [] : [agentArg],
-  });
+async function startKeyval(stack: AsyncDisposableStack, name: string, options: KeyvalOptions): Promise<Contender> {
+  const { checkout = root, port, keys, cpuProf = null, tls } = options;
+  const execArgv = cpuProf === null ? [] : [agentArg];
+  const cluster = stack.use(await startBuiltCluster({ port, checkout, args: tls?.args ?? [], execArgv }));
   const args = [checkout, cluster.endpoints.join(','), `${keys}`, tls?.options.tlsCa ?? ''];
-  const client = await cluster.whileServing(contenderOf(name, './keyval.ts', args));
+  const client = await cluster.whileServing(contenderOf(stack, name, './keyval.ts', args));
   let profiles = 0;
   const measure = async (slice: Slice): Promise<Measurement> => {
     if (cpuProf === null || slice.isTrial) return await client.measure(slice);
@@ -97,14 +90,7 @@ export async function keyval(name: string, { checkout, port, keys, cpuProf, tls 
     await cluster.nodes[0]?.ask({ profile: `${file}-node.cpuprofile` });
     return measurement;
   };
-  return {
-    ...client,
-    measure: (slice) => cluster.whileServing(measure(slice)),
-    [Symbol.asyncDispose]: async () => {
-      await client[Symbol.asyncDispose]();
-      await cluster[Symbol.asyncDispose]();
-    },
-  };
+  return { ...client, measure: (slice) => cluster.whileServing(measure(slice)) };
 }
 
 /**
@@ -150,20 +136,18 @@ await runTool(
     if (cpuProf !== null) mkdirSync(cpuProf, { recursive: true });
     const machine = currentMachine();
     const startedAt = new Date().toISOString();
-    await using started = new AsyncDisposableStack();
-    const contenders = [started.use(await keyval('keyval', { checkout: root, port, keys, cpuProf }))];
+    await using stack = new AsyncDisposableStack();
+    const contenders = [await startKeyval(stack, 'keyval', { port, keys, cpuProf })];
     if (options.tls) {
-      const tls = started.use(new Certificates());
-      contenders.push(started.use(await keyval('keyval over TLS', { checkout: root, port, keys, cpuProf: null, tls })));
+      const tls = stack.use(new Certificates());
+      contenders.push(await startKeyval(stack, 'keyval over TLS', { port, keys, tls }));
     }
     if (against !== null) {
-      contenders.push(
-        started.use(await keyval('the other checkout', { checkout: resolve(against), port, keys, cpuProf: null })),
-      );
+      contenders.push(await startKeyval(stack, 'the other checkout', { checkout: resolve(against), port, keys }));
     }
-    contenders.push(started.use(await contenderOf('raw echo', './echo.ts')));
+    contenders.push(await contenderOf(stack, 'raw echo', './echo.ts'));
     const hasPeers = peers && isRedisInstalled();
-    if (hasPeers) contenders.push(...(await startPeers(keys)).map((peer) => started.use(peer)));
+    if (hasPeers) contenders.push(...(await startPeers(stack, keys)));
     const results: Result[] = [];
     for (const measured of chosen) {
       process.stderr.write(`${measured.name}\n`);

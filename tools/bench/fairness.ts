@@ -4,7 +4,6 @@
  */
 
 import { cpus } from 'node:os';
-import { connect } from '../../src/index.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, percentile } from '../figures.ts';
 import { decimal, integer, runTool } from '../options.ts';
@@ -31,7 +30,7 @@ await runTool(
   },
   async ({ clients, loops, seconds, warmUp, port }) => {
     await using cluster = await startBuiltCluster({ port });
-    const all = await Promise.all(Array.from({ length: clients }, () => connect(cluster.endpoints)));
+    const all = await Promise.all(Array.from({ length: clients }, () => cluster.connect()));
     const sections: Section[] = [];
     const beginMs = performance.now() + warmUp * 1000;
     const endMs = beginMs + seconds * 1000;
@@ -55,10 +54,7 @@ await runTool(
     const measuredSeconds = (performance.now() - beginMs) / 1000;
     stolenMs = machineTime().stolenMs - stolenMs;
     await Promise.all(all.map((client) => client.close()));
-    const counts = Array.from(
-      { length: loops },
-      (_, loop) => sections.filter((section) => section.loop === loop).length,
-    );
+    const counts = [...Map.groupBy(sections, ({ loop }) => loop).values()].map(({ length }) => length);
     const [least, most] = [Math.min(...counts), Math.max(...counts)];
     const stolen = stolenMs / ((warmUp + measuredSeconds) * 1000 * cpus().length);
     process.stdout.write(`${loops} loops, one lock: ${sections.length} sections, ${Math.round(sections.length / measuredSeconds)} a second

@@ -18,14 +18,13 @@ export interface Pauses {
 
 export class GcWatch {
   readonly #seen: { readonly startTime: number; readonly duration: number }[] = [];
-  readonly #observer: PerformanceObserver;
   #beginMs = 0;
 
   constructor() {
-    this.#observer = new PerformanceObserver((list) => {
+    const observer = new PerformanceObserver((list) => {
       for (const { startTime, duration } of list.getEntries()) this.#seen.push({ startTime, duration });
     });
-    this.#observer.observe({ entryTypes: ['gc'] });
+    observer.observe({ entryTypes: ['gc'] });
   }
 
   begin(): void {

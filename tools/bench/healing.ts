@@ -21,6 +21,7 @@ import { type LoadOptions, loadTool } from '../loadgen/options.ts';
 import { plainRequests } from '../loadgen/requests.ts';
 import { connectTo, LoadThread } from '../loadgen/thread.ts';
 import { bytes, decimal, flag, integer, oneOf, parseOptions, runTool } from '../options.ts';
+import { secondsFor } from './sampling.ts';
 
 const NS_PER_MS = 1e6;
 const columns = ['phase', 'seconds', 'operations/s', 'get, put: p50 ms', 'p99 ms', 'max ms', 'all: p99 ms'];
@@ -47,9 +48,7 @@ class PhasedLoad extends LoadThread {
     const [single, all] = [this.#single, this.#all];
     single.reset();
     all.reset();
-    const startMs = performance.now();
-    await work();
-    const seconds = (performance.now() - startMs) / 1000;
+    const seconds = await secondsFor(work);
     const times = [single.percentile(50), single.percentile(99), single.max, all.percentile(99)];
     this.#rows.push([name, ...[seconds, all.count / seconds, ...times.map((ns) => ns / NS_PER_MS)].map(digits)]);
   }

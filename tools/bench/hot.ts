@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Client, connect } from '../../src/client.ts';
+import type { Client } from '../../src/client.ts';
 import { judgeHistory } from '../../src/testing/checkers/index.ts';
 import { Child } from '../child.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
@@ -110,8 +110,8 @@ await runTool(
     console.log(machineText(currentMachine()));
     await using cluster = await startBuiltCluster({ port, nodes });
     const { endpoints } = cluster;
-    await using writer = await connect(endpoints, { timeoutMs: 30_000 });
-    await using reader = await connect(endpoints, { timeoutMs: 30_000 });
+    await using writer = await cluster.connect({ timeoutMs: 30_000 });
+    await using reader = await cluster.connect({ timeoutMs: 30_000 });
     await using stack = new AsyncDisposableStack();
     const children = Array.from({ length: clients }, () =>
       stack.use(new Child(new URL('./hot-reader.ts', import.meta.url))),

@@ -17,10 +17,6 @@ interface Redlock {
 
 type RedlockClass = new (clients: readonly unknown[], options?: Readonly<Record<string, number>>) => Redlock;
 
-async function servers(count: number): Promise<RedisServer[]> {
-  return await Promise.all(Array.from({ length: count }, () => RedisServer.start()));
-}
-
 function storeOf({ client }: RedisServer): Store {
   return {
     get: (key) => client.get(key),
@@ -30,12 +26,10 @@ function storeOf({ client }: RedisServer): Store {
 }
 
 async function redlock(options?: Readonly<Record<string, number>>): Promise<Peer> {
-  const three = await servers(3);
+  const three = await Promise.all(Array.from({ length: 3 }, () => RedisServer.start()));
   const RedlockOf = createRequire(import.meta.url)('redlock') as RedlockClass;
-  const locks = new RedlockOf(
-    three.map(({ client }) => client),
-    options,
-  );
+  const clients = three.map(({ client }) => client);
+  const locks = new RedlockOf(clients, options);
   const lock = async (key: string): ReturnType<Store['lock']> => {
     for (;;) {
       try {

@@ -3,6 +3,7 @@
  * taken at the same time are not representative.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import type { Runtime } from 'node:inspector';
 import { Session } from 'node:inspector/promises';
 import { join } from 'node:path';
 
@@ -31,24 +32,14 @@ const TOP = 15;
 
 /** A V8 CPU profile: a tree of call frames, and the frame that was running at each sample. */
 export interface Profile {
-  readonly nodes: readonly ProfileNode[];
+  readonly nodes: readonly { readonly id: number; readonly callFrame: CallFrame }[];
   /** For each sample, the ID of the profile node that was running. */
   readonly samples: readonly number[];
   /** For each sample, the microseconds since the previous one. */
   readonly timeDeltas: readonly number[];
 }
 
-interface ProfileNode {
-  readonly id: number;
-  readonly callFrame: CallFrame;
-}
-
-interface CallFrame {
-  readonly functionName: string;
-  readonly url: string;
-  /** The zero-based line number. */
-  readonly lineNumber: number;
-}
+type CallFrame = Pick<Runtime.CallFrame, 'functionName' | 'url' | 'lineNumber'>;
 
 interface SelfTime {
   readonly name: string;
@@ -61,16 +52,14 @@ const IDLE = '(idle)';
 /** Returns the self time of each function, summed over all profiles, in descending order. */
 export function selfTimes(profiles: readonly Profile[]): SelfTime[] {
   const times = new Map<string, number>();
-  for (const profile of profiles) addProfile(times, profile);
+  for (const { nodes, samples, timeDeltas } of profiles) {
+    const names = new Map(nodes.map(({ id, callFrame }) => [id, nameOf(callFrame)]));
+    for (const [index, id] of samples.entries()) {
+      const name = names.get(id) ?? '(unknown)';
+      times.set(name, (times.get(name) ?? 0) + (timeDeltas[index + 1] ?? 0));
+    }
+  }
   return [...times].map(([name, micros]) => ({ name, micros })).sort((a, b) => b.micros - a.micros);
-}
-
-function addProfile(times: Map<string, number>, { nodes, samples, timeDeltas }: Profile): void {
-  const names = new Map(nodes.map(({ id, callFrame }) => [id, nameOf(callFrame)]));
-  samples.forEach((id, index) => {
-    const name = names.get(id) ?? '(unknown)';
-    times.set(name, (times.get(name) ?? 0) + (timeDeltas[index + 1] ?? 0));
-  });
 }
 
 function nameOf({ functionName, url, lineNumber }: CallFrame): string {

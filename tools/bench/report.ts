@@ -40,22 +40,16 @@ export function toMarkdown({ machine, seconds, pairs, keys, isProfiled, results 
   const slices = results.flatMap((result) => result.slices);
   const others = spreadOf(slices.map(({ othersCores }) => othersCores));
   const stolen = spreadOf(slices.map(({ stolenCores }) => stolenCores));
+  const rows = results.map((result) => rowOf(result, results.find((one) => one.case === result.case) as Result));
   return `${machineText(machine)}
 Other processes kept ${spreadText(others)} of the cores busy meanwhile, the host took ${spreadText(stolen)}.
 3 nodes, ${keys.toLocaleString('en')} keys, ${pairs} slices of ${seconds} s in turn: medians (least–greatest); ratios within a turn.
 ${isProfiled ? '**Profiled: these figures do not count.**\n' : ''}
-${table(
-  columns,
-  results.map((result) => rowOf(result, keyvalIn(results, result))),
-)}
+${table(columns, rows)}
 
 A case ends in the number of loops on one client; a lock counts with its release. One loop that gets or puts: the median
 round trip. The raw echo moves frames of the same mean size, as many at a time, on one connection.
 `;
-}
-
-function keyvalIn(results: readonly Result[], { case: name }: Result): Result {
-  return results.find((one) => one.case === name) as Result;
 }
 
 function rowOf(result: Result, keyval: Result): string[] {

@@ -40,22 +40,6 @@ await runTool(
   },
 );
 
-/**
- * Calls `act` once for each lock waiter of the benchmark, in batches. After each batch, it awaits the callback `after`,
- * passing it the number of `act` calls so far.
- */
-type ForAll = (act: (client: Client, index: number) => unknown, after: (done: number) => unknown) => Promise<void>;
-
-function batchedOver(clients: readonly Client[], count: number): ForAll {
-  return async (act, after) => {
-    for (let from = 0; from < count; from += BATCH) {
-      const length = Math.min(BATCH, count - from);
-      await Promise.all(Array.from({ length }, (_, at) => act(clients[(from + at) % CLIENTS] as Client, from + at)));
-      await after(from + length);
-    }
-  };
-}
-
 /** Runs each kind of lock operation with `count` waiters, and returns the node's CPU milliseconds for each kind. */
 async function measure(endpoints: readonly string[], count: number): Promise<Map<string, number>> {
   const open = (): Promise<Client> => connect(endpoints, { leaseMs: 60_000, timeoutMs: 60_000, renewal: 'main' });
@@ -69,7 +53,17 @@ async function measure(endpoints: readonly string[], count: number): Promise<Map
   };
   const untilWaiting = (waiters: number): Promise<void> =>
     until(async () => (await nodeStatus()).waiters === waiters, { timeoutMs: 120_000, intervalMs: 20 });
-  const forAll = batchedOver(clients, count);
+  /**
+   * Calls `act` once for each lock waiter of the benchmark, in batches. After each batch, it awaits the callback
+   * `after`, passing it the number of `act` calls so far.
+   */
+  const forAll = async (act: (client: Client, index: number) => unknown, after: (done: number) => unknown) => {
+    for (let from = 0; from < count; from += BATCH) {
+      const length = Math.min(BATCH, count - from);
+      await Promise.all(Array.from({ length }, (_, at) => act(clients[(from + at) % CLIENTS] as Client, from + at)));
+      await after(from + length);
+    }
+  };
   const costs: Map<string, number> = new Map();
   const timed = async (name: string, work: () => Promise<unknown>): Promise<void> => {
     const before = await nodeStatus();

@@ -32,10 +32,6 @@ export function noIncrements(): IncrementCounts {
   return { acknowledged: new Array(COUNTER_COUNT).fill(0), unknown: new Array(COUNTER_COUNT).fill(0) };
 }
 
-function isUnderLock(counter: number): boolean {
-  return counter < COUNTERS_PER_WAY;
-}
-
 interface IncrementsOptions {
   readonly requests: Requests;
   readonly random: Prng;
@@ -122,12 +118,12 @@ export interface IncrementReport {
 
 /** Writes 0 to the keys of all counters that this load generator run will increment. */
 export async function beginCounters(requests: Requests, run: string): Promise<void> {
-  await Promise.all(counters().map((counter) => requests.put(counterKey(run, counter), '0')));
+  await Promise.all(counterKeys(run).map((key) => requests.put(key, '0')));
 }
 
 /** Reads and deletes all counters. An unreadable counter has the value null. */
 export function takeCounters(requests: Requests, run: string): Promise<(number | null)[]> {
-  return Promise.all(counters().map((counter) => takeCounter(requests, counterKey(run, counter))));
+  return Promise.all(counterKeys(run).map((key) => takeCounter(requests, key)));
 }
 
 async function takeCounter(requests: Requests, key: string): Promise<number | null> {
@@ -153,7 +149,7 @@ export function compareCounters(
   for (const [counter, value] of values.entries()) {
     const acknowledged = total(counted.map((counts) => counts.acknowledged[counter] ?? 0));
     const unknown = total(counted.map((counts) => counts.unknown[counter] ?? 0));
-    report[isUnderLock(counter) ? 'underLock' : 'byCas'] += acknowledged;
+    report[counter < COUNTERS_PER_WAY ? 'underLock' : 'byCas'] += acknowledged;
     report.unknown += unknown;
     report.lost += value === null ? 0 : Math.max(0, acknowledged - value);
     report.surplus += value === null ? 0 : Math.max(0, value - acknowledged - unknown);
@@ -162,8 +158,8 @@ export function compareCounters(
   return report;
 }
 
-function counters(): number[] {
-  return Array.from({ length: COUNTER_COUNT }, (_, counter) => counter);
+function counterKeys(run: string): string[] {
+  return Array.from({ length: COUNTER_COUNT }, (_, counter) => counterKey(run, counter));
 }
 
 function total(numbers: readonly number[]): number {

@@ -2,7 +2,7 @@
  * Defines the load generator's operation types, parses `--mix` and picks operations according to its weights. For
  * example, `get=80,put=15,lock=5` makes 80 % of the operations gets. The weights need not add up to 100.
  */
-import { KeyvalError } from '../../src/errors.ts';
+import { usage } from '../../src/errors.ts';
 
 /**
  * The operation types that `--mix` accepts. The latency of `lock` includes the release. A `trylock` that finds the lock
@@ -24,23 +24,19 @@ type MixWeights = readonly (readonly [kind: MixKind, weight: number])[];
 export function parseMix(text: string): MixWeights {
   const weights = text.split(',').map(parsePart);
   const repeated = weights.find(([kind], index) => weights.findIndex(([other]) => other === kind) !== index);
-  if (repeated !== undefined) throw wrong(`'${repeated[0]}' is listed more than once`);
+  if (repeated !== undefined) throw usage(`--mix: '${repeated[0]}' is listed more than once`);
   return weights;
 }
 
 function parsePart(part: string): readonly [MixKind, number] {
   const [name = '', weightText, ...rest] = part.trim().split('=');
   const kind = mixKinds.find((known) => known === name);
-  if (kind === undefined) throw wrong(`unknown operation '${name}'; expected one of ${mixKinds.join(', ')}`);
+  if (kind === undefined) throw usage(`--mix: unknown operation '${name}'; expected one of ${mixKinds.join(', ')}`);
   const weight = Number(weightText);
   if (rest.length > 0 || weightText?.trim() === '' || !(weight > 0 && weight < Number.POSITIVE_INFINITY)) {
-    throw wrong(`'${part.trim()}' needs a weight above 0, for example ${kind}=10`);
+    throw usage(`--mix: '${part.trim()}' needs a weight above 0, for example ${kind}=10`);
   }
   return [kind, weight];
-}
-
-function wrong(why: string): KeyvalError {
-  return new KeyvalError('KV_USAGE', `--mix: ${why}`);
 }
 
 /** Picks operation types in proportion to their weights. */

@@ -92,12 +92,8 @@ async function measure(
   });
   const cpu = cpuBetween(before, await cpuNow(client));
   const endNs = Math.max(...counted.map(({ endedNs }) => endedNs));
-  const increments = options.verify
-    ? compareCounters(
-        await takeCounters(requests, run),
-        counted.map((one) => one.increments),
-      )
-    : null;
+  const made = counted.map((one) => one.increments);
+  const increments = options.verify ? compareCounters(await takeCounters(requests, run), made) : null;
   const counts = counted.map((one) => one.counts);
   return reportOf({ options, seconds: (endNs - startNs) / 1e9, counts, cpu, increments });
 }

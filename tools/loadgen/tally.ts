@@ -52,11 +52,8 @@ export class Tally {
   }
 
   #of(kind: Kind): KindCounts {
-    const known = this.counts.kinds[kind];
-    if (known !== undefined) return known;
-    const fresh: KindCounts = { times: createHistogram(), refused: 0 };
-    this.counts.kinds[kind] = fresh;
-    return fresh;
+    this.counts.kinds[kind] ??= { times: createHistogram(), refused: 0 };
+    return this.counts.kinds[kind];
   }
 
   /** Adds the statistics of another thread. */

@@ -5,7 +5,6 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { connect } from '../../../src/index.ts';
 import { Child } from '../../child.ts';
 import { startBuiltCluster } from '../../cluster/cluster.ts';
 import { digits, spreadOf, spreadText, table } from '../../figures.ts';
@@ -69,25 +68,15 @@ async function measure(threads: number, rows: number, port: number): Promise<Rou
   const idle = await small.ask<SmallAnswer>('times');
   const imported = await load({ endpoints, rows });
   const during = await small.ask<SmallAnswer>('times');
-  await using client = await connect(endpoints);
+  await using client = await cluster.connect();
   const { nodes } = await client.status();
   const cpuSeconds = nodes.reduce((sum, node) => sum + (node.state === 'up' ? node.cpuMicros / 1e6 : 0), 0);
   return { threads: threads === 0 ? 'off' : 'on', imported, idle, during, cpuSeconds };
 }
 
 function reportOf(all: readonly Round[]): string {
-  const columns = [
-    'worker threads',
-    'rows/s',
-    'failed',
-    'idle p50 ms',
-    'p99',
-    'max',
-    'import p50 ms',
-    'p99',
-    'max',
-    'CPU s',
-  ];
+  const latencies = ['idle', 'import'].flatMap((phase) => [`${phase} p50 ms`, 'p99', 'max']);
+  const columns = ['worker threads', 'rows/s', 'failed', ...latencies, 'CPU s'];
   const rows = all.map(({ threads, imported, idle, during, cpuSeconds }) => [
     threads,
     digits(imported.perSecond),

@@ -43,12 +43,10 @@ async function measureFailover({ folder, port, watchers: count, roundMs }: Setti
   await using child = new Child(new URL('watchers.ts', import.meta.url));
   const ask = (request: WatchersRequest): Promise<Recovery> => child.ask(request);
   const prefixes = Array.from({ length: count }, (_, index) => `service/${index}/`);
-  const writeEvents = (name: string): Promise<void> =>
-    putAll(
-      client,
-      prefixes.map((prefix) => prefix + name),
-    );
-  await putAll(client, OTHER_KEYS);
+  /** Writes each key with its own name as the value. */
+  const putAll = (keys: string[]): Promise<void> => forEachItem(keys, WRITE_LOOPS, (key) => client.put(key, key));
+  const writeEvents = (name: string): Promise<void> => putAll(prefixes.map((prefix) => prefix + name));
+  await putAll(OTHER_KEYS);
   const nodes = await sortByPrimaries(client, cluster.nodes);
 
   const before = await measureMemory(client, nodes);
@@ -85,11 +83,6 @@ async function measureFailover({ folder, port, watchers: count, roundMs }: Setti
     }
   }
   return figures;
-}
-
-/** Writes each key with its own name as the value. */
-function putAll(client: Client, keys: readonly string[]): Promise<void> {
-  return forEachItem(keys, WRITE_LOOPS, (key) => client.put(key, key));
 }
 
 /** Returns the nodes, starting with the one that is the primary of the most partitions. */

@@ -59,12 +59,12 @@ async function compareOnNodes(nodes: number, settings: Settings): Promise<Compar
     return await runCallers(acquire, WORK_MS, (_, elapsedMs) => elapsedMs >= roundMs);
   };
   const results = await alternate(rounds, { keyval: round(acquireKeyval), redis: round(acquireRedis) });
-  const compare = (measure: string, figureOf: (result: Round) => number): Comparison => ({
-    measure: `semaphore, ${nodes === 1 ? '1 node' : `${nodes} nodes`}, ${CALLERS} callers, ${PERMITS} permits, ${WORK_MS} ms of work: ${measure}`,
-    keyval: results.keyval.map(figureOf),
-    reference: 'redis-semaphore',
-    referenceFigures: results.redis.map(figureOf),
-  });
+  const compare = (measure: string, figureOf: (result: Round) => number): Comparison => [
+    `semaphore, ${nodes === 1 ? '1 node' : `${nodes} nodes`}, ${CALLERS} callers, ${PERMITS} permits, ${WORK_MS} ms of work: ${measure}`,
+    results.keyval.map(figureOf),
+    'redis-semaphore',
+    results.redis.map(figureOf),
+  ];
   return [
     compare('grants per second', ({ grantsPerSecond }) => grantsPerSecond),
     compare('p99 wait, ms', ({ waitsMs }) => percentile(waitsMs, 99)),

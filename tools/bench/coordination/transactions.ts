@@ -59,8 +59,7 @@ export async function compareTransactions(settings: Settings): Promise<Compariso
       keyval: rate(keyvalSystem(client)),
       etcd: rate(etcdSystem(etcd.client)),
     });
-    const measure = `${title}, ${LOOPS} loops: per second`;
-    comparisons.push({ measure, keyval: rates.keyval, reference: 'etcd', referenceFigures: rates.etcd });
+    comparisons.push([`${title}, ${LOOPS} loops: per second`, rates.keyval, 'etcd', rates.etcd]);
   }
   return comparisons;
 }

@@ -62,12 +62,12 @@ export async function compareEventLatency(settings: Settings): Promise<Compariso
   // The warm-up is long, because V8 optimizes the code during the first 15,000 or so events, which delays them.
   const first = await alternateAfterWarmUp(rounds, measurements);
   const later = await alternateAfterWarmUp(rounds, measurements);
-  const compare = (delays: typeof first, percent: number, when: string): Comparison => ({
-    measure: `put to event${when}: p${percent}, ms`,
-    keyval: delays.keyval.map((all) => percentile(all, percent)),
-    reference: 'etcd',
-    referenceFigures: delays.etcd.map((all) => percentile(all, percent)),
-  });
+  const compare = (delays: typeof first, percent: number, when: string): Comparison => [
+    `put to event${when}: p${percent}, ms`,
+    delays.keyval.map((all) => percentile(all, percent)),
+    'etcd',
+    delays.etcd.map((all) => percentile(all, percent)),
+  ];
   return [compare(later, 50, ''), compare(later, 99, ''), compare(first, 99, ' in a new cluster')];
 }
 
@@ -117,12 +117,12 @@ export async function compareWatchStart(settings: Settings): Promise<Comparison[
     };
   };
   const costs = await alternateAfterWarmUp(rounds, { large: round(large), small: round(small) });
-  const row = (unit: string, field: keyof Cost): Comparison => ({
-    measure: `start a watch on ${PREFIX_KEYS} of ${large.size.toLocaleString('en')} keys: ${unit}`,
-    keyval: costs.large.map((cost) => cost[field]),
-    reference: `${small.size.toLocaleString('en')} keys`,
-    referenceFigures: costs.small.map((cost) => cost[field]),
-  });
+  const row = (unit: string, field: keyof Cost): Comparison => [
+    `start a watch on ${PREFIX_KEYS} of ${large.size.toLocaleString('en')} keys: ${unit}`,
+    costs.large.map((cost) => cost[field]),
+    `${small.size.toLocaleString('en')} keys`,
+    costs.small.map((cost) => cost[field]),
+  ];
   return [row('p50, ms', 'medianMs'), row('CPU ms', 'cpuMs')];
 }
 

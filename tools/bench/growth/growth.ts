@@ -8,8 +8,7 @@ import { flag, integer, runTool, someOf } from '../../options.ts';
 import { settlingArgs } from '../gc-watch.ts';
 import type { Question, Result } from './measure.ts';
 import { type Costs, cellOf, FACTOR, growsTooFast, RATIO_MAX, RESOLUTION } from './ratios.ts';
-import type { Row } from './rows.ts';
-import { rows } from './rows.ts';
+import { type Row, rows } from './rows.ts';
 
 const COLUMNS = [
   'row',

@@ -13,8 +13,7 @@ import { startBuiltCluster } from '../../cluster/cluster.ts';
 import { medianOf } from '../../figures.ts';
 import { agentArg, memoryUsage, settledUsage, settlingArgs, type Usage } from '../gc-watch.ts';
 import { type Costs, FACTOR } from './ratios.ts';
-import type { Job, Row } from './rows.ts';
-import { rows } from './rows.ts';
+import { type Job, type Row, rows } from './rows.ts';
 
 export interface Question {
   readonly name: string;

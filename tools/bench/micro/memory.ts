@@ -9,6 +9,7 @@ import { readU32 } from '../../../src/base/bytes.ts';
 import { startBuiltCluster } from '../../cluster/cluster.ts';
 import { runLoops } from '../../load.ts';
 import { RedisServer } from '../../redis.ts';
+import type { Store } from '../cases.ts';
 import { agentArg, GcWatch, type Pauses, settledUsage, settlingArgs, type Usage } from '../gc-watch.ts';
 import { KEY_BYTES, type Keyspace, TableKeyspace, VALUE_BYTES, writeKey, writeValue } from './keyspace.ts';
 
@@ -141,18 +142,13 @@ const WARM_UP_PUTS: number = 16 * WARM_UP_KEYS;
 const LOOK_MS = 300;
 const SETTLED_BYTES = 4096;
 
-interface Client {
-  get(key: string): Promise<string | null>;
-  put(key: string, value: string): Promise<unknown>;
-}
-
 export async function node(stack: AsyncDisposableStack): Promise<Subject> {
   const execArgv = [...settlingArgs, agentArg];
   const cluster = stack.use(
     await startBuiltCluster({ port: PORT, nodes: 1, execArgv, args: ['--log-level', 'error'] }),
   );
   const client = stack.use(await cluster.connect({ timeoutMs: 60_000 }));
-  const [process] = cluster.nodes as [(typeof cluster.nodes)[number]];
+  const process = cluster.node(0);
   const last = 2 ** 32 - 1;
   await runLoops({ loops: FILL_LOOPS, count: WARM_UP_PUTS }, (i) =>
     client.put(keyOf(last - (i % WARM_UP_KEYS)), valueFor(i)),
@@ -185,7 +181,7 @@ export async function redis(stack: AsyncDisposableStack): Promise<Subject> {
   };
 }
 
-function through(client: Client): Pick<Subject, 'fill' | 'mix'> {
+function through(client: Pick<Store, 'get' | 'put'>): Pick<Subject, 'fill' | 'mix'> {
   return {
     /** Stores the keys with many puts in flight, and returns the latency of the slowest put in milliseconds. */
     fill: async (keys) => {

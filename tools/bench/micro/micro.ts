@@ -9,8 +9,7 @@ import { isRedisInstalled } from '../../redis.ts';
 import { settlingArgs } from '../gc-watch.ts';
 import type { MicroQuestion, SubjectName } from './child.ts';
 import type { MemoryFigures } from './memory.ts';
-import type { PathFigure } from './paths.ts';
-import { pathGroups } from './paths.ts';
+import { type PathFigure, pathGroups } from './paths.ts';
 import { type MemoryResult, type MicroReport, subjects, toMarkdown } from './report.ts';
 
 const subjectNames = Object.keys(subjects) as SubjectName[];

@@ -17,12 +17,7 @@ export interface Settings {
 }
 
 /** A row of the report that compares keyval with another system. Both arrays have one value per round. */
-export interface Comparison {
-  readonly measure: string;
-  readonly keyval: readonly number[];
-  readonly reference: string;
-  readonly referenceFigures: readonly number[];
-}
+export type Comparison = readonly [measure: string, keyval: number[], reference: string, referenceFigures: number[]];
 
 /**
  * A row of the benchmark report that shows keyval alone, without another system. It holds one value for each round
@@ -74,7 +69,7 @@ export async function measureGroups<S extends Settings>(
     process.stderr.write(`Measuring ${name} …\n`);
     rows.push(...(await run(settings)));
   }
-  const comparisons = rows.filter((row) => 'reference' in row).map(cellsOf);
+  const comparisons = rows.flatMap((row) => ('figures' in row ? [] : [cellsOf(row)]));
   const measurements = rows.flatMap((row) =>
     'figures' in row ? [[row.measure, spreadText(spreadOf(row.figures))]] : [],
   );
@@ -98,7 +93,7 @@ function whyMissing(requirement: Requirement, { against }: Settings): string | n
 }
 
 /** Formats a row: the medians of keyval and of the other system, and the median and range of their ratios. */
-function cellsOf({ measure, keyval, reference, referenceFigures }: Comparison): string[] {
+function cellsOf([measure, keyval, reference, referenceFigures]: Comparison): string[] {
   const ratios = spreadText(spreadOf(ratiosOf(keyval, referenceFigures)));
   return [measure, digits(medianOf(keyval)), reference, digits(medianOf(referenceFigures)), ratios];
 }

@@ -35,12 +35,10 @@ export async function comparePrefixListing({ data, folder, port, rounds, roundMs
     scan: medianMs((prefix) => countOf(client.scan({ prefix }))),
     etcd: medianMs(async (prefix) => Object.keys(await etcd.client.getAll().prefix(prefix).strings()).length),
   });
-  return (['range', 'scan'] as const).map((method) => ({
-    measure: `list a prefix of 10 keys with ${method}: p50, ms`,
-    keyval: results[method],
-    reference: 'etcd',
-    referenceFigures: results.etcd,
-  }));
+  return [
+    ['list a prefix of 10 keys with range: p50, ms', results.range, 'etcd', results.etcd],
+    ['list a prefix of 10 keys with scan: p50, ms', results.scan, 'etcd', results.etcd],
+  ];
 }
 
 export async function comparePageCost(settings: Settings): Promise<Comparison[]> {
@@ -63,10 +61,9 @@ export async function comparePageCost(settings: Settings): Promise<Comparison[]>
     smallHttp: cpuMsPerPage(small, httpPage),
   });
   const page = `a page of ${pageKeys.toLocaleString('en')} keys`;
-  const reference = 'a tenth of the keys';
   return [
-    { measure: `${page} with range: CPU ms`, keyval: results.range, reference, referenceFigures: results.smallRange },
-    { measure: `${page} over HTTP: CPU ms`, keyval: results.http, reference, referenceFigures: results.smallHttp },
+    [`${page} with range: CPU ms`, results.range, 'a tenth of the keys', results.smallRange],
+    [`${page} over HTTP: CPU ms`, results.http, 'a tenth of the keys', results.smallHttp],
   ];
 }
 

@@ -55,16 +55,10 @@ export async function compareDurableWrites({ data, folder, port, rounds, roundMs
     keyval: async () => (await run(1, putKeyval)).medianMs,
     etcd: async () => (await run(1, putEtcd)).medianMs,
   });
-  const many = { measure: `durable puts, ${MANY_LOOPS} loops: per second`, keyval: rates.keyval };
   return [
-    {
-      measure: 'durable put, one loop: p50, ms',
-      keyval: medians.keyval,
-      reference: 'etcd',
-      referenceFigures: medians.etcd,
-    },
-    { ...many, reference: 'etcd', referenceFigures: rates.etcd },
-    { ...many, reference: 'Redis, appendfsync always', referenceFigures: rates.redis },
+    ['durable put, one loop: p50, ms', medians.keyval, 'etcd', medians.etcd],
+    [`durable puts, ${MANY_LOOPS} loops: per second`, rates.keyval, 'etcd', rates.etcd],
+    [`durable puts, ${MANY_LOOPS} loops: per second`, rates.keyval, 'Redis, appendfsync always', rates.redis],
   ];
 }
 
@@ -87,10 +81,9 @@ export async function compareRestart({ data, folder, port, rounds }: Settings): 
     three: () => restartKeyval(three, data),
     redis: () => restartRedis(redisArgs, data),
   });
-  const reference = { reference: 'Redis loading its dump', referenceFigures: results.redis };
   return [
-    { measure: 'restart one node: s', keyval: results.one, ...reference },
-    { measure: 'restart three nodes: s', keyval: results.three, ...reference },
+    ['restart one node: s', results.one, 'Redis loading its dump', results.redis],
+    ['restart three nodes: s', results.three, 'Redis loading its dump', results.redis],
   ];
 }
 

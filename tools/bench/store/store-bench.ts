@@ -44,14 +44,10 @@ async function compareIdleCpu({ folder, port, rounds, roundMs }: Settings): Prom
     }
     return all;
   };
-  const [referenceFigures, withoutStore, withStore] = await Promise.all([
-    percents(etcd),
-    percents(plain),
-    percents(stored),
-  ]);
+  const [ofEtcd, withoutStore, withStore] = await Promise.all([percents(etcd), percents(plain), percents(stored)]);
   return [
-    { measure: 'idle node: % of a core', keyval: withoutStore, reference: 'etcd', referenceFigures },
-    { measure: 'idle node with SQLite: % of a core', keyval: withStore, reference: 'etcd', referenceFigures },
+    ['idle node: % of a core', withoutStore, 'etcd', ofEtcd],
+    ['idle node with SQLite: % of a core', withStore, 'etcd', ofEtcd],
   ];
 }
 

@@ -52,14 +52,8 @@ export class KeyvalCluster extends ProcessCluster {
   readonly #checkout: string;
 
   /** Resolves when all nodes are ready. */
-  static async open({
-    nodes,
-    store,
-    folder,
-    port,
-    checkout = root,
-    execArgv = [],
-  }: KeyvalOptions): Promise<KeyvalCluster> {
+  static async open(options: KeyvalOptions): Promise<KeyvalCluster> {
+    const { nodes, store, folder, port, checkout = root, execArgv = [] } = options;
     const hasState = store !== 'none';
     const cluster = new KeyvalCluster(checkout, {
       addresses: await freeAddresses(nodes, port),

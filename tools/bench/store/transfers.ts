@@ -24,15 +24,13 @@ export async function compareImport({ data, folder, port, rounds, against }: Set
     keyval: () => cpuSeconds({}),
     other: () => cpuSeconds({ checkout: against as string }),
   });
-  const measure = 'import into three nodes with SQLite: node CPU s';
-  return [{ measure, keyval: results.keyval, reference: 'the other checkout', referenceFigures: results.other }];
+  return [['import into three nodes with SQLite: node CPU s', results.keyval, 'the other checkout', results.other]];
 }
 
 /** Compares backup and restore with Redis. The times include the start-up of the `keyval` and `redis-cli` programs. */
 export async function compareBackupAndRestore(settings: Settings): Promise<Comparison[]> {
   const file = join(settings.folder, 'backup.kvb');
-  const backup = await compareBackup(settings, file);
-  return [backup, await compareRestore(settings, file)];
+  return [await compareBackup(settings, file), await compareRestore(settings, file)];
 }
 
 async function compareBackup({ data, folder, port, rounds }: Settings, file: string): Promise<Comparison> {
@@ -44,12 +42,7 @@ async function compareBackup({ data, folder, port, rounds }: Settings, file: str
     keyval: () => secondsFor(() => cluster.command('backup', '--force', file)),
     redis: () => secondsFor(() => redis.client.save()),
   });
-  return {
-    measure: 'back up one node: s',
-    keyval: results.keyval,
-    reference: 'Redis SAVE',
-    referenceFigures: results.redis,
-  };
+  return ['back up one node: s', results.keyval, 'Redis SAVE', results.redis];
 }
 
 async function compareRestore({ data, folder, port, rounds }: Settings, file: string): Promise<Comparison> {
@@ -67,6 +60,5 @@ async function compareRestore({ data, folder, port, rounds }: Settings, file: st
       return seconds;
     },
   });
-  const measure = 'restore into one node: s';
-  return { measure, keyval: results.keyval, reference: 'redis-cli --pipe', referenceFigures: results.redis };
+  return ['restore into one node: s', results.keyval, 'redis-cli --pipe', results.redis];
 }
