@@ -53,8 +53,9 @@ export async function runFuzz(options: FuzzOptions, events: FuzzEvents): Promise
     findings.push({ file, finding });
     events.finding(file, finding);
   };
-  const threads = Array.from({ length: options.workers }, (_, index) => new Thread(options, index, found, events));
-  await Promise.all(threads.map((thread) => thread.run()));
+  const threads = await Promise.all(
+    Array.from({ length: options.workers }, (_, index) => runThread(options, index, found, events)),
+  );
   const targets = sumTargets(threads.flatMap(({ figures }) => figures));
   return {
     seed: options.seed,
@@ -67,76 +68,61 @@ export async function runFuzz(options: FuzzOptions, events: FuzzEvents): Promise
   };
 }
 
-class Thread {
-  files: readonly FileCoverage[] = [];
-  readonly #options: FuzzOptions;
-  readonly #index: number;
-  readonly #found: (finding: Finding) => void;
-  readonly #events: FuzzEvents;
-  #before: readonly TargetFigures[] = [];
-  #latest: readonly TargetFigures[] = [];
-
-  constructor(options: FuzzOptions, index: number, found: (finding: Finding) => void, events: FuzzEvents) {
-    this.#options = options;
-    this.#index = index;
-    this.#found = found;
-    this.#events = events;
+/** Runs one fuzzing thread, and replaces it if it hangs or crashes. The statistics include the replaced threads. */
+async function runThread(
+  options: FuzzOptions,
+  index: number,
+  found: (finding: Finding) => void,
+  events: FuzzEvents,
+): Promise<{ figures: readonly TargetFigures[]; files: readonly FileCoverage[] }> {
+  const { target: targets, corpus, distil } = options;
+  const until = performance.now() + options.seconds * 1000;
+  let figures: readonly TargetFigures[] = [];
+  for (let start = 0; start <= RESTARTS_MAX; start += 1) {
+    const seconds = (until - performance.now()) / 1000;
+    if (start > 0 && seconds < 1) break;
+    const seed = (options.seed + index * 1000 + start) % 2 ** 32;
+    const last = await runWorker({ seconds, targets, seed, corpus, distil }, found, events);
+    figures = sumTargets([...figures, ...(last?.targets ?? [])]);
+    if (last?.kind === 'done') return { figures, files: last.files };
   }
+  return { figures, files: [] };
+}
 
-  /** The fuzzing statistics of the current worker thread, and of the earlier threads that hung or crashed. */
-  get figures(): readonly TargetFigures[] {
-    return sumTargets([...this.#before, ...this.#latest]);
-  }
+type Progress = Exclude<WorkerMessage, { kind: 'finding' }>;
 
-  async run(): Promise<void> {
-    const until = performance.now() + this.#options.seconds * 1000;
-    for (let start = 0; start <= RESTARTS_MAX; start += 1) {
-      const seconds = (until - performance.now()) / 1000;
-      if (start > 0 && seconds < 1) return;
-      if (await this.#runWorker(seconds, start)) return;
-      this.#before = this.figures;
-      this.#latest = [];
-    }
-  }
-
-  /** Runs one worker. Resolves with false if it hung or crashed before it finished. */
-  #runWorker(seconds: number, start: number): Promise<boolean> {
-    const { target: targets, seed, corpus, distil } = this.#options;
-    const memory = new SharedMemory();
-    const own = (seed + this.#index * 1000 + start) % 2 ** 32;
-    const task: WorkerTask = { seconds, targets, seed: own, corpus, distil, memory: memory.buffer };
-    const worker = new Worker(new URL('./engine/worker.ts', import.meta.url), {
-      workerData: task,
-      resourceLimits: { maxOldGenerationSizeMb: HEAP_MIB_MAX },
-    });
-    return new Promise((resolve) => {
-      let done = false;
-      const failed = (kind: FindingKind, message: string, stack: string): void => {
-        const target = targets[memory.targetIndex] as string;
-        const inputs = memory.inputs(HANG_INPUTS_MAX);
-        this.#found({ target, kind, message, stack, seed: own, inputs });
-      };
-      const timer = watch(memory, () => {
-        failed('hang', `no progress for ${HANG_MS} ms`, '');
-        void worker.terminate();
-      });
-      worker.on('message', (message: WorkerMessage) => {
-        if (message.kind === 'finding') return this.#found(message.finding);
-        this.#latest = message.targets;
-        if (message.kind === 'figures') return this.#events.figures(message.targets);
-        this.files = message.files;
-        done = true;
-      });
-      worker.on('error', (error: Error & { code?: string }) => {
-        const kind = error.code === 'ERR_WORKER_OUT_OF_MEMORY' ? 'memory' : 'exception';
-        failed(kind, `${error.name}: ${error.message}`, error.stack ?? '');
-      });
-      worker.on('exit', () => {
-        clearInterval(timer);
-        resolve(done);
-      });
-    });
-  }
+/** Runs one worker, and resolves with its last statistics. Their kind is `done` unless the worker hung or crashed. */
+async function runWorker(
+  task: Omit<WorkerTask, 'memory'>,
+  found: (finding: Finding) => void,
+  events: FuzzEvents,
+): Promise<Progress | null> {
+  const memory = new SharedMemory();
+  const worker = new Worker(new URL('./engine/worker.ts', import.meta.url), {
+    workerData: { ...task, memory: memory.buffer } satisfies WorkerTask,
+    resourceLimits: { maxOldGenerationSizeMb: HEAP_MIB_MAX },
+  });
+  const failed = (kind: FindingKind, message: string, stack: string): void => {
+    const target = task.targets[memory.targetIndex] as string;
+    found({ target, kind, message, stack, seed: task.seed, inputs: memory.inputs(HANG_INPUTS_MAX) });
+  };
+  const timer = watch(memory, () => {
+    failed('hang', `no progress for ${HANG_MS} ms`, '');
+    void worker.terminate();
+  });
+  let last: Progress | null = null;
+  worker.on('message', (message: WorkerMessage) => {
+    if (message.kind === 'finding') return found(message.finding);
+    last = message;
+    if (message.kind === 'figures') events.figures(message.targets);
+  });
+  worker.on('error', (error: Error & { code?: string }) => {
+    const kind = error.code === 'ERR_WORKER_OUT_OF_MEMORY' ? 'memory' : 'exception';
+    failed(kind, `${error.name}: ${error.message}`, error.stack ?? '');
+  });
+  await new Promise((resolve) => worker.on('exit', resolve));
+  clearInterval(timer);
+  return last;
 }
 
 /** Calls `onHang` once if the worker has started no input for too long. */

@@ -29,12 +29,6 @@ const columns: readonly (readonly [head: string, of: (row: Row) => string | numb
   ['held', ({ failures }) => (failures.length === 0 ? 'yes' : 'NO')],
 ];
 
-const heading: string = `${line(columns.map(([head]) => head))}\n${line(columns.map(() => '---'))}`;
-
-function rowText(row: Row): string {
-  return line(columns.map(([, of]) => of(row)));
-}
-
 /** Formats the failures and notes of all attacks, which are printed below the table. */
 function remarks(rows: readonly Row[]): string {
   return rows
@@ -106,8 +100,11 @@ await runTool(
     const say = options.json ? console.error : console.log;
     say(`seed ${options.seed}; ${chosen.length} attacks of about ${options.seconds} s; figures of the nodes are those
 of all together (CPU) or of the one that grew most (memory); CPU in per cent of one core\n`);
-    say(heading);
-    const rows = await runHostile({ ...options, attacks: chosen }, (row) => say(rowText(row)));
+    say(line(columns.map(([head]) => head)));
+    say(line(columns.map(() => '---')));
+    const rows = await runHostile({ ...options, attacks: chosen }, (row) =>
+      say(line(columns.map(([, of]) => of(row)))),
+    );
     say(`\n${remarks(rows)}\n\n${lastLine(rows)}`);
     if (options.json) console.log(JSON.stringify(rows, null, 2));
     return rows.every(({ failures }) => failures.length === 0) && rows.length === chosen.length ? 0 : 1;

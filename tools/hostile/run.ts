@@ -8,7 +8,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Certificates } from '../certificates.ts';
 import { judgeHistories } from '../chaos/judging.ts';
-import type { Recorded } from '../chaos/load-thread.ts';
 import { loadFailures } from '../chaos/report.ts';
 import type { Figures } from '../chaos/watch.ts';
 import { Child } from '../child.ts';
@@ -23,42 +22,36 @@ import { Wire } from './wire.ts';
 const EVERY_MS = 250;
 
 /** A liveness probe that polls a node's status on its own connection, and records timeouts and disconnects. */
-export class Watch {
+class Watch {
   /** The memory that the node reports for its keys, logs and sessions. */
   storedBytes = 0;
-  #complaints: string[] = [];
-  readonly #address: string;
-  readonly #caFile: string | undefined;
+  readonly #complaints: string[] = [];
   readonly #done: Promise<void>;
   #stopped = false;
 
-  constructor(address: string, caFile?: string) {
-    this.#caFile = caFile;
-    this.#address = address;
-    this.#done = this.#run();
+  constructor(address: string, caFile: string | undefined) {
+    this.#done = this.#run(address, caFile);
   }
 
   /** Returns the failures since the previous call. */
   complaints(): string[] {
-    const complaints = this.#complaints;
-    this.#complaints = [];
-    return complaints;
+    return this.#complaints.splice(0);
   }
 
-  async #run(): Promise<void> {
+  async #run(address: string, caFile: string | undefined): Promise<void> {
     while (!this.#stopped) {
-      await this.#ask().catch((error: Error) => this.#complaints.push(`${this.#address}: ${error.message}`));
+      await this.#ask(address, caFile).catch((error: Error) => this.#complaints.push(`${address}: ${error.message}`));
       await pause(EVERY_MS);
     }
   }
 
-  async #ask(): Promise<void> {
-    const { wire } = await Wire.login(this.#address, { name: 'watch' }, { caFile: this.#caFile });
+  async #ask(address: string, caFile: string | undefined): Promise<void> {
+    const { wire } = await Wire.login(address, { name: 'watch' }, { caFile });
     for (let id = 1; !this.#stopped; id += 1) {
       const reply = await wire.request('STAT', id, Buffer.alloc(0), patience.hangMs);
       if (wire.closed) throw new Error('a client that only looks was dropped');
       if (reply?.opcode === 'STAD') this.storedBytes = JSON.parse(`${reply.body}`).memory.usedBytes;
-      else this.#complaints.push(`${this.#address} did not answer for ${patience.hangMs} ms`);
+      else this.#complaints.push(`${address} did not answer for ${patience.hangMs} ms`);
       await pause(EVERY_MS);
     }
     wire.destroy();
@@ -190,7 +183,7 @@ class AttackRunner implements AsyncDisposable {
     const row = { attack: attack.name, findings, crashes, peakBytes, growthBytes, nodeCpuMs, attackerCpuMs };
     const failures = [
       ...findings.texts,
-      ...(await historyFailures(recorded)),
+      ...loadFailures(recorded, await judgeHistories(recorded.histories)),
       ...honest.errors.map(({ code, count, message }) => `honest clients: ${count} × ${code}: ${message}`),
       ...(attack.timed !== false && honest.p99Ms > HONEST_P99_MS ? [`honest p99 ${honest.p99Ms.toFixed(1)} ms`] : []),
       ...(growthBytes > GROWTH_BYTES ? [`memory grew by ${Math.round(growthBytes / 2 ** 20)} MiB`] : []),
@@ -256,9 +249,4 @@ type Memory = Exclude<keyof ProcessUsage, 'cpuMs'>;
 async function runInChild(order: AttackOrder): Promise<AttackOutcome> {
   await using attacker = new Child(new URL('./attacker.ts', import.meta.url));
   return await attacker.ask<AttackOutcome>(order);
-}
-
-/** Checks the histories of the well-behaved clients, and returns the failures. */
-async function historyFailures(recorded: Recorded): Promise<string[]> {
-  return loadFailures(recorded, await judgeHistories(recorded.histories));
 }

@@ -44,8 +44,7 @@ export interface WireOptions {
 
 export class Wire {
   readonly socket: Socket;
-  readonly openedAtMs: number = performance.now();
-  closedAtMs = 0;
+  closed = false;
   /** The number of received frames, in total and by opcode. FAIL frames are counted by error code. */
   frames = 0;
   readonly kinds: Map<string, number> = new Map();
@@ -66,7 +65,7 @@ export class Wire {
     });
     socket.on('error', () => undefined); // A reset is handled like any other close.
     socket.on('close', () => {
-      this.closedAtMs = performance.now();
+      this.closed = true;
       this.#news.emit('news');
     });
   }
@@ -101,10 +100,6 @@ export class Wire {
     if (reply?.opcode === 'WLCM') return { wire, welcome: decodeWelcome(reply.body) };
     wire.destroy();
     throw new Error(`expected WLCM, got ${describeReply(reply)}`);
-  }
-
-  get closed(): boolean {
-    return this.closedAtMs > 0;
   }
 
   send(bytes: Uint8Array): void {

@@ -3,8 +3,8 @@ import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { buildIfChanged } from '../build/build.ts';
+import { root } from '../cluster/checkout.ts';
 import { integer, oneOf, runTool, text, usage } from '../options.ts';
 import { addDocuments, type Release } from './documents.ts';
 import { addProgram, manifestOf } from './program.ts';
@@ -29,7 +29,7 @@ const copiedFiles: readonly (readonly [name: string, path: string, mode?: number
 ];
 
 /** Builds the Debian package and returns its path. Throws a KV_USAGE error if, for example, an option is invalid. */
-async function buildDeb(root: string, { out, revision, maintainer, compression }: DebOptions): Promise<string> {
+async function buildDeb({ out, revision, maintainer, compression }: DebOptions): Promise<string> {
   if (!/^[^<>\n]+ <[^<>\s]+@[^<>\s]+>$/.test(maintainer)) {
     throw usage(`--maintainer is 'NAME <USER@HOST>', not '${maintainer}'`);
   }
@@ -84,8 +84,6 @@ function dpkg(program: string, ...args: readonly string[]): string {
   return stdout.trim();
 }
 
-const root = fileURLToPath(new URL('../..', import.meta.url));
-
 await runTool(
   {
     name: 'package',
@@ -101,7 +99,7 @@ await runTool(
     },
   },
   async (options) => {
-    console.log(await buildDeb(root, { ...options, out: resolve(options.out) }));
+    console.log(await buildDeb({ ...options, out: resolve(options.out) }));
     return 0;
   },
 );

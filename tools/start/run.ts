@@ -39,25 +39,23 @@ const restartDelayMs = 5_000;
  */
 const graceMs: Record<StopReason, number> = { signal: 40_000, orphaned: 1_000 };
 
-/** How `npm start` ended. `text` is the message to print for an exit that the user did not request. */
-interface Ending {
-  readonly exitCode: number;
-  readonly text: string | null;
-}
+/** How `npm start` ended: with the message of a failure, or with null if the user requested the stop. */
+type Ending = string | null;
 
 /** Runs the cluster until it fails or `stop` aborts, and returns the exit code. `stop` comes from `stopSignal`. */
 export async function run(root: string, options: StartOptions, stop: AbortSignal): Promise<number> {
-  const { exitCode, text } = await course(root, options, stop);
-  if (text !== null) console.error(text);
-  return exitCode;
+  const failure = await course(root, options, stop);
+  if (failure === null) return 0;
+  console.error(failure);
+  return 1;
 }
 
 async function course(root: string, options: StartOptions, stop: AbortSignal): Promise<Ending> {
   const { exitCode } = await buildIfChanged(root);
-  if (exitCode !== 0) return failure('The build failed.');
+  if (exitCode !== 0) return 'The build failed.';
   const plan = await planAddresses(options.nodes, options.port);
   if (plan.taken !== null) return portInUse(plan.taken, options);
-  if (stop.aborted) return stopped;
+  if (stop.aborted) return null;
   using directory = ClusterDirectory.open(root, options);
   if (directory === null) return portInUse(plan.addresses[0] as Address, options);
 
@@ -87,22 +85,22 @@ async function serve(
   options: StartOptions,
   stop: AbortSignal,
 ): Promise<Ending> {
-  const early = await Promise.race([
+  const failure = await Promise.race([
     Promise.all(cluster.nodes.map((node) => node.process.ready)).then(() => null),
-    stop.aborted ? stopped : once(stop, 'abort').then(() => stopped),
+    stop.aborted ? null : once(stop, 'abort').then(() => null),
     untilCasualty(cluster, options),
-    delay(readyTimeoutMs, null, { ref: false }).then(() => failure(tooSlowText(cluster.nodes, readyTimeoutMs))),
+    delay(readyTimeoutMs, null, { ref: false }).then(() => tooSlowText(cluster.nodes, readyTimeoutMs)),
   ]);
-  if (early?.text && directory.isRestart) return failure(`${early.text}\n${failedRestartText(directory)}`);
-  if (early !== null) return early;
+  if (failure !== null) return directory.isRestart ? `${failure}\n${failedRestartText(directory)}` : failure;
+  if (stop.aborted) return null;
 
   console.log(servingText(cluster.nodes, directory));
   const load = options.load ? startLoad(root, cluster.endpoints) : null;
   const leaving = new AbortController();
   const signal = AbortSignal.any([stop, leaving.signal]);
   const supervised = supervise(cluster, { delayMs: restartDelayMs, signal, report: console.log });
-  const endings = [supervised.then(() => (stop.aborted ? stopped : failure('All nodes have failed.')))];
-  if (load !== null) endings.push(load.ended.then((code) => failure(loadEndedText(code))));
+  const endings: Promise<Ending>[] = [supervised.then(() => (stop.aborted ? null : 'All nodes have failed.'))];
+  if (load !== null) endings.push(load.ended.then(loadEndedText));
   try {
     return await Promise.race(endings);
   } finally {
@@ -111,21 +109,15 @@ async function serve(
   }
 }
 
-const stopped: Ending = { exitCode: 0, text: null };
-
-function failure(text: string): Ending {
-  return { exitCode: 1, text };
-}
-
 async function portInUse(taken: Address, { nodes, port }: StartOptions): Promise<Ending> {
-  return failure(portInUseText(taken, await nextFreePort(nodes, port)));
+  return portInUseText(taken, await nextFreePort(nodes, port));
 }
 
 async function untilCasualty(cluster: ProcessCluster, options: StartOptions): Promise<Ending> {
   const casualty = await Promise.race(cluster.nodes.map(async (node) => ({ node, end: await node.process.ended })));
   const isTaken = casualty.end.failure?.code === 'KV_ADDRESS_IN_USE';
   const freePort = isTaken ? await nextFreePort(options.nodes, options.port) : null;
-  return failure(casualtyText(casualty, freePort));
+  return casualtyText(casualty, freePort);
 }
 
 interface Load {

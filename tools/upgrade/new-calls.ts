@@ -16,19 +16,16 @@ export async function unexpectedReplies(client: Client, expected: string): Promi
   await Promise.all(keys.map((key) => client.put(key, '1')));
   const cached = await client.getMany(keys, { reads: 'cached' });
   if (cached.some((value) => value !== '1')) return [`cached reads: ${cached}`];
+  const mismatchOf = async (call: string, sent: Promise<unknown>): Promise<string[]> => {
+    const reply = await sent.then(
+      () => 'done',
+      (error) => (error instanceof KeyvalError ? error.code : String(error)),
+    );
+    return reply === expected ? [] : [`${call}: ${reply}`];
+  };
   const calls = keys.flatMap((key) => [
-    outcomeOf(`expire ${key}`, client.expire(key, TTL_MS)),
-    outcomeOf(`incr ${key}`, client.incr(key, 1, { ttlMs: TTL_MS })),
+    mismatchOf(`expire ${key}`, client.expire(key, TTL_MS)),
+    mismatchOf(`incr ${key}`, client.incr(key, 1, { ttlMs: TTL_MS })),
   ]);
-  const answers = await Promise.all(calls);
-  return answers.filter(([, answer]) => answer !== expected).map(([call, answer]) => `${call}: ${answer}`);
-}
-
-async function outcomeOf(call: string, sent: Promise<unknown>): Promise<[call: string, answer: string]> {
-  try {
-    await sent;
-    return [call, 'done'];
-  } catch (error) {
-    return [call, error instanceof KeyvalError ? error.code : String(error)];
-  }
+  return (await Promise.all(calls)).flat();
 }

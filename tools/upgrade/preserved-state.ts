@@ -22,63 +22,55 @@ interface HeldLock {
   readonly isGranted: () => boolean;
 }
 
-export class PreservedState implements AsyncDisposable {
-  readonly #clients: readonly Client[];
-  readonly #revisions: ReadonlyMap<string, bigint>;
-  readonly #held: readonly HeldLock[];
+interface PreservedState extends AsyncDisposable {
+  check(): Promise<Check[]>;
+}
 
-  /** Writes the keys and acquires the locks, half with the released client library and half with the current one. */
-  static async create(versions: readonly [Version, Version], endpoints: readonly string[]): Promise<PreservedState> {
-    await using started = new AsyncDisposableStack();
-    const connected = versions.map(async (version) => {
-      const { connect } = await library(version);
-      const options = { timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS, name: `keeps, ${version.name}` };
-      return started.adopt(await connect(endpoints, options), (client) => client.close());
-    });
-    const clients = (await Promise.all(connected)) as [Client, Client];
-    const revisions = new Map<string, bigint>();
-    const puts = Array.from({ length: KEYS }, async (_, index) => {
-      const client = clients[index % 2] as Client;
-      const key = `kept:${index}`;
-      revisions.set(key, await client.put(key, key, hasTtl(key) ? { ttlMs: LONG_MS } : {}));
-      await client.put(shortKey(index), 'short', { ttlMs: SHORT_MS });
-    });
-    await Promise.all(puts);
-    const held = await Promise.all(versions.map((version, index) => hold(version, clients, index)));
-    started.move();
-    return new PreservedState(clients, revisions, held);
-  }
-
-  private constructor(clients: readonly Client[], revisions: ReadonlyMap<string, bigint>, held: readonly HeldLock[]) {
-    this.#clients = clients;
-    this.#revisions = revisions;
-    this.#held = held;
-  }
-
-  async check(): Promise<Check[]> {
-    const checked = await Promise.all(this.#clients.map((client) => this.#changed(client)));
-    const locks = await Promise.all(this.#held.map(checkLock));
+/** Writes the keys and acquires the locks, half with the released client library and half with the current one. */
+export async function createPreservedState(
+  versions: readonly [Version, Version],
+  endpoints: readonly string[],
+): Promise<PreservedState> {
+  await using started = new AsyncDisposableStack();
+  const connected = versions.map(async (version) => {
+    const { connect } = await library(version);
+    const options = { timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS, name: `keeps, ${version.name}` };
+    return started.adopt(await connect(endpoints, options), (client) => client.close());
+  });
+  const clients = (await Promise.all(connected)) as [Client, Client];
+  const revisions = new Map<string, bigint>();
+  const puts = Array.from({ length: KEYS }, async (_, index) => {
+    const client = clients[index % 2] as Client;
+    const key = `kept:${index}`;
+    revisions.set(key, await client.put(key, key, hasTtl(key) ? { ttlMs: LONG_MS } : {}));
+    await client.put(shortKey(index), 'short', { ttlMs: SHORT_MS });
+  });
+  await Promise.all(puts);
+  const held = await Promise.all(versions.map((version, index) => hold(version, clients, index)));
+  const check = async (): Promise<Check[]> => {
+    const checked = await Promise.all(clients.map((client) => changedKeys(client, revisions)));
+    const locks = await Promise.all(held.map(checkLock));
     return [
       expectNone(`${KEYS} keys and their times to live are kept`, checked.flat()),
       expectNone('locks are held across it, and go to who waits, once', locks.flat()),
     ];
-  }
+  };
+  started.move();
+  return {
+    check,
+    [Symbol.asyncDispose]: async () => void (await Promise.all(clients.map((client) => client.close()))),
+  };
+}
 
-  async #changed(client: Client): Promise<string[]> {
-    const found = [...this.#revisions].map(async ([key, revision], index) => {
-      const [entry, short] = await Promise.all([client.getEntry(key), client.get(shortKey(index))]);
-      if (entry?.value !== key || entry.revision !== revision)
-        return [`${key} is ${entry?.value} (${entry?.revision})`];
-      const lives = entry.ttlMs !== null && entry.ttlMs < LONG_MS;
-      if (lives !== hasTtl(key)) return [`${key} has ${entry.ttlMs} ms to live`];
-      return short === null ? [] : [`${shortKey(index)} outlives its ${SHORT_MS} ms`];
-    });
-    return (await Promise.all(found)).flat();
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all(this.#clients.map((client) => client.close()));
-  }
+async function changedKeys(client: Client, revisions: ReadonlyMap<string, bigint>): Promise<string[]> {
+  const found = [...revisions].map(async ([key, revision], index) => {
+    const [entry, short] = await Promise.all([client.getEntry(key), client.get(shortKey(index))]);
+    if (entry?.value !== key || entry.revision !== revision) return [`${key} is ${entry?.value} (${entry?.revision})`];
+    const lives = entry.ttlMs !== null && entry.ttlMs < LONG_MS;
+    if (lives !== hasTtl(key)) return [`${key} has ${entry.ttlMs} ms to live`];
+    return short === null ? [] : [`${shortKey(index)} outlives its ${SHORT_MS} ms`];
+  });
+  return (await Promise.all(found)).flat();
 }
 
 /** Every third key has a TTL. */

@@ -19,7 +19,7 @@ import { type StoreSetup, TestStore } from '../cluster/store.ts';
 import { rounded } from '../figures.ts';
 import { untilUpgraded, versionIn } from './cluster-version.ts';
 import { unexpectedReplies } from './new-calls.ts';
-import { PreservedState } from './preserved-state.ts';
+import { createPreservedState } from './preserved-state.ts';
 import { present, type Version } from './versions.ts';
 
 const NODES = 3;
@@ -73,7 +73,7 @@ async function upgradeAll(scene: Scene, released: Version, options: RollingOptio
   const { folder, order, dwellMs, rate, triesTooLate, seed, say } = options;
   const { endpoints } = scene;
   const [host = '', ...hosts] = scene.programHosts;
-  await using preserved = await PreservedState.create([released, present], endpoints);
+  await using preserved = await createPreservedState([released, present], endpoints);
   const task = {
     endpoints,
     hosts: [host],

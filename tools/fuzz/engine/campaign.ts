@@ -95,7 +95,11 @@ export class Campaign {
     const tookMs = performance.now() - from;
     const taken = this.#take();
     const isNew = this.#maySearch && this.coverage.hasNewCode(taken);
-    if (isNew) await this.#search(mutants, taken);
+    if (isNew) {
+      const searchFrom = performance.now();
+      await this.#findNewInputs(mutants, taken);
+      this.#searchedMs += performance.now() - searchFrom;
+    }
     const possible = Math.min(BATCH_MAX, (mutants.length * BATCH_MS) / Math.max(1, tookMs));
     const wanted = isNew ? this.#batch / 2 : this.#batch * 1.5;
     this.#batch = Math.round(Math.max(BATCH_MIN, Math.min(possible, wanted)));
@@ -161,12 +165,6 @@ export class Campaign {
    */
   get #maySearch(): boolean {
     return this.#searchedMs <= this.ranMs * SEARCH_SHARE_MAX;
-  }
-
-  async #search(inputs: readonly Uint8Array[], taken: readonly ScriptCoverage[]): Promise<void> {
-    const from = performance.now();
-    await this.#findNewInputs(inputs, taken);
-    this.#searchedMs += performance.now() - from;
   }
 
   /** Finds the inputs that reached the new code in the coverage snapshot `taken`, and adds them to the corpus. */

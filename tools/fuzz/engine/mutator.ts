@@ -18,6 +18,9 @@ export interface MutatorOptions {
   readonly words: readonly Uint8Array[];
 }
 
+/** The offset of a frame in an input, and its size including the length field. */
+type FrameSpan = { readonly start: number; readonly size: number };
+
 export class Mutator {
   readonly #prng: Prng;
   readonly #framesFrom: number | null;
@@ -26,9 +29,6 @@ export class Mutator {
   /** The buffer for the input that is being built. Its first `#length` bytes are in use. */
   readonly #work: Uint8Array;
   #length = 0;
-  // The offset of each frame in `#work`, and its size including the length field.
-  #frameStarts: number[] = [];
-  #frameBytes: number[] = [];
 
   constructor({ prng, inputBytesMax, framesFrom, words }: MutatorOptions) {
     this.#prng = prng;
@@ -57,8 +57,8 @@ export class Mutator {
 
   #change(other: Uint8Array): void {
     if (this.#framesFrom !== null && this.#below(3) === 0) {
-      this.#findFrames();
-      if (this.#frameStarts.length > 0) return this.#changeFrames(other);
+      const frames = this.#findFrames(this.#framesFrom);
+      if (frames.length > 0) return this.#changeFrame(frames[this.#below(frames.length)] as FrameSpan, other);
     }
     this.#changeBytes(other);
   }
@@ -160,8 +160,12 @@ export class Mutator {
     const possible = Math.min(count, this.#length - at);
     if (possible <= 0) return;
     this.#adjustFrameLength(at, -possible);
-    this.#work.copyWithin(at, at + possible, this.#length);
-    this.#length -= possible;
+    this.#cut(at, possible);
+  }
+
+  #cut(at: number, count: number): void {
+    this.#work.copyWithin(at, at + count, this.#length);
+    this.#length -= count;
   }
 
   /**
@@ -184,22 +188,18 @@ export class Mutator {
 
   // ---- mutations of whole protocol frames
 
-  #findFrames(): void {
-    this.#frameStarts.length = 0;
-    this.#frameBytes.length = 0;
-    for (let start = this.#framesFrom as number; start + 12 <= this.#length; ) {
-      const length = readU32(this.#work, start);
-      if (length < 8 || start + 4 + length > this.#length) return;
-      this.#frameStarts.push(start);
-      this.#frameBytes.push(4 + length);
-      start += 4 + length;
+  #findFrames(from: number): FrameSpan[] {
+    const frames: FrameSpan[] = [];
+    for (let start = from; start + 12 <= this.#length; ) {
+      const size = 4 + readU32(this.#work, start);
+      if (size < 12 || start + size > this.#length) break;
+      frames.push({ start, size });
+      start += size;
     }
+    return frames;
   }
 
-  #changeFrames(other: Uint8Array): void {
-    const index = this.#below(this.#frameStarts.length);
-    const start = this.#frameStarts[index] as number;
-    const size = this.#frameBytes[index] as number;
+  #changeFrame({ start, size }: FrameSpan, other: Uint8Array): void {
     switch (this.#below(8)) {
       case 0:
         return this.#putU32(start + 4, OPCODES[this.#below(OPCODES.length)] as number);
@@ -208,7 +208,7 @@ export class Mutator {
       case 2: // Make the frame extend to the end of the input.
         return this.#putU32(start, Math.max(8, this.#length - start - 4));
       case 3:
-        return this.#cutFrame(start, size);
+        return this.#cut(start, size);
       case 4:
         return this.#copyFrame(start, size);
       case 5:
@@ -218,11 +218,6 @@ export class Mutator {
       default:
         return this.#putNumberInBody(start, size);
     }
-  }
-
-  #cutFrame(start: number, size: number): void {
-    this.#work.copyWithin(start, start + size, this.#length);
-    this.#length -= size;
   }
 
   #copyFrame(start: number, size: number): void {
@@ -247,8 +242,7 @@ export class Mutator {
   #shorten(start: number, size: number): void {
     if (size <= 12) return;
     const cut = 1 + this.#below(size - 12);
-    this.#work.copyWithin(start + size - cut, start + size, this.#length);
-    this.#length -= cut;
+    this.#cut(start + size - cut, cut);
     this.#putU32(start, size - 4 - cut);
   }
 

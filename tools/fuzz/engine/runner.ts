@@ -36,7 +36,6 @@ export function catchUnhandledRejections(): void {
 export class Runner {
   readonly target: Target;
   readonly #watch: Watch;
-  #lifeLeft = 0;
 
   constructor(target: Target, watch: Watch = unwatched) {
     this.target = target;
@@ -47,35 +46,28 @@ export class Runner {
   async run(inputs: readonly Uint8Array[]): Promise<Failure | null> {
     const failure = await this.#runAll(inputs);
     await nextTurn();
-    if (rejections.length === 0) return failure;
-    rejections.length = 0;
+    if (rejections.splice(0).length === 0) return failure;
     return (await this.#findRejection(inputs)) ?? failure;
   }
 
   async #runAll(inputs: readonly Uint8Array[]): Promise<Failure | null> {
     const { target } = this;
-    this.#lifeLeft = 0;
-    let lifeFrom = 0;
     for (let index = 0; index < inputs.length; index += 1) {
-      if (this.#lifeLeft === 0) {
-        lifeFrom = index;
-        this.#reset();
-      }
-      this.#lifeLeft -= 1;
+      const sinceReset = index % target.inputsPerLife;
+      if (sinceReset === 0) this.#reset();
       const input = inputs[index] as Uint8Array;
       this.#watch.input(input);
       try {
         const pending = target.run(input);
         if (pending !== undefined) await pending;
       } catch (error) {
-        return { error, inputs: inputs.slice(lifeFrom, index + 1) };
+        return { error, inputs: inputs.slice(index - sinceReset, index + 1) };
       }
     }
     return null;
   }
 
   #reset(): void {
-    this.#lifeLeft = this.target.inputsPerLife;
     this.#watch.life();
     this.target.reset();
   }
@@ -88,8 +80,7 @@ export class Runner {
       for (const [index, input] of life.entries()) {
         await Promise.resolve(this.target.run(input)).catch(() => undefined);
         await nextTurn();
-        const error = rejections[0];
-        rejections.length = 0;
+        const [error] = rejections.splice(0);
         if (error !== undefined) return { error, inputs: life.slice(0, index + 1) };
       }
     }

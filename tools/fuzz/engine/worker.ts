@@ -40,7 +40,7 @@ export type WorkerMessage =
 
 const ROOT = new URL('../../../', import.meta.url);
 /** The corpus in git, which has one file per target and one input per line. */
-export const COMMITTED: URL = new URL('test/tools/fuzz/corpus/', ROOT);
+const COMMITTED = new URL('test/tools/fuzz/corpus/', ROOT);
 /** The time for which one target is fuzzed before the worker switches to the next target. */
 const TURN_MS = 2000;
 /**
@@ -53,94 +53,84 @@ function send(message: WorkerMessage): void {
   parentPort?.postMessage(message);
 }
 
-class Fuzzing {
-  readonly #task: WorkerTask;
-  readonly #memory: SharedMemory;
-  readonly #campaigns: Campaign[] = [];
-  readonly #baselineBytes: Map<Campaign, number> = new Map();
-  readonly #collectGarbage: () => void;
+const task = workerData as WorkerTask;
+const memory = new SharedMemory(task.memory);
+const campaigns: Campaign[] = [];
+const baselineBytes: Map<Campaign, number> = new Map();
+setFlagsFromString('--expose-gc');
+const collectGarbage = runInNewContext('gc') as () => void;
 
-  constructor(task: WorkerTask) {
-    this.#task = task;
-    this.#memory = new SharedMemory(task.memory);
-    setFlagsFromString('--expose-gc');
-    this.#collectGarbage = runInNewContext('gc') as () => void;
-  }
-
-  async run(): Promise<void> {
-    const { seconds, seed, corpus, targets: names } = this.#task;
-    const until = performance.now() + seconds * 1000;
-    const tracer = new Tracer(ROOT.href);
-    tracer.start();
-    // Import the fuzz targets only after coverage collection has started, so that V8 reports their modules.
-    const { targets } = await import('../targets/index.ts');
-    const loaded = tracer.take(['src/']);
-    for (const [index, target] of targets(names).entries()) {
-      this.#memory.target(index);
-      const folder = join(corpus, target.name);
-      const campaign = new Campaign({
-        target,
-        tracer,
-        prng: new Prng(seed).fork(target.name),
-        seed,
-        watch: this.#memory,
-        kept: (input) => saveInput(folder, input),
-        found: (finding) => send({ kind: 'finding', finding }),
-      });
-      const committed = readHexLines(new URL(`${target.name}.hex`, COMMITTED).pathname);
-      await campaign.begin([...target.seeds, ...committed, ...readCorpus(folder)], loaded);
-      this.#campaigns.push(campaign);
-    }
-    if (this.#task.distil !== null) await this.#distil(this.#task.distil);
-    else while (performance.now() < until) for (const index of names.keys()) await this.#turn(index, until);
-    const all = new Coverage();
-    for (const { coverage } of this.#campaigns) all.join(coverage);
-    send({ kind: 'done', targets: this.#figures(), files: all.byFile() });
-  }
-
-  async #turn(index: number, until: number): Promise<void> {
-    const campaign = this.#campaigns[index] as Campaign;
-    this.#memory.target(index);
-    campaign.enter();
-    const end = Math.min(until, performance.now() + TURN_MS);
-    while (performance.now() < end) await campaign.step();
-    this.#checkMemory(campaign);
-    send({ kind: 'figures', targets: this.#figures() });
-  }
-
-  #checkMemory(campaign: Campaign): void {
-    campaign.target.reset();
-    this.#collectGarbage();
-    const { heapUsed, external } = process.memoryUsage();
-    const held = heapUsed + external;
-    const before = this.#baselineBytes.get(campaign);
-    if (before === undefined) this.#baselineBytes.set(campaign, held);
-    else if (held > before + GROWTH_BYTES_MAX) {
-      const message = `memory has grown by ${Math.round((held - before) / 2 ** 20)} MiB`;
-      const { name } = campaign.target;
-      send({
-        kind: 'finding',
-        finding: { target: name, kind: 'memory', message, stack: '', seed: this.#task.seed, inputs: [] },
-      });
-      this.#baselineBytes.set(campaign, held);
-    }
-  }
-
-  async #distil(folder: string): Promise<void> {
-    for (const campaign of this.#campaigns) {
-      campaign.enter();
-      writeHexLines(join(folder, `${campaign.target.name}.hex`), await campaign.distil());
-    }
-  }
-
-  #figures(): TargetFigures[] {
-    return this.#campaigns.map(({ target, tried, ranMs, corpus, coverage }) => {
-      return { target: target.name, tried, ranMs, corpus: corpus.length, ...coverage.total() };
+async function run(): Promise<void> {
+  const { seconds, seed, corpus, targets: names } = task;
+  const until = performance.now() + seconds * 1000;
+  const tracer = new Tracer(ROOT.href);
+  tracer.start();
+  // Import the fuzz targets only after coverage collection has started, so that V8 reports their modules.
+  const { targets } = await import('../targets/index.ts');
+  const loaded = tracer.take(['src/']);
+  for (const [index, target] of targets(names).entries()) {
+    memory.target(index);
+    const folder = join(corpus, target.name);
+    const campaign = new Campaign({
+      target,
+      tracer,
+      prng: new Prng(seed).fork(target.name),
+      seed,
+      watch: memory,
+      kept: (input) => saveInput(folder, input),
+      found: (finding) => send({ kind: 'finding', finding }),
     });
+    const committed = readHexLines(new URL(`${target.name}.hex`, COMMITTED).pathname);
+    await campaign.begin([...target.seeds, ...committed, ...readCorpus(folder)], loaded);
+    campaigns.push(campaign);
+  }
+  if (task.distil !== null) await distil(task.distil);
+  else while (performance.now() < until) for (const index of names.keys()) await fuzzOneTurn(index, until);
+  const all = new Coverage();
+  for (const { coverage } of campaigns) all.join(coverage);
+  send({ kind: 'done', targets: figures(), files: all.byFile() });
+}
+
+async function fuzzOneTurn(index: number, until: number): Promise<void> {
+  const campaign = campaigns[index] as Campaign;
+  memory.target(index);
+  campaign.enter();
+  const end = Math.min(until, performance.now() + TURN_MS);
+  while (performance.now() < end) await campaign.step();
+  checkMemory(campaign);
+  send({ kind: 'figures', targets: figures() });
+}
+
+function checkMemory(campaign: Campaign): void {
+  campaign.target.reset();
+  collectGarbage();
+  const { heapUsed, external } = process.memoryUsage();
+  const held = heapUsed + external;
+  const before = baselineBytes.get(campaign);
+  if (before === undefined) baselineBytes.set(campaign, held);
+  else if (held > before + GROWTH_BYTES_MAX) {
+    const message = `memory has grown by ${Math.round((held - before) / 2 ** 20)} MiB`;
+    const { name } = campaign.target;
+    send({
+      kind: 'finding',
+      finding: { target: name, kind: 'memory', message, stack: '', seed: task.seed, inputs: [] },
+    });
+    baselineBytes.set(campaign, held);
   }
 }
 
-if (parentPort !== null) {
-  catchUnhandledRejections();
-  await new Fuzzing(workerData as WorkerTask).run();
+async function distil(folder: string): Promise<void> {
+  for (const campaign of campaigns) {
+    campaign.enter();
+    writeHexLines(join(folder, `${campaign.target.name}.hex`), await campaign.distil());
+  }
 }
+
+function figures(): TargetFigures[] {
+  return campaigns.map(({ target, tried, ranMs, corpus, coverage }) => {
+    return { target: target.name, tried, ranMs, corpus: corpus.length, ...coverage.total() };
+  });
+}
+
+catchUnhandledRejections();
+await run();

@@ -19,9 +19,9 @@ interface Codec {
 }
 
 const codecs: readonly Codec[] = [
-  { opcode: op.HELO, decode: hello.decodeHello, encode: hello.encodeHello as Codec['encode'] },
-  { opcode: op.WLCM, decode: hello.decodeWelcome, encode: hello.encodeWelcome as Codec['encode'] },
-  { opcode: op.TABL, decode: hello.decodeTable, encode: hello.encodeTable as Codec['encode'] },
+  { opcode: op.HELO, decode: hello.decodeHello, encode: hello.encodeHello },
+  { opcode: op.WLCM, decode: hello.decodeWelcome, encode: hello.encodeWelcome },
+  { opcode: op.TABL, decode: hello.decodeTable, encode: hello.encodeTable },
   { opcode: op.FAIL, decode: (body) => void decodeFail(body), encode: () => undefined },
 ];
 

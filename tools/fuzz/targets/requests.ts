@@ -217,48 +217,31 @@ function violatedRule(
     // A WAIT frame only reports that a lock request is queued, so that request may receive one more reply.
     if (opcode >>> 0 === op.WAIT) found.most += 1;
   }
-  let unanswered = false;
-  for (const { least, most, got } of due.values()) {
-    if (got > most) return 'no request is answered twice';
-    if (got < least) unanswered = true;
-  }
-  return unanswered ? UNANSWERED : null;
+  const counts = [...due.values()];
+  if (counts.some(({ got, most }) => got > most)) return 'no request is answered twice';
+  return counts.some(({ got, least }) => got < least) ? UNANSWERED : null;
 }
 
+const OPTIONAL_REPLY: readonly number[] = [
+  // A large value is uploaded in chunks, and only the last chunk gets a reply.
+  op.STGE,
+  // A watch's long poll may get no reply, because it can still be waiting, or be replaced or cancelled.
+  op.POLL,
+  // A request for a partition's checksum at a future revision gets no reply until that revision exists.
+  op.HASH,
+];
+
 function expect(due: Map<number, Due>, { opcode, messageId, body }: PlainFrame): void {
-  let found = due.get(messageId);
-  if (found === undefined) {
-    found = { least: 0, most: 0, got: 0 };
-    due.set(messageId, found);
+  const found = due.get(messageId) ?? { least: 0, most: 0, got: 0 };
+  due.set(messageId, found);
+  if (opcode === op.DROP || opcode === op.UNPL) return;
+  const inner = opcode === op.BTCH ? framesInside(body) : null;
+  if (inner !== null) {
+    for (const one of inner) expect(due, one);
+    return;
   }
-  switch (opcode >>> 0) {
-    case op.DROP:
-    case op.UNPL:
-      return;
-    // A large value is uploaded in chunks, and only the last chunk gets a reply.
-    case op.STGE:
-      found.most += 1;
-      return;
-    // A watch's long poll may get no reply, because it can still be waiting, or be replaced or cancelled.
-    case op.POLL:
-    // A request for a partition's checksum at a future revision gets no reply until that revision exists.
-    case op.HASH:
-      found.most += 1;
-      return;
-    case op.BTCH: {
-      const inner = framesInside(body);
-      if (inner !== null) {
-        for (const one of inner) expect(due, one);
-        return;
-      }
-      found.least += 1;
-      found.most += 1;
-      return;
-    }
-    default:
-      found.least += 1;
-      found.most += 1;
-  }
+  found.most += 1;
+  if (!OPTIONAL_REPLY.includes(opcode)) found.least += 1;
 }
 
 /** Returns the frames of a batch, or null if it is malformed, in which case the node handles none of them. */

@@ -8,7 +8,7 @@ export class RecordingChannel implements Channel {
   handler: ChannelHandler | null = null;
   ending = false;
   closed = false;
-  #sent: Uint8Array[] = [];
+  readonly #sent: Uint8Array[] = [];
 
   write(bytes: Uint8Array): boolean {
     this.#sent.push(bytes.slice());
@@ -25,9 +25,7 @@ export class RecordingChannel implements Channel {
 
   /** Returns the chunks that were written since the last call. */
   take(): Uint8Array[] {
-    const sent = this.#sent;
-    this.#sent = [];
-    return sent;
+    return this.#sent.splice(0);
   }
 
   pause(): void {}

@@ -15,10 +15,6 @@ const PIECE = Buffer.alloc(64 * 1024, 0x73);
 const VALUE_BYTES = 64 * 1024 * 1024;
 const OVERLOAD = ['KV_OVERLOADED', 'KV_OUT_OF_MEMORY'];
 
-function numbers(count: number): number[] {
-  return Array.from({ length: count }, (_, index) => index);
-}
-
 const CONNECTS_PER_MS = 1.5;
 
 const heldConnections = (name: string, end: 'FIN' | 'RST'): Attack => ({
@@ -117,7 +113,7 @@ const endlessBodies: Attack = {
   name: 'endless-bodies',
   does: 'announces the largest possible frame or value on 50 connections, and sends only 64 KiB per second',
   async run({ nodes, seconds, tally }) {
-    const logins = await Promise.all(numbers(50).map(() => Wire.login(nodes[0] as string)));
+    const logins = await Promise.all(Array.from({ length: 50 }, () => Wire.login(nodes[0] as string)));
     tally.attempts += logins.length;
     const head = Buffer.concat([u32(2 ** 24 - 1), Buffer.from('PUTK'), u32(1)]);
     await forEachItem([...logins.entries()], logins.length, async ([index, { wire }]) => {
@@ -157,7 +153,7 @@ const manySessions: Attack = {
       tally.expect(['DONE', ...OVERLOAD].includes(codeIn(reply)), `ATCH: ${describeReply(reply)}`);
     };
     await untilOver(seconds, { atATime: 1, perSecond: 20 }, async () => {
-      const frames = numbers(SESSIONS_AT_ONCE).map(() => {
+      const frames = Array.from({ length: SESSIONS_AT_ONCE }, () => {
         const one = { partition: own[sessions.length % own.length] as number, session: newSession(random) };
         return frame('ATCH', sessions.push(one) - 1, attach({ ...one, leaseMs: LEASE_MS }));
       });
@@ -192,7 +188,7 @@ const tinyPackets: Attack = {
     const startMs = performance.now();
     for (let ms = 0; ms < seconds * 1000; ms = performance.now() - startMs) {
       const isUnsplit = ms < seconds * 500;
-      for (const _ of isUnsplit ? numbers(8) : [0]) {
+      for (let left = isUnsplit ? 8 : 1; left > 0; left -= 1) {
         tally.attempts += 1;
         if (isUnsplit) wire.send(request);
         else for (const at of request.keys()) wire.send(request.subarray(at, at + 1));

@@ -94,7 +94,6 @@ async function conversation({ nodes, random }: AttackContext): Promise<Buffer[]>
   return requests.map(([opcode, body], index) => frame(opcode, index + 1, body));
 }
 
-const BAD_FRAME = ['KV_BAD_FRAME'];
 /** A message up to this size is truncated at every byte, and a longer one only near its ends and at intervals. */
 const EVERY_CUT_BYTES = 200;
 const HEAD_BYTES = 80;
@@ -150,29 +149,17 @@ const lengths: readonly [as: 'stranger' | 'client', opcode: string, answer: stri
   ['client', 'PUTK', ODD_BODY, [8, 9, 4095, 4096, 4097, 65_536]],
 ];
 
+function randomBytesAs(as: 'stranger' | 'client'): ExchangeAttack['make'] {
+  return async ({ random }) =>
+    () => {
+      const bytes = randomBytes(random, 4 + random.below(10_000));
+      return { what: 'random bytes', as, bytes, end: 'FIN', allowed: ['KV_BAD_FRAME'] };
+    };
+}
+
 const attacks: readonly ExchangeAttack[] = [
-  {
-    name: 'random-before-login',
-    does: 'sends random bytes instead of a login',
-    make:
-      async ({ random }) =>
-      () => ({
-        what: 'random bytes',
-        bytes: randomBytes(random, 4 + random.below(10_000)),
-        end: 'FIN',
-        allowed: BAD_FRAME,
-      }),
-  },
-  {
-    name: 'random-after-login',
-    does: 'logs in and then sends random bytes',
-    make:
-      async ({ random }) =>
-      () => {
-        const bytes = randomBytes(random, 4 + random.below(10_000));
-        return { what: 'random bytes', as: 'client', bytes, end: 'FIN', allowed: BAD_FRAME };
-      },
-  },
+  { name: 'random-before-login', does: 'sends random bytes instead of a login', make: randomBytesAs('stranger') },
+  { name: 'random-after-login', does: 'logs in and then sends random bytes', make: randomBytesAs('client') },
   {
     name: 'bit-flips',
     does: 'sends a valid sequence of requests in which one to eight bits are flipped',
