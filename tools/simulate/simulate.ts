@@ -12,7 +12,7 @@ import { formatCounters, formatFailure, SEEDS_FOR_ALL } from './report.ts';
 import { drillKinds } from './scenario/drills.ts';
 import { plannedFaults, type RunResult, runScenario, runSeed } from './scenario/scenario.ts';
 import { faultsAsText, faultsOfText, shrink } from './scenario/shrink.ts';
-import { DEFAULT_MIX, type Mix, replayCommand, runOptions, STORE_NAMES } from './seed-mix.ts';
+import { DEFAULT_MIX, replayCommand, runOptions, STORE_NAMES } from './seed-mix.ts';
 
 const ExitCode = { passed: 0, failed: 1, untried: 3 } as const;
 /** The limits on how often a failing seed is rerun to minimize it. The longer a run is, the fewer reruns it gets. */
@@ -20,18 +20,51 @@ const SHRINK_RUNS_MAX = 60;
 const SHRINK_RUNS_MIN = 4;
 const SHRINK_SECONDS_MAX = 3600;
 
-interface Options extends Mix {
-  readonly seeds: number;
-  readonly seed: number;
-  readonly once: boolean;
-  readonly keepGoing: boolean;
-  readonly jobs: number;
-  readonly replay: number | null;
-  readonly until: number | null;
-  readonly only: string | null;
-  readonly history: string | null;
-  readonly noShrink: boolean;
-}
+const OPTIONS = {
+  seeds: integer('number of seeds', 20),
+  seed: integer('the first seed', 1, 0),
+  seconds: integer('simulated seconds of fault injection per seed', DEFAULT_MIX.seconds),
+  nodes: integer('number of nodes per cluster; by default the seed decides', null),
+  load: oneOf(
+    'workload (all is the full mix, with hot keys in every tenth seed; the others focus on locks, large values or hot keys)',
+    ['all', 'locks', 'large', 'popular'],
+    'all',
+  ),
+  drill: oneOf(
+    'membership change scenario (some runs one in every fifth seed; a name runs that one in every seed)',
+    ['some', 'none', ...drillKinds],
+    'some',
+  ),
+  store: oneOf(
+    'durable store (some uses one in every fifth seed; a name uses that one in every seed)',
+    ['some', 'all', 'none', ...STORE_NAMES],
+    'some',
+  ),
+  combine: text(
+    `seeds that combine several recovery conditions: some (four in ten), all, none, or a list of ${ingredients.join(',')} for all seeds`,
+    DEFAULT_MIX.combine,
+  ),
+  coordination: oneOf(
+    'seeds that also use transactions, watches, ephemeral keys and recipes (some is every third seed)',
+    ['some', 'all', 'none'],
+    DEFAULT_MIX.coordination,
+  ),
+  routing: oneOf(
+    'whether clients connect to every node, or to one load balancer (which excludes drills)',
+    ['direct', 'balancer'],
+    'direct',
+  ),
+  once: flag('run each seed once instead of twice'),
+  keepGoing: flag('continue after a seed fails'),
+  jobs: integer('number of processes', availableParallelism()),
+  replay: integer('run only this seed and print its full trace', null, 0),
+  until: decimal('with --replay: end all faults after this many seconds', null),
+  only: text('with --replay: inject only these faults, as INDEX or INDEX:DURATION, such as 3,7:250', null),
+  history: text('with --replay: write the history to this file, for npm run judge', null),
+  noShrink: flag('print a failing run without minimizing it'),
+};
+
+type Options = { readonly [Name in keyof typeof OPTIONS]: ReturnType<(typeof OPTIONS)[Name]['read']> };
 
 async function campaign(options: Options): Promise<number> {
   const { seeds, seed, once, load, drill } = options;
@@ -100,49 +133,7 @@ await runTool<Options>(
     name: 'simulate',
     about:
       'Simulates clusters under random faults, deterministically from a seed, and checks the results that clients received.',
-    options: {
-      seeds: integer('number of seeds', 20),
-      seed: integer('the first seed', 1, 0),
-      seconds: integer('simulated seconds of fault injection per seed', DEFAULT_MIX.seconds),
-      nodes: integer('number of nodes per cluster; by default the seed decides', null),
-      load: oneOf(
-        'workload (all is the full mix, with hot keys in every tenth seed; the others focus on locks, large values or hot keys)',
-        ['all', 'locks', 'large', 'popular'],
-        'all',
-      ),
-      drill: oneOf(
-        'membership change scenario (some runs one in every fifth seed; a name runs that one in every seed)',
-        ['some', 'none', ...drillKinds],
-        'some',
-      ),
-      store: oneOf(
-        'durable store (some uses one in every fifth seed; a name uses that one in every seed)',
-        ['some', 'all', 'none', ...STORE_NAMES],
-        'some',
-      ),
-      combine: text(
-        `seeds that combine several recovery conditions: some (four in ten), all, none, or a list of ${ingredients.join(',')} for all seeds`,
-        DEFAULT_MIX.combine,
-      ),
-      coordination: oneOf(
-        'seeds that also use transactions, watches, ephemeral keys and recipes (some is every third seed)',
-        ['some', 'all', 'none'],
-        DEFAULT_MIX.coordination,
-      ),
-      routing: oneOf(
-        'whether clients connect to every node, or to one load balancer (which excludes drills)',
-        ['direct', 'balancer'],
-        'direct',
-      ),
-      once: flag('run each seed once instead of twice'),
-      keepGoing: flag('continue after a seed fails'),
-      jobs: integer('number of processes', availableParallelism()),
-      replay: integer('run only this seed and print its full trace', null, 0),
-      until: decimal('with --replay: end all faults after this many seconds', null),
-      only: text('with --replay: inject only these faults, as INDEX or INDEX:DURATION, such as 3,7:250', null),
-      history: text('with --replay: write the history to this file, for npm run judge', null),
-      noShrink: flag('print a failing run without minimizing it'),
-    },
+    options: OPTIONS,
     notes: `Examples:
   --seeds 1000                                   a thousand clusters
   --seeds 1 --seconds 86400 --nodes 7 --once     seven nodes for one simulated day

@@ -3,7 +3,6 @@
  * that fill the memory ("ballast"), many short-lived keys ("churn"), and clients that compete for a key or lock.
  */
 import { KeyvalError } from '../../../src/errors.ts';
-import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import type { RejectionWatch } from './rejection-watch.ts';
 import type { SideClient } from './side-client.ts';
@@ -145,16 +144,11 @@ const QUIET_MS: readonly number[] = [100, 400, 1200];
  * request would succeed. The loser then stays idle for a while, because a newer write from it would make the primary
  * ignore such a retry and so hide the bug.
  */
-export function startContenders(
-  cluster: SimCluster,
-  owner: SideClient,
-  rival: SideClient,
-  watch: RejectionWatch,
-): void {
+export function startContenders(owner: SideClient, rival: SideClient, watch: RejectionWatch): void {
   let round = 0;
   rival.repeat('contender', async () => {
     round += 1;
-    const key = rival.keyIn(rival.random.below(cluster.settings.partitions), `contended${round}`);
+    const key = rival.keyIn(rival.random.below(rival.load.cluster.settings.partitions), `contended${round}`);
     await (chance(rival.random, 0.5) ? competeForKey : competeForLock)(key, owner, rival, watch);
     await rival.sleep(pick(rival.random, QUIET_MS));
     return true;

@@ -28,11 +28,11 @@ const VERIFIED_MS = 120_000;
 export class CombinedRun extends RunPart {
   readonly #chosen: ReadonlySet<Ingredient>;
   readonly #restarts: Restarts;
-  readonly #membership: Membership;
-  readonly #rejections: RejectionWatch;
-  readonly #side: SideClient;
-  readonly #ballast: Ballast;
-  readonly #expiry: ExpiryWatch;
+  readonly #membership: Membership = new Membership(this.load);
+  readonly #rejections: RejectionWatch = new RejectionWatch(this.load);
+  readonly #side: SideClient = new SideClient(this.load);
+  readonly #ballast: Ballast = new Ballast(this.#side);
+  readonly #expiry: ExpiryWatch = new ExpiryWatch(this.load, this.#side);
   #stopChurn: (() => void) | null = null;
 
   /**
@@ -41,16 +41,10 @@ export class CombinedRun extends RunPart {
    */
   constructor(load: Workload, chosen: ReadonlySet<Ingredient>, events: RestartEvents) {
     super(load);
-    const { cluster, recorder } = load;
     this.#chosen = chosen;
     this.#restarts = new Restarts(load, events);
-    this.#membership = new Membership(load);
-    this.#rejections = new RejectionWatch(load);
-    recorder.onRejected = (key, value): void => this.#rejections.writeRejected(key, value);
-    this.#side = new SideClient(load);
-    this.#ballast = new Ballast(this.#side);
-    this.#expiry = new ExpiryWatch(load, this.#side);
-    for (const { node } of cluster.seats) if (node !== null) this.started(node);
+    load.recorder.onRejected = (key, value): void => this.#rejections.writeRejected(key, value);
+    for (const { node } of this.cluster.seats) if (node !== null) this.started(node);
   }
 
   started(node: Node): void {
@@ -61,7 +55,7 @@ export class CombinedRun extends RunPart {
     this.#expiry.start();
     if (this.#chosen.has('outages')) this.#ballast.addResidents();
     if (this.#chosen.has('duplicates'))
-      startContenders(this.cluster, new SideClient(this.load), new SideClient(this.load), this.#rejections);
+      startContenders(new SideClient(this.load), new SideClient(this.load), this.#rejections);
   }
 
   readonly actions: Readonly<Record<CombinedFaultKind, FaultAction>> = {

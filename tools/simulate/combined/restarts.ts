@@ -35,12 +35,11 @@ export class Restarts extends RunPart {
   /** The number of cluster shutdowns and disk restores that are in progress. */
   pending = 0;
   readonly #events: RestartEvents;
-  readonly #random: Prng;
+  readonly #random: Prng = this.world.random('restarts');
 
   constructor(load: Workload, events: RestartEvents) {
     super(load);
     this.#events = events;
-    this.#random = this.world.random('restarts');
   }
 
   /** Sends SIGTERM to all nodes in random order, waits for them to exit, and starts them after the fault's downtime. */

@@ -71,12 +71,10 @@ const WATCH_STALL_MS_MAX = 12_000;
 /** Reads a watch, sometimes slowly, and sometimes closes it and resumes from its cursor on another client. */
 export class Watcher extends StreamReader {
   readonly #model: WatchModel;
-  readonly #hasValues: boolean;
 
-  constructor(sides: readonly SideClient[], model: WatchModel, hasValues: boolean, random: Prng) {
+  constructor(sides: readonly SideClient[], model: WatchModel, random: Prng) {
     super(sides, random, [0, 0.03, 0.2], WATCH_STALL_MS_MAX);
     this.#model = model;
-    this.#hasValues = hasValues;
   }
 
   get lag(): string | null {
@@ -90,7 +88,7 @@ export class Watcher extends StreamReader {
     let hasSynced = false;
     model.onOpen();
     try {
-      const watch = client.watch({ ...model.scope.range, values: this.#hasValues, after: model.cursor });
+      const watch = client.watch({ ...model.scope.range, values: model.scope.hasValues, after: model.cursor });
       this.stream = watch;
       for await (const update of watch) {
         if (world.trace.wanted) world.trace.line(name, `watch ${model.scope.name}: ${update.type}`);

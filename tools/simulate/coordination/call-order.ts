@@ -6,7 +6,7 @@ import type { Client } from '../../../src/client/client.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
-import { formatValue, type Ledger } from './ledger.ts';
+import { formatValue, type Ledger, type PartitionLedger } from './ledger.ts';
 
 const THINK_MS = { least: 5, most: 1500 } as const;
 const CALLS_MAX = 10;
@@ -74,8 +74,7 @@ function callsWith(a: string, b: string, value: string): Call[] {
 
 export class CallOrderCheck {
   readonly #side: SideClient;
-  readonly #ledger: Ledger;
-  readonly #partition: number;
+  readonly #partition: PartitionLedger;
   /**
    * The value that each test key should have after the calls so far. If a fault makes these values uncertain, the
    * simulated client continues with new keys.
@@ -87,8 +86,7 @@ export class CallOrderCheck {
 
   constructor(side: SideClient, ledger: Ledger) {
     this.#side = side;
-    this.#ledger = ledger;
-    this.#partition = side.random.below(ledger.partitions.length);
+    this.#partition = pick(side.random, ledger.partitions);
   }
 
   start(): void {
@@ -100,18 +98,10 @@ export class CallOrderCheck {
     });
   }
 
-  /**
-   * How often the partition has started empty or was reloaded from the durable store. Each time it may have lost
-   * writes.
-   */
-  get #currentRestarts(): number {
-    return this.#ledger.partitions[this.#partition]?.versions.filter(({ isRestart }) => isRestart).length ?? 0;
-  }
-
   async #runBurst(): Promise<void> {
     const side = this.#side;
     const { random, client, load } = side;
-    if (this.#restarts !== this.#currentRestarts) this.#useNewKeys();
+    if (this.#restarts !== this.#partition.restarts) this.#useNewKeys();
     const hasLarge = load.cluster.settings.memoryBytesMax === 0 && chance(random, 0.02);
     const calls = Array.from({ length: 2 + random.below(CALLS_MAX - 1) }, () => this.#newCall(hasLarge));
     if (chance(random, 0.3)) this.#rejectNextWrite();
@@ -124,7 +114,7 @@ export class CallOrderCheck {
     // A write with an unknown outcome may still take effect at any time, which makes the keys' values unpredictable.
     // Setting `#restarts` to -1 makes the next sequence of calls use new keys.
     if (results.some((result) => result instanceof KeyvalError && result.outcome !== 'not-done')) this.#restarts = -1;
-    const isKnown = this.#restarts === this.#currentRestarts;
+    const isKnown = this.#restarts === this.#partition.restarts;
     // Transactions cannot read large values, so after writing one, make the next sequence of calls use new keys.
     if (hasLarge) this.#restarts = -1;
     if (!isKnown) return;
@@ -144,7 +134,7 @@ export class CallOrderCheck {
   #rejectNextWrite(): void {
     const { cluster, counters } = this.#side.load;
     for (const { node } of cluster.seats) {
-      const primary = node?.context.primaries[this.#partition];
+      const primary = node?.context.primaries[this.#partition.id];
       if (!primary) continue;
       const { write } = primary;
       primary.write = (_kind, to, messageId): boolean => {
@@ -157,10 +147,10 @@ export class CallOrderCheck {
 
   #useNewKeys(): void {
     this.#count += 1;
-    const prefix = this.#side.keyIn(this.#partition, `order${this.#count}`);
+    const prefix = this.#side.keyIn(this.#partition.id, `order${this.#count}`);
     this.#keys = [`${prefix}a`, `${prefix}b`];
     this.#model = new Map();
-    this.#restarts = this.#currentRestarts;
+    this.#restarts = this.#partition.restarts;
   }
 
   #newCall(mayBeLarge: boolean): Call {
@@ -170,10 +160,8 @@ export class CallOrderCheck {
     const value = String(this.#count * 1000);
     if (!mayBeLarge) return pick(random, callsWith(a, b, value));
     const calls = callsWith(a, b, value.padEnd(pick(random, [0, LARGE_BYTES]), 'x'));
-    return pick(
-      random,
-      calls.filter(({ name }) => name === 'get' || name === 'put'),
-    );
+    const getAndPut = calls.filter(({ name }) => name === 'get' || name === 'put');
+    return pick(random, getAndPut);
   }
 }
 

@@ -15,8 +15,7 @@ import { SideClient } from '../combined/side-client.ts';
 import { RecipesRun } from '../recipes/recipes-run.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
-import type { Actor } from './actor.ts';
-import { Subscriber, Watcher } from './actor.ts';
+import { type Actor, Subscriber, Watcher } from './actor.ts';
 import { CallOrderCheck } from './call-order.ts';
 import { FeedObserver } from './feed-observer.ts';
 import { EPHEMERAL_KEYS, GROUPS, LEADER_KEY, PREFIX, SERVICE_KEYS } from './keys.ts';
@@ -55,7 +54,7 @@ const CAUGHT_UP_MS = 60_000;
 const SLOW_CLOCK = 1.2;
 
 export class CoordinationRun extends RunPart {
-  readonly #random: Prng;
+  readonly #random: Prng = this.world.random('coordination');
   readonly #ledger: Ledger;
   readonly #feeds: FeedObserver;
   readonly #copies: StoredCopies;
@@ -68,7 +67,6 @@ export class CoordinationRun extends RunPart {
   constructor(load: Workload) {
     super(load);
     const { cluster, names } = load;
-    this.#random = cluster.world.random('coordination');
     this.#ledger = new Ledger(names, cluster.settings.partitions);
     this.#feeds = new FeedObserver(load, this.#ledger, WATCHES, pick(this.#random, FEED_BYTES_MAX));
     this.#copies = new StoredCopies(load, this.#ledger);
@@ -117,18 +115,14 @@ export class CoordinationRun extends RunPart {
   }
 
   #newWatcher(sides: readonly SideClient[], range: Range, random: Prng): Watcher {
-    const hasValues = chance(random, 0.7);
-    const model = new WatchModel(this.load, this.#ledger, this.#feeds, new Scope(this.#ledger, range, hasValues));
-    return new Watcher(sides, model, hasValues, random);
+    const scope = new Scope(this.#ledger, range, chance(random, 0.7));
+    return new Watcher(sides, new WatchModel(this.load, this.#ledger, this.#feeds, scope), random);
   }
 
   #newSubscriber(sides: readonly SideClient[], range: Range, random: Prng): Subscriber {
     const scope = new Scope(this.#ledger, range, true);
-    return new Subscriber(
-      sides,
-      new SubscriptionModel(this.load, this.#ledger, this.#feeds, this.#messages, scope),
-      random,
-    );
+    const model = new SubscriptionModel(this.load, this.#ledger, this.#feeds, this.#messages, scope);
+    return new Subscriber(sides, model, random);
   }
 
   /**
@@ -137,7 +131,7 @@ export class CoordinationRun extends RunPart {
    */
   async finish(): Promise<void> {
     await this.#recipes.finish();
-    if (this.#isSupported) await this.runUntil('not caught up', CAUGHT_UP_MS, () => this.#lag);
+    if (this.supports(VERSION_5)) await this.runUntil('not caught up', CAUGHT_UP_MS, () => this.#lag);
     // Clients either close their watches and service registrations properly, or exit without closing them.
     if (chance(this.#random, 0.5)) for (const actor of this.#actors) void actor.close();
     else for (const side of this.#sides) side.crash(false);
@@ -147,16 +141,12 @@ export class CoordinationRun extends RunPart {
     for (const side of this.#sides) side.crash(false);
   }
 
-  get #isSupported(): boolean {
-    return (newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= VERSION_5;
-  }
-
   /**
    * Checks that watches, elections and transactions work again after the faults. Returns false without checking if the
    * run has already failed or the cluster's protocol version is too old.
    */
   async mustProgress(): Promise<boolean> {
-    if (!this.#isSupported || this.world.breach !== null) return false;
+    if (!this.supports(VERSION_5) || this.world.breach !== null) return false;
     await new CoordinationProgress(this.load).check();
     return true;
   }

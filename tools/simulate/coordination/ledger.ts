@@ -63,6 +63,11 @@ export class PartitionLedger {
     return this.versions.at(-1) as Version;
   }
 
+  /** How often the partition has started empty or was loaded from the durable store. Each time it may have lost data. */
+  get restarts(): number {
+    return this.versions.filter(({ isRestart }) => isRestart).length;
+  }
+
   /** Returns the index in `versions` of the state that the partition's keys had at `revision`. */
   indexAt(revision: bigint): number {
     return this.versions.findLastIndex((version) => version.revision <= revision);
@@ -85,11 +90,7 @@ export class PartitionLedger {
       if (revision === known.get(key)?.revision) continue;
       keys ??= new Map(known);
       if (revision === undefined) keys.delete(key);
-      else {
-        const start = table.valueOffset(slot);
-        const text = decoder.decode(table.valueChunk(slot).subarray(start, start + table.valueLength(slot)));
-        keys.set(key, { text, revision, isEphemeral: table.isEphemeral(slot) });
-      }
+      else keys.set(key, { text: textAt(table, slot), revision, isEphemeral: table.isEphemeral(slot) });
     }
     return keys ?? known;
   }
@@ -154,6 +155,11 @@ export class Ledger {
     }
     for (const listener of this.listeners) listener.onEntry?.(partition.id, state);
   }
+}
+
+export function textAt(keys: PartitionState['keys'], slot: number): string {
+  const start = keys.valueOffset(slot);
+  return decoder.decode(keys.valueChunk(slot).subarray(start, start + keys.valueLength(slot)));
 }
 
 export function revisionOf(epoch: number, operation: number): bigint {

@@ -10,7 +10,6 @@ import { STALL_MS } from '../../../src/node/durable/settling.ts';
 import { pick } from '../../../src/testing/cluster/swarm.ts';
 import { SideClient } from '../combined/side-client.ts';
 import { RunPart } from '../scenario/run-part.ts';
-import type { Workload } from '../scenario/workload.ts';
 
 const CLIENT = { timeoutMs: 30_000, leaseMs: 10_000 } as const;
 const WITHIN_MS = 120_000;
@@ -32,19 +31,12 @@ const TOP_UP_MS = 200;
 type Check = (prefix: string) => Promise<unknown>;
 
 export class CoordinationProgress extends RunPart {
-  readonly #side: SideClient;
-  readonly #first: Client;
-  readonly #second: Client;
+  readonly #side: SideClient = new SideClient(this.load, CLIENT);
+  readonly #first: Client = this.#side.client;
+  readonly #second: Client = new SideClient(this.load, { ...CLIENT, reads: 'strict' }).client;
   #fillers = 0;
   #messages = 0;
   #isFilling = false;
-
-  constructor(load: Workload) {
-    super(load);
-    this.#side = new SideClient(load, CLIENT);
-    this.#first = this.#side.client;
-    this.#second = new SideClient(load, { ...CLIENT, reads: 'strict' }).client;
-  }
 
   /** Runs all checks. Call it once the cluster serves requests again and all keys are in the durable store. */
   async check(): Promise<void> {

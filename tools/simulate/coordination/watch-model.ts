@@ -23,13 +23,13 @@ export class Scope {
   readonly range: Range;
   readonly keys: readonly string[];
   readonly partitions: readonly PartitionLedger[];
+  readonly hasValues: boolean;
   readonly #ledger: Ledger;
-  readonly #hasValues: boolean;
 
   constructor(ledger: Ledger, range: Range, hasValues: boolean) {
     this.range = range;
     this.#ledger = ledger;
-    this.#hasValues = hasValues;
+    this.hasValues = hasValues;
     this.keys = ALL_KEYS.filter((key) => ('key' in range ? key === range.key : key.startsWith(range.prefix)));
     const isSpread = 'prefix' in range && !range.prefix.includes('}');
     this.partitions = isSpread ? ledger.partitions : [ledger.of(this.keys[0] as string)];
@@ -42,7 +42,7 @@ export class Scope {
   /** Returns whether `event` is the put event that wrote `value`. Also returns true if both are undefined. */
   shows(event: Event | undefined, value: Value | undefined): boolean {
     if (event === undefined || value === undefined) return event === value;
-    const size = this.#hasValues ? value.text.length : null;
+    const size = this.hasValues ? value.text.length : null;
     const text = size === null || size > INLINE_VALUE_BYTES_MAX ? null : value.text;
     return event.type === 'put' && event.revision === value.revision && event.size === size && event.value === text;
   }

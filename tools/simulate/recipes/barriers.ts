@@ -33,6 +33,7 @@ interface Team {
 
 export class Barriers extends Recipe {
   readonly name = 'barrier';
+  readonly key: string = NAME;
   override readonly loops = 2;
   #team: Team | null = null;
   #teams = 0;
@@ -44,7 +45,7 @@ export class Barriers extends Recipe {
     await side.sleep(spread(side.random, 1000, 6000));
   }
 
-  async probe(sides: readonly SideClient[]): Promise<unknown> {
+  async probe(_: SideClient, sides: readonly SideClient[]): Promise<unknown> {
     const team = this.#newTeam(sides.length);
     return (await Promise.all(sides.map((side) => this.#join(side, team, null)))).find((error) => error !== null);
   }
@@ -55,7 +56,7 @@ export class Barriers extends Recipe {
     return {
       name: `${NAME}/${this.#teams}`,
       size,
-      restarts: this.restartsOf(NAME),
+      restarts: this.restarts,
       members: [],
       rounds,
       isBroken: false,
@@ -92,7 +93,7 @@ export class Barriers extends Recipe {
     round.hasOpened = true;
     this.counters.count('barriersPassed');
     // After a data loss the barrier may open early, because clients from two different rounds can wait together.
-    if (!round.mayOpen && this.restartsOf(NAME) === team.restarts) {
+    if (!round.mayOpen && this.restarts === team.restarts) {
       const text = `${side.name} passed '${team.name}', although its ${team.size} members never waited together`;
       this.world.fail('C25: barrier opened early', text);
     }
@@ -110,7 +111,7 @@ export class Barriers extends Recipe {
    * party has already passed it in the same round of waiting.
    */
   #mustOpen({ restarts, members, size, isBroken }: Team, { hasOpened }: Round): boolean {
-    if (this.restartsOf(NAME) !== restarts) return false;
+    if (this.restarts !== restarts) return false;
     const isIntact = !isBroken && members.every(({ process }) => process.state !== 'dead');
     return hasOpened || (isIntact && (members.length === size || this.load.running));
   }

@@ -1,10 +1,10 @@
 /** Tests leader election (C23). Several clients compete in the same election and observe who its leader is. */
 import { KeyvalError } from '../../../src/errors.ts';
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
-import { formatValue, type Ledger } from '../coordination/ledger.ts';
-import type { Workload } from '../scenario/workload.ts';
-import { followPartition, type Grant, Holders, limitedWait, PREFIX, Recipe, valueIn, writtenBy } from './recipe.ts';
+import { formatValue } from '../coordination/ledger.ts';
+import { type Grant, Holders, limitedWait, PREFIX, Recipe, valueIn, writtenBy } from './recipe.ts';
 
 const NAME = `${PREFIX}{election}`;
 const NAME_BYTES = Buffer.from(NAME);
@@ -12,6 +12,7 @@ const POLL_MS = 100;
 
 export class Elections extends Recipe {
   readonly name = 'election';
+  readonly key: string = NAME;
   readonly #holders: Holders = new Holders('C23: two leaders');
   /**
    * Every value that an elected leader has published for observers, keyed by the revision at which it was committed.
@@ -24,13 +25,10 @@ export class Elections extends Recipe {
   #current: string | null = null;
   #values = 0;
 
-  constructor(load: Workload, ledger: Ledger) {
-    super(load, ledger);
-    followPartition(ledger, load.names.partitionOf(NAME), (state, revision) => {
-      this.#current = valueIn(state, NAME_BYTES);
-      const written = writtenBy(state, NAME_BYTES);
-      if (written !== null) this.#published.set(revision, written);
-    });
+  override onEntry(state: PartitionState, revision: bigint): void {
+    this.#current = valueIn(state, NAME_BYTES);
+    const written = writtenBy(state, NAME_BYTES);
+    if (written !== null) this.#published.set(revision, written);
   }
 
   override get remainder(): string | null {
@@ -63,8 +61,7 @@ export class Elections extends Recipe {
    * Checks that elections work after the faults. One client wins, and stays leader until every observer sees it as the
    * leader, including the observers that were started before the faults.
    */
-  probe(sides: readonly SideClient[]): Promise<unknown> {
-    const side = sides[0] as SideClient;
+  probe(side: SideClient, sides: readonly SideClient[]): Promise<unknown> {
     const campaign = side.client.lead(NAME, { value: this.#nextValue(side) }, async (leadership) => {
       this.#onElected(side, leadership);
       for (const observer of sides) void this.#observe(observer);

@@ -17,34 +17,30 @@ interface Countdown {
   readonly called: Set<string>;
   /** The worker IDs for which the latch's `countDown` has succeeded. */
   readonly counted: Set<string>;
-  /** Returns true if the partition may have lost data since the latch was created. */
-  mayBeLost(): boolean;
+  /** The partition's restart count when the latch was created. If it has changed, the latch may have been lost. */
+  readonly restarts: number;
 }
 
 export class Latches extends Recipe {
   readonly name = 'latch';
+  readonly key: string = NAME;
   #latches = 0;
 
   async step(side: SideClient): Promise<void> {
-    await this.#open(side);
+    await this.probe(side);
     await side.sleep(spread(side.random, 1000, 6000));
   }
 
-  probe(sides: readonly SideClient[]): Promise<unknown> {
-    return this.#open(sides[0] as SideClient);
-  }
-
   /** Counts a new latch down and waits for it. Returns the error if that fails. */
-  async #open(side: SideClient): Promise<unknown> {
+  async probe(side: SideClient): Promise<unknown> {
     const { random, load } = side;
     this.#latches += 1;
-    const restarts = this.restartsOf(NAME);
     const latch: Countdown = {
       name: `${NAME}/${this.#latches}`,
       count: pick(random, [1, 2, 3]),
       called: new Set(),
       counted: new Set(),
-      mayBeLost: () => this.restartsOf(NAME) !== restarts,
+      restarts: this.restarts,
     };
     const aborter = new AbortController();
     const opened = this.#wait(side, latch, aborter.signal);
@@ -62,7 +58,7 @@ export class Latches extends Recipe {
   }
 
   async #abortIfHopeless(side: SideClient, latch: Countdown, aborter: AbortController): Promise<void> {
-    while (!aborter.signal.aborted && latch.counted.size === latch.count && !latch.mayBeLost())
+    while (!aborter.signal.aborted && latch.counted.size === latch.count && latch.restarts === this.restarts)
       await side.sleep(RESTART_MS);
     aborter.abort();
   }
@@ -84,7 +80,7 @@ export class Latches extends Recipe {
     if (remaining instanceof KeyvalError) return remaining;
     counted.add(id);
     const least = count - called.size;
-    if (remaining < least || (remaining > most && !latch.mayBeLost())) {
+    if (remaining < least || (remaining > most && latch.restarts === this.restarts)) {
       const text = `'${name}' reports ${remaining} remaining IDs after ${id}, instead of ${least} to ${most}`;
       this.world.fail('C25: wrong latch count', text);
     }

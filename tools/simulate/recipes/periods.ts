@@ -4,8 +4,6 @@
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
-import type { Ledger } from '../coordination/ledger.ts';
-import type { Workload } from '../scenario/workload.ts';
 import { limitedWait, PREFIX, Recipe } from './recipe.ts';
 
 const NAME = `${PREFIX}{job}`;
@@ -13,7 +11,8 @@ const PERIOD_MS = 5000;
 
 export class Periods extends Recipe {
   readonly name = 'periodic job';
-  readonly #atMostOnce: boolean;
+  readonly key: string = NAME;
+  readonly #atMostOnce: boolean = chance(this.world.random('periods'), 0.4);
   /** The numbers of the time intervals in which the scheduled job has finished without an error. */
   readonly #succeeded: Set<number> = new Set();
   /**
@@ -22,21 +21,16 @@ export class Periods extends Recipe {
    */
   readonly #done: Map<number, number> = new Map();
 
-  constructor(load: Workload, ledger: Ledger) {
-    super(load, ledger);
-    this.#atMostOnce = chance(this.world.random('periods'), 0.4);
-  }
-
   async step(side: SideClient): Promise<void> {
     await this.#run(side, chance(side.random, 0.5) ? {} : limitedWait(side, 3000), chance(side.random, 0.2));
   }
 
-  probe(sides: readonly SideClient[]): Promise<unknown> {
-    return this.#run(sides[0] as SideClient, {}, false);
+  probe(side: SideClient): Promise<unknown> {
+    return this.#run(side, {}, false);
   }
 
   async #run(side: SideClient, wait: { waitMs?: number; signal?: AbortSignal }, fails: boolean): Promise<unknown> {
-    const [atMostOnce, restarts] = [this.#atMostOnce, this.restartsOf(NAME)];
+    const [atMostOnce, restarts] = [this.#atMostOnce, this.restarts];
     const period = Math.floor(side.process.clock.unixMs() / PERIOD_MS);
     const job = side.client.oncePer(NAME, { ...wait, periodMs: PERIOD_MS, atMostOnce }, async (run) => {
       if (run.period !== period) this.#fail('wrong period', `${side.name} runs ${run.period} instead of ${period}`);
@@ -57,7 +51,7 @@ export class Periods extends Recipe {
   }
 
   #onDone({ name }: SideClient, period: number, restarts: number): void {
-    if (this.#done.get(period) === this.restartsOf(NAME) && restarts === this.restartsOf(NAME))
+    if (this.#done.get(period) === this.restarts && restarts === this.restarts)
       this.#fail('period repeated', `${name} ran the period ${period} again`);
     this.#done.set(period, restarts);
   }

@@ -7,9 +7,8 @@ import { KeyvalError } from '../../../src/errors.ts';
 import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { chance } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
-import { formatValue, type Ledger } from '../coordination/ledger.ts';
-import type { Workload } from '../scenario/workload.ts';
-import { followPartition, PREFIX, Recipe, valueIn } from './recipe.ts';
+import { formatValue } from '../coordination/ledger.ts';
+import { PREFIX, Recipe, valueIn } from './recipe.ts';
 
 const NAME = `${PREFIX}{rate}`;
 const ID = 'user';
@@ -31,14 +30,10 @@ interface Count {
 
 export class RateLimits extends Recipe {
   readonly name = 'rate limiter';
+  readonly key: string = NAME;
   readonly #counts: Count[] = [{ used: 0, endMs: 0, unclaimed: 0 }];
 
-  constructor(load: Workload, ledger: Ledger) {
-    super(load, ledger);
-    followPartition(ledger, load.names.partitionOf(NAME), (state, _, isRestart) => this.#onEntry(state, isRestart));
-  }
-
-  #onEntry(state: PartitionState, isRestart: boolean): void {
+  override onEntry(state: PartitionState, _: bigint, isRestart: boolean): void {
     const before = this.#counts.at(-1) as Count;
     const used = Number(valueIn(state, KEY_BYTES));
     const slot = state.keys.find(KEY_BYTES, 0, KEY_BYTES.length);
@@ -59,8 +54,7 @@ export class RateLimits extends Recipe {
     while (chance(side.random, 0.4));
   }
 
-  async probe(sides: readonly SideClient[]): Promise<unknown> {
-    const side = sides[0] as SideClient;
+  async probe(side: SideClient): Promise<unknown> {
     for (;;) {
       const result = await this.#consume(side, LIMIT);
       if (result instanceof KeyvalError || result.allowed) return result;

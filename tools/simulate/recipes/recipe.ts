@@ -6,7 +6,7 @@
 import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
-import type { Ledger, PartitionLedger } from '../coordination/ledger.ts';
+import { type Ledger, type PartitionLedger, textAt } from '../coordination/ledger.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
 
@@ -15,6 +15,8 @@ export const PREFIX = 're/';
 
 export abstract class Recipe extends RunPart {
   abstract readonly name: string;
+  /** A key or hash tag in the partition that stores the primitive's state. */
+  abstract readonly key: string;
   /**
    * The number of operations, such as acquiring a permit, that each simulated client runs concurrently. Each runs in
    * its own loop that calls `step`.
@@ -40,15 +42,13 @@ export abstract class Recipe extends RunPart {
    * Checks that the primitive under test, such as a semaphore, works again after the faults. If the returned promise
    * resolves with a KeyvalError, the simulator calls this method again.
    */
-  abstract probe(sides: readonly SideClient[]): Promise<unknown>;
+  abstract probe(side: SideClient, sides: readonly SideClient[]): Promise<unknown>;
+  /** Called for each committed log entry in the partition of `key`. See `EntryListener`. */
+  onEntry?(state: PartitionState, revision: bigint, isRestart: boolean): void;
 
-  /**
-   * Returns how often the partition of `key` has started empty or was loaded from the durable store. Each time it may
-   * have lost data.
-   */
-  protected restartsOf(key: string): number {
-    const { versions } = this.ledger.partitions[this.load.names.partitionOf(key)] as PartitionLedger;
-    return versions.filter(({ isRestart }) => isRestart).length;
+  /** How often the partition of `key` has restarted. Each time it may have lost data. */
+  protected get restarts(): number {
+    return (this.ledger.partitions[this.load.names.partitionOf(this.key)] as PartitionLedger).restarts;
   }
 }
 
@@ -65,8 +65,6 @@ export function abortAfter(side: SideClient, ms: number): AbortSignal {
 }
 
 // Helpers with which the checks of semaphores, rate limits and other recipes observe a partition's log and keys.
-
-const decoder = new TextDecoder();
 
 /**
  * A callback for each committed log entry. `isRestart` is true if the partition has just started empty or was loaded
@@ -89,9 +87,7 @@ export function followPartition(ledger: Ledger, id: number, listener: EntryListe
 /** Returns the value of a key, or null if it does not exist. */
 export function valueIn({ keys }: PartitionState, key: Uint8Array): string | null {
   const slot = keys.find(key, 0, key.length);
-  if (slot < 0) return null;
-  const start = keys.valueOffset(slot);
-  return decoder.decode(keys.valueChunk(slot).subarray(start, start + keys.valueLength(slot)));
+  return slot < 0 ? null : textAt(keys, slot);
 }
 
 /** Returns the value of `key` if the most recently applied log entry wrote that key, and otherwise null. */

@@ -7,7 +7,6 @@ import type { Prng } from '../../../src/base/prng.ts';
 import { VERSION_5 } from '../../../src/base/versions.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
-import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import { SideClient } from '../combined/side-client.ts';
 import { RESTART_MS } from '../coordination/actor.ts';
 import type { Ledger } from '../coordination/ledger.ts';
@@ -18,7 +17,7 @@ import { Elections } from './elections.ts';
 import { Latches } from './latches.ts';
 import { Periods } from './periods.ts';
 import { RateLimits } from './rate-limits.ts';
-import type { Recipe } from './recipe.ts';
+import { followPartition, type Recipe } from './recipe.ts';
 import { Semaphores } from './semaphores.ts';
 import { TokenBuckets } from './token-buckets.ts';
 import { WebLocks } from './web-locks.ts';
@@ -39,7 +38,7 @@ const PAUSE_MS = { least: 1500, most: 8000 } as const;
 const RECOVERY_MS = 120_000;
 
 export class RecipesRun extends RunPart {
-  readonly #random: Prng;
+  readonly #random: Prng = this.world.random('recipes');
   readonly #recipes: readonly Recipe[];
   readonly #sides: SideClient[] = [];
   /** The pending operations on semaphores, barriers and other recipes. */
@@ -47,7 +46,6 @@ export class RecipesRun extends RunPart {
 
   constructor(load: Workload, ledger: Ledger) {
     super(load);
-    this.#random = load.cluster.world.random('recipes');
     const others = [
       () => new Elections(load, ledger),
       () => new Barriers(load, ledger),
@@ -57,6 +55,8 @@ export class RecipesRun extends RunPart {
       () => new WebLocks(load, ledger),
     ].filter(() => chance(this.#random, RECIPE_SHARE));
     this.#recipes = [new Semaphores(load, ledger), ...others.flatMap<Recipe>((create) => create())];
+    for (const recipe of this.#recipes)
+      if (recipe.onEntry) followPartition(ledger, load.names.partitionOf(recipe.key), recipe.onEntry.bind(recipe));
   }
 
   start(): void {
@@ -123,7 +123,7 @@ export class RecipesRun extends RunPart {
       RECOVERY_MS,
       () => this.#recipes.find(({ remainder }) => remainder)?.remainder ?? null,
     );
-    if ((newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= VERSION_5) {
+    if (this.supports(VERSION_5)) {
       const problems = new Map<Recipe, string>();
       for (const recipe of this.#recipes) void this.#probe(recipe, problems);
       await this.runUntil('recipe makes no progress', RECOVERY_MS, () => [...problems.values()].join('; ') || null);
@@ -142,14 +142,15 @@ export class RecipesRun extends RunPart {
    * of the cluster's settings or membership can still make a request fail.
    */
   async #probe(recipe: Recipe, problems: Map<Recipe, string>): Promise<void> {
+    const side = this.#sides[0] as SideClient;
     const mayBeFull = this.cluster.settings.memoryBytesMax > 0;
     problems.set(recipe, `the ${recipe.name} does not respond`);
     for (;;) {
-      await (this.#sides[0] as SideClient).sleep(0);
-      const result = await recipe.probe(this.#sides);
+      await side.sleep(0);
+      const result = await recipe.probe(side, this.#sides);
       if (!(result instanceof KeyvalError) || (mayBeFull && result.code === 'KV_OUT_OF_MEMORY')) break;
       problems.set(recipe, `the ${recipe.name} fails with ${result.code}: ${result.message}`);
-      await (this.#sides[0] as SideClient).sleep(RESTART_MS);
+      await side.sleep(RESTART_MS);
     }
     problems.delete(recipe);
   }

@@ -15,6 +15,7 @@ const OTHER_LIMIT_SHARE = 0.25;
 
 export class Semaphores extends Recipe {
   readonly name = 'semaphore';
+  readonly key: string = `${PREFIX}{semaphore}`;
   override readonly loops = 2;
   readonly #model: PermitModel;
   readonly #holders: Holders = new Holders('C24: two holders of a slot');
@@ -23,13 +24,12 @@ export class Semaphores extends Recipe {
    * Map's key is the unique label that the client gave the request.
    */
   readonly #races: Map<string, () => void> = new Map();
-  readonly #defaultLimit: number;
+  readonly #defaultLimit: number = pick(this.world.random('semaphore'), LIMITS);
   #requests = 0;
 
   constructor(load: Workload, ledger: Ledger) {
     super(load, ledger);
-    this.#defaultLimit = pick(this.world.random('semaphore'), LIMITS);
-    this.#model = new PermitModel(load, ledger, `${PREFIX}{semaphore}`);
+    this.#model = new PermitModel(load, ledger, this.key);
     this.#model.onGrant = ({ label }) => this.#races.get(label)?.();
   }
 
@@ -65,8 +65,7 @@ export class Semaphores extends Recipe {
     if (chance(random, 0.2)) await this.#write(side, { key: permit.key, token: permit.token });
   }
 
-  async probe(sides: readonly SideClient[]): Promise<unknown> {
-    const side = sides[0] as SideClient;
+  async probe(side: SideClient): Promise<unknown> {
     const limit = this.#defaultLimit;
     const permit = await this.#acquire(side, limit, { permits: limit, label: this.#nextLabel(side, limit) });
     return permit instanceof KeyvalError ? permit : side.attempt('permit', permit.release());

@@ -11,11 +11,9 @@ import { KeyvalError } from '../../../src/errors.ts';
 import { RATE_ACTION, RATE_COST, RateAction } from '../../../src/protocol/token-bucket.ts';
 import { ApplyStatus, type PartitionState } from '../../../src/state/partition-state.ts';
 import { chance } from '../../../src/testing/cluster/swarm.ts';
-import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import type { SideClient } from '../combined/side-client.ts';
-import { formatValue, type Ledger } from '../coordination/ledger.ts';
-import type { Workload } from '../scenario/workload.ts';
-import { followPartition, PREFIX, Recipe, valueIn, writtenBy } from './recipe.ts';
+import { formatValue } from '../coordination/ledger.ts';
+import { PREFIX, Recipe, valueIn, writtenBy } from './recipe.ts';
 
 const NAME = `${PREFIX}{bucket}`;
 const ID = 'user';
@@ -34,6 +32,7 @@ interface Outcome {
 
 export class TokenBuckets extends Recipe {
   readonly name = 'token bucket';
+  readonly key: string = NAME;
   /** The outcome of each call, keyed by the unique number of tokens that it requested. */
   readonly #outcomes: Map<number, Outcome> = new Map();
   #nextCost: number = FIRST_COST;
@@ -46,12 +45,7 @@ export class TokenBuckets extends Recipe {
    */
   #isExact = true;
 
-  constructor(load: Workload, ledger: Ledger) {
-    super(load, ledger);
-    followPartition(ledger, load.names.partitionOf(NAME), (state, _, isRestart) => this.#onEntry(state, isRestart));
-  }
-
-  #onEntry(state: PartitionState, isRestart: boolean): void {
+  override onEntry(state: PartitionState, _: bigint, isRestart: boolean): void {
     const { data, keyStart, keyEnd, timeMs } = state.entry;
     this.#tokens = isRestart ? CAPACITY : Math.min(CAPACITY, this.#tokens + (timeMs - this.#timeMs) * TOKENS_PER_MS);
     this.#timeMs = timeMs;
@@ -76,7 +70,7 @@ export class TokenBuckets extends Recipe {
   }
 
   async step(side: SideClient): Promise<void> {
-    if (!this.#isSupported) return;
+    if (!this.supports(VERSION_6)) return;
     const durationMs = 1 + side.random.below(BLOCK_MS_MAX);
     const block = chance(side.random, 0.15) ? side.attempt('bucket', limiterOf(side).block(ID, durationMs)) : null;
     const burst = Array.from({ length: 1 + side.random.below(BURST_MAX) }, () => this.#consume(side));
@@ -86,12 +80,8 @@ export class TokenBuckets extends Recipe {
       this.#fail('calls out of order', `the pipelined calls of ${side.name} have the positions ${positions}`);
   }
 
-  async probe(sides: readonly SideClient[]): Promise<unknown> {
-    return this.#isSupported ? this.#consume(sides[0] as SideClient) : null;
-  }
-
-  get #isSupported(): boolean {
-    return (newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= VERSION_6;
+  async probe(side: SideClient): Promise<unknown> {
+    return this.supports(VERSION_6) ? this.#consume(side) : null;
   }
 
   /** Takes tokens from the bucket. Returns the call's position in the commit order, or the call's error. */

@@ -4,11 +4,10 @@
  */
 import type { WebLock, WebLockOptions } from '../../../src/client/web-locks/types.ts';
 import { KeyvalError } from '../../../src/errors.ts';
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { pick, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
-import type { Ledger } from '../coordination/ledger.ts';
-import type { Workload } from '../scenario/workload.ts';
-import { abortAfter, followPartition, PREFIX, Recipe } from './recipe.ts';
+import { abortAfter, PREFIX, Recipe } from './recipe.ts';
 
 const SCOPE = `${PREFIX}{web}`;
 const NAME = 'lock';
@@ -29,6 +28,7 @@ interface Request {
 
 export class WebLocks extends Recipe {
   readonly name = 'Web Lock';
+  readonly key: string = SCOPE;
   override readonly loops = 2;
   readonly #requests: Set<Request> = new Set();
   /**
@@ -38,11 +38,8 @@ export class WebLocks extends Recipe {
   #openSteals = 0;
   #isLocked = false;
 
-  constructor(load: Workload, ledger: Ledger) {
-    super(load, ledger);
-    followPartition(ledger, load.names.partitionOf(SCOPE), ({ locks }) => {
-      this.#isLocked = locks.find(KEY_BYTES, 0, KEY_BYTES.length) >= 0;
-    });
+  override onEntry({ locks }: PartitionState): void {
+    this.#isLocked = locks.find(KEY_BYTES, 0, KEY_BYTES.length) >= 0;
   }
 
   override get remainder(): string | null {
@@ -61,8 +58,8 @@ export class WebLocks extends Recipe {
     await this.#request(side, options());
   }
 
-  probe(sides: readonly SideClient[]): Promise<unknown> {
-    return this.#request(sides[0] as SideClient, {});
+  probe(side: SideClient): Promise<unknown> {
+    return this.#request(side, {});
   }
 
   async #request(side: SideClient, options: WebLockOptions): Promise<unknown> {

@@ -4,13 +4,11 @@
  * therefore rejects any value that is staler than reported (P1, P2).
  */
 
-import type { Prng } from '../../../src/base/prng.ts';
 import type { Entry } from '../../../src/client/connection/reply-decoders.ts';
-import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { NearCacheSettings } from '../../../src/client/input/options.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
-import { inHistory } from './recorder.ts';
+import { readAnswer } from './recorder.ts';
 import { ClientLoop } from './run-part.ts';
-import type { Workload } from './workload.ts';
 
 const KEYS: readonly string[] = ['k0', 'k0', 'k0', 'e0', 'e0', 'n0', 'L0'];
 const THINK_MS_MAX = 20;
@@ -23,18 +21,15 @@ const NS_PER_MS = 1e6;
 const SAME_CLAIM_NS: number = 30 * NS_PER_MS;
 
 export class CachedReader extends ClientLoop {
-  readonly #ageMsMax: number;
-  readonly #source: string;
+  readonly #near: NearCacheSettings | null = this.load.nearCacheOf(this.cluster.clients.indexOf(this.sim));
+  readonly #ageMsMax: number = Math.min(
+    this.load.settings.hot?.hotCopyMs ?? 0,
+    this.#near?.maxAgeMs ?? Number.POSITIVE_INFINITY,
+  );
+  readonly #source: string = this.#near === null ? 'node copy' : 'near cache';
   /** The revision of this loop's last write to each key. */
   readonly #ownRevisions: Map<string, bigint> = new Map();
   readonly #recorded: Map<string, { revision: bigint | undefined; fromNs: number }> = new Map();
-
-  constructor(load: Workload, sim: SimClient, name: string, random: Prng) {
-    super(load, sim, name, random);
-    const near = load.nearCacheOf(load.cluster.clients.indexOf(sim));
-    this.#ageMsMax = Math.min(load.settings.hot?.hotCopyMs ?? 0, near?.maxAgeMs ?? Number.POSITIVE_INFINITY);
-    this.#source = near === null ? 'node copy' : 'near cache';
-  }
 
   async run(): Promise<void> {
     while (this.load.running) {
@@ -86,7 +81,6 @@ export class CachedReader extends ClientLoop {
     const last = this.#recorded.get(key);
     if (last !== undefined && last.revision === entry?.revision && fromNs < last.fromNs + SAME_CLAIM_NS) return;
     this.#recorded.set(key, { revision: entry?.revision, fromNs });
-    const answer = entry === null ? { v: null } : { v: inHistory(entry.value), ver: `${entry.revision}` };
-    recorder.answered(recorder.call(this.name, 'get', key, {}, fromNs), answer);
+    recorder.answered(recorder.call(this.name, 'get', key, {}, fromNs), readAnswer(entry));
   }
 }

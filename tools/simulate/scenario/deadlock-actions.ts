@@ -69,16 +69,12 @@ export class DeadlockActions extends ClientLoop {
 
   /** Runs `wait` with a signal that sometimes aborts it early. */
   async #abortable<T>(wait: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    const aborter = new AbortController();
-    const ms = chance(this.random, ABORTS) ? this.random.float() * 3000 : 60_000;
-    const timer = this.sim.process.timers.after(ms, () => aborter.abort());
+    using aborter = this.abortAfter(chance(this.random, ABORTS) ? this.random.float() * 3000 : 60_000);
     try {
       return await wait(aborter.signal);
     } catch (error) {
       this.#checkCycle(error);
       throw error;
-    } finally {
-      timer.cancel();
     }
   }
 

@@ -3,20 +3,17 @@
  * is later checked for linearizability.
  */
 
-import type { Prng } from '../../../src/base/prng.ts';
 import type { ReadMode } from '../../../src/client/input/options.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import type { LockGroup } from '../../../src/client/locks/lock-group.ts';
 import type { BatchOperation } from '../../../src/client/requests/batch.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { type Action, chance, chooseAction, pick } from '../../../src/testing/cluster/swarm.ts';
 import { DeadlockActions } from './deadlock-actions.ts';
 import { ModeActions } from './mode-actions.ts';
 import { beliefIn } from './mode-guard.ts';
-import { DRIFT_PPM, inHistory, type Recorded } from './recorder.ts';
+import { DRIFT_PPM, inHistory, type Recorded, readAnswer } from './recorder.ts';
 import { ClientLoop } from './run-part.ts';
-import type { Workload } from './workload.ts';
 
 /** The fraction of written values that are padded to exceed the smallest simulated socket buffers. */
 const MEDIUM_VALUES = 0.04;
@@ -32,16 +29,10 @@ const WAITS_MS: readonly number[] = [20, 200, 1500, 8000];
 const ROWS_LOADED = 5;
 
 export class Flow extends ClientLoop {
-  readonly #modes: ModeActions;
-  readonly #deadlocks: DeadlockActions;
+  readonly #modes: ModeActions = new ModeActions(this.load, this.sim, this.name, this.random);
+  readonly #deadlocks: DeadlockActions = new DeadlockActions(this.load, this.sim, this.name, this.random);
   #written = 0;
   #loaded = 0;
-
-  constructor(load: Workload, sim: SimClient, name: string, random: Prng) {
-    super(load, sim, name, random);
-    this.#modes = new ModeActions(load, sim, name, random);
-    this.#deadlocks = new DeadlockActions(load, sim, name, random);
-  }
 
   async run(): Promise<void> {
     const { settings } = this.load;
@@ -117,9 +108,7 @@ export class Flow extends ClientLoop {
     const level = reads === 'stale' ? 'stale' : 'lin';
     const recorded = this.load.recorder.call(this.name, 'get', key, {}, undefined, level);
     if (level === 'stale') this.counters.count('staleReads');
-    return this.#record(recorded, this.client.getEntry(key, reads === undefined ? {} : { reads }), (entry) =>
-      entry === null ? { v: null } : { v: inHistory(entry.value), ver: `${entry.revision}` },
-    );
+    return this.#record(recorded, this.client.getEntry(key, reads === undefined ? {} : { reads }), readAnswer);
   }
 
   async #put(key: string, value: string, ttlMs = 0): Promise<bigint | undefined> {
@@ -248,7 +237,7 @@ export class Flow extends ClientLoop {
       })) {
         if (!this.load.names.isCurrent(key)) continue;
         const recorded = recorder.call(this.name, 'get', key, {}, startNs);
-        recorder.answered(recorded, { v: inHistory(value ?? ''), ver: `${revision}` });
+        recorder.answered(recorded, readAnswer({ value: value ?? '', revision }));
       }
     });
   }
@@ -386,10 +375,7 @@ export class Flow extends ClientLoop {
     guard.holds(key, lock.token, this.name);
     const read = recorder.call(this.name, 'get', key, {}, sentNs);
     try {
-      recorder.answered(
-        read,
-        lock.value === null ? { v: null } : { v: inHistory(lock.value), ver: `${lock.revision}` },
-      );
+      recorder.answered(read, readAnswer(lock.value === null ? null : { value: lock.value, revision: lock.revision }));
     } catch (error) {
       // Reading `lock.value` can throw: while the durable store is down, a lock may be granted without its value (S11).
       recorder.failed(read, error);
@@ -453,12 +439,8 @@ export class Flow extends ClientLoop {
   /** Requests a lock, and sometimes aborts the wait early. Returns null if the lock was not granted. */
   async #acquire(key: string, waitMs: number, recorded: Recorded): Promise<Lock | null> {
     const { recorder } = this.load;
-    const { clock, timers } = this.sim.process;
-    const sentMs = clock.monotonicMs();
-    const aborter = new AbortController();
-    const timer = timers.after(chance(this.random, 0.2) ? this.random.float() * (waitMs + 10) : waitMs + 60_000, () =>
-      aborter.abort(),
-    );
+    const sentMs = this.sim.process.clock.monotonicMs();
+    using aborter = this.abortAfter(chance(this.random, 0.2) ? this.random.float() * (waitMs + 10) : waitMs + 60_000);
     try {
       const lock = await this.client.lock(key, { waitMs, signal: aborter.signal });
       // Record how long the lock is valid. It lasts until the session's lease ends, which depends on the session's last
@@ -473,8 +455,6 @@ export class Flow extends ClientLoop {
       if (busy) recorder.answered(recorded, { got: false });
       else recorder.failed(recorded, error);
       return null;
-    } finally {
-      timer.cancel();
     }
   }
 }

@@ -77,16 +77,11 @@ export class ModeActions extends ClientLoop {
     const previous = lock.mode;
     const mode = pick(this.random, MODES);
     const isAborted = chance(this.random, ABORTS);
-    const aborter = new AbortController();
-    const timer = this.sim.process.timers.after(
-      isAborted ? this.random.float() * settings.leaseMs : settings.leaseMs + NEVER_MS,
-      () => aborter.abort(),
-    );
+    using aborter = this.abortAfter(isAborted ? this.random.float() * settings.leaseMs : settings.leaseMs + NEVER_MS);
     const converted = await this.#try(async () => {
       await lock.convert(mode, { waitMs: pick(this.random, WAITS_MS), signal: aborter.signal });
       return true;
     });
-    timer.cancel();
     this.#trace(key, lock, `converted from ${previous} to ${mode}: ${converted}`);
     if (!lock.held) return;
     if (converted === true) counters.count('conversions');

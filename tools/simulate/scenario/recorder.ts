@@ -178,6 +178,11 @@ function linesOf({ id, who, kind, key, sentNs, asked, level, answeredNs, outcome
   return [call, JSON.stringify({ t: 'ret', id, ts: answeredNs, r: outcome, o: answer })];
 }
 
+/** Returns the result of a read as the operation history records it. */
+export function readAnswer(entry: { readonly value: string; readonly revision: bigint } | null): Fields {
+  return entry === null ? { v: null } : { v: inHistory(entry.value), ver: `${entry.revision}` };
+}
+
 /** Returns a value as the operation history records it: unchanged if short, and otherwise a prefix, length and hash. */
 export function inHistory(value: string): string {
   if (value.length <= VALUE_CHARACTERS_MAX) return value;

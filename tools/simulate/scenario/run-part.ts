@@ -2,6 +2,7 @@
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client/client.ts';
 import type { SimClient, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import type { Counters } from '../../../src/testing/world/counters.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 import type { Workload } from './workload.ts';
@@ -28,6 +29,11 @@ export abstract class RunPart<Load extends RunContext = Workload> {
     this.cluster = load.cluster;
     this.world = load.cluster.world;
     this.counters = load.counters;
+  }
+
+  /** Returns true if the cluster has been upgraded to at least the protocol version `version`. */
+  protected supports(version: number): boolean {
+    return (newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= version;
   }
 
   /**
@@ -68,6 +74,13 @@ export abstract class ClientLoop extends RunPart {
     this.client = sim.client;
     this.name = name;
     this.random = random;
+  }
+
+  /** Returns a signal that aborts after `ms`, unless the result is disposed of first. */
+  protected abortAfter(ms: number): Disposable & { readonly signal: AbortSignal } {
+    const aborter = new AbortController();
+    const timer = this.sim.process.timers.after(ms, () => aborter.abort());
+    return { signal: aborter.signal, [Symbol.dispose]: () => timer.cancel() };
   }
 
   protected sleep(ms: number): Promise<void> {
