@@ -123,18 +123,20 @@ const POLL_MS = 50;
 export class ClusterAdmin {
   readonly #dispatcher: Dispatcher;
   readonly #bounds: () => Bounds;
+  readonly #lockAdmin: LockAdmin;
   #chosen: NodeLink | undefined;
 
   /** @internal Applications get an instance from `Client.admin`. */
   constructor(dispatcher: Dispatcher, bounds: () => Bounds) {
     this.#dispatcher = dispatcher;
     this.#bounds = bounds;
+    this.#lockAdmin = new LockAdmin(dispatcher, bounds);
   }
 
   /** @internal Returns a `ClusterAdmin` that queries the node at `endpoint` wherever any node could answer. */
   at(endpoint: string): ClusterAdmin {
     const admin = new ClusterAdmin(this.#dispatcher, this.#bounds);
-    admin.#chosen = this.#links.find((link) => link.endpoint === endpoint);
+    admin.#chosen = nodesOf(this.#dispatcher).find((link) => link.endpoint === endpoint);
     return admin;
   }
 
@@ -150,7 +152,7 @@ export class ClusterAdmin {
    * ```
    */
   views(): Promise<ClusterView[]> {
-    return Promise.all(this.#links.map((link) => this.#viewOf(link)));
+    return Promise.all(nodesOf(this.#dispatcher).map((link) => this.#viewOf(link)));
   }
 
   async #viewOf(link: NodeLink): Promise<ClusterView> {
@@ -216,11 +218,8 @@ export class ClusterAdmin {
   transfer(partition: number, to?: string): Promise<TransferAnswer> {
     const { router } = this.#dispatcher;
     const primary = router.known ? router.linkOf(partition) : null;
-    return this.#request(primary ?? this.#anyLink(), {
-      command: 'transfer',
-      partition,
-      ...(to === undefined ? {} : { to }),
-    });
+    const target = to === undefined ? {} : { to };
+    return this.#request(primary ?? this.#anyLink(), { command: 'transfer', partition, ...target });
   }
 
   /**
@@ -339,7 +338,7 @@ export class ClusterAdmin {
    * ```
    */
   async recover(endpoint: string, isTrial: boolean): Promise<RecoveryAnswer> {
-    const link = this.#links.find((one) => one.endpoint === endpoint);
+    const link = nodesOf(this.#dispatcher).find((one) => one.endpoint === endpoint);
     if (link === undefined) throw usage(`${endpoint} is not a node of the cluster`);
     const obstacle = await this.#obstacleToRecovery(link);
     const answer = await this.#request<RecoveryAnswer>(link, {
@@ -441,20 +440,8 @@ export class ClusterAdmin {
     return this.#lockAdmin.break(key, options);
   }
 
-  get #lockAdmin(): LockAdmin {
-    return new LockAdmin(this.#dispatcher, this.#bounds);
-  }
-
-  /**
-   * The connections to the members in the routing table, or to the configured endpoints until a routing table has
-   * arrived.
-   */
-  get #links(): readonly NodeLink[] {
-    return nodesOf(this.#dispatcher);
-  }
-
   #anyLink(): NodeLink {
-    const links = this.#links;
+    const links = nodesOf(this.#dispatcher);
     return this.#chosen ?? links.find(({ up }) => up) ?? (links[0] as NodeLink);
   }
 
@@ -471,7 +458,8 @@ export class ClusterAdmin {
       resolve({ by, answer: await this.#request<T>(by, request, bounds) });
     query(first).catch(reject);
     const timer = this.#dispatcher.ports.timers.after(QUERY_OTHERS_MS, () => {
-      if (this.#chosen === undefined) void Promise.allSettled(this.#links.filter((link) => link !== first).map(query));
+      const others = nodesOf(this.#dispatcher).filter((link) => link !== first);
+      if (this.#chosen === undefined) void Promise.allSettled(others.map(query));
     });
     try {
       return await promise;
@@ -508,8 +496,7 @@ export function findRecoveryBlocker(node: SeenNode, all: readonly SeenNode[]): s
   const others = all.filter(
     ({ address, clusterId }) => address !== node.address && haveSameOrigin(clusterId, node.clusterId),
   );
-  const [first] = others;
-  if (first === undefined) return null;
+  if (others.length === 0) return null;
   const led = others.filter(({ commander }) => commander !== '');
   if (led.length > 0) {
     const verb = led.length === 1 ? 'sees' : 'see';

@@ -145,14 +145,11 @@ export interface NodeConnections {
 const utf8 = new TextDecoder();
 const NOTHING: Uint8Array = new Uint8Array(0);
 
-function request(
-  dispatcher: Dispatcher,
-  link: NodeLink,
-  opcode: number,
-  bounds: Bounds,
-  body: Uint8Array = NOTHING,
-): Promise<Uint8Array> {
-  return requestBody(dispatcher, { opcode, body, partition: NO_PARTITION, link, ...bounds });
+/** Sends a status query (STAT) and parses the JSON reply. It fails immediately if the node is known to be down. */
+async function queryNode<T>(dispatcher: Dispatcher, link: NodeLink, body: Uint8Array, bounds: Bounds): Promise<T> {
+  if (!link.up && link.lastError !== null) throw link.lastError;
+  const reply = await requestBody(dispatcher, { opcode: STAT, body, partition: NO_PARTITION, link, ...bounds });
+  return JSON.parse(utf8.decode(reply)) as T;
 }
 
 /**
@@ -166,7 +163,7 @@ export function pingNodes(dispatcher: Dispatcher, bounds: Bounds, endpoint?: str
   return Promise.all(
     links.map(async (link) => {
       const sent = clock.monotonicMs();
-      await request(dispatcher, link, PING, bounds);
+      await requestBody(dispatcher, { opcode: PING, body: NOTHING, partition: NO_PARTITION, link, ...bounds });
       return { node: link.endpoint, roundTripMs: clock.monotonicMs() - sent };
     }),
   );
@@ -181,9 +178,7 @@ export async function clusterStatus(dispatcher: Dispatcher, cluster: string, bou
 export async function nodeStatus(dispatcher: Dispatcher, link: NodeLink, bounds: Bounds): Promise<NodeStatus> {
   const { endpoint } = link;
   try {
-    if (!link.up && link.lastError !== null) throw link.lastError;
-    const info = JSON.parse(utf8.decode(await request(dispatcher, link, STAT, bounds))) as NodeFacts;
-    return { endpoint, state: 'up', ...info };
+    return { endpoint, state: 'up', ...(await queryNode<NodeFacts>(dispatcher, link, NOTHING, bounds)) };
   } catch (error) {
     return { endpoint, state: 'down', error: failureOf(error) };
   }
@@ -196,10 +191,8 @@ export function nodeConnections(dispatcher: Dispatcher, bounds: Bounds): Promise
 async function connectionsOf(dispatcher: Dispatcher, link: NodeLink, bounds: Bounds): Promise<NodeConnections> {
   const { endpoint } = link;
   try {
-    if (!link.up && link.lastError !== null) throw link.lastError;
     const body = new Uint8Array([StatusOf.connections]);
-    const text = utf8.decode(await request(dispatcher, link, STAT, bounds, body));
-    return { endpoint, connections: JSON.parse(text) as ConnectionFacts[], error: null };
+    return { endpoint, connections: await queryNode<ConnectionFacts[]>(dispatcher, link, body, bounds), error: null };
   } catch (error) {
     return { endpoint, connections: [], error: failureOf(error) };
   }

@@ -315,7 +315,8 @@ export class LockAdmin {
    */
   async #tokensOf(key: Key): Promise<string[]> {
     const { lock } = await this.state(key);
-    if (lock === null) throw new KeyvalError('KV_NOT_FOUND', `the lock on ${shown(key)} is not held`);
+    const shown = typeof key === 'string' ? `'${key}'` : 'the key';
+    if (lock === null) throw new KeyvalError('KV_NOT_FOUND', `the lock on ${shown} is not held`);
     return [...new Set(lock.holders.map(({ token }) => `${token}`))].slice(0, BROKEN_TOKENS_MAX);
   }
 
@@ -392,18 +393,10 @@ function nameOf(key: Key): KeyName {
   }
 }
 
-function shown(key: Key): string {
-  return typeof key === 'string' ? `'${key}'` : 'the key';
-}
-
-function decodeKey(name: KeyName): Key {
-  return 'key' in name ? name.key : new Uint8Array(Buffer.from(name.key64, 'base64'));
-}
-
 function decodeLock(info: LockFacts): LockInfo {
   const { partition, keyBytes, limit, permitsHeld, hasEphemeralKey, holders, holderCount, waiters, waiterCount } = info;
   return {
-    key: decodeKey(info),
+    key: 'key' in info ? info.key : new Uint8Array(Buffer.from(info.key64, 'base64')),
     partition,
     keyBytes,
     ...(limit !== undefined && { limit }),

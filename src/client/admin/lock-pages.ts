@@ -12,6 +12,7 @@ import type {
   WaiterFacts,
 } from '../../protocol/lock-facts.ts';
 import { LockSearch } from '../../protocol/lock-search.ts';
+import type { LockInfo } from './lock-admin.ts';
 
 /** Fetches one page of a lock's holders or waiters. Resolves with undefined if the node cannot provide the page. */
 export type PageSource = (request: LockPageRequest) => Promise<LockPage | undefined>;
@@ -23,12 +24,7 @@ export type PageSource = (request: LockPageRequest) => Promise<LockPage | undefi
 const LENGTHS_READ_MAX = 4;
 
 /** Whether a lock has holders or waiters that are counted but not listed. */
-export function isTruncated(lock: {
-  holders: readonly unknown[];
-  holderCount: number;
-  waiters: readonly unknown[];
-  waiterCount: number;
-}): boolean {
+export function isTruncated(lock: LockFacts | LockInfo): boolean {
   return lock.holders.length < lock.holderCount || lock.waiters.length < lock.waiterCount;
 }
 

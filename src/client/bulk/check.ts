@@ -61,7 +61,7 @@ type Reply = { readonly link: NodeLink } & (
 /** The nodes that timed out earlier in the check, each with its error. */
 type Silent = Map<NodeLink, KeyvalError>;
 
-export class PartitionChecker {
+class PartitionChecker {
   readonly #dispatcher: Dispatcher;
   readonly #partition: number;
   readonly #bounds: Bounds;
@@ -92,9 +92,8 @@ export class PartitionChecker {
       if (began !== null && began.kind !== 'digest') return this.#withoutPrimary(began);
       const at = began?.digest.revision ?? target;
       replies = [...(began === null ? [] : [began]), ...(await this.#queryReplicas(at, began === null))];
-      const digests = replies.flatMap((reply) => (reply.kind === 'digest' ? [reply.digest] : []));
-      if (digests.every(({ state }) => state === 'digest')) return this.#compare(replies, at);
-      const furthest = digests.reduce((most, { revision }) => (revision > most ? revision : most), 0n);
+      if (digestsOf(replies).every(({ state }) => state === 'digest')) return this.#compare(replies, at);
+      const furthest = furthestRevision(replies);
       // No replica reached the target, so writes have paused. The next attempt uses the primary's current revision.
       if (furthest < at) target = 0n;
       else {
@@ -108,10 +107,7 @@ export class PartitionChecker {
   /** Compares the backups at their current revision. The primary is not serving, so no writes are changing them. */
   async #withoutPrimary(primary: Reply): Promise<PartitionCheck> {
     const backups = await this.#queryReplicas(0n, false);
-    const at = backups.reduce(
-      (most, one) => (one.kind === 'digest' && most < one.digest.revision ? one.digest.revision : most),
-      0n,
-    );
+    const at = furthestRevision(backups);
     const replies = backups.map((one): Reply => {
       if (one.kind !== 'digest' || one.digest.revision === at) return one;
       const error = new KeyvalError(
@@ -120,7 +116,7 @@ export class PartitionChecker {
       );
       return { link: one.link, kind: 'failed', error };
     });
-    if (replies.filter(({ kind }) => kind === 'digest').length < 2) return this.#unknown([primary, ...replies]);
+    if (digestsOf(replies).length < 2) return this.#unknown([primary, ...replies]);
     return this.#compare([primary, ...replies], at);
   }
 
@@ -180,6 +176,14 @@ export class PartitionChecker {
   }
 }
 
+function digestsOf(replies: readonly Reply[]): ReplicaDigest[] {
+  return replies.flatMap((reply) => (reply.kind === 'digest' ? [reply.digest] : []));
+}
+
+function furthestRevision(replies: readonly Reply[]): bigint {
+  return digestsOf(replies).reduce((most, { revision }) => (revision > most ? revision : most), 0n);
+}
+
 function reasonOf(replies: readonly Reply[]): string | null {
   const reasons = replies.flatMap((reply) =>
     reply.kind === 'failed' ? [`${reply.link.endpoint}: ${reply.error.code}: ${reply.error.message}`] : [],
@@ -194,7 +198,7 @@ const NOTHING_TEXT = 'this replica has no data yet, or was restarted';
  * cause.
  */
 function describeLag(replies: readonly Reply[]): string | null {
-  if (replies.some((reply) => reply.kind === 'digest' && reply.digest.state === 'passed')) return null;
+  if (digestsOf(replies).some(({ state }) => state === 'passed')) return null;
   const late = replies.filter((reply) => reply.kind === 'digest' && reply.digest.state === 'notReached');
   if (late.length === 0) return null;
   return `${late.map(({ link }) => link.endpoint).join(', ')} did not reach the requested revision in time`;
@@ -206,19 +210,13 @@ export async function* checkReplicas(dispatcher: Dispatcher, boundsOf: () => Bou
   const { partitions } = dispatcher.router;
   const silent: Silent = new Map();
   const running: Promise<PartitionCheck>[] = [];
-  let next = 0;
-  const begin = (): void => {
-    if (next >= partitions) return;
-    const check = new PartitionChecker(dispatcher, next, boundsOf(), scope, silent).check();
+  for (let partition = 0; partition < partitions; partition += 1) {
+    if (running.length === CONCURRENT_CHECKS) yield await (running.shift() as Promise<PartitionCheck>);
+    const check = new PartitionChecker(dispatcher, partition, boundsOf(), scope, silent).check();
     check.catch(() => undefined); // Avoid an unhandled rejection: the caller stops iterating at the first failure.
     running.push(check);
-    next += 1;
-  };
-  while (next < CONCURRENT_CHECKS && next < partitions) begin();
-  for (let first = running.shift(); first !== undefined; first = running.shift()) {
-    yield await first;
-    begin();
   }
+  for (const check of running) yield await check;
 }
 
 /**

@@ -68,6 +68,8 @@ export async function* exportPartition(
   const check = createHash('sha256');
   let snapshot = 0;
   let firstRevision = 0n;
+  const sendFlag = (flag: number, timeout: RequestOptions): Promise<unknown> =>
+    requestPage(dispatcher, partition, snapshot, flag, {}, deadlineOf(timeout));
   dispatcher.openExports += 1;
   try {
     for (let last = false; !last; ) {
@@ -90,26 +92,19 @@ export async function* exportPartition(
         if (!bytesEqual(check.digest(), 0, head, codec.EXPORTED_CHECK, codec.CHECK_BYTES))
           throw checksumError(partition);
       }
-      const keeper = last ? null : keeperOf(dispatcher, partition, snapshot, deadlineOf);
+      const stop = last ? null : keepExport(dispatcher.ports.timers, () => sendFlag(codec.ExportFlag.keep, {}));
       try {
         yield { partition, revision, text, rows: readU32(head, codec.EXPORTED_ROWS), last };
       } finally {
-        keeper?.stop();
+        stop?.();
       }
     }
   } finally {
     dispatcher.openExports -= 1;
     // If the caller stopped early, free the snapshot now. Should this request fail, the node discards it after a
     // timeout.
-    if (snapshot !== 0) closeExport(dispatcher, partition, snapshot, deadlineOf(options));
+    if (snapshot !== 0) sendFlag(codec.ExportFlag.close, options).catch(() => undefined);
   }
-}
-
-function keeperOf(dispatcher: Dispatcher, partition: number, snapshot: number, deadlineOf: DeadlineOf): ExportKeeper {
-  const { keep } = codec.ExportFlag;
-  return new ExportKeeper(dispatcher.ports.timers, () =>
-    requestPage(dispatcher, partition, snapshot, keep, {}, deadlineOf({})),
-  );
 }
 
 /** Yields the pages of all partitions, one partition after another. */
@@ -144,10 +139,6 @@ function requestPage(
   return requestBody(dispatcher, { opcode: XPRT, body, partition, deadlineMs, shape: Shape.page });
 }
 
-function closeExport(dispatcher: Dispatcher, partition: number, snapshot: number, deadlineMs: number): void {
-  requestPage(dispatcher, partition, snapshot, codec.ExportFlag.close, {}, deadlineMs).catch(() => undefined);
-}
-
 /**
  * Creates the error for a page that belongs to a different snapshot. Older nodes all number their exports from 1, so
  * after a failover the new primary can mistake the ID for one of its own exports.
@@ -169,33 +160,19 @@ export const KEEPS_MAX = 60;
 /**
  * Sends keep-alive requests for an export while its consumer is paused, for example by a slow pipe, so that the node
  * retains the snapshot. The keep-alives eventually stop, because the snapshot uses memory on the node.
+ * @param keep Sends one keep-alive request. After a failure no more are sent, and the next page request reports the error.
+ * @returns A function that stops the keep-alives.
  */
-export class ExportKeeper {
-  readonly #timers: Pick<Timers, 'after'>;
-  readonly #keep: () => Promise<unknown>;
-  #timer: TimerHandle | null = null;
-  #left: number = KEEPS_MAX;
-
-  /**
-   * `keep` sends one keep-alive request. After a failure no more are sent, and the next page request reports the error.
-   */
-  constructor(timers: Pick<Timers, 'after'>, keep: () => Promise<unknown>) {
-    this.#timers = timers;
-    this.#keep = keep;
-    this.#wait();
-  }
-
-  #wait(): void {
-    this.#timer = this.#timers.after(KEEP_PERIOD_MS, () => {
-      this.#left -= 1;
-      this.#keep().catch(() => this.stop());
-      if (this.#left > 0 && this.#timer !== null) this.#wait();
+export function keepExport(timers: Pick<Timers, 'after'>, keep: () => Promise<unknown>): () => void {
+  let timer: TimerHandle;
+  const stop = (): void => timer.cancel();
+  const schedule = (left: number): void => {
+    timer = timers.after(KEEP_PERIOD_MS, () => {
+      keep().catch(stop);
+      if (left > 1) schedule(left - 1);
     });
-    this.#timer.keepProcess?.(false);
-  }
-
-  stop(): void {
-    this.#timer?.cancel();
-    this.#timer = null;
-  }
+    timer.keepProcess?.(false);
+  };
+  schedule(KEEPS_MAX);
+  return stop;
 }

@@ -10,11 +10,12 @@ import { isOutage, OUTAGE_BACKOFF } from '../requests/error-classification.ts';
 export type RecipeCore<V> = Pick<ClientCore<V>, 'dispatcher' | 'lock' | 'onClose'>;
 
 export class CallScope implements Disposable {
+  /** The error of the last step that `retry` repeated, or undefined if there was none. */
+  lastOutage: unknown;
   readonly #ports: RecipeCore<unknown>['dispatcher']['ports'];
   readonly #controller: AbortController = new AbortController();
   readonly #cleanups: (() => void)[] = [];
   readonly #backoff: Backoff;
-  #lastOutage: unknown;
 
   /** @param subject Names the call in error messages, as in "the wait for the latch 'a'". */
   constructor(core: Omit<RecipeCore<unknown>, 'lock'>, subject: string, signal: AbortSignal | undefined) {
@@ -40,11 +41,6 @@ export class CallScope implements Disposable {
   endOn(signal: AbortSignal, createError: () => unknown = () => signal.reason): void {
     if (signal.aborted) this.end(createError());
     else this.#cleanups.push(onAbort(signal, () => this.end(createError())));
-  }
-
-  /** The error of the last step that `retry` repeated, or undefined if there was none. */
-  get lastOutage(): unknown {
-    return this.#lastOutage;
   }
 
   /** Ends the call after `waitMs`, with the error that `createError` returns at that time. */
@@ -76,7 +72,7 @@ export class CallScope implements Disposable {
       } catch (error) {
         this.signal.throwIfAborted();
         if (!isTemporary(error) || this.#ports.clock.monotonicMs() >= untilMs) throw error;
-        this.#lastOutage = error;
+        this.lastOutage = error;
       }
     }
   }

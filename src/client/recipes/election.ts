@@ -106,16 +106,11 @@ export async function lead<V, T>(
     core.warn,
     ({ message }) => `${subject} continues, but the cluster has no memory for it at present: ${message}`,
   );
+  const campaignOptions = { ...lockOptions, waitMs, signal: call.signal };
   for (let hasFailed = false; ; ) {
     if (hasFailed) await call.backOff();
     hasFailed = false;
-    await using lock = await campaignWithin(
-      core,
-      name,
-      value,
-      { ...lockOptions, waitMs, signal: call.signal },
-      warnOfMemory,
-    );
+    await using lock = await campaignWithin(core, name, value, campaignOptions, warnOfMemory);
     call.signal.throwIfAborted();
     if (!lock.held) continue;
     using term = new CallScope(core, subject, undefined);

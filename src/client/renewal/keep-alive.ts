@@ -15,11 +15,10 @@
 
 import type { TimerHandle } from '../../base/ports.ts';
 import { CLOS, KEEP, PING } from '../../protocol/opcode.ts';
-import type { KeepReply } from '../connection/keep-codec.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { CHECKS_PER_LEASE, sendSessionRequest } from './keep.ts';
+import { CHECKS_PER_LEASE, isSessionLost, sendSessionRequest } from './keep.ts';
 
 /** The client reconnects to a node that has pending requests and has been silent for one lease plus this time. */
 const SILENCE_MS = 5000;
@@ -187,14 +186,11 @@ export class KeepAlive {
           attachment.renewed(sentAtMs + session.leaseMs);
           if (this.#urgent.get(partition) === link) this.#urgent.delete(partition);
           session.confirm(partition, sentAtMs, nowMs);
-        } else if (keepReply === null || !this.#isLost(partition, link, keepReply)) this.#markForRetry(partition, link);
+        } else if (keepReply === null || !isSessionLost(this.#dispatcher, partition, link, keepReply))
+          this.#markForRetry(partition, link);
         else this.#dispatcher.attachmentLost(partition, `the session no longer exists on ${link.endpoint}`);
       }
     });
-  }
-
-  #isLost(partition: number, link: NodeLink, { elsewhere }: KeepReply): boolean {
-    return !elsewhere.has(partition) && this.#dispatcher.router.linkOf(partition) === link;
   }
 
   #markForRetry(partition: number, link: NodeLink): void {

@@ -38,3 +38,11 @@ export function sendSessionRequest(
   request.shape = Shape.raw;
   dispatcher.submit(request);
 }
+
+/**
+ * Returns true if an unrenewed partition has lost the session: the replying node serves the partition and is still its
+ * primary.
+ */
+export function isSessionLost({ router }: Dispatcher, partition: number, link: NodeLink, reply: KeepReply): boolean {
+  return !reply.elsewhere.has(partition) && router.linkOf(partition) === link;
+}

@@ -4,10 +4,9 @@
  * thread is responsive, it keeps its connections open but sends no renewals.
  */
 import { KEEP } from '../../protocol/opcode.ts';
-import type { KeepReply } from '../connection/keep-codec.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { CHECKS_PER_LEASE, sendSessionRequest } from './keep.ts';
+import { CHECKS_PER_LEASE, isSessionLost, sendSessionRequest } from './keep.ts';
 import type { LeaseBoard } from './lease-board.ts';
 import type { Pulse } from './pulse.ts';
 
@@ -103,18 +102,10 @@ export class Renewer {
       for (const { partition, stamp } of requested) {
         if (this.#pending.get(partition) === pending) this.#pending.delete(partition);
         if (keepReply?.renewed.has(partition)) board.renew(partition, stamp, sentAtMs + leaseMs);
-        else if (keepReply !== null && this.#isForgotten(partition, link, keepReply)) board.forget(partition, stamp);
+        else if (keepReply && isSessionLost(dispatcher, partition, link, keepReply)) board.forget(partition, stamp);
       }
       if (keepReply === null && link.up && link.lastReceivedAtMs < sentAtMs) link.reset();
     });
-  }
-
-  /**
-   * Returns true if an unrenewed partition has lost the session: the replying node serves the partition and is still
-   * its primary.
-   */
-  #isForgotten(partition: number, link: NodeLink, { elsewhere }: KeepReply): boolean {
-    return !elsewhere.has(partition) && this.#parts.dispatcher.router.linkOf(partition) === link;
   }
 
   close(): Promise<void> {

@@ -104,19 +104,12 @@ export class Listing<V> {
   /** Reads one key without fetching a large value. Returns null if the key does not exist. */
   async #get(keyBytes: Uint8Array): Promise<WatchEvent<V> | null> {
     const { dispatcher, codec, readFlags } = this.#parts;
-    const reply = await new Promise<Uint8Array>((resolve, reject) => {
-      const operation = new Operation(
-        GETK,
-        keyBytes,
-        null,
-        this.#deadlineMs,
-        resolve as (reply: unknown) => void,
-        reject,
-      );
-      operation.shape = Shape.body;
-      operation.flags = readFlags | LISTING_FLAG | (codec === null ? OmitFlag.any : OmitFlag.large);
-      if (listen(dispatcher, operation, this.#aborter.signal)) dispatcher.submit(operation);
-    });
+    const { promise, resolve, reject } = Promise.withResolvers<unknown>();
+    const operation = new Operation(GETK, keyBytes, null, this.#deadlineMs, resolve, reject);
+    operation.shape = Shape.body;
+    operation.flags = readFlags | LISTING_FLAG | (codec === null ? OmitFlag.any : OmitFlag.large);
+    if (listen(dispatcher, operation, this.#aborter.signal)) dispatcher.submit(operation);
+    const reply = (await promise) as Uint8Array;
     const flags = reply[0] as number;
     if ((flags & GotFlag.value) === 0) return null;
     const entry = { key: utf8.decode(keyBytes), keyBytes: keyBytes.slice(), revision: readBigU64(reply, GOT_EPOCH) };

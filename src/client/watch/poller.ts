@@ -188,7 +188,7 @@ export class Poller<V> {
     if (route.link === null) return this.#onUnavailable(partitions, null);
     if (confirmed !== partitions && this.#nowMs >= this.#retryAtMs && this.#pollOn(route, true) === undefined) {
       const unconfirmed = partitions.filter((partition) => !isConfirmed(partition));
-      this.#poll(route, unconfirmed, true);
+      this.#polls.push(this.#submit(route, unconfirmed, 'confirm'));
     }
     if (this.isStarting || confirmed.length === 0) return;
     const waiting = this.#pollOn(route, false);
@@ -198,7 +198,7 @@ export class Poller<V> {
       this.#polls.splice(this.#polls.indexOf(waiting), 1);
       this.#cancel(waiting);
     }
-    this.#poll(route, confirmed, false);
+    this.#polls.push(this.#submit(route, confirmed, 'wait'));
   }
 
   #pollOn(route: Route, isConfirm: boolean): Poll | undefined {
@@ -209,19 +209,12 @@ export class Poller<V> {
     return this.#parts.dispatcher.ports.clock.monotonicMs();
   }
 
-  #random(): number {
-    return this.#parts.dispatcher.ports.random.u32() / 2 ** 32;
-  }
-
-  #poll(route: Route, partitions: readonly number[], isConfirm: boolean): void {
-    this.#polls.push(this.#submit(route, partitions, isConfirm ? 'confirm' : 'wait'));
-  }
-
   #submit(route: Route, partitions: readonly number[], purpose: Purpose): Poll {
     const isConfirm = purpose !== 'wait';
+    const { random } = this.#parts.dispatcher.ports;
     const waitMs = isConfirm
       ? CONFIRM_WAIT_MS
-      : WAIT_MS.least + Math.floor(this.#random() * (WAIT_MS.most - WAIT_MS.least));
+      : WAIT_MS.least + Math.floor((random.u32() / 2 ** 32) * (WAIT_MS.most - WAIT_MS.least));
     const onEnd = (result: unknown): void => {
       poll.result = result as Uint8Array | KeyvalError;
       if (result !== CANCELLED && purpose !== 'keep-alive') this.#onResult();

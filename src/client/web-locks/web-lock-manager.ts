@@ -24,12 +24,10 @@ export class WebLockManager {
 
   /** @internal Applications use `Client.locks` or `Client.lockManager`. */
   constructor(core: WebLockHost['core'], scope: string) {
-    const { timeoutMs } = core.settings;
     this.prefix = prefixOfScope(scope);
     this.#host = hosts.get(core) ?? {
       core,
-      timeoutMs,
-      order: new StepOrder(core.dispatcher.ports.clock, timeoutMs),
+      order: new StepOrder(core.dispatcher.ports.clock, core.settings.timeoutMs),
       holders: new Map(),
     };
     hosts.set(core, this.#host);
@@ -76,10 +74,10 @@ export class WebLockManager {
    * ```
    */
   async query(): Promise<WebLockSnapshot> {
-    const { core, order, timeoutMs } = this.#host;
+    const { core, order } = this.#host;
     return order.run(this.prefix, null, async (outage) => {
       if (outage !== null) throw outage;
-      return new ScopeQuery(core.dispatcher, this.prefix, timeoutMs).run();
+      return new ScopeQuery(core.dispatcher, this.prefix, core.settings.timeoutMs).run();
     });
   }
 }

@@ -17,7 +17,6 @@ export interface WebLockHost {
   readonly core: Pick<ClientCore<unknown>, 'lock' | 'dispatcher'> & {
     readonly settings: { readonly timeoutMs: number };
   };
-  readonly timeoutMs: number;
   readonly order: StepOrder;
   /** The requests whose callbacks are running, by key. */
   readonly holders: Map<string, Set<WebLockRequest>>;
@@ -123,22 +122,20 @@ export class WebLockRequest {
     const lock = await this.#sent;
     if (lock !== null) return lock.release({ confirm: outage === null });
     if (this.#cancellation === null || outage !== null) return;
-    const { core, timeoutMs: ms } = this.#host;
+    const { dispatcher, settings } = this.#host.core;
+    const ms = settings.timeoutMs;
     const timeoutError = (): KeyvalError =>
       new KeyvalError(
         'KV_DEADLINE',
         `a cancelled request for the lock on ${formatKey(this.#key)} was not acknowledged within ${ms} ms`,
       );
-    await withTimeout(this.#cancellation, {
-      timers: core.dispatcher.session.pauses.timeouts(core.dispatcher.ports),
-      ms,
-      timeoutError,
-    });
+    const timers = dispatcher.session.pauses.timeouts(dispatcher.ports);
+    await withTimeout(this.#cancellation, { timers, ms, timeoutError });
   }
 
   /** Calls the callback, releases the lock, and settles the caller's promise. A loss rejects that promise earlier. */
   async #hold(lock: Lock<unknown>): Promise<void> {
-    const { callback, steal } = this.#arguments;
+    const { name, mode, callback, steal } = this.#arguments;
     const { holders } = this.#host;
     const others = holders.get(this.#key) ?? new Set();
     this.#token = lock.token;
@@ -149,7 +146,7 @@ export class WebLockRequest {
     lock.on('lost', ({ error }) => isRunning && this.#lose(this.#lostError(error)));
     if (!lock.held) return;
     holders.set(this.#key, others.add(this));
-    const outcome = (async () => callback(this.#handleOf(lock)))();
+    const outcome = (async () => callback(new GrantedWebLock(name, mode, lock, this.#loss.signal)))();
     await outcome.then(ignore, ignore);
     const wasHeld = lock.held; // This checks the lease, and reports a loss that no timer has detected yet.
     isRunning = false;
@@ -172,11 +169,6 @@ export class WebLockRequest {
         if (error.code === 'KV_NOT_HELD') this.#lose(this.#abortError('was stolen or lost before its release', error));
       },
     );
-  }
-
-  #handleOf(lock: Lock<unknown>): WebLock {
-    const { name, mode } = this.#arguments;
-    return new GrantedWebLock(name, mode, lock, this.#loss.signal);
   }
 
   #lose(error: DOMException): void {

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { ExportKeeper, KEEPS_MAX } from '../../../src/client/bulk/export.ts';
+import { KEEPS_MAX, keepExport } from '../../../src/client/bulk/export.ts';
 
 class ManualTimers {
   #run: (() => void) | null = null;
@@ -21,9 +21,9 @@ class ManualTimers {
 test('a paused export sends keep-alive requests to the node until its keep-alive timer is stopped', (t) => {
   const timers = new ManualTimers();
   let asked = 0;
-  const keeper = new ExportKeeper(timers, async () => (asked += 1));
+  const stop = keepExport(timers, async () => (asked += 1));
   t.true(timers.pass() && timers.pass());
-  keeper.stop();
+  stop();
   t.false(timers.pass());
   t.is(asked, 2);
 });
@@ -31,14 +31,14 @@ test('a paused export sends keep-alive requests to the node until its keep-alive
 test('a paused export sends only a limited number of keep-alive requests', (t) => {
   const timers = new ManualTimers();
   let asked = 0;
-  new ExportKeeper(timers, async () => (asked += 1));
+  keepExport(timers, async () => (asked += 1));
   while (timers.pass());
   t.is(asked, KEEPS_MAX);
 });
 
 test('a paused export stops sending keep-alive requests after one of them fails', async (t) => {
   const timers = new ManualTimers();
-  new ExportKeeper(timers, () => Promise.reject(new Error('gone')));
+  keepExport(timers, () => Promise.reject(new Error('gone')));
   t.true(timers.pass());
   await Promise.resolve();
   t.false(timers.pass());
