@@ -23,18 +23,15 @@ const CODES: readonly Code[] = [
 export function metricsText(node: Node): string {
   const out = new Exposition();
   node.context.touch();
-  for (const part of [
-    writeProcessMetrics,
-    writeRequestMetrics,
-    writeKeyAndLockMetrics,
-    writeCoordinationMetrics,
-    writeReplicationMetrics,
-    writeClusterMetrics,
-    writeStoreMetrics,
-    writeHotKeyMetrics,
-    writeGossipMetrics,
-  ])
-    part(out, node);
+  writeProcessMetrics(out, node);
+  writeRequestMetrics(out, node);
+  writeKeyAndLockMetrics(out, node);
+  writeCoordinationMetrics(out, node);
+  writeReplicationMetrics(out, node);
+  writeClusterMetrics(out, node);
+  writeStoreMetrics(out, node);
+  writeHotKeyMetrics(out, node);
+  writeGossipMetrics(out, node);
   return out.text;
 }
 

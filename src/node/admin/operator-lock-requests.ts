@@ -37,7 +37,6 @@ export interface Asker extends ReplyTarget {
 const SURVEY_UNITS = 512;
 /** The maximum number of key bytes shown in a log line. */
 const KEY_SHOWN_BYTES_MAX = 100;
-const NOTHING: Uint8Array = new Uint8Array(0);
 
 const index = v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(2 ** 31 - 1));
 const optionalFlag = v.exactOptional(v.boolean());
@@ -98,7 +97,7 @@ export class OperatorLockRequests {
 
   #survey(request: Extract<LockRequest, { command: 'locks' }>, to: Asker, messageId: number): void {
     const { from, limit, waited = false, detailed = false } = request;
-    const prefix = request.prefix === undefined ? NOTHING : (keyBytesOf(request.prefix) as Uint8Array);
+    const prefix = keyBytesOf(request.prefix) ?? new Uint8Array(0);
     const search = request.search ? new LockSearch(request.search) : undefined;
     const survey = { from, limit, prefix, search, waited, detailed };
     to.units += SURVEY_UNITS;

@@ -75,12 +75,11 @@ export class BulkRequests {
   #scheduled = false;
   #deadlineTimer: TimerHandle | null = null;
   #whenIdle: (() => void) | null = null;
-  readonly #turn: () => void;
+  readonly #turn = (): void => this.#endOfTurn();
 
   constructor(context: NodeContext, evictor: Evictor | null = null) {
     this.#evictor = evictor;
     this.#context = context;
-    this.#turn = (): void => this.#endOfTurn();
   }
 
   /** The memory in bytes held by the chunks of unfinished LOAD requests. */
@@ -119,8 +118,7 @@ export class BulkRequests {
     const users = [...this.#loads].map(({ to }) => to.userId);
     if (!admitsAnother(this.#context.access, from.userId, users, LOADS_MAX))
       return ['KV_OVERLOADED', `this node already has ${users.length} loads in progress; retry later`];
-    let own = 0;
-    for (const load of this.#loads) if (load.to === from) own += 1;
+    const own = [...this.#loads].filter(({ to }) => to === from).length;
     if (own >= LOADS_PER_CONNECTION_MAX)
       return ['KV_OVERLOADED', `this connection already has ${own} loads in progress; wait for one to finish`];
     // The chunk needs memory first as text and then as parsed rows, which are never larger than the text.

@@ -12,8 +12,7 @@ import { admitsAnother } from '../../base/shares.ts';
 import { WireRowWriter } from '../../base/wire-rows.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { KeyRange } from '../../keyspace/key-range.ts';
-import type { EntrySink } from '../../keyspace/table-snapshot.ts';
-import { SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
+import { type EntrySink, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 import { sendFragments } from '../../protocol/chunks.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import {
@@ -82,10 +81,6 @@ export class Exports {
     let bytes = 0;
     for (const one of this.#open.values()) bytes += one.busyBytes;
     return bytes;
-  }
-
-  get size(): number {
-    return this.#open.size;
   }
 
   /**

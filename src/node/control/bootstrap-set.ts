@@ -1,11 +1,14 @@
 /**
  * Helpers for bootstrap sets. A bootstrap set is a proposal for a new cluster: its ID, settings and initial members. A
- * node promises at most one set at a time. The functions here build a set, compare it with the node's own options, and
- * decide when a promise is no longer binding.
+ * node promises at most one set at a time. The functions here build a set, compare it with the node's own options,
+ * decide when a promise is no longer binding, and derive the cluster's first state from the agreed set.
  */
-import { haveSameItems } from '../../base/arrays.ts';
+import { haveSameItems, smallestOf } from '../../base/arrays.ts';
 import { hexOf } from '../../base/bytes.ts';
 import type { Random } from '../../base/ports.ts';
+import { SETTINGS_VERSION } from '../../base/versions.ts';
+import { bootstrapMap } from '../../cluster/bootstrap-map.ts';
+import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import {
   type BootstrapSet,
   type BootstrapSettings,
@@ -145,4 +148,26 @@ export function firstConfiguration({ founders }: BootstrapSet): Configuration {
   const idsOf = (isVoter: boolean): number[] =>
     founders.filter((founder) => chosen.has(founder) === isVoter).map(({ nodeId }) => nodeId);
   return { voters: idsOf(true), learners: idsOf(false) };
+}
+
+/** Builds the first cluster map from the agreed bootstrap proposal. Every initial member computes the same map. */
+export function firstMap({ clusterId, foundedAtSeconds, settings, founders }: BootstrapSet): ClusterMap {
+  const clusterVersion = smallestOf(founders.map(({ protocolVersion }) => protocolVersion));
+  const members = founders.map(({ nodeId: id, incarnation, address, zone, role, protocolVersion }) => ({
+    id,
+    incarnation,
+    address,
+    zone,
+    role,
+    protocolVersion: clusterVersion < SETTINGS_VERSION ? 1 : protocolVersion,
+  }));
+  // Cluster version 1 does not distinguish configured values from defaults.
+  const { isOnLossAsked, ...chosen } = settings;
+  const min = clusterVersion < SETTINGS_VERSION || founders.some(({ isMinAsked }) => isMinAsked) ? settings.min : 0;
+  const onLoss = clusterVersion < SETTINGS_VERSION || isOnLossAsked ? settings.onLoss : 'auto';
+  // A node with an earlier cluster in its state directory never bootstraps. So if all initial members have state
+  // directories, they were empty and the cluster is new.
+  const isNew =
+    settings.isNew || (clusterVersion >= SETTINGS_VERSION && founders.every(({ isVolatile }) => !isVolatile));
+  return bootstrapMap({ clusterId, foundedAtSeconds, ...chosen, min, onLoss, isNew, clusterVersion, members });
 }

@@ -57,8 +57,8 @@ export class BootstrapVote {
    */
   setOf(clusterId: string): BootstrapSet | null {
     const votes = [this.#vote, ...[...this.#peerVotes.values()].map(({ vote }) => vote)];
-    const accepted = votes.find((vote) => vote.accepted?.set.clusterId === clusterId)?.accepted;
-    return accepted !== null && accepted !== undefined && this.#isFounderOf(accepted.set) ? accepted.set : null;
+    const set = votes.find((vote) => vote.accepted?.set.clusterId === clusterId)?.accepted?.set;
+    return set !== undefined && this.#isFounderOf(set) ? set : null;
   }
 
   #isFounderOf({ founders }: BootstrapSet): boolean {

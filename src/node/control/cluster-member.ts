@@ -9,8 +9,7 @@ import { VERSION_6 } from '../../base/versions.ts';
 import { Absences } from '../../cluster/absence.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../cluster/cluster-map-codec.ts';
-import type { Command, PartitionCommand } from '../../cluster/commands.ts';
-import { isPartitionCommand } from '../../cluster/commands.ts';
+import { type Command, isPartitionCommand, type PartitionCommand } from '../../cluster/commands.ts';
 import { allMembers } from '../../cluster/electorate.ts';
 import { isAwayFor, URGENT_FRACTION } from '../../cluster/healing.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
@@ -94,7 +93,7 @@ export class ClusterMember {
   // ── status ──
 
   get raft(): RaftStatus {
-    return this.#driver.status;
+    return this.#driver.raft.status;
   }
 
   /** The Raft log entries that have not been applied yet. */

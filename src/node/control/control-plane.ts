@@ -23,8 +23,7 @@ import { decodeVoteMessage } from '../../protocol/vote-codec.ts';
 import { noMembers } from '../../raft/configuration.ts';
 import type { Message, Snapshot } from '../../raft/messages.ts';
 import { Bootstrap } from './bootstrap.ts';
-import { firstConfiguration, founderOf } from './bootstrap-set.ts';
-import { firstMap } from './cluster-map-machine.ts';
+import { firstConfiguration, firstMap, founderOf } from './bootstrap-set.ts';
 import { ClusterMember } from './cluster-member.ts';
 import { nextClusterId, obstacleToRecovery, readyOf, recoveredMap, recoveredState } from './forced-recovery.ts';
 import type { ControlHost, ControlIdentity, ControlPorts, ControlStatus, PeerFacts } from './host.ts';
@@ -39,8 +38,6 @@ const INTRODUCE_AGAIN_MS = 500;
 const FOUNDED = 'cluster founded';
 
 const COPY_EFFECT = 'if all nodes have restarted, locks wait for 1.2 times --max-lease';
-
-const NOTHING: Uint8Array = new Uint8Array(0);
 
 export class ControlPlane {
   readonly ports: ControlPorts;
@@ -310,7 +307,7 @@ export class ControlPlane {
    */
   #onAdmitted(clusterId: string): void {
     if (this.keeper.isBusy) return; // Raft will resend the message.
-    const snapshot = { index: 0, term: 0, configuration: noMembers, data: NOTHING };
+    const snapshot = { index: 0, term: 0, configuration: noMembers, data: new Uint8Array(0) };
     this.#enterCluster(clusterId, snapshot, 'cluster joined', {});
   }
 
@@ -380,13 +377,9 @@ export class ControlPlane {
     if (this.#member?.isRemoved) return 'an operator has removed this node; run the command on a current member';
     if (keeper.isVolatile) return 'this node has no state directory (--data none)';
     if (keeper.isBusy) return 'this node is writing to its state directory; try again';
-    return obstacleToRecovery({
-      nowMs: ports.clock.monotonicMs(),
-      startedMs: this.#startedMs,
-      commanderHeardMs,
-      linkedMs: this.#linkedMs,
-      linked: peers.membersOf(this.clusterId).map(({ address }) => address),
-    });
+    const linked = peers.membersOf(this.clusterId).map(({ address }) => address);
+    const contactMs = Math.max(this.#startedMs, commanderHeardMs, this.#linkedMs);
+    return obstacleToRecovery(linked, ports.clock.monotonicMs() - contactMs);
   }
 
   // ── interface for the rest of the node ──

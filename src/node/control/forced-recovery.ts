@@ -22,29 +22,17 @@ import type { RaftStatus } from '../../raft/raft.ts';
 /** The length of the random suffix that distinguishes two independent forced recoveries of one cluster. */
 const RANDOM_BYTES = 4;
 
-/** This node's most recent contacts with the rest of the cluster. Times are monotonic milliseconds. */
-export interface Silence {
-  readonly nowMs: number;
-  /** The time at which this node started. */
-  readonly startedMs: number;
-  /** The time of the last contact with a commander, or −Infinity if there has been none. */
-  readonly commanderHeardMs: number;
-  /** The last time at which another member was connected, or −Infinity if none has been. */
-  readonly linkedMs: number;
-  /** The addresses of the members that are currently connected. */
-  readonly linked: readonly string[];
-}
-
 /**
  * Returns why a forced recovery is not safe yet, or null if it is. A member that recently had contact with a commander
  * may still be serving the partitions that the recovery would take over (R9).
+ * @param linked the addresses of the members that are currently connected
+ * @param sinceMs the time since this node's last contact with a commander or another member, or else since its start
  */
-export function obstacleToRecovery({ nowMs, startedMs, commanderHeardMs, linkedMs, linked }: Silence): string | null {
+export function obstacleToRecovery(linked: readonly string[], sinceMs: number): string | null {
   if (linked.length > 0) {
     const names = linked.join(', ');
     return `${names} ${linked.length === 1 ? 'is' : 'are'} still connected; permanently stop all other members of the cluster first`;
   }
-  const sinceMs = nowMs - Math.max(startedMs, commanderHeardMs, linkedMs);
   if (sinceMs >= ALL_STOPPED_MS) return null;
   const waitSeconds = Math.ceil((ALL_STOPPED_MS - sinceMs) / 1000);
   return (

@@ -15,7 +15,7 @@
 
 import { compareRanks } from '../../base/arrays.ts';
 import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
-import { allMembers } from '../../cluster/electorate.ts';
+import { allMembers, memberOf } from '../../cluster/electorate.ts';
 import { zoneOf } from '../../cluster/zones.ts';
 import { type Change, isMember, MEMBERS_MAX } from '../../raft/configuration.ts';
 import type { Configuration, NodeId } from '../../raft/messages.ts';
@@ -53,7 +53,7 @@ export function nextChange(view: MembershipView): Change | null {
 
 function removal({ self, configuration, clusterMap, isHeard }: MembershipView): Change | null {
   const { voters, learners } = configuration;
-  const isGone = (id: NodeId): boolean => !clusterMap.members.some((member) => member?.id === id);
+  const isGone = (id: NodeId): boolean => memberOf(clusterMap, id) === null;
   const [learner] = learners.filter(isGone);
   if (learner !== undefined) return { kind: 'remove', id: learner };
   const gone = voters.filter(isGone);
@@ -92,7 +92,7 @@ function addition({ configuration, clusterMap }: MembershipView): Change | null 
 
 /** Returns true if the node is a member and is not being removed. */
 function stays({ clusterMap }: MembershipView, id: NodeId): boolean {
-  return clusterMap.members.find((member) => member?.id === id)?.drainTo === null;
+  return memberOf(clusterMap, id)?.drainTo === null;
 }
 
 function candidatesOf(view: MembershipView): NodeId[] {

@@ -9,7 +9,7 @@ import type { TimerHandle } from '../../base/ports.ts';
 import type { Change } from '../../raft/configuration.ts';
 import { type Message, NO_NODE, type NodeId, type RaftStorage, type Ready } from '../../raft/messages.ts';
 import type { Proposed } from '../../raft/proposals.ts';
-import { Raft, type RaftStatus } from '../../raft/raft.ts';
+import { Raft } from '../../raft/raft.ts';
 import { defaultRaftSettings } from '../../raft/settings.ts';
 import type { ClusterMember } from './cluster-member.ts';
 import type { Opened } from './state-keeper.ts';
@@ -34,10 +34,6 @@ export class RaftDriver {
 
   get #nowMs(): number {
     return this.#host.ports.clock.monotonicMs();
-  }
-
-  get status(): RaftStatus {
-    return this.raft.status;
   }
 
   // ── input ──
@@ -78,7 +74,7 @@ export class RaftDriver {
 
   /** Starts an election without waiting for a timeout. Used when there cannot be a leader yet. */
   startElection(id: NodeId): void {
-    this.step({ type: 'time-out-now', from: NO_NODE, to: id, term: this.status.term });
+    this.step({ type: 'time-out-now', from: NO_NODE, to: id, term: this.raft.status.term });
   }
 
   /** Schedules the processing of Raft's output for the end of the current event-loop turn. */

@@ -8,8 +8,7 @@ import { KeyvalError } from '../../errors.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import { DurableLog } from '../../raft/durable-log.ts';
 import { type Identity, identityStep, readIdentity } from '../../raft/identity.ts';
-import type { RaftStorage } from '../../raft/messages.ts';
-import { type DurableState, NO_NODE, type Snapshot } from '../../raft/messages.ts';
+import { type DurableState, NO_NODE, type RaftStorage, type Snapshot } from '../../raft/messages.ts';
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 /**
@@ -91,7 +90,6 @@ export class StateKeeper {
   /** Writes the node ID to a new state directory. Calls `done` immediately if the ID is already stored. */
   start(done: () => void): void {
     if (!this.#isFresh) return done();
-    this.#isFresh = false;
     this.#persist(this.#identity, done);
   }
 
@@ -154,13 +152,8 @@ export class StateKeeper {
 export function stateError(error: Error, path: string): KeyvalError {
   if (error instanceof KeyvalError) return error;
   const text = `the state directory ${path} could not be written: ${error.message}`;
-  return new KeyvalError(
-    'KV_STATE',
-    `${text}; check that the disk is healthy and has free space, then restart the node`,
-    {
-      cause: error,
-    },
-  );
+  const fix = 'check that the disk is healthy and has free space, then restart the node';
+  return new KeyvalError('KV_STATE', `${text}; ${fix}`, { cause: error });
 }
 
 /** Returns a random, non-zero 48-bit node ID. */
@@ -175,8 +168,8 @@ function randomNodeId(random: Random): number {
  * Wraps a disk to ensure that only one write runs at a time, and to suppress write callbacks once the node has stopped.
  */
 class WatchedDisk implements Disk {
+  isWriting = false;
   readonly #disk: Disk;
-  #isWriting = false;
   #isStopped = false;
   #idle: (() => void) | null = null;
 
@@ -186,10 +179,6 @@ class WatchedDisk implements Disk {
 
   get path(): string {
     return this.#disk.path;
-  }
-
-  get isWriting(): boolean {
-    return this.#isWriting;
   }
 
   list(): readonly string[] {
@@ -206,10 +195,10 @@ class WatchedDisk implements Disk {
 
   write(steps: readonly DiskStep[], done: (error: Error | null) => void): void {
     if (this.#isStopped) return;
-    assert(!this.#isWriting, 'control: a disk write is already in progress');
-    this.#isWriting = true;
+    assert(!this.isWriting, 'control: a disk write is already in progress');
+    this.isWriting = true;
     this.#disk.write(steps, (error) => {
-      this.#isWriting = false;
+      this.isWriting = false;
       if (this.#isStopped) this.#idle?.();
       else done(error);
     });
@@ -218,7 +207,7 @@ class WatchedDisk implements Disk {
   /** Ignores all further writes. Resolves when no write is in progress. */
   stop(): Promise<void> {
     this.#isStopped = true;
-    if (!this.#isWriting) return Promise.resolve();
+    if (!this.isWriting) return Promise.resolve();
     return new Promise((resolve) => {
       this.#idle = resolve;
     });

@@ -153,8 +153,7 @@ export class Borrower {
     borrowed.messageId = this.#lastMessageId;
     borrowed.askedMs = context.nowMs;
     borrowed.askedUnixMs = this.#wallClock();
-    const { frames } = peer.control;
-    frames.write(BORW, borrowed.messageId, key);
+    peer.control.frames.write(BORW, borrowed.messageId, key);
   }
 
   tick(): void {

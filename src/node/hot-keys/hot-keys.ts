@@ -22,8 +22,7 @@ import type { LeasedReplies } from '../partition/leased-replies.ts';
 import type { Peer } from '../peers/peer.ts';
 import { Borrower, QUIET_SHARE } from './borrower.ts';
 import { Lender } from './lender.ts';
-import type { Loan } from './loan.ts';
-import { isBackedUp } from './loan.ts';
+import { isBackedUp, type Loan } from './loan.ts';
 import { type CountedKey, ReadCounts } from './read-counts.ts';
 
 const COUNT_MS = 1000;

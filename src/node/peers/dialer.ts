@@ -108,13 +108,8 @@ export class Dialer implements FrameHandler {
     connection.destroy();
   }
 
-  /** Handles a connection that closed during the login. */
+  /** Handles a connection that closed during or after the login, and reconnects if this dialer had opened it. */
   closed(connection: Connection): void {
-    this.lost(connection);
-  }
-
-  /** Handles a closed connection, and reconnects if this dialer had opened it. */
-  lost(connection: Connection): void {
     if (connection !== this.#connection) return;
     this.#connection = null;
     this.#scheduleRetry();

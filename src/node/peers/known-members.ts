@@ -41,7 +41,7 @@ export class KnownMembers {
       if (peer === null) return;
       gone.delete(peer);
       peer.slot = slot;
-      this.#checkIncarnation(peer);
+      this.checkIncarnation(peer);
       peer.lease.mapApplied(clusterMap.version, nowMs);
     });
     for (const peer of gone) this.#leave(peer, links);
@@ -54,12 +54,8 @@ export class KnownMembers {
     if (!this.#context.settings.members.includes(peer.name)) links.forget(peer.name);
   }
 
-  /** Checks a peer against the cluster map after it has logged in with a new incarnation. */
-  onNewIncarnation(peer: Peer): void {
-    this.#checkIncarnation(peer);
-  }
-
-  #checkIncarnation(peer: Peer): void {
+  /** Checks a peer against the cluster map. Call it when the peer has logged in with a new incarnation. */
+  checkIncarnation(peer: Peer): void {
     const { slot, incarnation } = peer;
     peer.isNamed = slot !== NO_MEMBER && incarnation !== null && hexOf(incarnation) === this.#incarnations[slot];
   }

@@ -149,7 +149,7 @@ export class Links {
     const dialers = [Role.control, Role.bulk].map((role) => {
       const wanted: DialerHost = {
         hello: () => this.#hello(role),
-        isThere: () => linkOf(peer, role) !== null,
+        isThere: () => (role === Role.bulk ? peer.bulk : peer.control) !== null,
         linked: (connection, welcome) => this.#onDialed(peer, connection, welcome, role),
         refused: (error) => this.#onRejected(peer, error),
       };
@@ -248,7 +248,7 @@ export class Links {
     peer.stalledUntilMs = Number.NEGATIVE_INFINITY;
     peer.uploads.clear();
     peer.lease.restart();
-    this.#context.members.onNewIncarnation(peer);
+    this.#context.members.checkIncarnation(peer);
     this.#dataPlane.onPeerRestarted(peer);
   }
 
@@ -314,7 +314,7 @@ export class Links {
       this.#setState(peer, 'connecting', `the connection was lost${error === null ? '' : `: ${error.message}`}`);
       this.#controlLost(peer);
     }
-    for (const dialer of this.#dialers.get(peer) ?? []) dialer.lost(connection);
+    for (const dialer of this.#dialers.get(peer) ?? []) dialer.closed(connection);
   }
 
   #setState(peer: Peer, state: PeerState, reason: string): void {
@@ -372,7 +372,3 @@ export class Links {
 }
 
 type OtherNode = Pick<Welcome, 'version' | 'incarnation' | 'nodeId' | 'clusterId'>;
-
-function linkOf(peer: Peer, role: number): Connection | null {
-  return role === Role.bulk ? peer.bulk : peer.control;
-}

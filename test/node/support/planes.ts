@@ -126,7 +126,7 @@ export class PlaneNode {
     peer.incarnation = other.incarnation;
     peer.state = 'up';
     peer.heardAtMs = context.nowMs;
-    context.members.onNewIncarnation(peer);
+    context.members.checkIncarnation(peer);
     if (isNew) this.dataPlane.onPeerRestarted(peer);
     if (kind === 'control') this.dataPlane.onControlLinked(peer);
     else this.dataPlane.largeWrites.bulkLinked(peer);
