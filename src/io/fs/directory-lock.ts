@@ -90,7 +90,7 @@ export class DirectoryLock {
       if (outcome.kind === 'taken') kernelLock = outcome.lock;
       const text = ownText(kernelLock !== null);
       writeFileSync(ownFile, text);
-      takeFile({ path, ownFile, lock: join(directory, LOCK_FILE), hasKernelLock: kernelLock !== null });
+      takeFile(path, ownFile, join(directory, LOCK_FILE), kernelLock !== null);
       const lock = new DirectoryLock(directory, text, kernelLock, outcome.kind === 'taken' ? '' : outcome.why);
       heldHere.set(directory, lock);
       return lock;
@@ -116,15 +116,8 @@ function ownText(isLocked: boolean): string {
   return `${process.pid} ${startTimeOf(process.pid) ?? ''}${isLocked ? ` ${hostname() || '?'}` : ''}\n`;
 }
 
-interface LockAttempt {
-  readonly path: string;
-  readonly ownFile: string;
-  readonly lock: string;
-  /** True if this process holds the kernel lock. */
-  readonly hasKernelLock: boolean;
-}
-
-function takeFile({ path, ownFile, lock, hasKernelLock }: LockAttempt): void {
+/** Links `ownFile` to the name `lock`. `hasKernelLock` is true if this process holds the kernel lock. */
+function takeFile(path: string, ownFile: string, lock: string, hasKernelLock: boolean): void {
   if (tryLink(ownFile, lock)) return;
   const text = holderIn(lock);
   if (text !== null) {
@@ -133,7 +126,7 @@ function takeFile({ path, ownFile, lock, hasKernelLock }: LockAttempt): void {
     // The holder is dead, but several processes may be racing to take over. Move the lock file away atomically, and put
     // it back if it is no longer the stale file that was checked.
     const dead = `${ownFile}-dead`;
-    tryRename(lock, dead);
+    nullOnError('ENOENT', () => renameSync(lock, dead));
     const moved = attempt(() => readFileSync(dead, 'utf8'));
     if (moved !== null && moved !== text) tryLink(dead, lock);
     rmSync(dead, { force: true });
@@ -197,28 +190,19 @@ function startTimeOf(pid: number): string | null {
  * @throws Error if the file cannot be read, for example because it belongs to another user.
  */
 function holderIn(lock: string): string | null {
-  try {
-    return readFileSync(lock, 'utf8');
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw cause;
-  }
+  return nullOnError('ENOENT', () => readFileSync(lock, 'utf8'));
 }
 
 function tryLink(from: string, to: string): boolean {
-  try {
-    linkSync(from, to);
-    return true;
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code === 'EEXIST') return false;
-    throw cause;
-  }
+  return nullOnError('EEXIST', () => linkSync(from, to)) !== null;
 }
 
-function tryRename(from: string, to: string): void {
+/** Returns the result of `work`, or null if it fails with the system error `code`. */
+function nullOnError<T>(code: string, work: () => T): T | null {
   try {
-    renameSync(from, to);
+    return work();
   } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code !== 'ENOENT') throw cause;
+    if ((cause as NodeJS.ErrnoException).code === code) return null;
+    throw cause;
   }
 }

@@ -4,7 +4,7 @@
  */
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { KeyvalError } from '../../errors.ts';
-import { describeFileError } from './file-errors.ts';
+import { describeFileError, unusableFile } from './file-errors.ts';
 import { type NamedFile, readNamedFile } from './watched-file.ts';
 
 /**
@@ -30,9 +30,9 @@ export async function editFile(file: NamedFile, edit: (text: string | null) => s
     if (cause instanceof KeyvalError) throw cause;
     if ((cause as NodeJS.ErrnoException).code === 'EBUSY') {
       const text = `${path} cannot be replaced because it is mounted as a single file; mount its directory instead`;
-      throw new KeyvalError('KV_USAGE', `${file.option}: ${text}`, { cause });
+      throw unusableFile(file.option, text, cause);
     }
-    throw new KeyvalError('KV_USAGE', `${file.option}: ${describeFileError(path, cause)}`, { cause });
+    throw unusableFile(file.option, describeFileError(path, cause), cause);
   }
 }
 
@@ -44,6 +44,6 @@ async function openDraft(draft: string, option: string): Promise<FileHandle> {
       (cause as NodeJS.ErrnoException).code === 'EEXIST'
         ? `another command is changing the file; try again, or remove ${draft} if none is running`
         : `the folder cannot be written: ${describeFileError(draft, cause)}`;
-    throw new KeyvalError('KV_USAGE', `${option}: ${why}`, { cause });
+    throw unusableFile(option, why, cause);
   }
 }

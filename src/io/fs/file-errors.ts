@@ -1,4 +1,5 @@
 /** Translates file system error codes into readable explanations for error messages. */
+import { KeyvalError } from '../../errors.ts';
 
 const errorTexts: Readonly<Record<string, string>> = {
   ENOENT: 'does not exist',
@@ -20,4 +21,9 @@ export function describeFileError(path: string, cause: unknown): string {
   const known = code === undefined ? undefined : errorTexts[code];
   if (known !== undefined) return `${path} ${known}`;
   return `${path}: ${cause instanceof Error ? cause.message : String(cause)}`;
+}
+
+/** Creates the KV_USAGE error for a file that cannot be used. `what` names the option or the failed action. */
+export function unusableFile(what: string, why: string, cause?: unknown): KeyvalError {
+  return new KeyvalError('KV_USAGE', `${what}: ${why}`, { cause });
 }

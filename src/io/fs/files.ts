@@ -1,7 +1,6 @@
 /** Reads the small files that are named on the command line, such as secrets and configuration files. */
 import { createReadStream } from 'node:fs';
-import { KeyvalError } from '../../errors.ts';
-import { describeFileError } from './file-errors.ts';
+import { describeFileError, unusableFile } from './file-errors.ts';
 import { encodingOfJson } from './text-encoding.ts';
 
 /** The maximum size of a secret file. A larger file is almost certainly the wrong file. */
@@ -20,7 +19,7 @@ const CONFIG_BYTES_MAX = 65_536;
 export async function readSecretFile(path: string, what = '--secret-file'): Promise<Uint8Array> {
   const bytes = await readSmallFile(path, SECRET_BYTES_MAX, what);
   const secret = withoutLineEnd(bytes);
-  if (secret.length === 0) throw unusable(what, `${path} is empty`);
+  if (secret.length === 0) throw unusableFile(what, `${path} is empty`);
   return secret;
 }
 
@@ -35,7 +34,7 @@ export async function readConfigText(path: string, what: string): Promise<string
     const text = new TextDecoder(encodingOfJson(bytes), { fatal: true }).decode(bytes);
     return text.replace(/\r\n?/g, '\n');
   } catch (cause) {
-    throw unusable(what, `${path} is not UTF-8`, cause);
+    throw unusableFile(what, `${path} is not UTF-8`, cause);
   }
 }
 
@@ -45,18 +44,14 @@ export async function readSmallFile(path: string, bytesMax: number, what: string
   try {
     for await (const chunk of createReadStream(path, { end: bytesMax })) chunks.push(chunk as Buffer);
   } catch (cause) {
-    throw unusable(what, describeFileError(path, cause), cause);
+    throw unusableFile(what, describeFileError(path, cause), cause);
   }
   const bytes = new Uint8Array(Buffer.concat(chunks));
-  if (bytes.length > bytesMax) throw unusable(what, `${path} has more than ${bytesMax} bytes`);
+  if (bytes.length > bytesMax) throw unusableFile(what, `${path} has more than ${bytesMax} bytes`);
   return bytes;
 }
 
 function withoutLineEnd(bytes: Uint8Array): Uint8Array {
   if (bytes.at(-1) !== LINE_FEED) return bytes;
   return bytes.slice(0, bytes.at(-2) === CARRIAGE_RETURN ? -2 : -1);
-}
-
-function unusable(what: string, why: string, cause?: unknown): KeyvalError {
-  return new KeyvalError('KV_USAGE', `${what}: ${why}`, { cause });
 }

@@ -11,13 +11,12 @@
  */
 import { accessSync, chmodSync, constants, rmSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
+import { PRIVATE_FILE } from './sync-file.ts';
 
 type Sqlite = typeof import('node:sqlite');
 
 /** The SQLITE_BUSY result code, which is the low byte of an extended result code. */
 const BUSY = 5;
-
-const PRIVATE_FILE = 0o600;
 
 export type KernelLockOutcome =
   | { readonly kind: 'taken'; readonly lock: DatabaseSync }

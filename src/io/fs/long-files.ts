@@ -17,7 +17,7 @@ import {
 } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { KeyvalError, usage } from '../../errors.ts';
-import { describeFileError } from './file-errors.ts';
+import { describeFileError, unusableFile } from './file-errors.ts';
 
 const READ_BYTES: number = 1024 * 1024;
 
@@ -30,13 +30,8 @@ export interface FileInfo {
 
 /** Returns the size, modification time and type of a file, or null if it does not exist. */
 export async function fileInfo(path: string): Promise<FileInfo | null> {
-  try {
-    const found = await stat(path);
-    return { size: found.size, mtimeMs: found.mtimeMs, regular: found.isFile() };
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw failed('read', path, cause);
-  }
+  const found = await stat(path).catch(nullIfMissing(path));
+  return found && { size: found.size, mtimeMs: found.mtimeMs, regular: found.isFile() };
 }
 
 /**
@@ -159,13 +154,8 @@ export class GrowingFile {
 }
 
 /** Reads a small text file. Returns null if it does not exist. */
-export async function readSmallText(path: string): Promise<string | null> {
-  try {
-    return await readFile(path, 'utf8');
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw failed('read', path, cause);
-  }
+export function readSmallText(path: string): Promise<string | null> {
+  return readFile(path, 'utf8').catch(nullIfMissing(path));
 }
 
 /** Replaces a small text file atomically, so that a reader sees either the old or the new contents. */
@@ -209,7 +199,11 @@ export async function removeLeftover(path: string): Promise<void> {
 }
 
 function failed(what: string, path: string, cause: unknown): KeyvalError {
-  return new KeyvalError('KV_USAGE', `cannot ${what}: ${describeFileError(path, cause)}`, { cause });
+  return unusableFile(`cannot ${what}`, describeFileError(path, cause), cause);
+}
+
+function nullIfMissing(path: string): (cause: NodeJS.ErrnoException) => Promise<never> | null {
+  return (cause) => (cause.code === 'ENOENT' ? null : Promise.reject(failed('read', path, cause)));
 }
 
 function failWrite(path: string): (cause: unknown) => Promise<never> {

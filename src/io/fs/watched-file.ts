@@ -4,8 +4,7 @@
  */
 import { readFileSync, type Stats, statSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
-import { KeyvalError } from '../../errors.ts';
-import { describeFileError } from './file-errors.ts';
+import { describeFileError, unusableFile } from './file-errors.ts';
 import { encodingOfJson } from './text-encoding.ts';
 
 const POLL_MS = 1000;
@@ -137,7 +136,7 @@ export function readNamedFile(file: NamedFile): string {
     checkSmallRegularFile(statSync(file.path));
     return textOf(readFileSync(file.path));
   } catch (cause) {
-    throw unreadable(file, cause);
+    throw unusableFile(file.option, describeFileError(file.path, cause), cause);
   }
 }
 
@@ -146,7 +145,7 @@ async function readAgain(file: NamedFile): Promise<string> {
     checkSmallRegularFile(await stat(file.path));
     return textOf(await readFile(file.path));
   } catch (cause) {
-    throw unreadable(file, cause);
+    throw unusableFile(file.option, describeFileError(file.path, cause), cause);
   }
 }
 
@@ -159,8 +158,4 @@ function textOf(bytes: Uint8Array): string {
 function checkSmallRegularFile(stats: Stats): void {
   if (!stats.isFile()) throw new Error('it is not a regular file');
   if (stats.size > FILE_BYTES_MAX) throw new Error(`it has more than ${FILE_BYTES_MAX} bytes`);
-}
-
-function unreadable({ option, path }: NamedFile, cause: unknown): KeyvalError {
-  return new KeyvalError('KV_USAGE', `${option}: ${describeFileError(path, cause)}`, { cause });
 }

@@ -4,7 +4,7 @@ import { RowWriter } from '../../durable/stored-rows.ts';
 import type { Database } from './database.ts';
 import { indexKey, type KeyRow, PIECE_BYTES } from './tables.ts';
 
-type TakePage = (rows: Uint8Array) => void | Promise<void>;
+export type TakePage = (rows: Uint8Array) => void | Promise<void>;
 
 export class CopyScan {
   intact = 0;

@@ -5,6 +5,7 @@
 import { compareRevisions } from '../../base/revision.ts';
 import type { StoredCopy, Watermark } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
+import type { TakePage } from './copy-scan.ts';
 import type { JournalRecord } from './journal-format.ts';
 import { type Changes, indexKey, putOf } from './tables.ts';
 
@@ -111,5 +112,3 @@ export class JournalChanges {
     }
   }
 }
-
-type TakePage = (rows: Uint8Array) => void | Promise<void>;

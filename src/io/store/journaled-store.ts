@@ -20,8 +20,7 @@ import type { StartedJournal } from './journal-file.ts';
 import { HALF_BYTES } from './journal-format.ts';
 import { JournalWriter } from './journal-writer.ts';
 import type { Call, StoreLimits, StoreSettings, WarningHandler } from './messages.ts';
-import type { FlowHandler } from './store-proxy.ts';
-import { StoreProxy } from './store-proxy.ts';
+import { type FlowHandler, StoreProxy } from './store-proxy.ts';
 
 /** A batch with more pages is written to the tables, where its fixed cost no longer matters. */
 const PAGES_MAX = 4;

@@ -4,8 +4,7 @@
  */
 import type { Database, Row, ScanChunk } from './database.ts';
 import { nextRowCount, PACKED_NUMBERS, type PackedColumns, unpackRows } from './packed-rows.ts';
-import type { KeyRow } from './tables.ts';
-import { KEY_COLUMNS } from './tables.ts';
+import { KEY_COLUMNS, type KeyRow } from './tables.ts';
 
 const ROWS_MAX = 4000;
 /** The target size of a packed range. A range with a value above `PACKED_VALUE_BYTES_MAX` is read row by row. */

@@ -13,12 +13,7 @@ import { describeFileError } from '../fs/file-errors.ts';
 import { syncFileNow } from '../fs/sync-file.ts';
 import { CopyScan } from './copy-scan.ts';
 import type { Database } from './database.ts';
-
-export interface RescueSettings {
-  readonly folder: string;
-  readonly partitions: number;
-  readonly version: string;
-}
+import type { StoreSettings } from './messages.ts';
 
 /**
  * Writes the stored rows of `copy` that are newer than `above` to a backup file. Returns a description of the file, or
@@ -29,7 +24,8 @@ export async function rescue(
   database: Database,
   copy: StoredCopy | undefined,
   above: Revision | null,
-  { folder, partitions, version }: RescueSettings,
+  partitions: number,
+  { rescueFolder: folder, version }: StoreSettings,
 ): Promise<Rescue[]> {
   if (above === null || !copy?.mark) return [];
   const { partition, mark } = copy;

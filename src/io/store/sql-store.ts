@@ -207,8 +207,7 @@ export class SqlStore {
   }
 
   #rescue(copy: StoredCopy | undefined, above: Revision | null): Promise<Rescue[]> {
-    const { rescueFolder: folder, version } = this.#settings;
-    return rescue(this.#database, copy, above, { folder, version, partitions: this.user.partitions });
+    return rescue(this.#database, copy, above, this.user.partitions, this.#settings);
   }
 
   read(partition: number, take: (rows: Uint8Array) => Promise<void>): Promise<ReadResult> {

@@ -25,10 +25,11 @@ export interface LivenessLinkHost {
 }
 
 export class LivenessLink {
+  /** The handshake fields to send at the next login. */
+  hello: HelloFields;
   readonly #host: LivenessLinkHost;
   readonly #name: string;
   readonly #address: Address | null;
-  #hello: HelloFields;
   #login: Login | null = null;
   #isDialling = false;
   #isClosed = false;
@@ -37,13 +38,8 @@ export class LivenessLink {
   constructor(address: string, hello: HelloFields, host: LivenessLinkHost) {
     this.#name = address;
     this.#address = parseAddress(address);
-    this.#hello = hello;
+    this.hello = hello;
     this.#host = host;
-  }
-
-  /** Sets the handshake fields to send at the next login. */
-  set hello(hello: HelloFields) {
-    this.#hello = hello;
   }
 
   /** Reconnects if the connection is down, and enforces the login timeout. Call this periodically. */
@@ -68,7 +64,7 @@ export class LivenessLink {
 
   #onOpen(channel: Channel): ChannelHandler {
     const { turn, secret } = this.#host;
-    const caller = new Caller(this.#hello, secret, systemCrypto, systemRandom, this.#name);
+    const caller = new Caller(this.hello, secret, systemCrypto, systemRandom, this.#name);
     const login = new Login(channel, new WriterQueue(channel, turn), caller, () => {
       if (this.#login === login) this.#login = null;
     });

@@ -32,7 +32,6 @@ export class LivenessThread {
   readonly #tickedMs: Int32Array<SharedArrayBuffer> = new Int32Array(new SharedArrayBuffer(4));
   #worker: Worker | null = null;
   #isStopped = false;
-  #closing: Promise<void> | null = null;
 
   constructor(options: LivenessOptions) {
     this.#options = options;
@@ -80,12 +79,7 @@ export class LivenessThread {
   }
 
   /** Terminates the thread, which also closes its connections. */
-  close(): Promise<void> {
-    this.#closing ??= this.#close();
-    return this.#closing;
-  }
-
-  async #close(): Promise<void> {
+  async close(): Promise<void> {
     this.#isStopped = true;
     await this.#worker?.terminate();
   }

@@ -16,6 +16,7 @@ import { isIPv6, SocketAddress } from 'node:net';
 import { join, resolve } from 'node:path';
 import { KeyvalError, usage } from '../../errors.ts';
 import { describeFileError } from '../fs/file-errors.ts';
+import { attempt } from '../process/proc-files.ts';
 import { type CertificateRequest, createCertificate, type Issuer } from './x509.ts';
 
 export const AUTHORITY_DAYS = 3650;
@@ -124,11 +125,7 @@ function nodeFile(host: string): string {
 
 /** Reads a certificate file. Returns null if the file is missing or invalid. */
 function certificateAt(path: string): X509Certificate | null {
-  try {
-    return new X509Certificate(readFileSync(path));
-  } catch {
-    return null;
-  }
+  return attempt(() => new X509Certificate(readFileSync(path)));
 }
 
 function readIssuer({ cert, key }: Issued): Issuer {
