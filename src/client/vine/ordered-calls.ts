@@ -7,8 +7,7 @@ import { KeyvalError } from '../../errors.ts';
 import { type VineArguments, VineCommand } from '../../protocol/vine-codec.ts';
 import { delay } from '../../waiting.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
-import type { NodeChoice } from './vine-node.ts';
-import { isNodeLost, type VineNode } from './vine-node.ts';
+import { isNodeLost, type NodeChoice, type VineNode } from './vine-node.ts';
 
 const BATCH_CALLS = 64;
 const BATCH_BYTES: number = 128 * 1024;

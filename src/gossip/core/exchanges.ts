@@ -115,13 +115,8 @@ export class Exchanges {
       if (calledAt !== null) members.get(id)?.recordReply(id, calledAt);
       if (theirs.calledAt !== null) members.reachedAt(theirs.calledAt);
       if (mine.memberSum !== theirs.memberSum) {
-        members.mergeList(
-          await stream.swap(
-            MEMBERS,
-            members.all().map((member) => member.record(context.nowMs)),
-          ),
-          spreads,
-        );
+        const records = members.all().map((member) => member.record(context.nowMs));
+        members.mergeList(await stream.swap(MEMBERS, records), spreads);
       }
       const differs = mine.mapSum !== theirs.mapSum || mine.vectorSum !== theirs.vectorSum;
       if (differs && (mine.isBusy || theirs.isBusy)) return 'failed';
@@ -154,10 +149,8 @@ export class Exchanges {
     const rejected = await this.#swapEntries(stream, before.unseenBy(theirs), spreads ? BROADCASTS_MAX : 0);
     const after = map.snapshot();
     const differing = after.differingFrom(theirs);
-    const requested = await stream.swap(
-      WRITERS,
-      differing.map(({ writer }) => writer),
-    );
+    const writers = differing.map(({ writer }) => writer);
+    const requested = await stream.swap(WRITERS, writers);
     const held = await stream.swap(HASHES, before.hashesOf(requested));
     const peerName = members.get(stream.id)?.name ?? '';
     for (const entry of after.droppedBy(differing, held)) if (!rejected.has(entry.key)) map.drop(entry, peerName);

@@ -210,10 +210,8 @@ async function handOver(parts: Parts): Promise<void> {
     await context.sleep(RETRY_MS);
   };
   while (!isStored && !context.isStopped && context.nowMs < untilMs) {
-    const [member] = context.sample(
-      members.live.filter((one) => !contacted.has(one)),
-      1,
-    );
+    const candidates = members.live.filter((one) => !contacted.has(one));
+    const [member] = context.sample(candidates, 1);
     if (member === undefined && running === 0 && (parts.isSynced || contacted.size > 0)) return;
     const waitMs = Math.min(member === undefined ? RETRY_MS : PEER_TIMEOUT_MS, untilMs - context.nowMs);
     await context.withTimeout(waitMs, member && offer(member));

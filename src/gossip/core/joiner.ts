@@ -47,11 +47,8 @@ export class Joiner {
   get missing(): number {
     const { self, live } = this.#parts.members;
     const known = new Set([self, ...live].flatMap(({ routes }) => routes));
-    return new Set(
-      [...this.#sources.values()]
-        .flatMap((source) => this.#unreachedAddresses(source))
-        .filter((address) => !known.has(address)),
-    ).size;
+    const unreached = [...this.#sources.values()].flatMap((source) => this.#unreachedAddresses(source));
+    return new Set(unreached.filter((address) => !known.has(address))).size;
   }
 
   join(text: string): void {

@@ -191,10 +191,8 @@ export class Prober {
     const { context, members, datagrams, requests } = this.#parts;
     const { target, sequence } = probe;
     const ping = this.#ping(target, sequence);
-    const helpers = context.sample(
-      members.live.filter((member) => member !== target && member.state === 'alive'),
-      HELPERS,
-    );
+    const candidates = members.live.filter((member) => member !== target && member.state === 'alive');
+    const helpers = context.sample(candidates, HELPERS);
     probe.areHelpersSilent = helpers.length > 0;
     for (const helper of helpers) datagrams.sendMessage(helper, { kind: 'pingFor', sequence, target: target.id });
     datagrams.greet(target, encode(MESSAGE, ping));

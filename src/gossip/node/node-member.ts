@@ -85,7 +85,8 @@ export class NodeMember implements GossipService {
       this.#map.changed(change);
       this.#server.changed(change);
     },
-    restamped: (change) => this.#server.restamped(change),
+    // Publish a write's corrected timestamp, because clients compare timestamps when they fail over to another node.
+    restamped: (change) => this.#server.changed(change),
     memberChanged: (member) => {
       this.#map.memberChanged(member);
       this.#server.memberChanged(member);

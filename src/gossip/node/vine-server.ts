@@ -67,13 +67,6 @@ export class VineServer implements GossipListener {
     this.#polls.changed(change.key);
   }
 
-  /**
-   * Publishes a write's corrected timestamp, because clients compare timestamps when they fail over to another node.
-   */
-  restamped(change: Change): void {
-    this.changed(change);
-  }
-
   memberChanged({ incarnation, state }: MemberInfo): void {
     if (state === 'alive') this.#announced.add(incarnation);
     else this.#announced.delete(incarnation);

@@ -54,13 +54,8 @@ function tagged(value: unknown, subject: string): [number, Uint8Array] {
     return [Tag.json, Buffer.from(JSON.stringify(value, rejectLossyJson))];
   } catch (cause) {
     const [why] = (cause instanceof Error ? cause.message : String(cause)).split('\n');
-    throw new KeyvalError(
-      'KV_USAGE',
-      `the value for ${describeValue(subject)} must be a string, bytes or JSON: ${why}`,
-      {
-        cause,
-      },
-    );
+    const message = `the value for ${describeValue(subject)} must be a string, bytes or JSON: ${why}`;
+    throw new KeyvalError('KV_USAGE', message, { cause });
   }
 }
 

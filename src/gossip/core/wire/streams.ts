@@ -61,12 +61,8 @@ export class Streams {
     const { unauthenticatedMax = PENDING_HANDSHAKES_MAX } = this.#context.settings;
     if (this.#unauthenticated.size > unauthenticatedMax) this.#unauthenticated.values().next().value?.close();
     const run = async (): Promise<void> => {
-      if (
-        this.#context.isStopped ||
-        this.#all.size > STREAMS_MAX ||
-        !this.#handshake.admitSender(channel.remoteAddress)
-      )
-        return;
+      if (this.#context.isStopped || this.#all.size > STREAMS_MAX) return;
+      if (!this.#handshake.admitSender(channel.remoteAddress)) return;
       await stream.acceptGreeting();
       const purpose = await stream.receive(PURPOSE);
       this.#unauthenticated.delete(stream);

@@ -2,21 +2,18 @@
  * The election backend for a vine without a cluster. Indexes the ballots in the gossiped map by topic, and deletes the
  * ballots of finished elections.
  */
-import type { Clock, TimerHandle, Timers } from '../../../base/ports.ts';
+import type { TimerHandle } from '../../../base/ports.ts';
 import type { Change } from '../../core/ports.ts';
 import type { ElectionBackend, ElectionListener, ElectionRules, OpenElection, Unwatch } from '../backend.ts';
 import { type Ballot, decodeBallot, isBallotKey } from './ballots.ts';
-import { MapElection } from './map-election.ts';
+import { type ElectionHost, MapElection } from './map-election.ts';
 import type { Member, MemberMap } from './member-map.ts';
 
 /** How long a ballot is retained after its deadline and its last update, so that all voters can see the outcome. */
 const RETAINED_MS = 60_000;
 const SWEEP_MS = 10_000;
 
-interface Ports {
-  readonly clock: Clock;
-  readonly timers: Timers;
-}
+type Ports = Pick<ElectionHost, 'clock' | 'timers'>;
 
 export class MapElections implements ElectionBackend {
   readonly #map: MemberMap;
@@ -40,8 +37,7 @@ export class MapElections implements ElectionBackend {
   open(rules: ElectionRules, listener: ElectionListener): OpenElection {
     this.#serial += 1;
     const election: MapElection = new MapElection(rules, listener, {
-      clock: this.#ports.clock,
-      timers: this.#ports.timers,
+      ...this.#ports,
       serial: this.#serial,
       member: () => this.#map.member,
       ballots: () => this.#ballotsOf(rules.topic),

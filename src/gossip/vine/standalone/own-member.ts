@@ -24,16 +24,19 @@ const HOSTNAME_MAX = 63;
 export class OwnMember {
   readonly gossip: Gossip;
   readonly address: Address;
+  readonly #settings: VineSettings;
   readonly #port: GossipPort;
-  readonly #seeds: SeedResolver;
+  readonly #lookUps: ReturnType<typeof lookUpsOf>;
+  readonly #searches = new Map<string, MulticastSearch>();
 
   constructor(settings: VineSettings, port: GossipPort, listener: GossipListener) {
     const { cluster, secret, log } = settings;
     const addresses = advertised(settings, port.address);
     const name = settings.name ?? defaultName(addresses[0] as string);
     this.address = port.address;
+    this.#settings = settings;
     this.#port = port;
-    this.#seeds = new SeedResolver(settings, port.address);
+    this.#lookUps = lookUpsOf(settings.dnsServers);
     const ports = {
       clock: systemClock,
       timers: systemTimers,
@@ -43,7 +46,7 @@ export class OwnMember {
       log,
       transport: port.transport,
       send: port.send,
-      resolve: (source: string) => this.#seeds.resolve(source),
+      resolve: (source: string) => this.#resolve(source),
     };
     this.gossip = new Gossip({ name, cluster, secret, addresses }, ports, listener);
     port.serve(this.gossip);
@@ -66,46 +69,19 @@ export class OwnMember {
 
   async end(): Promise<void> {
     await this.gossip.end();
-    this.#seeds.stop();
+    this.#lookUps.cancel();
+    for (const search of this.#searches.values()) search.stop();
     await this.#port.close();
   }
-}
 
-function advertised({ advertise }: VineSettings, bound: Address): string[] {
-  if (advertise.length === 0) return ownAddresses(bound).slice(0, ADDRESSES_MAX);
-  return advertise.map(({ host, port }) => formatAddress({ host, port: port || bound.port }));
-}
-
-/**
- * Builds a member name from the host name and the address. Neither is unique alone: network namespaces on one machine
- * share a host name, and containers on different machines can have the same address.
- */
-function defaultName(address: string): string {
-  return `${hostname()
-    .replaceAll(/[^\w.-]/g, '')
-    .slice(0, HOSTNAME_MAX)}/${address}`;
-}
-
-/** Resolves a standalone vine's seeds to addresses, using DNS or the same multicast discovery that nodes use. */
-class SeedResolver {
-  readonly #settings: VineSettings;
-  readonly #bound: Address;
-  readonly #lookUps: ReturnType<typeof lookUpsOf>;
-  readonly #searches = new Map<string, MulticastSearch>();
-
-  constructor(settings: VineSettings, bound: Address) {
-    this.#settings = settings;
-    this.#bound = bound;
-    this.#lookUps = lookUpsOf(settings.dnsServers);
-  }
-
-  async resolve(text: string): Promise<string[]> {
+  /** Resolves a seed to addresses, using DNS or the same multicast discovery that nodes use. */
+  async #resolve(text: string): Promise<string[]> {
     const source = joinSourceOf(text);
     const found =
       source.kind === 'multicast'
         ? (await this.#search(source.group).addresses()).map(formatAddress)
         : await resolveSource(source, this.#lookUps);
-    const { host } = this.#bound;
+    const { host } = this.address;
     const usable = found.filter((address) => host === '::' || address.startsWith('[') === host.includes(':'));
     if (usable.length > 0 || found.length === 0) return usable;
     throw new Error(
@@ -120,31 +96,40 @@ class SeedResolver {
     return search;
   }
 
-  stop(): void {
-    this.#lookUps.cancel();
-    for (const search of this.#searches.values()) search.stop();
-  }
-
   #newSearch(group: Address): MulticastSearch {
     const { cluster, secret, advertise } = this.#settings;
-    const { host, port } = advertise[0] ?? this.#bound;
+    const address = withPort(advertise[0] ?? this.address, this.address.port);
     const searcher = {
       // A node's cluster name cannot contain a slash, so this prefix keeps nodes and vines from discovering each other.
-      settings: {
-        cluster: `vine/${cluster}`,
-        secret,
-        address: formatAddress({ host, port: port || this.#bound.port }),
-      },
+      settings: { cluster: `vine/${cluster}`, secret, address },
       ports: {
         clock: systemClock,
         timers: backgroundTimers,
         crypto: systemCrypto,
-        multicast: multicastOf(this.#bound.host),
+        multicast: multicastOf(this.address.host),
       },
       random: systemRandom,
     };
     return new MulticastSearch(searcher, group, "join('multicast')");
   }
+}
+
+function advertised({ advertise }: VineSettings, bound: Address): string[] {
+  if (advertise.length === 0) return ownAddresses(bound).slice(0, ADDRESSES_MAX);
+  return advertise.map((address) => withPort(address, bound.port));
+}
+
+function withPort({ host, port }: Address, defaultPort: number): string {
+  return formatAddress({ host, port: port || defaultPort });
+}
+
+/**
+ * Builds a member name from the host name and the address. Neither is unique alone: network namespaces on one machine
+ * share a host name, and containers on different machines can have the same address.
+ */
+function defaultName(address: string): string {
+  const host = hostname().replaceAll(/[^\w.-]/g, '');
+  return `${host.slice(0, HOSTNAME_MAX)}/${address}`;
 }
 
 /** Timers that do not keep the process alive. */
