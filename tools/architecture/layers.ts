@@ -232,6 +232,7 @@ export const layers: readonly Layer[] = [
       'testing/',
       'state/',
       'cluster/',
+      'raft/quorum.ts',
       'node/',
       'client/',
       'replication/',
