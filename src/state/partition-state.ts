@@ -21,8 +21,7 @@ import {
 } from '../protocol/client-codec.ts';
 import { operationOfEntry, WriteKind } from '../protocol/operations.ts';
 import { fenceEpoch, fenceLength, fenceOperation, lockKeyEnd, uploadIn, WriteFlag } from '../protocol/write.ts';
-import type { Attachment } from '../replication/attachments.ts';
-import { Attachments } from '../replication/attachments.ts';
+import { type Attachment, Attachments } from '../replication/attachments.ts';
 import { EntryKind } from '../replication/entry-kind.ts';
 import * as layout from '../replication/entry-layout.ts';
 import { isBeyondWindow, type Outcomes, RECORDS_MAX, RecordStatus } from '../replication/outcomes.ts';

@@ -1,8 +1,7 @@
 /** Formats the results of `npm run simulate`: tables of event counts, and the details of a failing run. */
 
 import { countedKinds, faultText } from '../../src/testing/cluster/faults.ts';
-import type { Counters } from '../../src/testing/world/counters.ts';
-import { type Happening, happenings } from '../../src/testing/world/counters.ts';
+import { type Counters, type Happening, happenings } from '../../src/testing/world/counters.ts';
 import { tableText } from '../figures.ts';
 import type { RunResult } from './scenario/scenario.ts';
 

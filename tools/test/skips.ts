@@ -29,7 +29,7 @@ export function isAvoidable({ missing }: Skip): boolean {
   return missing.some((name) => REQUIREMENTS[name].isSystemFeature !== true);
 }
 
-/** Lists the skipped tests by what they lack, followed by the install command. */
+/** Lists the skipped tests, grouped by the missing program, followed by the command that installs the programs. */
 export function describeSkips(skips: readonly Skip[]): string {
   const lines = [`${skips.length} ${skips.length === 1 ? 'test was' : 'tests were'} skipped on this machine.`];
   for (const [names, group] of Map.groupBy(skips, ({ missing }) => missing.join(', '))) {

@@ -8,8 +8,7 @@ import { removeAction, replaceAction } from '../cluster/remove.ts';
 import { settingsAction } from '../cluster/settings.ts';
 import { statusAction } from '../cluster/status.ts';
 import { transferAction } from '../cluster/transfer.ts';
-import type { Action } from '../shared/action-command.ts';
-import { runAction, selectAction } from '../shared/action-command.ts';
+import { type Action, runAction, selectAction } from '../shared/action-command.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
 

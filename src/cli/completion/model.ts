@@ -1,8 +1,7 @@
 /** A shell-independent description of the commands and options, from which the completion scripts are generated. */
 
 import type { Command } from '../shared/command.ts';
-import type { Completes, OptionTable } from '../shared/command-line.ts';
-import { flag } from '../shared/command-line.ts';
+import { type Completes, flag, type OptionTable } from '../shared/command-line.ts';
 
 export interface CompletedOption {
   readonly name: string;

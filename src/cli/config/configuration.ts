@@ -9,8 +9,7 @@ import { pushAll } from '../../base/arrays.ts';
 import { redactStoreUrl } from '../../durable/store-url.ts';
 import { requireUtf8Options } from '../shared/argument-bytes.ts';
 import { type RawValues, Values } from '../shared/values.ts';
-import type { FileSettings } from './config-file.ts';
-import { readConfigFile, shownText } from './config-file.ts';
+import { type FileSettings, readConfigFile, shownText } from './config-file.ts';
 import { resolvePaths, type Setting } from './kinds.ts';
 import type { ConfigOption } from './option.ts';
 

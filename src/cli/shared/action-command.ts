@@ -6,8 +6,7 @@
 import { nearest } from '../../base/nearest.ts';
 import { ExitCode, usage } from '../../errors.ts';
 import type { OptionTable } from './command-line.ts';
-import type { BytesClient } from './connection.ts';
-import { openClient } from './connection.ts';
+import { type BytesClient, openClient } from './connection.ts';
 import type { Format } from './output.ts';
 import type { Values } from './values.ts';
 

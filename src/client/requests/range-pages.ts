@@ -12,8 +12,7 @@
 import { readU16 } from '../../base/bytes.ts';
 import { RNGE } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/range-codec.ts';
-import type { Router } from '../connection/router.ts';
-import { throwIfPartitionsChanged } from '../connection/router.ts';
+import { type Router, throwIfPartitionsChanged } from '../connection/router.ts';
 import { isInSpan, type KeySpan, orderOf, partitionOfPrefix, spanAfter } from './key-span.ts';
 import { malformedPage, type PageEntry, type PageReader } from './scan-entries.ts';
 

@@ -174,7 +174,7 @@ class DeliveredKeys {
    * rotate through all such keys.
    */
   nextUnverified(count: number): UnverifiedKey[] {
-    const keys = firstOf(this.#unverifiedValues, count);
+    const keys = [...this.#unverifiedValues.keys().take(count)];
     for (const key of keys) {
       this.#unverifiedValues.delete(key);
       this.#unverifiedValues.add(key);
@@ -210,18 +210,9 @@ class DeliveredKeys {
   }
 
   #forgetDeletions(): void {
-    for (const key of firstOf(this.#deletions.keys(), DELETIONS_RETAINED / 10)) {
+    for (const key of [...this.#deletions.keys().take(DELETIONS_RETAINED / 10)]) {
       this.#deletions.delete(key);
       this.#unverifiedDeletions.delete(key);
     }
   }
-}
-
-function firstOf(keys: Iterable<string>, count: number): string[] {
-  const first: string[] = [];
-  for (const key of keys) {
-    if (first.length === count) break;
-    first.push(key);
-  }
-  return first;
 }

@@ -8,8 +8,7 @@ import type { KeyTable } from '../../keyspace/key-table.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { CLUD, DONE, FAIL, GOTK, LKDK, MOVD, WAIT } from '../../protocol/opcode.ts';
-import type { User } from '../access/user.ts';
-import { deadlockTextFor } from '../access/user.ts';
+import { deadlockTextFor, type User } from '../access/user.ts';
 import type { StoredValue } from './lent-values.ts';
 
 const encoder = new TextEncoder();

@@ -31,8 +31,7 @@ import { LockBreaks } from './lock-breaks.ts';
 import { LockDelays } from './lock-delays.ts';
 import type { LockLosses } from './lock-losses.ts';
 import { LockNotices } from './lock-notices.ts';
-import type { LockWaitStats } from './lock-waits.ts';
-import { LockWaits } from './lock-waits.ts';
+import { type LockWaitStats, LockWaits } from './lock-waits.ts';
 import { PermitGrants } from './permit-grants.ts';
 
 const NONE = -1;

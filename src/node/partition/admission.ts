@@ -4,8 +4,7 @@
 
 import { readU16, readU48 } from '../../base/bytes.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
-import type { LockTable } from '../../lock/lock-table.ts';
-import { LOCK_BYTES } from '../../lock/lock-table.ts';
+import { LOCK_BYTES, type LockTable } from '../../lock/lock-table.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operations.ts';

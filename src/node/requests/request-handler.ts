@@ -40,8 +40,7 @@ import {
   rejectIfOlder,
   unknownOpcode,
 } from '../connection/rejections.ts';
-import type { ReplyTarget } from '../connection/reply.ts';
-import { replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
+import { type ReplyTarget, replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import type { NodeContext } from '../context.ts';
 import type { Node } from '../node.ts';

@@ -1,8 +1,7 @@
 /** Computes the statistics of a history, such as operation counts and duration, for the summary table of a report. */
 
 import type { History } from './history/history-reader.ts';
-import type { Operation, OperationKind } from './history/operation.ts';
-import { operationKinds, spanOf } from './history/operation.ts';
+import { type Operation, type OperationKind, operationKinds, spanOf } from './history/operation.ts';
 
 export interface Counts {
   readonly calls: number;

@@ -128,7 +128,7 @@ test('L11: a lock group accepts binary keys', async (t) => {
   await group.release();
 });
 
-test("L11: when 200 keys are locked in one call, re-entering one key's lock or checking that all are held does not iterate over the 200 locks", async (t) => {
+test('L11: a group of 200 locks handles a reentrant request and a check of its state without iterating over the locks', async (t) => {
   const kv = await client(t);
   const keys = Array.from({ length: 200 }, (_, index) => `seat${index}`);
   await kv.withLock(keys, async (group) => {

@@ -17,9 +17,7 @@ import { CountingRandom, FIRST_EPOCH, ManualTime } from './manual-time.ts';
 
 export const CLUSTER = 'keyval';
 export const PARTITIONS = 4;
-/**
- * The number of partitions in the three-node cluster. It is high enough to make each node the primary of a partition.
- */
+/** The number of partitions in the three-node cluster, enough to make each node the primary of a partition. */
 export const MEMBERS_PARTITIONS = 8;
 export const ALONE = '127.0.0.1:6234';
 /**

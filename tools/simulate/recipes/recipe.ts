@@ -29,9 +29,7 @@ export abstract class Recipe extends RunPart {
     this.ledger = ledger;
   }
 
-  /**
-   * Describes leaked state, such as a permit that is still held after all calls have returned. Null if there is none.
-   */
+  /** Describes leaked state, such as a permit that is still held after all calls have returned, or returns null. */
   get remainder(): string | null {
     return null;
   }

@@ -10,9 +10,7 @@ import type { RangeOptions } from '../../../src/client/requests/scan.ts';
 import { chance } from '../../../src/testing/cluster/swarm.ts';
 import { ClientLoop } from './run-part.ts';
 
-/**
- * The number of keys that are never deleted, and that every scan must return. They fill several pages per partition.
- */
+/** The number of keys that are never deleted, so every scan must return them. They fill several pages per partition. */
 const KEYS = 24;
 const PAGE_SIZE_MAX = 4;
 /** The probability of a pause after each scanned entry, so that a scan lasts long enough to overlap with faults. */

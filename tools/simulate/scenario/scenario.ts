@@ -132,9 +132,7 @@ const OUTAGES = { kinds: ['killAll'], least: 1, most: 3 } as const;
  * an ordinary run has.
  */
 const ORDINARY_SHARE = 0.3;
-/**
- * The number of recent operation histories that a run's result retains, for the `--history` option to write to files.
- */
+/** The number of recent operation histories that a run's result retains, which `--history` writes to files. */
 const HISTORIES_MAX = 3;
 /** Faults start after this time, so that the cluster can bootstrap first. */
 const CALM_MS = 2000;
