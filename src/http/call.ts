@@ -1,11 +1,11 @@
 /** Defines the context that an HTTP route handler receives: the authenticated request and access to the cluster. */
 import { KeyvalError, usage } from '../errors.ts';
+import type { Clients } from '../gateway/clients.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
 import type { HttpSettings } from './browsers.ts';
-import type { Clients } from './clients.ts';
 import type { EventStreams } from './event-streams.ts';
 import type { Parameters } from './parameters.ts';
 

@@ -4,13 +4,13 @@
  * served after the host check.
  */
 import { KeyvalError, usage } from '../errors.ts';
+import { Clients, type OpenClient } from '../gateway/clients.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
 import { BrowserGuard, type HttpSettings, servePreflight } from './browsers.ts';
 import { requirePermission } from './call.ts';
-import { Clients, type OpenClient } from './clients.ts';
 import { isBrowserAtRoot, isDashboardPath, type LoadUiFiles, serveDashboard } from './dashboard.ts';
 import { EventStreams } from './event-streams.ts';
 import { Logins } from './logins.ts';

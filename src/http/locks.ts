@@ -14,12 +14,12 @@ import { formatKey } from '../client/input/key-in-errors.ts';
 import { type DetachedGrant, DetachedLock } from '../client/locks/detached-lock.ts';
 import type { LockJson } from '../documents/lock-json.ts';
 import { hasReason, KeyvalError, usage } from '../errors.ts';
+import { LOCK_OWNER } from '../gateway/clients.ts';
 import { httpNameOf } from '../node/access/access.ts';
 import { SESSION_BYTES } from '../protocol/client-codec.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN } from '../protocol/limits.ts';
 import { delay } from '../waiting.ts';
 import { type Call, requireEmptyBody, requirePermission } from './call.ts';
-import { LOCK_OWNER } from './clients.ts';
 import { sendJson } from './responses.ts';
 
 const LEASE = 16;

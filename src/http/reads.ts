@@ -8,19 +8,12 @@ import { formatKey } from '../client/input/key-in-errors.ts';
 import { StreamedRead } from '../client/requests/streamed-values.ts';
 import type { ErrorJson } from '../documents/error-json.ts';
 import { KeyvalError, usage } from '../errors.ts';
+import { BUFFERED_BYTES_MAX } from '../gateway/clients.ts';
+import { type Found, partitionOf, storedValue, tryReadSync } from '../gateway/local-reads.ts';
 import type { NextPart } from '../io/http/http-exchange.ts';
 import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
 import type { Call } from './call.ts';
-import { BUFFERED_BYTES_MAX } from './clients.ts';
-import {
-  detailsToJson,
-  type Found,
-  partitionOf,
-  readOutline,
-  readWithValue,
-  storedValue,
-  tryReadSync,
-} from './entries.ts';
+import { detailsToJson, readOutline, readWithValue } from './entries.ts';
 import { sendJson, setContentType } from './responses.ts';
 
 /** Sends the response for a large value that was omitted from the initial lookup. */

@@ -5,10 +5,10 @@ import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/r
 import { putStreamed, type StreamedOptions } from '../client/requests/streamed-values.ts';
 import type { KeyJson } from '../documents/key-json.ts';
 import { KeyvalError, usage } from '../errors.ts';
+import { BUFFERED_BYTES_MAX } from '../gateway/clients.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { type Call, requirePermission } from './call.ts';
-import { BUFFERED_BYTES_MAX } from './clients.ts';
 import { parseForm } from './forms.ts';
 import { parseRevision, percentDecoded, percentEncoded } from './parameters.ts';
 import { notFound } from './reads.ts';

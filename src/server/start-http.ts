@@ -1,8 +1,8 @@
 /** Sets up a node's HTTP server and connects it to the HTTP routes and the WebSocket endpoint. */
 
+import type { OpenClient } from '../gateway/clients.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import { type HttpSettings, WebSocketGate } from '../http/browsers.ts';
-import type { OpenClient } from '../http/clients.ts';
 import type { LoadUiFiles } from '../http/dashboard.ts';
 import { Gateway } from '../http/gateway.ts';
 import { defaultHttpLimits } from '../io/http/http-connections.ts';

@@ -1,7 +1,7 @@
 /** Reads of large values through a node that is not the primary. The test sends the primary's replies itself. */
 import test from 'ava';
+import { storedValue } from '../../src/gateway/local-reads.ts';
 import type { Call } from '../../src/http/call.ts';
-import { storedValue } from '../../src/http/entries.ts';
 import { Parameters } from '../../src/http/parameters.ts';
 import { getKey } from '../../src/http/reads.ts';
 import { GotFlag, OmitFlag, READ_FLAGS } from '../../src/protocol/client-codec.ts';

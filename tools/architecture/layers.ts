@@ -194,9 +194,20 @@ export const layers: readonly Layer[] = [
     packages: true,
   },
   {
+    files: 'gateway/',
+    may: ['gateway/', 'node/', 'client/', 'base/', 'protocol/', 'errors.ts', 'waiting.ts'],
+    builtins: 'pure',
+  },
+  {
+    files: 'redis/',
+    may: ['redis/', 'gateway/', 'node/', 'client/', 'base/', 'protocol/', 'errors.ts', 'waiting.ts', 'version.ts'],
+    builtins: 'pure',
+  },
+  {
     files: 'http/',
     may: [
       'http/',
+      'gateway/',
       'state/feeds/watch-shares.ts',
       'documents/',
       'node/',
@@ -265,7 +276,11 @@ export const layers: readonly Layer[] = [
     may: ['gossip/node/', 'gossip/vine/', 'client/', 'base/', 'errors.ts'],
     mayTypes: ['node/node.ts', 'server/check-options.ts'],
   },
-  { files: 'server/start-http.ts', may: ['http/', 'node/', 'io/'], mayTypes: ['gossip/vine/member/member-map.ts'] },
+  {
+    files: 'server/start-http.ts',
+    may: ['http/', 'gateway/', 'node/', 'io/'],
+    mayTypes: ['gossip/vine/member/member-map.ts'],
+  },
   { files: 'server/start-users.ts', may: ['node/access/', 'io/', 'base/'], builtins: 'pure' },
   {
     files: 'server/start-node.ts',

@@ -7,13 +7,13 @@ import { type NodeFacts, nodeStatus as queryStatus } from '../../client/admin/cl
 import type { UpNode } from '../../client/admin/health.ts';
 import type { NodeDocument } from '../../documents/status-json.ts';
 import { KeyvalError } from '../../errors.ts';
+import type { Clients } from '../../gateway/clients.ts';
 import { clusterSummary, memberFacts } from '../../node/admin/cluster-facts.ts';
 import { nodeStatus } from '../../node/admin/status.ts';
 import type { ControlStatus } from '../../node/control/host.ts';
 import type { Node } from '../../node/node.ts';
 import type { ClusterSummary, MemberFacts } from '../../protocol/cluster-facts.ts';
 import { delay } from '../../waiting.ts';
-import type { Clients } from '../clients.ts';
 
 /** How long a member may take to report its status. */
 const REPLY_MS = 800;

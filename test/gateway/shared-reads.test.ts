@@ -1,6 +1,6 @@
 /** Sharing the results of expensive reads. */
 import test from 'ava';
-import { SharedReads } from '../../src/http/shared-reads.ts';
+import { SharedReads } from '../../src/gateway/shared-reads.ts';
 
 test('SharedReads caches a successful read until it expires or is cleared, but never caches an error', async (t) => {
   const expiries: (() => void)[] = [];

@@ -1,5 +1,5 @@
 /**
- * Manages the internal keyval clients that execute HTTP requests against the cluster, and limits the number of
+ * Manages the internal keyval clients that execute HTTP and Redis requests against the cluster, and limits the number of
  * concurrent scans and streamed values. Each client is created on first use.
  */
 

@@ -1,0 +1,52 @@
+/** Reads keys directly from this node's memory, which saves the gateways a request. */
+
+import { hashSlot, partitionOfSlot } from '../base/hash-slot.ts';
+import type { Outline } from '../client/connection/reply-decoders.ts';
+import type { Node } from '../node/node.ts';
+import { NOT_NOW } from '../node/partition/partition-reads.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
+
+/** The result of a key lookup, or null if the key does not exist. */
+export type Found = Outline<Buffer> | null;
+
+export function partitionOf({ context }: Node, key: Uint8Array): number {
+  return partitionOfSlot(hashSlot(key, 0, key.length), context.partitionCount);
+}
+
+/**
+ * Reads a key synchronously from this node's memory. A large value is omitted: only its size is returned.
+ *
+ * Returns null if the key does not exist, and undefined if this node is not the key's primary or the read would have to
+ * wait.
+ */
+export function tryReadSync(node: Node, key: Uint8Array): Found | undefined {
+  const primary = node.context.primaries[partitionOf(node, key)];
+  if (!primary || node.context.stopping) return undefined;
+  const slot = primary.reads.slotNow(key);
+  if (slot === NOT_NOW) return undefined;
+  node.requestStats.countSyncRead();
+  node.dataPlane.hotKeys.counts.read(key, 0, key.length, false);
+  if (slot < 0) return null;
+  const { keys } = primary.state;
+  const size = keys.valueLength(slot);
+  const value = size > INLINE_VALUE_BYTES_MAX ? null : Buffer.allocUnsafe(size);
+  if (value !== null) keys.copyValue(slot, value, 0);
+  const dueMs = keys.deadlineMs(slot);
+  const ttlMs = dueMs === 0 ? null : Math.max(1, dueMs - primary.logTimeMs());
+  return { value, size, revision: revisionOf(keys.epoch(slot), keys.operation(slot)), ttlMs };
+}
+
+/**
+ * Returns a large value from this node's replica if the replica has exactly the given revision, otherwise null. A
+ * revision identifies a single value, so the result is correct even if the replica is lagging.
+ */
+export function storedValue(node: Node, key: Uint8Array, revision: bigint): Uint8Array | null {
+  const keys = node.dataPlane.staleReads.readable(partitionOf(node, key))?.state.keys;
+  const slot = keys?.find(key, 0, key.length) ?? -1;
+  if (keys === undefined || slot < 0) return null;
+  return revisionOf(keys.epoch(slot), keys.operation(slot)) === revision ? keys.largeValue(slot) : null;
+}
+
+function revisionOf(epoch: number, operation: number): bigint {
+  return (BigInt(epoch) << 32n) | BigInt(operation);
+}

@@ -1,0 +1,89 @@
+/**
+ * The replies of Redis commands, and their encoding in RESP2 and RESP3. Throughout the gateway, a string holds one byte
+ * in each character (Latin-1), so keys and values are binary-safe.
+ */
+
+/** A simple string, such as `OK`. */
+export class Status {
+  readonly text: string;
+
+  constructor(text: string) {
+    this.text = text;
+  }
+}
+
+/** An error reply. Its message starts with the Redis error code, such as `ERR`. */
+export class ReplyError extends Error {}
+
+/** A map in RESP3, and a flat array of keys and values in RESP2. */
+export class ReplyMap {
+  readonly entries: readonly (readonly [Reply, Reply])[];
+
+  constructor(entries: readonly (readonly [Reply, Reply])[]) {
+    this.entries = entries;
+  }
+}
+
+/** A reply whose encoding is given for each protocol version. */
+export class Encoded {
+  readonly resp2: string;
+  readonly resp3: string;
+
+  constructor(resp2: string, resp3: string) {
+    this.resp2 = resp2;
+    this.resp3 = resp3;
+  }
+}
+
+/** A string is a bulk string, a number or bigint is an integer, and null is the missing bulk string. */
+export type Reply = null | string | number | bigint | Status | ReplyError | ReplyMap | Encoded | readonly Reply[];
+
+export type Protocol = 2 | 3;
+
+export const OK: Status = new Status('OK');
+export const NULL_ARRAY: Encoded = new Encoded('*-1\r\n', '_\r\n');
+
+export function encodeReply(reply: Reply, protocol: Protocol): string {
+  if (typeof reply === 'string') return `$${reply.length}\r\n${reply}\r\n`;
+  if (reply === OK) return '+OK\r\n';
+  if (reply === null) return protocol === 2 ? '$-1\r\n' : '_\r\n';
+  if (typeof reply !== 'object') return `:${reply}\r\n`;
+  if (reply instanceof Status) return `+${oneLine(reply.text)}\r\n`;
+  if (reply instanceof ReplyError) return `-${oneLine(reply.message)}\r\n`;
+  if (reply instanceof Encoded) return protocol === 2 ? reply.resp2 : reply.resp3;
+  if (!(reply instanceof ReplyMap)) return `*${reply.length}\r\n${encodeAll(reply, protocol)}`;
+  const { entries } = reply;
+  const head = protocol === 2 ? `*${2 * entries.length}` : `%${entries.length}`;
+  return `${head}\r\n${entries.map((entry) => encodeAll(entry, protocol)).join('')}`;
+}
+
+/** Encodes a message that the client has not requested. In RESP2, it is an ordinary array. */
+export function encodePush(items: readonly Reply[], protocol: Protocol): string {
+  return `${protocol === 2 ? '*' : '>'}${items.length}\r\n${encodeAll(items, protocol)}`;
+}
+
+/** Returns text for people to read, which RESP3 marks as a verbatim string. */
+export function verbatim(text: string): Encoded {
+  return new Encoded(encodeReply(text, 2), `=${text.length + 4}\r\ntxt:${text}\r\n`);
+}
+
+/** Converts ordinary text to the gateway's representation of its UTF-8 bytes. */
+export function bytesOfText(text: string): string {
+  return Buffer.from(text).toString('latin1');
+}
+
+/** Decodes an argument as UTF-8 text. */
+export function textOfBytes(bytes: string): string {
+  return Buffer.from(bytes, 'latin1').toString();
+}
+
+function encodeAll(replies: readonly Reply[], protocol: Protocol): string {
+  let text = '';
+  for (const reply of replies) text += encodeReply(reply, protocol);
+  return text;
+}
+
+/** Replaces line breaks, with which a client's text could otherwise forge further replies. */
+function oneLine(text: string): string {
+  return text.replace(/[\r\n]/g, ' ');
+}
