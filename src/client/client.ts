@@ -86,7 +86,13 @@ import { Requester } from './requests/requester.ts';
 import { listEntries, type RangeOptions, type ScanOptions } from './requests/scan.ts';
 import type { ScannedEntry } from './requests/scan-entries.ts';
 import { type AtomicOperation, valueStep } from './transactions/operations.ts';
-import { type AcceptValues, type AtomicResult, runAtomic, runTransaction } from './transactions/run.ts';
+import {
+  type AcceptValues,
+  type AtomicResult,
+  runAtomic,
+  runTransaction,
+  type TransactionParts,
+} from './transactions/run.ts';
 import type { Transaction } from './transactions/transaction.ts';
 import { Transactions } from './transactions/transactions.ts';
 import type { StreamParts } from './watch/feed-stream.ts';
@@ -587,6 +593,11 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     const advice = "write for await (const update of await kv.subscribe({ channel: 'news' }))";
     rejectExtraArgument('subscribe(options)', extra, advice);
     return Subscription.open(this.#streamParts(), options);
+  }
+
+  /** @internal Returns what `repeat` needs to run the attempts of a transaction with these options. */
+  transactionParts(options?: WriteOptions): TransactionParts<V> {
+    return this.#transactions.partsFor(options);
   }
 
   // Listings and watches

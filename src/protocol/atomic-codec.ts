@@ -10,6 +10,7 @@
  *
  *   DONE   1 u8 | revision u64 | sum of the first increment i64
  *   MGOT   1 u8 | applied revision u64 | (revision u64 | valueLength u32 | value) for one or more of the gets, in order
+ *          where a `getEntry` has deadline u48 | ttlMs u48 before its value, and omits a value above 64 KiB
  *   both   0 u8 | revision of the key u64 | `AtomicFailure` u32 | index of the operation u32
  */
 
@@ -37,7 +38,25 @@ export const AtomicKind = {
   increment: 8,
   /** message; the key is the name of a channel (C31) */
   publish: 9,
+  // The remaining kinds require cluster version 6 (C44).
+  /** revision u64 | deadline u48, as `getEntry` returned them */
+  checkEntry: 10,
+  /** empty; only in MGET */
+  getEntry: 11,
+  /** value; the key retains its TTL */
+  putKeepingTtl: 12,
+  /** ttlMs u48, where 0 removes the TTL; it has no effect if the key does not exist */
+  expire: 13,
 } as const;
+
+/** Returns true if an operation of this kind has an effect: it changes a key or publishes a message. */
+export function isWriteKind(kind: number): boolean {
+  return kind > AtomicKind.get && kind !== AtomicKind.checkEntry && kind !== AtomicKind.getEntry;
+}
+
+export function isGetKind(kind: number): boolean {
+  return kind === AtomicKind.get || kind === AtomicKind.getEntry;
+}
 
 /** The reasons why an operation prevents a transaction from committing. */
 export const AtomicFailure = {
@@ -120,7 +139,7 @@ export class AtomicReader implements KeyCursor {
 
   /** True if the operation has an effect: it changes a key or publishes a message. */
   get isWrite(): boolean {
-    return this.kind > AtomicKind.get;
+    return isWriteKind(this.kind);
   }
 
   /** An increment counts as a read, because its outcome reveals the value. */
@@ -133,7 +152,8 @@ export class AtomicReader implements KeyCursor {
   }
 
   get valueBytes(): number {
-    return changesKey(this) && this.kind !== AtomicKind.remove ? this.end - this.keyEnd : NO_VALUE;
+    const hasValue = changesKey(this) && this.kind !== AtomicKind.remove && this.kind !== AtomicKind.expire;
+    return hasValue ? this.end - this.keyEnd : NO_VALUE;
   }
 }
 
@@ -145,6 +165,13 @@ const reader = new AtomicReader();
  */
 export function operationsIn(bytes: Uint8Array, start: number, limit: number): AtomicReader {
   return reader.reset(bytes, start, limit);
+}
+
+/** Returns whether the operations in `bytes[start, limit)` include a kind that requires cluster version 6. */
+export function usesTtlOperations(bytes: Uint8Array, start: number, limit: number): boolean {
+  for (const operation = operationsIn(bytes, start, limit); operation.next(); )
+    if (operation.kind >= AtomicKind.checkEntry) return true;
+  return false;
 }
 
 export const transactionKeys: KeyList = {
@@ -168,7 +195,7 @@ export function areValidOperations(bytes: Uint8Array, start: number, end: number
   let changedKeys = 0;
   while (operation.next()) {
     if (operation.keyStart === operation.keyEnd || !hasValidArgument(operation)) return false;
-    if (isRead ? operation.isWrite : operation.kind === AtomicKind.get) return false;
+    if (isRead ? operation.isWrite : isGetKind(operation.kind)) return false;
     if (operation.isWrite && writes++ === ATOMIC_OPERATIONS_MAX) return false;
     if (changesKey(operation) && !recordWrite(operation, changedKeys++)) return false;
     if (operation.index + 1 - writes > ATOMIC_OPERATIONS_MAX) return false;
@@ -181,12 +208,18 @@ function hasValidArgument({ bytes, kind, keyEnd, end }: AtomicReader): boolean {
   switch (kind) {
     case AtomicKind.checkRevision:
       return length === 8;
+    case AtomicKind.checkEntry:
+      return length === 8 + TTL_BYTES;
+    case AtomicKind.expire:
+      return length === TTL_BYTES && readU48(bytes, keyEnd) < TTL_MS_LIMIT;
     case AtomicKind.checkExists:
+    case AtomicKind.getEntry:
     case AtomicKind.get:
     case AtomicKind.remove:
       return length === 0;
     case AtomicKind.checkValue:
     case AtomicKind.putEphemeral:
+    case AtomicKind.putKeepingTtl:
     case AtomicKind.publish:
       return length <= ATOMIC_VALUE_BYTES_MAX;
     case AtomicKind.put:

@@ -6,8 +6,9 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { VERSION_5, VERSION_6 } from '../../base/versions.ts';
 import type { KeyvalError } from '../../errors.ts';
+import { usesTtlOperations } from '../../protocol/atomic-codec.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -185,6 +186,9 @@ export class Operation {
   get version(): number {
     if (this.opcode === LCKK && this.payload !== null && lockFlagsOf(this.payload, 0, this.payload.length) > 0)
       return VERSION_5;
+    const { payload } = this;
+    if ((this.opcode === ATOM || this.opcode === MGET) && payload && usesTtlOperations(payload, 0, payload.length))
+      return VERSION_6;
     return this.span > 0 ? this.row.minVersionWithSpan : this.row.minVersion;
   }
 

@@ -2,15 +2,23 @@
  * One optimistic attempt of a transaction. Every request repeats the earlier reads as checks, so all reads of an attempt
  * come from one state, and its writes commit only in that state (C3).
  */
-import { readBigU64, readU32 } from '../../base/bytes.ts';
+import { readBigU64, readU32, readU48 } from '../../base/bytes.ts';
 import { hasReason, KeyvalError } from '../../errors.ts';
-import { ATOMIC_OPERATIONS_MAX, AtomicKind, FAILED_REASON } from '../../protocol/atomic-codec.ts';
+import {
+  ATOMIC_OPERATIONS_MAX,
+  ATOMIC_VALUE_BYTES_MAX,
+  AtomicKind,
+  FAILED_REASON,
+  isGetKind,
+  TTL_BYTES,
+} from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
 import { TurnFlag, withTurn } from '../../protocol/turn-codec.ts';
 import type { Conflict, Contention } from './contention.ts';
 import {
   encodeSteps,
+  entryCheck,
   failedIndex,
   failureError,
   isWrite,
@@ -46,12 +54,21 @@ export interface Committed {
   readonly sum: bigint;
 }
 
-interface Entry {
+/** A key as an attempt has read it. */
+export interface ReadEntry {
+  /** 0n if the key does not exist. */
   readonly revision: bigint;
+  /** Empty if `size` exceeds the limit for transactions. */
   readonly value: Uint8Array;
+  readonly size: number;
+  /** The key's deadline on its partition's clock, 0 if it has no TTL, or null if the read did not include the TTL. */
+  readonly deadlineMs: number | null;
+  /** The remaining time to live, or 0 if there is no deadline. */
+  readonly ttlMs: number;
 }
 
 const ENTRY_HEAD_BYTES = 12;
+const ENTRY_TTL_BYTES: number = 2 * TTL_BYTES;
 const NO_KEYS: readonly string[] = [];
 
 export class Attempt {
@@ -62,10 +79,10 @@ export class Attempt {
   readonly #link: TransactionLink;
   /** The contention that earlier attempts met, or null in the first attempt, which does not queue for a turn. */
   readonly #contention: Contention | null;
-  readonly #values: Map<string, Entry> = new Map();
-  readonly #checks: Step[] = [];
+  readonly #values: Map<string, ReadEntry> = new Map();
+  readonly #checks: Map<string, Step> = new Map();
   /** The keys that the last reply contained although the callback has not asked for them yet (C41). */
-  #readAhead: Map<string, Entry> | null = null;
+  #readAhead: Map<string, ReadEntry> | null = null;
   /** The ID of the turn at the primary and a key that routes to it, or null if the attempt has no turn to end. */
   #turn: { readonly id: number; readonly key: string } | null = null;
   #failure: Conflict | null = null;
@@ -76,7 +93,7 @@ export class Attempt {
   }
 
   get hasRead(): boolean {
-    return this.#checks.length > 0;
+    return this.#checks.size > 0;
   }
 
   /** The keys that were involved in `conflict`, which must not be null. */
@@ -86,7 +103,7 @@ export class Attempt {
 
   /** Returns the value of a key that has been read, or null if the key does not exist. */
   valueOf(key: string): Uint8Array | null {
-    return this.revisionOf(key) === 0n ? null : (this.#values.get(key) as Entry).value;
+    return this.revisionOf(key) === 0n ? null : (this.#values.get(key) as ReadEntry).value;
   }
 
   /** Returns the revision of a key that has been read, or 0n if the key does not exist. */
@@ -104,7 +121,7 @@ export class Attempt {
     const wanted = [...new Set(keys)].filter((key) => !this.#values.has(key));
     const readAhead = this.#readAhead;
     if (readAhead !== null && wanted.every((key) => readAhead.has(key)))
-      for (const key of wanted.splice(0)) this.#record(key, readAhead.get(key) as Entry);
+      for (const key of wanted.splice(0)) this.#record(key, readAhead.get(key) as ReadEntry);
     while (wanted.length > 0) {
       const extra = this.#keysToReadAhead(wanted, checks.length);
       const gets = [...wanted, ...extra].map((key) => plainStep(AtomicKind.get, key));
@@ -120,38 +137,74 @@ export class Attempt {
     }
   }
 
+  /**
+   * Like `read`, but also reads the TTLs, and reports only the size of a value that is too large for a transaction. The
+   * commit depends on a TTL only after `checkTtl`.
+   */
+  async readEntries(keys: readonly string[]): Promise<void> {
+    if (this.conflict !== null) throw this.conflict;
+    const wanted = keys.filter((key) => (this.#values.get(key)?.deadlineMs ?? null) === null);
+    while (wanted.length > 0) {
+      const gets = wanted.map((key) => plainStep(AtomicKind.getEntry, key));
+      this.#takeValues(await this.#request(MGET, gets, []), wanted, NO_KEYS, true);
+    }
+  }
+
+  /** Returns a key that has been read. */
+  entryOf(key: string): ReadEntry {
+    return this.#values.get(key) as ReadEntry;
+  }
+
+  /** Makes the later requests fail if the TTL of a key from `readEntries` has been changed. */
+  checkTtl(key: string): void {
+    const { revision, deadlineMs } = this.entryOf(key);
+    this.#checks.set(key, entryCheck(key, revision, deadlineMs as number));
+  }
+
+  /** Lets the commit succeed even if a key has changed, because the caller has not used what it read. */
+  ignore(key: string): void {
+    this.#checks.delete(key);
+  }
+
   /** Returns the keys of earlier attempts that fit into a request for `wanted` with this many other checks. */
   #keysToReadAhead(wanted: readonly string[], checks: number): readonly string[] {
     if (this.#contention === null) return NO_KEYS;
     const tag = this.#link.partitions() === 1 ? null : tagOf(wanted[0] as string);
     return this.#contention.readKeys
       .filter((key) => !this.#values.has(key) && !wanted.includes(key) && (tag === null || tagOf(key) === tag))
-      .slice(0, Math.max(0, ATOMIC_OPERATIONS_MAX - this.#checks.length - checks - wanted.length));
+      .slice(0, Math.max(0, ATOMIC_OPERATIONS_MAX - this.#checks.size - checks - wanted.length));
   }
 
   /** Records the values of a reply, and removes their keys from `wanted`. The values of `extra` follow those. */
-  #takeValues(reply: Uint8Array, wanted: string[], extra: readonly string[]): void {
+  #takeValues(reply: Uint8Array, wanted: string[], extra: readonly string[], hasTtls = false): void {
     this.revision = readBigU64(reply, DONE_EPOCH);
     // The values that an earlier reply has read ahead were not checked in this state.
     this.#readAhead = this.#contention?.usesReadAhead ? new Map() : null;
     let extras = 0;
     let at = FAILED_REASON;
     do {
-      const start = at + ENTRY_HEAD_BYTES;
-      const end = start > reply.length ? start : start + readU32(reply, at + 8);
+      const start = at + ENTRY_HEAD_BYTES + (hasTtls ? ENTRY_TTL_BYTES : 0);
+      const size = start > reply.length ? 0 : readU32(reply, at + 8);
+      const end = hasTtls && size > ATOMIC_VALUE_BYTES_MAX ? start : start + size;
       const key = wanted.shift() ?? extra[extras++];
       if (key === undefined || end > reply.length)
         throw new KeyvalError('KV_BAD_FRAME', 'malformed transaction reply: its values do not match the request');
-      const entry = { revision: readBigU64(reply, at), value: reply.subarray(start, end) };
+      const entry = {
+        revision: readBigU64(reply, at),
+        value: reply.subarray(start, end),
+        size,
+        deadlineMs: hasTtls ? readU48(reply, at + ENTRY_HEAD_BYTES) : null,
+        ttlMs: hasTtls ? readU48(reply, start - TTL_BYTES) : 0,
+      };
       if (extras === 0) this.#record(key, entry);
       else this.#readAhead?.set(key, entry);
       at = end;
     } while (at < reply.length);
   }
 
-  #record(key: string, entry: Entry): void {
+  #record(key: string, entry: ReadEntry): void {
     this.#values.set(key, entry);
-    this.#checks.push(revisionCheck(key, entry.revision));
+    this.#checks.set(key, revisionCheck(key, entry.revision));
   }
 
   /**
@@ -173,8 +226,8 @@ export class Attempt {
   }
 
   async #request(opcode: number, steps: readonly Step[], indexes: readonly number[]): Promise<Uint8Array> {
-    const reads = this.#checks.length;
-    const all = reads === 0 ? steps : [...this.#checks, ...steps];
+    const reads = this.#checks.size;
+    const all = reads === 0 ? steps : [...this.#checks.values(), ...steps];
     requireSharedTag(all, this.#link.partitions());
     const reply = await (this.#contention === null
       ? this.#link.send(opcode, all[0] as Step, encodeSteps(all))
@@ -188,7 +241,7 @@ export class Attempt {
     this.conflict = error;
     this.#failure = {
       changedKey: (all[failed] as Step).key,
-      readKeys: all.filter(({ kind }, index) => index < reads || kind === AtomicKind.get).map(({ key }) => key),
+      readKeys: all.filter(({ kind }, index) => index < reads || isGetKind(kind)).map(({ key }) => key),
       writtenKeys: opcode === ATOM ? writtenKeysOf(steps) : null,
     };
     throw error;

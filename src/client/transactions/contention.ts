@@ -148,7 +148,7 @@ export class Contention {
   /** The keys that earlier attempts have read, starting with those of the latest. */
   readKeys: readonly string[] = [];
   /** The keys to queue for: those that have changed, and those that an attempt has both read and written. */
-  readonly contendedKeys: Set<string> = new Set();
+  readonly contendedKeys: Set<string>;
   /** The hashes of the keys on which a request has waited for the operations that preceded the transaction (R29). */
   readonly orderedKeys: Set<number> = new Set();
   /** True if the next turn at the primary should delay the writes of others (C42). */
@@ -163,8 +163,9 @@ export class Contention {
   #failures = 0;
   #failedCommits = 0;
 
-  constructor(parts: ContentionParts) {
+  constructor(parts: ContentionParts, contendedKeys: readonly string[] = []) {
     this.#parts = parts;
+    this.contendedKeys = new Set(contendedKeys);
     this.deadlineMs = parts.deadlineMs;
     this.#readerWaitsUntilMs = (parts.ports.clock.monotonicMs() + parts.deadlineMs) / 2;
   }

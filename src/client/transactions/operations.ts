@@ -170,7 +170,7 @@ export function nameOf(step: Pick<Step, 'key'>): string {
 }
 
 export function isWrite({ kind }: Step): boolean {
-  return kind > AtomicKind.get;
+  return wire.isWriteKind(kind);
 }
 
 /** Creates a get, a delete or a check that the key exists. */
@@ -180,6 +180,13 @@ export function plainStep(kind: number, key: string): Step {
 
 export function revisionCheck(key: string, revision: bigint): Step {
   return { kind: AtomicKind.checkRevision, key, ttlMs: 0, argument: encodeIntegers(revision) };
+}
+
+/** Creates a check of both the revision and the deadline of a key, because a change of its TTL retains the revision. */
+export function entryCheck(key: string, revision: bigint, deadlineMs: number): Step {
+  const argument = Buffer.allocUnsafe(8 + wire.TTL_BYTES);
+  writeU48(argument, argument.writeBigUInt64BE(revision), deadlineMs);
+  return { kind: AtomicKind.checkEntry, key, ttlMs: 0, argument };
 }
 
 /** @throws KeyvalError KV_TOO_LARGE if the value exceeds the limit for transactions, or KV_USAGE if it is invalid. */
@@ -286,7 +293,7 @@ function encodeIntegers(...integers: bigint[]): Uint8Array {
 }
 
 function hasTtl({ kind }: Step): boolean {
-  return kind === AtomicKind.put || kind === AtomicKind.increment;
+  return kind === AtomicKind.put || kind === AtomicKind.increment || kind === AtomicKind.expire;
 }
 
 /**

@@ -141,14 +141,18 @@ function unlessAborted<T>(body: () => Promise<T> | T, signal: AbortSignal | unde
   });
 }
 
-/** Runs `run` with a new attempt until it ends without an outdated read. `advice` is for the error at the deadline. */
-async function repeat<T>(
+/**
+ * Runs `run` with a new attempt until it ends without an outdated read. `advice` is for the error at the deadline. With
+ * `contendedKeys`, even the first attempt waits for a turn on those keys.
+ */
+export async function repeat<T>(
   parts: TransactionParts<unknown>,
   advice: string,
   run: (attempt: Attempt) => Promise<T>,
+  contendedKeys?: readonly string[],
 ): Promise<T> {
   const { clock, timers, random } = parts.ports;
-  let contention: Contention | null = null;
+  let contention = contendedKeys === undefined ? null : new Contention(parts, contendedKeys);
   let delayMs = 0;
   try {
     for (let attempts = 1; ; attempts += 1) {

@@ -4,8 +4,10 @@
  */
 
 import { readU32, readU48 } from '../../base/bytes.ts';
+import { VERSION_6 } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Code } from '../../errors.ts';
+import { usesTtlOperations } from '../../protocol/atomic-codec.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import { LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { opcodeName } from '../../protocol/opcode.ts';
@@ -76,6 +78,22 @@ export function rejectIfUnsupported(
     !supports(clusterMap, version) &&
     rejectIfOlder(clusterMap, to, messageId, `${row.feature} with a time to live`, version)
   );
+}
+
+/**
+ * Rejects a transaction and returns true if its operations in `bytes[start, end)` read or retain a TTL, and the cluster
+ * is too old for that (C44).
+ */
+export function rejectIfTtlsUnsupported(
+  clusterMap: ClusterMap | null,
+  to: ReplyTarget,
+  messageId: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): boolean {
+  if (supports(clusterMap, VERSION_6) || !usesTtlOperations(bytes, start, end)) return false;
+  return rejectIfOlder(clusterMap, to, messageId, 'a transaction that reads, retains or changes a TTL', VERSION_6);
 }
 
 function supports(clusterMap: ClusterMap | null, version: number): boolean {

@@ -4,7 +4,7 @@ import { hashSlot } from '../../base/hash-slot.ts';
 import { VERSION_5, VERSION_6 } from '../../base/versions.ts';
 import { codes } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { PUTS } from '../../protocol/opcode.ts';
+import { ATOM, PUTS } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import {
   fenceLength,
@@ -29,6 +29,7 @@ import {
   rejectIfDelayTooLong,
   rejectIfLate,
   rejectIfOlder,
+  rejectIfTtlsUnsupported,
   rejectIfUnsupported,
 } from '../connection/rejections.ts';
 import { replyFail } from '../connection/reply.ts';
@@ -64,6 +65,8 @@ export function checkWrite(
   if (lockFlags === LOCK_TAKES_PERMITS)
     setMixesLimits(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6);
   if (rejectIfUnsupported(context.clusterMap, from, messageId, row, bytes, start)) return REJECTED;
+  if (row.opcode === ATOM && rejectIfTtlsUnsupported(context.clusterMap, from, messageId, bytes, keyEnd, end))
+    return REJECTED;
   return rejectIfLate(context.stopping, from, messageId, bytes, start) ? REJECTED : keyEnd;
 }
 

@@ -71,8 +71,9 @@ function revealedPosition(
 
 /** Returns whether the key in `slot`, or a missing key if that is -1, passes a check. A get always passes. */
 export function passesCheck(keys: KeyTable, { bytes, kind, keyEnd, end }: AtomicReader, slot: number): boolean {
-  if (kind === AtomicKind.get) return true;
-  if (kind === AtomicKind.checkRevision) {
+  if (codec.isGetKind(kind)) return true;
+  if (kind === AtomicKind.checkEntry && slot >= 0 && keys.deadlineMs(slot) !== readU48(bytes, keyEnd + 8)) return false;
+  if (kind === AtomicKind.checkRevision || kind === AtomicKind.checkEntry) {
     const epoch = slot < 0 ? 0 : keys.epoch(slot);
     const operation = slot < 0 ? 0 : keys.operation(slot);
     return epoch === readU32(bytes, keyEnd) && operation === readU32(bytes, keyEnd + 4);
@@ -116,15 +117,27 @@ function write(state: PartitionState, { bytes, kind, keyStart, keyEnd, end }: At
     return null;
   }
   const isEphemeral = kind === AtomicKind.putEphemeral;
-  const ttlMs = isEphemeral ? 0 : readU48(bytes, keyEnd);
-  const deadlineMs = ttlMs === 0 ? 0 : entry.timeMs + ttlMs;
+  const hasTtl = !isEphemeral && kind !== AtomicKind.putKeepingTtl;
+  const ttlMs = hasTtl ? readU48(bytes, keyEnd) : 0;
+  let deadlineMs = ttlMs === 0 ? 0 : entry.timeMs + ttlMs;
+  if (kind === AtomicKind.expire) {
+    const slot = keys.find(bytes, keyStart, keyEnd);
+    if (slot < 0) return null;
+    keys.setDeadline(slot, deadlineMs);
+    keyListeners.notify(KeyChange.ttl, bytes, keyStart, keyEnd);
+    return null;
+  }
+  if (kind === AtomicKind.putKeepingTtl) {
+    const slot = keys.find(bytes, keyStart, keyEnd);
+    if (slot >= 0) deadlineMs = keys.deadlineMs(slot);
+  }
   if (kind === AtomicKind.increment) {
     const slot = keys.find(bytes, keyStart, keyEnd);
     const sum = sumOf(keys, slot, readI64(bytes, keyEnd + codec.INCREMENT_AMOUNT)) as bigint;
     writeSum(state, keyStart, keyEnd, sum, slot < 0 ? deadlineMs : keys.deadlineMs(slot));
     return sum;
   }
-  const valueStart = isEphemeral ? keyEnd : keyEnd + codec.TTL_BYTES;
+  const valueStart = hasTtl ? keyEnd + codec.TTL_BYTES : keyEnd;
   const lifetime = isEphemeral ? EPHEMERAL : deadlineMs;
   if (isEphemeral) noteDependentChange(state, bytes, keyStart, keyEnd);
   keys.put(bytes, keyStart, keyEnd, bytes, valueStart, end, entry.epoch, entry.operation, lifetime);

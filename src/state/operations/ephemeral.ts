@@ -32,8 +32,8 @@ export function selfContainedKey(
   soleKey.end = 0;
   for (const operation = cursor.reset(bytes, start, end); operation.next(); ) {
     const { kind, keyStart, keyEnd } = operation;
-    if (kind === AtomicKind.put || kind === AtomicKind.increment) return null;
     if (kind === AtomicKind.publish) continue;
+    if (operation.isWrite && kind !== AtomicKind.putEphemeral && kind !== AtomicKind.remove) return null;
     const length = soleKey.end - soleKey.start;
     if (length === 0) {
       soleKey.start = keyStart;

@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import { codes } from '../../../src/errors.ts';
-import { Clients } from '../../../src/http/clients.ts';
+import { Clients } from '../../../src/gateway/clients.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
 import { DoneOutcome } from '../../../src/protocol/client-codec.ts';
 import * as op from '../../../src/protocol/opcode.ts';
