@@ -34,6 +34,8 @@ export interface DetachedWait {
   readonly leaseMs: number;
   readonly waitMs: number;
   readonly signal: AbortSignal;
+  /** The mode, permits and label, as encoded by protocol/write.ts. It is empty for a plain exclusive lock. */
+  readonly payload: Uint8Array;
 }
 
 /** The sequence number of the lock request, which is the only write that the session makes. */
@@ -61,19 +63,20 @@ export class DetachedLock {
   }
 
   /**
-   * Waits for the lock and returns the grant. On failure, it closes the session so that no queued request or lock
-   * remains (L5).
+   * Waits for the lock and returns the grant, with the index of its slot if it is a permit (C24). On failure, it
+   * closes the session so that no queued request or lock remains (L5).
    * @throws KeyvalError KV_LOCK_BUSY after `waitMs`; the signal's reason if it aborts; KV_AMBIGUOUS if the lock may
    *   have been granted and the session could not be closed.
    */
-  async acquire(wait: DetachedWait): Promise<DetachedGrant> {
+  async acquire(wait: DetachedWait): Promise<DetachedGrant & { readonly slot: number | null }> {
     const body = attachBody(this.#session, this.#partition, wait.leaseMs, new TextEncoder().encode(wait.name));
     const attachment = await this.#retry((deadlineMs) =>
       this.#request<bigint>(op.ATCH, body, deadlineMs, Shape.revision),
     );
     try {
       wait.signal.throwIfAborted();
-      const grant = { attachment, token: await this.#waitForGrant(attachment, wait) };
+      const { token, slots } = await this.#waitForGrant(attachment, wait);
+      const grant = { attachment, token, slot: slots?.[0] ?? null };
       if (!(await this.renew(grant)))
         throw new KeyvalError('KV_NO_SESSION', 'the lock was lost as soon as it was granted; request a longer lease');
       wait.signal.throwIfAborted();
@@ -91,14 +94,14 @@ export class DetachedLock {
   }
 
   /**
-   * Queues the lock request and resolves with the fencing token. It keeps renewing the session while the request waits.
+   * Queues the lock request and resolves with its grant. It keeps renewing the session while the request waits.
    */
-  async #waitForGrant(attachment: bigint, { leaseMs, waitMs, signal }: DetachedWait): Promise<bigint> {
+  async #waitForGrant(attachment: bigint, { leaseMs, waitMs, signal, payload }: DetachedWait): Promise<Grant> {
     const dispatcher = this.#dispatcher;
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
     const operation = new Operation(op.LCKK, '', null, this.#nowMs + TIMEOUT_MS, resolve, reject);
     operation.partition = this.#partition;
-    operation.body = this.#encodeWrite({ attachment, token: 0n }, Math.ceil(waitMs), 0);
+    operation.body = this.#encodeWrite({ attachment, token: 0n }, Math.ceil(waitMs), payload);
     operation.timeoutMs = TIMEOUT_MS;
     operation.queuedUntilMs = operation.deadlineMs + waitMs;
     const keep = (): void => {
@@ -110,7 +113,7 @@ export class DetachedLock {
     signal.addEventListener('abort', giveUp);
     dispatcher.submit(operation);
     try {
-      return ((await promise) as Grant).token;
+      return (await promise) as Grant;
     } finally {
       timer.cancel();
       signal.removeEventListener('abort', giveUp);
@@ -155,7 +158,7 @@ export class DetachedLock {
   }
 
   async #isHeld(grant: DetachedGrant, deadlineMs: number): Promise<boolean> {
-    const body = this.#encodeWrite(grant, layout.WantSpan.ask, 4);
+    const body = this.#encodeWrite(grant, layout.WantSpan.ask, new Uint8Array(4));
     writeU32(body, body.length - 4, SEQUENCE);
     try {
       await this.#request(op.WANT, body, deadlineMs, Shape.nothing);
@@ -167,8 +170,8 @@ export class DetachedLock {
     }
   }
 
-  #encodeWrite({ attachment, token }: DetachedGrant, span: number, payloadBytes: number): Uint8Array {
-    const body = Buffer.alloc(layout.WRITE_KEY + this.#key.length + payloadBytes);
+  #encodeWrite({ attachment, token }: DetachedGrant, span: number, payload: Uint8Array): Uint8Array {
+    const body = Buffer.alloc(layout.WRITE_KEY + this.#key.length + payload.length);
     writeU32(body, 0, TIMEOUT_MS);
     body.writeBigUInt64BE(attachment, layout.WRITE_ATTACH_EPOCH);
     writeU32(body, layout.WRITE_SEQUENCE, SEQUENCE);
@@ -177,6 +180,7 @@ export class DetachedLock {
     body.writeBigUInt64BE(token, layout.WRITE_EPOCH);
     writeU16(body, layout.WRITE_KEY_LENGTH, this.#key.length);
     body.set(this.#key, layout.WRITE_KEY);
+    body.set(payload, layout.WRITE_KEY + this.#key.length);
     return body;
   }
 
