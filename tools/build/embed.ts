@@ -14,13 +14,14 @@ const require = createRequire(import.meta.url);
 
 /**
  * Rewrites the compiled modules in `dist` to inline what they would load at run time: the package version, `ws`,
- * jsonc-parser, the dashboard, and the script of the lease renewal worker.
+ * jsonc-parser, the Lua interpreter, the dashboard, and the script of the lease renewal worker.
  */
 export async function embedFiles(root: string, dist: string): Promise<void> {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version?: string };
   rewrite(dist, 'version', () => ({ version }));
   embedWs(join(dist, 'io/net/web-socket/embedded-ws.js'));
   embedJsonc(join(dist, 'json/jsonc.js'));
+  embedLua(join(dist, 'io/lua/wasm-file.js'));
   const { bundleUi } = await import('./ui.ts');
   rewrite(dist, 'io/http/ui-files', () => ({ uiFiles: bundleUi(root) }));
   rewrite(dist, 'client/renewal/program', () => ({ program: programOf(join(dist, 'client/renewal/worker.js')) }));
@@ -59,6 +60,14 @@ function embedJsonc(file: string): void {
   const licence = readFileSync(require.resolve('jsonc-parser/LICENSE.md'), 'utf8');
   const code = bundle(file, { format: 'esm', mainFields: ['module'] });
   writeFileSync(file, `/*! jsonc-parser\n${licence}*/\n${code}`);
+}
+
+/** Inlines the WebAssembly file of wasmoon-lua5.1, with its licence. */
+function embedLua(file: string): void {
+  if (!existsSync(file)) return;
+  const licence = readFileSync(require.resolve('wasmoon-lua5.1/LICENSE'), 'utf8');
+  const base64 = readFileSync(require.resolve('wasmoon-lua5.1/dist/liblua5.1.wasm'), 'base64');
+  writeFileSync(file, `/*! wasmoon-lua5.1\n${licence}*/\nexport const luaWasmBase64 = '${base64}';\n`);
 }
 
 function bundle(entry: string, options: Readonly<Record<string, unknown>>): string {

@@ -1,0 +1,83 @@
+/** The state of one attempt to run a script, which enforces the limits in the host's functions (X14). */
+import type { Clock } from '../../base/ports.ts';
+import type { Reply } from '../reply.ts';
+import { MEMORY_BYTES_MAX, NEEDS_WATCHDOG, outOfMemory, outOfTime } from './limits.ts';
+
+export interface Script {
+  readonly sha: string;
+  readonly source: string;
+}
+
+export interface ScriptRun {
+  readonly user: string;
+  readonly script: Script;
+  readonly keys: readonly string[];
+  readonly args: readonly string[];
+  /**
+   * Runs a command, and returns a failure as a ReplyError. If it throws, the engine unwinds the script so that `pcall`
+   * cannot catch the exception, and rethrows it.
+   */
+  call(args: readonly string[]): Reply;
+  /** Discards the effects of this run's calls so far, because the engine has to run the script again. */
+  restart(): void;
+  /** When the time limit ends, on the engine's monotonic clock. The scripts of a MULTI block share it. */
+  readonly deadlineMs: number;
+}
+
+/** The approximate size of a value in the host, apart from its content. */
+const VALUE_BYTES = 32;
+
+export class Attempt {
+  readonly run: ScriptRun;
+  readonly hasWatchdog: boolean;
+  /** The state of `math.random`. Every run starts as after `math.randomseed(0)`. */
+  randomState: bigint = 0x330en;
+  /** What `run.call` has thrown, which the engine must not mistake for a trap. */
+  callFailure: { readonly error: unknown } | undefined;
+  readonly #clock: Clock;
+  #exportedBytes = 0;
+  #steps = 0;
+
+  constructor(run: ScriptRun, clock: Clock, hasWatchdog: boolean) {
+    this.run = run;
+    this.#clock = clock;
+    this.hasWatchdog = hasWatchdog;
+  }
+
+  checkTime(): void {
+    if (this.#clock.monotonicMs() >= this.run.deadlineMs) throw outOfTime();
+  }
+
+  /** Counts an iteration of a loop in the host, and occasionally checks the time. */
+  step(): void {
+    if (++this.#steps % 64 === 0) this.checkTime();
+  }
+
+  /** Counts a value of a command or of the reply. A small heap can hold many references to one long string. */
+  countExport(bytes: number): void {
+    this.step();
+    this.#exportedBytes += VALUE_BYTES + bytes;
+    if (this.#exportedBytes > MEMORY_BYTES_MAX) throw outOfMemory();
+  }
+
+  requireWatchdog(): void {
+    if (!this.hasWatchdog) throw NEEDS_WATCHDOG;
+  }
+
+  call(args: readonly string[]): Reply {
+    // The watchdog fires some time after the deadline, so this check keeps it from terminating a command halfway.
+    if (this.hasWatchdog) this.checkTime();
+    try {
+      return this.run.call(args);
+    } catch (error) {
+      this.callFailure = { error };
+      throw error;
+    }
+  }
+}
+
+/** Gives a library the attempt that is currently running. */
+export type CurrentAttempt = () => Attempt;
+
+/** The functions of a library by name. Each takes its arguments from the stack and returns the number of results. */
+export type Library = Readonly<Record<string, () => number>>;

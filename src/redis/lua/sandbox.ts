@@ -1,0 +1,163 @@
+/** An interpreter with the globals that scripts may use (X13), and the compiled scripts of one user. */
+import { type Reply, ReplyError } from '../reply.ts';
+import type { Attempt, Library, Script } from './attempt.ts';
+import { NEEDS_WATCHDOG } from './limits.ts';
+import { type Image, Machine } from './machine.ts';
+import { redisLibrary } from './redis-library.ts';
+import { popReply, pushArray, untilNul } from './values.ts';
+import { GLOBALS_INDEX, pointerTo, REGISTRY_INDEX, TYPE, type WasmModule } from './wasm.ts';
+
+/** The number of instructions between two checks of the time. */
+const HOOK_INSTRUCTIONS = 50;
+const COUNT_HOOK_MASK = 8;
+const SOURCE_NAME = '@user_script';
+/** An image takes 50 to 250 KiB. */
+const CACHED_SCRIPTS_MAX = 64;
+
+/** The stack of an image holds these values. */
+const SLOT = { globals: 1, errorHandler: 2, script: 3 } as const;
+
+/** Moves the allowed globals behind a read-only view, removes all others, and returns the table behind the view. */
+const PRELUDE = `
+local G, error, type, tostring, pairs, setmetatable, rawset = _G, error, type, tostring, pairs, setmetatable, rawset
+local views, globals = {}, {}
+local function rejectWrite() error('Attempt to modify a readonly table', 2) end
+local function protect(view, content)
+  views[view] = true
+  return setmetatable(view, {__index = content, __newindex = rejectWrite, __metatable = false})
+end
+redis.LOG_DEBUG, redis.LOG_VERBOSE, redis.LOG_NOTICE, redis.LOG_WARNING = 0, 1, 2, 3
+string.dump, string.gfind, table.setn = nil
+for name in ([[_VERSION assert error getmetatable ipairs next pairs pcall rawequal rawget rawset select setmetatable
+    tonumber tostring type unpack xpcall cjson math redis string table]]):gmatch('%S+') do
+  globals[name] = type(G[name]) == 'table' and protect({}, G[name]) or G[name]
+end
+globals._G = G
+local absent = {bit = true, cmsgpack = true, struct = true}
+setmetatable(globals, {__index = function(_, name)
+  if absent[name] then error("keyval does not provide the Lua library '" .. name .. "'; use cjson, string or math", 2) end
+  error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+end})
+for name in pairs(G) do G[name] = nil end
+protect(G, globals)
+return globals`;
+
+export class Sandbox {
+  readonly #lua: Machine;
+  readonly #empty: Image;
+  /** The images with a compiled script by its SHA-1, oldest first. Null marks a script that exceeds the small heap. */
+  readonly #images = new Map<string, Image | null>();
+  #attempt: Attempt | undefined;
+  /** Where the script raised the error that ended it. */
+  #errorPosition = '';
+
+  constructor(module: WasmModule) {
+    const lua = new Machine(module);
+    const { c, L } = lua;
+    const current = (): Attempt => this.#attempt as Attempt;
+    this.#lua = lua;
+    for (const open of [c.luaopen_base, c.luaopen_table, c.luaopen_string, c.luaopen_math]) open(L);
+    c.lua_settop(L, 0);
+    lua.pushField(GLOBALS_INDEX, 'string');
+    lua.pushField(1, 'format');
+    lua.setField(REGISTRY_INDEX, 'format');
+    this.#addLibrary('redis', redisLibrary(lua, current));
+    c.lua_settop(L, 0);
+    lua.load(PRELUDE, '=sandbox');
+    c.lua_call(L, 0, 1);
+    lua.pushFunction(() => this.#onError());
+    const hook = pointerTo(c, 'hook', () => current().checkTime());
+    c.lua_sethook(L, hook, COUNT_HOOK_MASK, HOOK_INSTRUCTIONS);
+    this.#empty = lua.save();
+  }
+
+  #addLibrary(name: string, library: Library): void {
+    const lua = this.#lua;
+    lua.c.lua_createtable(lua.L, 0, 0);
+    const table = lua.top();
+    for (const [field, callback] of Object.entries(library)) {
+      lua.pushFunction(callback);
+      lua.setField(table, field);
+    }
+    lua.setField(GLOBALS_INDEX, name);
+  }
+
+  /** Returns whether the script is known to compile. */
+  has(script: Script): boolean {
+    return this.#images.has(script.sha);
+  }
+
+  /** Compiles and caches a script, or returns its syntax error. The caller must provide a watchdog. */
+  compile(script: Script): ReplyError | null {
+    const lua = this.#lua;
+    let image: Image | null = null;
+    try {
+      lua.restore(this.#empty);
+      if (!this.#load(script)) return this.#syntaxError();
+      image = lua.save();
+    } catch (error) {
+      if (error !== NEEDS_WATCHDOG) throw error;
+      lua.restore(this.#empty);
+      lua.useReserve();
+      if (!this.#load(script)) return this.#syntaxError();
+    }
+    if (this.#images.size >= CACHED_SCRIPTS_MAX) this.#images.delete(this.#images.keys().next().value as string);
+    this.#images.set(script.sha, image);
+    return null;
+  }
+
+  #load({ source }: Script): boolean {
+    // Lua takes a source that starts with ESC for bytecode. After a space, the same byte is a syntax error.
+    return this.#lua.load(` ${source}`, SOURCE_NAME);
+  }
+
+  #syntaxError(): ReplyError {
+    return new ReplyError(`ERR Error compiling script (new function): ${this.#lua.string(-1)}`);
+  }
+
+  /** Runs a script for which `has` is true, from a clean state. */
+  run(attempt: Attempt): Reply {
+    const lua = this.#lua;
+    const { script, keys, args } = attempt.run;
+    const image = this.#images.get(script.sha);
+    if (!image) attempt.requireWatchdog();
+    lua.restore(image ?? this.#empty);
+    if (attempt.hasWatchdog) lua.useReserve();
+    if (!image) this.#load(script);
+    this.#attempt = attempt;
+    this.#errorPosition = '';
+    try {
+      this.#setGlobal('KEYS', keys);
+      this.#setGlobal('ARGV', args);
+      if (lua.c.lua_pcall(lua.L, 0, 1, SLOT.errorHandler) === 0) return popReply(lua, attempt);
+      return new ReplyError(`${this.#errorText()} script: ${script.sha}${this.#errorPosition}`);
+    } finally {
+      this.#attempt = undefined;
+    }
+  }
+
+  #setGlobal(name: string, items: readonly string[]): void {
+    this.#lua.pushString(name);
+    pushArray(this.#lua, items);
+    this.#lua.c.lua_rawset(this.#lua.L, SLOT.globals);
+  }
+
+  /** Records the innermost line of the script while the call stack of an error still exists. */
+  #onError(): number {
+    for (let level = 1; ; level++) {
+      const position = this.#lua.position(level);
+      if (position === undefined) return 1;
+      if (position.source !== SOURCE_NAME) continue;
+      this.#errorPosition = `, on ${SOURCE_NAME}:${position.line}.`;
+      return 1;
+    }
+  }
+
+  #errorText(): string {
+    const lua = this.#lua;
+    const type = lua.type(SLOT.script);
+    if (type === TYPE.table) return untilNul(lua.stringField(SLOT.script, 'err') ?? 'ERR unknown error');
+    if (type === TYPE.boolean) return `ERR ${lua.c.lua_toboolean(lua.L, SLOT.script) !== 0}`;
+    return `ERR ${type === TYPE.nil ? 'nil' : untilNul(lua.string(SLOT.script))}`;
+  }
+}
