@@ -20,7 +20,7 @@ import { delay } from '../waiting.ts';
 import { SharedReads } from './shared-reads.ts';
 
 /** Creates an internal client. `owner` is the prefix of the client's session IDs; pass null for a random prefix. */
-export type OpenClient = (options: ConnectOptions<Buffer>, owner: Uint8Array | null) => Client<Buffer>;
+export type OpenClient = <V>(options: ConnectOptions<V>, owner: Uint8Array | null) => Client<V>;
 
 /** Decodes values as Buffers. A large value that arrived in chunks already has its own buffer and is not copied. */
 const codec: Codec<Buffer> = {
@@ -61,7 +61,7 @@ export class Clients {
   readonly surveys: SharedReads;
   readonly #context: NodeContext;
   readonly #openClient: OpenClient;
-  readonly #open: Set<Client<Buffer>> = new Set();
+  readonly #open: Set<Pick<Client, 'close'>> = new Set();
   #keys: Client<Buffer> | null = null;
   #watches: Client<Buffer> | null = null;
   #locks: LockClient | null = null;
@@ -196,11 +196,17 @@ export class Clients {
   }
 
   #createClient(owner: Uint8Array | null, caller: User = SUPERUSER): Client<Buffer> {
-    const { settings, clusterMap } = this.#context;
+    return this.open(codec, httpNameOf(caller, this.#context.settings.address), owner);
+  }
+
+  /**
+   * Creates a client, which `close` closes.
+   * @throws KeyvalError KV_STOPPING if the node is stopping, or KV_NO_QUORUM if it has not joined a cluster yet.
+   */
+  open<V>(codec: Codec<V>, name: string, owner: Uint8Array | null = null): Client<V> {
     if (this.#isClosed) throw new KeyvalError('KV_STOPPING', 'the node is stopping; send the request to another node');
-    if (clusterMap === null)
+    if (this.#context.clusterMap === null)
       throw new KeyvalError('KV_NO_QUORUM', 'this node has not joined a cluster yet; `keyval status` shows why');
-    const name = httpNameOf(caller, settings.address);
     const client = this.#openClient({ codec, name, renewal: 'main' }, owner);
     // The client serves unrelated callers, so it orders no requests, and its warnings have no recipient.
     client.dispatcher.order.isEnabled = false;

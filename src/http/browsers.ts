@@ -117,7 +117,7 @@ export class WebSocketGate {
       return null;
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;
-      this.#node.refusedOverHttp(connection.remoteAddress, error);
+      this.#node.refusedByGateway(connection.remoteAddress, error);
       return error;
     }
   }

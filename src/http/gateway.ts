@@ -98,7 +98,7 @@ export class Gateway {
     // Do not count the error in the metrics if the caller has disconnected, because no status is sent.
     if (!connection.isClosed) this.#node.requestStats.httpFailed(statusOf(error));
     if (!isLoggedIn) connection.isLast = true;
-    if (!isLoggedIn && isWorthLogging(exchange, error)) this.#node.refusedOverHttp(connection.remoteAddress, error);
+    if (!isLoggedIn && isWorthLogging(exchange, error)) this.#node.refusedByGateway(connection.remoteAddress, error);
     if (isWatchQuery(search) && shouldReconnect(exchange, error)) sendReconnect(exchange, error);
     else sendError(exchange, error);
   }

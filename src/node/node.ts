@@ -231,8 +231,8 @@ export class Node implements ControlHost, PeerHost {
     this.#login.turnedAway(from);
   }
 
-  refusedOverHttp(from: string, { code, message }: KeyvalError): void {
-    this.#login.overHttp.refused(from, code, message);
+  refusedByGateway(from: string, { code, message }: KeyvalError): void {
+    this.#login.byGateways.refused(from, code, message);
   }
 
   get refusedLogins(): number {

@@ -18,6 +18,7 @@ import {
   type NodeSettings,
   type RotationSettings,
 } from '../node/settings.ts';
+import type { RedisSettings } from '../redis/gateway.ts';
 import {
   checkOptionTypes,
   DEFAULT_STORE_MODE,
@@ -33,6 +34,7 @@ export interface CheckedNodeOptions {
   readonly settings: NodeSettings;
   readonly listen: Address;
   readonly http: HttpSettings;
+  readonly redis: RedisSettings;
   readonly gossip: NonNullable<NodeOptions['gossip']>;
   readonly tls: NodeTlsFiles | null;
   /** The path of the state directory, or null if the node has none. */
@@ -154,6 +156,11 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   const protocols = {
     tls: tlsFilesOf(options),
     http: httpSettingsOf(options),
+    redis: {
+      crossSlot: valueOrDefault(options, 'redisCrossSlot'),
+      order: valueOrDefault(options, 'redisOrder'),
+      allowsFlush: options.redisFlush === true,
+    },
     gossip: valueOrDefault(options, 'gossip'),
   };
   return { settings, listen, ...protocols, data, store, dnsServers, workerThreads, users: options.users, logLevel };

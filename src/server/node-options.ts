@@ -236,6 +236,18 @@ export interface NodeOptions {
    * prefix.
    */
   readonly httpPrefixDelete?: 'path' | 'explicit';
+  /**
+   * What happens to a Redis client's MSET, or MULTI block without WATCH, whose keys have different hash tags. With
+   * `reject`, the default, it fails with CROSSSLOT. With `split`, it runs in parts, and is not atomic.
+   */
+  readonly redisCrossSlot?: 'reject' | 'split';
+  /**
+   * With `slot`, the default, a Redis client's pipelined commands take effect in order if they share a hash tag. With
+   * `strict`, all of them do, which is slower.
+   */
+  readonly redisOrder?: 'slot' | 'strict';
+  /** Whether Redis clients may use FLUSHDB and FLUSHALL, which also delete the keys of locks. Default: false. */
+  readonly redisFlush?: boolean;
   /** Whether the node serves the dashboard at `/ui/`. Default: `on`. */
   readonly ui?: 'on' | 'off';
   /**
@@ -448,6 +460,24 @@ const protocolOptions = {
     defaultValue: 'path',
     describe:
       'whether an HTTP DELETE with a trailing slash deletes a prefix (path) or also needs ?all or ?prefix= (explicit)',
+  },
+  redisCrossSlot: {
+    name: 'redis-cross-slot',
+    type: either('reject', 'split'),
+    defaultValue: 'reject',
+    describe:
+      'whether a Redis MSET or MULTI block with keys of different hash tags fails (reject) or runs in parts (split)',
+  },
+  redisOrder: {
+    name: 'redis-order',
+    type: either('slot', 'strict'),
+    defaultValue: 'slot',
+    describe: 'whether pipelined Redis commands take effect in order for each hash tag (slot) or for all keys (strict)',
+  },
+  redisFlush: {
+    name: 'redis-flush',
+    type: onOff,
+    describe: 'allow Redis clients to delete all keys with FLUSHDB and FLUSHALL',
   },
   ui: { name: 'ui', type: either('on', 'off'), defaultValue: 'on', describe: 'whether to serve the dashboard at /ui/' },
   gossip: {

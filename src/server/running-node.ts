@@ -55,8 +55,8 @@ export class RunningNode implements AsyncDisposable {
   closeError: KeyvalError | null = null;
   /** @internal The watcher of the users file, or null if the node has no such file. */
   users: { close(): void } | null = null;
-  /** @internal */
-  http: { close(): Promise<void> } | null = null;
+  /** @internal The servers of HTTP and of the Redis protocol. */
+  gateways: readonly { close(): Promise<void> }[] = [];
   /** @internal */
   gossip: NodeGossip | null = null;
   readonly #node: Node;
@@ -232,7 +232,7 @@ export class RunningNode implements AsyncDisposable {
     this.#acceptor.close();
     this.users?.close();
     this.#tls?.close();
-    await Promise.all([this.gossip?.vine.end(), this.http?.close()]);
+    await Promise.all([this.gossip?.vine.end(), ...this.gateways.map((gateway) => gateway.close())]);
     const stopped = this.#node.stop(CLOSE_GRACE_MS).then((error) => {
       this.closeError = error;
     });

@@ -40,6 +40,7 @@ import type { NodeOptions } from './node-options.ts';
 import { RunningNode } from './running-node.ts';
 import { type NodeGossip, startGossip } from './start-gossip.ts';
 import { type NodeHttp, startHttp } from './start-http.ts';
+import { type NodeRedis, startRedis } from './start-redis.ts';
 import { WatchedUsers } from './start-users.ts';
 
 /** The interval between attempts to lock a state directory that is held by a process that may be exiting. */
@@ -93,7 +94,10 @@ function withDefaultMemoryLimit(checked: CheckedNodeOptions, requested: number |
 }
 
 async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | null): Promise<RunningNode> {
-  const early: { node: Node | null; http: NodeHttp | null; gossip?: NodeGossip | null } = { node: null, http: null };
+  const early: { node: Node | null; http: NodeHttp | null; gossip?: NodeGossip | null; redis?: NodeRedis } = {
+    node: null,
+    http: null,
+  };
   const files = openFiles();
   const checked = {
     ...requested,
@@ -110,6 +114,7 @@ async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | nul
     },
     tls?.server,
     (channel) => early.gossip?.accept(channel) ?? null,
+    (channel) => (early.redis as NodeRedis).accept(channel),
   );
   // Connections can arrive from the next event-loop turn on, so nothing may be awaited until `early` is filled in.
   const opened: { directory: StateDirectory | null; users: WatchedUsers | null } = { directory: null, users: null };
@@ -126,13 +131,10 @@ async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | nul
     early.node = node;
     early.gossip = startGossip(node, checked, acceptor.address, () => running.connecting({}, null));
     running.gossip = early.gossip;
-    early.http = startHttp(
-      node,
-      checked.http,
-      (options, owner) => running.connecting(options, owner),
-      early.gossip?.map ?? null,
-    );
-    running.http = early.http;
+    const openClient = running.connecting.bind(running);
+    early.http = startHttp(node, checked.http, openClient, early.gossip?.map ?? null);
+    early.redis = startRedis(node, checked.redis, openClient);
+    running.gateways = [early.http, early.redis];
     return running;
   } catch (error) {
     acceptor.close();

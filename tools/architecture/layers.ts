@@ -263,7 +263,7 @@ export const layers: readonly Layer[] = [
   {
     files: 'server/check-options.ts',
     may: ['base/', 'durable/', 'errors.ts', 'node/', 'server/node-options.ts', 'server/tls-options.ts'],
-    mayTypes: ['http/'],
+    mayTypes: ['http/', 'redis/'],
     builtins: 'pure',
   },
   { files: 'version.ts', may: [], builtins: 'pure' },
@@ -283,12 +283,14 @@ export const layers: readonly Layer[] = [
     may: ['http/', 'gateway/', 'node/', 'io/'],
     mayTypes: ['gossip/vine/member/member-map.ts'],
   },
+  { files: 'server/start-redis.ts', may: ['redis/', 'gateway/', 'node/', 'base/'] },
   { files: 'server/start-users.ts', may: ['node/access/', 'io/', 'base/'], builtins: 'pure' },
   {
     files: 'server/start-node.ts',
     may: [
       'server/start-gossip.ts',
       'server/start-http.ts',
+      'server/start-redis.ts',
       'server/start-users.ts',
       'server/check-options.ts',
       'server/running-node.ts',

@@ -4,7 +4,7 @@ import { formatAddress } from '../../base/address.ts';
 import type { Address, Channel, ChannelHandler } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { TlsServer } from '../tls/tls-server.ts';
-import { dispatchAccepted, type OnGossip, type OnHttp } from './first-byte.ts';
+import { dispatchAccepted, type OnGossip, type OnHttp, type OnRedis } from './first-byte.ts';
 
 export type { HttpConnectionInfo, OnHttp } from './first-byte.ts';
 
@@ -41,10 +41,11 @@ export function listen(
   limit: ConnectionLimit | null = null,
   tls: TlsServer | null = null,
   onGossip: OnGossip | null = null,
+  onRedis: OnRedis | null = null,
 ): Promise<Acceptor> {
   return new Promise((resolve, reject) => {
     const server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>
-      dispatchAccepted(socket, { accept, onHttp, onGossip, tls }),
+      dispatchAccepted(socket, { accept, onHttp, onGossip, onRedis, tls }),
     );
     // Keep this listener after startup: a failed accept also emits 'error', which must not crash the process.
     server.on('error', (error: NodeJS.ErrnoException) => reject(toListenError(error, address)));

@@ -1,6 +1,6 @@
 /**
- * Detects the protocol of an accepted connection from its first byte: 0x16 is TLS, an uppercase letter is HTTP, 0xd6 is
- * gossip, and anything else is keyval's binary protocol. After a TLS handshake, detection runs again on the decrypted
+ * Detects the protocol of an accepted connection from its first byte: 0x16 is TLS, an uppercase letter is HTTP, `*` is
+ * Redis, 0xd6 is gossip, and anything else is keyval's binary protocol. After a TLS handshake, detection runs again on the decrypted
  * stream.
  *
  * The socket is wrapped in a channel before any data arrives, so that the node's limits on unauthenticated connections
@@ -13,9 +13,12 @@ import type { TlsServer } from '../tls/tls-server.ts';
 import { chunksTo, readingFor, SocketChannel, type SocketParts } from './socket-channel.ts';
 
 const TLS_HANDSHAKE = 0x16;
+const RESP_ARRAY = 0x2a;
 
 const TLS_ONLY =
   'this node accepts only TLS connections (--tls require); connect with keyvals:// and --tls-ca (the option tls), or start the connecting node with --tls-cert';
+const REDIS_TLS_ONLY =
+  'this node accepts only TLS connections (--tls require); connect with rediss:// or redis-cli --tls';
 const NO_TLS = 'the client started a TLS handshake, but this node has no --tls-cert';
 
 export interface HttpConnectionInfo {
@@ -39,7 +42,11 @@ export type OnHttp = (socket: Socket, info: HttpConnectionInfo) => void;
 /** Accepts a gossip connection and returns its handler, or returns null to close the connection. */
 export type OnGossip = (channel: Channel) => ChannelHandler | null;
 
+/** Accepts the connection of a Redis client and returns its handler. */
+export type OnRedis = (channel: Channel) => ChannelHandler;
+
 export interface Protocols {
+  readonly onRedis: OnRedis | null;
   readonly onGossip: OnGossip | null;
   readonly accept: (channel: Channel) => ChannelHandler;
   readonly onHttp: OnHttp | null;
@@ -58,7 +65,7 @@ function dispatchOnFirstByte(socket: Socket, channel: SocketChannel, protocols: 
 }
 
 function dispatch(first: Buffer, socket: Socket, channel: SocketChannel, protocols: Protocols): void {
-  const { onHttp, onGossip, tls } = protocols;
+  const { onHttp, onGossip, onRedis, tls } = protocols;
   const { isTls, certificateName, tlsFault } = channel;
   const startsTls = !isTls && first[0] === TLS_HANDSHAKE;
   const isPlainRejected = !isTls && tls?.isRequired === true;
@@ -72,7 +79,9 @@ function dispatch(first: Buffer, socket: Socket, channel: SocketChannel, protoco
     toGossip(first, socket, channel, channel.tlsFault === null ? onGossip(channel) : null);
   } else {
     if (startsTls) channel.tlsFault = NO_TLS;
-    if (isPlainRejected) channel.tlsFault = TLS_ONLY;
+    const isRedis = onRedis !== null && first[0] === RESP_ARRAY;
+    if (isPlainRejected) channel.tlsFault = isRedis ? REDIS_TLS_ONLY : TLS_ONLY;
+    if (isRedis) channel.handOver(onRedis(channel));
     readFrames(socket, channel);
     chunksTo(channel.handler)(first);
   }
@@ -100,7 +109,7 @@ function unread(socket: Socket, chunk: Buffer): Socket {
 }
 
 /**
- * Starts reading a connection that uses the binary protocol.
+ * Starts reading a connection that uses the binary protocol or RESP.
  *
  * Sockets created by `net.Server` allocate a buffer for every read, and the server has no `onread` option. A connection
  * without TLS is therefore moved to a new socket that reads into the shared buffer. The new socket replaces the old one

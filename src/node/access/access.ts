@@ -54,11 +54,20 @@ const PREFIXES_PER_STEP = 1000;
 
 const utf8 = new TextEncoder();
 
-const HTTP_SUFFIX = ' (HTTP)';
+const GATEWAY_SUFFIX = / \((?:HTTP|Redis)\)$/;
 
 /** Returns the name of a client or session that the HTTP API creates for `caller`, who connects from `host`. */
 export function httpNameOf(caller: User, host: string): string {
-  return `${caller === SUPERUSER ? '' : `${caller.name}@`}${host}${HTTP_SUFFIX}`;
+  return `${callerAt(caller, host)} (HTTP)`;
+}
+
+/** Like `httpNameOf`, for the Redis gateway. */
+export function redisNameOf(caller: User, host: string): string {
+  return `${callerAt(caller, host)} (Redis)`;
+}
+
+function callerAt(caller: User, host: string): string {
+  return caller === SUPERUSER ? host : `${caller.name}@${host}`;
 }
 
 export class Access {
@@ -106,11 +115,11 @@ export class Access {
 
   /**
    * Returns the ID of the user on whose behalf a client or session called `name` acts, or NO_USER. `user` is the user
-   * that has logged in. The HTTP API logs in with the secret instead, and puts its caller into the name.
+   * that has logged in. A gateway logs in with the secret instead, and puts its caller into the name.
    */
   userIdOf(user: User | null, name = ''): number {
     if (user !== null) return user === SUPERUSER ? NO_USER : user.id;
-    if (!this.hasUsers || !name.endsWith(HTTP_SUFFIX)) return NO_USER;
+    if (!this.hasUsers || !GATEWAY_SUFFIX.test(name)) return NO_USER;
     return this.#accounts.get(name.slice(0, Math.max(0, name.lastIndexOf('@'))))?.user.id ?? NO_USER;
   }
 
@@ -183,12 +192,20 @@ export class Access {
     return await this.#byPassword(credentials.name, credentials.password, sourceOf(from));
   }
 
+  hasUser(name: string): boolean {
+    return this.#accounts.has(name);
+  }
+
+  findByCertificate(name: string | null): User | undefined {
+    return name === null ? undefined : this.#byCertificate.get(name);
+  }
+
   /**
    * Returns the user for the name in a verified client certificate.
    * @throws KeyvalError KV_UNAUTHORIZED if `name` is null or no user has that certificate.
    */
   byCertificate(name: string | null): User {
-    const user = name === null ? undefined : this.#byCertificate.get(name);
+    const user = this.findByCertificate(name);
     if (user !== undefined) return user;
     const why =
       name === null ? 'the connection has no verified client certificate' : 'no user has this client certificate';
@@ -276,7 +293,7 @@ export class Access {
       known !== null && this.#crypto.equal(given, this.#digest('secret', known));
     if (!matches(this.#secret)) {
       if (!matches(this.#acceptSecret)) throw new KeyvalError('KV_UNAUTHORIZED', 'the secret is wrong');
-      this.onAcceptedSecret?.(from, 'HTTP');
+      this.onAcceptedSecret?.(from, 'HTTP or Redis');
     }
     refund();
     return SUPERUSER;

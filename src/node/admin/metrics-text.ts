@@ -121,7 +121,18 @@ function writeRequestMetrics(out: Exposition, { requestStats: stats, refusedLogi
     'Well-formed HTTP requests that were rejected or failed, excluding health probes.',
     ['status', Object.fromEntries(stats.httpErrors)],
   );
-  out.counter('keyval_logins_refused_total', 'Rejected logins over the binary protocol, TLS or HTTP.', refusedLogins);
+  const { redis } = stats;
+  out.gauge('keyval_redis_connections', 'Open connections of Redis clients.', redis.connections);
+  out.counter('keyval_redis_commands_total', 'Commands received from Redis clients.', redis.commands);
+  out.counter('keyval_redis_errors_total', 'Error replies to Redis clients, by their first word.', [
+    'code',
+    Object.fromEntries(redis.errors),
+  ]);
+  out.counter(
+    'keyval_logins_refused_total',
+    'Rejected logins over the binary protocol, TLS, HTTP or the Redis protocol.',
+    refusedLogins,
+  );
 }
 
 function writeKeyAndLockMetrics(out: Exposition, node: Node): void {

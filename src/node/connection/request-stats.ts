@@ -24,7 +24,23 @@ const SLOTS = 8192;
 const SPREAD = 5063;
 const WIRE_CODES = 64;
 
+/** The first words of the Redis error replies that are counted separately. */
+const REDIS_ERRORS = ['AMBIGUOUS', 'CLUSTERDOWN', 'CROSSSLOT', 'FENCED', 'NOPERM', 'OOM', 'other'];
+
+/** The counters of the Redis gateway. */
+export class RedisStats {
+  connections = 0;
+  commands = 0;
+  readonly errors: Map<string, number> = new Map(REDIS_ERRORS.map((code) => [code, 0]));
+
+  countError(reply: string): void {
+    const code = REDIS_ERRORS.find((word) => reply.startsWith(word)) ?? 'other';
+    this.errors.set(code, (this.errors.get(code) as number) + 1);
+  }
+}
+
 export class RequestStats {
+  readonly redis: RedisStats = new RedisStats();
   /** The number of requests of each kind, indexed like `METRIC_KINDS`. */
   readonly requests: Float64Array = new Float64Array(METRIC_KINDS.length);
   readonly sumsMs: Float64Array = new Float64Array(TIMED_KINDS);

@@ -61,7 +61,7 @@ export class LoginHandler implements FrameHandler {
    */
   readonly #unauthenticatedLog: RejectionLog;
   readonly #authenticatedLog: RejectionLog;
-  readonly overHttp: RejectionLog;
+  readonly byGateways: RejectionLog;
 
   /**
    * After a successful login, client connections are passed to `requests` and connections from other nodes to `links`.
@@ -79,14 +79,14 @@ export class LoginHandler implements FrameHandler {
     this.#guesses = new SecretGuesses(context.ports.clock);
     this.#unauthenticatedLog = new RejectionLog(context.log, context.nowMs);
     this.#authenticatedLog = new RejectionLog(context.log, context.nowMs);
-    this.overHttp = new RejectionLog(context.log, context.nowMs);
+    this.byGateways = new RejectionLog(context.log, context.nowMs);
   }
 
   /** Logs the summaries of rejected logins when they are due. Call it on every tick. */
   tick(): void {
     this.#unauthenticatedLog.tick(this.#context.nowMs);
     this.#authenticatedLog.tick(this.#context.nowMs);
-    this.overHttp.tick(this.#context.nowMs);
+    this.byGateways.tick(this.#context.nowMs);
   }
 
   frame(connection: Connection): void {
@@ -271,7 +271,7 @@ export class LoginHandler implements FrameHandler {
   }
 
   get rejections(): number {
-    return this.#unauthenticatedLog.total + this.#authenticatedLog.total + this.overHttp.total;
+    return this.#unauthenticatedLog.total + this.#authenticatedLog.total + this.byGateways.total;
   }
 
   /** Closes a connection that has not logged in within the timeout. */

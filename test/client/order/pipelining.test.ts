@@ -173,7 +173,7 @@ for (const version of [5, 6])
 test('the client that a node uses to serve HTTP API requests sends concurrent calls for one key immediately instead of queueing them', async (t) => {
   const world = await attached();
   const context = { settings: { address: A }, clusterMap: {}, ports: { timers: world.time } } as unknown as NodeContext;
-  const { keys } = new Clients(context, () => world.client as unknown as Client<Buffer>);
+  const { keys } = new Clients(context, () => world.client as never);
   ignore(keys.getAndDelete('key'));
   ignore(keys.incr('key'));
   ignore(keys.get('key'));

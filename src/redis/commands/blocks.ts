@@ -1,0 +1,170 @@
+/** MULTI blocks and WATCH. */
+import { tooManyError } from '../../client/transactions/operations.ts';
+import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
+import type { Connection } from '../connection.ts';
+import type { Watched } from '../execution/overlay.ts';
+import { taskUnit } from '../execution/unit.ts';
+import { COMMAND_BYTES_MAX } from '../parser.ts';
+import { OK, type Reply, ReplyError, Status } from '../reply.ts';
+import { callOf, checkCall, checkKey, sizeOf, slotOf, submitRequest } from '../requests.ts';
+import { type Args, type Call, type Command, mergeOrFail, READ } from './command.ts';
+
+const QUEUED = new Status('QUEUED');
+const BLOCK_COMMANDS_MAX = 10_000;
+/** Allows for the memory of the strings, so that a block can hold any command. */
+const BLOCK_BYTES_MAX: number = COMMAND_BYTES_MAX + 4 * 1024 * 1024;
+
+/** A command in a block: the number of its calls, and a function that turns their replies into its own. */
+interface Queued {
+  readonly count: number;
+  replyOf(replies: readonly Reply[]): Reply;
+}
+
+/** The commands since MULTI. */
+export class Block {
+  readonly commands: Queued[] = [];
+  readonly calls: Call[] = [];
+  bytes = 0;
+  /** True if a command could not be queued, so that EXEC must fail. */
+  hasFailed = false;
+  fence: { readonly key: string; readonly token: bigint } | null = null;
+}
+
+/** Adds a command to a block. The connection's later commands wait for a returned promise. */
+export function queueInBlock(connection: Connection, block: Block, command: Command, args: Args): Promise<void> | void {
+  const calls = callsOf(connection, command, args);
+  if (block.commands.length >= BLOCK_COMMANDS_MAX || block.bytes + sizeOf(args) > BLOCK_BYTES_MAX)
+    throw new ReplyError(
+      `ERR a MULTI block may have at most ${BLOCK_COMMANDS_MAX} commands and ${COMMAND_BYTES_MAX} bytes`,
+    );
+  block.bytes += sizeOf(args) + 128 * calls.length;
+  const replyOf = (replies: readonly Reply[]): Reply => {
+    if (command.form === 'data') return replies[0] as Reply;
+    try {
+      if (command.form === 'connection') return command.serve(connection, args) as Reply;
+      return mergeOrFail(command, calls.length > 0 ? replies : command.split(args));
+    } catch (error) {
+      return connection.gateway.toReply(error);
+    }
+  };
+  block.commands.push({ count: calls.length, replyOf });
+  for (const call of calls) block.calls.push(call);
+  const preparing = command.form === 'data' ? command.prepare?.(calls[0] as Call) : undefined;
+  return preparing === undefined ? connection.reply(QUEUED) : preparing.then(() => connection.reply(QUEUED));
+}
+
+function callsOf(connection: Connection, command: Command, args: Args): Call[] {
+  if (command.form === 'data') return [callOf(connection, command, args)];
+  if (command.form === 'connection') {
+    if (command.scope === undefined) throw new ReplyError('ERR Command not allowed inside a transaction');
+    return [];
+  }
+  let parts: Args[];
+  try {
+    parts = command.split(args);
+  } catch {
+    // As in Redis, invalid arguments fail only this command, when the block runs.
+    return [];
+  }
+  return parts.map((part) => callOf(connection, command.part, part));
+}
+
+function exec(connection: Connection): undefined {
+  const { block, watched } = connection;
+  if (block === null) throw new ReplyError('ERR EXEC without MULTI');
+  discard(connection);
+  if (block.hasFailed) throw new ReplyError('EXECABORT Transaction discarded because of previous errors.');
+  const { commands, calls, fence } = block;
+  for (const call of calls) checkCall(call);
+  const couldBeSplit = watched === null && fence === null && calls.every(({ command }) => !command.prepare);
+  const isSplittable = couldBeSplit && (calls.length === 0 || connection.gateway.settings.crossSlot === 'split');
+  const merge = (replies: readonly Reply[]): Reply => {
+    let end = 0;
+    return commands.map(({ count, replyOf }) => {
+      end += count;
+      return replyOf(replies.slice(end - count, end));
+    });
+  };
+  submitRequest(connection, { calls, isSplittable, couldBeSplit, watched, fence, merge });
+}
+
+function discard(connection: Connection): void {
+  connection.block = null;
+  connection.watched = null;
+}
+
+/** Reads the keys after the connection's earlier units on them. A later EXEC is in the same lane, so it follows the read. */
+function watch(connection: Connection, args: Args): undefined | Reply {
+  if (connection.block !== null) return new ReplyError('ERR WATCH inside MULTI is not allowed');
+  for (const key of args.slice(1)) checkKey(connection.user, READ, key);
+  const watched = connection.watched ?? new Map<string, Watched | null>();
+  const keys = [...new Set(args.slice(1))].filter((key) => !watched.has(key));
+  if (watched.size + keys.length > ATOMIC_OPERATIONS_MAX)
+    throw tooManyError(`${watched.size + keys.length} watched keys`);
+  if (keys.length === 0) return OK;
+  connection.watched = watched;
+  for (const key of keys) watched.set(key, null);
+  const groups = Map.groupBy(keys, (key) => slotOf(connection, key));
+  const bytes = sizeOf(keys);
+  const reply = connection.reserveReply(bytes);
+  let [left, result]: [number, Reply] = [groups.size, OK];
+  for (const [slot, group] of groups) {
+    const read = async (): Promise<Reply> => {
+      const states = await connection.gateway.transactions.watch(group);
+      for (const [at, key] of group.entries()) watched.set(key, states[at] as Watched);
+      return OK;
+    };
+    connection.scheduler.add(
+      taskUnit(slot, 'read', read, (outcome) => {
+        if (outcome instanceof ReplyError) result = outcome;
+        if (--left === 0) connection.completeReply(reply, result, bytes);
+      }),
+    );
+  }
+  return undefined;
+}
+
+export const blockCommands: readonly Command[] = [
+  {
+    form: 'connection',
+    name: 'multi',
+    arity: 1,
+    scope: 'control',
+    serve(connection) {
+      if (connection.block !== null) return new ReplyError('ERR MULTI calls can not be nested');
+      connection.block = new Block();
+      return OK;
+    },
+  },
+  { form: 'connection', name: 'exec', arity: 1, scope: 'control', serve: exec },
+  {
+    form: 'connection',
+    name: 'discard',
+    arity: 1,
+    scope: 'control',
+    serve(connection) {
+      if (connection.block === null) throw new ReplyError('ERR DISCARD without MULTI');
+      discard(connection);
+      return OK;
+    },
+  },
+  { form: 'connection', name: 'watch', arity: -2, scope: 'control', usesDatabase: true, serve: watch },
+  {
+    form: 'connection',
+    name: 'unwatch',
+    arity: 1,
+    scope: 'control',
+    serve(connection) {
+      if (connection.block === null) connection.watched = null;
+      return connection.block === null ? OK : queueOk(connection.block);
+    },
+  },
+];
+
+/** Adds a command that does nothing when the block runs, and returns its immediate reply. */
+export function queueOk(block: Block): Reply {
+  if (block.commands.length >= BLOCK_COMMANDS_MAX)
+    throw new ReplyError(`ERR a MULTI block may have at most ${BLOCK_COMMANDS_MAX} commands`);
+  block.commands.push({ count: 0, replyOf: () => OK });
+  return QUEUED;
+}

@@ -1,0 +1,94 @@
+/** The three forms in which a command is defined. */
+import type { Right } from '../../node/access/user.ts';
+import type { Connection } from '../connection.ts';
+import type { NativeKeys } from '../execution/native-keys.ts';
+import type { Overlay } from '../execution/overlay.ts';
+import type { Script } from '../lua/engine.ts';
+import type { PendingReply } from '../output.ts';
+import { type Reply, ReplyError } from '../reply.ts';
+
+/** A command's name as the client sent it, followed by its arguments. */
+export type Args = readonly string[];
+
+/** What a unit may do. Every effect other than `read` and `write` can release a lock (X8). */
+export type Effect = 'read' | 'write' | 'delete' | 'publish' | 'script' | 'unlock' | 'several';
+
+interface Named {
+  /** The name in lower case. */
+  readonly name: string;
+  /** As in Redis, the number of arguments including the name. A negative number is a minimum. */
+  readonly arity: number;
+}
+
+/** A command that works on the keys of one slot, or on a channel. */
+export interface DataCommand extends Named {
+  readonly form: 'data';
+  /** The permissions that the command needs for each of its keys. */
+  readonly rights: readonly Right[] | ((args: Args) => readonly Right[]);
+  readonly effect: Effect | ((args: Args, unixMs: number) => Effect);
+  /** Returns the keys. By default, the first argument is the only key. */
+  keys?(args: Args): readonly string[];
+  /** Loads what `run` needs. The connection's later commands wait for a returned promise. */
+  prepare?(call: Call): Promise<void> | void;
+  /** Runs the command in a transaction (X2). It must not change the overlay if it throws a ReplyError. */
+  run(overlay: Overlay, args: Args, call: Call): Reply;
+  /** Sends the command as a native request (X1). It returns undefined if these arguments need a transaction. */
+  send?(keys: NativeKeys, args: Args, call: Call): Promise<Reply> | undefined;
+}
+
+/** A command that is equivalent to one data command for each of its keys. */
+export interface MultiKeyCommand extends Named {
+  readonly form: 'multi-key';
+  /** False if only `--redis-cross-slot split` allows keys in several slots (X6). */
+  readonly isSplitByDefault: boolean;
+  readonly part: DataCommand;
+  /** Returns the arguments of `part` for each key. */
+  split(args: Args): Args[];
+  merge(replies: readonly Reply[]): Reply;
+}
+
+/** A command that the connection serves itself. */
+export interface ConnectionCommand extends Named {
+  readonly form: 'connection';
+  /**
+   * Where the command may be used, apart from on its own: in MULTI blocks and scripts, or in MULTI blocks only. Such a
+   * command must reply synchronously. With `control`, it runs immediately even after MULTI.
+   */
+  readonly scope?: 'script' | 'block' | 'control';
+  /** True if the command starts when the earlier units have ended. Later commands wait for any returned promise. */
+  readonly isBarrier?: boolean;
+  readonly isAllowedBeforeLogin?: boolean;
+  /** True if a RESP2 connection may send the command while it has subscriptions. */
+  readonly isAllowedWhileSubscribed?: boolean;
+  /** True if the command fails after a database other than 0 was selected (X18). */
+  readonly usesDatabase?: boolean;
+  /** Returns the reply, or undefined if the command has sent or reserved its replies itself. */
+  serve(connection: Connection, args: Args): Reply | undefined | Promise<Reply | undefined>;
+}
+
+export type Command = DataCommand | MultiKeyCommand | ConnectionCommand;
+
+/** A data command that a client has sent. */
+export interface Call {
+  readonly connection: Connection;
+  readonly command: DataCommand;
+  readonly args: Args;
+  readonly keys: readonly string[];
+  /** The script that `prepare` has found, if the command runs one. */
+  script: Script | null;
+  /** The reply that the call is part of, once it has been submitted. */
+  reply: PendingReply | null;
+}
+
+export const READ: readonly Right[] = ['read'];
+export const WRITE: readonly Right[] = ['write'];
+export const READ_WRITE: readonly Right[] = ['read', 'write'];
+
+export function hasValidArity({ arity }: Named, { length }: Args): boolean {
+  return arity > 0 ? length === arity : length >= -arity;
+}
+
+/** Returns the reply of a multi-key command, which is the first error of its parts if there is one. */
+export function mergeOrFail(command: MultiKeyCommand, replies: readonly Reply[]): Reply {
+  return replies.find((reply) => reply instanceof ReplyError) ?? command.merge(replies);
+}

@@ -1,0 +1,155 @@
+/** The commands that delete, rename and inspect keys, and those that read and change their TTLs. */
+import { shortened } from '../errors.ts';
+import { NO_TTL, type Overlay } from '../execution/overlay.ts';
+import { OK, type Reply, ReplyError, Status } from '../reply.ts';
+import { EX, EXAT, optionOf, PX, PXAT, type TimeForm, ttlOf } from './arguments.ts';
+import { type Args, type Command, type DataCommand, type MultiKeyCommand, READ, READ_WRITE, WRITE } from './command.ts';
+
+const STRING = new Status('string');
+const NONE = new Status('none');
+
+/** Defines a command that reports on a key from its TTL, which is null if the key does not exist. */
+function inspection(
+  name: string,
+  needsTtl: boolean,
+  replyOf: (ttlMs: number | null, unixMs: number) => Reply,
+): DataCommand {
+  return {
+    form: 'data',
+    name,
+    arity: 2,
+    rights: READ,
+    effect: 'read',
+    run(overlay, [, key = '']) {
+      if (!overlay.has(key)) return replyOf(null, overlay.unixMs);
+      return replyOf(needsTtl ? overlay.ttlOf(key) : NO_TTL, overlay.unixMs);
+    },
+    send: (keys, [, key = '']) =>
+      keys.outline(key).then((found) => replyOf(found && (found.ttlMs ?? NO_TTL), keys.unixMs)),
+  };
+}
+
+function ttlReading(name: string, { unitMs, isAbsolute }: TimeForm): DataCommand {
+  return inspection(name, true, (ttlMs, unixMs) => {
+    if (ttlMs === null) return -2;
+    return ttlMs === NO_TTL ? -1 : Math.round((isAbsolute ? Math.floor(unixMs) + ttlMs : ttlMs) / unitMs);
+  });
+}
+
+/** Defines a command that counts the keys for which `part` replies with 1. */
+function counting(name: string, part: DataCommand): MultiKeyCommand {
+  return {
+    form: 'multi-key',
+    name,
+    arity: -2,
+    isSplitByDefault: true,
+    part,
+    split: (args) => args.slice(1).map((key) => [name, key]),
+    merge: (replies) => replies.filter((reply) => reply === 1).length,
+  };
+}
+
+const deletion: DataCommand = {
+  form: 'data',
+  name: 'del',
+  arity: 2,
+  rights: WRITE,
+  effect: 'delete',
+  run: (overlay, [, key = '']) => Number(overlay.delete(key)),
+  send: (keys, [, key = '']) => keys.delete(key),
+};
+
+/** Returns the conditions of an EXPIRE command in lower case. */
+function conditionsOf(args: Args): Set<string> {
+  const invalid = args.slice(3).find((argument) => !['nx', 'xx', 'gt', 'lt'].includes(optionOf(argument)));
+  if (invalid !== undefined) throw new ReplyError(`ERR Unsupported option ${shortened(invalid)}`);
+  const conditions = new Set(args.slice(3).map(optionOf));
+  if (conditions.has('nx') && conditions.size > 1)
+    throw new ReplyError('ERR NX and XX, GT or LT options at the same time are not compatible');
+  if (conditions.has('gt') && conditions.has('lt'))
+    throw new ReplyError('ERR GT and LT options at the same time are not compatible');
+  return conditions;
+}
+
+function isMet(condition: string, currentMs: number, ttlMs: number): boolean {
+  if (currentMs === NO_TTL) return condition === 'nx' || condition === 'lt';
+  return condition === 'xx' || (condition === 'gt' && ttlMs > currentMs) || (condition === 'lt' && ttlMs < currentMs);
+}
+
+function expiry(name: string, form: TimeForm): DataCommand {
+  return {
+    form: 'data',
+    name,
+    arity: -3,
+    rights: WRITE,
+    effect: (args, unixMs) => (Number(args[2]) * form.unitMs > (form.isAbsolute ? unixMs : 0) ? 'write' : 'delete'),
+    run(overlay, args) {
+      const [key, conditions] = [args[1] as string, conditionsOf(args)];
+      const ttlMs = ttlOf(name, args[2] as string, form, overlay.unixMs, false);
+      if (!overlay.has(key) || [...conditions].some((one) => !isMet(one, overlay.ttlOf(key), ttlMs))) return 0;
+      if (ttlMs > 0) overlay.expire(key, ttlMs);
+      else overlay.delete(key);
+      return 1;
+    },
+    send(keys, args) {
+      if (args.length > 3) return undefined;
+      const ttlMs = ttlOf(name, args[2] as string, form, keys.unixMs, false);
+      return ttlMs > 0 ? keys.expire(args[1] as string, ttlMs) : keys.delete(args[1] as string);
+    },
+  };
+}
+
+/** Renames a key and returns true, unless the target is the same key or must not be replaced. */
+function rename(overlay: Overlay, [, source = '', target = '']: Args, replaces: boolean): boolean {
+  if (!overlay.has(source)) throw new ReplyError('ERR no such key');
+  if (source === target || (!replaces && overlay.has(target))) return false;
+  overlay.set(target, overlay.get(source) as string, overlay.ttlOf(source));
+  return overlay.delete(source);
+}
+
+const renaming = {
+  form: 'data',
+  arity: 3,
+  rights: READ_WRITE,
+  effect: 'delete',
+  keys: (args: Args) => args.slice(1),
+} as const;
+
+export const keyCommands: readonly Command[] = [
+  counting('del', deletion),
+  counting('unlink', deletion),
+  counting(
+    'exists',
+    inspection('exists', false, (ttlMs) => (ttlMs === null ? 0 : 1)),
+  ),
+  inspection('type', false, (ttlMs) => (ttlMs === null ? NONE : STRING)),
+  ttlReading('ttl', EX),
+  ttlReading('pttl', PX),
+  ttlReading('expiretime', EXAT),
+  ttlReading('pexpiretime', PXAT),
+  expiry('expire', EX),
+  expiry('pexpire', PX),
+  expiry('expireat', EXAT),
+  expiry('pexpireat', PXAT),
+  {
+    form: 'data',
+    name: 'persist',
+    arity: 2,
+    rights: WRITE,
+    effect: 'write',
+    run(overlay, [, key = '']) {
+      if (!overlay.has(key) || overlay.ttlOf(key) === NO_TTL) return 0;
+      overlay.expire(key, NO_TTL);
+      return 1;
+    },
+  },
+  {
+    ...renaming,
+    name: 'rename',
+    run(overlay, args) {
+      rename(overlay, args, true);
+      return OK;
+    },
+  },
+  { ...renaming, name: 'renamenx', run: (overlay, args) => Number(rename(overlay, args, false)) },
+];

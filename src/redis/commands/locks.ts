@@ -1,0 +1,108 @@
+/** keyval's own locks. A handle works at any node and on any connection, so the commands suit connection pools. */
+import type { KeyvalError } from '../../errors.ts';
+import {
+  acquireHandle,
+  type HandleRequest,
+  type LockCall,
+  releaseHandle,
+  renewHandle,
+  WAIT_MS_MAX,
+} from '../../gateway/lock-handles.ts';
+import { redisNameOf } from '../../node/access/access.ts';
+import type { Connection } from '../connection.ts';
+import { syntaxError } from '../errors.ts';
+import { bytesOf } from '../execution/native-keys.ts';
+import { type Outcome, taskUnit } from '../execution/unit.ts';
+import { type Reply, ReplyError, textOfBytes } from '../reply.ts';
+import { checkKey, firstReplyOf, sizeOf, slotOf } from '../requests.ts';
+import { integerOf, optionOf } from './arguments.ts';
+import { queueOk } from './blocks.ts';
+import type { Args, Command } from './command.ts';
+
+function lockCallOf({ gateway: { node, clients }, user }: Connection, key: string): LockCall {
+  checkKey(user, ['lock'], key);
+  return { node, clients, caller: user, key: bytesOf(key) };
+}
+
+function requestOf({ gateway, user, remoteHost, signal }: Connection, args: Args): HandleRequest {
+  const values = new Map<string, string>();
+  for (let at = 2; at < args.length; at += 1) {
+    const name = optionOf(args[at]);
+    const value = name === 'read' ? '' : args[++at];
+    if (value === undefined || values.has(name) || !['lease', 'wait', 'read', 'limit', 'label'].includes(name))
+      throw syntaxError();
+    values.set(name, value);
+  }
+  const numberOf = (name: string): number | null =>
+    values.has(name) ? Number(integerOf(values.get(name) as string)) : null;
+  const waitMs = numberOf('wait') ?? 0;
+  if (waitMs < 0 || waitMs > WAIT_MS_MAX)
+    throw new ReplyError(`ERR WAIT must be from 0 to ${WAIT_MS_MAX} ms, got ${waitMs}`);
+  return {
+    leaseMs: numberOf('lease') ?? gateway.clients.defaultLeaseMs,
+    waitMs,
+    isRead: values.has('read'),
+    limit: numberOf('limit'),
+    label: values.has('label') ? textOfBytes(values.get('label') as string) : null,
+    name: redisNameOf(user, remoteHost),
+    signal,
+  };
+}
+
+async function acquire(call: LockCall, request: HandleRequest): Promise<Reply> {
+  try {
+    const { token, handle, leaseMs, waitedMs } = await acquireHandle(call, request);
+    return [`${token}`, handle, leaseMs, waitedMs];
+  } catch (error) {
+    if ((error as KeyvalError).code === 'KV_LOCK_BUSY') return null;
+    throw error;
+  }
+}
+
+/** Starts after the connection's earlier units in the slot, but does not delay later ones while it waits (X7). */
+function lock(connection: Connection, args: Args): undefined {
+  const key = args[1] as string;
+  const [call, request] = [lockCallOf(connection, key), requestOf(connection, args)];
+  const { promise, resolve, reject } = Promise.withResolvers<Reply>();
+  connection.replyLater(promise, sizeOf(args));
+  const onStarted = (outcome: Outcome): void =>
+    outcome instanceof ReplyError ? reject(outcome) : resolve(acquire(call, request));
+  connection.scheduler.add(taskUnit(slotOf(connection, key), 'read', async () => null, onStarted));
+}
+
+function unlock(connection: Connection, args: Args): undefined {
+  const [, key = '', handle = ''] = args;
+  const call = lockCallOf(connection, key);
+  const reply = connection.reserveReply(sizeOf(args));
+  const release = (): Promise<Reply> => releaseHandle(call, handle).then(Number);
+  connection.scheduler.add(
+    taskUnit(slotOf(connection, key), 'unlock', release, (outcome) =>
+      connection.completeReply(reply, firstReplyOf(outcome), sizeOf(args)),
+    ),
+  );
+}
+
+/** Waits for no other unit, because a delay could cost the lease. */
+function renew(connection: Connection, args: Args): undefined {
+  connection.replyLater(
+    renewHandle(lockCallOf(connection, args[1] as string), args[2] as string).then(Number),
+    sizeOf(args),
+  );
+}
+
+function fence({ block, user }: Connection, [, key = '', token = '']: Args): Reply {
+  if (block === null) throw new ReplyError('ERR KV.FENCE must be used after MULTI');
+  checkKey(user, ['lock'], key);
+  if (block.fence !== null) throw new ReplyError('ERR a MULTI block may have only one KV.FENCE');
+  if (!/^[1-9]\d{0,19}$/.test(token) || BigInt(token) >= 2n ** 64n)
+    throw new ReplyError('ERR the fencing token must be the first element of the reply to KV.LOCK');
+  block.fence = { key, token: BigInt(token) };
+  return queueOk(block);
+}
+
+export const lockCommands: readonly Command[] = [
+  { form: 'connection', name: 'kv.lock', arity: -2, usesDatabase: true, serve: lock },
+  { form: 'connection', name: 'kv.renew', arity: 3, usesDatabase: true, serve: renew },
+  { form: 'connection', name: 'kv.unlock', arity: 3, usesDatabase: true, serve: unlock },
+  { form: 'connection', name: 'kv.fence', arity: 3, usesDatabase: true, scope: 'control', serve: fence },
+];

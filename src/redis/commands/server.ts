@@ -1,0 +1,108 @@
+/** The commands that describe the server. Every node presents itself as one standalone Redis. */
+import { version } from '../../version.ts';
+import type { Connection } from '../connection.ts';
+import { arityError, unknownSubcommandError } from '../errors.ts';
+import { Glob } from '../glob.ts';
+import { type Reply, ReplyError, ReplyMap, Status, verbatim } from '../reply.ts';
+import { integerOf, optionOf } from './arguments.ts';
+import type { Args, Command } from './command.ts';
+
+/** The version of Redis whose commands and replies the gateway follows. Clients choose features by it. */
+export const REDIS_VERSION = '7.2.0';
+const PATTERNS_MAX = 64;
+
+function memorySettingsOf({ gateway }: Connection): { maxmemory: number; policy: string } {
+  const { settings, clusterMap } = gateway.node.context;
+  const eviction = clusterMap?.settings.eviction;
+  return {
+    maxmemory: settings.memoryBytesMax,
+    policy: eviction === 'lru' || eviction === 'ttl' ? `volatile-${eviction}` : 'noeviction',
+  };
+}
+
+function info(connection: Connection, args: Args): Reply {
+  const { node, connectionCount } = connection.gateway;
+  const { maxmemory, policy } = memorySettingsOf(connection);
+  const sections: Readonly<Record<string, readonly string[]>> = {
+    Server: [`redis_version:${REDIS_VERSION}`, 'redis_mode:standalone', `keyval_version:${version}`],
+    Clients: [`connected_clients:${connectionCount}`],
+    Memory: [`used_memory:${node.context.memory.usedBytes}`, `maxmemory:${maxmemory}`, `maxmemory_policy:${policy}`],
+    Persistence: ['loading:0'],
+    Replication: ['role:master', 'connected_slaves:0'],
+    Cluster: ['cluster_enabled:0'],
+    Keyspace: [],
+  };
+  const wanted = new Set(args.slice(1).map(optionOf));
+  const isAll = wanted.size === 0 || ['all', 'default', 'everything'].some((name) => wanted.has(name));
+  const chosen = Object.entries(sections).filter(([name]) => isAll || wanted.has(name.toLowerCase()));
+  return verbatim(chosen.map(([name, lines]) => [`# ${name}`, ...lines, ''].join('\r\n')).join('\r\n'));
+}
+
+function config(connection: Connection, args: Args): Reply {
+  if (optionOf(args[1]) !== 'get')
+    throw new ReplyError("ERR keyval supports only CONFIG GET; use the nodes' options or `keyval cluster settings`");
+  if (args.length < 3 || args.length > 2 + PATTERNS_MAX) throw arityError('config|get');
+  const { maxmemory, policy } = memorySettingsOf(connection);
+  const values = {
+    appendonly: 'no',
+    databases: '1',
+    maxmemory: `${maxmemory}`,
+    'maxmemory-policy': policy,
+    'notify-keyspace-events': '',
+    save: '',
+    timeout: '0',
+  };
+  const patterns = args.slice(2).map((pattern) => new Glob(pattern.toLowerCase()));
+  return new ReplyMap(Object.entries(values).filter(([name]) => patterns.some((pattern) => pattern.matches(name))));
+}
+
+/** Returns a command's entry in the reply to COMMAND: its name, arity, flags and the positions of its keys. */
+function describe(command: Command): Reply {
+  const { name, arity } = command;
+  if (command.form === 'connection') return [name, arity, [], 0, 0, 0];
+  const { effect, keys, prepare } = command.form === 'data' ? command : command.part;
+  const flags = [new Status(effect === 'read' ? 'readonly' : 'write')];
+  if (prepare !== undefined) return [name, arity, [...flags, new Status('movablekeys')], 0, 0, 0];
+  if (effect === 'publish') return [name, arity, [new Status('pubsub')], 0, 0, 0];
+  const hasSeveral = command.form === 'multi-key' || keys !== undefined;
+  return [name, arity, flags, 1, hasSeveral ? -1 : 1, name.startsWith('mset') ? 2 : 1];
+}
+
+function listCommands(commands: ReadonlyMap<string, Command>, args: Args): Reply {
+  const subcommand = optionOf(args[1] ?? 'info');
+  if (subcommand === 'count') return commands.size;
+  if (subcommand === 'list') return [...commands.keys()];
+  if (subcommand !== 'info') throw unknownSubcommandError('command', args[1] as string);
+  const names = args.length > 2 ? args.slice(2).map(optionOf) : [...commands.keys()];
+  return names.map((name) => (commands.has(name) ? describe(commands.get(name) as Command) : null));
+}
+
+/** Every acknowledged write is already on all in-sync replicas, so WAIT only counts those of the weakest partition. */
+function wait({ gateway }: Connection, args: Args): Reply {
+  for (const argument of args.slice(1)) integerOf(argument);
+  const inSync = gateway.node.context.clusterMap?.partitions.map(({ isr }) => isr.length) ?? [0];
+  return Math.max(0, inSync.reduce((least, count) => Math.min(least, count)) - 1);
+}
+
+function time({ gateway }: Connection): Reply {
+  const { unixMs } = gateway.keys;
+  return [`${Math.floor(unixMs / 1000)}`, `${Math.floor((unixMs % 1000) * 1000)}`];
+}
+
+/** `commands` is the table that COMMAND describes. */
+export function serverCommands(commands: ReadonlyMap<string, Command>): Command[] {
+  return [
+    { form: 'connection', name: 'info', arity: -1, scope: 'block', serve: info },
+    { form: 'connection', name: 'config', arity: -2, scope: 'block', serve: config },
+    { form: 'connection', name: 'command', arity: -1, serve: (_, args) => listCommands(commands, args) },
+    { form: 'connection', name: 'wait', arity: 3, isBarrier: true, serve: wait },
+    { form: 'connection', name: 'time', arity: 1, scope: 'script', serve: time },
+    { form: 'connection', name: 'role', arity: 1, scope: 'block', serve: () => ['master', 0, []] },
+    {
+      form: 'connection',
+      name: 'cluster',
+      arity: -2,
+      serve: () => new ReplyError('ERR This instance has cluster support disabled'),
+    },
+  ];
+}

@@ -1,0 +1,340 @@
+/** One Redis client's connection: its state, the loop that starts its commands, and the limits on what it may queue. */
+import type { Channel, ChannelHandler } from '../base/ports.ts';
+import { KeyvalError } from '../errors.ts';
+import { User } from '../node/access/user.ts';
+import { LOGIN_FRAME_LENGTH_MAX } from '../protocol/limits.ts';
+import type { Block } from './commands/blocks.ts';
+import { dispatch } from './dispatch.ts';
+import type { Watched } from './execution/overlay.ts';
+import { Scheduler } from './execution/scheduler.ts';
+import type { Unit } from './execution/unit.ts';
+import type { RedisGateway } from './gateway.ts';
+import { Output, type PendingReply } from './output.ts';
+import { COMMAND_BYTES_MAX, CommandParser } from './parser.ts';
+import { encodePush, encodeReply, type Protocol, type Reply, ReplyError } from './reply.ts';
+
+/** A connection stops reading while it has this many units or replies pending, or this many bytes queued. */
+const PENDING_MAX = 1024;
+const QUEUED_BYTES_MAX: number = 4 * 1024 * 1024;
+/** The time in which commands that a paused connection had not read yet arrive after it has resumed. */
+const RESUME_MS = 50;
+const ANONYMOUS = new User('(not logged in)');
+
+export class Connection implements ChannelHandler {
+  readonly gateway: RedisGateway;
+  readonly id: number;
+  readonly remoteAddress: string;
+  readonly remoteHost: string;
+  readonly scheduler: Scheduler;
+  user: User = ANONYMOUS;
+  protocol: Protocol = 2;
+  name = '';
+  /** The argument of the last SELECT. */
+  database = '0';
+  /** The commands since MULTI, or null outside a block. */
+  block: Block | null = null;
+  watched: Map<string, Watched | null> | null = null;
+  /** The number of channels and patterns to which the connection has subscribed. */
+  subscriptionCount = 0;
+  /** The memory that the gateway has counted for this connection. */
+  countedBytes = 0;
+  readonly #channel: Channel;
+  readonly #output: Output;
+  readonly #aborter: AbortController = new AbortController();
+  #parser: CommandParser = new CommandParser();
+  /** The received chunks that have not been parsed completely. */
+  #input: Buffer[] = [];
+  /** The units of a split request that have not been added to the scheduler yet, in reverse order. */
+  #unsubmitted: Unit[] = [];
+  /** The memory of the commands that have started and have no reply yet. */
+  #heldBytes = 0;
+  /** The promises that wait for the connection's state to change. */
+  #onProgress: PromiseWithResolvers<void> | null = null;
+  #isProcessing = false;
+  /** True while a command keeps the later ones from starting. */
+  #isHeld = false;
+  #isPaused = false;
+  /** When reading last resumed after an outage, in monotonic time. */
+  #resumedAtMs: number = Number.NEGATIVE_INFINITY;
+  #isReadingLargeValue = false;
+  #hasInputEnded = false;
+  #state: 'open' | 'ending' | 'closed' = 'open';
+
+  constructor(gateway: RedisGateway, channel: Channel, id: number) {
+    this.gateway = gateway;
+    this.id = id;
+    this.remoteAddress = channel.remoteAddress;
+    this.remoteHost = channel.remoteAddress.replace(/:\d+$/, '');
+    this.scheduler = new Scheduler(gateway.executor, gateway.settings.order === 'strict');
+    this.#channel = channel;
+    this.#output = new Output(channel, gateway.node.context.ports.turn, () => this.#process());
+  }
+
+  get isLoggedIn(): boolean {
+    return this.user !== ANONYMOUS;
+  }
+
+  get certificateName(): string | null {
+    return this.#channel.certificateName ?? null;
+  }
+
+  /** Aborted when the client disconnects or the node stops. */
+  get signal(): AbortSignal {
+    return this.#aborter.signal;
+  }
+
+  /** The size of the replies and messages that the client has not received yet. */
+  get outputBytes(): number {
+    return this.#output.bytes;
+  }
+
+  /** @throws KeyvalError KV_OVERLOADED if the node or the user has too many connections. */
+  logIn(user: User): void {
+    this.gateway.admit(this, user);
+    this.user = user;
+  }
+
+  /** Returns the connection to its initial state. */
+  reset(): void {
+    Object.assign(this, { user: ANONYMOUS, protocol: 2, name: '', database: '0', block: null, watched: null });
+    this.gateway.onReset(this);
+  }
+
+  // ---- input
+
+  received(chunk: Uint8Array): void {
+    if (this.#hasInputEnded) return;
+    if (this.scheduler.hasFailures) this.#forgetFailures();
+    const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
+    this.#input.push(bytes);
+    this.#process();
+    // The channel reuses its buffer.
+    if (this.#input.at(-1) === bytes) this.#input[this.#input.length - 1] = Buffer.from(bytes);
+  }
+
+  /** Starts as many commands as the limits allow. Call it whenever one of those limits may have been lifted. */
+  #process(): void {
+    if (this.#isProcessing) return;
+    this.#isProcessing = true;
+    while (this.#startNext());
+    this.#isProcessing = false;
+    if (this.#input.length > 0 !== this.#isPaused) this.#setPaused(!this.#isPaused);
+    if (this.scheduler.hasFailures) this.#forgetFailures();
+    this.#onProgress?.resolve();
+    this.#onProgress = null;
+    this.#countMemory();
+    if (this.#hasInputEnded) this.#closeIfDone();
+  }
+
+  #startNext(): boolean {
+    if (this.scheduler.size >= PENDING_MAX) return false;
+    const unit = this.#unsubmitted.pop();
+    if (unit !== undefined) {
+      this.scheduler.add(unit);
+      return true;
+    }
+    const [bytes] = this.#input;
+    if (bytes === undefined || this.#isHeld) return false;
+    if (this.#output.pendingCount >= PENDING_MAX || this.#heldBytes + this.#output.bytes >= QUEUED_BYTES_MAX)
+      return false;
+    const args = this.#parse(bytes);
+    if (args !== null) this.#start(args);
+    return true;
+  }
+
+  #parse(bytes: Buffer): string[] | null {
+    const parser = this.#parser;
+    parser.bytesMax = this.isLoggedIn ? COMMAND_BYTES_MAX : LOGIN_FRAME_LENGTH_MAX;
+    try {
+      const args = parser.next(bytes);
+      if (parser.offset === bytes.length) {
+        this.#input.shift();
+        parser.offset = 0;
+      }
+      return args;
+    } catch (error) {
+      this.fail(error as ReplyError);
+      return null;
+    }
+  }
+
+  #start(args: readonly string[]): void {
+    if (!this.user.isValid) return this.gateway.closeRevoked(this);
+    this.gateway.stats.commands += 1;
+    try {
+      const holding = dispatch(this, args);
+      if (holding === undefined) return;
+      this.#isHeld = true;
+      void holding
+        .catch((error: unknown) => this.#reject(error))
+        .then(() => {
+          this.#isHeld = false;
+          this.#process();
+        });
+    } catch (error) {
+      this.#reject(error);
+    }
+  }
+
+  #reject(error: unknown): void {
+    if (this.block !== null) this.block.hasFailed = true;
+    this.reply(this.gateway.toReply(error));
+  }
+
+  #setPaused(isPaused: boolean): void {
+    this.#isPaused = isPaused;
+    if (isPaused) return this.#channel.pause();
+    this.#channel.resume();
+    if (this.scheduler.hasFailures) this.#resumedAtMs = this.gateway.node.context.ports.clock.monotonicMs();
+  }
+
+  /** Lets new units run after an outage, once the commands that the client had pipelined before it have failed (X9). */
+  #forgetFailures(): void {
+    if (this.#isPaused || this.#isHeld || this.#unsubmitted.length > 0) return;
+    if (this.gateway.node.context.ports.clock.monotonicMs() >= this.#resumedAtMs + RESUME_MS)
+      this.scheduler.forgetFailures();
+  }
+
+  /** Adds units to the scheduler as it has capacity, before any later command. */
+  submit(units: Unit[]): void {
+    this.#unsubmitted = units.reverse();
+  }
+
+  /** Resolves when all units have ended. */
+  idle(): Promise<void> {
+    return this.#until(() => this.scheduler.size === 0);
+  }
+
+  async #until(isMet: () => boolean): Promise<void> {
+    while (!isMet()) {
+      this.#onProgress ??= Promise.withResolvers();
+      await this.#onProgress.promise;
+    }
+  }
+
+  // ---- output
+
+  reply(reply: Reply): void {
+    this.#output.add(this.#encode(reply, this.protocol));
+  }
+
+  /** Sends a message that is no reply to a command, after the pending replies. */
+  push(items: readonly Reply[]): void {
+    this.#output.add(encodePush(items, this.protocol));
+    this.#countMemory();
+  }
+
+  /** Reserves the position of a reply, and counts `bytes` of memory until it is passed to `completeReply`. */
+  reserveReply(bytes: number): PendingReply {
+    this.#heldBytes += bytes;
+    return this.#output.reserve(this.protocol);
+  }
+
+  /** Counts more memory for a reserved reply, and returns `bytes`. */
+  hold(bytes: number): number {
+    this.#heldBytes += bytes;
+    this.#process();
+    return bytes;
+  }
+
+  completeReply(pending: PendingReply, reply: Reply, heldBytes: number): void {
+    this.#heldBytes -= heldBytes;
+    this.#output.complete(pending, this.#encode(reply, pending.protocol));
+    this.#process();
+  }
+
+  /** Replies with the result of `work`, without delaying the execution of later commands. */
+  replyLater(work: Promise<Reply>, bytes: number): void {
+    const pending = this.reserveReply(bytes);
+    void work.catch(this.gateway.toReply).then((reply) => this.completeReply(pending, reply, bytes));
+  }
+
+  #encode(reply: Reply, protocol: Protocol): string {
+    if (reply instanceof ReplyError) this.gateway.stats.countError(reply.message);
+    try {
+      return encodeReply(reply, protocol);
+    } catch {
+      return encodeReply(new ReplyError('ERR the command has run, but its reply is too large to send'), protocol);
+    }
+  }
+
+  /**
+   * Calls `read` when the connection has memory for a large value. Such values are fetched one at a time, and only as
+   * fast as the client receives them.
+   */
+  async withLargeValue<T>(reply: PendingReply | null, bytes: number, read: () => Promise<T>): Promise<T> {
+    const output = this.#output;
+    const mayRead = (): boolean =>
+      !this.#isReadingLargeValue &&
+      (reply !== null && output.isNext(reply) ? output.unsentBytes : output.bytes) < QUEUED_BYTES_MAX;
+    while (!mayRead()) await this.#until(mayRead);
+    this.#isReadingLargeValue = true;
+    this.hold(bytes);
+    try {
+      if (this.#state === 'closed') throw new KeyvalError('KV_CLOSED', 'the connection has closed');
+      return await read();
+    } finally {
+      this.#isReadingLargeValue = false;
+      this.hold(-bytes);
+    }
+  }
+
+  drained(): void {
+    this.#output.onDrained();
+  }
+
+  #countMemory(): void {
+    if (this.#state === 'closed') return;
+    const bytes = this.#parser.heldBytes + this.#heldBytes + this.#output.bytes + (this.block?.bytes ?? 0);
+    if (bytes !== this.countedBytes) this.gateway.countMemory(this, bytes);
+  }
+
+  // ---- closing
+
+  /** Sends an error after the pending replies, and then closes the connection. */
+  fail(error: ReplyError): void {
+    this.reply(error);
+    this.endInput();
+  }
+
+  /** Starts no further command, and closes the connection when the others have their replies. */
+  endInput(): void {
+    this.#input = [];
+    this.#parser = new CommandParser();
+    this.finished();
+  }
+
+  /** The commands that have arrived still run, but a lock request stops waiting. */
+  finished(): void {
+    this.#hasInputEnded = true;
+    this.#aborter.abort(new KeyvalError('KV_STOPPING', 'the connection is closing'));
+    this.gateway.onInputEnded(this);
+    this.#process();
+  }
+
+  #closeIfDone(): void {
+    if (this.#input.length > 0 || this.#isHeld || this.#output.pendingCount > 0) return;
+    if (this.#state === 'closed') return this.gateway.remove(this);
+    if (this.#state === 'ending' || this.#output.bytes > 0) return;
+    this.#state = 'ending';
+    this.#channel.end();
+  }
+
+  /** Closes the connection immediately. The units that have started still run. */
+  destroy(): void {
+    this.#channel.destroy();
+    this.#close();
+    this.endInput();
+  }
+
+  ended(): void {
+    this.#close();
+    this.finished();
+  }
+
+  #close(): void {
+    this.#state = 'closed';
+    this.#output.discard();
+    this.gateway.countMemory(this, 0);
+  }
+}

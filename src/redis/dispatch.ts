@@ -1,0 +1,59 @@
+/** Finds the command that a client has sent, checks that the connection may use it now, and starts it. */
+import { queueInBlock } from './commands/blocks.ts';
+import { type Args, type Command, type DataCommand, hasValidArity, mergeOrFail } from './commands/command.ts';
+import { get } from './commands/strings.ts';
+import { commandOf, unknownCommandError } from './commands/table.ts';
+import type { Connection } from './connection.ts';
+import { arityError } from './errors.ts';
+import { ReplyError } from './reply.ts';
+import { callOf, slotOf, submitCall, submitRequest } from './requests.ts';
+
+/**
+ * Starts a command. If it returns a promise, the connection's later commands wait for that.
+ * @throws the error with which the connection replies.
+ */
+export function dispatch(connection: Connection, args: Args): Promise<void> | void {
+  const command = commandOf(args[0] as string);
+  if (command === undefined) throw unknownCommandError(args);
+  if (!hasValidArity(command, args)) throw arityError(command.name);
+  checkState(connection, command);
+  if (connection.block !== null && !(command.form === 'connection' && command.scope === 'control'))
+    return queueInBlock(connection, connection.block, command, args);
+  if (command.form === 'data') return startCall(connection, command, args);
+  if (command.form === 'multi-key') {
+    const calls = command.split(args).map((part) => callOf(connection, command.part, part));
+    const isSplittable = command.isSplitByDefault || connection.gateway.settings.crossSlot === 'split';
+    const merge = mergeOrFail.bind(null, command);
+    return submitRequest(connection, { calls, isSplittable, couldBeSplit: true, merge });
+  }
+  const serve = (): Promise<void> | void => {
+    const reply = command.serve(connection, args);
+    if (reply instanceof Promise)
+      return reply.then((late) => (late === undefined ? undefined : connection.reply(late)));
+    if (reply !== undefined) connection.reply(reply);
+  };
+  return command.isBarrier && connection.scheduler.size > 0 ? connection.idle().then(serve) : serve();
+}
+
+function checkState(connection: Connection, command: Command): void {
+  const own = command.form === 'connection' ? command : null;
+  if (!connection.isLoggedIn && !own?.isAllowedBeforeLogin) throw new ReplyError('NOAUTH Authentication required.');
+  if (connection.subscriptionCount > 0 && connection.protocol === 2 && !own?.isAllowedWhileSubscribed)
+    throw new ReplyError(
+      `ERR Can't execute '${command.name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`,
+    );
+  if (connection.database !== '0' && (own === null || own.usesDatabase))
+    throw new ReplyError(
+      `ERR keyval has only database 0, but the connection has selected ${connection.database}; use a key prefix instead`,
+    );
+}
+
+function startCall(connection: Connection, command: DataCommand, args: Args): Promise<void> | void {
+  const call = callOf(connection, command, args);
+  if (command === get && connection.scheduler.isFree(slotOf(connection, args[1] as string))) {
+    const value = connection.gateway.keys.tryGet(args[1] as string);
+    if (value !== undefined) return connection.reply(value);
+  }
+  const preparing = command.prepare?.(call);
+  return preparing === undefined ? submitCall(call) : preparing.then(() => submitCall(call));
+}

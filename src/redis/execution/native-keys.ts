@@ -1,0 +1,110 @@
+/** Sends the commands that have a native request (X1), with keys and values in the gateway's representation. */
+import type { Client } from '../../client/client.ts';
+import { type Entry, type Outline, Shape } from '../../client/connection/reply-decoders.ts';
+import type { Codec } from '../../client/input/codecs.ts';
+import type { Key } from '../../client/input/key-buffer.ts';
+import { sendCustomRead } from '../../client/requests/requester.ts';
+import type { Clients } from '../../gateway/clients.ts';
+import { tryReadSync } from '../../gateway/local-reads.ts';
+import type { Node } from '../../node/node.ts';
+import { OmitFlag } from '../../protocol/client-codec.ts';
+import type { Call } from '../commands/command.ts';
+import { OK, type Reply } from '../reply.ts';
+
+const NOT_ASCII = /[\x80-\xff]/;
+
+export function bytesOf(text: string): Buffer {
+  return Buffer.from(text, 'latin1');
+}
+
+export function latin1Of(bytes: Uint8Array, start: number, end: number): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString('latin1');
+}
+
+/** Returns a key for the client library, which would encode a string as UTF-8. */
+export function keyOf(key: string): Key {
+  return NOT_ASCII.test(key) ? bytesOf(key) : key;
+}
+
+const codec: Codec<string> = { encode: bytesOf, decode: latin1Of };
+const toOk = (): Reply => OK;
+
+export class NativeKeys {
+  readonly #node: Node;
+  readonly #clients: Clients;
+  #client: Client<string> | null = null;
+
+  constructor(node: Node, clients: Clients) {
+    this.#node = node;
+    this.#clients = clients;
+  }
+
+  /**
+   * The client that all Redis connections share.
+   * @throws KeyvalError KV_NO_QUORUM if the node has not joined a cluster yet.
+   */
+  get client(): Client<string> {
+    this.#client ??= this.#clients.open(codec, `${this.#node.context.settings.address} (Redis)`);
+    return this.#client;
+  }
+
+  get unixMs(): number {
+    return this.#node.context.ports.clock.unixMs();
+  }
+
+  /** Returns a key's value if this node can serve it immediately, and undefined otherwise. */
+  tryGet(key: string): string | null | undefined {
+    const found = tryReadSync(this.#node, bytesOf(key));
+    return found === null ? null : found?.value?.toString('latin1');
+  }
+
+  /** Reads a value of any size. A large one is fetched only when the caller's connection has memory for it. */
+  async get(key: string, call: Call): Promise<string | null> {
+    const found = await this.read(key);
+    if (found === null || found.value !== null) return found?.value ?? null;
+    return (await this.getLarge(key, found.size, call))?.value ?? null;
+  }
+
+  getLarge(key: string, size: number, { connection, reply }: Call): Promise<Entry<string> | null> {
+    return connection.withLargeValue(reply, size, () => this.client.getEntry(keyOf(key)));
+  }
+
+  /** Reads a key, and omits its value if that is large. */
+  read(key: string): Promise<Outline<string> | null> {
+    return this.#read(key, OmitFlag.large);
+  }
+
+  /** Reads the size, revision and TTL of a key. */
+  outline(key: string): Promise<Outline<string> | null> {
+    return this.#read(key, OmitFlag.any);
+  }
+
+  #read(key: string, flags: number): Promise<Outline<string> | null> {
+    return sendCustomRead(this.client, keyOf(key), (operation) => {
+      operation.shape = Shape.outline;
+      operation.flags = flags;
+    });
+  }
+
+  /** `ttlMs` is 0 for a key that does not expire. */
+  put(key: string, value: string, ttlMs: number): Promise<Reply> {
+    return this.client.put(keyOf(key), value, ttlMs === 0 ? undefined : { ttlMs }).then(toOk);
+  }
+
+  /** Writes a key unless it exists, and returns whether it was written. */
+  async create(key: string, value: string, ttlMs: number): Promise<boolean> {
+    return (await this.client.cas(keyOf(key), 0n, value, ttlMs === 0 ? undefined : { ttlMs })).ok;
+  }
+
+  increment(key: string, amount: bigint): Promise<bigint> {
+    return this.client.incr(keyOf(key), amount);
+  }
+
+  delete(key: string): Promise<number> {
+    return this.client.delete(keyOf(key)).then(Number);
+  }
+
+  expire(key: string, ttlMs: number): Promise<number> {
+    return this.client.expire(keyOf(key), ttlMs).then(Number);
+  }
+}

@@ -1,0 +1,160 @@
+/**
+ * The keys of a transaction as its units see them: the snapshot that was read, with the units' changes on top (X2). It
+ * records what the units have depended on, so that the commit checks nothing else.
+ */
+import type { ReadEntry } from '../../client/transactions/attempt.ts';
+import { nameOf, plainStep, type Step } from '../../client/transactions/operations.ts';
+import { KeyvalError } from '../../errors.ts';
+import { ATOMIC_OPERATIONS_MAX, ATOMIC_VALUE_BYTES_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
+import { bytesOf, latin1Of } from './native-keys.ts';
+
+export const NO_TTL = 0;
+export const KEEP_TTL = -1;
+
+/** What the units have done to a key. */
+export interface Change {
+  /** The new value, null if the key is deleted, or undefined if only its TTL has changed. */
+  readonly value: string | null | undefined;
+  /** The new TTL, `NO_TTL`, or `KEEP_TTL` if the key retains the deadline that it has at the commit. */
+  readonly ttlMs: number;
+}
+
+export interface Message {
+  readonly channel: string;
+  readonly text: string;
+}
+
+/** The state of a key at the time of WATCH. */
+export type Watched = Pick<ReadEntry, 'revision' | 'deadlineMs'>;
+
+const DELETED: Change = { value: null, ttlMs: NO_TTL };
+
+export class Overlay {
+  /** The wall-clock time, which stands still during a transaction, as it does in a Redis script. */
+  readonly unixMs: number;
+  readonly changes: Map<string, Change> = new Map();
+  readonly messages: Message[] = [];
+  /** The keys whose snapshot the units have used. The flag is true if they have also used the TTL. */
+  readonly used: Map<string, boolean> = new Map();
+  /** When the scripts of the current unit must end, in monotonic time, or 0 before the first of them starts. */
+  scriptDeadlineMs = 0;
+  /** The total size of the values and messages that were written. */
+  writtenBytes = 0;
+  readonly #snapshot: { entryOf(key: string): ReadEntry };
+  readonly #valueBytesMax: number;
+  readonly #decoded: Map<string, string> = new Map();
+
+  constructor(
+    snapshot: { entryOf(key: string): ReadEntry },
+    unixMs: number,
+    valueBytesMax: number = ATOMIC_VALUE_BYTES_MAX,
+  ) {
+    this.#snapshot = snapshot;
+    this.unixMs = unixMs;
+    this.#valueBytesMax = valueBytesMax;
+  }
+
+  #read(key: string, usesTtl = false): ReadEntry {
+    if (usesTtl || !this.used.has(key)) this.used.set(key, usesTtl);
+    return this.#snapshot.entryOf(key);
+  }
+
+  /** Returns the length of a key's value, or null if the key does not exist. */
+  sizeOf(key: string): number | null {
+    const written = this.changes.get(key)?.value;
+    if (written !== undefined) return written === null ? null : written.length;
+    const { revision, size } = this.#read(key);
+    return revision === 0n ? null : size;
+  }
+
+  has(key: string): boolean {
+    return this.sizeOf(key) !== null;
+  }
+
+  /** @throws KeyvalError KV_TOO_LARGE if the value exceeds the limit for transactions. */
+  get(key: string): string | null {
+    const written = this.changes.get(key)?.value;
+    if (written !== undefined) return written;
+    const { revision, size, value } = this.#read(key);
+    if (revision === 0n) return null;
+    this.requireFit(key, size);
+    const text = this.#decoded.get(key) ?? latin1Of(value, 0, value.length);
+    this.#decoded.set(key, text);
+    return text;
+  }
+
+  /** Returns the remaining TTL of a key that exists, or `NO_TTL`. */
+  ttlOf(key: string): number {
+    const ttlMs = this.changes.get(key)?.ttlMs ?? KEEP_TTL;
+    return ttlMs === KEEP_TTL ? this.#read(key, true).ttlMs : ttlMs;
+  }
+
+  /** Returns true if neither the value nor the TTL of a key has changed since WATCH. */
+  isUnchanged(key: string, watched: Watched): boolean {
+    if (this.changes.has(key)) return false;
+    const { revision, deadlineMs } = this.#read(key, true);
+    return revision === watched.revision && deadlineMs === watched.deadlineMs;
+  }
+
+  /** @throws KeyvalError KV_TOO_LARGE if a value of this size exceeds the limit for transactions. */
+  requireFit(key: string, bytes: number): void {
+    if (bytes <= this.#valueBytesMax) return;
+    const text = `the value of ${nameOf({ key })} has ${bytes} bytes, but this command, script or MULTI block handles at most ${this.#valueBytesMax}; use a plain GET or SET`;
+    throw new KeyvalError('KV_TOO_LARGE', text);
+  }
+
+  set(key: string, value: string, ttlMs: number): void {
+    this.requireFit(key, value.length);
+    this.writtenBytes += value.length;
+    this.changes.set(key, { value, ttlMs: ttlMs === KEEP_TTL ? (this.changes.get(key)?.ttlMs ?? KEEP_TTL) : ttlMs });
+  }
+
+  /** Sets or removes the TTL of a key that exists. */
+  expire(key: string, ttlMs: number): void {
+    this.changes.set(key, { value: this.changes.get(key)?.value, ttlMs });
+  }
+
+  /** Deletes a key, and returns whether it existed. */
+  delete(key: string): boolean {
+    const existed = this.has(key);
+    if (existed) this.changes.set(key, DELETED);
+    return existed;
+  }
+
+  /** @throws KeyvalError KV_TOO_LARGE if the message exceeds the limits of a transaction. */
+  publish(channel: string, text: string): void {
+    this.requireFit(channel, text.length);
+    this.writtenBytes += text.length;
+    if (this.messages.push({ channel, text }) > ATOMIC_OPERATIONS_MAX)
+      throw new KeyvalError(
+        'KV_TOO_LARGE',
+        `a script or MULTI block may publish at most ${ATOMIC_OPERATIONS_MAX} messages`,
+      );
+  }
+
+  /** Returns a function that discards the messages and the changes to `keys` from now on. */
+  savepoint(keys: readonly string[]): () => void {
+    const saved = keys.map((key) => this.changes.get(key));
+    const { length } = this.messages;
+    return () => {
+      this.messages.length = length;
+      for (const [at, change] of saved.entries()) {
+        if (change === undefined) this.changes.delete(keys[at] as string);
+        else this.changes.set(keys[at] as string, change);
+      }
+    };
+  }
+}
+
+export function stepOfChange(key: string, { value, ttlMs }: Change): Step {
+  if (value === null) return plainStep(AtomicKind.remove, key);
+  if (value === undefined) return { ...plainStep(AtomicKind.expire, key), ttlMs };
+  const argument = bytesOf(value);
+  return ttlMs === KEEP_TTL
+    ? { kind: AtomicKind.putKeepingTtl, key, ttlMs: 0, argument }
+    : { kind: AtomicKind.put, key, ttlMs, argument };
+}
+
+export function stepOfMessage({ channel, text }: Message): Step {
+  return { kind: AtomicKind.publish, key: channel, ttlMs: 0, argument: bytesOf(text) };
+}

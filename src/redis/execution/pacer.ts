@@ -1,0 +1,36 @@
+/**
+ * Limits scripts and MULTI blocks to half of a node's time (X14). Each has a time limit of its own, but many of them in
+ * a row would still keep the node from serving anything else.
+ */
+import type { Clock, Timers } from '../../base/ports.ts';
+import { delay } from '../../waiting.ts';
+
+const SHARE = 0.5;
+/** How far the units may be ahead of their share before they pause. */
+const BURST_MS = 20;
+
+export class Pacer {
+  readonly #ports: { readonly clock: Clock; readonly timers: Timers };
+  /** The monotonic time at which the units will have used no more than their share. */
+  #evenAtMs = 0;
+  #pause: Promise<void> | null = null;
+
+  constructor(ports: { readonly clock: Clock; readonly timers: Timers }) {
+    this.#ports = ports;
+  }
+
+  /** Returns null if units may run now. Otherwise the caller awaits the result and asks again, which preserves its position. */
+  pause(nowMs: number): Promise<void> | null {
+    const aheadMs = this.#evenAtMs - nowMs;
+    if (this.#pause !== null || aheadMs <= BURST_MS) return this.#pause;
+    this.#pause = delay(this.#ports.timers, aheadMs).then(() => {
+      this.#pause = null;
+    });
+    return this.#pause;
+  }
+
+  /** Records that units have run from `startMs` until now. */
+  charge(startMs: number): void {
+    this.#evenAtMs = Math.max(this.#evenAtMs, startMs) + (this.#ports.clock.monotonicMs() - startMs) / SHARE;
+  }
+}

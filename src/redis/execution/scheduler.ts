@@ -1,0 +1,163 @@
+/**
+ * Decides when each unit of a connection starts (X7 to X9). The units of one slot form a *lane* and take effect in
+ * order. Lanes run concurrently, except that a possible release waits for the earlier writes of other kinds.
+ */
+import type { Effect } from '../commands/command.ts';
+import { OutageError } from '../errors.ts';
+import type { Outcome, Unit } from './unit.ts';
+
+export interface Runner {
+  /** Sends a unit as a native request, or returns undefined if it has none. */
+  send(unit: Unit): Promise<Outcome> | undefined;
+  runAlone(unit: Unit): Promise<Outcome>;
+  /** Adds a unit to the batches of its slot. They end it, or pass it to `Scheduler.takeBack`. */
+  enqueue(unit: Unit): void;
+}
+
+const SKIPPED_TEXT =
+  'the command did not run, because an earlier command on this connection that it had to follow failed';
+
+export class Scheduler {
+  readonly #runner: Runner;
+  /** True if all units share one lane (`--redis-order strict`). */
+  readonly #isStrict: boolean;
+  readonly #unfinished: Set<Unit> = new Set();
+  readonly #lastOfLane: Map<string, Unit> = new Map();
+  /** The number of unfinished units with each effect other than `read`. */
+  readonly #writes: Map<Effect, number> = new Map();
+  #writeCount = 0;
+  readonly #blocked: Set<Unit> = new Set();
+  /** The lanes and effects of the units that an outage has failed. The units that follow those fail too. */
+  #failed: { readonly lanes: Set<string>; readonly effects: Set<Effect> } | null = null;
+  #sequence = 0;
+
+  constructor(runner: Runner, isStrict: boolean) {
+    this.#runner = runner;
+    this.#isStrict = isStrict;
+  }
+
+  get size(): number {
+    return this.#unfinished.size;
+  }
+
+  /** True from an outage until `forgetFailures`. Meanwhile, new units fail if they follow a failed one. */
+  get hasFailures(): boolean {
+    return this.#failed !== null;
+  }
+
+  forgetFailures(): void {
+    this.#failed = null;
+  }
+
+  /** Returns true if a read in this slot need not wait for any unit. */
+  isFree(slot: string): boolean {
+    return this.#failed === null && (this.#unfinished.size === 0 || !this.#lastOfLane.has(this.#isStrict ? '' : slot));
+  }
+
+  #laneOf({ slot }: Unit): string {
+    return this.#isStrict ? '' : slot;
+  }
+
+  add(unit: Unit): void {
+    const lane = this.#laneOf(unit);
+    unit.scheduler = this;
+    unit.sequence = this.#sequence++;
+    unit.previous = this.#lastOfLane.get(lane) ?? null;
+    if (unit.previous !== null) unit.previous.next = unit;
+    this.#lastOfLane.set(lane, unit);
+    if (isRelease(unit) && this.#writeCount > (this.#writes.get(unit.effect) ?? 0)) {
+      for (const earlier of this.#unfinished) if (this.#blocks(earlier, unit)) unit.blockers += 1;
+      if (unit.blockers > 0) this.#blocked.add(unit);
+    }
+    this.#unfinished.add(unit);
+    this.#count(unit, 1);
+    if (this.#followsFailure(unit)) this.end(unit, new OutageError(false, SKIPPED_TEXT));
+    else this.#start(unit);
+  }
+
+  #blocks(write: Unit, release: Unit): boolean {
+    const isOtherWrite = write.effect !== 'read' && write.effect !== release.effect;
+    return isOtherWrite && write.sequence < release.sequence && this.#laneOf(write) !== this.#laneOf(release);
+  }
+
+  #count({ effect }: Unit, change: number): void {
+    if (effect === 'read') return;
+    this.#writes.set(effect, (this.#writes.get(effect) ?? 0) + change);
+    this.#writeCount += change;
+  }
+
+  /** Starts a unit if it may start, and then the units of its lane that can share its batches. */
+  #start(first: Unit | null): void {
+    for (let unit = first; unit?.state === 'waiting' && unit.blockers === 0; unit = unit.next) {
+      const { previous, next } = unit;
+      if (previous !== null && (unit.isAlone || !isInBatches(previous) || previous.slot !== unit.slot)) return;
+      let running: Promise<Outcome> | undefined;
+      if (unit.isAlone) running = this.#runner.runAlone(unit);
+      else if (previous === null && (next === null || next.slot !== unit.slot)) running = this.#runner.send(unit);
+      unit.state = running === undefined ? 'queued' : 'running';
+      if (running === undefined) this.#runner.enqueue(unit);
+      else return void running.then(this.end.bind(this, unit));
+    }
+  }
+
+  /** Restarts a unit that its slot's queue has returned. The queue must first reset the state of all such units. */
+  takeBack(unit: Unit): void {
+    this.#start(unit);
+  }
+
+  end(unit: Unit, outcome: Outcome): void {
+    const ended = outcome instanceof OutageError ? this.#withFollowers(unit) : [unit];
+    const startable: (Unit | null)[] = [];
+    for (const one of ended) this.#remove(one, startable);
+    for (const one of startable) this.#start(one);
+    for (const one of ended) one.onEnded(one === unit ? outcome : new OutageError(false, SKIPPED_TEXT));
+  }
+
+  /** Records the failure of a unit, and returns it with the units that wait for it, directly or indirectly. */
+  #withFollowers(failed: Unit): Unit[] {
+    this.#failed ??= { lanes: new Set(), effects: new Set() };
+    const units: Unit[] = [];
+    for (const unit of this.#unfinished) {
+      const hasStarted = unit.state === 'running' || unit.state === 'batched';
+      if (unit !== failed && (unit.sequence < failed.sequence || hasStarted || !this.#followsFailure(unit))) continue;
+      units.push(unit);
+      this.#failed.lanes.add(this.#laneOf(unit));
+      if (unit.effect !== 'read') this.#failed.effects.add(unit.effect);
+    }
+    return units;
+  }
+
+  #followsFailure(unit: Unit): boolean {
+    if (this.#failed === null) return false;
+    const { lanes, effects } = this.#failed;
+    return lanes.has(this.#laneOf(unit)) || (isRelease(unit) && effects.size > (effects.has(unit.effect) ? 1 : 0));
+  }
+
+  /** Removes a unit, and adds the units that no longer wait for it to `startable`. */
+  #remove(unit: Unit, startable: (Unit | null)[]): void {
+    const { previous, next } = unit;
+    unit.state = 'ended';
+    this.#unfinished.delete(unit);
+    this.#count(unit, -1);
+    if (previous !== null) previous.next = next;
+    if (next !== null) next.previous = previous;
+    else if (previous === null) this.#lastOfLane.delete(this.#laneOf(unit));
+    else this.#lastOfLane.set(this.#laneOf(unit), previous);
+    startable.push(next);
+    if (this.#blocked.size === 0) return;
+    this.#blocked.delete(unit);
+    for (const release of this.#blocked) {
+      if (!this.#blocks(unit, release) || --release.blockers > 0) continue;
+      this.#blocked.delete(release);
+      startable.push(release);
+    }
+  }
+}
+
+function isInBatches({ state }: Unit): boolean {
+  return state === 'queued' || state === 'batched';
+}
+
+function isRelease({ effect }: Unit): boolean {
+  return effect !== 'read' && effect !== 'write';
+}

@@ -1,0 +1,177 @@
+/** Runs units on an overlay and commits their effects, again after each conflict (X2). */
+import type { Attempt, ReadEntry } from '../../client/transactions/attempt.ts';
+import { type Step, tagOf } from '../../client/transactions/operations.ts';
+import { repeat } from '../../client/transactions/run.ts';
+import { KeyvalError } from '../../errors.ts';
+import type { NodeContext } from '../../node/context.ts';
+import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
+import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import type { Call } from '../commands/command.ts';
+import { type Reply, ReplyError } from '../reply.ts';
+import { bytesOf, keyOf, type NativeKeys } from './native-keys.ts';
+import { KEEP_TTL, type Message, NO_TTL, Overlay, stepOfChange, stepOfMessage, type Watched } from './overlay.ts';
+import { Pacer } from './pacer.ts';
+import type { Outcome, Unit } from './unit.ts';
+
+const ADVICE = 'try again';
+/** A batch takes no further unit after running for this long. */
+const BATCH_MS_MAX = 10;
+/** After a conflict, the transactions of a slot ask for a turn before their first read for this long (X5). */
+const CONTENDED_MS = 1000;
+const CONTENDED_SLOTS_MAX = 1024;
+const ABSENT: ReadEntry = { revision: 0n, value: new Uint8Array(0), size: 0, deadlineMs: 0, ttlMs: NO_TTL };
+
+export class Transactions {
+  readonly #context: NodeContext;
+  readonly #keys: NativeKeys;
+  readonly #pacer: Pacer;
+  /** The monotonic time until which each slot counts as contended. */
+  readonly #contended: Map<string, number> = new Map();
+
+  constructor(context: NodeContext, keys: NativeKeys) {
+    this.#context = context;
+    this.#keys = keys;
+    this.#pacer = new Pacer(context.ports);
+  }
+
+  /** Reads the revisions and deadlines of keys in one slot, for WATCH. */
+  watch(keys: readonly string[]): Promise<Watched[]> {
+    return repeat(this.#keys.client.transactionParts(), ADVICE, async (attempt) => {
+      await attempt.readEntries(keys);
+      return keys.map((key) => attempt.entryOf(key)).map(({ revision, deadlineMs }) => ({ revision, deadlineMs }));
+    });
+  }
+
+  /**
+   * Runs units of one slot with one commit. Returns the outcomes of the first unit and of those after it that fit.
+   * @throws KeyvalError if the read or the commit fails.
+   */
+  async run(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
+    const { slot, fence } = units[0] as Unit;
+    const parts = this.#keys.client.transactionParts(fence === null ? undefined : { fence });
+    const { clock } = this.#context.ports;
+    const needsTurn = (this.#contended.get(slot) ?? 0) > clock.monotonicMs();
+    let attempts = 0;
+    const runOnce = async (attempt: Attempt): Promise<Outcome[]> => {
+      if (attempts++ > 0) this.#markContended(slot);
+      await attempt.readEntries(keys);
+      for (let pause = this.#pause(units); pause !== null; pause = this.#pause(units)) {
+        if (clock.monotonicMs() > parts.deadlineMs)
+          throw new KeyvalError('KV_OVERLOADED', 'this node is busy with slow scripts; try again');
+        await pause;
+      }
+      const overlay = new Overlay(attempt, this.#keys.unixMs);
+      const outcomes = this.#execute(units, overlay);
+      const steps = this.#stepsOf(overlay, slot);
+      if (steps.length > 0 || fence !== null) {
+        // A commit needs at least one operation, so a fenced unit without writes checks all keys.
+        if (steps.length > 0) for (const key of keys) if (!overlay.used.has(key)) attempt.ignore(key);
+        for (const [key, usesTtl] of overlay.used) if (usesTtl) attempt.checkTtl(key);
+        await attempt.commit(steps, []);
+      }
+      if (overlay.messages.length > 0) await this.#publishElsewhere(overlay.messages, slot);
+      return outcomes;
+    };
+    return repeat(parts, ADVICE, runOnce, needsTurn ? keys : undefined);
+  }
+
+  #markContended(slot: string): void {
+    if (this.#contended.size >= CONTENDED_SLOTS_MAX) this.#contended.clear();
+    this.#contended.set(slot, this.#context.ports.clock.monotonicMs() + CONTENDED_MS);
+  }
+
+  #pause(units: readonly Unit[]): Promise<void> | null {
+    return units.some(maybeSlow) ? this.#pacer.pause(this.#context.ports.clock.monotonicMs()) : null;
+  }
+
+  #execute(units: readonly Unit[], overlay: Overlay): Outcome[] {
+    const { clock } = this.#context.ports;
+    const startMs = clock.monotonicMs();
+    const outcomes: Outcome[] = [];
+    try {
+      for (const unit of units) {
+        outcomes.push(executeUnit(unit, overlay));
+        const isHalfFull =
+          2 * overlay.messages.length >= ATOMIC_OPERATIONS_MAX || 2 * overlay.writtenBytes >= ATOMIC_BYTES_MAX;
+        if (isHalfFull || (maybeSlow(unit) && clock.monotonicMs() - startMs > BATCH_MS_MAX)) break;
+      }
+    } finally {
+      this.#pacer.charge(startMs);
+    }
+    return outcomes;
+  }
+
+  #isInSlot(channel: string, slot: string): boolean {
+    return this.#context.partitionCount === 1 || tagOf(channel) === slot;
+  }
+
+  #stepsOf({ changes, messages }: Overlay, slot: string): Step[] {
+    const steps: Step[] = [];
+    for (const [key, change] of changes) steps.push(stepOfChange(key, change));
+    for (const message of messages) if (this.#isInSlot(message.channel, slot)) steps.push(stepOfMessage(message));
+    return steps;
+  }
+
+  /** Publishes the messages that the commit could not include. A failure does not fail their unit (X10). */
+  async #publishElsewhere(messages: readonly Message[], slot: string): Promise<void> {
+    const others = messages.filter(({ channel }) => !this.#isInSlot(channel, slot));
+    const publish = async (group: readonly Message[]): Promise<void> => {
+      for (const { channel, text } of group) await this.#keys.client.publish(keyOf(channel), text);
+    };
+    await Promise.allSettled([...Map.groupBy(others, ({ channel }) => channel).values()].map(publish));
+  }
+
+  /**
+   * Runs a command on one key whose old or new value is too large for a transaction, with a conditional native write.
+   * Returns undefined if the command depends on the TTL, which such a write cannot check or retain.
+   */
+  async runOnLargeValue(call: Call): Promise<Reply | undefined> {
+    const key = call.keys[0] as string;
+    const { client } = this.#keys;
+    const { clock } = this.#context.ports;
+    for (const untilMs = clock.monotonicMs() + client.timeoutMs; clock.monotonicMs() < untilMs; ) {
+      const found = await this.#keys.getLarge(key, (await this.#keys.outline(key))?.size ?? 0, call);
+      const entry =
+        found === null
+          ? ABSENT
+          : { ...ABSENT, ...found, ttlMs: NO_TTL, value: bytesOf(found.value), size: found.value.length };
+      const overlay = new Overlay({ entryOf: () => entry }, this.#keys.unixMs, VALUE_BYTES_MAX);
+      const reply = executeCall(call, overlay);
+      const change = overlay.changes.get(key);
+      if (overlay.used.get(key) === true || change?.ttlMs === KEEP_TTL) return undefined;
+      if (change === undefined) return reply;
+      const ifRevision = entry.revision;
+      const ttlMs = change.ttlMs || Number.POSITIVE_INFINITY;
+      try {
+        if (change.value === null) await client.delete(keyOf(key), { ifRevision });
+        else if (change.value === undefined) await client.expire(keyOf(key), ttlMs, { ifRevision });
+        else await client.put(keyOf(key), change.value, { ifRevision, ttlMs });
+        return reply;
+      } catch (error) {
+        if ((error as KeyvalError).code !== 'KV_CONFLICT') throw error;
+      }
+    }
+    throw new KeyvalError('KV_DEADLINE', 'other clients kept changing the key; try again');
+  }
+}
+
+function maybeSlow({ calls }: Unit): boolean {
+  return calls.length > 1 || calls[0]?.script !== null;
+}
+
+function executeUnit({ watched, calls }: Unit, overlay: Overlay): Outcome {
+  if (watched !== null)
+    for (const [key, state] of watched) if (state === null || !overlay.isUnchanged(key, state)) return null;
+  overlay.scriptDeadlineMs = 0;
+  return calls.map((call) => executeCall(call, overlay));
+}
+
+/** Runs a call. As in Redis, its error is its reply, and does not stop the other calls of a MULTI block. */
+export function executeCall(call: Call, overlay: Overlay): Reply {
+  try {
+    return call.command.run(overlay, call.args, call);
+  } catch (error) {
+    if (error instanceof ReplyError) return error;
+    throw error;
+  }
+}

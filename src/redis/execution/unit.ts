@@ -1,0 +1,64 @@
+/** A unit is what the gateway orders and executes: calls in one slot that take effect together, or another task. */
+import type { Fence } from '../../client/input/fence.ts';
+import type { Call, Effect } from '../commands/command.ts';
+import type { Reply, ReplyError } from '../reply.ts';
+import type { Watched } from './overlay.ts';
+import type { Scheduler } from './scheduler.ts';
+
+/** The replies of a unit's calls, the error with which the entire unit failed, or null if a watched key has changed. */
+export type Outcome = readonly Reply[] | ReplyError | null;
+
+export class Unit {
+  readonly slot: string;
+  readonly effect: Effect;
+  readonly calls: readonly Call[];
+  /** The keys to read, without duplicates. */
+  readonly keys: readonly string[];
+  readonly onEnded: (outcome: Outcome) => void;
+  /** False if the calls may take effect one after another, in case they do not fit into a transaction. */
+  isAtomic = true;
+  /** The keys that must not have changed. A key has null if its WATCH has failed. */
+  watched: ReadonlyMap<string, Watched | null> | null = null;
+  fence: Fence | null = null;
+  /** Replaces `calls` in a unit that is no data command. */
+  task: (() => Promise<Reply>) | null = null;
+  /** True if the unit must not be part of a batch. */
+  isAlone = false;
+
+  // The scheduler maintains the remaining fields.
+  scheduler: Scheduler | null = null;
+  /** A `queued` unit waits for a batch, a `batched` unit is part of one, and a `running` unit runs alone. */
+  state: 'waiting' | 'queued' | 'batched' | 'running' | 'ended' = 'waiting';
+  sequence = 0;
+  /** The neighbours among the connection's unfinished units that must take effect in order (X7). */
+  previous: Unit | null = null;
+  next: Unit | null = null;
+  /** The number of unfinished writes in other slots for which the unit waits (X8). */
+  blockers = 0;
+
+  constructor(
+    slot: string,
+    effect: Effect,
+    calls: readonly Call[],
+    keys: readonly string[],
+    onEnded: (outcome: Outcome) => void,
+  ) {
+    this.slot = slot;
+    this.effect = effect;
+    this.calls = calls;
+    this.keys = keys;
+    this.onEnded = onEnded;
+  }
+}
+
+export function taskUnit(
+  slot: string,
+  effect: Effect,
+  task: () => Promise<Reply>,
+  onEnded: (outcome: Outcome) => void,
+): Unit {
+  const unit = new Unit(slot, effect, [], [], onEnded);
+  unit.task = task;
+  unit.isAlone = true;
+  return unit;
+}

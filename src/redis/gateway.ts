@@ -1,0 +1,215 @@
+/** Serves the Redis protocol on a node. It admits connections, bounds their memory, and holds what they share. */
+import { isLoopback } from '../base/address.ts';
+import type { Channel, ChannelHandler, TimerHandle } from '../base/ports.ts';
+import { Shares } from '../base/shares.ts';
+import { KeyvalError } from '../errors.ts';
+import type { Clients } from '../gateway/clients.ts';
+import { SUPERUSER } from '../node/access/access.ts';
+import type { User } from '../node/access/user.ts';
+import type { RedisStats } from '../node/connection/request-stats.ts';
+import type { Node } from '../node/node.ts';
+import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
+import { delay } from '../waiting.ts';
+import { Connection } from './connection.ts';
+import { OutageError, replyOfError } from './errors.ts';
+import { Executor } from './execution/executor.ts';
+import { NativeKeys } from './execution/native-keys.ts';
+import { Transactions } from './execution/transactions.ts';
+import { bytesOfText, ReplyError } from './reply.ts';
+import { Scripts } from './scripts.ts';
+
+export interface RedisSettings {
+  readonly crossSlot: 'reject' | 'split';
+  readonly order: 'slot' | 'strict';
+  readonly allowsFlush: boolean;
+}
+
+const CONNECTIONS_MAX = 10_000;
+const UNAUTHENTICATED_MAX = 1024;
+/** The memory of all connections' commands and replies. However little the process has left, the largest value fits. */
+const BUFFER_BYTES = { min: 160 * 1024 * 1024, max: 256 * 1024 * 1024 } as const;
+/** The interval between checks. Timeouts are counted in checks, so that a stall of the node is not blamed on clients. */
+const CHECK_MS = 250;
+/** How long a connection whose input has ended may take to receive its replies and close. */
+const CLOSING_MS = 30_000;
+const CLOSE_POLL_MS = 5;
+
+export class RedisGateway {
+  readonly node: Node;
+  readonly settings: RedisSettings;
+  readonly clients: Clients;
+  readonly keys: NativeKeys;
+  readonly transactions: Transactions;
+  readonly executor: Executor;
+  readonly scripts: Scripts;
+  readonly stats: RedisStats;
+  readonly #connections: Set<Connection> = new Set();
+  /** The connections that have not logged in, oldest first, with the milliseconds that they have left. */
+  readonly #unauthenticated: Map<Connection, number> = new Map();
+  /** The connections whose input has ended, with the milliseconds that they have left. */
+  readonly #closing: Map<Connection, number> = new Map();
+  /** For each connection that has logged in, the user against whose share it counts. */
+  readonly #admitted: Map<Connection, number> = new Map();
+  readonly #shares: Shares = new Shares();
+  #bufferedBytes = 0;
+  #lastId = 0;
+  #timer: TimerHandle | null = null;
+  #isClosing = false;
+
+  constructor(node: Node, settings: RedisSettings, clients: Clients) {
+    this.node = node;
+    this.settings = settings;
+    this.clients = clients;
+    this.stats = node.requestStats.redis;
+    this.keys = new NativeKeys(node, clients);
+    this.transactions = new Transactions(node.context, this.keys);
+    this.executor = new Executor(this.keys, this.transactions, this.toReply);
+    this.scripts = new Scripts(node.context.ports.clock);
+  }
+
+  get connectionCount(): number {
+    return this.#connections.size;
+  }
+
+  /** Returns the reply for an error, and logs an error that is a bug. */
+  readonly toReply = (error: unknown): ReplyError => {
+    const reply = replyOfError(error);
+    if (reply !== null) return reply;
+    this.node.context.log.write('error', 'Redis command failed', { stack: `${(error as Error).stack}` });
+    return new OutageError(
+      true,
+      "internal error; this is a bug in keyval, please report it with the error from the node's log",
+    );
+  };
+
+  /** Takes over a connection whose first byte is `*`. */
+  accept(channel: Channel): ChannelHandler {
+    const connection = new Connection(this, channel, ++this.#lastId);
+    this.#connections.add(connection);
+    this.stats.connections = this.#connections.size;
+    this.#timer ??= this.node.context.ports.timers.after(CHECK_MS, () => this.#check());
+    const fault = this.#faultOf(channel, connection);
+    if (fault === null) this.onReset(connection);
+    else {
+      this.node.refusedByGateway(channel.remoteAddress, new KeyvalError('KV_UNAUTHORIZED', fault));
+      this.#awaitLogin(connection);
+      connection.fail(new ReplyError(`DENIED ${bytesOfText(fault)}`));
+    }
+    if (this.#isClosing) connection.endInput();
+    return connection;
+  }
+
+  /** Returns the reason why a client may not even log in, or null if there is none (X16). */
+  #faultOf({ tlsFault }: Channel, { remoteHost }: Connection): string | null {
+    if (tlsFault || !this.node.context.access.isOpen || isLoopback(remoteHost)) return tlsFault ?? null;
+    return 'Redis clients on other machines must log in; start the node with --users or --secret-file';
+  }
+
+  /** Starts a connection's session, which needs no AUTH on a node without a secret or with a user's certificate. */
+  onReset(connection: Connection): void {
+    const { access } = this.node.context;
+    this.#release(connection);
+    this.#awaitLogin(connection);
+    const user = access.isOpen ? SUPERUSER : access.findByCertificate(connection.certificateName);
+    try {
+      if (user !== undefined) connection.logIn(user);
+    } catch (error) {
+      connection.fail(new ReplyError(`ERR ${(error as Error).message}`));
+    }
+  }
+
+  #awaitLogin(connection: Connection): void {
+    if (!this.#unauthenticated.has(connection)) this.#unauthenticated.set(connection, LOGIN_TIMEOUT_MS);
+    const [oldest] = this.#unauthenticated.keys();
+    if (this.#unauthenticated.size <= this.#limitOf(UNAUTHENTICATED_MAX, 8)) return;
+    this.#unauthenticated.delete(oldest as Connection);
+    oldest?.destroy();
+  }
+
+  /** Returns `limit`, or a fraction of the file descriptors if that is less, so that most remain for other protocols. */
+  #limitOf(limit: number, divisor: number): number {
+    return Math.min(
+      limit,
+      Math.ceil((this.node.context.settings.connectionsFit ?? Number.POSITIVE_INFINITY) / divisor),
+    );
+  }
+
+  /** @throws KeyvalError KV_OVERLOADED if the node or the user has too many connections. */
+  admit(connection: Connection, user: User): void {
+    const share = this.node.context.access.shareOf(user);
+    if (this.#admitted.get(connection) === share || !this.#connections.has(connection)) return;
+    if (!this.#shares.admits(share, 1, this.#limitOf(CONNECTIONS_MAX, 4)))
+      throw new KeyvalError('KV_OVERLOADED', 'max number of clients reached');
+    this.#release(connection);
+    this.#unauthenticated.delete(connection);
+    this.#admitted.set(connection, share);
+    this.#shares.add(share, 1);
+  }
+
+  #release(connection: Connection): void {
+    const share = this.#admitted.get(connection);
+    if (share !== undefined) this.#shares.add(share, -1);
+    this.#admitted.delete(connection);
+  }
+
+  /** Records a connection's memory. Above the limit, the connection with the most is closed. */
+  countMemory(connection: Connection, bytes: number): void {
+    const hasGrown = bytes > connection.countedBytes;
+    this.#bufferedBytes += bytes - connection.countedBytes;
+    connection.countedBytes = bytes;
+    if (!hasGrown || this.#bufferedBytes <= BUFFER_BYTES.min) return;
+    if (this.#bufferedBytes <= Math.min(BUFFER_BYTES.max, this.node.context.memory.bufferBytesMax)) return;
+    const largest = this.#connections
+      .values()
+      .reduce((one, other) => (other.countedBytes > one.countedBytes ? other : one));
+    const fields = { from: largest.remoteAddress, bytes: largest.countedBytes };
+    this.node.context.log.write(
+      'warn',
+      'Redis connection closed: its commands and replies use too much memory',
+      fields,
+    );
+    largest.destroy();
+  }
+
+  closeRevoked(connection: Connection): void {
+    connection.fail(new ReplyError('NOAUTH the user was removed, or its password has changed'));
+  }
+
+  onInputEnded(connection: Connection): void {
+    if (this.#connections.has(connection) && !this.#closing.has(connection)) this.#closing.set(connection, CLOSING_MS);
+  }
+
+  /** Forgets a closed connection whose commands have ended. */
+  remove(connection: Connection): void {
+    for (const table of [this.#connections, this.#unauthenticated, this.#closing]) table.delete(connection);
+    this.#release(connection);
+    this.stats.connections = this.#connections.size;
+    if (this.#connections.size > 0) return;
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+
+  #check(): void {
+    this.#timer = this.node.context.ports.timers.after(CHECK_MS, () => this.#check());
+    for (const timeouts of [this.#unauthenticated, this.#closing]) {
+      for (const [connection, leftMs] of timeouts) {
+        if (leftMs > 0) timeouts.set(connection, leftMs - CHECK_MS);
+        else connection.destroy();
+      }
+    }
+    if (!this.node.context.access.hasUsers) return;
+    for (const connection of this.#admitted.keys())
+      if (!connection.user.isValid && !this.#closing.has(connection)) this.closeRevoked(connection);
+  }
+
+  /** Gives the commands that have started `graceMs` to finish, and closes all connections. */
+  async close(graceMs: number): Promise<void> {
+    this.#isClosing = true;
+    for (const connection of this.#connections) connection.endInput();
+    for (let ms = 0; ms < graceMs && this.#connections.size > 0; ms += CLOSE_POLL_MS)
+      await delay(this.node.context.ports.timers, CLOSE_POLL_MS);
+    for (const connection of this.#connections) connection.destroy();
+    await this.clients.close();
+    this.#timer?.cancel();
+  }
+}

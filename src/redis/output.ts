@@ -1,0 +1,128 @@
+/** Sends a connection's replies in the order of its commands (X7), with one write for each event-loop turn. */
+import type { Channel } from '../base/ports.ts';
+import type { Flushable, Turn } from '../base/turn.ts';
+import { returnBuffer, takeBuffer } from '../protocol/buffer-pool.ts';
+import type { Protocol } from './reply.ts';
+
+const SLICE_BYTES: number = 256 * 1024;
+
+/** The position of a reply that is not known yet. */
+export class PendingReply {
+  /** The protocol that was in use when the command arrived. */
+  readonly protocol: Protocol;
+  /** The encoded reply, once it is known. */
+  text: string | null = null;
+  next: PendingReply | null = null;
+
+  constructor(protocol: Protocol) {
+    this.protocol = protocol;
+  }
+}
+
+export class Output implements Flushable {
+  /** The number of replies that are not known yet or that wait for an earlier one. */
+  pendingCount = 0;
+  readonly #channel: Channel;
+  readonly #turn: Turn;
+  readonly #onFlushed: () => void;
+  #first: PendingReply | null = null;
+  #last: PendingReply | null = null;
+  #waitingBytes = 0;
+  /** The replies that are sent next. They are separate from `#sending`, because appending would copy that string. */
+  #ready = '';
+  #sending = '';
+  /** The buffer that the channel has not finished writing. */
+  #inFlight: Uint8Array | null = null;
+  #isMarked = false;
+  #isDiscarding = false;
+
+  constructor(channel: Channel, turn: Turn, onFlushed: () => void) {
+    this.#channel = channel;
+    this.#turn = turn;
+    this.#onFlushed = onFlushed;
+  }
+
+  /** The size of the replies that only the client's reading delays. */
+  get unsentBytes(): number {
+    return this.#ready.length + this.#sending.length + (this.#inFlight?.length ?? 0);
+  }
+
+  /** The size of all known replies that have not been sent. */
+  get bytes(): number {
+    return this.unsentBytes + this.#waitingBytes;
+  }
+
+  isNext(reply: PendingReply): boolean {
+    return reply === this.#first;
+  }
+
+  /** Adds an encoded reply after all earlier ones. */
+  add(text: string): void {
+    if (this.#first === null) this.#append(text);
+    else this.complete(this.reserve(2), text);
+  }
+
+  /** Reserves the position of a reply. The caller must pass it to `complete` exactly once. */
+  reserve(protocol: Protocol): PendingReply {
+    const reply = new PendingReply(protocol);
+    if (this.#last === null) this.#first = reply;
+    else this.#last.next = reply;
+    this.#last = reply;
+    this.pendingCount += 1;
+    return reply;
+  }
+
+  complete(reply: PendingReply, text: string): void {
+    reply.text = this.#isDiscarding ? '' : text;
+    this.#waitingBytes += reply.text.length;
+    for (let first = this.#first; first !== null && first.text !== null; first = this.#first) {
+      this.#first = first.next;
+      this.pendingCount -= 1;
+      this.#waitingBytes -= first.text.length;
+      this.#append(first.text);
+    }
+    if (this.#first === null) this.#last = null;
+  }
+
+  #append(text: string): void {
+    if (this.#isDiscarding) return;
+    this.#ready += text;
+    this.#turn.work += 1;
+    if (this.#isMarked) return;
+    this.#isMarked = true;
+    this.#turn.mark(this);
+  }
+
+  flush(): void {
+    this.#isMarked = false;
+    this.#write();
+  }
+
+  onDrained(): void {
+    if (this.#inFlight !== null) returnBuffer(this.#inFlight);
+    this.#inFlight = null;
+    this.#write();
+  }
+
+  #write(): void {
+    while (this.#inFlight === null && this.unsentBytes > 0) {
+      if (this.#sending === '') [this.#sending, this.#ready] = [this.#ready, ''];
+      const buffer = takeBuffer(Math.min(this.#sending.length, SLICE_BYTES));
+      const slice = Buffer.from(buffer.buffer, 0, Math.min(this.#sending.length, SLICE_BYTES));
+      this.#sending = this.#sending.slice(slice.write(this.#sending, 'latin1'));
+      if (this.#channel.write(slice)) returnBuffer(buffer);
+      else this.#inFlight = buffer;
+    }
+    this.#onFlushed();
+  }
+
+  /** Drops all current and future replies, because the connection has closed. */
+  discard(): void {
+    this.#isDiscarding = true;
+    this.#ready = '';
+    this.#sending = '';
+    this.#inFlight = null;
+    this.#waitingBytes = 0;
+    for (let reply = this.#first; reply !== null; reply = reply.next) reply.text &&= '';
+  }
+}

@@ -1,0 +1,140 @@
+/**
+ * Parses a stream of RESP commands, which are arrays of bulk strings. There are no inline commands (X17). Memory is
+ * allocated as data arrives, never for a declared length.
+ */
+import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
+import { ReplyError } from './reply.ts';
+
+/** The size limit of a command. It allows for the largest key and value. */
+export const COMMAND_BYTES_MAX: number = VALUE_BYTES_MAX + 128 * 1024;
+export const ARGUMENTS_MAX = 100_000;
+/** The estimated memory that a string takes in addition to its characters. */
+export const STRING_OVERHEAD_BYTES = 32;
+
+const Expecting = { array: 0, bulk: 1, digit: 2, lineFeed: 3, body: 4, bodyReturn: 5, bodyLineFeed: 6 } as const;
+const CR = 0x0d;
+const LF = 0x0a;
+const ASTERISK = 0x2a;
+const DOLLAR = 0x24;
+const ZERO = 0x30;
+const DIGITS_MAX = 10;
+/** Counted for each argument, so that many empty ones also reach the limit. It is the length of `$0\r\n\r\n`. */
+const FRAMING_BYTES = 6;
+
+export class CommandParser {
+  /** The size limit of the commands that are parsed from now on. */
+  bytesMax: number = COMMAND_BYTES_MAX;
+  /** The offset of the first byte that `next` has not consumed. */
+  offset = 0;
+  /** The estimated memory of the incomplete command. */
+  heldBytes = 0;
+  #expecting: number = Expecting.array;
+  #args: string[] = [];
+  #argumentsLeft = 0;
+  #declaredBytes = 0;
+  /** The number in the current header, and then the number of bytes that are missing from the body. */
+  #length = 0;
+  #digits = 0;
+  #body = '';
+
+  /**
+   * Consumes `bytes` from `offset` on, and returns the next command, or null if all bytes are consumed first.
+   * @throws ReplyError if the input is not valid RESP or exceeds a limit. The parser must not be used afterwards.
+   */
+  next(bytes: Buffer): string[] | null {
+    while (this.offset < bytes.length) {
+      if (this.#expecting === Expecting.body) this.#takeBody(bytes);
+      else if (this.#takeByte(bytes[this.offset++] as number)) {
+        const args = this.#args;
+        this.#args = [];
+        this.heldBytes = 0;
+        return args;
+      }
+    }
+    return null;
+  }
+
+  /** Returns true if the byte completes a command. */
+  #takeByte(byte: number): boolean {
+    switch (this.#expecting) {
+      case Expecting.array:
+        // `redis-cli --pipe` sends an empty line between two commands.
+        if (byte !== CR && byte !== LF) this.#startHeader(byte, ASTERISK);
+        return false;
+      case Expecting.bulk:
+        this.#startHeader(byte, DOLLAR);
+        return false;
+      case Expecting.digit:
+        this.#takeDigit(byte);
+        return false;
+      case Expecting.lineFeed:
+        if (byte !== LF) throw this.#invalidLength();
+        this.#endHeader();
+        return false;
+      case Expecting.bodyReturn:
+        if (byte !== CR) throw protocolError('a bulk string is longer than its declared length');
+        this.#expecting = Expecting.bodyLineFeed;
+        return false;
+      default:
+        if (byte !== LF) throw protocolError('a bulk string is longer than its declared length');
+        this.#argumentsLeft -= 1;
+        this.#expecting = this.#argumentsLeft === 0 ? Expecting.array : Expecting.bulk;
+        return this.#argumentsLeft === 0;
+    }
+  }
+
+  #startHeader(byte: number, marker: number): void {
+    if (byte !== marker)
+      throw protocolError(`expected '${String.fromCharCode(marker)}', got '${String.fromCharCode(byte)}'`);
+    this.#length = 0;
+    this.#digits = 0;
+    this.#expecting = Expecting.digit;
+  }
+
+  #takeDigit(byte: number): void {
+    const digit = byte - ZERO;
+    if (byte === CR && this.#digits > 0) this.#expecting = Expecting.lineFeed;
+    else if (digit < 0 || digit > 9 || this.#digits === DIGITS_MAX) throw this.#invalidLength();
+    else {
+      this.#length = 10 * this.#length + digit;
+      this.#digits += 1;
+    }
+  }
+
+  #endHeader(): void {
+    const length = this.#length;
+    if (this.#argumentsLeft > 0) {
+      this.#declaredBytes += length;
+      this.#expecting = Expecting.body;
+    } else {
+      if (length > ARGUMENTS_MAX) throw protocolError(`a command may have at most ${ARGUMENTS_MAX} arguments`);
+      this.#argumentsLeft = length;
+      this.#declaredBytes = length * FRAMING_BYTES;
+      this.#expecting = length === 0 ? Expecting.array : Expecting.bulk;
+    }
+    if (this.#declaredBytes <= this.bytesMax) return;
+    const when = this.bytesMax < COMMAND_BYTES_MAX ? ' before the login' : '';
+    throw protocolError(`a command may have at most ${this.bytesMax} bytes${when}`);
+  }
+
+  #takeBody(bytes: Buffer): void {
+    const start = this.offset;
+    const length = Math.min(this.#length, bytes.length - start);
+    this.offset += length;
+    this.#length -= length;
+    this.heldBytes += length + STRING_OVERHEAD_BYTES;
+    this.#body += bytes.toString('latin1', start, this.offset);
+    if (this.#length > 0) return;
+    this.#args.push(this.#body);
+    this.#body = '';
+    this.#expecting = Expecting.bodyReturn;
+  }
+
+  #invalidLength(): ReplyError {
+    return protocolError(`invalid ${this.#argumentsLeft === 0 ? 'multibulk' : 'bulk'} length`);
+  }
+}
+
+function protocolError(problem: string): ReplyError {
+  return new ReplyError(`ERR Protocol error: ${problem}`);
+}

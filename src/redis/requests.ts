@@ -1,0 +1,199 @@
+/** Checks data commands and MULTI blocks, divides them into units by slot (X6), and assembles their replies. */
+import type { Fence } from '../client/input/fence.ts';
+import { nameOf, tagOf, tooManyError } from '../client/transactions/operations.ts';
+import { KeyvalError } from '../errors.ts';
+import { SUPERUSER } from '../node/access/access.ts';
+import { forbiddenText, type Right, type User } from '../node/access/user.ts';
+import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
+import { KEY_BYTES_MAX } from '../protocol/limits.ts';
+import type { Args, Call, DataCommand, Effect } from './commands/command.ts';
+import type { Connection } from './connection.ts';
+import { OutageError } from './errors.ts';
+import { partlyDoneError } from './execution/executor.ts';
+import { bytesOf } from './execution/native-keys.ts';
+import type { Watched } from './execution/overlay.ts';
+import { type Outcome, Unit } from './execution/unit.ts';
+import { bytesOfText, NULL_ARRAY, type Reply, ReplyError } from './reply.ts';
+
+/** Several calls with one reply. */
+export interface Request {
+  readonly calls: readonly Call[];
+  /** True if the calls may be in different slots, and need not take effect together. */
+  readonly isSplittable: boolean;
+  /** True if `--redis-cross-slot split` would make the request splittable. */
+  readonly couldBeSplit: boolean;
+  readonly watched?: ReadonlyMap<string, Watched | null> | null;
+  readonly fence?: { readonly key: string; readonly token: bigint } | null;
+  /** Returns the reply, given that of each call. */
+  merge(replies: readonly Reply[]): Reply;
+}
+
+/** @throws KeyvalError KV_BAD_KEY if a key or channel is invalid, or KV_FORBIDDEN if the user lacks a permission for it. */
+export function checkKey(user: User, rights: readonly Right[], key: string): void {
+  if (key.length === 0 || key.length > KEY_BYTES_MAX)
+    throw new KeyvalError('KV_BAD_KEY', `a key or channel must have 1 to ${KEY_BYTES_MAX} bytes, got ${key.length}`);
+  if (user === SUPERUSER) return;
+  const bytes = bytesOf(key);
+  const missing = rights.find((right) => !user.may(right, bytes));
+  if (missing !== undefined) throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, missing, bytes));
+}
+
+/** Checks the permissions of a call (X16). PUBLISH has no keys, and needs its permission for the channel. */
+export function checkCall({ connection, command, args, keys }: Call): void {
+  const rights = typeof command.rights === 'function' ? command.rights(args) : command.rights;
+  for (const key of keys) checkKey(connection.user, rights, key);
+  if (command.effect === 'publish') checkKey(connection.user, rights, args[1] as string);
+}
+
+/** @throws KeyvalError as `checkKey` does. */
+export function callOf(connection: Connection, command: DataCommand, args: Args): Call {
+  const call = {
+    connection,
+    command,
+    args,
+    keys: command.keys?.(args) ?? [args[1] as string],
+    script: null,
+    reply: null,
+  };
+  checkCall(call);
+  return call;
+}
+
+/** Submits a single command, and replies when it has run. */
+export function submitCall(call: Call): void {
+  const { connection, keys } = call;
+  const slot = keys.length > 1 ? sharedSlot(connection, keys, false) : slotOfCall(call);
+  const unique = keys.length > 1 ? uniqueKeys(keys) : keys;
+  const bytes = sizeOf(call.args);
+  const reply = connection.reserveReply(bytes);
+  const onEnded = (outcome: Outcome): void => connection.completeReply(reply, firstReplyOf(outcome), bytes);
+  call.reply = reply;
+  connection.scheduler.add(new Unit(slot, effectOf(call), [call], unique, onEnded));
+}
+
+export function firstReplyOf(outcome: Outcome): Reply {
+  return outcome === null || outcome instanceof ReplyError ? outcome : (outcome[0] as Reply);
+}
+
+/** Submits the units of a request, and replies when all have run. */
+export function submitRequest(connection: Connection, request: Request): void {
+  const { calls, watched = null, fence = null } = request;
+  const groups = request.isSplittable ? splitBySlot(calls) : [atomicGroup(connection, request)];
+  if (groups.length === 0) return connection.reply(request.merge([]));
+  let bytes = calls.reduce((sum, { args }) => sum + sizeOf(args), 0);
+  const reply = connection.reserveReply(bytes);
+  const replies = new Array<Reply>(calls.length).fill(null);
+  const failures: ReplyError[] = [];
+  let [left, hasWritten, isAborted] = [groups.length, false, false];
+  const units = groups.map(({ slot, indexes, keys }) => {
+    const own = indexes.map((index) => calls[index] as Call);
+    const effect = combinedEffect(own);
+    const unit = new Unit(slot, effect, own, keys, (outcome) => {
+      if (outcome === null) isAborted = true;
+      else if (outcome instanceof ReplyError) failures.push(outcome);
+      else {
+        for (const [at, index] of indexes.entries()) replies[index] = outcome[at] as Reply;
+        hasWritten ||= effect !== 'read';
+        bytes += connection.hold(sizeOf(outcome));
+      }
+      if (--left > 0) return;
+      const failure = failureOf(failures, hasWritten);
+      connection.completeReply(reply, failure ?? (isAborted ? NULL_ARRAY : request.merge(replies)), bytes);
+    });
+    unit.isAtomic = !request.isSplittable;
+    unit.watched = watched;
+    unit.fence = fence && ({ key: bytesOf(fence.key), token: fence.token } satisfies Fence);
+    unit.isAlone = fence !== null;
+    return unit;
+  });
+  for (const call of calls) call.reply = reply;
+  connection.submit(units);
+}
+
+/** Returns the error for a request whose units have had these failures, or null if there are none. */
+function failureOf(failures: readonly ReplyError[], hasWritten: boolean): ReplyError | null {
+  const outages = failures.filter((failure) => failure instanceof OutageError);
+  const failure = outages.find(({ isAmbiguous }) => isAmbiguous) ?? outages[0] ?? failures[0] ?? null;
+  // CLUSTERDOWN promises that nothing has changed.
+  return hasWritten && failure instanceof OutageError && !failure.isAmbiguous ? partlyDoneError(failure) : failure;
+}
+
+interface Group {
+  readonly slot: string;
+  /** The positions of the group's calls in the request. */
+  readonly indexes: number[];
+  readonly keys: string[];
+}
+
+/** Groups calls by slot. A group that would exceed the limits of a transaction continues in another. */
+function splitBySlot(calls: readonly Call[]): Group[] {
+  const groups: Group[] = [];
+  const open = new Map<string, Group>();
+  for (const [index, call] of calls.entries()) {
+    const slot = call.keys.length > 1 ? sharedSlot(call.connection, call.keys, false) : slotOfCall(call);
+    const keys = call.keys.length > 1 ? uniqueKeys(call.keys) : call.keys;
+    let group = open.get(slot);
+    const added = keys.filter((key) => !group?.keys.includes(key));
+    if (group === undefined || group.keys.length + added.length > ATOMIC_OPERATIONS_MAX) {
+      group = { slot, indexes: [index], keys: [...keys] };
+      groups.push(group);
+      open.set(slot, group);
+    } else {
+      group.indexes.push(index);
+      for (const key of added) group.keys.push(key);
+    }
+  }
+  return groups;
+}
+
+function atomicGroup(connection: Connection, { calls, watched, fence, couldBeSplit }: Request): Group {
+  const named = [...(watched?.keys() ?? []), ...(fence ? [fence.key] : []), ...calls.flatMap(({ keys }) => keys)];
+  const slotOfChannel = calls.length === 0 ? '' : slotOfCall(calls[0] as Call);
+  const slot = named.length === 0 ? slotOfChannel : sharedSlot(connection, named, couldBeSplit);
+  return { slot, indexes: [...calls.keys()], keys: uniqueKeys(named) };
+}
+
+/** Returns the hash tag of a key, or the key if it has none. A cluster with one partition has only one slot. */
+export function slotOf({ gateway }: Connection, key: string): string {
+  return gateway.node.context.partitionCount === 1 ? '' : tagOf(key);
+}
+
+function slotOfCall({ connection, command, args, keys }: Call): string {
+  return slotOf(connection, keys[0] ?? (command.effect === 'publish' ? (args[1] as string) : ''));
+}
+
+/** @throws ReplyError CROSSSLOT unless all keys are in one slot. */
+function sharedSlot(connection: Connection, keys: readonly string[], couldBeSplit: boolean): string {
+  const first = keys[0] as string;
+  const slot = slotOf(connection, first);
+  const other = keys.find((key) => slotOf(connection, key) !== slot);
+  if (other === undefined) return slot;
+  const names = bytesOfText(`${nameOf({ key: first })} and ${nameOf({ key: other })}`);
+  const splitting = couldBeSplit ? ', or start the nodes with --redis-cross-slot split to give up atomicity' : '';
+  throw new ReplyError(
+    `CROSSSLOT Keys in request don't hash to the same slot: ${names} have different hash tags; give them the same {tag}${splitting}`,
+  );
+}
+
+/** @throws KeyvalError KV_TOO_LARGE if there are too many keys for a transaction. */
+function uniqueKeys(keys: readonly string[]): string[] {
+  const unique = [...new Set(keys)];
+  if (unique.length > ATOMIC_OPERATIONS_MAX) throw tooManyError(`${unique.length} keys`);
+  return unique;
+}
+
+function effectOf({ connection, command: { effect }, args }: Call): Effect {
+  return typeof effect === 'function' ? effect(args, connection.gateway.keys.unixMs) : effect;
+}
+
+function combinedEffect(calls: readonly Call[]): Effect {
+  const [first = 'read', second] = new Set(calls.map(effectOf).filter((effect) => effect !== 'read'));
+  return second === undefined ? first : 'several';
+}
+
+/** Estimates the memory of arguments or replies. */
+export function sizeOf(items: readonly Reply[]): number {
+  let bytes = 0;
+  for (const item of items) bytes += 32 + (typeof item === 'string' ? item.length : 0);
+  return bytes;
+}

@@ -1,0 +1,147 @@
+import test from 'ava';
+import { FileNode, readyNode } from '../helpers/node.ts';
+import { inTurn, pipelined, redisClient } from './support/clients.ts';
+
+const shared = new FileNode();
+const connected = async (t: Parameters<typeof redisClient>[0]) => redisClient(t, (await shared.node()).address);
+
+// A command that arrives alone is a native request, and pipelined commands on one key share a transaction.
+for (const [how, send] of [
+  ['one at a time', inTurn],
+  ['pipelined', pipelined],
+] as const) {
+  const k = `{${how.slice(0, 3)}}`;
+  const check = async (t: Parameters<typeof redisClient>[0], steps: [string, unknown][]) =>
+    t.deepEqual(
+      await send(await connected(t), ...steps.map(([line]) => line)),
+      steps.map(([, reply]) => reply),
+    );
+
+  test(`string commands reply as Redis does when they are sent ${how}`, (t) =>
+    check(t, [
+      [`GET ${k}a`, null],
+      [`SET ${k}a 1 XX`, null],
+      [`SET ${k}a 1 NX`, '+OK'],
+      [`SET ${k}a 2 NX`, null],
+      [`SET ${k}a 3 GET`, '1'],
+      [`APPEND ${k}a \xff\x00`, 3],
+      [`GETRANGE ${k}a 1 -1`, '\xff\x00'],
+      [`SETRANGE ${k}\xe9 2 x`, 3],
+      [`MGET ${k}a ${k}none ${k}\xe9`, ['3\xff\x00', null, '\0\0x']],
+      [`RENAME ${k}a ${k}c`, '+OK'],
+      [`EXISTS ${k}a ${k}c ${k}c`, 2],
+      [`GETDEL ${k}c`, '3\xff\x00'],
+      [`DEL ${k}c ${k}\xe9`, 1],
+      [`SET ${k}a 1 EX`, '-ERR syntax error'],
+    ]));
+
+  test(`counters report overflow and invalid values as Redis does when they are sent ${how}`, (t) =>
+    check(t, [
+      [`INCRBY ${k}n 9223372036854775807`, 9223372036854775807n],
+      [`INCR ${k}n`, '-ERR increment or decrement would overflow'],
+      [`SET ${k}n 0.1`, '+OK'],
+      [`DECR ${k}n`, '-ERR value is not an integer or out of range'],
+      [`INCRBYFLOAT ${k}n 0.2`, '0.3'],
+    ]));
+
+  test(`a TTL survives INCR and KEEPTTL, and SET removes it, when commands are sent ${how}`, (t) =>
+    check(t, [
+      [`SET ${k}t 1 EX 100000`, '+OK'],
+      [`INCR ${k}t`, 2],
+      [`SET ${k}t 5 KEEPTTL`, '+OK'],
+      [`EXPIRE ${k}t 1000 GT`, 0],
+      [`PERSIST ${k}t`, 1],
+      [`TTL ${k}t`, -1],
+      [`EXPIRE ${k}t 1000`, 1],
+      [`SET ${k}t 6`, '+OK'],
+      [`PERSIST ${k}t`, 0],
+      [`PEXPIRE ${k}t -1`, 1],
+      [`TTL ${k}t`, -2],
+    ]));
+
+  test(`a MULTI block runs all commands despite an error in one, when it is sent ${how}`, (t) =>
+    check(t, [
+      ['MULTI', '+OK'],
+      [`SET ${k}m x`, '+QUEUED'],
+      [`INCR ${k}m`, '+QUEUED'],
+      ['PING', '+QUEUED'],
+      [`MGET ${k}m ${k}o`, '+QUEUED'],
+      ['EXEC', ['+OK', '-ERR value is not an integer or out of range', '+PONG', ['x', null]]],
+    ]));
+
+  test(`EXEC returns nil after a watched key's TTL has changed, when commands are sent ${how}`, (t) =>
+    check(t, [
+      [`SET ${k}w 1`, '+OK'],
+      [`WATCH ${k}w`, '+OK'],
+      [`EXPIRE ${k}w 1000`, 1],
+      ['MULTI', '+OK'],
+      [`INCR ${k}w`, '+QUEUED'],
+      ['EXEC', null],
+      [`WATCH ${k}w`, '+OK'],
+      ['MULTI', '+OK'],
+      [`INCR ${k}w`, '+QUEUED'],
+      ['EXEC', [2]],
+    ]));
+
+  test(`values above the limit of a transaction can be written, read and replaced when commands are sent ${how}`, async (t) => {
+    const [one, two] = ['1'.repeat(70_000), '2'.repeat(300_000)];
+    await check(t, [
+      [`SET ${k}big ${one}`, '+OK'],
+      [`STRLEN ${k}big`, 70_000],
+      [`SET ${k}big ${two} XX GET EX 1000`, one],
+      [`MGET ${k}big ${k}none`, [two, null]],
+      [`PERSIST ${k}big`, 1],
+      [`GETDEL ${k}big`, two],
+      [`EXISTS ${k}big`, 0],
+    ]);
+  });
+}
+
+test('MSET and MULTI blocks across hash tags fail with CROSSSLOT, unless the node splits them', async (t) => {
+  const lines = ['MSET x 1 y 2', 'MULTI', 'INCR x', 'DEL y z', 'EXEC'];
+  const rejected = await pipelined(await connected(t), ...lines);
+  for (const at of [0, 4]) t.regex(`${rejected[at]}`, /^-CROSSSLOT .*'x' and 'y'.*--redis-cross-slot split/);
+  const client = await redisClient(t, (await readyNode(t, { redisCrossSlot: 'split' })).address);
+  t.deepEqual((await pipelined(client, ...lines))[4], [2, 1]);
+  t.regex(`${(await pipelined(client, 'WATCH x', 'MULTI', 'INCR y', 'EXEC'))[3]}`, /^-CROSSSLOT /);
+});
+
+test('data commands fail after a database other than 0 was selected', async (t) => {
+  const replies = await pipelined(await connected(t), 'SELECT 1', 'GET a', 'SELECT 0', 'GET a');
+  t.deepEqual(
+    replies.map((reply) => `${reply}`.slice(0, 26)),
+    ['-ERR DB index is out of ra', '-ERR keyval has only datab', '+OK', 'null'],
+  );
+});
+
+test('the command of a data type that keyval lacks fails with an error that names the type', async (t) => {
+  t.is(
+    await (await connected(t)).call('HSET', 'a', 'b', 'c'),
+    "-ERR unknown command 'HSET': keyval has no hashes; it stores only strings",
+  );
+});
+
+test('a waiting KV.LOCK does not delay the KV.UNLOCK that follows it on the same connection', async (t) => {
+  const client = await connected(t);
+  const [token, handle] = (await client.call('KV.LOCK', 'job')) as string[];
+  t.is(await client.call('KV.LOCK', 'job'), null);
+  const [next, released, renewed] = await pipelined(
+    client,
+    'KV.LOCK job WAIT 60000',
+    `KV.UNLOCK job ${handle}`,
+    'PING',
+  );
+  t.true(BigInt((next as string[])[0] as string) > BigInt(token as string));
+  t.deepEqual([released, renewed, await client.call('KV.RENEW', 'job', handle as string)], [1, '+PONG', 0]);
+});
+
+test('a block with KV.FENCE writes only while the lock is held', async (t) => {
+  const client = await connected(t);
+  const [token, handle] = (await client.call('KV.LOCK', '{f}lock')) as string[];
+  const fenced = async (line: string) =>
+    (await pipelined(client, 'MULTI', `KV.FENCE {f}lock ${token}`, line, 'EXEC'))[3];
+  t.deepEqual(await fenced('INCR {f}n'), ['+OK', 1]);
+  await client.call('KV.UNLOCK', '{f}lock', handle as string);
+  for (const line of ['INCR {f}n', 'GET {f}n']) t.regex(`${await fenced(line)}`, /^-FENCED /);
+  t.is(await client.call('GET', '{f}n'), '1');
+});
