@@ -4,7 +4,8 @@
  */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import { type Address, parseAddress } from '../src/base/address.ts';
+import { parseAddress } from '../src/base/address.ts';
+import type { Address } from '../src/base/ports.ts';
 
 /** A decoded reply. A simple string starts with `+` and an error with `-`. A map is a flat array. */
 export type Value = null | string | number | bigint | Value[];

@@ -1,6 +1,5 @@
 /** Which requests a client sends, holds back or repeats to preserve the order of its calls, seen from scripted nodes. */
 import test from 'ava';
-import type { Client } from '../../../src/client/client.ts';
 import { codes } from '../../../src/errors.ts';
 import { Clients } from '../../../src/gateway/clients.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
