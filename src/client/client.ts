@@ -595,6 +595,11 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     return Subscription.open(this.#streamParts(), options);
   }
 
+  /** @internal Like `subscribe`, but the nodes count it against a user's share of their limits (C32). */
+  subscribeFor(owner: number, options: SubscribeOptions): Promise<Subscription<V>> {
+    return Subscription.open({ ...this.#streamParts(), owner }, options);
+  }
+
   /** @internal Returns what `repeat` needs to run the attempts of a transaction with these options. */
   transactionParts(options?: WriteOptions): TransactionParts<V> {
     return this.#transactions.partsFor(options);

@@ -6,6 +6,7 @@ import type { DocumentOf } from './schema.ts';
 export const KEY_SHAPES = {
   Stored: { revision: 'digits' },
   Accepted: { accepted: 'flag' },
+  Updated: { updated: 'flag' },
   Deleted: { deleted: 'count', 'ephemeral?': 'count' },
   Listing: 'listed[]',
   listed: 'text | row',

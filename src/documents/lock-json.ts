@@ -8,7 +8,7 @@ import { bytesField } from './key-json.ts';
 import type { DocumentOf } from './schema.ts';
 
 export const LOCK_SHAPES = {
-  Lock: { token: 'digits', session: 'text', leaseMs: 'count', 'waitedMs?': 'count' },
+  Lock: { token: 'digits', session: 'text', leaseMs: 'count', 'waitedMs?': 'count', 'slot?': 'count' },
   mode: ['null', 'concurrent-read', 'concurrent-write', 'protected-read', 'protected-write', 'exclusive'],
   kind: ['lock', 'semaphore', 'leader', 'registration', 'barrier'],
   keyName: { 'key?': 'text', 'key64?': 'base64' },

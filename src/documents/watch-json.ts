@@ -1,4 +1,5 @@
-/** The JSON form of a watch's updates, which server-sent events and `keyval watch` share. */
+/** The JSON form of the updates of watches and subscriptions. `keyval watch` shares the former with HTTP. */
+import type { SubscriptionUpdate } from '../client/watch/subscription.ts';
 import type { EventCause, WatchEvent, WatchUpdate } from '../client/watch/updates.ts';
 import { bytesField } from './key-json.ts';
 import type { DocumentOf } from './schema.ts';
@@ -21,12 +22,35 @@ export const WATCH_SHAPES = {
     revision: 'digits',
     cause: ['write', 'list', 'delete', 'expire', 'evict', 'release'],
   },
+  SubscriptionUpdate: {
+    type: ['live', 'message', 'gap', 'stale'],
+    cursor: 'text',
+    'reason?': ['lagged', 'data-loss'],
+    'channel?': 'text',
+    'channel64?': 'base64',
+    'value?': 'text',
+    'value64?': 'base64',
+    'revision?': 'digits',
+  },
+  Published: { revision: 'digits' },
 } as const;
 
-type WatchJson<Name> = DocumentOf<typeof WATCH_SHAPES, Name>;
+export type WatchJson<Name> = DocumentOf<typeof WATCH_SHAPES, Name>;
 
 export function watchUpdateToJson(update: WatchUpdate<Uint8Array>): WatchJson<'WatchUpdate'> {
   return update.type === 'changes' ? { ...update, events: update.events.map(watchEventToJson) } : update;
+}
+
+export function subscriptionUpdateToJson(update: SubscriptionUpdate<Uint8Array>): WatchJson<'SubscriptionUpdate'> {
+  if (update.type !== 'message') return update;
+  const { type, channelBytes, value, revision, cursor } = update;
+  return {
+    type,
+    ...bytesField('channel', channelBytes),
+    ...bytesField('value', value),
+    revision: `${revision}`,
+    cursor,
+  };
 }
 
 export function watchEventToJson(event: WatchEvent<Uint8Array>): WatchJson<'event'> {

@@ -83,7 +83,7 @@ function isFromDashboard(headers: HttpExchange['headers']): boolean {
 /** Responds to a CORS preflight request. Browsers send these without credentials, so no login is required. */
 export function servePreflight(exchange: HttpExchange): void {
   exchange.connection.isLast = true;
-  exchange.responseHeaders.push('Access-Control-Allow-Methods', 'GET, HEAD, PUT, POST, DELETE');
+  exchange.responseHeaders.push('Access-Control-Allow-Methods', 'GET, HEAD, PUT, POST, PATCH, DELETE');
   exchange.responseHeaders.push('Access-Control-Allow-Headers', ALLOWED, 'Access-Control-Max-Age', '600');
   exchange.respond(204, null);
 }

@@ -127,7 +127,7 @@ export class EventStreams {
     if (!this.#counts.admits(owner, 1, limit))
       throw new KeyvalError(
         'KV_OVERLOADED',
-        `this node already serves ${this.#open.size} watches over HTTP; use another node, or watch a common prefix`,
+        `this node already serves ${this.#open.size} watches and subscriptions over HTTP; use another node, or a common prefix`,
       );
     const stream = new EventStream(exchange, checkPermission, sourceBytes);
     this.#open.add(stream);

@@ -13,12 +13,12 @@ import { BrowserGuard, type HttpSettings, servePreflight } from './browsers.ts';
 import { requirePermission } from './call.ts';
 import { isBrowserAtRoot, isDashboardPath, type LoadUiFiles, serveDashboard } from './dashboard.ts';
 import { EventStreams } from './event-streams.ts';
+import { sendReconnect, shouldReconnect } from './feeds.ts';
 import { Logins } from './logins.ts';
 import { Parameters, percentDecoded } from './parameters.ts';
 import { sendError, statusOf } from './responses.ts';
-import { isWatchQuery, type Methods, routeOf, routes, variantOf } from './routes.ts';
+import { isStreamTarget, type Methods, routeOf, routes, variantOf } from './routes.ts';
 import { serveAnonymous, serveProbe } from './status/routes.ts';
-import { sendReconnect, shouldReconnect } from './watches.ts';
 
 const NO_QUERY = new Parameters('', []);
 const PATHS = [...routes.keys()]
@@ -27,6 +27,7 @@ const PATHS = [...routes.keys()]
 const HINTS: Readonly<Record<string, string>> = {
   '/kv': '; use GET /kv/ to list keys, or /kv?key=KEY for a single key',
   '/kv/': '; send a value to /kv/KEY, or a form to /kv',
+  '/channel/': '; specify a channel, as in /channel/NAME',
   '/vine/': '; specify a key, as in /vine/KEY',
 };
 
@@ -93,13 +94,13 @@ export class Gateway {
     }
   }
 
-  #fail(exchange: HttpExchange, { search }: RequestTarget, error: KeyvalError, isLoggedIn: boolean): void {
+  #fail(exchange: HttpExchange, { path, search }: RequestTarget, error: KeyvalError, isLoggedIn: boolean): void {
     const { connection } = exchange;
     // Do not count the error in the metrics if the caller has disconnected, because no status is sent.
     if (!connection.isClosed) this.#node.requestStats.httpFailed(statusOf(error));
     if (!isLoggedIn) connection.isLast = true;
     if (!isLoggedIn && isWorthLogging(exchange, error)) this.#node.refusedByGateway(connection.remoteAddress, error);
-    if (isWatchQuery(search) && shouldReconnect(exchange, error)) sendReconnect(exchange, error);
+    if (isStreamTarget(path, search) && shouldReconnect(exchange, error)) sendReconnect(exchange, error);
     else sendError(exchange, error);
   }
 

@@ -16,6 +16,7 @@ import {
 } from '../gateway/lock-handles.ts';
 import { httpNameOf } from '../node/access/access.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN } from '../protocol/limits.ts';
+import { PERMITS_MAX } from '../protocol/write.ts';
 import { type Call, requireEmptyBody } from './call.ts';
 import { sendJson } from './responses.ts';
 
@@ -25,16 +26,27 @@ export async function acquireLock(call: Call): Promise<void> {
   const request = {
     leaseMs: query.durationMs('lease', LEASE_MS_MIN, LEASE_MS_MAX) ?? clients.defaultLeaseMs,
     waitMs: query.durationMs('wait', 0, WAIT_MS_MAX) ?? 0,
-    isRead: false,
-    limit: null,
-    label: null,
+    isRead: isReadMode(call),
+    limit: query.integer('limit', PERMITS_MAX) ?? null,
+    label: query.text('label') ?? null,
     name: httpNameOf(caller, remoteHost),
     signal,
   };
   // A `lease` that is sent as a form field must not be silently ignored.
-  await requireEmptyBody(call, 'a lock request must not have a body; pass wait and lease in the query string');
-  const { handle, waitedMs } = await acquireHandle(call, request);
-  sendJson(exchange, 200, { ...describeSession(handle), waitedMs });
+  await requireEmptyBody(
+    call,
+    'a lock request must not have a body; pass its parameters, such as wait and lease, in the query string',
+  );
+  const { handle, waitedMs, slot } = await acquireHandle(call, request);
+  sendJson(exchange, 200, { ...describeSession(handle), waitedMs, ...(slot !== null && { slot }) });
+}
+
+function isReadMode({ query }: Call): boolean {
+  const mode = query.text('mode');
+  if (mode === undefined) return false;
+  if (query.text('limit') !== undefined) throw usage('a semaphore has no mode; specify mode or limit, not both');
+  if (mode === 'read' || mode === 'exclusive') return mode === 'read';
+  throw usage(`mode must be exclusive or read, got ${formatKey(mode) || 'an empty value'}`);
 }
 
 export async function renewLock(call: Call): Promise<void> {

@@ -19,7 +19,7 @@ export interface RouteDescription {
   readonly parameters?: Fields;
   readonly headers?: readonly string[];
   readonly body?: 'bytes' | 'form' | 'gossiped' | 'Transaction';
-  /** The response body for each status code: `value`, `gossiped`, `events`, `text`, `nothing`, or the name of a schema. */
+  /** The response body for each status code: `value`, `gossiped`, `events`, `messages`, `text`, `nothing` or a schema. */
   readonly responses: Readonly<Record<number, string>>;
   /** The route that replaces this one if the request has the parameter `watch`. */
   readonly watch?: RouteDescription;
@@ -33,10 +33,14 @@ const valueType = schemaOf(KEY_SHAPES.row['type?']);
 const parameters: Fields = {
   offset: { schema: count, description: 'The number of matching entries to skip.' },
   unhealthy: { schema: flag, description: 'Lists only the partitions that lack a primary or a replica.' },
-  key: { schema: text, description: 'The key: any bytes, percent-encoded.' },
-  prefix: { schema: text, description: 'The key prefix. In a path, it includes the trailing slash.' },
+  key: { schema: text, description: 'The key or the name of the channel: any bytes, percent-encoded.' },
+  prefix: {
+    schema: text,
+    description: 'The prefix of the keys or channels. In a path, it includes the trailing slash.',
+  },
   local: { schema: flag, description: "Reads only from this node's replicas, which may be stale." },
   ttlMs: { schema: { ...count, minimum: 1 }, description: 'Time to live in milliseconds.' },
+  persist: { schema: flag, description: 'Removes the time to live.' },
   strict: { schema: flag, description: 'Responds with 404 if there was nothing to delete.' },
   all: {
     schema: flag,
@@ -70,12 +74,14 @@ const parameters: Fields = {
     schema: flag,
     description: 'Deletes the key when its lock is released or lost. Requires Fencing-Token.',
   },
-  'Last-Event-ID': { schema: text, description: 'The cursor after which a watch resumes. It overrides after.' },
+  'Last-Event-ID': { schema: text, description: 'The cursor after which a stream resumes. It overrides after.' },
   wait: {
     schema: text,
     description: 'How long to wait for the lock, in milliseconds or as a duration such as 30s; default 0, at most 1h.',
   },
   lease: { schema: text, description: 'How long the lock lasts without renewal, 100ms to 60s; default 10s.' },
+  mode: { schema: { enum: ['exclusive', 'read'] }, description: 'Readers share the lock; default exclusive.' },
+  label: { schema: text, description: 'A text of up to 255 bytes that lock listings show with the request.' },
   session: { schema: text, description: 'An alternative to the Lock-Session header.' },
   'Lock-Session': { schema: text, description: 'The session returned when the lock was acquired.' },
   'X-TTL': { schema: positive, description: 'Time to live in seconds.' },
@@ -88,7 +94,7 @@ const parameters: Fields = {
   'Fencing-Key': {
     schema: text,
     description:
-      'The key of the lock that Fencing-Token refers to, percent-encoded; default: the key being written. A transaction has no default.',
+      'The key of the lock that Fencing-Token refers to, percent-encoded; default: the key being written. A transaction or message has no default.',
   },
 };
 
@@ -103,7 +109,7 @@ const headers: Fields = {
   Link: { schema: text, description: 'The URL of the next page, if there is one.' },
   Allow: { schema: text, description: 'With 405: the methods that the target supports.' },
   Location: { schema: text, description: 'The URL of the created key, unless it is longer than 8,000 characters.' },
-  'X-Accel-Buffering': { schema: { enum: ['no'] }, description: 'Stops nginx from buffering the events of a watch.' },
+  'X-Accel-Buffering': { schema: { enum: ['no'] }, description: 'Stops nginx from buffering server-sent events.' },
   'Retry-After': { schema: count, description: 'The number of seconds to wait before retrying.' },
 };
 
@@ -112,6 +118,7 @@ const headersOf: Readonly<Record<string, readonly string[]>> = {
   nothing: ['ETag', 'X-TTL', 'X-Age-Ms'],
   gossiped: ['X-Value-Type'],
   events: ['X-Accel-Buffering'],
+  messages: ['X-Accel-Buffering'],
   Stored: ['ETag', 'Location'],
   Listing: ['Link', 'X-Age-Ms'],
   Error: ['ETag', 'X-Age-Ms', 'Retry-After', 'Allow'],
@@ -266,8 +273,9 @@ function contentOf(kind: string): object {
   if (kind === 'bytes' || kind === 'gossiped') return { 'application/octet-stream': {} };
   if (kind === 'value') return { ...contentOf('bytes'), ...contentOf('KeyDetails') };
   if (kind === 'text') return { 'text/plain': {} };
-  if (kind === 'events') {
-    const description = 'Server-sent events whose data is a WatchUpdate, or an Error in a final event named error.';
+  if (kind === 'events' || kind === 'messages') {
+    const update = kind === 'events' ? 'WatchUpdate' : 'SubscriptionUpdate';
+    const description = `Server-sent events whose data is a ${update}, or an Error in a final event named error.`;
     return { 'text/event-stream': { schema: { ...text, description } } };
   }
   if (kind !== 'form') return { 'application/json': { schema: { $ref: `#/components/schemas/${kind}` } } };

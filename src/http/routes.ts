@@ -4,8 +4,10 @@
 
 import type { Right } from '../node/access/user.ts';
 import { metricsText } from '../node/admin/metrics-text.ts';
+import { PERMITS_MAX } from '../protocol/write.ts';
 import { postAtomic } from './atomic.ts';
 import type { Call } from './call.ts';
+import { publishMessage, subscribeToChannel, subscribeToPrefix } from './channels.ts';
 import { lockAdminRoutes } from './lock-admin.ts';
 import { acquireLock, releaseLock, renewLock } from './locks.ts';
 import { openApi, type RouteDescription } from './openapi.ts';
@@ -15,7 +17,7 @@ import { sendBytes, sendJson } from './responses.ts';
 import { getHotKeys, getPartitions, getStatus, whoami } from './status/routes.ts';
 import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
 import { watchKey, watchPrefix } from './watches.ts';
-import { deleteKey, postForm, postKey, putKey } from './writes.ts';
+import { deleteKey, patchTtl, postForm, postKey, putKey } from './writes.ts';
 
 export interface Route extends RouteDescription {
   /** The permission required for the request's key or prefix, or null if the gateway does not check one. */
@@ -67,6 +69,14 @@ const key: Methods = {
     body: 'bytes',
     responses: { 201: 'Stored', 409: 'Error', 412: 'Error', 413: 'Error' },
   },
+  PATCH: {
+    summary: 'Set or remove the TTL of a key',
+    right: 'write',
+    serve: patchTtl,
+    query: ['ttlMs', 'persist'],
+    headers: ['X-TTL', 'If-Match', ...FENCE],
+    responses: { 200: 'Updated', 404: 'Error', 412: 'Error' },
+  },
   DELETE: {
     summary: 'Delete a key',
     right: 'write',
@@ -116,10 +126,16 @@ const withSession = { right: null, query: ['session'], headers: ['Lock-Session']
 
 const lock: Methods = {
   POST: {
-    summary: 'Acquire a lock',
+    summary: 'Acquire a lock, or a permit of a semaphore',
     right: 'lock',
     serve: acquireLock,
-    query: ['wait', 'lease'],
+    query: ['wait', 'lease', 'mode', 'limit', 'label'],
+    parameters: {
+      limit: {
+        schema: { type: 'integer', minimum: 1, maximum: PERMITS_MAX },
+        description: 'Acquires one permit of a semaphore that admits this many holders.',
+      },
+    },
     responses: { 200: 'Lock', 409: 'Error' },
   },
   PUT: { ...withSession, summary: 'Renew a lock', serve: renewLock, responses: { 200: 'Lock', 409: 'Error' } },
@@ -129,6 +145,30 @@ const lock: Methods = {
     serve: releaseLock,
     responses: { 200: 'Released', 409: 'Error' },
   },
+};
+
+const subscribed = {
+  right: 'read',
+  query: ['after'],
+  parameters: { after: { schema: { type: 'string' }, description: 'The cursor to resume after.' } },
+  headers: ['Last-Event-ID'],
+  responses: { 200: 'messages' },
+} as const;
+
+const channel: Methods = {
+  GET: { ...subscribed, summary: 'Stream the messages of a channel', serve: subscribeToChannel },
+  POST: {
+    summary: 'Publish a message to a channel',
+    right: 'write',
+    serve: publishMessage,
+    headers: FENCE,
+    body: 'bytes',
+    responses: { 200: 'Published', 412: 'Error', 413: 'Error' },
+  },
+};
+
+const channelPrefix: Methods = {
+  GET: { ...subscribed, summary: 'Stream the messages of all channels with a prefix', serve: subscribeToPrefix },
 };
 
 const vineKey: Methods = {
@@ -211,6 +251,11 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
     '/lock/{key}': lock,
     '/lock?key': selectedBy('key', lock),
     ...lockAdminRoutes,
+    '/channel/{key}': channel,
+    '/channel/{prefix}/': channelPrefix,
+    '/channel/': channelPrefix,
+    '/channel?key': selectedBy('key', channel),
+    '/channel?prefix': selectedBy('prefix', channelPrefix),
     '/vine/{key}': vineKey,
     '/vine/{prefix}/': vinePrefix,
     '/vine/': vinePrefix,
@@ -257,6 +302,8 @@ export function routeOf(
 ): readonly [methods: Methods | undefined, key: string, selector?: Selector] {
   if (path.startsWith('/kv/')) return [path.endsWith('/') ? prefix : key, path.slice('/kv/'.length)];
   if (path.startsWith('/lock/') && path !== '/lock/') return [lock, path.slice('/lock/'.length)];
+  if (path.startsWith('/channel/'))
+    return [path.endsWith('/') ? channelPrefix : channel, path.slice('/channel/'.length)];
   if (path.startsWith('/vine/')) return [path.endsWith('/') ? vinePrefix : vineKey, path.slice('/vine/'.length)];
   const selector = /(?:^|&)(key|prefix)(?:[=&]|$)/.exec(search)?.[1] as Selector | undefined;
   const selected = selector && routes.get(`${path}?${selector}`);
@@ -265,11 +312,12 @@ export function routeOf(
 
 /** Returns the route's variant for watches if the query string requests it, and otherwise the route. */
 export function variantOf(route: Route | undefined, search: string): Route | undefined {
-  return route?.watch !== undefined && isWatchQuery(search) ? route.watch : route;
+  return route?.watch !== undefined && WATCH.test(search) ? route.watch : route;
 }
 
-export function isWatchQuery(search: string): boolean {
-  return WATCH.test(search);
+/** Returns true if a GET request for this target asks for server-sent events. */
+export function isStreamTarget(path: string, search: string): boolean {
+  return WATCH.test(search) || path === '/channel' || path.startsWith('/channel/');
 }
 
 function metrics({ exchange, node }: Call): void {

@@ -1,4 +1,4 @@
-/** Handles HTTP PUT, POST and DELETE requests for a single key, including conditions, fencing tokens and TTLs. */
+/** Handles HTTP PUT, POST, PATCH and DELETE requests for a single key, including conditions, fencing tokens and TTLs. */
 
 import { formatKey } from '../client/input/key-in-errors.ts';
 import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/request-options.ts';
@@ -8,7 +8,7 @@ import { KeyvalError, usage } from '../errors.ts';
 import { BUFFERED_BYTES_MAX } from '../gateway/clients.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
-import { type Call, requirePermission } from './call.ts';
+import { type Call, requireEmptyBody, requirePermission } from './call.ts';
 import { parseForm } from './forms.ts';
 import { parseRevision, percentDecoded, percentEncoded } from './parameters.ts';
 import { notFound } from './reads.ts';
@@ -132,6 +132,23 @@ function locationOf(key: Buffer): string {
   return `${isPathSafe ? '/kv/' : '/kv?key='}${percentEncoded(key)}`;
 }
 
+/** Sets or removes the TTL of a key. Its value and revision do not change. */
+export async function patchTtl(call: Call): Promise<void> {
+  const { exchange, query, key, clients } = call;
+  const { ttlMs } = ttlOf(call);
+  if (query.flag('persist') === (ttlMs !== undefined))
+    throw usage('PATCH changes the TTL of a key; specify exactly one of X-TTL, ttlMs and persist');
+  const condition = conditionOf(call);
+  if (condition === 0n) throw usage('PATCH needs an existing key, so it does not support If-None-Match; use PUT');
+  await requireEmptyBody(call, 'PATCH changes only the TTL, so it must not have a body; use PUT to store a value');
+  const fence = fenceOf(call, key);
+  const exists = await withCondition(condition, (precondition) =>
+    clients.keys.expire(key, ttlMs ?? Number.POSITIVE_INFINITY, { ...fence, ...precondition }),
+  );
+  if (exists) sendJson(exchange, 200, { updated: true } satisfies KeyJson<'Updated'>);
+  else notFound(call);
+}
+
 export async function deleteKey(call: Call): Promise<void> {
   const isStrict = call.query.flag('strict');
   const fence = fenceOf(call, call.key);
@@ -185,7 +202,7 @@ export function fenceOf({ exchange, caller }: Call, key: Buffer | null): WriteOp
       `Fencing-Token must be a positive 64-bit decimal integer, got ${text === '' ? 'an empty value' : formatKey(text)}`,
     );
   const lockKey = lock === undefined ? key : percentDecoded(lock);
-  if (lockKey === null) throw usage("a fenced transaction requires the lock's key in Fencing-Key");
+  if (lockKey === null) throw usage("a fenced transaction or message requires the lock's key in Fencing-Key");
   requirePermission(caller, 'lock', lockKey);
   return { fence: { key: lockKey, token } };
 }

@@ -48,7 +48,9 @@ export function httpOf(address: string, options: RequestOptions = {}): Ask {
 }
 
 function mustBeDescribed(method: string, path: string, { status, headers, text, json }: Answer): void {
-  const template = path.replace(/(?<=^\/(?:kv|lock|vine)\/).+/, (rest) => (rest.endsWith('/') ? '{prefix}/' : '{key}'));
+  const template = path.replace(/(?<=^\/(?:kv|lock|channel|vine)\/).+/, (rest) =>
+    rest.endsWith('/') ? '{prefix}/' : '{key}',
+  );
   const operation = description.paths[template]?.[method.toLowerCase()];
   const what = `not described: ${status} to ${method} ${template}`;
   if (operation === undefined) return assert(status >= 400 || method === 'OPTIONS', what);

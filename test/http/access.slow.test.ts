@@ -60,6 +60,7 @@ needs('curl').serial(
       '[{"key":"app/flags/beta","bytes":2,"revision":"R"}]',
       '{"revision":"R","sum":"1","values":[]}',
       '{"revision":"R"}',
+      '{"revision":"R"}',
       '{"released":true}',
       '',
     ]);

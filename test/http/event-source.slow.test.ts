@@ -29,7 +29,7 @@ async function waitingNode(t: ExecutionContext, port: number, secret?: string): 
 test('a node that has not joined a cluster sends an EventSource an error event, not 503, so that it retries', async (t) => {
   const { address } = await waitingNode(t, await reservePort());
   const ask = httpOf(address);
-  for (const path of ['/kv/a/?watch', '/kv?key=a&watch=true']) {
+  for (const path of ['/kv/a/?watch', '/kv?key=a&watch=true', '/channel/a', '/channel?prefix=a']) {
     const { status, headers, text } = await ask(`GET ${path}`, '', { ...ACCEPT, origin: 'https://app.example' });
     t.like({ status, ...headers }, { status: 200, 'content-type': 'text/event-stream' });
     t.is(headers['access-control-allow-origin'], 'https://app.example');

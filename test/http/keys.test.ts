@@ -11,6 +11,7 @@ import fc from '../helpers/fast-check.ts';
 import { description, httpOf, RawHttp } from '../helpers/http.ts';
 import { FileNode, readyNode, startedNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
+import { EventReader } from './support/event-reader.ts';
 
 const shared = new FileNode();
 const started = (async () => {
@@ -207,13 +208,18 @@ test('a node that has not joined a cluster responds with 503 and says that the r
 });
 
 test('the node serves every operation that /openapi.json describes', async (t) => {
-  const ask = httpOf((await readyNode(t)).address);
+  const { address } = await readyNode(t);
+  const ask = httpOf(address);
   const { paths, components } = (await ask('GET /openapi.json')).json;
   t.deepEqual([paths, components], [description.paths, description.components]);
   for (const path of Object.keys(paths)) {
     const { parameters = [], ...operations } = paths[path];
     for (const method of Object.keys(operations)) {
-      t.true((await ask(`${method.toUpperCase()} ${path.replace(/\{.*\}/, 'x')}`)).status < 500);
+      const target = path.replace(/\{.*\}/, 'x');
+      // The response to a subscription never ends.
+      if (method === 'get' && path.startsWith('/channel/'))
+        await (await EventReader.open(t, `http://${address}${target}`)).live();
+      else t.true((await ask(`${method.toUpperCase()} ${target}`)).status < 500);
       for (const { name, schema } of [...parameters, ...(operations[method].parameters ?? [])]) t.truthy(schema, name);
     }
   }

@@ -120,14 +120,14 @@ test('requests get 503 while all nodes are down, and succeed as soon as a node i
 test('while all nodes are down, nginx sends an EventSource an error event, not 503, so that it retries', async (t) => {
   const ask = httpOf((await startNginx(t, { upstreams: [`127.0.0.1:${await reservePort()}`] })).address);
   const accept = { accept: 'text/event-stream' };
-  for (const path of ['/kv/a.html?watch', '/kv?prefix=a&watch=true&values=0']) {
+  for (const path of ['/kv/a.html?watch', '/kv?prefix=a&watch=true&values=0', '/channel/a', '/channel?prefix=a']) {
     const { status, headers, text } = await ask(`GET ${path}`, '', accept);
     t.like({ status, ...headers }, { status: 200, 'content-type': 'text/event-stream' });
     t.is(headers['access-control-allow-origin'], '*');
     t.regex(text, /^retry: 1000\nevent: error\ndata: \{"code":"KV_UNREACHABLE".*\}\n\n$/);
     t.is((await ask(`GET ${path}`)).status, 503);
   }
-  for (const path of ['/kv/a', '/kv/a?watch=false', '/kv?key=watch'])
+  for (const path of ['/kv/a', '/kv/a?watch=false', '/kv?key=watch', '/kv?key=/channel/'])
     t.is((await ask(`GET ${path}`, '', accept)).status, 503, path);
 });
 

@@ -26,24 +26,24 @@ export class EventReader {
     const [response] = (await once(request, 'response')) as [IncomingMessage];
     request.on('error', () => undefined);
     assert.equal(response.statusCode, 200);
-    return new EventReader(response);
+    return new EventReader(response, url.includes('/channel') ? 'SubscriptionUpdate' : 'WatchUpdate');
   }
 
-  private constructor(response: IncomingMessage) {
+  private constructor(response: IncomingMessage, schema: string) {
     this.response = response;
     this.closed = new Promise((resolve) => response.on('error', () => undefined).on('close', resolve));
     response.setEncoding('utf8').on('data', (text: string) => {
       const blocks = (this.#rest + text).split('\n\n');
       this.#rest = blocks.pop() as string;
-      for (const block of blocks) if (!block.startsWith(':')) this.#add(block);
+      for (const block of blocks) if (!block.startsWith(':')) this.#add(block, schema);
     });
   }
 
-  #add(block: string): void {
+  #add(block: string, schema: string): void {
     const fields = Object.fromEntries(block.split('\n').map((line) => line.split(/: (.*)/s, 2)));
     const data = JSON.parse(fields.data);
     const isError = fields.event === 'error';
-    assert(fits(data, description.components.schemas[isError ? 'Error' : 'WatchUpdate']), fields.data);
+    assert(fits(data, description.components.schemas[isError ? 'Error' : schema]), fields.data);
     assert.deepEqual([fields.event, fields.id], isError ? ['error', undefined] : [data.type, data.cursor]);
     this.events.push({ name: fields.event, id: fields.id, data });
   }
@@ -56,8 +56,17 @@ export class EventReader {
     return this.events.flatMap(({ data }) => data.events ?? []);
   }
 
+  get messages(): Json[] {
+    return this.events.filter(({ name }) => name === 'message').map(({ data }) => data);
+  }
+
   get lastId(): string {
     return this.events.findLast(({ id }) => id !== undefined)?.id ?? '';
+  }
+
+  async live(): Promise<this> {
+    await until(() => this.names.includes('live'));
+    return this;
   }
 
   async synced(): Promise<this> {
