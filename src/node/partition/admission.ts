@@ -5,6 +5,7 @@
 import { readU16, readU48 } from '../../base/bytes.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import { LOCK_BYTES, type LockTable } from '../../lock/lock-table.ts';
+import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operations.ts';
@@ -114,10 +115,28 @@ export function reserveOf(row: OperationRow, bytes: Uint8Array, start: number, e
   return isOneEphemeralKey ? 'ephemeral keys' : null;
 }
 
-/** Returns whether the TTLK request at `start` gives a TTL to a key that has none, which takes memory. */
-export function addsDeadline(keys: KeyTable, bytes: Uint8Array, start: number): boolean {
-  const span = readU48(bytes, start + WRITE_SPAN);
-  if (span === 0 || span === TTL_UNCHANGED) return false;
-  const slot = keys.find(bytes, start + WRITE_KEY, keyEndOf(bytes, start));
+/** Returns whether the write in `bytes[start, end)` sets only the TTL of a key that has none, which takes memory. */
+export function addsDeadline(
+  row: OperationRow,
+  keys: KeyTable,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): boolean {
+  const keyEnd = keyEndOf(bytes, start);
+  if (row.memory === 'deadline') {
+    const span = readU48(bytes, start + WRITE_SPAN);
+    return span !== 0 && span !== TTL_UNCHANGED && lacksDeadline(keys, bytes, start + WRITE_KEY, keyEnd);
+  }
+  if (row.entryKind !== WriteKind.atomic) return false;
+  for (const operation = operationsIn(bytes, keyEnd, end); operation.next(); ) {
+    const setsTtl = operation.kind === AtomicKind.expire && readU48(bytes, operation.keyEnd) !== 0;
+    if (setsTtl && lacksDeadline(keys, bytes, operation.keyStart, operation.keyEnd)) return true;
+  }
+  return false;
+}
+
+function lacksDeadline(keys: KeyTable, bytes: Uint8Array, keyStart: number, keyEnd: number): boolean {
+  const slot = keys.find(bytes, keyStart, keyEnd);
   return slot >= 0 && keys.deadlineMs(slot) === 0;
 }

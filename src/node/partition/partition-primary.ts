@@ -368,8 +368,8 @@ export class PartitionPrimary {
     if (this.#host.evictor.isOn && hasFlag(bytes, start, WriteFlag.uploaded)) return true;
     const needed = bytesAddedBy(row, bytes, start, end);
     const { memory, shares } = this.#context;
-    if (row.memory === 'deadline')
-      return memory.chargedBytes <= memory.limits.deadlines || !addsDeadline(this.state.keys, bytes, start);
+    if (memory.chargedBytes > memory.limits.deadlines && addsDeadline(row, this.state.keys, bytes, start, end))
+      return false;
     if (needed === 0 || followers.hasMemory(needed, this)) return true;
     const user = this.state.attachments.user(attachment);
     if (row.memory === 'lock') return shares.admitLockBytes(user, needed, hasDelay(bytes, start, end));
