@@ -74,7 +74,7 @@ export type { RangeOptions, ScanOptions } from './client/requests/scan.ts';
 export type { ScannedEntry } from './client/requests/scan-entries.ts';
 export type { AtomicOperation } from './client/transactions/operations.ts';
 export type { AtomicResult } from './client/transactions/run.ts';
-export { Transaction, type TransactionPutOptions } from './client/transactions/transaction.ts';
+export { Transaction, type TransactionEntry, type TransactionPutOptions } from './client/transactions/transaction.ts';
 export { Mirror, type MirrorEvents } from './client/watch/mirror.ts';
 export {
   type ChannelMessage,

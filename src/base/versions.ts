@@ -28,6 +28,7 @@ export const GOSSIP_VERSION = 4;
 export const VERSION_5 = 5;
 /**
  * Adds the comparison of the options that must agree on all nodes (OPTS), unstored changes in snapshots (S37),
- * semaphores whose requests have different limits (C24), and token buckets (C27).
+ * semaphores whose requests have different limits (C24), token buckets (C27), and transactions that read, retain and
+ * change TTLs (C44).
  */
 export const VERSION_6 = 6;

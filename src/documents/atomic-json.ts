@@ -21,11 +21,12 @@ const EXAMPLE = '[{"put":"KEY","value":"TEXT"}]';
 const INTEGER = 'signedDigits | integer';
 const TTL = 'digits | positive';
 /** The fields of each kind of operation besides its key, which is text under the kind's name or base64 under NAME64. */
-export const OPERATION_FIELDS: Readonly<Record<string, Readonly<Record<`${string}?`, string>>>> = {
+export const OPERATION_FIELDS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   check: { 'revision?': INTEGER, 'value?': 'text', 'value64?': 'base64', 'exists?': 'flag' },
   get: {},
-  put: { 'value?': 'text', 'value64?': 'base64', 'ttlMs?': TTL, 'ephemeral?': 'flag' },
+  put: { 'value?': 'text', 'value64?': 'base64', 'ttlMs?': TTL, 'keepTtl?': 'flag', 'ephemeral?': 'flag' },
   delete: {},
+  expire: { ttlMs: `${TTL} | null` },
   incr: { 'by?': INTEGER, 'min?': INTEGER, 'max?': INTEGER, 'ttlMs?': TTL },
   publish: { 'value?': 'text', 'value64?': 'base64' },
 };
@@ -108,7 +109,7 @@ function operationOf(given: unknown): AtomicOperation<Uint8Array> {
   const [keyField] = keyFields;
   if (keyField === undefined || keyFields.length > 1) {
     const found = keyFields.join(' and ') || 'none';
-    throw usage(`expected exactly one of the fields check, get, put, delete, incr and publish, got ${found}`);
+    throw usage(`expected exactly one of the fields check, get, put, delete, expire, incr and publish, got ${found}`);
   }
   const kind = withoutSuffix(keyField);
   const known = Object.keys(OPERATION_FIELDS[kind] as object).map((name) => name.replace('?', ''));
@@ -117,16 +118,20 @@ function operationOf(given: unknown): AtomicOperation<Uint8Array> {
     if (name !== keyField && !known.includes(name))
       throw usage(`unknown field ${describeValue(name)}; ${kind} accepts ${known.join(', ') || 'no other fields'}`);
     if (withoutSuffix(name) in operation) throw usage('specify value or value64, not both');
-    operation[withoutSuffix(name)] = fieldOf(name, value);
+    const removesTtl = kind === 'expire' && name === 'ttlMs' && value === null;
+    operation[withoutSuffix(name)] = removesTtl ? Number.POSITIVE_INFINITY : fieldOf(name, value);
   }
   if ((kind === 'put' || kind === 'publish') && operation.value === undefined)
     throw usage(`${kind} requires the field value or value64`);
+  if (kind === 'expire' && operation.ttlMs === undefined)
+    throw usage('expire requires the field ttlMs; pass null to remove the TTL');
   return operation as unknown as AtomicOperation<Uint8Array>;
 }
 
 function fieldOf(name: string, value: unknown): unknown {
   switch (name) {
     case 'exists':
+    case 'keepTtl':
     case 'ephemeral':
       if (typeof value === 'boolean') return value;
       throw usage(`${name} must be true or false, got ${describe(value)}`);

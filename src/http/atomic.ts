@@ -14,6 +14,7 @@ const RIGHTS: Readonly<Record<string, readonly Right[]>> = {
   get: ['read'],
   put: ['write'],
   delete: ['write'],
+  expire: ['write'],
   incr: ['write', 'read'],
   publish: ['write'],
 };

@@ -128,3 +128,17 @@ test('a PUT with ?ephemeral (which ties the key to a lock) is rejected if, for e
     t.regex(json.message, /is persistent/);
   }
 });
+
+test('a transaction retains, sets and removes TTLs', async (t) => {
+  const { ask, atomic } = await setUp(t);
+  const hasTtl = async (): Promise<boolean> => 'x-ttl' in (await ask('GET /kv/a')).headers;
+  await ask('PUT /kv/a', 'old');
+  await atomic([{ expire: 'a', ttlMs: 600_000 }]);
+  await atomic([{ put: 'a', value: 'new', keepTtl: true }]);
+  t.true(await hasTtl());
+  t.like(await atomic([{ expire: 'a' }]), { status: 400, json: { index: 0 } });
+  t.like(await atomic([{ put: 'a', value: '', ttlMs: null }]), { status: 400 });
+  await atomic([{ expire64: 'YQ==', ttlMs: null }]);
+  t.false(await hasTtl());
+  t.like(await ask('GET /kv/a'), { text: 'new' });
+});

@@ -117,7 +117,7 @@ test('a transaction gets 403 if the user lacks the permission for any of its ope
   const anna = httpOf(node.address, { auth: `anna:${PASSWORD}` });
   const atomic = (operations: object[], headers = {}) => anna('POST /atomic', JSON.stringify(operations), headers);
   const reads = (key: string) => [{ get: key }, { check: key, exists: false }];
-  const writes = (key: string) => [{ put: key, value: '' }, { delete: `${key}2` }];
+  const writes = (key: string) => [{ put: key, value: '' }, { delete: `${key}2` }, { expire: `${key}3`, ttlMs: 1 }];
   for (const operation of [...reads('{a}w'), ...writes('{a}r'), { incr: '{a}r' }, { incr: '{a}w' }, { get64: 'eA==' }])
     t.like(await atomic([{ incr: '{a}b' }, operation]), { status: 403, json: { code: 'KV_FORBIDDEN', index: 1 } });
   t.like(await atomic([{ incr: '{a}b' }], { 'fencing-token': '1', 'fencing-key': '{a}b' }), { status: 403 });

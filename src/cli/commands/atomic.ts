@@ -21,7 +21,7 @@ export const atomic: Command = {
   summary: 'run several checks, reads and writes as one transaction',
   details: [
     'Reads a JSON list of operations from FILE, from standard input or from --operations, and applies all of its writes or none. All keys must share a {tag}. Checks and gets see the keys as they are before the writes.',
-    'The operations are {"check": KEY} with one of "revision", "value" and "exists"; {"get": KEY}; {"put": KEY, "value": TEXT} with an optional "ttlMs"; {"delete": KEY}; {"incr": KEY} with optional "by", "min", "max" and "ttlMs"; and {"publish": CHANNEL, "value": TEXT}. For binary data, add 64 to the name of a field and pass base64, as in "value64".',
+    'The operations are {"check": KEY} with one of "revision", "value" and "exists"; {"get": KEY}; {"put": KEY, "value": TEXT} with an optional "ttlMs" or "keepTtl"; {"delete": KEY}; {"expire": KEY, "ttlMs": N}, where null removes the TTL; {"incr": KEY} with optional "by", "min", "max" and "ttlMs"; and {"publish": CHANNEL, "value": TEXT}. For binary data, add 64 to the name of a field and pass base64, as in "value64".',
     'Prints the revision, the sum of the first incr and the result of each get. If a check fails, the exit code is 4, and the error message and --output json report the index of the operation, counted from 0. The exit code is 6 if the --fence token is no longer valid.',
   ].join('\n\n'),
   options: {

@@ -102,7 +102,7 @@ const REPLACEMENTS: ReadonlyMap<string, string> = new Map([
   ['EXAT', '{ ttlMs: unixSeconds * 1000 - Date.now() }'],
   ['PXAT', '{ ttlMs: unixMilliseconds - Date.now() }'],
   ['EXPIRATION', '{ ttlMs: milliseconds }'],
-  ['KEEPTTL', '{ ttlMs } with the ttlMs that getEntry returns'],
+  ['KEEPTTL', 'kv.atomic([{ put: key, value, keepTtl: true }])'],
   ['NX', '{ ifAbsent: true }'],
   ['XX', '{ ifRevision } with the revision that getEntry returns'],
   ['CONDITION', '{ ifAbsent: true } or { ifRevision }'],
@@ -122,7 +122,8 @@ export function validatePutOptions(
   if (fault === null && surplus.every((argument) => argument === undefined)) return;
   const redis = [options, ...surplus].flatMap(namesIn).find((name) => REPLACEMENTS.has(name.toUpperCase()));
   if (redis !== undefined) {
-    const fix = `pass ${REPLACEMENTS.get(redis.toUpperCase())} as the third argument`;
+    const replacement = REPLACEMENTS.get(redis.toUpperCase()) as string;
+    const fix = replacement.startsWith('{') ? `pass ${replacement} as the third argument` : `use ${replacement}`;
     throw usage(`${method}: the Redis option ${redis} is not supported; ${fix}`);
   }
   throw usage(fault ?? `${method} takes a key, a value and one object of options, but got more`);

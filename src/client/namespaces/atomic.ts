@@ -12,7 +12,7 @@ import type { AcceptValues, AtomicResult } from '../transactions/run.ts';
 import { delayRelease, limitValidation, type NamespaceHost, sendValidated } from './host.ts';
 import { type Scope, whenAll } from './scope.ts';
 
-const KEY_FIELDS = ['check', 'get', 'put', 'delete', 'incr', 'publish'] as const;
+const KEY_FIELDS = ['check', 'get', 'put', 'delete', 'expire', 'incr', 'publish'] as const;
 type Fields = { [Field in (typeof KEY_FIELDS)[number]]?: Key } & { value?: unknown };
 
 /** @internal Malformed operations are passed on, so that the client rejects them with its usual messages. */

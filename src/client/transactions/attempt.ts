@@ -116,17 +116,34 @@ export class Attempt {
    * are their positions for error messages.
    * @throws KeyvalError KV_CONFLICT if a check fails or an earlier read is outdated.
    */
-  async read(keys: readonly string[], checks: readonly Step[] = [], indexes: readonly number[] = []): Promise<void> {
-    if (this.conflict !== null) throw this.conflict;
+  read(keys: readonly string[], checks: readonly Step[] = [], indexes: readonly number[] = []): Promise<void> {
     const wanted = [...new Set(keys)].filter((key) => !this.#values.has(key));
-    const readAhead = this.#readAhead;
-    if (readAhead !== null && wanted.every((key) => readAhead.has(key)))
-      for (const key of wanted.splice(0)) this.#record(key, readAhead.get(key) as ReadEntry);
+    return this.#fetch(AtomicKind.get, wanted, checks, indexes);
+  }
+
+  /**
+   * Like `read`, but also reads the TTLs, and reports only the size of a value that is too large for a transaction. To
+   * make later reads and the commit depend on a TTL, call `checkTtl` before them.
+   */
+  readEntries(keys: readonly string[]): Promise<void> {
+    const wanted = [...new Set(keys)].filter((key) => (this.#values.get(key)?.deadlineMs ?? null) === null);
+    return this.#fetch(AtomicKind.getEntry, wanted, [], []);
+  }
+
+  /** Reads `wanted` with gets of this kind, unless the last reply has read all of them ahead. */
+  async #fetch(kind: number, wanted: string[], checks: readonly Step[], indexes: readonly number[]): Promise<void> {
+    if (this.conflict !== null) throw this.conflict;
+    const hasTtls = kind === AtomicKind.getEntry;
+    this.#takeReadAhead(wanted, hasTtls);
     while (wanted.length > 0) {
       const extra = this.#keysToReadAhead(wanted, checks.length);
-      const gets = [...wanted, ...extra].map((key) => plainStep(AtomicKind.get, key));
+      const gets = [...wanted, ...extra].map((key) => plainStep(kind, key));
       try {
-        this.#takeValues(await this.#request(MGET, [...checks, ...gets], indexes), wanted, extra);
+        const count = wanted.length;
+        this.#takeValues(await this.#request(MGET, [...checks, ...gets], indexes), wanted, extra, hasTtls);
+        // The rest of the keys must come from a state with the same TTLs.
+        if (hasTtls && wanted.length > 0)
+          for (const { key } of gets.slice(0, count - wanted.length)) this.checkTtl(key);
       } catch (error) {
         // A key that the callback may not need any more must not fail the transaction.
         const { code } = error as KeyvalError;
@@ -137,16 +154,17 @@ export class Attempt {
     }
   }
 
-  /**
-   * Like `read`, but also reads the TTLs, and reports only the size of a value that is too large for a transaction. The
-   * commit depends on a TTL only after `checkTtl`.
-   */
-  async readEntries(keys: readonly string[]): Promise<void> {
-    if (this.conflict !== null) throw this.conflict;
-    const wanted = keys.filter((key) => (this.#values.get(key)?.deadlineMs ?? null) === null);
-    while (wanted.length > 0) {
-      const gets = wanted.map((key) => plainStep(AtomicKind.getEntry, key));
-      this.#takeValues(await this.#request(MGET, gets, []), wanted, NO_KEYS, true);
+  /** Records and empties `wanted` if the last reply has read all of its keys ahead. */
+  #takeReadAhead(wanted: string[], needsTtls: boolean): void {
+    const readAhead = this.#readAhead;
+    if (readAhead === null) return;
+    const isUsable = (entry: ReadEntry | undefined): boolean =>
+      entry !== undefined && (needsTtls ? entry.deadlineMs !== null : entry.size <= ATOMIC_VALUE_BYTES_MAX);
+    if (!wanted.every((key) => isUsable(readAhead.get(key)))) return;
+    for (const key of wanted.splice(0)) {
+      const entry = readAhead.get(key) as ReadEntry;
+      // Later requests do not check a TTL that the caller has not asked for, so it could become outdated.
+      this.#record(key, needsTtls ? entry : { ...entry, deadlineMs: null, ttlMs: 0 });
     }
   }
 
@@ -176,7 +194,7 @@ export class Attempt {
   }
 
   /** Records the values of a reply, and removes their keys from `wanted`. The values of `extra` follow those. */
-  #takeValues(reply: Uint8Array, wanted: string[], extra: readonly string[], hasTtls = false): void {
+  #takeValues(reply: Uint8Array, wanted: string[], extra: readonly string[], hasTtls: boolean): void {
     this.revision = readBigU64(reply, DONE_EPOCH);
     // The values that an earlier reply has read ahead were not checked in this state.
     this.#readAhead = this.#contention?.usesReadAhead ? new Map() : null;

@@ -12,7 +12,7 @@ import { validateOptions } from '../input/request-options.ts';
 
 /** Forbids the fields that name the other kinds of operation. */
 type Only<Kind> = {
-  readonly [Other in Exclude<'check' | 'get' | 'put' | 'delete' | 'incr' | 'publish', Kind>]?: never;
+  readonly [Other in Exclude<'check' | 'get' | 'put' | 'delete' | 'expire' | 'incr' | 'publish', Kind>]?: never;
 };
 
 /** Requires a revision of the key `check`. */
@@ -58,6 +58,8 @@ interface Put<V> extends Only<'put'> {
   readonly value: V;
   /** The key's time to live, in milliseconds. By default, the key does not expire. */
   readonly ttlMs?: number;
+  /** Whether the key retains its current TTL, if it has one. It excludes `ttlMs`. The default is false. */
+  readonly keepTtl?: boolean;
   /**
    * Whether the key is deleted when its lock is released or lost. The transaction's `fence` must be the exclusive lock
    * on this key. The default is false.
@@ -68,6 +70,13 @@ interface Put<V> extends Only<'put'> {
 /** Deletes the key `delete`, if it exists. */
 interface Delete extends Only<'delete'> {
   readonly delete: Key;
+}
+
+/** Sets or removes the TTL of the key `expire`, if it exists. The key retains its value and its revision. */
+interface Expire extends Only<'expire'> {
+  readonly expire: Key;
+  /** The new time to live in milliseconds, counted from the commit, or Infinity to remove the TTL. */
+  readonly ttlMs: number;
 }
 
 /** Adds to the key `incr`, which holds a signed 64-bit integer as decimal text. A missing key counts as 0. */
@@ -90,7 +99,7 @@ interface Publish<V> extends Only<'publish'> {
 }
 
 /**
- * One operation of an `atomic` call: a check, get, put, delete, incr or publish.
+ * One operation of an `atomic` call: a check, get, put, delete, expire, incr or publish.
  * @typeParam V - The type of the values that are written.
  * @typeParam Output - The type of the values that are checked. It differs only if a schema transforms them.
  */
@@ -101,6 +110,7 @@ export type AtomicOperation<V, Output = V> =
   | Get
   | Put<V>
   | Delete
+  | Expire
   | Increment
   | Publish<V>;
 
@@ -134,9 +144,11 @@ const tables = {
     put: anything,
     value: anything,
     ttlMs: number,
+    keepTtl: flag,
     ephemeral: flag,
   }),
   delete: new OptionTable<Fields<Delete, 'delete'>>('atomic, delete', { delete: anything }),
+  expire: new OptionTable<Fields<Expire, 'expire'>>('atomic, expire', { expire: anything, ttlMs: anything }),
   incr: new OptionTable<Fields<Increment, 'incr'>>('atomic, incr', {
     incr: anything,
     by: anything,
@@ -200,6 +212,22 @@ export function valueStep<V>(kind: number, key: Key, value: V, ttlMs: number | u
 }
 
 /**
+ * Returns the kind of a put with these options.
+ * @throws KeyvalError KV_USAGE if they both set and retain the TTL.
+ */
+export function putKindOf({ ttlMs, keepTtl }: Pick<Put<unknown>, 'ttlMs' | 'keepTtl'>): number {
+  if (keepTtl && ttlMs !== undefined) throw usage('a put cannot both set and retain a TTL; omit ttlMs or keepTtl');
+  return keepTtl ? AtomicKind.putKeepingTtl : AtomicKind.put;
+}
+
+/** @throws KeyvalError KV_USAGE if the TTL is missing or invalid. */
+export function expireStep(key: Key, ttlMs: number): Step {
+  if (typeof ttlMs !== 'number')
+    throw usage(`expire requires ttlMs as a number, or Infinity to remove the TTL, got ${describeValue(ttlMs)}`);
+  return { kind: AtomicKind.expire, key: stepKey(key), ttlMs: encodeTtl(ttlMs), argument: NO_BYTES };
+}
+
+/**
  * Validates and encodes the operations of an `atomic` call.
  * @throws KeyvalError KV_USAGE, KV_BAD_KEY or KV_TOO_LARGE, with the index of the operation if only one is at fault.
  */
@@ -234,6 +262,10 @@ function stepOf<V>(operation: AtomicOperation<V>, codec: Codec<V>): Step {
       validateOptions(tables.get, operation as Get);
       return plainStep(AtomicKind.get, stepKey(operation.get as Key));
     }
+    if ('expire' in operation) {
+      validateOptions(tables.expire, operation as Expire);
+      return expireStep(operation.expire as Key, (operation as Expire).ttlMs);
+    }
     if ('delete' in operation) {
       validateOptions(tables.delete, operation);
       return plainStep(AtomicKind.remove, stepKey(operation.delete));
@@ -241,7 +273,7 @@ function stepOf<V>(operation: AtomicOperation<V>, codec: Codec<V>): Step {
   }
   const fields = describeValue(operation) === 'an object' ? Object.keys(operation).slice(0, 8).map(describeValue) : [];
   const given = fields.length > 0 ? `the fields ${fields.join(', ')}` : describeValue(operation);
-  const text = `an operation must be an object with one of check, get, put, delete, incr and publish, got ${given}`;
+  const text = `an operation must be an object with one of check, get, put, delete, expire, incr and publish, got ${given}`;
   throw usage(text);
 }
 
@@ -259,10 +291,12 @@ function checkStep<V>(operation: Check<V>, codec: Codec<V>): Step {
 
 function putStep<V>(operation: Put<V>, codec: Codec<V>): Step {
   validateOptions(tables.put, operation);
-  const { put, value, ttlMs, ephemeral } = operation;
-  const step = valueStep(ephemeral ? AtomicKind.putEphemeral : AtomicKind.put, put, value, ttlMs, codec);
-  if (ephemeral && step.ttlMs !== 0)
-    throw usage('an ephemeral key cannot have a TTL, because it lasts as long as its lock; omit ttlMs');
+  const { put, value, ttlMs, keepTtl, ephemeral } = operation;
+  const step = valueStep(ephemeral ? AtomicKind.putEphemeral : putKindOf(operation), put, value, ttlMs, codec);
+  if (ephemeral && (step.ttlMs !== 0 || keepTtl)) {
+    const option = keepTtl ? 'keepTtl' : 'ttlMs';
+    throw usage(`an ephemeral key cannot have a TTL, because it lasts as long as its lock; omit ${option}`);
+  }
   return step;
 }
 
@@ -381,6 +415,8 @@ function explain(failure: number, { kind, argument }: Step, revision: bigint): [
         'is or would become ephemeral, so the fence must be the exclusive lock on that key; its holder can use registration.update or lock.put',
       ];
     case AtomicFailure.isEphemeral:
+      if (kind === AtomicKind.expire)
+        return ['KV_CONFLICT', 'is ephemeral, so it lasts as long as its lock and has no TTL to change'];
       return [
         'KV_CONFLICT',
         'is ephemeral and cannot become persistent; pass ephemeral: true to lock.put or to a put in kv.atomic, or delete it first',
@@ -394,6 +430,8 @@ function explain(failure: number, { kind, argument }: Step, revision: bigint): [
 
 function explainCheck(kind: number, revision: bigint): [Code, string] {
   if (revision === 0n) return ['KV_CONFLICT', 'failed its check because it does not exist'];
+  if (kind === AtomicKind.checkEntry)
+    return ['KV_CONFLICT', 'failed its check because its value or its TTL has changed'];
   const found = kind === AtomicKind.checkValue ? 'another value' : `revision ${revision}`;
   return ['KV_CONFLICT', `failed its check because it has ${found}`];
 }

@@ -8,6 +8,7 @@ import { type Codec, decodeValue } from '../input/codecs.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import { Attempt, type TransactionLink } from './attempt.ts';
+import { commitWrites } from './buffered-writes.ts';
 import { Contention, type ContentionParts } from './contention.ts';
 import {
   type AtomicOperation,
@@ -29,7 +30,7 @@ const TRANSACTION_ADVICE = 'raise timeoutMs, make the callback faster, or use at
 
 /** The result of an `atomic` call. */
 export interface AtomicResult<V> {
-  /** The new revision of every key that was written. Without writes, it is the revision of the state that was read. */
+  /** The new revision of every key whose value was written. Without writes, it is the revision of the state that was read. */
   readonly revision: bigint;
   /** The new value of the key of the first `incr`, or null if there is no `incr`. */
   readonly sum: bigint | null;
@@ -123,7 +124,7 @@ export async function runTransaction<V, T>(
     if (validations.length > 0) await unlessAborted(() => Promise.all(validations), parts.signal);
     // The callback may have caught the conflict.
     if (attempt.conflict !== null) throw attempt.conflict;
-    if (writes.length > 0 || (parts.isFenced && attempt.hasRead)) await attempt.commit(writes, []);
+    if (writes.length > 0 || (parts.isFenced && attempt.hasRead)) await commitWrites(attempt, writes);
     return result;
   });
 }

@@ -1,7 +1,7 @@
 /** The handle through which the callback of `Client.transaction` reads and writes keys. */
-import { describeValue, number, OptionTable } from '../../base/option-table.ts';
-import { usage } from '../../errors.ts';
-import { ATOMIC_OPERATIONS_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
+import { describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
+import { KeyvalError, usage } from '../../errors.ts';
+import { ATOMIC_OPERATIONS_MAX, ATOMIC_VALUE_BYTES_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
 import { bufferCodec, type Codec, decodeValue, type Stated } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -10,15 +10,28 @@ import type { Namespace } from '../namespaces/namespace.ts';
 import type { Scope } from '../namespaces/scope.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import type { Attempt } from './attempt.ts';
-import { plainStep, type Step, stepKey, tooManyError, valueStep } from './operations.ts';
+import { type BufferedWrite, combineWrites, ttlOf } from './buffered-writes.ts';
+import { expireStep, nameOf, plainStep, putKindOf, type Step, stepKey, tooManyError, valueStep } from './operations.ts';
 
 /** The options of {@link Transaction.put}. */
 export interface TransactionPutOptions {
   /** The key's time to live, in milliseconds. By default, the key does not expire. */
   readonly ttlMs?: number;
+  /** Whether the key retains its current TTL, if it has one. It excludes `ttlMs`. The default is false. */
+  readonly keepTtl?: boolean;
 }
 
-const putTable = new OptionTable<TransactionPutOptions>('tx.put', { ttlMs: number });
+/** A key's value and metadata, as returned by {@link Transaction.getEntry}. */
+export interface TransactionEntry<V> {
+  /** The decoded value. */
+  readonly value: V;
+  /** The revision of the write that set this value, or null if this transaction has set it. */
+  readonly revision: bigint | null;
+  /** The time to live in milliseconds that remained when the key was read, or null if the key does not expire. */
+  readonly ttlMs: number | null;
+}
+
+const putTable = new OptionTable<TransactionPutOptions>('tx.put', { ttlMs: number, keepTtl: flag });
 const READ_ADVICE = 'pass timeoutMs and signal to kv.transaction';
 const DELETE_ADVICE = 'for a conditional delete, read the key with tx.get first, or use a check in kv.atomic';
 
@@ -27,7 +40,7 @@ export class RunState {
   readonly attempt: Attempt;
   /** Identifies the client, each of which has one order. */
   readonly order: CallOrder;
-  readonly writes: Map<string, Step> = new Map();
+  readonly writes: Map<string, BufferedWrite> = new Map();
   readonly messages: Step[] = [];
   /** The asynchronous validations of the written values, which must succeed before the commit. */
   readonly validations: Promise<unknown>[] = [];
@@ -124,6 +137,23 @@ export class Transaction<V = string, Input = V> {
   }
 
   /**
+   * Returns the value, revision and remaining TTL of a key, or null if the key does not exist. It includes this
+   * transaction's earlier writes. Unlike after `get`, the callback is also run again if only the key's TTL changes.
+   * @throws KeyvalError the same errors as {@link Transaction.get}; KV_VERSION if a node runs an older release.
+   * @example
+   * ```ts
+   * await kv.transaction(async (tx) => {
+   *   const session = await tx.getEntry('session/7');
+   *   if (session?.ttlMs && session.ttlMs < 60_000) tx.expire('session/7', 600_000);
+   * });
+   * ```
+   */
+  getEntry<T extends V = V>(key: Key): Promise<TransactionEntry<Stated<T>> | null>;
+  getEntry(key: Key, extra?: unknown): Promise<TransactionEntry<V> | null> {
+    return this.#track(this.#readEntry(key, extra));
+  }
+
+  /**
    * Counts a read until it settles. This also handles its rejection: a conflict rejects all reads in flight, and those
    * that the callback never awaits must not end the process.
    */
@@ -144,22 +174,54 @@ export class Transaction<V = string, Input = V> {
     const fullKeys = this.#scope?.keysOf(keys) ?? keys;
     const names = fullKeys.map(stepKey);
     const writes = names.map((name) => this.#state.writes.get(name));
-    const unwritten = names.filter((_, index) => writes[index] === undefined);
-    const reading =
-      this.#state.reading?.then(() => this.#state.attempt.read(unwritten)) ?? this.#state.attempt.read(unwritten);
-    this.#state.reading = reading.catch(ignore);
-    await reading;
-    const values = names.map((name, index) => {
-      const write = writes[index];
-      if (write === undefined) return this.#state.attempt.valueOf(name);
-      return write.kind === AtomicKind.remove ? null : write.argument;
+    const unwritten = names.filter((_, index) => !setsValue(writes[index]));
+    await this.#afterEarlierReads(() => this.#state.attempt.read(unwritten));
+    const values = names.map((name, index) => this.#bytesOf(name, writes[index]));
+    return this.#decode(fullKeys, values);
+  }
+
+  async #readEntry(key: Key, extra: unknown): Promise<TransactionEntry<V> | null> {
+    this.#assertOpen();
+    rejectExtraArgument('tx.getEntry(key)', extra, READ_ADVICE);
+    const { attempt, writes } = this.#state;
+    const fullKey = this.#scope?.keyOf(key) ?? key;
+    const name = stepKey(fullKey);
+    const write = writes.get(name);
+    const keepsTtl = write === undefined || write.kind === AtomicKind.putKeepingTtl;
+    await this.#afterEarlierReads(async () => {
+      await attempt.readEntries(keepsTtl || !setsValue(write) || write.hasTtlIfKeyExists ? [name] : []);
+      if (keepsTtl) attempt.checkTtl(name);
     });
+    const bytes = this.#bytesOf(name, write);
+    if (bytes === null) return null;
+    const ttlMs = keepsTtl ? attempt.entryOf(name).ttlMs : ttlOf(write, attempt);
+    const [value] = await this.#decode([fullKey], [bytes]);
+    const revision = setsValue(write) ? null : attempt.revisionOf(name);
+    return { value: value as V, revision, ttlMs: ttlMs === 0 ? null : ttlMs };
+  }
+
+  #afterEarlierReads(read: () => Promise<void>): Promise<void> {
+    const reading = this.#state.reading?.then(read) ?? read();
+    this.#state.reading = reading.catch(ignore);
+    return reading;
+  }
+
+  /** Returns the value of a key after `write`. The key must have been read, unless the write sets its value. */
+  #bytesOf(name: string, write: Step | undefined): Uint8Array | null {
+    if (write !== undefined && setsValue(write)) return write.kind === AtomicKind.remove ? null : write.argument;
+    const { size } = this.#state.attempt.entryOf(name);
+    if (size <= ATOMIC_VALUE_BYTES_MAX) return this.#state.attempt.valueOf(name);
+    const text = `the value of ${nameOf({ key: name })} has ${size} bytes, but a transaction reads at most ${ATOMIC_VALUE_BYTES_MAX}; read it with kv.getEntry and check its revision`;
+    throw new KeyvalError('KV_TOO_LARGE', text);
+  }
+
+  #decode(fullKeys: readonly Key[], values: (Uint8Array | null)[]): Promise<(V | null)[]> | (V | null)[] {
     if (this.#scope !== null) return this.#scope.decodeAll(fullKeys, values);
-    return values.map((bytes, index) => decodeValue(this.#codec, bytes, keys[index] as Key) as V | null);
+    return values.map((bytes, index) => decodeValue(this.#codec, bytes, fullKeys[index] as Key) as V | null);
   }
 
   /**
-   * Sets the value of a key when the transaction commits. It replaces any earlier write of this transaction to the key.
+   * Sets the value of a key when the transaction commits. It removes the key's TTL, unless `ttlMs` or `keepTtl` is set.
    * @throws KeyvalError KV_TOO_LARGE if the value exceeds 64 KiB or the transaction writes more than 128 keys; KV_USAGE
    *   if the callback has already returned.
    * @example
@@ -167,13 +229,34 @@ export class Transaction<V = string, Input = V> {
    * await kv.transaction((tx) => {
    *   tx.put('{user:1}/name', 'Ada');
    *   tx.put('{user:1}/code', '1234', { ttlMs: 60_000 });
+   *   tx.put('{user:1}/session', 'renamed', { keepTtl: true });
    * });
    * ```
    */
   put(key: Key, value: Input, options?: TransactionPutOptions): void {
     this.#assertOpen();
     validateOptions(putTable, options);
-    this.#writeValue(AtomicKind.put, key, value, options?.ttlMs);
+    this.#writeValue(putKindOf(options ?? {}), key, value, options?.ttlMs);
+  }
+
+  /**
+   * Sets a key's TTL when the transaction commits, or removes it if `ttlMs` is Infinity. The key retains its value and
+   * its revision. It has no effect if the key does not exist.
+   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 128 keys; KV_USAGE if `ttlMs` is invalid or the
+   *   callback has already returned.
+   * @example
+   * ```ts
+   * await kv.transaction((tx) => {
+   *   tx.put('{cart:7}/state', 'paid');
+   *   tx.expire('{cart:7}/items', 86_400_000);
+   * });
+   * ```
+   */
+  expire(key: Key, ttlMs: number): void;
+  expire(key: Key, ttlMs: number, extra?: unknown): void {
+    this.#assertOpen();
+    rejectExtraArgument('tx.expire(key, ttlMs)', extra, 'for a condition, read the key with tx.getEntry first');
+    this.#write(expireStep(this.#scope?.keyOf(key) ?? key, ttlMs));
   }
 
   /**
@@ -226,7 +309,7 @@ export class Transaction<V = string, Input = V> {
   #write(step: Step): void {
     // The write is recorded first, so that the commit fails too if the callback catches the error.
     if (step.kind === AtomicKind.publish) this.#state.messages.push(step);
-    else this.#state.writes.set(step.key, step);
+    else this.#state.writes.set(step.key, combineWrites(this.#state.writes.get(step.key), step));
     const count = this.#state.writes.size + this.#state.messages.length;
     if (count > ATOMIC_OPERATIONS_MAX) throw tooManyError(`${count} writes`);
   }
@@ -247,7 +330,7 @@ export class Transaction<V = string, Input = V> {
    * @throws KeyvalError KV_USAGE if a read is pending. The transaction then stays open but never commits, because an
    *   error in the code that waits for the read would be an unhandled rejection.
    */
-  finish(): { readonly writes: Step[]; readonly validations: readonly Promise<unknown>[] } {
+  finish(): { readonly writes: BufferedWrite[]; readonly validations: readonly Promise<unknown>[] } {
     if (this.#state.pendingReads > 0) {
       const text =
         "the transaction's callback returned while a read was pending, so nothing was written; await every tx.get, and use for...of or Promise.all instead of forEach";
@@ -257,6 +340,11 @@ export class Transaction<V = string, Input = V> {
     const { writes, messages, validations } = this.#state;
     return { writes: [...writes.values(), ...messages], validations };
   }
+}
+
+/** Returns whether a buffered write determines the key's value, which a delete does too. */
+function setsValue(write: Step | undefined): boolean {
+  return write !== undefined && write.kind !== AtomicKind.expire;
 }
 
 function ignore(): void {}
