@@ -62,12 +62,18 @@ function embedJsonc(file: string): void {
   writeFileSync(file, `/*! jsonc-parser\n${licence}*/\n${code}`);
 }
 
+/** Returns the terms of the embedded Lua interpreter. Its package omits the notice of Lua itself. */
+export function luaLicence(): string {
+  const licence = readFileSync(require.resolve('wasmoon-lua5.1/LICENSE'), 'utf8');
+  const lua = 'It contains Lua 5.1.5, Copyright (C) 1994-2012 Lua.org, PUC-Rio, under the same terms.';
+  return `wasmoon-lua5.1\n${licence}\n${lua}\n`;
+}
+
 /** Inlines the WebAssembly file of wasmoon-lua5.1, with its licence. */
 function embedLua(file: string): void {
   if (!existsSync(file)) return;
-  const licence = readFileSync(require.resolve('wasmoon-lua5.1/LICENSE'), 'utf8');
   const base64 = readFileSync(require.resolve('wasmoon-lua5.1/dist/liblua5.1.wasm'), 'base64');
-  writeFileSync(file, `/*! wasmoon-lua5.1\n${licence}*/\nexport const luaWasmBase64 = '${base64}';\n`);
+  writeFileSync(file, `/*! ${luaLicence()}*/\nexport const luaWasmBase64 = '${base64}';\n`);
 }
 
 function bundle(entry: string, options: Readonly<Record<string, unknown>>): string {

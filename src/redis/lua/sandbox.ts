@@ -1,15 +1,20 @@
 /** An interpreter with the globals that scripts may use (X13), and the compiled scripts of one user. */
 import { type Reply, ReplyError } from '../reply.ts';
 import type { Attempt, Library, Script } from './attempt.ts';
-import { NEEDS_WATCHDOG } from './limits.ts';
+import { decodeJson } from './json-decoder.ts';
+import { encodeJson } from './json-encoder.ts';
+import { NEEDS_WATCHDOG, stopped } from './limits.ts';
 import { type Image, Machine } from './machine.ts';
 import { redisLibrary } from './redis-library.ts';
+import { wrapStandardLibrary } from './standard-library.ts';
 import { popReply, pushArray, untilNul } from './values.ts';
 import { GLOBALS_INDEX, pointerTo, REGISTRY_INDEX, TYPE, type WasmModule } from './wasm.ts';
 
 /** The number of instructions between two checks of the time. */
 const HOOK_INSTRUCTIONS = 50;
 const COUNT_HOOK_MASK = 8;
+/** A stack that has overflowed is deeper than this, because Lua allows 200 nested C calls. */
+const DEEP_CALLS = 150;
 const SOURCE_NAME = '@user_script';
 /** An image takes 50 to 250 KiB. */
 const CACHED_SCRIPTS_MAX = 64;
@@ -17,7 +22,10 @@ const CACHED_SCRIPTS_MAX = 64;
 /** The stack of an image holds these values. */
 const SLOT = { globals: 1, errorHandler: 2, script: 3 } as const;
 
-/** Moves the allowed globals behind a read-only view, removes all others, and returns the table behind the view. */
+/**
+ * Moves the allowed globals behind a read-only view, removes all others, and returns the table behind the view. Its
+ * argument is the value of `cjson.null`.
+ */
 const PRELUDE = `
 local G, error, type, tostring, pairs, setmetatable, rawset = _G, error, type, tostring, pairs, setmetatable, rawset
 local views, globals = {}, {}
@@ -27,12 +35,17 @@ local function protect(view, content)
   return setmetatable(view, {__index = content, __newindex = rejectWrite, __metatable = false})
 end
 redis.LOG_DEBUG, redis.LOG_VERBOSE, redis.LOG_NOTICE, redis.LOG_WARNING = 0, 1, 2, 3
+cjson.null = ...
 string.dump, string.gfind, table.setn = nil
-for name in ([[_VERSION assert error getmetatable ipairs next pairs pcall rawequal rawget rawset select setmetatable
-    tonumber tostring type unpack xpcall cjson math redis string table]]):gmatch('%S+') do
+for _, name in pairs({'_VERSION', 'assert', 'error', 'getmetatable', 'ipairs', 'next', 'pairs', 'pcall', 'rawequal', 'rawget',
+    'select', 'setmetatable', 'tonumber', 'tostring', 'type', 'unpack', 'xpcall', 'cjson', 'math', 'redis', 'string', 'table'}) do
   globals[name] = type(G[name]) == 'table' and protect({}, G[name]) or G[name]
 end
 globals._G = G
+function globals.rawset(target, ...)
+  if views[target] then error('Attempt to modify a readonly table', 0) end
+  return rawset(target, ...)
+end
 local absent = {bit = true, cmsgpack = true, struct = true}
 setmetatable(globals, {__index = function(_, name)
   if absent[name] then error("keyval does not provide the Lua library '" .. name .. "'; use cjson, string or math", 2) end
@@ -62,9 +75,12 @@ export class Sandbox {
     lua.pushField(1, 'format');
     lua.setField(REGISTRY_INDEX, 'format');
     this.#addLibrary('redis', redisLibrary(lua, current));
+    this.#addLibrary('cjson', { encode: () => encodeJson(lua, current()), decode: () => decodeJson(lua, current()) });
+    wrapStandardLibrary(lua, current);
     c.lua_settop(L, 0);
     lua.load(PRELUDE, '=sandbox');
-    c.lua_call(L, 0, 1);
+    c.lua_pushlightuserdata(L, 0);
+    c.lua_call(L, 1, 1);
     lua.pushFunction(() => this.#onError());
     const hook = pointerTo(c, 'hook', () => current().checkTime());
     c.lua_sethook(L, hook, COUNT_HOOK_MASK, HOOK_INSTRUCTIONS);
@@ -142,15 +158,16 @@ export class Sandbox {
     this.#lua.c.lua_rawset(this.#lua.L, SLOT.globals);
   }
 
-  /** Records the innermost line of the script while the call stack of an error still exists. */
+  /** Records the line of an uncaught error while its call stack still exists. Endless recursion counts as a limit. */
   #onError(): number {
-    for (let level = 1; ; level++) {
-      const position = this.#lua.position(level);
-      if (position === undefined) return 1;
-      if (position.source !== SOURCE_NAME) continue;
-      this.#errorPosition = `, on ${SOURCE_NAME}:${position.line}.`;
-      return 1;
+    const lua = this.#lua;
+    if (lua.position(DEEP_CALLS) !== undefined && lua.string(1).endsWith('stack overflow')) {
+      throw stopped('overflowed its stack', 'check it for endless recursion');
     }
+    // A function of a library or of the prelude may have raised the error on behalf of the script.
+    const position = [1, 2, 3].map((level) => lua.position(level)).find((found) => found?.source === SOURCE_NAME);
+    if (position !== undefined) this.#errorPosition = `, on ${SOURCE_NAME}:${position.line}.`;
+    return 1;
   }
 
   #errorText(): string {

@@ -1,0 +1,20 @@
+/** Runs scripts on an engine whose clock stands still, so that a slow machine cannot exceed the time limit. */
+import { hash } from 'node:crypto';
+import { LuaEngine, type Script, type ScriptRun } from '../../../../src/redis/lua/engine.ts';
+import type { Reply } from '../../../../src/redis/reply.ts';
+
+export const engine: LuaEngine = await LuaEngine.load({ monotonicMs: () => 0, unixMs: () => 0 });
+
+export function scriptOf(source: string): Script {
+  return { sha: hash('sha1', Buffer.from(source, 'latin1')), source };
+}
+
+/** Describes a run in which every command replies with its own arguments. */
+export function runOf(source: string, overrides: Partial<ScriptRun> = {}): ScriptRun {
+  const defaults = { user: 'default', keys: [], args: [], deadlineMs: 50_000, restart: () => undefined };
+  return { ...defaults, script: scriptOf(source), call: (args) => args, ...overrides };
+}
+
+export function evaluate(source: string, overrides: Partial<ScriptRun> = {}): Reply {
+  return engine.run(runOf(source, overrides));
+}
