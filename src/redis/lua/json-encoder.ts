@@ -9,6 +9,7 @@ export const JSON_DEPTH_MAX: number = 1000;
 const SPARSE_LENGTH_MAX = 10;
 /** Each level of nesting copies the text, so a longer one needs a watchdog. */
 const UNWATCHED_BYTES_MAX = 65536;
+const CHUNK_BYTES = 1024;
 const TYPE_NAMES: readonly string[] = ['nil', 'boolean', 'userdata', 'number', 'string', 'table', 'function'];
 
 export function encodeJson(lua: Machine, attempt: Attempt): number {
@@ -48,8 +49,16 @@ class Encoder {
     return lua.string(-1);
   }
 
+  /** Escapes in chunks, because not even the watchdog can interrupt V8's string functions. */
   #quote(text: string): string {
-    return JSON.stringify(text).replaceAll('/', '\\/').replaceAll('\x7f', '\\u007f');
+    let escaped = '';
+    for (let start = 0; start < text.length; start += CHUNK_BYTES) {
+      this.#attempt.step();
+      const json = JSON.stringify(text.slice(start, start + CHUNK_BYTES));
+      escaped += json.slice(1, -1).replaceAll('/', '\\/').replaceAll('\x7f', '\\u007f');
+      if (escaped.length > MEMORY_BYTES_MAX) throw outOfMemory();
+    }
+    return `"${escaped}"`;
   }
 
   #table(depth: number): string {

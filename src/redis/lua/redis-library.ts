@@ -74,8 +74,8 @@ function wrapArgument(lua: Machine, field: 'ok' | 'err', convert: (text: string)
 
 /** Redis takes the first word of an error as its code, and adds `ERR` to a single word. */
 function withErrorCode(text: string): string {
-  const message = untilNul(text).replace(/^-/, '');
-  return message.includes(' ') ? message : `ERR ${message}`;
+  const words = untilNul(text).replace(/^-/, '');
+  return words.includes(' ') ? words : `ERR ${words}`;
 }
 
 function raise(lua: Machine, message: string): never {

@@ -40,6 +40,7 @@ test('pcall cannot catch an exception of the host, and the caller receives that 
 test('cjson decodes what it encodes', (t) => {
   const json = '{"a":[1,2.5,null,true,"\\/\\n\xc3\xa9",{}]}';
   t.is(evaluate('return cjson.encode(cjson.decode(ARGV[1]))', { args: [json] }), json);
+  t.is(evaluate('return cjson.encode(("a/"):rep(50000))'), `"${'a\\/'.repeat(50_000)}"`);
 });
 
 test('a syntax error, bytecode and an oversized script do not compile', (t) => {
