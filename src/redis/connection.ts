@@ -11,7 +11,7 @@ import type { Unit } from './execution/unit.ts';
 import type { RedisGateway } from './gateway.ts';
 import { Output, type PendingReply } from './output.ts';
 import { COMMAND_BYTES_MAX, CommandParser } from './parser.ts';
-import { encodePush, encodeReply, type Protocol, type Reply, ReplyError } from './reply.ts';
+import { encodeReply, type Protocol, type Reply, ReplyError } from './reply.ts';
 
 /** A connection stops reading while it has this many units or replies pending, or this many bytes queued. */
 const PENDING_MAX = 1024;
@@ -218,9 +218,9 @@ export class Connection implements ChannelHandler {
     this.#output.add(this.#encode(reply, this.protocol));
   }
 
-  /** Sends a message that is no reply to a command, after the pending replies. */
-  push(items: readonly Reply[]): void {
-    this.#output.add(encodePush(items, this.protocol));
+  /** Sends an encoded message that is no reply to a command, after the pending replies. */
+  push(message: string): void {
+    this.#output.add(message);
     this.#countMemory();
   }
 

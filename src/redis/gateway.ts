@@ -15,6 +15,7 @@ import { OutageError, replyOfError } from './errors.ts';
 import { Executor } from './execution/executor.ts';
 import { NativeKeys } from './execution/native-keys.ts';
 import { Transactions } from './execution/transactions.ts';
+import { Broker } from './pubsub/broker.ts';
 import { bytesOfText, ReplyError } from './reply.ts';
 import { Scripts } from './scripts.ts';
 
@@ -42,6 +43,7 @@ export class RedisGateway {
   readonly transactions: Transactions;
   readonly executor: Executor;
   readonly scripts: Scripts;
+  readonly broker: Broker;
   readonly stats: RedisStats;
   readonly #connections: Set<Connection> = new Set();
   /** The connections that have not logged in, oldest first, with the milliseconds that they have left. */
@@ -63,6 +65,7 @@ export class RedisGateway {
     this.stats = node.requestStats.redis;
     this.keys = new NativeKeys(node, clients);
     this.transactions = new Transactions(node.context, this.keys);
+    this.broker = new Broker(node.context, clients);
     this.executor = new Executor(this.keys, this.transactions, this.toReply);
     this.scripts = new Scripts(node.context.ports.clock);
   }
@@ -108,6 +111,7 @@ export class RedisGateway {
   /** Starts a connection's session, which needs no AUTH on a node without a secret or with a user's certificate. */
   onReset(connection: Connection): void {
     const { access } = this.node.context;
+    this.broker.forget(connection);
     this.#release(connection);
     this.#awaitLogin(connection);
     const user = access.isOpen ? SUPERUSER : access.findByCertificate(connection.certificateName);
@@ -176,6 +180,7 @@ export class RedisGateway {
   }
 
   onInputEnded(connection: Connection): void {
+    this.broker.forget(connection);
     if (this.#connections.has(connection) && !this.#closing.has(connection)) this.#closing.set(connection, CLOSING_MS);
   }
 
@@ -200,6 +205,7 @@ export class RedisGateway {
     if (!this.node.context.access.hasUsers) return;
     for (const connection of this.#admitted.keys())
       if (!connection.user.isValid && !this.#closing.has(connection)) this.closeRevoked(connection);
+    this.broker.checkPermissions();
   }
 
   /** Gives the commands that have started `graceMs` to finish, and closes all connections. */

@@ -3,6 +3,7 @@ import { shortened } from '../errors.ts';
 import { ReplyError } from '../reply.ts';
 import { optionOf } from './arguments.ts';
 import { blockCommands } from './blocks.ts';
+import { channelCommands } from './channels.ts';
 import type { Args, Command } from './command.ts';
 import { counterCommands } from './counters.ts';
 import { keyCommands } from './keys.ts';
@@ -18,6 +19,7 @@ for (const group of [
   counterCommands,
   keyCommands,
   blockCommands,
+  channelCommands,
   lockCommands,
   sessionCommands,
   scriptCommands(commandOf),

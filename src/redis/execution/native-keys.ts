@@ -26,7 +26,7 @@ export function keyOf(key: string): Key {
   return NOT_ASCII.test(key) ? bytesOf(key) : key;
 }
 
-const codec: Codec<string> = { encode: bytesOf, decode: latin1Of };
+export const codec: Codec<string> = { encode: bytesOf, decode: latin1Of };
 const toOk = (): Reply => OK;
 
 export class NativeKeys {

@@ -123,7 +123,11 @@ export class Overlay {
 
   /** @throws KeyvalError KV_TOO_LARGE if the message exceeds the limits of a transaction. */
   publish(channel: string, text: string): void {
-    this.requireFit(channel, text.length);
+    if (text.length > ATOMIC_VALUE_BYTES_MAX)
+      throw new KeyvalError(
+        'KV_TOO_LARGE',
+        `the message for ${nameOf({ key: channel })} has ${text.length} bytes, but the limit is ${ATOMIC_VALUE_BYTES_MAX}; store it in a key and publish the key's name`,
+      );
     this.writtenBytes += text.length;
     if (this.messages.push({ channel, text }) > ATOMIC_OPERATIONS_MAX)
       throw new KeyvalError(

@@ -118,7 +118,7 @@ export class Transactions {
     const publish = async (group: readonly Message[]): Promise<void> => {
       for (const { channel, text } of group) await this.#keys.client.publish(keyOf(channel), text);
     };
-    await Promise.allSettled([...Map.groupBy(others, ({ channel }) => channel).values()].map(publish));
+    await Promise.allSettled([...Map.groupBy(others, ({ channel }) => tagOf(channel)).values()].map(publish));
   }
 
   /**

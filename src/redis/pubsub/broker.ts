@@ -1,0 +1,200 @@
+/** Registers the subscriptions of a node's Redis connections, and bounds their number and memory. */
+import { Shares } from '../../base/shares.ts';
+import type { Client } from '../../client/client.ts';
+import { KeyvalError } from '../../errors.ts';
+import type { Clients } from '../../gateway/clients.ts';
+import { forbiddenText } from '../../node/access/user.ts';
+import type { NodeContext } from '../../node/context.ts';
+import { READ } from '../commands/command.ts';
+import type { Connection } from '../connection.ts';
+import { bytesOf, codec } from '../execution/native-keys.ts';
+import { Glob } from '../glob.ts';
+import { ReplyError } from '../reply.ts';
+import { checkKey } from '../requests.ts';
+import { FanOut } from './fan-out.ts';
+import { type Kind, Subscriber } from './subscriber.ts';
+import { type Audience, flatCopyOf, type Subscription, Topic } from './topic.ts';
+
+export const SUBSCRIPTIONS_PER_CONNECTION_MAX = 10_000;
+/** The limits of a node. Those on distinct channels and patterns keep its client below the limit on polls. */
+const LIMITS = { channel: 12_000, pattern: 1024, subscription: 250_000 } as const;
+const NAME_BYTES_MAX = 1024;
+/** The number of native subscriptions that one command starts concurrently. */
+const STARTS_MAX = 64;
+/** The bound on the byte comparisons with which PUBLISH counts receivers. */
+const COUNTING_STEPS_MAX = 100_000;
+
+export class Broker {
+  readonly #context: NodeContext;
+  readonly #clients: Clients;
+  readonly #fanOut: FanOut;
+  readonly #subscribers: Map<Connection, Subscriber> = new Map();
+  readonly #audiences: Record<Kind, Map<string, Audience>> = { channel: new Map(), pattern: new Map() };
+  readonly #prefixTopics: Map<string, Topic> = new Map();
+  readonly #shares: Record<keyof typeof LIMITS, Shares> = {
+    channel: new Shares(),
+    pattern: new Shares(),
+    subscription: new Shares(),
+  };
+  /** It has its own connections, so that a burst of messages does not delay commands. */
+  #client: Client<string> | null = null;
+
+  constructor(context: NodeContext, clients: Clients) {
+    this.#context = context;
+    this.#clients = clients;
+    this.#fanOut = new FanOut(context.ports);
+  }
+
+  /**
+   * Subscribes to all of `names` or to none. It calls `confirm` for each, once no later message can be missed.
+   * @throws ReplyError or KeyvalError if a name is invalid or forbidden, at a limit, or during an outage.
+   */
+  async subscribe(
+    connection: Connection,
+    kind: Kind,
+    names: readonly string[],
+    confirm: (name: string) => void,
+  ): Promise<void> {
+    connection.signal.throwIfAborted();
+    const subscriber = this.#subscribers.get(connection) ?? new Subscriber(connection);
+    this.#subscribers.set(connection, subscriber);
+    const own = subscriber.subscriptions[kind];
+    const added: Subscription[] = [];
+    try {
+      subscriber.checkPermissions();
+      connection.signal.throwIfAborted();
+      for (const name of names) if (!own.has(name)) added.push(this.#add(subscriber, kind, name));
+      await startAll(added, connection.signal);
+    } catch (error) {
+      for (const subscription of added) this.#remove(subscription);
+      throw connection.signal.reason ?? error;
+    }
+    for (const name of names) {
+      // A confirmation can exceed the node's limit on buffers, which closes the connection.
+      connection.signal.throwIfAborted();
+      const subscription = own.get(name) as Subscription;
+      if (subscription.after === Number.POSITIVE_INFINITY) {
+        subscription.after = subscription.audience.topic.messageCount;
+        countConfirmed(subscription, 1);
+      }
+      confirm(name);
+    }
+  }
+
+  namesOf(connection: Connection, kind: Kind): string[] {
+    return [...(this.#subscribers.get(connection)?.subscriptions[kind].keys() ?? [])];
+  }
+
+  unsubscribe(connection: Connection, kind: Kind, name: string): void {
+    const subscription = this.#subscribers.get(connection)?.subscriptions[kind].get(name);
+    if (subscription !== undefined) this.#remove(subscription);
+  }
+
+  /** Ends all subscriptions of a connection, without confirmations. */
+  forget(connection: Connection): void {
+    for (const subscription of this.#subscribers.get(connection)?.all() ?? []) this.#remove(subscription);
+    this.#subscribers.delete(connection);
+  }
+
+  /** Disconnects the subscribers that have lost a permission, even if their channels are silent. */
+  checkPermissions(): void {
+    for (const subscriber of this.#subscribers.values()) subscriber.checkPermissions();
+  }
+
+  /** Counts this node's subscriptions that match a channel. Beyond a bound on the work, a matching prefix suffices. */
+  countReceivers(channel: string): number {
+    let count = this.#audiences.channel.get(channel)?.confirmedCount ?? 0;
+    let steps = 0;
+    for (const { name: prefix, audiences } of this.#prefixTopics.values()) {
+      if (!channel.startsWith(prefix)) continue;
+      for (const { name, glob, confirmedCount } of audiences) {
+        steps += (name.length - prefix.length) * (channel.length - prefix.length);
+        if (steps > COUNTING_STEPS_MAX || glob?.matches(channel)) count += confirmedCount;
+      }
+    }
+    return count;
+  }
+
+  #add(subscriber: Subscriber, kind: Kind, name: string): Subscription {
+    if (name.length > NAME_BYTES_MAX)
+      throw new ReplyError(`ERR a subscribed ${kind} may have at most ${NAME_BYTES_MAX} bytes, got ${name.length}`);
+    const { user } = subscriber.connection;
+    const share = this.#context.access.shareOf(user);
+    const known = this.#audiences[kind].get(name);
+    const glob = kind === 'channel' ? null : (known?.glob ?? new Glob(flatCopyOf(name)));
+    if (glob?.prefix !== '') checkKey(user, READ, glob?.prefix ?? name);
+    else if (!user.may('read', bytesOf('')))
+      throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, 'read', bytesOf('')));
+    if (subscriber.size >= SUBSCRIPTIONS_PER_CONNECTION_MAX) throw tooManySubscriptionsError();
+    this.#checkLimit('subscription', share);
+    const audience = known ?? this.#addAudience(flatCopyOf(name), glob, share);
+    const subscription = { subscriber, audience, share, after: Number.POSITIVE_INFINITY };
+    this.#shares.subscription.add(share, 1);
+    audience.subscriptions.add(subscription);
+    subscriber.subscriptions[kind].set(audience.name, subscription);
+    return subscription;
+  }
+
+  #checkLimit(what: keyof typeof LIMITS, share: number): void {
+    if (this.#shares[what].admits(share, 1, LIMITS[what])) return;
+    throw new ReplyError(
+      `ERR too many ${what}s: the Redis subscribers of a node may have ${LIMITS[what]}, and one user seven eighths of what the others leave; unsubscribe from some, or use another node`,
+    );
+  }
+
+  #addAudience(name: string, glob: Glob | null, share: number): Audience {
+    const kind = glob === null ? 'channel' : 'pattern';
+    this.#checkLimit(kind, share);
+    const topic = (glob && this.#prefixTopics.get(glob.prefix)) ?? this.#createTopic(kind, glob?.prefix ?? name, share);
+    const audience: Audience = { name, glob, topic, share, subscriptions: new Set(), confirmedCount: 0 };
+    if (glob !== null) this.#prefixTopics.set(topic.name, topic);
+    topic.audiences.add(audience);
+    this.#audiences[kind].set(name, audience);
+    this.#shares[kind].add(share, 1);
+    return audience;
+  }
+
+  #createTopic(kind: Kind, name: string, share: number): Topic {
+    return new Topic(name, this.#fanOut, async (signal) => {
+      this.#client ??= this.#clients.open(codec, `${this.#context.settings.address} (Redis)`);
+      const range = kind === 'channel' ? { channel: bytesOf(name) } : { prefix: bytesOf(name) };
+      return this.#client.subscribeFor(share, { ...range, signal });
+    });
+  }
+
+  #remove(subscription: Subscription): void {
+    const { subscriber, audience, share, after } = subscription;
+    const { name, glob, topic, subscriptions } = audience;
+    const kind = glob === null ? 'channel' : 'pattern';
+    if (!subscriptions.delete(subscription)) return;
+    subscriber.subscriptions[kind].delete(name);
+    if (after !== Number.POSITIVE_INFINITY) countConfirmed(subscription, -1);
+    this.#shares.subscription.add(share, -1);
+    if (subscriptions.size > 0) return;
+    this.#audiences[kind].delete(name);
+    this.#shares[kind].add(audience.share, -1);
+    topic.audiences.delete(audience);
+    if (topic.audiences.size > 0) return;
+    if (glob !== null) this.#prefixTopics.delete(topic.name);
+    topic.close();
+  }
+}
+
+export function tooManySubscriptionsError(): ReplyError {
+  return new ReplyError(
+    `ERR a connection may subscribe to at most ${SUBSCRIPTIONS_PER_CONNECTION_MAX} channels and patterns; use a pattern for many channels`,
+  );
+}
+
+function countConfirmed({ subscriber, audience }: Subscription, change: 1 | -1): void {
+  subscriber.connection.subscriptionCount += change;
+  audience.confirmedCount += change;
+}
+
+/** Starts the topics of new subscriptions, a few at a time, and stops at the first failure. */
+async function startAll(subscriptions: readonly Subscription[], signal: AbortSignal): Promise<void> {
+  for (let at = 0; at < subscriptions.length; at += STARTS_MAX) {
+    await Promise.all(subscriptions.slice(at, at + STARTS_MAX).map(({ audience }) => audience.topic.start()));
+    signal.throwIfAborted();
+  }
+}

@@ -1,0 +1,106 @@
+/** One native subscription, to a channel or a prefix, which all Redis subscribers of a node share. */
+import type { Subscription as NativeSubscription } from '../../client/watch/subscription.ts';
+import { bytesOf, latin1Of } from '../execution/native-keys.ts';
+import type { Glob } from '../glob.ts';
+import { encodePush, type Protocol } from '../reply.ts';
+import type { Delivery, FanOut } from './fan-out.ts';
+import type { Subscriber } from './subscriber.ts';
+
+/** The subscriptions to one channel or pattern. */
+export interface Audience {
+  readonly name: string;
+  /** Null for a channel. */
+  readonly glob: Glob | null;
+  readonly topic: Topic;
+  /** The user against whose share it counts. */
+  readonly share: number;
+  readonly subscriptions: Set<Subscription>;
+  confirmedCount: number;
+}
+
+export interface Subscription {
+  readonly subscriber: Subscriber;
+  readonly audience: Audience;
+  /** The user against whose share it counts. */
+  readonly share: number;
+  /** The number of the topic's last message before the confirmation, or infinity until then. */
+  after: number;
+}
+
+type Open = (signal: AbortSignal) => Promise<NativeSubscription<string>>;
+
+export class Topic {
+  /** The channel or the prefix. */
+  readonly name: string;
+  readonly audiences: Set<Audience> = new Set();
+  /** The number of messages whose delivery has started. */
+  messageCount = 0;
+  readonly #open: Open;
+  readonly #fanOut: FanOut;
+  #aborter: AbortController | null = null;
+  #started: Promise<void> | null = null;
+
+  constructor(name: string, fanOut: FanOut, open: Open) {
+    this.name = name;
+    this.#fanOut = fanOut;
+    this.#open = open;
+  }
+
+  /**
+   * Resolves once no later message can be missed.
+   * @throws KeyvalError as `Client.subscribe` does. The next call then tries again.
+   */
+  start(): Promise<void> {
+    this.#aborter ??= new AbortController();
+    this.#started ??= this.#open(this.#aborter.signal).then(
+      (native) => void this.#follow(native),
+      (error: unknown) => {
+        this.#started = null;
+        throw error;
+      },
+    );
+    return this.#started;
+  }
+
+  close(): void {
+    this.#aborter?.abort();
+  }
+
+  /** Redis has no way to report missed messages, so the subscribers are disconnected when the stream breaks (X10). */
+  async #follow(native: NativeSubscription<string>): Promise<void> {
+    let reason = 'its subscription has ended';
+    try {
+      for await (const update of native) {
+        if (update.type === 'gap') throw new Error(`it has missed messages (${update.reason})`);
+        if (update.type !== 'message') continue;
+        const channel = latin1Of(update.channelBytes, 0, update.channelBytes.length);
+        await this.#fanOut.run(this.#deliver(++this.messageCount, channel, update.value));
+      }
+    } catch (error) {
+      reason = (error as Error).message;
+    }
+    for (const { subscriptions } of this.audiences)
+      for (const { subscriber } of subscriptions) subscriber.disconnect(reason);
+  }
+
+  *#deliver(number: number, channel: string, text: string): Delivery {
+    for (const { name, glob, subscriptions } of this.audiences) {
+      if (glob !== null) yield 0;
+      if (glob?.matches(channel) === false) continue;
+      const items = glob === null ? ['message', channel, text] : ['pmessage', name, channel, text];
+      const encoded: Partial<Record<Protocol, string>> = {};
+      for (const { subscriber, after } of subscriptions) {
+        if (after >= number) continue;
+        const { protocol } = subscriber.connection;
+        encoded[protocol] ??= flatCopyOf(encodePush(items, protocol));
+        subscriber.send(encoded[protocol]);
+        yield encoded[protocol].length;
+      }
+    }
+  }
+}
+
+/** Copies a string that is retained. A concatenation or a slice can use many times the memory that its length suggests. */
+export function flatCopyOf(text: string): string {
+  return bytesOf(text).toString('latin1');
+}
