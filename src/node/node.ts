@@ -17,6 +17,7 @@ import { delay } from '../waiting.ts';
 import type { User } from './access/user.ts';
 import { MemoryReport } from './admin/memory-report.ts';
 import { noPartitionServed, readiness } from './admin/readiness.ts';
+import type { RedisQueryHandler } from './admin/redis-queries.ts';
 import { counterFacts, nodeStatus } from './admin/status.ts';
 import { ClientUploads } from './connection/client-uploads.ts';
 import type { Connection } from './connection/connection.ts';
@@ -61,6 +62,8 @@ export class Node implements ControlHost, PeerHost {
   onFailure: ((error: KeyvalError) => void) | null = null;
   /** The gossip service, or null if gossip is disabled. */
   gossip: GossipService | null = null;
+  /** Null until a Redis client has made the node load its gateway. */
+  onRedisQuery: RedisQueryHandler | null = null;
   readonly #duties: CommanderDuties;
   readonly #requests: RequestHandler;
   readonly #links: Links;

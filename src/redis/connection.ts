@@ -74,6 +74,10 @@ export class Connection implements ChannelHandler {
     return this.user !== ANONYMOUS;
   }
 
+  get isClosed(): boolean {
+    return this.#state === 'closed';
+  }
+
   get certificateName(): string | null {
     return this.#channel.certificateName ?? null;
   }

@@ -6,15 +6,19 @@ import { KeyvalError } from '../errors.ts';
 import type { Clients } from '../gateway/clients.ts';
 import { SUPERUSER } from '../node/access/access.ts';
 import type { User } from '../node/access/user.ts';
+import type { RedisQuery } from '../node/admin/redis-queries.ts';
 import type { RedisStats } from '../node/connection/request-stats.ts';
 import type { Node } from '../node/node.ts';
 import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
 import { delay } from '../waiting.ts';
 import { Connection } from './connection.ts';
+import { Cursors } from './cursors.ts';
 import { OutageError, replyOfError } from './errors.ts';
 import { Executor } from './execution/executor.ts';
 import { NativeKeys } from './execution/native-keys.ts';
 import { Transactions } from './execution/transactions.ts';
+import { Listings } from './listings.ts';
+import { OtherNodes } from './other-nodes.ts';
 import { Broker } from './pubsub/broker.ts';
 import { bytesOfText, ReplyError } from './reply.ts';
 import { Scripts } from './scripts.ts';
@@ -44,6 +48,8 @@ export class RedisGateway {
   readonly executor: Executor;
   readonly scripts: Scripts;
   readonly broker: Broker;
+  readonly cursors: Cursors;
+  readonly listings: Listings;
   readonly stats: RedisStats;
   readonly #connections: Set<Connection> = new Set();
   /** The connections that have not logged in, oldest first, with the milliseconds that they have left. */
@@ -67,7 +73,18 @@ export class RedisGateway {
     this.transactions = new Transactions(node.context, this.keys);
     this.broker = new Broker(node.context, clients);
     this.executor = new Executor(this.keys, this.transactions, this.toReply);
-    this.scripts = new Scripts(node.context.ports.clock);
+    const others = new OtherNodes(node.context, clients);
+    this.scripts = new Scripts(node.context.ports.clock, others);
+    this.cursors = new Cursors(node.context.ports, others);
+    this.listings = new Listings(node.context.ports, clients, this.keys);
+    node.onRedisQuery = (query) => this.#onQuery(query);
+  }
+
+  /** Serves a query from the gateway of another node. */
+  #onQuery({ action, user, id }: RedisQuery): unknown {
+    if (action === 'get-cursor') return this.cursors.use(user, id);
+    if (action === 'get-script') return this.scripts.get({ name: user }, id)?.source;
+    return this.scripts.forget({ name: user });
   }
 
   get connectionCount(): number {

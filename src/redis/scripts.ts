@@ -1,27 +1,30 @@
 /** Holds each user's scripts, and loads the Lua engine when the first one arrives (X11). */
+import { hash } from 'node:crypto';
 import type { Clock } from '../base/ports.ts';
 import type { User } from '../node/access/user.ts';
+import { bytesOf } from './execution/native-keys.ts';
 import type { LuaEngine, Script } from './lua/engine.ts';
+import type { OtherNodes } from './other-nodes.ts';
+import { UserCache } from './user-cache.ts';
 
 /** The memory of all cached scripts. Clients send a script again when they get NOSCRIPT. */
 const CACHE_BYTES_MAX: number = 16 * 1024 * 1024;
-const SCRIPT_OVERHEAD_BYTES = 256;
+const SHA = /^[0-9a-f]{40}$/;
 
-interface UserScripts {
-  /** The scripts by their hash, oldest first. */
-  readonly bySha: Map<string, Script>;
-  bytes: number;
-}
+type Owner = Pick<User, 'name'>;
 
 export class Scripts {
   /** Null until `loadEngine` has resolved. */
   engine: LuaEngine | null = null;
   readonly #clock: Clock;
-  readonly #byUser: Map<string, UserScripts> = new Map();
+  readonly #others: Pick<OtherNodes, 'queryAll'>;
+  readonly #cache: UserCache<Script> = new UserCache(CACHE_BYTES_MAX);
   #loading: Promise<LuaEngine> | null = null;
-  #bytes = 0;
+  /** Counts the flushes, so that a script that was in flight during one is not cached again. */
+  #flushes = 0;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, others: Pick<OtherNodes, 'queryAll'>) {
+    this.#others = others;
     this.#clock = clock;
   }
 
@@ -32,37 +35,39 @@ export class Scripts {
   }
 
   /** Returns a script that this node has. */
-  get({ name }: User, sha: string): Script | undefined {
-    return this.#byUser.get(name)?.bySha.get(sha);
+  get({ name }: Owner, sha: string): Script | undefined {
+    return this.#cache.get(name, sha);
   }
 
-  /** Returns a script, or null if it is unknown. */
-  async find(user: User, sha: string): Promise<Script | null> {
-    return this.get(user, sha) ?? null;
+  /** Returns a script that this node or another has (X15), or null if it is unknown. */
+  async find(user: Owner, sha: string): Promise<Script | null> {
+    const own = this.get(user, sha);
+    if (own !== undefined || !SHA.test(sha)) return own ?? null;
+    const flushes = this.#flushes;
+    const replies = this.#others.queryAll({ action: 'get-script', user: user.name, id: sha });
+    const script = await new Promise<Script | null>((resolve, reject) => {
+      const check = (source: unknown): void => {
+        if (typeof source === 'string' && hash('sha1', bytesOf(source)) === sha) resolve({ sha, source });
+      };
+      Promise.all(replies.map((reply) => reply.then(check))).then(() => resolve(null), reject);
+    });
+    if (script !== null && flushes === this.#flushes) this.add(user, script);
+    return script;
   }
 
-  /** Adds a script that is not cached. If the cache is full, the user with the most scripts loses the oldest. */
-  add({ name }: User, script: Script): void {
-    const own = this.#byUser.get(name) ?? { bySha: new Map(), bytes: 0 };
-    this.#byUser.set(name, own);
-    own.bySha.set(script.sha, script);
-    this.#count(own, script, 1);
-    while (this.#bytes > CACHE_BYTES_MAX) {
-      const largest = this.#byUser.values().reduce((one, other) => (other.bytes > one.bytes ? other : one));
-      const oldest = largest.bySha.values().next().value as Script;
-      largest.bySha.delete(oldest.sha);
-      this.#count(largest, oldest, -1);
-    }
+  add({ name }: Owner, script: Script): void {
+    this.#cache.set(name, script.sha, script, script.source.length);
   }
 
-  #count(scripts: UserScripts, { source }: Script, sign: number): void {
-    const bytes = sign * (source.length + SCRIPT_OVERHEAD_BYTES);
-    scripts.bytes += bytes;
-    this.#bytes += bytes;
+  /** Removes a user's scripts from this node. */
+  forget({ name }: Owner): void {
+    this.#flushes += 1;
+    this.#cache.clear(name);
   }
 
-  async flush({ name }: User): Promise<void> {
-    this.#bytes -= this.#byUser.get(name)?.bytes ?? 0;
-    this.#byUser.delete(name);
+  /** Removes a user's scripts from all nodes that can be reached. */
+  async flush(user: Owner): Promise<void> {
+    this.forget(user);
+    await Promise.all(this.#others.queryAll({ action: 'flush-scripts', user: user.name, id: '' }));
   }
 }

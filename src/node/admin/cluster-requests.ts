@@ -43,6 +43,7 @@ import {
 } from './cluster-facts.ts';
 import { authorize } from './command-rights.ts';
 import { type Asker, type OperatorLockRequests, parseLockRequest } from './operator-lock-requests.ts';
+import { type RedisQueryHandler, replyToRedisQuery } from './redis-queries.ts';
 
 /** The parts of the node that the cluster request handlers need. */
 export interface ClusterHost {
@@ -53,6 +54,7 @@ export interface ClusterHost {
   readonly clusterMap: ClusterMap | null;
   /** The newest protocol version that this node supports. */
   readonly protocolVersion: number;
+  readonly onRedisQuery?: RedisQueryHandler | null;
   controlStatus(): ControlStatus;
   /** Sends a command to the commander. There is no reply, so the caller must watch the cluster map for the result. */
   propose(command: Command): void;
@@ -98,6 +100,8 @@ export function handleClusterFrame(
   to.units += REPLY_UNITS;
   try {
     const document = parsed(bytes.subarray(start, end), LOCK_REQUEST_BYTES_MAX);
+    const ofRedis = replyToRedisQuery(host.onRedisQuery, to.user, document);
+    if (ofRedis !== null) return replyDocument(to, messageId, ofRedis);
     const ofLocks = locks === null ? null : parseLockRequest(document);
     if (locks !== null && ofLocks !== null) return locks.reply(authorize(to.user, ofLocks), to, messageId);
     const request = authorize(to.user, requestOf(bytes.subarray(start, end)));

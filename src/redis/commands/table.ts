@@ -6,6 +6,7 @@ import { blockCommands } from './blocks.ts';
 import { channelCommands } from './channels.ts';
 import type { Args, Command } from './command.ts';
 import { counterCommands } from './counters.ts';
+import { databaseCommands } from './database.ts';
 import { keyCommands } from './keys.ts';
 import { lockCommands } from './locks.ts';
 import { scriptCommands } from './scripts.ts';
@@ -18,6 +19,7 @@ for (const group of [
   stringCommands,
   counterCommands,
   keyCommands,
+  databaseCommands,
   blockCommands,
   channelCommands,
   lockCommands,
