@@ -145,3 +145,21 @@ test('a block with KV.FENCE writes only while the lock is held', async (t) => {
   for (const line of ['INCR {f}n', 'GET {f}n']) t.regex(`${await fenced(line)}`, /^-FENCED /);
   t.is(await client.call('GET', '{f}n'), '1');
 });
+
+test('a MULTI block may select database 0, and fails if it selects another or has an unknown subcommand', async (t) => {
+  const client = await connected(t);
+  t.deepEqual((await pipelined(client, 'MULTI', 'SELECT 0', 'EXEC'))[2], ['+OK']);
+  for (const line of ['SELECT 1', 'CLIENT bogus', 'CONFIG GET'])
+    t.regex(`${(await pipelined(client, 'MULTI', line, 'SET unselected 1', 'EXEC'))[3]}`, /^-EXECABORT /);
+});
+
+test('EXEC with an argument discards the block', async (t) => {
+  const replies = await pipelined(await connected(t), 'MULTI', 'SET discarded 1', 'EXEC now', 'GET discarded');
+  t.regex(`${replies[2]}`, /^-EXECABORT /);
+  t.is(replies[3], null);
+});
+
+test('CLIENT GETNAME returns the name that a block earlier in the pipeline has set', async (t) => {
+  const lines = ['MULTI', 'SET named 1', 'CLIENT SETNAME me', 'EXEC', 'CLIENT GETNAME'];
+  t.is((await pipelined(await connected(t), ...lines))[4], 'me');
+});

@@ -57,6 +57,7 @@ function callsOf(connection: Connection, command: Command, args: Args): Call[] {
   if (command.form === 'data') return [callOf(connection, command, args)];
   if (command.form === 'connection') {
     if (command.scope === undefined) throw new ReplyError('ERR Command not allowed inside a transaction');
+    command.check?.(args);
     return [];
   }
   let parts: Args[];
@@ -69,8 +70,12 @@ function callsOf(connection: Connection, command: Command, args: Args): Call[] {
   return parts.map((part) => callOf(connection, command.part, part));
 }
 
-function exec(connection: Connection): undefined {
+function exec(connection: Connection, args: Args): undefined {
   const { block, watched } = connection;
+  if (args.length > 1) {
+    discard(connection);
+    throw new ReplyError("EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command");
+  }
   if (block === null) throw new ReplyError('ERR EXEC without MULTI');
   discard(connection);
   if (block.hasFailed) throw new ReplyError('EXECABORT Transaction discarded because of previous errors.');
@@ -136,7 +141,7 @@ export const blockCommands: readonly Command[] = [
       return OK;
     },
   },
-  { form: 'connection', name: 'exec', arity: 1, scope: 'control', serve: exec },
+  { form: 'connection', name: 'exec', arity: -1, scope: 'control', serve: exec },
   {
     form: 'connection',
     name: 'discard',

@@ -62,6 +62,8 @@ export interface ConnectionCommand extends Named {
   readonly isAllowedWhileSubscribed?: boolean;
   /** True if the command fails after a database other than 0 was selected (X18). */
   readonly usesDatabase?: boolean;
+  /** Throws the errors that make a MULTI block fail when the command is queued, such as an unknown subcommand. */
+  check?(args: Args): void;
   /** Returns the reply, or undefined if the command has sent or reserved its replies itself. */
   serve(connection: Connection, args: Args): Reply | undefined | Promise<Reply | undefined>;
 }

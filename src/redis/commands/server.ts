@@ -38,10 +38,14 @@ function info(connection: Connection, args: Args): Reply {
   return verbatim(chosen.map(([name, lines]) => [`# ${name}`, ...lines, ''].join('\r\n')).join('\r\n'));
 }
 
-function config(connection: Connection, args: Args): Reply {
+function checkConfig(args: Args): void {
   if (optionOf(args[1]) !== 'get')
     throw new ReplyError("ERR keyval supports only CONFIG GET; use the nodes' options or `keyval cluster settings`");
   if (args.length < 3 || args.length > 2 + PATTERNS_MAX) throw arityError('config|get');
+}
+
+function config(connection: Connection, args: Args): Reply {
+  checkConfig(args);
   const { maxmemory, policy } = memorySettingsOf(connection);
   const values = {
     appendonly: 'no',
@@ -93,7 +97,7 @@ function time({ gateway }: Connection): Reply {
 export function serverCommands(commands: ReadonlyMap<string, Command>): Command[] {
   return [
     { form: 'connection', name: 'info', arity: -1, scope: 'block', serve: info },
-    { form: 'connection', name: 'config', arity: -2, scope: 'block', serve: config },
+    { form: 'connection', name: 'config', arity: -2, scope: 'block', check: checkConfig, serve: config },
     { form: 'connection', name: 'command', arity: -1, serve: (_, args) => listCommands(commands, args) },
     { form: 'connection', name: 'wait', arity: 3, isBarrier: true, serve: wait },
     { form: 'connection', name: 'time', arity: 1, scope: 'script', serve: time },

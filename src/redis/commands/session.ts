@@ -5,6 +5,7 @@ import type { Connection } from '../connection.ts';
 import { arityError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
 import { bytesOfText, OK, type Reply, ReplyError, ReplyMap, Status, textOfBytes } from '../reply.ts';
 import { integerOf, optionOf, tryInteger } from './arguments.ts';
+import { queueOk } from './blocks.ts';
 import type { Args, Command } from './command.ts';
 import { REDIS_VERSION } from './server.ts';
 
@@ -72,11 +73,16 @@ const CLIENT_ARITIES: ReadonlyMap<string, number> = new Map(
   Object.entries({ id: 2, getname: 2, setname: 3, setinfo: 4 }),
 );
 
-function client(connection: Connection, args: Args): Reply {
+function checkClient(args: Args): void {
   const subcommand = optionOf(args[1]);
   const arity = CLIENT_ARITIES.get(subcommand);
   if (arity === undefined) throw unknownSubcommandError('client', args[1] as string);
   if (args.length !== arity) throw arityError(`client|${subcommand}`);
+}
+
+function client(connection: Connection, args: Args): Reply {
+  checkClient(args);
+  const subcommand = optionOf(args[1]);
   if (subcommand === 'id') return connection.id;
   if (subcommand === 'getname') return connection.name || null;
   if (subcommand === 'setname') connection.name = checkName(args[2] as string);
@@ -104,12 +110,18 @@ export const sessionCommands: readonly Command[] = [
     },
   },
   { form: 'connection', name: 'hello', arity: -1, isBarrier: true, isAllowedBeforeLogin: true, serve: hello },
-  { form: 'connection', name: 'client', arity: -2, scope: 'block', serve: client },
+  // It is a barrier because an earlier block, which may set or read the name, does so only when it has ended.
+  { form: 'connection', name: 'client', arity: -2, scope: 'block', isBarrier: true, check: checkClient, serve: client },
   {
     form: 'connection',
     name: 'select',
     arity: 2,
+    scope: 'control',
     serve(connection, args) {
+      if (connection.block !== null) {
+        if (args[1] === '0' && connection.database === '0') return queueOk(connection.block);
+        throw new ReplyError('ERR a MULTI block cannot change the database; keyval has only database 0');
+      }
       // Some clients ignore the error, so their data commands must fail too (X18).
       connection.database = `${integerOf(args[1] as string)}`;
       return connection.database === '0' ? OK : new ReplyError('ERR DB index is out of range');
