@@ -48,7 +48,7 @@ export function unknownSubcommandError(command: string, subcommand: string): Rep
   return new ReplyError(`ERR unknown subcommand '${shortened(subcommand)}'. Try ${command.toUpperCase()} HELP.`);
 }
 
-/** Returns the start of an argument, for an error message. */
+/** Returns the start of an argument, for an error message. As in Redis, it ends before a NUL byte. */
 export function shortened(argument: string): string {
-  return argument.slice(0, 128);
+  return argument.slice(0, 128).replace(/\0.*/s, '');
 }

@@ -163,3 +163,8 @@ test('CLIENT GETNAME returns the name that a block earlier in the pipeline has s
   const lines = ['MULTI', 'SET named 1', 'CLIENT SETNAME me', 'EXEC', 'CLIENT GETNAME'];
   t.is((await pipelined(await connected(t), ...lines))[4], 'me');
 });
+
+test('EVAL reports a number of keys that exceeds its arguments, whatever their hash tags', async (t) => {
+  const reply = await (await connected(t)).call('EVAL', 'return 1', 3, 'a', 'b');
+  t.is(reply, "-ERR Number of keys can't be greater than number of args");
+});

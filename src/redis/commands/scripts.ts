@@ -26,8 +26,10 @@ import {
 /** Looks up the commands that scripts call. It is passed in, because the table of commands includes these. */
 type FindCommand = (name: string) => Command | undefined;
 
+/** Returns no keys if their number is invalid, which `runScript` reports. */
 function keysOf(args: Args): readonly string[] {
-  return args.slice(3, 3 + Math.max(0, Number(tryInteger(args[2] as string) ?? 0)));
+  const count = Number(tryInteger(args[2] as string) ?? 0);
+  return count > 0 && count <= args.length - 3 ? args.slice(3, 3 + count) : [];
 }
 
 /** @throws ReplyError if the script is too large. */

@@ -52,6 +52,7 @@ export function unknownCommandError([name = '', ...args]: Args): ReplyError {
   const missing = Object.entries(MISSING_FEATURES).find(([, names]) => names.test(optionOf(name)));
   if (missing !== undefined) return new ReplyError(`${start}: keyval has no ${missing[0]}; it stores only strings`);
   let listed = '';
-  for (const argument of args) if (listed.length < 128) listed += `'${argument.slice(0, 128 - listed.length)}' `;
+  for (const argument of args)
+    if (listed.length < 128) listed += `'${shortened(argument).slice(0, 128 - listed.length)}' `;
   return new ReplyError(`${start}, with args beginning with: ${listed}`);
 }
