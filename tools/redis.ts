@@ -5,12 +5,21 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
 import { reservePort } from './reserve-port.ts';
 
 const HOST = '127.0.0.1';
+
+/** The part of the redlock package that the benchmarks use. */
+export const Redlock: new (
+  clients: readonly Redis[],
+  options?: Readonly<Record<string, number>>,
+) => { lock(key: string, ttlMs: number): Promise<{ unlock(): Promise<void> }> } = createRequire(import.meta.url)(
+  'redlock',
+);
 
 export function isRedisInstalled(): boolean {
   return spawnSync('redis-server', ['--version']).status === 0;

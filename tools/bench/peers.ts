@@ -2,20 +2,12 @@
  * The client process that runs the cluster benchmark against Redis or redlock: `peers.ts PEER KEYS`. Each system gets
  * its own servers, and its client pipelines the requests of one event-loop turn.
  */
-import { createRequire } from 'node:module';
-import { RedisServer } from '../redis.ts';
+import { RedisServer, Redlock } from '../redis.ts';
 import { KeySpace, type Store } from './cases.ts';
 import { serveContender } from './measure.ts';
 
 const LOCK_MS = 10_000;
 const WAIT_MS = 5000;
-
-/** The part of the redlock package that the benchmark uses. */
-interface Redlock {
-  lock(key: string, ttlMs: number): Promise<{ unlock(): Promise<void> }>;
-}
-
-type RedlockClass = new (clients: readonly unknown[], options?: Readonly<Record<string, number>>) => Redlock;
 
 function storeOf({ client }: RedisServer): Store {
   return {
@@ -27,9 +19,8 @@ function storeOf({ client }: RedisServer): Store {
 
 async function redlock(options?: Readonly<Record<string, number>>): Promise<Peer> {
   const three = await Promise.all(Array.from({ length: 3 }, () => RedisServer.start()));
-  const RedlockOf = createRequire(import.meta.url)('redlock') as RedlockClass;
   const clients = three.map(({ client }) => client);
-  const locks = new RedlockOf(clients, options);
+  const locks = new Redlock(clients, options);
   const lock = async (key: string): ReturnType<Store['lock']> => {
     for (;;) {
       try {
