@@ -51,8 +51,8 @@ function requestOf({ gateway, user, remoteHost, signal }: Connection, args: Args
 
 async function acquire(call: LockCall, request: HandleRequest): Promise<Reply> {
   try {
-    const { token, handle, leaseMs, waitedMs } = await acquireHandle(call, request);
-    return [`${token}`, handle, leaseMs, waitedMs];
+    const { token, handle, leaseMs, waitedMs, slot } = await acquireHandle(call, request);
+    return [`${token}`, handle, leaseMs, waitedMs, ...(slot === null ? [] : [slot])];
   } catch (error) {
     if ((error as KeyvalError).code === 'KV_LOCK_BUSY') return null;
     throw error;

@@ -4,12 +4,14 @@ import { type Entry, type Outline, Shape } from '../../client/connection/reply-d
 import type { Codec } from '../../client/input/codecs.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { sendCustomRead } from '../../client/requests/requester.ts';
+import type { KeyvalError } from '../../errors.ts';
 import type { Clients } from '../../gateway/clients.ts';
 import { tryReadSync } from '../../gateway/local-reads.ts';
 import type { Node } from '../../node/node.ts';
 import { OmitFlag } from '../../protocol/client-codec.ts';
 import type { Call } from '../commands/command.ts';
 import { OK, type Reply } from '../reply.ts';
+import type { Change } from './overlay.ts';
 
 const NOT_ASCII = /[\x80-\xff]/;
 
@@ -94,6 +96,22 @@ export class NativeKeys {
   /** Writes a key unless it exists, and returns whether it was written. */
   async create(key: string, value: string, ttlMs: number): Promise<boolean> {
     return (await this.client.cas(keyOf(key), 0n, value, ttlMs === 0 ? undefined : { ttlMs })).ok;
+  }
+
+  /** Commits a change that has an explicit TTL, and returns the new revision, or null if the key does not have `ifRevision`. */
+  async commit(key: string, { value, ttlMs }: Change, ifRevision: bigint): Promise<bigint | null> {
+    const { client } = this;
+    try {
+      if (typeof value === 'string')
+        return await client.put(keyOf(key), value, ttlMs === 0 ? { ifRevision } : { ifRevision, ttlMs });
+      await (value === null
+        ? client.delete(keyOf(key), { ifRevision })
+        : client.expire(keyOf(key), ttlMs || Number.POSITIVE_INFINITY, { ifRevision }));
+      return ifRevision;
+    } catch (error) {
+      if ((error as KeyvalError).code === 'KV_CONFLICT') return null;
+      throw error;
+    }
   }
 
   increment(key: string, amount: bigint): Promise<bigint> {

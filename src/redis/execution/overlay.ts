@@ -27,6 +27,7 @@ export interface Message {
 /** The state of a key at the time of WATCH. */
 export type Watched = Pick<ReadEntry, 'revision' | 'deadlineMs'>;
 
+export const ABSENT: ReadEntry = { revision: 0n, value: new Uint8Array(0), size: 0, deadlineMs: 0, ttlMs: NO_TTL };
 const DELETED: Change = { value: null, ttlMs: NO_TTL };
 
 export class Overlay {
@@ -134,6 +135,14 @@ export class Overlay {
         'KV_TOO_LARGE',
         `a script or MULTI block may publish at most ${ATOMIC_OPERATIONS_MAX} messages`,
       );
+  }
+
+  /** Returns the change to `key` if one conditional native write can commit the overlay, which names no other key. */
+  plainChangeOf(key: string): Change | null {
+    const change = this.changes.get(key);
+    if (change === undefined || this.used.get(key) === true || this.messages.length > 0) return null;
+    if (change.ttlMs !== KEEP_TTL) return change;
+    return this.#snapshot.entryOf(key).revision === 0n ? { ...change, ttlMs: NO_TTL } : null;
   }
 
   /** Returns a function that discards the messages and the changes to `keys` from now on. */

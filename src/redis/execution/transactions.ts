@@ -1,5 +1,5 @@
 /** Runs units on an overlay and commits their effects, again after each conflict (X2). */
-import type { Attempt, ReadEntry } from '../../client/transactions/attempt.ts';
+import type { Attempt } from '../../client/transactions/attempt.ts';
 import { type Step, tagOf } from '../../client/transactions/operations.ts';
 import { repeat } from '../../client/transactions/run.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -7,10 +7,12 @@ import type { NodeContext } from '../../node/context.ts';
 import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
+import { OutageError, replyOfError } from '../errors.ts';
 import { type Reply, ReplyError } from '../reply.ts';
 import { bytesOf, keyOf, type NativeKeys } from './native-keys.ts';
-import { KEEP_TTL, type Message, NO_TTL, Overlay, stepOfChange, stepOfMessage, type Watched } from './overlay.ts';
+import { ABSENT, type Message, NO_TTL, Overlay, stepOfChange, stepOfMessage, type Watched } from './overlay.ts';
 import { Pacer } from './pacer.ts';
+import { Predictions } from './predictions.ts';
 import type { Outcome, Unit } from './unit.ts';
 
 const ADVICE = 'try again';
@@ -19,12 +21,12 @@ const BATCH_MS_MAX = 10;
 /** After a conflict, the transactions of a slot ask for a turn before their first read for this long (X5). */
 const CONTENDED_MS = 1000;
 const CONTENDED_SLOTS_MAX = 1024;
-const ABSENT: ReadEntry = { revision: 0n, value: new Uint8Array(0), size: 0, deadlineMs: 0, ttlMs: NO_TTL };
 
 export class Transactions {
   readonly #context: NodeContext;
   readonly #keys: NativeKeys;
   readonly #pacer: Pacer;
+  readonly #predictions: Predictions = new Predictions();
   /** The monotonic time until which each slot counts as contended. */
   readonly #contended: Map<string, number> = new Map();
 
@@ -47,10 +49,35 @@ export class Transactions {
    * @throws KeyvalError if the read or the commit fails.
    */
   async run(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
+    const isPredictable = isPlain(units, keys) && this.#predictions.isPredictable(firstCallOf(units));
+    if (!isPredictable || this.#isContended(units) || this.#pause(units) !== null) return this.#readAndRun(units, keys);
+    try {
+      const outcomes = await this.#runPredicted(units, keys[0] as string);
+      if (outcomes !== null) return outcomes;
+    } catch (error) {
+      // Any other error may be due to a wrong prediction.
+      if (replyOfError(error) instanceof OutageError) throw error;
+    }
+    this.#predictions.score(firstCallOf(units), false);
+    return this.#readAndRun(units, keys);
+  }
+
+  /** Runs units on the predicted state of their key (X19). Returns null, without any effect, if they need a read. */
+  async #runPredicted(units: readonly Unit[], key: string): Promise<Outcome[] | null> {
+    const overlay = new Overlay(this.#predictions, this.#keys.unixMs);
+    const outcomes = this.#execute(units, overlay);
+    const change = overlay.plainChangeOf(key);
+    if (change === null) return null;
+    const revision = await this.#keys.commit(key, change, this.#predictions.entryOf(key).revision);
+    if (revision === null) this.#markContended((units[0] as Unit).slot);
+    else this.#predictions.onCommitted(key, change, revision);
+    return revision === null ? null : outcomes;
+  }
+
+  #readAndRun(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
     const { slot, fence } = units[0] as Unit;
     const parts = this.#keys.client.transactionParts(fence === null ? undefined : { fence });
     const { clock } = this.#context.ports;
-    const needsTurn = (this.#contended.get(slot) ?? 0) > clock.monotonicMs();
     let attempts = 0;
     const runOnce = async (attempt: Attempt): Promise<Outcome[]> => {
       if (attempts++ > 0) this.#markContended(slot);
@@ -67,12 +94,27 @@ export class Transactions {
         // A commit needs at least one operation, so a fenced unit without writes checks all keys.
         if (steps.length > 0) for (const key of keys) if (!overlay.used.has(key)) attempt.ignore(key);
         for (const [key, usesTtl] of overlay.used) if (usesTtl) attempt.checkTtl(key);
-        await attempt.commit(steps, []);
-      }
+        const { revision } = await attempt.commit(steps, []);
+        if (isPlain(units, keys)) this.#learn(firstCallOf(units), keys[0] as string, attempt, overlay, revision);
+      } else if (isPlain(units, keys)) this.#predictions.score(firstCallOf(units), false);
       if (overlay.messages.length > 0) await this.#publishElsewhere(overlay.messages, slot);
       return outcomes;
     };
-    return repeat(parts, ADVICE, runOnce, needsTurn ? keys : undefined);
+    return repeat(parts, ADVICE, runOnce, this.#isContended(units) ? keys : undefined);
+  }
+
+  /** Records whether a prediction would have saved the read of a transaction that has committed, and its result. */
+  #learn(call: Call, key: string, attempt: Attempt, overlay: Overlay, revision: bigint): void {
+    const predictions = this.#predictions;
+    const wasRight = predictions.entryOf(key).revision === attempt.revisionOf(key);
+    predictions.score(call, wasRight && overlay.plainChangeOf(key) !== null);
+    const change = overlay.changes.get(key);
+    if (change !== undefined) predictions.onCommitted(key, change, revision);
+  }
+
+  #isContended(units: readonly Unit[]): boolean {
+    const untilMs = this.#contended.get((units[0] as Unit).slot);
+    return untilMs !== undefined && untilMs > this.#context.ports.clock.monotonicMs();
   }
 
   #markContended(slot: string): void {
@@ -137,22 +179,23 @@ export class Transactions {
           : { ...ABSENT, ...found, ttlMs: NO_TTL, value: bytesOf(found.value), size: found.value.length };
       const overlay = new Overlay({ entryOf: () => entry }, this.#keys.unixMs, VALUE_BYTES_MAX);
       const reply = executeCall(call, overlay);
-      const change = overlay.changes.get(key);
-      if (overlay.used.get(key) === true || change?.ttlMs === KEEP_TTL) return undefined;
-      if (change === undefined) return reply;
-      const ifRevision = entry.revision;
-      const ttlMs = change.ttlMs || Number.POSITIVE_INFINITY;
-      try {
-        if (change.value === null) await client.delete(keyOf(key), { ifRevision });
-        else if (change.value === undefined) await client.expire(keyOf(key), ttlMs, { ifRevision });
-        else await client.put(keyOf(key), change.value, { ifRevision, ttlMs });
-        return reply;
-      } catch (error) {
-        if ((error as KeyvalError).code !== 'KV_CONFLICT') throw error;
-      }
+      if (overlay.changes.size === 0 && overlay.used.get(key) !== true) return reply;
+      const change = overlay.plainChangeOf(key);
+      if (change === null) return undefined;
+      if ((await this.#keys.commit(key, change, entry.revision)) !== null) return reply;
     }
     throw new KeyvalError('KV_DEADLINE', 'other clients kept changing the key; try again');
   }
+}
+
+/** Returns true if a batch works on one key without a fence, and has a first call. */
+function isPlain(units: readonly Unit[], keys: readonly string[]): boolean {
+  const { fence, calls } = units[0] as Unit;
+  return keys.length === 1 && fence === null && calls.length > 0;
+}
+
+function firstCallOf(units: readonly Unit[]): Call {
+  return (units[0] as Unit).calls[0] as Call;
 }
 
 function maybeSlow({ calls }: Unit): boolean {
