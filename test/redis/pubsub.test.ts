@@ -121,6 +121,13 @@ test('a SUBSCRIBE with an invalid name or above a limit subscribes to nothing', 
   t.deepEqual(await client.call('PSUBSCRIBE', 'limit*'), ['psubscribe', 'limit*', 1]);
 });
 
+test('a channel can be subscribed to again directly after its last subscriber has left', async (t) => {
+  const client = await subscribed(t, 'subscribe', 'again');
+  await pipelined(client, 'UNSUBSCRIBE again', 'SUBSCRIBE again');
+  t.is(await (await connected(t)).call('PUBLISH', 'again', 'x'), 1);
+  t.deepEqual(await client.next(), ['message', 'again', 'x']);
+});
+
 test('PUBLISH stops counting a subscriber that has disconnected', async (t) => {
   (await subscribed(t, 'subscribe', 'gone')).socket.destroy();
   const publisher = await connected(t);

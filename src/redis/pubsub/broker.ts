@@ -19,8 +19,10 @@ export const SUBSCRIPTIONS_PER_CONNECTION_MAX = 10_000;
 /** The limits of a node. Those on distinct channels and patterns keep its client below the limit on polls. */
 const LIMITS = { channel: 12_000, pattern: 1024, subscription: 250_000 } as const;
 const NAME_BYTES_MAX = 1024;
-/** The number of native subscriptions that one command starts concurrently. */
-const STARTS_MAX = 64;
+/** The memory of a native subscription. However little the process has left, `min` channels fit. */
+const TOPICS = { bytes: 10 * 1024, min: 1024 } as const;
+/** The number of native subscriptions that one command starts concurrently, and that the node closes in one turn. */
+const GROUP_SIZE = 64;
 /** The bound on the byte comparisons with which PUBLISH counts receivers. */
 const COUNTING_STEPS_MAX = 100_000;
 
@@ -31,6 +33,7 @@ export class Broker {
   readonly #subscribers: Map<Connection, Subscriber> = new Map();
   readonly #audiences: Record<Kind, Map<string, Audience>> = { channel: new Map(), pattern: new Map() };
   readonly #prefixTopics: Map<string, Topic> = new Map();
+  readonly #unused: Topic[] = [];
   readonly #shares: Record<keyof typeof LIMITS, Shares> = {
     channel: new Shares(),
     pattern: new Shares(),
@@ -136,9 +139,11 @@ export class Broker {
   }
 
   #checkLimit(what: keyof typeof LIMITS, share: number): void {
-    if (this.#shares[what].admits(share, 1, LIMITS[what])) return;
+    const fitting = Math.max(TOPICS.min, Math.floor(this.#context.memory.bufferBytesMax / TOPICS.bytes));
+    const limit = what === 'channel' ? Math.min(LIMITS.channel, fitting) : LIMITS[what];
+    if (this.#shares[what].admits(share, 1, limit)) return;
     throw new ReplyError(
-      `ERR too many ${what}s: the Redis subscribers of a node may have ${LIMITS[what]}, and one user seven eighths of what the others leave; unsubscribe from some, or use another node`,
+      `ERR too many ${what}s: the Redis subscribers of a node may have ${limit}, and one user seven eighths of what the others leave; unsubscribe from some, or use another node`,
     );
   }
 
@@ -176,7 +181,15 @@ export class Broker {
     topic.audiences.delete(audience);
     if (topic.audiences.size > 0) return;
     if (glob !== null) this.#prefixTopics.delete(topic.name);
-    topic.close();
+    if (this.#unused.push(topic) === 1) this.#closeUnusedSoon();
+  }
+
+  /** Closing thousands of native subscriptions in one turn would stall the node. */
+  #closeUnusedSoon(): void {
+    this.#context.ports.timers.atTurnEnd(() => {
+      for (const topic of this.#unused.splice(0, GROUP_SIZE)) topic.close();
+      if (this.#unused.length > 0) this.#closeUnusedSoon();
+    });
   }
 }
 
@@ -193,8 +206,8 @@ function countConfirmed({ subscriber, audience }: Subscription, change: 1 | -1):
 
 /** Starts the topics of new subscriptions, a few at a time, and stops at the first failure. */
 async function startAll(subscriptions: readonly Subscription[], signal: AbortSignal): Promise<void> {
-  for (let at = 0; at < subscriptions.length; at += STARTS_MAX) {
-    await Promise.all(subscriptions.slice(at, at + STARTS_MAX).map(({ audience }) => audience.topic.start()));
+  for (let at = 0; at < subscriptions.length; at += GROUP_SIZE) {
+    await Promise.all(subscriptions.slice(at, at + GROUP_SIZE).map(({ audience }) => audience.topic.start()));
     signal.throwIfAborted();
   }
 }
