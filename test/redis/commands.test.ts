@@ -168,3 +168,7 @@ test('EVAL reports a number of keys that exceeds its arguments, whatever their h
   const reply = await (await connected(t)).call('EVAL', 'return 1', 3, 'a', 'b');
   t.is(reply, "-ERR Number of keys can't be greater than number of args");
 });
+
+test("a script's error loses its final line breaks, and others become spaces", async (t) => {
+  t.is(await (await connected(t)).call('EVAL', 'return {err = ARGV[1]}', 0, 'MY a\nb\r\n'), '-MY a b');
+});
