@@ -7,7 +7,7 @@ import { connect, type Socket } from 'node:net';
 import { parseAddress } from '../src/base/address.ts';
 import type { Address } from '../src/base/ports.ts';
 
-/** A decoded reply. A simple string starts with `+` and an error with `-`. A map is a flat array. */
+/** A decoded reply. A simple string starts with `+`, an error with `-` and a double with `,`. A map is a flat array. */
 export type Value = null | string | number | bigint | Value[];
 type Argument = string | number;
 
@@ -31,6 +31,7 @@ function decodeAt(text: string, start: number): { value: Value; end: number } | 
     end += Number(line) + 2;
     return end > text.length ? end : { value: text.slice(lineEnd + 2, end - 2), end };
   }
+  if (type === ',') return { value: type + line, end };
   if (!'*>%'.includes(type)) throw new Error(`unexpected reply: ${JSON.stringify(text.slice(start, lineEnd))}`);
   const value: Value[] = [];
   for (let left = Number(line) * (type === '%' ? 2 : 1); left > 0; left -= 1) {

@@ -48,22 +48,27 @@ async function reproduce(file: string): Promise<number> {
   return ExitCode.error;
 }
 
-await runTool(
-  {
-    name: 'fuzz',
-    about: 'Runs a coverage-guided fuzzer against the frame decoder, the codecs, the node and the client.',
-    notes: `Findings are saved in findings/ in the corpus directory. Replay one with --reproduce.
+if (process.argv[2] === 'redis') {
+  process.argv.splice(2, 1);
+  await import('./redis/run.ts');
+} else
+  await runTool(
+    {
+      name: 'fuzz',
+      about: 'Runs a coverage-guided fuzzer against the frame decoder, the codecs, the node and the client.',
+      notes: `Findings are saved in findings/ in the corpus directory. Replay one with --reproduce.
+To compare the Redis gateway with Redis instead, see npm run fuzz -- redis --help.
 Exit codes: 0 no findings; 1 at least one finding; 2 invalid options.`,
-    options: {
-      seconds: decimal('duration of the run', 60, 1_000_000),
-      target: someOf('targets to fuzz', targetNames),
-      seed: seed('random seed for the mutations'),
-      corpus: text('directory for the inputs that reached new code', '.cache/fuzz'),
-      workers: integer('number of threads; each fuzzes all selected targets', 1, 1, 64),
-      json: flag('print the report as JSON'),
-      reproduce: text('instead of fuzzing, replay the finding in this file', null),
-      distil: text('write a reduced corpus with the same coverage to this directory', null),
+      options: {
+        seconds: decimal('duration of the run', 60, 1_000_000),
+        target: someOf('targets to fuzz', targetNames),
+        seed: seed('random seed for the mutations'),
+        corpus: text('directory for the inputs that reached new code', '.cache/fuzz'),
+        workers: integer('number of threads; each fuzzes all selected targets', 1, 1, 64),
+        json: flag('print the report as JSON'),
+        reproduce: text('instead of fuzzing, replay the finding in this file', null),
+        distil: text('write a reduced corpus with the same coverage to this directory', null),
+      },
     },
-  },
-  (options) => (options.reproduce === null ? fuzz(options) : reproduce(options.reproduce)),
-);
+    (options) => (options.reproduce === null ? fuzz(options) : reproduce(options.reproduce)),
+  );

@@ -1,0 +1,16 @@
+import { commandOf } from '../../src/redis/commands/table.ts';
+import { compareServers, differenceText, NODE_ARGS } from '../../tools/fuzz/redis/differential.ts';
+import { RedisServer } from '../../tools/redis.ts';
+import { needs } from '../helpers/needs.ts';
+import { servingCluster } from '../helpers/process-cluster.ts';
+
+needs('redis')('three nodes reply to 10,000 random commands, blocks and scripts as redis-server does', async (t) => {
+  await using redis = await RedisServer.start();
+  const { endpoints } = await servingCluster(t, 27_450, { args: NODE_ARGS });
+  const report = await compareServers({ redis: `127.0.0.1:${redis.port}`, keyval: endpoints }, 1, 10_000);
+  t.deepEqual(
+    report.differences.map((difference) => differenceText(difference, 10)),
+    [],
+  );
+  t.true([...report.commands.keys()].filter((name) => commandOf(name) !== undefined).length >= 60);
+});

@@ -1,0 +1,177 @@
+/** Sends the same seeded rounds to keyval and to Redis, and compares the replies, the messages and the final state. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { Prng } from '../../../src/base/prng.ts';
+import { decodeReply, RespClient } from '../../resp-client.ts';
+import { type Args, CommandSource } from './commands.ts';
+import { acceptedDifferences, nameOf } from './compare.ts';
+import { planRound } from './round.ts';
+
+/** The options that keyval's nodes need. */
+export const NODE_ARGS: Args = ['--redis-flush', '--redis-cross-slot', 'split'];
+/** This many rounds run concurrently. Then the entire databases are compared and flushed. */
+const ROUNDS_PER_WAVE = 48;
+const SILENCE_MS_MAX = 60_000;
+const LAST_MESSAGE = 'the round has ended';
+
+export interface Servers {
+  readonly redis: string;
+  readonly keyval: readonly string[];
+}
+
+export interface Difference {
+  /** The hash tag of the round. */
+  readonly round: string;
+  /** The round's commands up to the one whose replies differ. */
+  readonly commands: readonly Args[];
+  readonly redis: string;
+  readonly keyval: string;
+}
+
+export class Report {
+  /** How often each command was compared. */
+  readonly commands: Map<string, number> = new Map();
+  /** How many replies had each accepted difference. */
+  readonly accepted: Map<string, number> = new Map();
+  readonly differences: Difference[] = [];
+  total = 0;
+}
+
+function count(counts: Map<string, number>, name: string): void {
+  counts.set(name, (counts.get(name) ?? 0) + 1);
+}
+
+/** A connection to each server. */
+type Pair = readonly [redis: RespClient, keyval: RespClient];
+
+/** The connections of one round. It records only its first difference, because later ones may be consequences. */
+class Conversation implements Disposable {
+  readonly #servers: Servers;
+  readonly #report: Report;
+  readonly #name: string;
+  readonly #clients = new DisposableStack();
+  readonly #startMs = performance.now();
+  readonly #sent: Args[] = [];
+  #queued: Args[] = [];
+  hasDiffered = false;
+
+  constructor(servers: Servers, report: Report, name: string) {
+    this.#servers = servers;
+    this.#report = report;
+    this.#name = name;
+  }
+
+  /** Sends HELLO immediately, because a node closes a connection that has not revealed its protocol after 5 s. */
+  async connect(node: number, protocol: string): Promise<Pair> {
+    const open = async (address: string): Promise<RespClient> => {
+      const client = this.#clients.use(await RespClient.connect(address));
+      client.socket.setTimeout(SILENCE_MS_MAX, () => client.socket.destroy());
+      return client;
+    };
+    const { redis, keyval } = this.#servers;
+    const pair = [await open(redis), await open(keyval[node % keyval.length] as string)] as const;
+    await this.send(pair, [['hello', protocol]]);
+    return pair;
+  }
+
+  /** Sends commands to both servers in one packet, and compares the replies. */
+  async send(pair: Pair, commands: readonly Args[]): Promise<void> {
+    const replies = await onBoth(pair, (client) => {
+      client.send(...commands);
+      return Promise.all(commands.map(() => client.nextRaw().catch(String)));
+    });
+    for (const [at, args] of commands.entries()) this.compare(args, replies[0][at] as string, replies[1][at] as string);
+  }
+
+  compare(args: Args, redis: string, keyval: string): void {
+    if (this.hasDiffered) return;
+    this.#sent.push(args);
+    this.#report.total += 1;
+    count(this.#report.commands, nameOf(args));
+    if (nameOf(args) === 'multi' && redis === '+OK\r\n') this.#queued = [];
+    if (redis === '+QUEUED\r\n') this.#queued.push(args);
+    const elapsedMs = performance.now() - this.#startMs;
+    const accepted = acceptedDifferences({ args, queued: this.#queued, redis, keyval, elapsedMs });
+    for (const name of accepted ?? []) count(this.#report.accepted, name);
+    this.hasDiffered = accepted === null;
+    if (this.hasDiffered) this.#report.differences.push({ round: this.#name, commands: this.#sent, redis, keyval });
+  }
+
+  [Symbol.dispose](): void {
+    this.#clients.dispose();
+  }
+}
+
+function onBoth<T>([redis, keyval]: Pair, action: (client: RespClient) => Promise<T>): Promise<[T, T]> {
+  return Promise.all([action(redis), action(keyval)]);
+}
+
+async function playRound(servers: Servers, report: Report, seed: number, round: number): Promise<void> {
+  const source = new CommandSource(new Prng(seed).fork(`${round}`), `<${round}>`);
+  using conversation = new Conversation(servers, report, source.tag);
+  const connect = (node: number): Promise<Pair> => conversation.connect(node, source.pick(['2', '3']));
+  const own = await connect(round);
+  const other = await connect(round + 1);
+  // PUBLISH counts only the subscribers of its own node.
+  const subscriber = await connect(round);
+  const subscribe = source.chance(0.5) ? ['subscribe', source.channel] : ['psubscribe', `{${source.tag}}*`];
+  await conversation.send(subscriber, [subscribe]);
+  for (const { isOther, commands, pauseMs } of planRound(source)) {
+    await conversation.send(isOther ? other : own, commands);
+    if (conversation.hasDiffered) return;
+    if (pauseMs !== undefined) await delay(pauseMs);
+  }
+  await conversation.send(own, [['publish', source.channel, LAST_MESSAGE], ['quit']]);
+  if (!conversation.hasDiffered)
+    conversation.compare(subscribe, ...(await onBoth(subscriber, (client) => readMessages(client).catch(String))));
+}
+
+async function readMessages(client: RespClient): Promise<string> {
+  let messages = '';
+  while (!messages.includes(LAST_MESSAGE)) messages += await client.nextRaw();
+  return messages;
+}
+
+/** Returns the sorted keys of a complete SCAN. */
+async function scanAll(client: RespClient, options: Args): Promise<string> {
+  const keys = new Set<string>();
+  let cursor = '0';
+  do {
+    client.send(['scan', cursor, ...options]);
+    const reply = await client.nextRaw();
+    if (reply.startsWith('-')) return reply;
+    const page = decodeReply(reply) as [string, string[]];
+    for (const key of page[1]) keys.add(key);
+    cursor = page[0];
+  } while (cursor !== '0');
+  return JSON.stringify([...keys].sort());
+}
+
+async function compareAndFlush(servers: Servers, report: Report, wave: number): Promise<void> {
+  using conversation = new Conversation(servers, report, `after wave ${wave}`);
+  const pair = await conversation.connect(wave, '2');
+  for (const options of [[], ['count', '7', 'match', '*[aA]'], ['type', wave % 2 === 0 ? 'string' : 'hash']])
+    conversation.compare(['scan', '0', ...options], ...(await onBoth(pair, (client) => scanAll(client, options))));
+  const flush = wave % 2 === 0 ? ['flushdb'] : ['flushall', 'sync'];
+  await conversation.send(pair, [['keys', '*'], ['dbsize'], flush, ['dbsize'], ['script', 'flush']]);
+}
+
+/** Compares at least `commands` commands, or stops after the first wave with a difference. It flushes both servers. */
+export async function compareServers(
+  servers: Servers,
+  seed: number,
+  commands: number,
+  report: Report = new Report(),
+): Promise<Report> {
+  for (let wave = 0; report.total < commands && report.differences.length === 0; wave += 1) {
+    const rounds = Array.from({ length: ROUNDS_PER_WAVE }, (_, at) => wave * ROUNDS_PER_WAVE + at);
+    await Promise.all(rounds.map((round) => playRound(servers, report, seed, round)));
+    if (report.differences.length === 0) await compareAndFlush(servers, report, wave);
+  }
+  return report;
+}
+
+export function differenceText({ round, commands, redis, keyval }: Difference, shown: number): string {
+  const lines = commands.slice(-shown).map((args) => `  ${JSON.stringify(args)}`);
+  const replies = [`  Redis:  ${JSON.stringify(redis)}`, `  keyval: ${JSON.stringify(keyval)}`];
+  return [`The replies to the last of these commands differ in round ${round}:`, ...lines, ...replies].join('\n');
+}

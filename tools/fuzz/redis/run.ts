@@ -1,0 +1,42 @@
+/** `npm run fuzz -- redis`: compares keyval's Redis gateway with a real `redis-server`. */
+import { ExitCode } from '../../../src/errors.ts';
+import { freeAddresses } from '../../cluster/addresses.ts';
+import { buildEntry } from '../../cluster/checkout.ts';
+import { ProcessCluster } from '../../cluster/cluster.ts';
+import { integer, runTool, seed, usage } from '../../options.ts';
+import { isRedisInstalled, RedisServer } from '../../redis.ts';
+import { compareServers, differenceText, NODE_ARGS, Report } from './differential.ts';
+
+const PROGRESS_MS = 10_000;
+
+await runTool(
+  {
+    name: 'fuzz -- redis',
+    about: 'Sends the same random commands, MULTI blocks and scripts to keyval and to Redis, and compares the replies.',
+    notes: 'Exit codes: 0 only accepted differences; 1 another difference; 2 invalid options.',
+    options: {
+      seed: seed('random seed for the commands'),
+      commands: integer('number of commands to compare', 100_000),
+      nodes: integer('number of keyval nodes', 3, 1, 9),
+      port: integer('lowest port for the nodes', 27_440, 1024, 65_000),
+      history: integer('number of commands to print for each difference', 20),
+    },
+  },
+  async (options) => {
+    if (!isRedisInstalled()) throw usage('redis-server is not on the PATH; install it, for example with apt');
+    console.log(`seed ${options.seed}`);
+    await using redis = await RedisServer.start();
+    const addresses = await freeAddresses(options.nodes, options.port);
+    await using cluster = await ProcessCluster.start({ addresses, entry: await buildEntry(), args: NODE_ARGS });
+    const servers = { redis: `127.0.0.1:${redis.port}`, keyval: cluster.endpoints };
+    const report = new Report();
+    setInterval(() => console.error(`${report.total} commands so far`), PROGRESS_MS).unref();
+    await cluster.whileServing(compareServers(servers, options.seed, options.commands, report));
+    for (const difference of report.differences) console.log(differenceText(difference, options.history));
+    for (const [name, count] of report.accepted) console.log(`accepted in ${count} replies: ${name}`);
+    console.log(
+      `${report.total} commands with ${report.commands.size} names, ${report.differences.length} differences`,
+    );
+    return report.differences.length === 0 ? ExitCode.ok : ExitCode.error;
+  },
+);

@@ -1,0 +1,68 @@
+/** Generates Lua scripts that call commands, compute with their replies, and return or raise every type of value. */
+import { type Args, type CommandSource, PUBLISH, READS, TTL_READS, WRITES } from './commands.ts';
+
+export interface Script {
+  readonly source: string;
+  /** The arguments of EVAL after the source. */
+  readonly args: Args;
+}
+
+const CALLED = [...WRITES, ...READS, ...PUBLISH, ['bogus'], ['multi'], ['watch', 'key']];
+
+/**
+ * A grammar, in which `<name>` stands for any rule of that name. It avoids what Lua leaves undefined: addresses, the
+ * order of `pairs` and the sign of NaN.
+ */
+const RULES: Readonly<Record<string, string>> = {
+  number: `0 | 1 | -1 | 7 | 3.99 | -2.5 | 0.1 | 1e15 | 2^31 | 2^53 | 1700000000123 | #KEYS | #ARGV | #(<string>)
+    | (<number> + <number>) | (<number> - <number>) | (<number> * 1000) | (<number> / 3) | (<number> % 7)
+    | math.floor(<number>) | math.ceil(<number>) | math.max(<number>, <number>) | math.abs(<number>)
+    | (tonumber(ARGV[1]) or 5) | select('#', <value>, <value>)`,
+  string: String.raw`'' | 'abc' | 'two words' | '\255\0\r\n' | '12' | KEYS[1] | ARGV[1] | ARGV[2] | type(<value>)
+    | (<string> .. <string>) | (<string> .. (<number>)) | tostring(<number>) | string.upper(<string>)
+    | string.sub(<string>, 2, -2) | string.rep(<string>, 2) | string.reverse(<string>) | redis.sha1hex(<string>)
+    | string.format('%d', <number>) | string.format('%.3f:%5s', <number>, <string>) | string.format('%q', <string>)
+    | (string.gsub(<string>, '%d+', '[%0]')) | table.concat({<string>, <number>}, ',')
+    | cjson.encode({<number>, <string>, {a = true}}) | cjson.decode(cjson.encode({<string>}))[1]`,
+  value: `nil | true | false | <number> | <number> | <string> | <string> | r[1] | r[#r] | r[#r] | {} | {<value>, <value>}
+    | {ok = <string>} | {err = <string>} | redis.status_reply(<string>) | redis.error_reply('MY failure')
+    | (r[1] == <value>) | (not <value>) | (<number> < <number>) | string.match(<string>, '%a+')
+    | {string.find(<string>, 'b', 1, true)} | {string.byte(<string>, 1, 3)} | {unpack(KEYS)}
+    | {double = <number>} | {map = {a = <number>}}`,
+  statement: `r[#r + 1] = <call> | r[#r + 1] = <call> | r[#r + 1] = <call> | r[#r + 1] = <call> | r[#r + 1] = <value>
+    | if <value> then r[#r + 1] = <call> else r[#r + 1] = <call> end
+    | r[#r + 1] = {pcall(function() return <call> end)}
+    | for i = 1, 3 do r[#r + 1] = redis.pcall('incrby', KEYS[1], i) end
+    | redis.call('set', KEYS[1], <number>) | r[#r + 1] = redis.pcall('append', KEYS[#KEYS], <value>)`,
+  failure: `error('boom') | error({err = 'MY failure'}) | r = r.x.y | r = 1 + {} | r = missing | missing = 1
+    | assert(false, 'no') | redis.call() | r = = 1 | r = string.rep() | r = cjson.decode('{')`,
+};
+const CHOICES = new Map(Object.entries(RULES).map(([name, text]) => [name, text.split(/\s+\| /)]));
+const DEPTH_MAX = 4;
+
+export function randomScript(source: CommandSource): Script {
+  const argv = [source.integer(), source.value()];
+  const call = (): string => {
+    const [name, ...args] = source.command(CALLED);
+    const passed = args.map((arg) => {
+      if (source.keys.includes(arg)) return `KEYS[${source.keys.indexOf(arg) + 1}]`;
+      return /^-?[1-9]\d{0,13}$/.test(arg) && source.chance(0.5) ? arg : `ARGV[${argv.push(arg)}]`;
+    });
+    return `redis.${source.chance(0.5) ? 'call' : 'pcall'}(${[`'${name}'`, ...passed].join(', ')})`;
+  };
+  const expand = (text: string, depth: number): string =>
+    text.replace(/<(\w+)>/g, (_, name: string) => {
+      if (name === 'call') return call();
+      const choices = CHOICES.get(name) as string[];
+      return expand(source.pick(depth < DEPTH_MAX ? choices : choices.filter((one) => !one.includes('<'))), depth + 1);
+    });
+  const lines = source.several(0, 4, () => (source.chance(0.03) ? '<failure>' : '<statement>'));
+  const text = expand(['local r = {}', ...lines, source.chance(0.6) ? 'return r' : 'return <value>'].join('\n'), 0);
+  const count = source.chance(0.02) ? source.pick(['-1', '99', 'x']) : `${source.keys.length}`;
+  return { source: text, args: [count, ...source.keys, ...argv] };
+}
+
+/** Returns a script that only reads a TTL. Other scripts read none, because they could hide it from the tolerance. */
+export function ttlScript(source: CommandSource): Args {
+  return ['eval', `return redis.call('${source.pick(TTL_READS)[0]}', KEYS[1])`, '1', source.pick(source.keys)];
+}
