@@ -172,3 +172,8 @@ test('EVAL reports a number of keys that exceeds its arguments, whatever their h
 test("a script's error loses its final line breaks, and others become spaces", async (t) => {
   t.is(await (await connected(t)).call('EVAL', 'return {err = ARGV[1]}', 0, 'MY a\nb\r\n'), '-MY a b');
 });
+
+test('a read-only script is told that it cannot write, even if the arguments are invalid too', async (t) => {
+  const reply = await (await connected(t)).call('EVAL_RO', "return redis.pcall('mset', KEYS[1], 1, 2)", 1, 'k');
+  t.is(reply, '-ERR Write commands are not allowed from read-only scripts.');
+});

@@ -98,6 +98,9 @@ function callFromScript(overlay: Overlay, script: Call, command: Command | undef
     return new ReplyError('ERR Wrong number of args calling Redis command from script');
   if (command.form === 'connection' ? command.scope !== 'script' : command.form === 'data' && command.prepare)
     return new ReplyError('ERR This Redis command is not allowed from script');
+  const data = command.form === 'multi-key' ? command.part : command;
+  if (script.command.effect === 'read' && data.form === 'data' && data.effect !== 'read')
+    return new ReplyError('ERR Write commands are not allowed from read-only scripts.');
   try {
     if (command.form === 'connection') return command.serve(script.connection, args) as Reply;
     if (command.form === 'data') return executeCall(checkedCall(script, command, args), overlay);
@@ -113,8 +116,6 @@ function callFromScript(overlay: Overlay, script: Call, command: Command | undef
 }
 
 function checkedCall(script: Call, command: DataCommand, args: Args): Call {
-  if (script.command.effect === 'read' && command.effect !== 'read')
-    throw new ReplyError('ERR Write commands are not allowed from read-only scripts.');
   const call = callOf(script.connection, command, args);
   const undeclared = call.keys.find((key) => !script.keys.includes(key));
   if (undeclared === undefined) return call;
