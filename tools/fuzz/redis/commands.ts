@@ -5,6 +5,8 @@ import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 /** A command's name and arguments, with one byte in each character. */
 export type Args = readonly string[];
 
+/** A valid deadline in 1970. */
+export const PAST = '1000';
 const HOUR_MS = 3_600_000;
 const YEAR_2100_MS = 4_102_444_800_000;
 
@@ -149,7 +151,7 @@ export class CommandSource {
   /** Returns an expiry time that is invalid, past, or hours away from now and from every other one in the round. */
   time(form: string): string {
     const isAbsolute = form.endsWith('at');
-    if (this.chance(0.08)) return this.pick(['0', '-1', '-9223372036854775808', isAbsolute ? '1000' : '-1000']);
+    if (this.chance(0.08)) return this.pick(['0', '-1', '-9223372036854775808', isAbsolute ? PAST : '-1000']);
     if (this.chance(0.05)) return this.pick([...NOT_INTEGERS, form === 'pxat' ? 'x' : '9223372036854775807']);
     let hours = 1 + this.below(100_000);
     while (this.#usedHours.has(hours)) hours += 1;

@@ -10,6 +10,7 @@ import { planRound } from './round.ts';
 export const NODE_ARGS: Args = ['--redis-flush', '--redis-cross-slot', 'split'];
 /** This many rounds run concurrently. Then the entire databases are compared and flushed. */
 const ROUNDS_PER_WAVE = 48;
+const DIFFERENCES_MAX = 20;
 const SILENCE_MS_MAX = 60_000;
 const LAST_MESSAGE = 'the round has ended';
 
@@ -146,8 +147,9 @@ async function scanAll(client: RespClient, options: Args): Promise<string> {
   return JSON.stringify([...keys].sort());
 }
 
-async function compareAndFlush(servers: Servers, report: Report, wave: number): Promise<void> {
+async function compareAndFlush(servers: Servers, report: Report, wave: number, hasDiffered: boolean): Promise<void> {
   using conversation = new Conversation(servers, report, `after wave ${wave}`);
+  conversation.hasDiffered = hasDiffered;
   const pair = await conversation.connect(wave, '2');
   for (const options of [[], ['count', '7', 'match', '*[aA]'], ['type', wave % 2 === 0 ? 'string' : 'hash']])
     conversation.compare(['scan', '0', ...options], ...(await onBoth(pair, (client) => scanAll(client, options))));
@@ -155,17 +157,18 @@ async function compareAndFlush(servers: Servers, report: Report, wave: number): 
   await conversation.send(pair, [['keys', '*'], ['dbsize'], flush, ['dbsize'], ['script', 'flush']]);
 }
 
-/** Compares at least `commands` commands, or stops after the first wave with a difference. It flushes both servers. */
+/** Compares at least `commands` commands, unless there are many differences. It flushes both servers. */
 export async function compareServers(
   servers: Servers,
   seed: number,
   commands: number,
   report: Report = new Report(),
 ): Promise<Report> {
-  for (let wave = 0; report.total < commands && report.differences.length === 0; wave += 1) {
+  for (let wave = 0; report.total < commands && report.differences.length < DIFFERENCES_MAX; wave += 1) {
+    const known = report.differences.length;
     const rounds = Array.from({ length: ROUNDS_PER_WAVE }, (_, at) => wave * ROUNDS_PER_WAVE + at);
     await Promise.all(rounds.map((round) => playRound(servers, report, seed, round)));
-    if (report.differences.length === 0) await compareAndFlush(servers, report, wave);
+    await compareAndFlush(servers, report, wave, report.differences.length > known);
   }
   return report;
 }

@@ -1,6 +1,6 @@
 /** Plans a round: a conversation of two connections about a few keys, which ends by reading all of them. */
 import { hash } from 'node:crypto';
-import { type Args, type CommandSource, PUBLISH, READS, SESSION, TTL_READS, WRITES } from './commands.ts';
+import { type Args, type CommandSource, PAST, PUBLISH, READS, SESSION, TTL_READS, WRITES } from './commands.ts';
 import { randomScript, ttlScript } from './scripts.ts';
 
 /** Commands that one connection sends in one packet. The next step starts after their replies. */
@@ -47,7 +47,9 @@ function block(source: CommandSource): Args[] {
 /** Makes only one change, because keyval does not notice changes that restore a missing key or a deadline. */
 function watchedBlock(source: CommandSource): Step[] {
   const watch = own(['watch', ...source.several(1, 2, () => source.pick(source.keys))]);
-  const change = source.command(source.chance(0.8) ? WRITES : READS);
+  const drawn = source.command(source.chance(0.8) ? WRITES : READS);
+  // A SET with a past deadline is two changes: Redis creates the key, which then expires.
+  const change = /^set$/i.test(drawn[0] as string) && drawn.includes(PAST) ? drawn.slice(0, 3) : drawn;
   const unwatch = source.chance(0.1) ? [['unwatch']] : [];
   return [watch, (source.chance(0.7) ? other : own)(change), own(...unwatch, ...block(source), ['unwatch'])];
 }
