@@ -1,4 +1,5 @@
 import { commandOf } from '../../src/redis/commands/table.ts';
+import { STALLED } from '../../tools/fuzz/redis/compare.ts';
 import { compareServers, differenceText, NODE_ARGS } from '../../tools/fuzz/redis/differential.ts';
 import { RedisServer } from '../../tools/redis.ts';
 import { needs } from '../helpers/needs.ts';
@@ -12,5 +13,6 @@ needs('redis')('three nodes reply to 10,000 random commands, blocks and scripts 
     report.differences.map((difference) => differenceText(difference, 10)),
     [],
   );
+  t.true((report.accepted.get(STALLED) ?? 0) < (report.commands.get('eval') ?? 0) / 20);
   t.true([...report.commands.keys()].filter((name) => commandOf(name) !== undefined).length >= 60);
 });

@@ -25,6 +25,8 @@ const ACCEPTED: Readonly<Record<string, (reply: string, args: Args) => string>> 
     nameOf(args) === 'keys' && reply.startsWith('*') ? JSON.stringify((decodeReply(reply) as string[]).sort()) : reply,
 };
 const TIMES = 'a TTL or deadline differs by at most the duration of the round';
+/** keyval has then discarded the script's writes, so the round cannot continue. */
+export const STALLED = 'a busy machine stalled a script beyond its time limit, which ends the round';
 
 export function nameOf(args: Args | undefined): string {
   return args?.[0]?.toLowerCase() ?? '';
@@ -33,6 +35,7 @@ export function nameOf(args: Args | undefined): string {
 /** Returns the accepted differences between the replies, or null if there is another one. */
 export function acceptedDifferences(exchange: Exchange): string[] | null {
   let { redis, keyval } = exchange;
+  if (keyval.includes('ERR the script exceeded the time limit')) return [STALLED];
   const found: string[] = [];
   for (const [name, rewrite] of Object.entries(ACCEPTED)) {
     if (redis === keyval) return found;

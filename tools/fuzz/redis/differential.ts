@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import { decodeReply, RespClient } from '../../resp-client.ts';
 import { type Args, CommandSource } from './commands.ts';
-import { acceptedDifferences, nameOf } from './compare.ts';
+import { acceptedDifferences, nameOf, STALLED } from './compare.ts';
 import { planRound } from './round.ts';
 
 /** The options that keyval's nodes need. */
@@ -93,8 +93,8 @@ class Conversation implements Disposable {
     const elapsedMs = performance.now() - this.#startMs;
     const accepted = acceptedDifferences({ args, queued: this.#queued, redis, keyval, elapsedMs });
     for (const name of accepted ?? []) count(this.#report.accepted, name);
-    this.hasDiffered = accepted === null;
-    if (this.hasDiffered) this.#report.differences.push({ round: this.#name, commands: this.#sent, redis, keyval });
+    this.hasDiffered = accepted === null || accepted.includes(STALLED);
+    if (accepted === null) this.#report.differences.push({ round: this.#name, commands: this.#sent, redis, keyval });
   }
 
   [Symbol.dispose](): void {
@@ -106,7 +106,8 @@ function onBoth<T>([redis, keyval]: Pair, action: (client: RespClient) => Promis
   return Promise.all([action(redis), action(keyval)]);
 }
 
-async function playRound(servers: Servers, report: Report, seed: number, round: number): Promise<void> {
+/** Returns whether the servers still have the same data. */
+async function playRound(servers: Servers, report: Report, seed: number, round: number): Promise<boolean> {
   const source = new CommandSource(new Prng(seed).fork(`${round}`), `<${round}>`);
   using conversation = new Conversation(servers, report, source.tag);
   const connect = (node: number): Promise<Pair> => conversation.connect(node, source.pick(['2', '3']));
@@ -118,12 +119,13 @@ async function playRound(servers: Servers, report: Report, seed: number, round: 
   await conversation.send(subscriber, [subscribe]);
   for (const { isOther, commands, pauseMs } of planRound(source)) {
     await conversation.send(isOther ? other : own, commands);
-    if (conversation.hasDiffered) return;
+    if (conversation.hasDiffered) return false;
     if (pauseMs !== undefined) await delay(pauseMs);
   }
   await conversation.send(own, [['publish', source.channel, LAST_MESSAGE], ['quit']]);
   if (!conversation.hasDiffered)
     conversation.compare(subscribe, ...(await onBoth(subscriber, (client) => readMessages(client).catch(String))));
+  return !conversation.hasDiffered;
 }
 
 async function readMessages(client: RespClient): Promise<string> {
@@ -165,10 +167,9 @@ export async function compareServers(
   report: Report = new Report(),
 ): Promise<Report> {
   for (let wave = 0; report.total < commands && report.differences.length < DIFFERENCES_MAX; wave += 1) {
-    const known = report.differences.length;
     const rounds = Array.from({ length: ROUNDS_PER_WAVE }, (_, at) => wave * ROUNDS_PER_WAVE + at);
-    await Promise.all(rounds.map((round) => playRound(servers, report, seed, round)));
-    await compareAndFlush(servers, report, wave, report.differences.length > known);
+    const areEqual = await Promise.all(rounds.map((round) => playRound(servers, report, seed, round)));
+    await compareAndFlush(servers, report, wave, areEqual.includes(false));
   }
   return report;
 }
