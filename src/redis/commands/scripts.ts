@@ -73,6 +73,7 @@ function runScript(overlay: Overlay, call: Call, findCommand: FindCommand): Repl
   if (count < 0) throw new ReplyError("ERR Number of keys can't be negative");
   if (script === null) throw new ReplyError('NOSCRIPT No matching script. Please use EVAL.');
   const { node, scripts } = connection.gateway;
+  scripts.engine?.warmUp(connection.user.name);
   overlay.scriptDeadlineMs ||= node.context.ports.clock.monotonicMs() + SCRIPT_MS_MAX;
   const restart = overlay.savepoint(keys);
   try {

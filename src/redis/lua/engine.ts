@@ -41,8 +41,14 @@ export class LuaEngine {
     return new LuaEngine(await compileInterpreter(), clock);
   }
 
+  /** Creates the user's instance if there is none. Call it before setting a deadline, because it can be slow. */
+  warmUp(user: string): void {
+    if (!this.#instances.has(user)) this.#sandboxOf(user, this.#clock.monotonicMs());
+  }
+
   /** Returns Redis's error if the script does not compile, otherwise null. */
   compile(user: string, script: Script): ReplyError | null {
+    this.warmUp(user);
     const nowMs = this.#clock.monotonicMs();
     try {
       return this.#compile(this.#sandboxOf(user, nowMs), script, nowMs + SCRIPT_MS_MAX);

@@ -2,7 +2,7 @@
 import { mock } from 'node:test';
 import test from 'ava';
 import { LuaEngine } from '../../../src/redis/lua/engine.ts';
-import { runOf } from './support/scripts.ts';
+import { runOf, scriptOf } from './support/scripts.ts';
 
 test('each user has an interpreter, which is replaced after a limit, when idle, and beyond eight users', async (t) => {
   let nowMs = 0;
@@ -32,4 +32,22 @@ test('each user has an interpreter, which is replaced after a limit, when idle, 
   t.deepEqual([createdFor('a'), createdFor('b')], [1, 0]);
   t.is(createdFor('cdefghi'), 7);
   t.deepEqual([createdFor('b'), createdFor('a')], [0, 1]);
+});
+
+test.serial('the time that creating an interpreter takes does not count against a script', async (t) => {
+  let nowMs = 0;
+  const engine = await LuaEngine.load({ monotonicMs: () => nowMs, unixMs: () => 0 });
+  const wasm = Reflect.get(globalThis, 'WebAssembly');
+  const { Instance } = wasm;
+  t.teardown(() => Object.assign(wasm, { Instance }));
+  wasm.Instance = class extends Instance {
+    constructor(...args: unknown[]) {
+      super(...args);
+      if ('memory' in this.exports) nowMs += 60_000;
+    }
+  };
+
+  engine.warmUp('a');
+  t.is(engine.run(runOf('return 1', { user: 'a', deadlineMs: nowMs + 50_000 })), 1);
+  t.is(engine.compile('b', scriptOf('return 1')), null);
 });
