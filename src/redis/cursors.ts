@@ -21,6 +21,8 @@ export interface Position {
 const positionSchema = v.object({ after: v.string(), last: v.string(), prefixLength: v.number() });
 
 interface Issued {
+  /** Unlike a client's argument, this string does not retain the packet in which it arrived. */
+  readonly cursor: string;
   readonly position: Position;
   readonly expiresAtMs: number;
 }
@@ -44,7 +46,7 @@ export class Cursors {
   issue(user: string, position: Position): string {
     const { clock, random } = this.#ports;
     const cursor = `${(1 + (random.u32() >>> 20) * 2 ** 32 + random.u32()) * SLOTS + this.#others.ownSlot}`;
-    const issued = { position, expiresAtMs: clock.monotonicMs() + CURSOR_LIFETIME_MS };
+    const issued = { cursor, position, expiresAtMs: clock.monotonicMs() + CURSOR_LIFETIME_MS };
     this.#unused.set(user, cursor, issued, sizeOf(position));
     return cursor;
   }
@@ -54,7 +56,7 @@ export class Cursors {
     const issued = this.#unused.get(user, cursor) ?? this.#used.get(user, cursor);
     this.#unused.delete(user, cursor);
     if (issued === undefined || issued.expiresAtMs <= this.#ports.clock.monotonicMs()) return null;
-    this.#used.set(user, cursor, issued, sizeOf(issued.position));
+    this.#used.set(user, issued.cursor, issued, sizeOf(issued.position));
     return issued.position;
   }
 

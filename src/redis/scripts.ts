@@ -47,7 +47,8 @@ export class Scripts {
     const replies = this.#others.queryAll({ action: 'get-script', user: user.name, id: sha });
     const script = await new Promise<Script | null>((resolve, reject) => {
       const check = (source: unknown): void => {
-        if (typeof source === 'string' && hash('sha1', bytesOf(source)) === sha) resolve({ sha, source });
+        const fetched = typeof source === 'string' && { sha: hash('sha1', bytesOf(source)), source };
+        if (fetched && fetched.sha === sha) resolve(fetched);
       };
       Promise.all(replies.map((reply) => reply.then(check))).then(() => resolve(null), reject);
     });
