@@ -1,5 +1,4 @@
 /** Holds the positions that SCAN cursors name. A cursor is a random number whose low byte is the slot of its node. */
-import * as v from 'valibot';
 import type { Clock, Random } from '../base/ports.ts';
 import type { OtherNodes } from './other-nodes.ts';
 import { UserCache } from './user-cache.ts';
@@ -17,8 +16,6 @@ export interface Position {
   /** The length of the prefix among whose keys `last` was the greatest. */
   readonly prefixLength: number;
 }
-
-const positionSchema = v.object({ after: v.string(), last: v.string(), prefixLength: v.number() });
 
 interface Issued {
   /** Unlike a client's argument, this string does not retain the packet in which it arrived. */
@@ -65,10 +62,15 @@ export class Cursors {
     const found =
       this.use(user, cursor) ??
       (await this.#others.queryOne(Number(cursor) % SLOTS, { action: 'get-cursor', user, id: cursor }));
-    return v.is(positionSchema, found) ? found : null;
+    return isPosition(found) ? found : null;
   }
 }
 
 function sizeOf({ after, last }: Position): number {
   return after.length + last.length;
+}
+
+function isPosition(found: unknown): found is Position {
+  const { after, last, prefixLength } = (found ?? {}) as Partial<Position>;
+  return typeof after === 'string' && typeof last === 'string' && typeof prefixLength === 'number';
 }
