@@ -113,7 +113,8 @@ export class SimPipe {
       const room = this.#roomBytes - this.#kernelBytes;
       if (room <= 0) return;
       const size = Math.min(room, first.bytes.length - first.at, CHUNK_BYTES_MAX);
-      this.#send(first.bytes.slice(first.at, first.at + size));
+      // The `slice` of a Buffer would not copy the bytes.
+      this.#send(new Uint8Array(first.bytes.subarray(first.at, first.at + size)));
       first.at += size;
       if (first.at === first.bytes.length) pending.shift();
     }
