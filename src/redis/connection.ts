@@ -5,6 +5,7 @@ import { User } from '../node/access/user.ts';
 import { LOGIN_FRAME_LENGTH_MAX } from '../protocol/limits.ts';
 import type { Block } from './commands/blocks.ts';
 import { dispatch } from './dispatch.ts';
+import { Backlog } from './execution/backlog.ts';
 import type { Watched } from './execution/overlay.ts';
 import { Scheduler } from './execution/scheduler.ts';
 import type { Unit } from './execution/unit.ts';
@@ -16,8 +17,6 @@ import { encodeReply, type Protocol, type Reply, ReplyError } from './reply.ts';
 /** A connection stops reading while it has this many units or replies pending, or this many bytes queued. */
 const PENDING_MAX = 1024;
 const QUEUED_BYTES_MAX: number = 4 * 1024 * 1024;
-/** The time in which commands that a paused connection had not read yet arrive after it has resumed. */
-const RESUME_MS = 50;
 const ANONYMOUS = new User('(not logged in)');
 
 export class Connection implements ChannelHandler {
@@ -54,8 +53,9 @@ export class Connection implements ChannelHandler {
   /** True while a command keeps the later ones from starting. */
   #isHeld = false;
   #isPaused = false;
-  /** When reading last resumed after an outage, in monotonic time. */
-  #resumedAtMs: number = Number.NEGATIVE_INFINITY;
+  readonly #backlog: Backlog;
+  /** The scheduler's count of outages when reading last resumed. */
+  #outages = 0;
   #isReadingLargeValue = false;
   #hasInputEnded = false;
   #state: 'open' | 'ending' | 'closed' = 'open';
@@ -67,6 +67,7 @@ export class Connection implements ChannelHandler {
     this.remoteHost = channel.remoteAddress.replace(/:\d+$/, '');
     this.scheduler = new Scheduler(gateway.executor, gateway.settings.order === 'strict');
     this.#channel = channel;
+    this.#backlog = new Backlog(gateway.node.context.ports.clock);
     this.#output = new Output(channel, gateway.node.context.ports.turn, () => this.#process());
   }
 
@@ -108,10 +109,12 @@ export class Connection implements ChannelHandler {
 
   received(chunk: Uint8Array): void {
     if (this.#hasInputEnded) return;
+    this.#backlog.onReceived();
     if (this.scheduler.hasFailures) this.#forgetFailures();
     const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
     this.#input.push(bytes);
     this.#process();
+    this.#backlog.onWaiting();
     // The channel reuses its buffer.
     if (this.#input.at(-1) === bytes) this.#input[this.#input.length - 1] = Buffer.from(bytes);
   }
@@ -189,14 +192,17 @@ export class Connection implements ChannelHandler {
     this.#isPaused = isPaused;
     if (isPaused) return this.#channel.pause();
     this.#channel.resume();
-    if (this.scheduler.hasFailures) this.#resumedAtMs = this.gateway.node.context.ports.clock.monotonicMs();
+    // A client that keeps the connection full would never recover if every pause prolonged the same failure.
+    const { hasFailures, outages } = this.scheduler;
+    if (!hasFailures || outages !== this.#outages) this.#backlog.restart();
+    this.#outages = outages;
+    this.#backlog.onWaiting();
   }
 
   /** Lets new units run after an outage, once the commands that the client had pipelined before it have failed (X9). */
   #forgetFailures(): void {
     if (this.#isPaused || this.#isHeld || this.#unsubmitted.length > 0) return;
-    if (this.gateway.node.context.ports.clock.monotonicMs() >= this.#resumedAtMs + RESUME_MS)
-      this.scheduler.forgetFailures();
+    if (this.#backlog.isRead) this.scheduler.forgetFailures();
   }
 
   /** Adds units to the scheduler as it has capacity, before any later command. */

@@ -50,7 +50,11 @@ function checkState(connection: Connection, command: Command): void {
 
 function startCall(connection: Connection, command: DataCommand, args: Args): Promise<void> | void {
   const call = callOf(connection, command, args);
-  if (command === get && connection.scheduler.isFree(slotOf(connection, args[1] as string))) {
+  if (
+    command === get &&
+    connection.watched === null &&
+    connection.scheduler.isFree(slotOf(connection, args[1] as string))
+  ) {
     const value = connection.gateway.keys.tryGet(args[1] as string);
     if (value !== undefined) return connection.reply(value);
   }

@@ -12,7 +12,7 @@ import { OutageError } from './errors.ts';
 import { partlyDoneError } from './execution/executor.ts';
 import { bytesOf } from './execution/native-keys.ts';
 import type { Watched } from './execution/overlay.ts';
-import { type Outcome, Unit } from './execution/unit.ts';
+import { isRelease, type Outcome, Unit } from './execution/unit.ts';
 import { bytesOfText, NULL_ARRAY, type Reply, ReplyError } from './reply.ts';
 
 /** Several calls with one reply. */
@@ -68,7 +68,14 @@ export function submitCall(call: Call): void {
   const reply = connection.reserveReply(bytes);
   const onEnded = (outcome: Outcome): void => connection.completeReply(reply, firstReplyOf(outcome), bytes);
   call.reply = reply;
-  connection.scheduler.add(new Unit(slot, effectOf(call), [call], unique, onEnded));
+  const unit = new Unit(slot, effectOf(call), [call], unique, onEnded);
+  unit.observed = observedBy(connection, unique);
+  connection.scheduler.add(unit);
+}
+
+/** Returns the connection's watched keys if one of `keys` is among them and may have been absent at its WATCH. */
+function observedBy({ watched }: Connection, keys: readonly string[]): Unit['observed'] {
+  return watched !== null && keys.some((key) => watched.has(key) && !watched.get(key)?.revision) ? watched : null;
 }
 
 export function firstReplyOf(outcome: Outcome): Reply {
@@ -102,6 +109,7 @@ export function submitRequest(connection: Connection, request: Request): void {
     });
     unit.isAtomic = !request.isSplittable;
     unit.watched = watched;
+    unit.observed = observedBy(connection, keys);
     unit.fence = fence && ({ key: bytesOf(fence.key), token: fence.token } satisfies Fence);
     unit.isAlone = fence !== null;
     return unit;
@@ -125,11 +133,22 @@ interface Group {
   readonly keys: string[];
 }
 
-/** Groups calls by slot. A group that would exceed the limits of a transaction continues in another. */
+/**
+ * Groups calls by slot. A group continues in another if it would exceed the limits of a transaction, or if a possible
+ * release would otherwise overtake a write of another kind (X8).
+ */
 function splitBySlot(calls: readonly Call[]): Group[] {
   const groups: Group[] = [];
   const open = new Map<string, Group>();
+  let lastWrite: Effect | null = null;
   for (const [index, call] of calls.entries()) {
+    const effect = effectOf(call);
+    if (lastWrite !== null && effect !== lastWrite && isRelease(effect)) {
+      const last = groups.at(-1) as Group;
+      open.clear();
+      open.set(last.slot, last);
+    }
+    if (effect !== 'read') lastWrite = effect;
     const slot = call.keys.length > 1 ? sharedSlot(call.connection, call.keys, false) : slotOfCall(call);
     const keys = call.keys.length > 1 ? uniqueKeys(call.keys) : call.keys;
     let group = open.get(slot);

@@ -4,7 +4,7 @@ import { arityError, syntaxError } from '../errors.ts';
 import { KEEP_TTL, NO_TTL, type Overlay } from '../execution/overlay.ts';
 import { OK, ReplyError } from '../reply.ts';
 import { EX, EXAT, integerOf, optionOf, PX, PXAT, type TimeForm, ttlOf } from './arguments.ts';
-import { type Args, type Command, type DataCommand, READ, READ_WRITE, WRITE } from './command.ts';
+import { type Args, type Command, type DataCommand, type Effect, READ, READ_WRITE, WRITE } from './command.ts';
 
 const TIME_FORMS: ReadonlyMap<string, TimeForm> = new Map(Object.entries({ ex: EX, px: PX, exat: EXAT, pxat: PXAT }));
 
@@ -41,6 +41,15 @@ function ttlIn({ ttlOption, time }: Options, command: string, unixMs: number): n
   return ttlMs > 0 ? ttlMs : null;
 }
 
+/** Returns the effect of SET or GETEX, which delete the key if their expiry time has passed. */
+function effectOfOptions(args: Args, unixMs: number): Effect {
+  for (let at = 2; at < args.length - 1; at += 1) {
+    const form = TIME_FORMS.get(optionOf(args[at]));
+    if (form?.isAbsolute && Number(args[at + 1]) * form.unitMs <= unixMs) return 'delete';
+  }
+  return 'write';
+}
+
 export const get: DataCommand = {
   form: 'data',
   name: 'get',
@@ -55,7 +64,7 @@ const set: DataCommand = {
   form: 'data',
   name: 'set',
   arity: -3,
-  effect: 'write',
+  effect: effectOfOptions,
   rights: (args) => (args.some((argument, at) => at > 2 && optionOf(argument) === 'get') ? READ_WRITE : WRITE),
   run(overlay, args) {
     const [, key = '', value = ''] = args;
@@ -170,7 +179,7 @@ export const stringCommands: readonly Command[] = [
     name: 'getex',
     arity: -2,
     rights: READ_WRITE,
-    effect: 'write',
+    effect: effectOfOptions,
     run(overlay, args) {
       const options = optionsOf(args, false);
       const value = overlay.get(args[1] as string);

@@ -28,8 +28,8 @@ export class Executor implements Runner {
     this.#toReply = toReply;
   }
 
-  send({ calls, watched, fence }: Unit): Promise<Outcome> | undefined {
-    if (calls.length !== 1 || watched !== null || fence !== null) return undefined;
+  send({ calls, watched, observed, fence }: Unit): Promise<Outcome> | undefined {
+    if (calls.length !== 1 || watched !== null || observed !== null || fence !== null) return undefined;
     return this.#sendCall(calls[0] as Call)?.then(toOutcome, this.#toOutcome);
   }
 
@@ -66,10 +66,12 @@ export class Executor implements Runner {
     }
   }
 
-  async #runOneByOne({ slot, effect, calls }: Unit): Promise<Outcome> {
+  async #runOneByOne({ slot, effect, calls, observed }: Unit): Promise<Outcome> {
     const replies: Reply[] = [];
     for (const call of calls) {
-      const outcome = await this.runAlone(new Unit(slot, effect, [call], [...new Set(call.keys)], () => undefined));
+      const part = new Unit(slot, effect, [call], [...new Set(call.keys)], () => undefined);
+      part.observed = observed;
+      const outcome = await this.runAlone(part);
       if (outcome instanceof OutageError)
         return replies.length === 0 || effect === 'read' ? outcome : partlyDoneError(outcome);
       replies.push(outcome instanceof ReplyError ? outcome : (outcome?.[0] as Reply));

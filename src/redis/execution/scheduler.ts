@@ -4,7 +4,7 @@
  */
 import type { Effect } from '../commands/command.ts';
 import { OutageError } from '../errors.ts';
-import type { Outcome, Unit } from './unit.ts';
+import { isRelease, type Outcome, type Unit } from './unit.ts';
 
 export interface Runner {
   /** Sends a unit as a native request, or returns undefined if it has none. */
@@ -30,6 +30,8 @@ export class Scheduler {
   /** The lanes and effects of the units that an outage has failed. The units that follow those fail too. */
   #failed: { readonly lanes: Set<string>; readonly effects: Set<Effect> } | null = null;
   #sequence = 0;
+  /** The number of units that an outage has failed after they had started. */
+  outages = 0;
 
   constructor(runner: Runner, isStrict: boolean) {
     this.#runner = runner;
@@ -65,7 +67,8 @@ export class Scheduler {
     unit.previous = this.#lastOfLane.get(lane) ?? null;
     if (unit.previous !== null) unit.previous.next = unit;
     this.#lastOfLane.set(lane, unit);
-    if (isRelease(unit) && this.#writeCount > (this.#writes.get(unit.effect) ?? 0)) {
+    const sameKind = unit.effect === 'several' ? 0 : (this.#writes.get(unit.effect) ?? 0);
+    if (isRelease(unit.effect) && this.#writeCount > sameKind) {
       for (const earlier of this.#unfinished) if (this.#blocks(earlier, unit)) unit.blockers += 1;
       if (unit.blockers > 0) this.#blocked.add(unit);
     }
@@ -76,8 +79,11 @@ export class Scheduler {
   }
 
   #blocks(write: Unit, release: Unit): boolean {
-    const isOtherWrite = write.effect !== 'read' && write.effect !== release.effect;
-    return isOtherWrite && write.sequence < release.sequence && this.#laneOf(write) !== this.#laneOf(release);
+    return (
+      mustFollow(release.effect, write.effect) &&
+      write.sequence < release.sequence &&
+      this.#laneOf(write) !== this.#laneOf(release)
+    );
   }
 
   #count({ effect }: Unit, change: number): void {
@@ -116,13 +122,14 @@ export class Scheduler {
   /** Records the failure of a unit, and returns it with the units that wait for it, directly or indirectly. */
   #withFollowers(failed: Unit): Unit[] {
     this.#failed ??= { lanes: new Set(), effects: new Set() };
+    if (failed.state !== 'waiting') this.outages += 1;
     const units: Unit[] = [];
     for (const unit of this.#unfinished) {
       const hasStarted = unit.state === 'running' || unit.state === 'batched';
       if (unit !== failed && (unit.sequence < failed.sequence || hasStarted || !this.#followsFailure(unit))) continue;
       units.push(unit);
       this.#failed.lanes.add(this.#laneOf(unit));
-      if (unit.effect !== 'read') this.#failed.effects.add(unit.effect);
+      this.#failed.effects.add(unit.effect);
     }
     return units;
   }
@@ -130,7 +137,7 @@ export class Scheduler {
   #followsFailure(unit: Unit): boolean {
     if (this.#failed === null) return false;
     const { lanes, effects } = this.#failed;
-    return lanes.has(this.#laneOf(unit)) || (isRelease(unit) && effects.size > (effects.has(unit.effect) ? 1 : 0));
+    return lanes.has(this.#laneOf(unit)) || effects.values().some((effect) => mustFollow(unit.effect, effect));
   }
 
   /** Removes a unit, and adds the units that no longer wait for it to `startable`. */
@@ -158,6 +165,7 @@ function isInBatches({ state }: Unit): boolean {
   return state === 'queued' || state === 'batched';
 }
 
-function isRelease({ effect }: Unit): boolean {
-  return effect !== 'read' && effect !== 'write';
+/** Returns true if a unit waits for an earlier one in another lane (X8). A unit with several effects is a kind of its own. */
+function mustFollow(later: Effect, earlier: Effect): boolean {
+  return isRelease(later) && earlier !== 'read' && (earlier !== later || later === 'several');
 }

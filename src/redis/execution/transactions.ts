@@ -202,11 +202,24 @@ function maybeSlow({ calls }: Unit): boolean {
   return calls.length > 1 || calls[0]?.script !== null;
 }
 
-function executeUnit({ watched, calls }: Unit, overlay: Overlay): Outcome {
+function executeUnit(unit: Unit, overlay: Overlay): Outcome {
+  const { watched, calls } = unit;
   if (watched !== null)
     for (const [key, state] of watched) if (state === null || !overlay.isUnchanged(key, state)) return null;
   overlay.scriptDeadlineMs = 0;
-  return calls.map((call) => executeCall(call, overlay));
+  recordChanges(unit, overlay);
+  const replies = calls.map((call) => executeCall(call, overlay));
+  recordChanges(unit, overlay);
+  return replies;
+}
+
+/** Makes the connection's next EXEC fail if a watched key of the unit has changed. */
+function recordChanges({ observed, keys }: Unit, overlay: Overlay): void {
+  if (observed === null) return;
+  for (const key of keys) {
+    const state = observed.get(key);
+    if (state && !overlay.isUnchanged(key, state)) observed.set(key, null);
+  }
 }
 
 /** Runs a call. As in Redis, its error is its reply, and does not stop the other calls of a MULTI block. */

@@ -19,6 +19,11 @@ export class Unit {
   isAtomic = true;
   /** The keys that must not have changed. A key has null if its WATCH has failed. */
   watched: ReadonlyMap<string, Watched | null> | null = null;
+  /**
+   * The connection's watched keys, if the unit precedes their EXEC and may see one of them change. A key that is created
+   * and deleted again leaves no trace, so the unit must record such a change.
+   */
+  observed: Map<string, Watched | null> | null = null;
   fence: Fence | null = null;
   /** Replaces `calls` in a unit that is no data command. */
   task: (() => Promise<Reply>) | null = null;
@@ -49,6 +54,11 @@ export class Unit {
     this.keys = keys;
     this.onEnded = onEnded;
   }
+}
+
+/** Returns true if a unit with this effect can release a lock (X8). */
+export function isRelease(effect: Effect): boolean {
+  return effect !== 'read' && effect !== 'write';
 }
 
 export function taskUnit(
