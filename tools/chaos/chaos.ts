@@ -29,6 +29,7 @@ import { runLocks } from './scenarios/locks.ts';
 import { runMemory } from './scenarios/memory.ts';
 import { runPlannedStop } from './scenarios/planned-stop.ts';
 import { runRecipes } from './scenarios/recipes.ts';
+import { runRedis } from './scenarios/redis.ts';
 import { runService } from './scenarios/service.ts';
 import { runStaleReads } from './scenarios/stale-reads.ts';
 import { runTotalLoss } from './scenarios/total-loss.ts';
@@ -41,6 +42,7 @@ const scenarios: Readonly<Record<ScenarioName, (course: Course) => Promise<Outco
   memory: runMemory,
   'planned-stop': runPlannedStop,
   recipes: runRecipes,
+  redis: runRedis,
   service: runService,
   'stale-reads': runStaleReads,
   'total-loss': runTotalLoss,

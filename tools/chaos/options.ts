@@ -12,6 +12,7 @@ export const scenarioNames = [
   'memory',
   'planned-stop',
   'recipes',
+  'redis',
   'service',
   'stale-reads',
   'total-loss',
@@ -31,6 +32,7 @@ export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly loops: number;
   readonly lockClients: number;
   readonly lockLoops: number;
+  readonly grants: number;
   readonly store: StoreSetup['store'];
   readonly storeMode: StoreSetup['mode'];
   readonly user: boolean;
@@ -52,6 +54,7 @@ Scenarios:
   memory         writes values of 100 bytes to 8 MiB while a backup is killed, stopped, paused or slow
   planned-stop   sends SIGTERM to each node in turn; clients must see no errors
   recipes        checks semaphores, elections, barriers, latches and channels under the faults of locks
+  redis          checks the history and the SET NX locks of Redis clients on all nodes, next to native clients
   service        runs examples/service/ through outages, directly and behind nginx; needs PostgreSQL and nginx
   stale-reads    resumes a paused primary after a failover; it must not serve stale data
   total-loss     kills all nodes at the same time and restarts them
@@ -91,6 +94,7 @@ export const chaosTool: Tool<ChaosOptions> = {
     loops: integer('maximum number of operations in flight', 3000, 1, 20_000),
     lockClients: integer('locks and recipes: number of client processes', 6, 2, 40),
     lockLoops: integer('locks and recipes: number of loops per process that compete for locks or permits', 6, 1, 200),
+    grants: integer('redis: the run continues until this many locks have been granted', 100_000, 1, 100_000_000),
     store: oneOf('bank and recipes: durable store of the nodes', ['none', ...STORE_KINDS], 'none'),
     storeMode: oneOf('bank, recipes and service: mode of the store', STORE_MODES, 'behind'),
     user: flag('bank and recipes: clients log in as a user who may access only the keys of the scenario'),
@@ -99,7 +103,7 @@ export const chaosTool: Tool<ChaosOptions> = {
     longestOutage: integer('service: length of the longest outage in seconds', 60, 1, 600),
     seed: seed('random seed that selects the faults and operations'),
     port: integer('port of the nodes and proxies, each of which has its own address', 27_360, 1024, 65_535),
-    history: text('save the histories as FILE-1, FILE-2, … and FILE-locks, for `npm run judge`', null),
+    history: text('save the histories as FILE-1, FILE-2, …, FILE-locks and FILE-redis, for `npm run judge`', null),
     tls: flag('require TLS between nodes and from clients'),
     balancer: flag('clients dial only one round-robin load balancer, and nodes relay their connections'),
     verbose: flag('print a line for every fault'),
