@@ -20,6 +20,11 @@ export class Checklist<Name extends string> {
     return [...this.#failures, ...missing.map((name) => `nothing was checked for '${name}'`)];
   }
 
+  /** True if every check has been made. */
+  get isComplete(): boolean {
+    return this.#checked.size === this.#names.length;
+  }
+
   get text(): string {
     const checks = this.#names.map((name) => [name, rounded(this.#checked.get(name) ?? 0)]);
     const counts = [...this.#counted].map(([name, count]) => [name, rounded(count)]).sort();

@@ -14,7 +14,7 @@ import { reservePort } from '../../../tools/reserve-port.ts';
 import { until } from '../../../tools/until.ts';
 import { readyNode } from '../../helpers/node.ts';
 
-const ARGS = '--nodes 3 --seconds 2 --grants 4000 --kills 1 --pauses 0 --partitions 0 --nuisances 0 --seed 13';
+const ARGS = '--nodes 3 --seconds 2 --grants 2000 --kills 1 --pauses 0 --partitions 0 --nuisances 0 --seed 9';
 
 function temporaryFolder(t: ExecutionContext): string {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-chaos-test-'));
@@ -23,7 +23,7 @@ function temporaryFolder(t: ExecutionContext): string {
 }
 
 test.serial(
-  'Redis clients on all nodes see a linearizable history and exclusive locks while a node is killed',
+  'Redis clients on all nodes see a linearizable history and exclusive locks while the primary is killed',
   async (t) => {
     t.timeout(300_000, 'the scenario starts node processes');
     const args = `${ARGS} --port ${await reservePort()}`.split(' ');
@@ -42,7 +42,7 @@ test.serial('the checks of the Redis scenario fail if its nodes do not form one 
   const nowNs = clockFrom(process.hrtime.bigint());
   const workload = new RedisWorkload({ endpoints, host: '127.0.0.1', client, history, nowNs, seed: 1 });
   const hasTwoHolders = (): boolean => workload.checks.failures.some((failure) => failure.includes('two holders'));
-  await until(() => hasTwoHolders() && workload.locks.grants >= 3000, {
+  await until(() => hasTwoHolders() && workload.checks.isComplete && workload.locks.grants >= 1500, {
     goal: 'a lock has two holders',
     timeoutMs: 50_000,
   }).finally(() => workload[Symbol.asyncDispose]());

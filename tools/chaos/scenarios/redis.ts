@@ -19,6 +19,7 @@ import { HEALING_ARGS, injectAll, underLoad } from './faults.ts';
 const NATIVE_RATE_MAX = 500;
 /** After the last fault, the workload may continue for this long to reach `--grants`. */
 const GRANTS_MS_MAX = 600_000;
+const WARM_UP_MS_MAX = 30_000;
 
 export async function runRedis(course: Course): Promise<Outcome> {
   const { options, folder, stop } = course;
@@ -36,11 +37,15 @@ export async function runRedis(course: Course): Promise<Outcome> {
     const { nowNs } = scene.load;
     await using workload = new RedisWorkload({ endpoints, host, client, history, nowNs, seed: options.seed });
     started = workload;
-    const untilGrants = (count: number): Promise<number> =>
-      poll(grants, (made) => made >= count || stop.aborted, { timeoutMs: GRANTS_MS_MAX, intervalMs: 100 });
-    await untilGrants(1);
+    // Each kind of command must also have succeeded, so that even a short run covers them all.
+    const untilGrants = (count: number, timeoutMs: number): Promise<number> =>
+      poll(grants, (made) => (made >= count && workload.checks.isComplete) || stop.aborted, {
+        timeoutMs,
+        intervalMs: 100,
+      });
+    await untilGrants(1, WARM_UP_MS_MAX);
     await injectAll(scene, plan, course, incidents);
-    if (incidents.every(({ blocker }) => blocker === null)) await untilGrants(options.grants);
+    if (incidents.every(({ blocker }) => blocker === null)) await untilGrants(options.grants, GRANTS_MS_MAX);
   });
   const { checks } = started as RedisWorkload;
   if (grants() < options.grants && !stop.aborted)
