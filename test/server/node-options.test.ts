@@ -60,6 +60,7 @@ test('without options, a node is a single-node cluster on loopback with the defa
     listen: { host: '127.0.0.1', port: 6234 },
     data: null,
     http: { hosts: [], origins: [], prefixDelete: 'path', ui: true },
+    redis: { crossSlot: 'reject', order: 'slot', allowsFlush: false },
     tls: null,
     users: undefined,
     workerThreads: defaultWorkerThreads(),
