@@ -16,6 +16,7 @@ import { entriesTarget } from './entries.ts';
 import { loginTarget } from './login.ts';
 import { peerTarget } from './peer.ts';
 import { requestsTarget } from './requests.ts';
+import { respTarget } from './resp.ts';
 import { snapshotTarget } from './snapshot.ts';
 import { storeTarget } from './store.ts';
 import { textsTarget } from './texts.ts';
@@ -42,6 +43,7 @@ const makers: Readonly<Record<string, (seeds: readonly Uint8Array[]) => Target>>
   store: storeTarget,
   client: clientTarget,
   coordination: coordinationTarget,
+  resp: respTarget,
 };
 
 export const targetNames: readonly string[] = Object.keys(makers);
