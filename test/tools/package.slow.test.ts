@@ -6,6 +6,7 @@ import { promisify } from 'node:util';
 import test from 'ava';
 import { addAdapterLibraries, installed, publishedFiles, root } from '../helpers/installed-package.ts';
 import { brokenLinks, exampleFiles, manualPages } from '../helpers/manual.ts';
+import { EXPECTED_STAGES, loadingStages } from '../redis/support/loading.ts';
 
 const { bin, exports, version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 const run = promisify(execFile);
@@ -199,6 +200,12 @@ test('an embedded node serves the prebuilt dashboard, and loads its files only w
     await node.close();`;
   const { stdout } = await run(process.execPath, ['--input-type=module', '-e', program], { cwd: installed(t, files) });
   t.is(stdout, 'false true true\n');
+});
+
+test('the installed package loads the Redis gateway for the first Redis client, and Lua for the first script', async (t) => {
+  const entries = ['keyval/client', 'keyval'];
+  const stages = await loadingStages(installed(t, files), entries);
+  t.deepEqual(stages, EXPECTED_STAGES);
 });
 
 test('the installed package can persist to SQLite, and explains that PostgreSQL needs the pg package', async (t) => {
