@@ -17,6 +17,8 @@ import { encodeReply, type Protocol, type Reply, ReplyError } from './reply.ts';
 /** A connection stops reading while it has this many units or replies pending, or this many bytes queued. */
 const PENDING_MAX = 1024;
 const QUEUED_BYTES_MAX: number = 4 * 1024 * 1024;
+/** After its commands have taken this long to start, a connection lets the node serve other events. */
+const SLICE_MS = 5;
 const ANONYMOUS = new User('(not logged in)');
 
 export class Connection implements ChannelHandler {
@@ -52,6 +54,8 @@ export class Connection implements ChannelHandler {
   #isProcessing = false;
   /** True while a command keeps the later ones from starting. */
   #isHeld = false;
+  /** The time that starting commands has taken since the connection last yielded. */
+  #busyMs = 0;
   #isPaused = false;
   readonly #backlog: Backlog;
   /** The scheduler's count of outages when reading last resumed. */
@@ -141,12 +145,21 @@ export class Connection implements ChannelHandler {
       return true;
     }
     const [bytes] = this.#input;
-    if (bytes === undefined || this.#isHeld) return false;
+    if (bytes === undefined || this.#isHeld || this.#busyMs >= SLICE_MS) return false;
     if (this.#output.pendingCount >= PENDING_MAX || this.#heldBytes + this.#output.bytes >= QUEUED_BYTES_MAX)
       return false;
+    const { clock, timers } = this.gateway.node.context.ports;
+    const startMs = clock.monotonicMs();
     const args = this.#parse(bytes);
     if (args !== null) this.#start(args);
+    this.#busyMs += clock.monotonicMs() - startMs;
+    if (this.#busyMs >= SLICE_MS) timers.atTurnEnd(() => this.#startSlice());
     return true;
+  }
+
+  #startSlice(): void {
+    this.#busyMs = 0;
+    this.#process();
   }
 
   #parse(bytes: Buffer): string[] | null {
@@ -294,8 +307,10 @@ export class Connection implements ChannelHandler {
   }
 
   #countMemory(): void {
-    if (this.#state === 'closed') return;
-    const bytes = this.#parser.heldBytes + this.#heldBytes + this.#output.bytes + (this.block?.bytes ?? 0);
+    // Commands outlive their connection. If they were not counted, a client could avoid the limit by reconnecting.
+    const bytes = this.isClosed
+      ? Math.min(this.countedBytes, this.#heldBytes)
+      : this.#parser.heldBytes + this.#heldBytes + this.#output.bytes + (this.block?.bytes ?? 0);
     if (bytes !== this.countedBytes) this.gateway.countMemory(this, bytes);
   }
 
@@ -334,6 +349,7 @@ export class Connection implements ChannelHandler {
   destroy(): void {
     this.#channel.destroy();
     this.#close();
+    this.gateway.countMemory(this, 0);
     this.endInput();
   }
 
@@ -345,6 +361,5 @@ export class Connection implements ChannelHandler {
   #close(): void {
     this.#state = 'closed';
     this.#output.discard();
-    this.gateway.countMemory(this, 0);
   }
 }

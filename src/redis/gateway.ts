@@ -173,7 +173,7 @@ export class RedisGateway {
     this.#admitted.delete(connection);
   }
 
-  /** Records a connection's memory. Above the limit, the connection with the most is closed. */
+  /** Records a connection's memory. Above the limit, the open connection with the most is closed. */
   countMemory(connection: Connection, bytes: number): void {
     const hasGrown = bytes > connection.countedBytes;
     this.#bufferedBytes += bytes - connection.countedBytes;
@@ -182,6 +182,7 @@ export class RedisGateway {
     if (this.#bufferedBytes <= Math.min(BUFFER_BYTES.max, this.node.context.memory.bufferBytesMax)) return;
     const largest = this.#connections
       .values()
+      .filter(({ isClosed }) => !isClosed)
       .reduce((one, other) => (other.countedBytes > one.countedBytes ? other : one));
     const fields = { from: largest.remoteAddress, bytes: largest.countedBytes };
     this.node.context.log.write(
@@ -205,6 +206,7 @@ export class RedisGateway {
   remove(connection: Connection): void {
     for (const table of [this.#connections, this.#unauthenticated, this.#closing]) table.delete(connection);
     this.#release(connection);
+    this.countMemory(connection, 0);
     this.stats.connections = this.#connections.size;
     if (this.#connections.size > 0) return;
     this.#timer?.cancel();

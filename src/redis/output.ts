@@ -6,6 +6,14 @@ import type { Protocol } from './reply.ts';
 
 const SLICE_BYTES: number = 256 * 1024;
 
+/** Replies that wait for a slow client are compacted in chunks of this size. */
+const CHUNK_BYTES: number = 16 * 1024;
+
+/** Copies a short text. One that was built from many small strings otherwise takes ten times its length in memory. */
+function compact(text: string): string {
+  return text.length < 64 || text.length > SLICE_BYTES ? text : Buffer.from(text, 'latin1').toString('latin1');
+}
+
 /** The position of a reply that is not known yet. */
 export class PendingReply {
   /** The protocol that was in use when the command arrived. */
@@ -30,6 +38,8 @@ export class Output implements Flushable {
   #waitingBytes = 0;
   /** The replies that are sent next. They are separate from `#sending`, because appending would copy that string. */
   #ready = '';
+  /** The latest replies, which follow `#ready` and have not been compacted. */
+  #latest = '';
   #sending = '';
   /** The buffer that the channel has not finished writing. */
   #inFlight: Uint8Array | null = null;
@@ -44,7 +54,7 @@ export class Output implements Flushable {
 
   /** The size of the replies that only the client's reading delays. */
   get unsentBytes(): number {
-    return this.#ready.length + this.#sending.length + (this.#inFlight?.length ?? 0);
+    return this.#latest.length + this.#ready.length + this.#sending.length + (this.#inFlight?.length ?? 0);
   }
 
   /** The size of all known replies that have not been sent. */
@@ -59,7 +69,7 @@ export class Output implements Flushable {
   /** Adds an encoded reply after all earlier ones. */
   add(text: string): void {
     if (this.#first === null) this.#append(text);
-    else this.complete(this.reserve(2), text);
+    else this.complete(this.reserve(2), compact(text));
   }
 
   /** Reserves the position of a reply. The caller must pass it to `complete` exactly once. */
@@ -86,7 +96,9 @@ export class Output implements Flushable {
 
   #append(text: string): void {
     if (this.#isDiscarding) return;
-    this.#ready += text;
+    this.#latest += text;
+    if (this.#inFlight !== null && this.#latest.length >= CHUNK_BYTES)
+      [this.#ready, this.#latest] = [this.#ready + compact(this.#latest), ''];
     this.#turn.work += 1;
     if (this.#isMarked) return;
     this.#isMarked = true;
@@ -106,7 +118,7 @@ export class Output implements Flushable {
 
   #write(): void {
     while (this.#inFlight === null && this.unsentBytes > 0) {
-      if (this.#sending === '') [this.#sending, this.#ready] = [this.#ready, ''];
+      if (this.#sending === '') [this.#sending, this.#ready, this.#latest] = [this.#ready + this.#latest, '', ''];
       const buffer = takeBuffer(Math.min(this.#sending.length, SLICE_BYTES));
       const slice = Buffer.from(buffer.buffer, 0, Math.min(this.#sending.length, SLICE_BYTES));
       this.#sending = this.#sending.slice(slice.write(this.#sending, 'latin1'));
@@ -120,6 +132,7 @@ export class Output implements Flushable {
   discard(): void {
     this.#isDiscarding = true;
     this.#ready = '';
+    this.#latest = '';
     this.#sending = '';
     this.#inFlight = null;
     this.#waitingBytes = 0;

@@ -99,11 +99,13 @@ export function submitRequest(connection: Connection, request: Request): void {
       if (outcome === null) isAborted = true;
       else if (outcome instanceof ReplyError) failures.push(outcome);
       else {
-        for (const [at, index] of indexes.entries()) replies[index] = outcome[at] as Reply;
         hasWritten ||= effect !== 'read';
         bytes += connection.hold(sizeOf(outcome));
+        // The memory limit closes a connection, and then cannot limit it any further.
+        if (!connection.isClosed) for (const [at, index] of indexes.entries()) replies[index] = outcome[at] as Reply;
       }
       if (--left > 0) return;
+      if (connection.isClosed) return connection.completeReply(reply, null, bytes);
       const failure = failureOf(failures, hasWritten);
       connection.completeReply(reply, failure ?? (isAborted ? NULL_ARRAY : request.merge(replies)), bytes);
     });

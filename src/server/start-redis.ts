@@ -17,7 +17,10 @@ export function startRedis(node: Node, settings: RedisSettings, openClient: Open
   let loading: Promise<RedisGateway> | null = null;
   let isClosed = false;
   const load = async (): Promise<RedisGateway> => {
-    const loaded = await import('../redis/gateway.ts');
+    const loaded = await import('../redis/gateway.ts').catch((error: Error) => {
+      node.context.log.write('error', 'Redis gateway could not be loaded', { message: error.message });
+      throw error;
+    });
     gateway = new loaded.RedisGateway(node, settings, new Clients(node.context, openClient));
     return gateway;
   };

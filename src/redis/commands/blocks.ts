@@ -4,7 +4,7 @@ import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import type { Connection } from '../connection.ts';
 import type { Watched } from '../execution/overlay.ts';
 import { taskUnit } from '../execution/unit.ts';
-import { COMMAND_BYTES_MAX } from '../parser.ts';
+import { ARGUMENTS_MAX, COMMAND_BYTES_MAX } from '../parser.ts';
 import { OK, type Reply, ReplyError, Status } from '../reply.ts';
 import { callOf, checkCall, checkKey, sizeOf, slotOf, submitRequest } from '../requests.ts';
 import { type Args, type Call, type Command, mergeOrFail, READ } from './command.ts';
@@ -37,6 +37,8 @@ export function queueInBlock(connection: Connection, block: Block, command: Comm
     throw new ReplyError(
       `ERR a MULTI block may have at most ${BLOCK_COMMANDS_MAX} commands and ${COMMAND_BYTES_MAX} bytes`,
     );
+  if (block.calls.length + calls.length > ARGUMENTS_MAX)
+    throw new ReplyError(`ERR the commands of a MULTI block may name at most ${ARGUMENTS_MAX} keys in total`);
   block.bytes += sizeOf(args) + 128 * calls.length;
   const replyOf = (replies: readonly Reply[]): Reply => {
     if (command.form === 'data') return replies[0] as Reply;
@@ -47,7 +49,8 @@ export function queueInBlock(connection: Connection, block: Block, command: Comm
       return connection.gateway.toReply(error);
     }
   };
-  block.commands.push({ count: calls.length, replyOf });
+  const early = command.form === 'connection' && command.isServedWhenQueued ? replyOf([]) : null;
+  block.commands.push({ count: calls.length, replyOf: early === null ? replyOf : () => early });
   for (const call of calls) block.calls.push(call);
   const preparing = command.form === 'data' ? command.prepare?.(calls[0] as Call) : undefined;
   return preparing === undefined ? connection.reply(QUEUED) : preparing.then(() => connection.reply(QUEUED));
@@ -80,7 +83,9 @@ function exec(connection: Connection, args: Args): undefined {
   discard(connection);
   if (block.hasFailed) throw new ReplyError('EXECABORT Transaction discarded because of previous errors.');
   const { commands, calls, fence } = block;
+  // The user's permissions may have been reduced since the commands were queued.
   for (const call of calls) checkCall(call);
+  if (fence !== null) checkKey(connection.user, ['lock'], fence.key);
   const couldBeSplit = watched === null && fence === null && calls.every(({ command }) => !command.prepare);
   const isSplittable = couldBeSplit && (calls.length === 0 || connection.gateway.settings.crossSlot === 'split');
   const merge = (replies: readonly Reply[]): Reply => {

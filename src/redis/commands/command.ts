@@ -26,6 +26,8 @@ export interface DataCommand extends Named {
   /** The permissions that the command needs for each of its keys. */
   readonly rights: readonly Right[] | ((args: Args) => readonly Right[]);
   readonly effect: Effect | ((args: Args, unixMs: number) => Effect);
+  /** True if `run` can take a millisecond, so that the command is paced like a script. */
+  readonly isSlow?: boolean;
   /** Returns the keys. By default, the first argument is the only key. */
   keys?(args: Args): readonly string[];
   /** Loads what `run` needs. The connection's later commands wait for a returned promise. */
@@ -55,6 +57,8 @@ export interface ConnectionCommand extends Named {
    * command must reply synchronously. With `control`, it runs immediately even after MULTI.
    */
   readonly scope?: 'script' | 'block' | 'control';
+  /** True if a MULTI block computes the reply when it queues the command, so that many of them cannot stall EXEC. */
+  readonly isServedWhenQueued?: boolean;
   /** True if the command starts when the earlier units have ended. Later commands wait for any returned promise. */
   readonly isBarrier?: boolean;
   readonly isAllowedBeforeLogin?: boolean;

@@ -52,6 +52,7 @@ export const counterCommands: readonly Command[] = [
   {
     form: 'data',
     name: 'incrbyfloat',
+    isSlow: true,
     arity: 3,
     rights: READ_WRITE,
     effect: 'write',

@@ -45,7 +45,8 @@ function requestOf({ gateway, user, remoteHost, signal }: Connection, args: Args
     limit: numberOf('limit'),
     label: values.has('label') ? textOfBytes(values.get('label') as string) : null,
     name: redisNameOf(user, remoteHost),
-    signal,
+    // A request that does not wait still runs after the client has half-closed the connection.
+    signal: waitMs === 0 ? new AbortController().signal : signal,
   };
 }
 

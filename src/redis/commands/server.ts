@@ -10,6 +10,8 @@ import type { Args, Command } from './command.ts';
 /** The version of Redis whose commands and replies the gateway follows. Clients choose features by it. */
 export const REDIS_VERSION = '7.2.0';
 const PATTERNS_MAX = 64;
+const PATTERN_BYTES_MAX = 1024;
+const NAMES_MAX = 1024;
 
 function memorySettingsOf({ gateway }: Connection): { maxmemory: number; policy: string } {
   const { settings, clusterMap } = gateway.node.context;
@@ -42,6 +44,8 @@ function checkConfig(args: Args): void {
   if (optionOf(args[1]) !== 'get')
     throw new ReplyError("ERR keyval supports only CONFIG GET; use the nodes' options or `keyval cluster settings`");
   if (args.length < 3 || args.length > 2 + PATTERNS_MAX) throw arityError('config|get');
+  if (args.slice(2).reduce((sum, { length }) => sum + length, 0) > PATTERN_BYTES_MAX)
+    throw new ReplyError(`ERR the patterns of CONFIG GET may have at most ${PATTERN_BYTES_MAX} bytes in total`);
 }
 
 function config(connection: Connection, args: Args): Reply {
@@ -77,6 +81,7 @@ function listCommands(commands: ReadonlyMap<string, Command>, args: Args): Reply
   if (subcommand === 'count') return commands.size;
   if (subcommand === 'list') return [...commands.keys()];
   if (subcommand !== 'info') throw unknownSubcommandError('command', args[1] as string);
+  if (args.length > 2 + NAMES_MAX) throw new ReplyError(`ERR COMMAND INFO may have at most ${NAMES_MAX} names`);
   const names = args.length > 2 ? args.slice(2).map(optionOf) : [...commands.keys()];
   return names.map((name) => (commands.has(name) ? describe(commands.get(name) as Command) : null));
 }
@@ -96,8 +101,16 @@ function time({ gateway }: Connection): Reply {
 /** `commands` is the table that COMMAND describes. */
 export function serverCommands(commands: ReadonlyMap<string, Command>): Command[] {
   return [
-    { form: 'connection', name: 'info', arity: -1, scope: 'block', serve: info },
-    { form: 'connection', name: 'config', arity: -2, scope: 'block', check: checkConfig, serve: config },
+    { form: 'connection', name: 'info', arity: -1, scope: 'block', isServedWhenQueued: true, serve: info },
+    {
+      form: 'connection',
+      name: 'config',
+      arity: -2,
+      scope: 'block',
+      isServedWhenQueued: true,
+      check: checkConfig,
+      serve: config,
+    },
     { form: 'connection', name: 'command', arity: -1, serve: (_, args) => listCommands(commands, args) },
     { form: 'connection', name: 'wait', arity: 3, isBarrier: true, serve: wait },
     { form: 'connection', name: 'time', arity: 1, scope: 'script', serve: time },

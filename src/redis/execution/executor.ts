@@ -67,16 +67,24 @@ export class Executor implements Runner {
   }
 
   async #runOneByOne({ slot, effect, calls, observed }: Unit): Promise<Outcome> {
+    const { connection } = calls[0] as Call;
     const replies: Reply[] = [];
-    for (const call of calls) {
-      const part = new Unit(slot, effect, [call], [...new Set(call.keys)], () => undefined);
-      part.observed = observed;
-      const outcome = await this.runAlone(part);
-      if (outcome instanceof OutageError)
-        return replies.length === 0 || effect === 'read' ? outcome : partlyDoneError(outcome);
-      replies.push(outcome instanceof ReplyError ? outcome : (outcome?.[0] as Reply));
+    let heldBytes = 0;
+    try {
+      for (const call of calls) {
+        const part = new Unit(slot, effect, [call], [...new Set(call.keys)], () => undefined);
+        part.observed = observed;
+        const outcome = await this.runAlone(part);
+        if (outcome instanceof OutageError)
+          return replies.length === 0 || effect === 'read' ? outcome : partlyDoneError(outcome);
+        const reply = outcome instanceof ReplyError ? outcome : (outcome?.[0] as Reply);
+        if (typeof reply === 'string') heldBytes += connection.hold(reply.length);
+        replies.push(connection.isClosed ? null : reply);
+      }
+      return replies;
+    } finally {
+      connection.hold(-heldBytes);
     }
-    return replies;
   }
 
   enqueue(unit: Unit): void {

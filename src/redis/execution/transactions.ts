@@ -1,4 +1,5 @@
 /** Runs units on an overlay and commits their effects, again after each conflict (X2). */
+import type { Clock } from '../../base/ports.ts';
 import type { Attempt } from '../../client/transactions/attempt.ts';
 import { type Step, tagOf } from '../../client/transactions/operations.ts';
 import { repeat } from '../../client/transactions/run.ts';
@@ -18,6 +19,9 @@ import type { Outcome, Unit } from './unit.ts';
 const ADVICE = 'try again';
 /** A batch takes no further unit after running for this long. */
 const BATCH_MS_MAX = 10;
+/** A unit with many calls fails without effects after running for this long. */
+const UNIT_MS_MAX = 250;
+const CALLS_PER_CLOCK_CHECK = 32;
 /** After a conflict, the transactions of a slot ask for a turn before their first read for this long (X5). */
 const CONTENDED_MS = 1000;
 const CONTENDED_SLOTS_MAX = 1024;
@@ -84,7 +88,7 @@ export class Transactions {
       await attempt.readEntries(keys);
       for (let pause = this.#pause(units); pause !== null; pause = this.#pause(units)) {
         if (clock.monotonicMs() > parts.deadlineMs)
-          throw new KeyvalError('KV_OVERLOADED', 'this node is busy with slow scripts; try again');
+          throw new KeyvalError('KV_OVERLOADED', 'this node is busy with slow scripts or commands; try again');
         await pause;
       }
       const overlay = new Overlay(attempt, this.#keys.unixMs);
@@ -132,7 +136,7 @@ export class Transactions {
     const outcomes: Outcome[] = [];
     try {
       for (const unit of units) {
-        outcomes.push(executeUnit(unit, overlay));
+        outcomes.push(executeUnit(unit, overlay, clock));
         const isHalfFull =
           2 * overlay.messages.length >= ATOMIC_OPERATIONS_MAX || 2 * overlay.writtenBytes >= ATOMIC_BYTES_MAX;
         if (isHalfFull || (maybeSlow(unit) && clock.monotonicMs() - startMs > BATCH_MS_MAX)) break;
@@ -199,16 +203,21 @@ function firstCallOf(units: readonly Unit[]): Call {
 }
 
 function maybeSlow({ calls }: Unit): boolean {
-  return calls.length > 1 || calls[0]?.script !== null;
+  return calls.length > 1 || calls[0]?.script !== null || calls[0].command.isSlow === true;
 }
 
-function executeUnit(unit: Unit, overlay: Overlay): Outcome {
+function executeUnit(unit: Unit, overlay: Overlay, clock: Clock): Outcome {
   const { watched, calls } = unit;
   if (watched !== null)
     for (const [key, state] of watched) if (state === null || !overlay.isUnchanged(key, state)) return null;
   overlay.scriptDeadlineMs = 0;
   recordChanges(unit, overlay);
-  const replies = calls.map((call) => executeCall(call, overlay));
+  const untilMs = clock.monotonicMs() + UNIT_MS_MAX;
+  const replies = calls.map((call, at) => {
+    if ((at + 1) % CALLS_PER_CLOCK_CHECK === 0 && clock.monotonicMs() > untilMs)
+      throw new KeyvalError('KV_TOO_LARGE', `a MULTI block may run for at most ${UNIT_MS_MAX} ms; use smaller blocks`);
+    return executeCall(call, overlay);
+  });
   recordChanges(unit, overlay);
   return replies;
 }

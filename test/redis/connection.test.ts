@@ -1,0 +1,113 @@
+import test from 'ava';
+import { encodeCommand } from '../../tools/resp-client.ts';
+import { RawHttp } from '../helpers/http.ts';
+import { FileNode, readyNode } from '../helpers/node.ts';
+import { inTurn, pipelined, redisClient } from './support/clients.ts';
+import { metric, untilMetric } from './support/metrics.ts';
+
+const shared = new FileNode();
+const connected = async (t: Parameters<typeof redisClient>[0]) => redisClient(t, (await shared.node()).address);
+const encoded = (...lines: string[]): string => lines.map((line) => encodeCommand(line.split(' '))).join('');
+
+test('a protocol error closes the connection after the earlier replies, and later commands do not run', async (t) => {
+  const client = await connected(t);
+  client.socket.write(`${encoded('SET error 1')}*1\r\n*1\r\n${encoded('SET error 2')}`);
+  await client.closed;
+  t.deepEqual(client.unread, ['+OK\r\n', "-ERR Protocol error: expected '$', got '*'\r\n"]);
+  t.is(await (await connected(t)).call('GET', 'error'), '1');
+});
+
+test('a half-closed connection gets the replies to its complete commands, and a truncated one does not run', async (t) => {
+  const client = await connected(t);
+  client.socket.end(encoded(...Array(1500).fill('INCR half'), 'KV.LOCK half', 'SET half 0').slice(0, -1));
+  await client.closed;
+  t.deepEqual([client.unread.length, client.unread[1499]], [1501, ':1500\r\n']);
+  t.regex(client.unread[1500] as string, /^\*4\r\n/);
+  t.is(await (await connected(t)).call('GET', 'half'), '1500');
+});
+
+test('Redis commands in the body of an HTTP request do not run, whatever its method is', async (t) => {
+  const body = encoded('SET smuggled 1');
+  for (const method of ['POST', 'post', '*', '*0', '*1']) {
+    const head = `${method} / HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n`;
+    const raw = new RawHttp((await shared.node()).address, head + body);
+    raw.socket.end();
+    t.notRegex(await raw.closed, /\+OK/);
+  }
+  t.is(await (await connected(t)).call('GET', 'smuggled'), null);
+});
+
+test('data commands fail while a database other than 0 is selected, and FLUSHDB needs --redis-flush', async (t) => {
+  const replies = await inTurn(
+    await connected(t),
+    'SELECT 1',
+    'SET db 1',
+    'KV.LOCK db',
+    'SELECT 0',
+    'GET db',
+    'FLUSHDB',
+  );
+  t.regex(
+    replies.map(String).join('|'),
+    /^-ERR DB index[^|]*(\|-ERR keyval has only database 0[^|]*){2}\|\+OK\|null\|-.*--redis-flush/,
+  );
+});
+
+test('COMMAND INFO with very many names and very long patterns are rejected', async (t) => {
+  const client = await connected(t);
+  t.is(
+    await client.call('COMMAND', 'INFO', ...Array(1025).fill('get')),
+    '-ERR COMMAND INFO may have at most 1024 names',
+  );
+  t.regex(
+    `${await client.call('CONFIG', 'GET', 'a'.repeat(1025))}`,
+    /^-ERR the patterns of CONFIG GET may have at most/,
+  );
+  t.regex(`${await client.call('KEYS', 'a'.repeat(200_000))}`, /^-ERR a pattern may have at most/);
+});
+
+test('the metrics count Redis commands, errors and connections, and connections leave however they close', async (t) => {
+  const { address } = await readyNode(t);
+  const [holder, waiter, inBlock, subscriber, truncated] = [
+    await redisClient(t, address),
+    await redisClient(t, address),
+    await redisClient(t, address),
+    await redisClient(t, address),
+    await redisClient(t, address),
+  ];
+  await pipelined(holder, 'KV.LOCK k LEASE 60000', 'MSETNX a 1 b 2', 'NONSENSE');
+  await pipelined(inBlock, 'WATCH a', 'MULTI');
+  await subscriber.call('SUBSCRIBE', 'news');
+  waiter.send(['KV.LOCK', 'k', 'WAIT', 3_600_000]);
+  truncated.socket.write('*1\r\n$4\r\nPI');
+  await untilMetric(address, 'keyval_lock_waiters', 1);
+  await untilMetric(address, 'keyval_redis_connections', 5);
+  t.is(await metric(address, 'keyval_redis_commands_total'), 7);
+  for (const code of ['CROSSSLOT', 'other'])
+    t.is(await metric(address, `keyval_redis_errors_total{code="${code}"}`), 1);
+  holder.send(['QUIT']);
+  for (const { socket } of [waiter, inBlock]) socket.resetAndDestroy();
+  for (const { socket } of [subscriber, truncated]) socket.end();
+  await untilMetric(address, 'keyval_redis_connections', 0);
+  await untilMetric(address, 'keyval_lock_waiters', 0);
+});
+
+test('a stopping node replies to the commands that have started, and closes the connection without a reset', async (t) => {
+  const node = await readyNode(t);
+  const client = await redisClient(t, node.address);
+  const errors: Error[] = [];
+  client.socket.on('error', (error) => errors.push(error));
+  await client.call('KV.LOCK', 'k', 'LEASE', 60_000);
+  // The waiting lock request holds back the other replies until the node stops.
+  client.socket.write(encoded('KV.LOCK k WAIT 60000', ...Array(100).fill('INCR n')));
+  await untilMetric(node.address, 'keyval_redis_commands_total', 102);
+  const closing = node.close();
+  client.send(['INCR', 'n']);
+  await Promise.all([closing, client.closed]);
+  t.regex(client.unread[0] as string, /^-CLUSTERDOWN/);
+  t.deepEqual(
+    client.unread.slice(1),
+    Array.from({ length: 100 }, (_, at) => `:${at + 1}\r\n`),
+  );
+  t.deepEqual(errors, []);
+});

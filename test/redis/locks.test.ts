@@ -1,0 +1,67 @@
+import test from 'ava';
+import type { RespClient } from '../../tools/resp-client.ts';
+import { FileNode, readyNode } from '../helpers/node.ts';
+import { inTurn, redisClient } from './support/clients.ts';
+import { untilMetric } from './support/metrics.ts';
+
+const shared = new FileNode();
+const connected = async (t: Parameters<typeof redisClient>[0]) => redisClient(t, (await shared.node()).address);
+type Grant = [token: string, handle: string, leaseMs: number, waitedMs: number, slot?: number];
+const lock = (client: RespClient, words: string) => client.call('KV.LOCK', ...words.split(' ')) as Promise<Grant>;
+
+test('KV.LOCK with READ admits other readers but no writer, and with LIMIT that many holders', async (t) => {
+  const client = await connected(t);
+  const grants = [];
+  for (const words of ['r READ', 'r READ', 'r', 's LIMIT 2', 's LIMIT 2', 's LIMIT 2'])
+    grants.push(await lock(client, `${words} LEASE 60000`));
+  t.deepEqual(
+    grants.map((grant) => grant?.length),
+    [4, 4, undefined, 5, 5, undefined],
+  );
+  t.not(grants[3]?.[4], grants[4]?.[4]);
+});
+
+test('the LABEL of KV.LOCK appears in lock listings, and its handle works on another connection', async (t) => {
+  const [, handle, leaseMs] = await lock(await connected(t), 'labelled LABEL nightly-report LEASE 60000');
+  t.is(leaseMs, 60_000);
+  t.regex(await (await fetch(`http://${(await shared.node()).address}/locks`)).text(), /nightly-report/);
+  const lines = ['RENEW other', 'RENEW labelled', 'UNLOCK labelled', 'RENEW labelled'].map(
+    (line) => `KV.${line} ${handle}`,
+  );
+  t.deepEqual(await inTurn(await connected(t), ...lines), [0, 1, 1, 0]);
+});
+
+test('KV.LOCK rejects invalid options', async (t) => {
+  const client = await connected(t);
+  for (const words of [
+    'LEASE',
+    'LEASE 0',
+    'LEASE x',
+    'WAIT -1',
+    'WAIT 1 WAIT 1',
+    'LIMIT 0',
+    'LIMIT 2 READ',
+    'NX',
+    `LABEL ${'x'.repeat(5000)}`,
+  ])
+    t.regex(`${await lock(client, `invalid ${words}`)}`, /^-ERR /);
+});
+
+test('KV.LOCK returns nil when its WAIT ends, and a waiter that disconnects leaves the queue', async (t) => {
+  const { address } = await readyNode(t);
+  const [holder, gone, next] = [
+    await redisClient(t, address),
+    await redisClient(t, address),
+    await redisClient(t, address),
+  ];
+  const [token, handle] = await lock(holder, 'k LEASE 60000');
+  t.is(await next.call('KV.LOCK', 'k', 'WAIT', 10), null);
+  gone.send(['KV.LOCK', 'k', 'WAIT', 60_000, 'LEASE', 60_000]);
+  await untilMetric(address, 'keyval_lock_waiters', 1);
+  const waiting = lock(next, 'k WAIT 60000');
+  await untilMetric(address, 'keyval_lock_waiters', 2);
+  gone.socket.destroy();
+  await untilMetric(address, 'keyval_lock_waiters', 1);
+  await holder.call('KV.UNLOCK', 'k', handle);
+  t.true(BigInt((await waiting)[0]) > BigInt(token));
+});
