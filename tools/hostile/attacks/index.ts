@@ -9,6 +9,7 @@ import { httpAttacks } from './http.ts';
 import { impostors } from './impostors.ts';
 import { tamperedLinks } from './links.ts';
 import { neverRead } from './never-read.ts';
+import { redisAttacks } from './redis.ts';
 import { users } from './users.ts';
 import { watchers } from './watchers.ts';
 
@@ -23,6 +24,7 @@ export const attacks: readonly Attack[] = [
   ...watchers,
   ...crowds,
   ...httpAttacks,
+  ...redisAttacks,
   ...gossipAttacks,
   ...impostors,
   ...users,
