@@ -1,5 +1,5 @@
 import test from 'ava';
-import { encodeCommand } from '../../tools/resp-client.ts';
+import { encodeCommand, type RespClient } from '../../tools/resp-client.ts';
 import { RawHttp } from '../helpers/http.ts';
 import { FileNode, readyNode } from '../helpers/node.ts';
 import { inTurn, pipelined, redisClient } from './support/clients.ts';
@@ -68,17 +68,17 @@ test('COMMAND INFO with very many names and very long patterns are rejected', as
 
 test('the metrics count Redis commands, errors and connections, and connections leave however they close', async (t) => {
   const { address } = await readyNode(t);
-  const [holder, waiter, inBlock, subscriber, truncated] = [
-    await redisClient(t, address),
-    await redisClient(t, address),
-    await redisClient(t, address),
-    await redisClient(t, address),
-    await redisClient(t, address),
-  ];
-  await pipelined(holder, 'KV.LOCK k LEASE 60000', 'MSETNX a 1 b 2', 'NONSENSE');
+  const open = (): Promise<RespClient> => redisClient(t, address);
+  const holder = await open();
+  const [grant] = await pipelined(holder, 'KV.LOCK k LEASE 60000', 'MSETNX a 1 b 2', 'NONSENSE');
+  t.true(Array.isArray(grant), `${grant}`);
+  const inBlock = await open();
   await pipelined(inBlock, 'WATCH a', 'MULTI');
+  const subscriber = await open();
   await subscriber.call('SUBSCRIBE', 'news');
+  const waiter = await open();
   waiter.send(['KV.LOCK', 'k', 'WAIT', 3_600_000]);
+  const truncated = await open();
   truncated.socket.write('*1\r\n$4\r\nPI');
   await untilMetric(address, 'keyval_lock_waiters', 1);
   await untilMetric(address, 'keyval_redis_connections', 5);

@@ -42,8 +42,8 @@ test.serial('an MGET whose reply would take gigabytes closes only its own connec
   const { address } = await readyNode(t);
   const other = await redisClient(t, address);
   for (const bytes of [60_000, MIB]) {
-    const client = await redisClient(t, address);
     await other.call('SET', 'k', 'x'.repeat(bytes));
+    const client = await redisClient(t, address);
     await t.throwsAsync(client.call('MGET', ...Array(50_000).fill('k')), { message: 'the connection has closed' });
     await untilMetric(address, 'keyval_redis_connections', 1);
   }

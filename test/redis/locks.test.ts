@@ -49,13 +49,11 @@ test('KV.LOCK rejects invalid options', async (t) => {
 
 test('KV.LOCK returns nil when its WAIT ends, and a waiter that disconnects leaves the queue', async (t) => {
   const { address } = await readyNode(t);
-  const [holder, gone, next] = [
-    await redisClient(t, address),
-    await redisClient(t, address),
-    await redisClient(t, address),
-  ];
+  const holder = await redisClient(t, address);
   const [token, handle] = await lock(holder, 'k LEASE 60000');
+  const next = await redisClient(t, address);
   t.is(await next.call('KV.LOCK', 'k', 'WAIT', 10), null);
+  const gone = await redisClient(t, address);
   gone.send(['KV.LOCK', 'k', 'WAIT', 60_000, 'LEASE', 60_000]);
   await untilMetric(address, 'keyval_lock_waiters', 1);
   const waiting = lock(next, 'k WAIT 60000');
