@@ -49,7 +49,7 @@ export function encodeReply(reply: Reply, protocol: Protocol): string {
   if (reply === null) return protocol === 2 ? '$-1\r\n' : '_\r\n';
   if (typeof reply !== 'object') return `:${reply}\r\n`;
   if (reply instanceof Status) return `+${oneLine(reply.text)}\r\n`;
-  if (reply instanceof ReplyError) return `-${oneLine(withoutFinalBreaks(reply.message))}\r\n`;
+  if (reply instanceof ReplyError) return `-${errorLineOf(reply)}\r\n`;
   if (reply instanceof Encoded) return protocol === 2 ? reply.resp2 : reply.resp3;
   if (!(reply instanceof ReplyMap)) return `*${reply.length}\r\n${encodeAll(reply, protocol)}`;
   const { entries } = reply;
@@ -88,8 +88,9 @@ function oneLine(text: string): string {
   return text.replace(/[\r\n]/g, ' ');
 }
 
-function withoutFinalBreaks(text: string): string {
+/** Returns the text of an error as clients and scripts see it: on one line, and without final line breaks. */
+export function errorLineOf({ message: text }: ReplyError): string {
   let end = text.length;
   while (text[end - 1] === '\r' || text[end - 1] === '\n') end -= 1;
-  return text.slice(0, end);
+  return oneLine(text.slice(0, end));
 }

@@ -177,3 +177,13 @@ test('a read-only script is told that it cannot write, even if the arguments are
   const reply = await (await connected(t)).call('EVAL_RO', "return redis.pcall('mset', KEYS[1], 1, 2)", 1, 'k');
   t.is(reply, '-ERR Write commands are not allowed from read-only scripts.');
 });
+
+test('GETRANGE compares offsets exactly, also beyond 2^53', async (t) => {
+  const lines = ['SET ranged abc', 'GETRANGE ranged -9223372036854775807 -9223372036854775808'];
+  t.is((await inTurn(await connected(t), ...lines))[1], '');
+});
+
+test('a script sees the error of a command on one line', async (t) => {
+  const script = "return redis.pcall('expire', KEYS[1], 1, ARGV[1]).err";
+  t.is(await (await connected(t)).call('EVAL', script, 1, 'k', 'a\r\nb'), 'ERR Unsupported option a  b');
+});

@@ -121,9 +121,9 @@ function createAll(overlay: Overlay, pairs: readonly (readonly [string, string])
 
 /** Returns the part of `value` between the inclusive offsets in `args`. Negative offsets count from the end. */
 function rangeOf(value: string | null, args: Args): string {
-  const [start, end] = [Number(integerOf(args[2] as string)), Number(integerOf(args[3] as string))];
+  const [start, end] = [integerOf(args[2] as string), integerOf(args[3] as string)];
   if (value === null || (start < 0 && end < 0 && start > end)) return '';
-  const offsetOf = (offset: number): number => (offset < 0 ? Math.max(0, value.length + offset) : offset);
+  const offsetOf = (offset: bigint): number => Math.max(0, Number(offset) + (offset < 0 ? value.length : 0));
   return value.slice(offsetOf(start), offsetOf(end) + 1);
 }
 

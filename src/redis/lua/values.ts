@@ -1,5 +1,5 @@
 /** Converts between Lua values and Redis replies, as Redis does for a script that uses RESP2. */
-import { Encoded, encodeReply, OK, type Reply, ReplyError, ReplyMap, Status } from '../reply.ts';
+import { Encoded, encodeReply, errorLineOf, OK, type Reply, ReplyError, ReplyMap, Status } from '../reply.ts';
 import type { Attempt } from './attempt.ts';
 import { stopped } from './limits.ts';
 import type { Machine } from './machine.ts';
@@ -14,7 +14,7 @@ export function pushReply(lua: Machine, reply: Reply): void {
   else if (reply === null) c.lua_pushboolean(L, 0);
   else if (typeof reply !== 'object') c.lua_pushnumber(L, Number(reply));
   else if (reply instanceof Status) pushWrapped(lua, 'ok', reply.text);
-  else if (reply instanceof ReplyError) pushWrapped(lua, 'err', reply.message);
+  else if (reply instanceof ReplyError) pushWrapped(lua, 'err', errorLineOf(reply));
   else if (reply instanceof Encoded) pushReply(lua, bulkStringOf(reply));
   else pushArray(lua, reply instanceof ReplyMap ? reply.entries.flat() : reply);
 }
