@@ -25,6 +25,7 @@ export type RequirementName =
   | 'bash'
   | 'chromium'
   | 'curl'
+  | 'django-redis'
   | 'dpkg'
   | 'etcd'
   | 'fish'
@@ -36,11 +37,16 @@ export type RequirementName =
   | 'nginx'
   | 'openssl'
   | 'pgrep'
+  | 'php'
   | 'postgres'
+  | 'predis'
   | 'promtool'
   | 'ps'
   | 'redis'
+  | 'redis-py'
+  | 'redis-tools'
   | 'root-namespaces'
+  | 'ruby-redis'
   | 'script'
   | 'systemd-analyze'
   | 'user-namespaces'
@@ -51,6 +57,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   bash: program('bash', 'bash'),
   chromium: { isMet: () => chromiumProgram() !== undefined, debianPackage: 'chromium' },
   curl: program('curl', 'curl'),
+  'django-redis': { isMet: () => pythonWith('django_redis') !== undefined, debianPackage: 'python3-django-redis' },
   dpkg: {
     isMet: () => existsSync('/etc/debian_version') && isOnPath('dpkg-deb'),
     advice: 'run the tests on Debian or Ubuntu',
@@ -69,15 +76,20 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   nginx: { isMet: () => isOnPath('nginx', PATH_WITH_SBIN), debianPackage: 'nginx-light' },
   openssl: program('openssl', 'openssl'),
   pgrep: program('pgrep', 'procps'),
+  php: program('php', 'php-cli'),
   postgres: { isMet: () => postgresProgram('initdb') !== 'initdb' || isOnPath('initdb'), debianPackage: 'postgresql' },
+  predis: { isMet: () => succeeds('php', '-r', 'require "Predis/autoload.php";'), debianPackage: 'php-predis' },
   promtool: program('promtool', 'prometheus'),
   ps: program('ps', 'procps'),
   redis: program('redis-server', 'redis-server'),
+  'redis-py': { isMet: () => pythonWith('redis') !== undefined, debianPackage: 'python3-redis' },
+  'redis-tools': program('redis-benchmark', 'redis-tools'),
   'root-namespaces': {
     isMet: () => succeeds('unshare', '--mount', '--net', '--pid', '--fork', 'true'),
     advice: 'run the tests as root on Linux, with permission to create namespaces',
     isSystemFeature: true,
   },
+  'ruby-redis': { isMet: () => succeeds('ruby', '-e', 'require "redis"'), debianPackage: 'ruby-redis' },
   script: program('script', 'bsdutils'),
   'systemd-analyze': program('systemd-analyze', 'systemd'),
   'user-namespaces': {
@@ -100,6 +112,14 @@ function program(name: string, debianPackage: string): Requirement {
 /** Returns the path of the browser for the dashboard's tests, or undefined if none is installed. */
 export function chromiumProgram(): string | undefined {
   return findOnPath('chromium') ?? findOnPath('google-chrome');
+}
+
+/**
+ * Returns a Python interpreter that has the module, or undefined. The one on the PATH comes first, so that a virtual
+ * environment can supply other versions than Debian's.
+ */
+export function pythonWith(module: string): string | undefined {
+  return ['python3', '/usr/bin/python3'].find((python) => succeeds(python, '-c', `import ${module}`));
 }
 
 function isOnPath(name: string, path?: string): boolean {
