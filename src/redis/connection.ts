@@ -18,7 +18,7 @@ import { encodeReply, type Protocol, type Reply, ReplyError } from './reply.ts';
 const PENDING_MAX = 1024;
 const QUEUED_BYTES_MAX: number = 4 * 1024 * 1024;
 /** After its commands have taken this long to start, a connection lets the node serve other events. */
-const SLICE_MS = 5;
+const SLICE_MS = 2;
 const ANONYMOUS = new User('(not logged in)');
 
 export class Connection implements ChannelHandler {

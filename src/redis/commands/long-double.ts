@@ -83,7 +83,8 @@ function magnitudeOf({ mantissa, exponent }: Float): number {
 }
 
 function bitsOf(value: bigint): number {
-  return abs(value).toString(2).length;
+  const hex = abs(value).toString(16);
+  return 4 * (hex.length - 1) + Number.parseInt(hex[0] as string, 16).toString(2).length;
 }
 
 function abs(value: bigint): bigint {
