@@ -123,7 +123,7 @@ test('every design rule ID (such as R12) cited in the code is defined in docs/de
     ...below('tools/mutants', '.txt'),
     ...below('test', '.test.ts'),
     'src/ARCHITECTURE.md',
-  ].flatMap((path) => readFileSync(join(root, path), 'utf8').match(/\b[RLHPSVC][1-9]\d?\b/g) ?? []);
+  ].flatMap((path) => readFileSync(join(root, path), 'utf8').match(/\b[RLHPSVCX][1-9]\d?\b/g) ?? []);
   const defined = below('docs/design', '.md')
     .map((page) => pages.get(page))
     .join('');
