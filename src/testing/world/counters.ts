@@ -95,6 +95,7 @@ export const happenings = {
   expiredOverLoads: 'keys that had to be expired after a load',
   transactions: 'transactions committed',
   transactionConflicts: 'transactions rejected by a check or range',
+  ttlTransactions: 'transactions that changed or retained a TTL',
   transactionReruns: 'transaction callbacks run again',
   rejectedForOrder: 'writes rejected to disturb the order of calls',
   orderedBursts: 'bursts of calls whose order was checked',

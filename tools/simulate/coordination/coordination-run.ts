@@ -29,6 +29,7 @@ import { Registrar } from './registrar.ts';
 import { StoredCopies } from './stored-copies.ts';
 import { SubscriptionModel } from './subscription-model.ts';
 import { TransactionModel } from './transaction-model.ts';
+import { TtlTransactions } from './ttl-transactions.ts';
 import { type Range, Scope, WatchModel } from './watch-model.ts';
 import { Writer } from './writer.ts';
 
@@ -60,6 +61,7 @@ export class CoordinationRun extends RunPart {
   readonly #copies: StoredCopies;
   readonly #messages: MessageLog;
   readonly #recipes: RecipesRun;
+  readonly #ttls: TtlTransactions;
   readonly #sides: SideClient[] = [];
   #actors: readonly Actor[] = [];
 
@@ -72,6 +74,7 @@ export class CoordinationRun extends RunPart {
     this.#copies = new StoredCopies(load, this.#ledger);
     this.#recipes = new RecipesRun(load, this.#ledger);
     this.#messages = new MessageLog(load, this.#ledger);
+    this.#ttls = new TtlTransactions(load, this.#ledger);
     checkEphemeralKeys(cluster.world, this.#ledger);
   }
 
@@ -91,6 +94,7 @@ export class CoordinationRun extends RunPart {
     const sides = [this.#newSide('lease'), this.#newSide('strict')];
     const model = new TransactionModel(this.load, ledger);
     for (const side of sides) new Writer(side, ledger, model).start();
+    for (const side of sides) this.#ttls.start(side);
     startLeaders(sides);
     for (const side of sides) startPublisher(side, this.#messages);
     const { prefix, marker, expiring } = pick(random, GROUPS);
