@@ -121,6 +121,8 @@ export class World {
    */
   async run(forMs: number, done: () => boolean = () => false): Promise<boolean> {
     const untilMs = this.nowMs + forMs;
+    // The caller may be in a tick or an I/O callback, where `drainMicrotasks` would resolve too early.
+    await undefined;
     await drainMicrotasks();
     while (this.breach === null) {
       if (done()) return true;
@@ -174,7 +176,7 @@ export class World {
   }
 }
 
-/** Resolves after all pending microtasks have run. */
+/** Resolves after all pending microtasks have run. It must be called from a microtask. */
 function drainMicrotasks(): Promise<void> {
   return new Promise((resolve) => process.nextTick(resolve));
 }

@@ -104,3 +104,20 @@ test('the simulator gives each subsystem an independent random number stream', (
   t.is(first.random('b').u32(), second.random('b').u32());
   t.not(first.random('a').u32(), first.random('b').u32());
 });
+
+test('a simulation that starts in a timer callback finishes pending promise chains before its first event', async (t) => {
+  const order: string[] = [];
+  const chain = async (): Promise<void> => {
+    for (let step = 0; step < 10; step += 1) await undefined;
+    order.push('chain');
+  };
+  await new Promise((resolve) => {
+    setImmediate(() => {
+      const world = new World(1);
+      world.schedule(null, 1, () => order.push('event'));
+      void chain();
+      resolve(world.run(2));
+    });
+  });
+  t.deepEqual(order, ['chain', 'event']);
+});
