@@ -19,6 +19,7 @@ const PENDING_MAX = 1024;
 const QUEUED_BYTES_MAX: number = 4 * 1024 * 1024;
 /** After its commands have taken this long to start, a connection lets the node serve other events. */
 const SLICE_MS = 2;
+const SHORT_CHUNK_BYTES = 8192;
 const ANONYMOUS = new User('(not logged in)');
 
 export class Connection implements ChannelHandler {
@@ -114,6 +115,8 @@ export class Connection implements ChannelHandler {
   received(chunk: Uint8Array): void {
     if (this.#hasInputEnded) return;
     this.#backlog.onReceived();
+    // A short chunk is the socket's last in this event-loop turn, so each turn starts at most one extra slice.
+    if (chunk.length < SHORT_CHUNK_BYTES && this.#busyMs < SLICE_MS) this.#busyMs = 0;
     if (this.scheduler.hasFailures) this.#forgetFailures();
     const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
     this.#input.push(bytes);

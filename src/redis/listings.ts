@@ -11,10 +11,10 @@ import { Backoff } from '../waiting.ts';
 import type { Connection } from './connection.ts';
 import type { Position } from './cursors.ts';
 import { OutageError } from './errors.ts';
-import { bytesOf, latin1Of, type NativeKeys } from './execution/native-keys.ts';
+import { bytesOf, type NativeKeys } from './execution/native-keys.ts';
 import { Pacer } from './execution/pacer.ts';
 import type { Glob } from './glob.ts';
-import { bytesOfText } from './reply.ts';
+import { bytesOfText, latin1Of } from './reply.ts';
 
 /** A batch is the work of one event-loop turn. */
 const BATCH = { keys: 256, bytes: 256 * 1024 } as const;

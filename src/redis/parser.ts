@@ -3,7 +3,7 @@
  * allocated as data arrives, never for a declared length.
  */
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
-import { ReplyError } from './reply.ts';
+import { latin1Of, ReplyError } from './reply.ts';
 
 /** The size limit of a command. It allows for the largest key and value. */
 export const COMMAND_BYTES_MAX: number = VALUE_BYTES_MAX + 128 * 1024;
@@ -123,7 +123,7 @@ export class CommandParser {
     this.offset += length;
     this.#length -= length;
     this.heldBytes += length + STRING_OVERHEAD_BYTES;
-    this.#body += bytes.toString('latin1', start, this.offset);
+    this.#body += latin1Of(bytes, start, this.offset);
     if (this.#length > 0) return;
     this.#args.push(this.#body);
     this.#body = '';

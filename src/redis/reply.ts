@@ -67,6 +67,15 @@ export function verbatim(text: string): Encoded {
   return new Encoded(encodeReply(text, 2), `=${text.length + 4}\r\ntxt:${text}\r\n`);
 }
 
+const { latin1Slice } = Buffer.prototype as unknown as {
+  latin1Slice(this: Uint8Array, start: number, end: number): string;
+};
+
+/** Returns `bytes[start, end)` in the gateway's representation, without creating a Buffer for them. */
+export function latin1Of(bytes: Uint8Array, start: number, end: number): string {
+  return latin1Slice.call(bytes, start, end);
+}
+
 /** Converts ordinary text to the gateway's representation of its UTF-8 bytes. */
 export function bytesOfText(text: string): string {
   return Buffer.from(text).toString('latin1');

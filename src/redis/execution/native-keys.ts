@@ -9,8 +9,9 @@ import type { Clients } from '../../gateway/clients.ts';
 import { tryReadSync } from '../../gateway/local-reads.ts';
 import type { Node } from '../../node/node.ts';
 import { OmitFlag } from '../../protocol/client-codec.ts';
+import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
-import { OK, type Reply } from '../reply.ts';
+import { latin1Of, OK, type Reply } from '../reply.ts';
 import type { Change } from './overlay.ts';
 
 const NOT_ASCII = /[\x80-\xff]/;
@@ -19,16 +20,13 @@ export function bytesOf(text: string): Buffer {
   return Buffer.from(text, 'latin1');
 }
 
-export function latin1Of(bytes: Uint8Array, start: number, end: number): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString('latin1');
-}
-
 /** Returns a key for the client library, which would encode a string as UTF-8. */
 export function keyOf(key: string): Key {
   return NOT_ASCII.test(key) ? bytesOf(key) : key;
 }
 
 export const codec: Codec<string> = { encode: bytesOf, decode: latin1Of };
+const keyBytes: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
 const toOk = (): Reply => OK;
 
 export class NativeKeys {
@@ -56,8 +54,10 @@ export class NativeKeys {
 
   /** Returns a key's value if this node can serve it immediately, and undefined otherwise. */
   tryGet(key: string): string | null | undefined {
-    const found = tryReadSync(this.#node, bytesOf(key));
-    return found === null ? null : found?.value?.toString('latin1');
+    for (let at = 0; at < key.length; at += 1) keyBytes[at] = key.charCodeAt(at);
+    const found = tryReadSync(this.#node, keyBytes.subarray(0, key.length));
+    if (found === null) return null;
+    return found?.value ? latin1Of(found.value, 0, found.size) : undefined;
   }
 
   /** Reads a value of any size. A large one is fetched only when the caller's connection has memory for it. */

@@ -6,7 +6,8 @@ import type { ReadEntry } from '../../client/transactions/attempt.ts';
 import { nameOf, plainStep, type Step } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX, ATOMIC_VALUE_BYTES_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
-import { bytesOf, latin1Of } from './native-keys.ts';
+import { latin1Of } from '../reply.ts';
+import { bytesOf } from './native-keys.ts';
 
 export const NO_TTL = 0;
 export const KEEP_TTL = -1;

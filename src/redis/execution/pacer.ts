@@ -7,7 +7,7 @@ import { delay } from '../../waiting.ts';
 
 const SHARE = 0.5;
 /** How far the units may be ahead of their share before they pause. */
-const BURST_MS = 20;
+const BURST_MS = 10;
 
 export class Pacer {
   readonly #ports: { readonly clock: Clock; readonly timers: Timers };

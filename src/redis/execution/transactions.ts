@@ -18,7 +18,7 @@ import type { Outcome, Unit } from './unit.ts';
 
 const ADVICE = 'try again';
 /** A batch takes no further unit after running for this long. */
-const BATCH_MS_MAX = 10;
+const BATCH_MS_MAX = 5;
 /** A unit with many calls fails without effects after running for this long. */
 const UNIT_MS_MAX = 250;
 const CALLS_PER_CLOCK_CHECK = 32;

@@ -1,8 +1,8 @@
 /** One native subscription, to a channel or a prefix, which all Redis subscribers of a node share. */
 import type { Subscription as NativeSubscription } from '../../client/watch/subscription.ts';
-import { bytesOf, latin1Of } from '../execution/native-keys.ts';
+import { bytesOf } from '../execution/native-keys.ts';
 import type { Glob } from '../glob.ts';
-import { encodePush, type Protocol } from '../reply.ts';
+import { encodePush, latin1Of, type Protocol } from '../reply.ts';
 import type { Delivery, FanOut } from './fan-out.ts';
 import type { Subscriber } from './subscriber.ts';
 

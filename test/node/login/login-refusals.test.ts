@@ -91,7 +91,10 @@ test('a login that does not complete in time is rejected and its connection clos
   );
   scripted.advance(1);
   await new Promise((resolve) => setImmediate(resolve));
-  for (const connection of connections) {
+  // A client that has sent nothing may speak another protocol, so it gets no frame.
+  t.true(connections[0].channel.destroyed);
+  t.is(connections[0].received().length, 0);
+  for (const connection of connections.slice(1)) {
     t.true(connection.channel.ended);
     t.is(decodeOne(connection.received()).opcode, 'FAIL');
   }
