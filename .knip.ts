@@ -28,10 +28,10 @@ const root = {
     // Threads and child processes that are started by a computed path.
     'src/cli/lock/end-job.ts',
     'test/adapters/support/{express-app,keyv-suite}.ts',
-    'test/{http/support/off-loopback,io/store/support/small-disk,raft/support/run-seeds}.ts',
+    'test/{{http,redis}/support/off-loopback,io/store/support/small-disk,raft/support/run-seeds}.ts',
     'src/io/{store,threads}/worker.ts',
     'tools/bench/{*/*-bench,coordination/watchers,growth/growth,micro/micro}.ts',
-    'tools/bench/{bench,crossover,dashboard,deadlocks,echo,eviction,fairness,healing,hot,http,install,keyval,peers,relay,size,wait-queues}.ts',
+    'tools/bench/{bench,crossover,dashboard,deadlocks,echo,eviction,fairness,healing,hot,http,install,keyval,peers,redis,relay,size,wait-queues}.ts',
     'tools/{ci,smoke,ci/missing-packages,mutants/seeds,package/wait-ready,upgrade/program}.ts',
     'tools/transports/*.ts',
   ],

@@ -13,7 +13,6 @@ import { Sandbox } from './sandbox.ts';
 import { compileInterpreter, type WasmModule } from './wasm.ts';
 
 export type { Script, ScriptRun } from './attempt.ts';
-export { SCRIPT_BYTES_MAX, SCRIPT_MS_MAX, ScriptLimitError } from './limits.ts';
 
 const INSTANCES_MAX = 8;
 const IDLE_MS = 30_000;

@@ -1,6 +1,7 @@
 import test from 'ava';
 import { systemClock } from '../../../src/io/process/clock.ts';
-import { LuaEngine, ScriptLimitError } from '../../../src/redis/lua/engine.ts';
+import { LuaEngine } from '../../../src/redis/lua/engine.ts';
+import { ScriptLimitError } from '../../../src/redis/lua/limits.ts';
 import { evaluate, runOf } from './support/scripts.ts';
 
 const timedEngine = await LuaEngine.load(systemClock);
