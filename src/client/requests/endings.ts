@@ -7,7 +7,7 @@ import { withKeyInMessage } from '../input/key-in-errors.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { ambiguous, leavesWriteInDoubt } from './error-classification.ts';
 import type { Operation } from './operation.ts';
-import { NO_SEQUENCE, type Session } from './session.ts';
+import { type Attachment, NO_SEQUENCE, type Session } from './session.ts';
 import type { Waiting } from './waiting.ts';
 
 export class Endings {
@@ -42,10 +42,12 @@ export class Endings {
 
   /** Fails the request with `reason`, or with KV_AMBIGUOUS if an earlier attempt may still take effect (R24). */
   reject(operation: Operation, reason: KeyvalError): void {
+    const error = leavesWriteInDoubt(operation, reason) ? ambiguous(operation, reason.message) : reason;
+    if (error.outcome === 'unknown' && this.#session.ordersAmbiguousWrites)
+      this.#attachmentOf(operation)?.holdWritesBehind(operation.sequence);
     this.forget(operation);
     if (operation.done) return;
     operation.done = true;
-    const error = leavesWriteInDoubt(operation, reason) ? ambiguous(operation, reason.message) : reason;
     operation.reject(namesFirstKey(operation, error) ? withKeyInMessage(error, operation.key) : error);
   }
 
@@ -76,9 +78,14 @@ export class Endings {
     }
     operation.unlisten?.();
     operation.unlisten = null;
-    if (operation.sequence === NO_SEQUENCE || operation.queued) return;
+    this.#attachmentOf(operation)?.acknowledge(operation.sequence);
+  }
+
+  /** Returns the current attachment if the request holds one of its sequence numbers. */
+  #attachmentOf(operation: Operation): Attachment | null {
+    if (operation.sequence === NO_SEQUENCE || operation.queued) return null;
     const attachment = this.#session.at(operation.partition);
-    if (attachment.is(operation.attachEpoch, operation.attachOperation)) attachment.acknowledge(operation.sequence);
+    return attachment.is(operation.attachEpoch, operation.attachOperation) ? attachment : null;
   }
 }
 

@@ -29,6 +29,8 @@ export class Attachment {
    * The higher sequence numbers that were acknowledged out of order. Null until the first such reply.
    */
   #acknowledged: Set<number> | null = null;
+  /** The sequence number that must be passed before another write is sent; see `holdWritesBehind`. */
+  #barrier = NO_SEQUENCE;
   /** True if the client has treated this attachment as lost and has not attached again since. */
   #givenUp = false;
   readonly #partition: number;
@@ -60,9 +62,18 @@ export class Attachment {
     this.#hasRoom = hasRoom;
   }
 
-  /** True if the limit of unacknowledged writes is reached, so the node would reject another write. */
+  /** True if another write must wait, because the limit of unacknowledged writes is reached or a barrier is set. */
   get isFull(): boolean {
-    return ((this.#next - this.lowestUnacknowledged) | 0) >= UNANSWERED_WRITES_MAX;
+    return this.#barrier !== NO_SEQUENCE || ((this.#next - this.lowestUnacknowledged) | 0) >= UNANSWERED_WRITES_MAX;
+  }
+
+  /**
+   * Holds new writes back until all up to `sequence` are acknowledged. They then make the replicas reject a late attempt
+   * of that write (R22).
+   */
+  holdWritesBehind(sequence: number): void {
+    const lowest = this.#barrier === NO_SEQUENCE ? this.lowestUnacknowledged : this.#barrier;
+    if (((sequence - lowest) | 0) >= 0) this.#barrier = sequence;
   }
 
   /**
@@ -117,6 +128,7 @@ export class Attachment {
       this.#acknowledged.size > 0 &&
       this.#acknowledged.delete(this.lowestUnacknowledged)
     );
+    if (((this.lowestUnacknowledged - this.#barrier) | 0) > 0) this.#barrier = NO_SEQUENCE;
     if (this.hasHeldWrites) this.#hasRoom(this.#partition);
   }
 
@@ -134,6 +146,7 @@ export class Attachment {
     this.#next = 1;
     this.lowestUnacknowledged = 1;
     this.#acknowledged = null;
+    this.#barrier = NO_SEQUENCE;
   }
 
   lost(): void {
@@ -176,6 +189,8 @@ export class Session {
   isLeaseFlexible = false;
   /** The cluster's maximum lease, as reported at the last login. Infinity if the node did not report it. */
   leaseLimitMs: number = Number.POSITIVE_INFINITY;
+  /** True if a write whose outcome is unknown must not take effect after the writes that are submitted later (X9). */
+  ordersAmbiguousWrites = false;
   #attachments: (Attachment | null)[] = [];
   /**
    * Resumes the writes that were held back in a partition because too many writes were unacknowledged. Set by `Sender`.

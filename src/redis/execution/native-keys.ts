@@ -44,7 +44,9 @@ export class NativeKeys {
    * @throws KeyvalError KV_NO_QUORUM if the node has not joined a cluster yet.
    */
   get client(): Client<string> {
-    this.#client ??= this.#clients.open(codec, `${this.#node.context.settings.address} (Redis)`);
+    if (this.#client !== null) return this.#client;
+    this.#client = this.#clients.open(codec, `${this.#node.context.settings.address} (Redis)`);
+    this.#client.dispatcher.session.ordersAmbiguousWrites = true;
     return this.#client;
   }
 

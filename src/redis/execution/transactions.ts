@@ -192,10 +192,13 @@ export class Transactions {
   }
 }
 
-/** Returns true if a batch works on one key without a fence, and has a first call. */
+/**
+ * Returns true if a batch works on one key without a fence, and has a first call. The key must not be `observed`, because
+ * a wrong prediction would be recorded as a change since WATCH.
+ */
 function isPlain(units: readonly Unit[], keys: readonly string[]): boolean {
   const { fence, calls } = units[0] as Unit;
-  return keys.length === 1 && fence === null && calls.length > 0;
+  return keys.length === 1 && fence === null && calls.length > 0 && units.every(({ observed }) => observed === null);
 }
 
 function firstCallOf(units: readonly Unit[]): Call {

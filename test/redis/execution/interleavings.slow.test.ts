@@ -101,6 +101,60 @@ for (const [how, late] of [
     t.is(await c.client.get('k'), 'second');
   });
 
+scenario(
+  'an ambiguous SET that arrives late does not undo a later DEL that was sent while an older write was pending',
+  { memoryBytesMax: 2 ** 21 },
+  async (t, c) => {
+    const gateway = new SimGateway(c);
+    const [redis, other] = [await gateway.connect(), await gateway.connect()];
+    const large = 'x'.repeat(30_000);
+    await redis.call('SET', 'k', 'initial');
+    for (let index = 0; (await redis.call('SET', `${index}`, large + large)) === '+OK'; ) index += 1;
+    for (let index = 0; (await redis.call('SET', `small:${index}`, large)) === '+OK'; ) index += 1;
+    for (const { host } of c.backups) c.sim.network.cut(host, c.primary.host);
+    const older = other.call('DEL', '0', '1', '2', '3');
+    await c.sleep(5);
+    // The retry is rejected for lack of memory, so the SET ends long before the older write would time out.
+    const { reconnect, arrived } = gateway.deliverLate('first', 3000);
+    const first = redis.call('SET', 'k', `first${large}`);
+    await c.sleep(5);
+    reconnect();
+    t.deepEqual(codesOf([await first]), ['-AMBIGUOUS']);
+    const later = redis.call('DEL', 'k');
+    await c.sleep(5);
+    for (const { host } of c.backups) c.sim.network.heal(host, c.primary.host);
+    t.deepEqual([await older, await later], [4, 1]);
+    t.true(await c.waits(arrived), 'the first write is still in the network');
+    await arrived;
+    await c.sleep(100);
+    t.is(await redis.call('EXISTS', 'k'), 0);
+  },
+);
+
+scenario('a wrong prediction of a watched key does not make EXEC fail', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  const swap =
+    "local old = redis.call('get', KEYS[1]) if ARGV[1] then redis.call('set', KEYS[1], ARGV[1]) end return old";
+  for (let round = 0; round < 5; round += 1) await redis.call('EVAL', swap, 1, 'k', 'v');
+  await c.client.delete('k');
+  await redis.call('WATCH', 'k');
+  t.is(await redis.call('EVAL', swap, 1, 'k'), null);
+  t.deepEqual((await pipelined(redis, 'MULTI', 'SET k 1', 'EXEC')).at(-1), ['+OK']);
+});
+
+scenario('a script does not run on its prediction after the key has expired or was deleted', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  const script = `if not ARGV[1] then redis.call('set', KEYS[1], 'v', 'px', 500) return 'set' end
+    if redis.call('get', KEYS[1]) then redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2)) return 'found' end return 'absent'`;
+  for (const remove of [() => c.sleep(600), () => c.client.delete('k')])
+    for (const write of [['del'], ['pexpire', 9000], ['set', 'w']]) {
+      await c.sleep(1100);
+      for (let round = 0; round < 5; round += 1) await redis.call('EVAL', script, 1, 'k');
+      await remove();
+      t.deepEqual([await redis.call('EVAL', script, 1, 'k', ...write), await c.client.get('k')], ['absent', null]);
+    }
+});
+
 scenario('a block with KV.FENCE has no effect if the lease ends just before its commit', {}, async (t, c) => {
   const gateway = new SimGateway(c);
   const redis = await gateway.connect();
