@@ -1,12 +1,19 @@
 /** Finds the command that a client has sent, checks that the connection may use it now, and starts it. */
 import { queueInBlock } from './commands/blocks.ts';
-import { type Args, type Command, type DataCommand, hasValidArity, mergeOrFail } from './commands/command.ts';
+import {
+  type Args,
+  type Command,
+  type DataCommand,
+  hasValidArity,
+  type MultiKeyCommand,
+  mergeOrFail,
+} from './commands/command.ts';
 import { get } from './commands/strings.ts';
 import { commandOf, unknownCommandError } from './commands/table.ts';
 import type { Connection } from './connection.ts';
 import { arityError } from './errors.ts';
 import { ReplyError } from './reply.ts';
-import { callOf, slotOf, submitCall, submitRequest } from './requests.ts';
+import { callOf, mapInSlices, runSlices, type Slices, slotOf, submitCall, submitRequest } from './requests.ts';
 
 /**
  * Starts a command. If it returns a promise, the connection's later commands wait for that.
@@ -20,12 +27,7 @@ export function dispatch(connection: Connection, args: Args): Promise<void> | vo
   if (connection.block !== null && !(command.form === 'connection' && command.scope === 'control'))
     return queueInBlock(connection, connection.block, command, args);
   if (command.form === 'data') return startCall(connection, command, args);
-  if (command.form === 'multi-key') {
-    const calls = command.split(args).map((part) => callOf(connection, command.part, part));
-    const isSplittable = command.isSplitByDefault || connection.gateway.settings.crossSlot === 'split';
-    const merge = mergeOrFail.bind(null, command);
-    return submitRequest(connection, { calls, isSplittable, couldBeSplit: true, merge });
-  }
+  if (command.form === 'multi-key') return runSlices(connection, startMultiKey(connection, command, args));
   const serve = (): Promise<void> | void => {
     const reply = command.serve(connection, args);
     if (reply instanceof Promise)
@@ -60,4 +62,11 @@ function startCall(connection: Connection, command: DataCommand, args: Args): Pr
   }
   const preparing = command.prepare?.(call);
   return preparing === undefined ? submitCall(call) : preparing.then(() => submitCall(call));
+}
+
+function* startMultiKey(connection: Connection, command: MultiKeyCommand, args: Args): Slices {
+  const calls = yield* mapInSlices(command.split(args), (part) => callOf(connection, command.part, part));
+  const isSplittable = command.isSplitByDefault || connection.gateway.settings.crossSlot === 'split';
+  const merge = mergeOrFail.bind(null, command);
+  yield* submitRequest(connection, { calls, isSplittable, couldBeSplit: true, merge });
 }

@@ -15,6 +15,10 @@ import type { Watched } from './execution/overlay.ts';
 import { isRelease, type Outcome, Unit } from './execution/unit.ts';
 import { bytesOfText, NULL_ARRAY, type Reply, ReplyError } from './reply.ts';
 
+/** Work that yields after every `CALLS_PER_SLICE` calls, so that a command with many keys does not stall the node. */
+export type Slices<T = void> = Generator<void, T>;
+const CALLS_PER_SLICE = 2048;
+
 /** Several calls with one reply. */
 export interface Request {
   readonly calls: readonly Call[];
@@ -82,17 +86,33 @@ export function firstReplyOf(outcome: Outcome): Reply {
   return outcome === null || outcome instanceof ReplyError ? outcome : (outcome[0] as Reply);
 }
 
+/** Runs one slice in each event-loop turn. Returns a promise unless the first slice is the last. */
+export function runSlices({ gateway }: Connection, slices: Slices): Promise<undefined> | undefined {
+  if (slices.next().done) return undefined;
+  const runRest = async (): Promise<undefined> => {
+    do await new Promise<void>((resolve) => gateway.node.context.ports.timers.atTurnEnd(resolve));
+    while (!slices.next().done);
+  };
+  return runRest();
+}
+
+export function* mapInSlices<T, R>(items: readonly T[], map: (item: T) => R): Slices<R[]> {
+  const results: R[] = [];
+  for (const item of items) if (results.push(map(item)) % CALLS_PER_SLICE === 0) yield;
+  return results;
+}
+
 /** Submits the units of a request, and replies when all have run. */
-export function submitRequest(connection: Connection, request: Request): void {
+export function* submitRequest(connection: Connection, request: Request): Slices {
   const { calls, watched = null, fence = null } = request;
-  const groups = request.isSplittable ? splitBySlot(calls) : [atomicGroup(connection, request)];
+  const groups = request.isSplittable ? yield* splitBySlot(calls) : [atomicGroup(connection, request)];
   if (groups.length === 0) return connection.reply(request.merge([]));
   let bytes = calls.reduce((sum, { args }) => sum + sizeOf(args), 0);
   const reply = connection.reserveReply(bytes);
   const replies = new Array<Reply>(calls.length).fill(null);
   const failures: ReplyError[] = [];
   let [left, hasWritten, isAborted] = [groups.length, false, false];
-  const units = groups.map(({ slot, indexes, keys }) => {
+  const units = yield* mapInSlices(groups, ({ slot, indexes, keys }) => {
     const own = indexes.map((index) => calls[index] as Call);
     const effect = combinedEffect(own);
     const unit = new Unit(slot, effect, own, keys, (outcome) => {
@@ -139,11 +159,12 @@ interface Group {
  * Groups calls by slot. A group continues in another if it would exceed the limits of a transaction, or if a possible
  * release would otherwise overtake a write of another kind (X8).
  */
-function splitBySlot(calls: readonly Call[]): Group[] {
+function* splitBySlot(calls: readonly Call[]): Slices<Group[]> {
   const groups: Group[] = [];
   const open = new Map<string, Group>();
   let lastWrite: Effect | null = null;
   for (const [index, call] of calls.entries()) {
+    if ((index + 1) % CALLS_PER_SLICE === 0) yield;
     const effect = effectOf(call);
     if (lastWrite !== null && effect !== lastWrite && isRelease(effect)) {
       const last = groups.at(-1) as Group;

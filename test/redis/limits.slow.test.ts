@@ -50,6 +50,20 @@ test.serial('an MGET whose reply would take gigabytes closes only its own connec
   t.is(await other.call('STRLEN', 'k'), MIB);
 });
 
+test.serial('commands with thousands of keys take effect in order, and not at all if a key is invalid', async (t) => {
+  const client = await redisClient(t, (await readyNode(t)).address);
+  const keys = Array.from({ length: 5000 }, (_, index) => `k${index}`);
+  const [, rejected, values, deleted, value] = await client.pipeline(
+    ['SET', 'k4999', 'v'],
+    ['DEL', ...keys, ''],
+    ['MGET', ...keys],
+    ['DEL', ...keys],
+    ['GET', 'k4999'],
+  );
+  t.regex(`${rejected}`, /^-ERR a key or channel must have/);
+  t.deepEqual([values, deleted, value], [[...Array(4999).fill(null), 'v'], 1, null]);
+});
+
 test.serial('a MULTI block that has too many commands or keys, or that runs for too long, has no effect', async (t) => {
   const client = await redisClient(t, (await readyNode(t)).address);
   for (const [commands, error] of [

@@ -6,7 +6,7 @@ import type { Watched } from '../execution/overlay.ts';
 import { taskUnit } from '../execution/unit.ts';
 import { ARGUMENTS_MAX, COMMAND_BYTES_MAX } from '../parser.ts';
 import { OK, type Reply, ReplyError, Status } from '../reply.ts';
-import { callOf, checkCall, checkKey, sizeOf, slotOf, submitRequest } from '../requests.ts';
+import { callOf, checkCall, checkKey, runSlices, sizeOf, slotOf, submitRequest } from '../requests.ts';
 import { type Args, type Call, type Command, mergeOrFail, READ } from './command.ts';
 
 const QUEUED = new Status('QUEUED');
@@ -73,7 +73,7 @@ function callsOf(connection: Connection, command: Command, args: Args): Call[] {
   return parts.map((part) => callOf(connection, command.part, part));
 }
 
-function exec(connection: Connection, args: Args): undefined {
+function exec(connection: Connection, args: Args): Promise<undefined> | undefined {
   const { block, watched } = connection;
   if (args.length > 1) {
     discard(connection);
@@ -95,7 +95,7 @@ function exec(connection: Connection, args: Args): undefined {
       return replyOf(replies.slice(end - count, end));
     });
   };
-  submitRequest(connection, { calls, isSplittable, couldBeSplit, watched, fence, merge });
+  return runSlices(connection, submitRequest(connection, { calls, isSplittable, couldBeSplit, watched, fence, merge }));
 }
 
 function discard(connection: Connection): void {
