@@ -74,6 +74,10 @@ export async function acquireHandle(call: LockCall, request: HandleRequest): Pro
     try {
       return await tryAcquire(call, { ...request, waitMs: leftMs() }, startedMs);
     } catch (error) {
+      if (request.limit !== null && (error as KeyvalError).code === 'KV_LOCK_BUSY') {
+        const text = `all ${request.limit} permits of ${formatKey(call.key)} are taken or waited for, or the key is locked; \`keyval locks show KEY\` lists the holders`;
+        throw new KeyvalError('KV_LOCK_BUSY', text, { cause: error });
+      }
       // A partition that restarted without its lock state grants no locks until the old leases have expired (R9).
       // Keep waiting as if the lock were held.
       if (!hasReason(error, 'too-early') || leftMs() === 0) throw error;

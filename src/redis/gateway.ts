@@ -51,6 +51,8 @@ export class RedisGateway {
   readonly cursors: Cursors;
   readonly listings: Listings;
   readonly stats: RedisStats;
+  /** The number of connections so far, which is also the ID of the latest. */
+  acceptedCount = 0;
   readonly #connections: Set<Connection> = new Set();
   /** The connections that have not logged in, oldest first, with the milliseconds that they have left. */
   readonly #unauthenticated: Map<Connection, number> = new Map();
@@ -60,7 +62,6 @@ export class RedisGateway {
   readonly #admitted: Map<Connection, number> = new Map();
   readonly #shares: Shares = new Shares();
   #bufferedBytes = 0;
-  #lastId = 0;
   #timer: TimerHandle | null = null;
   #isClosing = false;
 
@@ -104,7 +105,7 @@ export class RedisGateway {
 
   /** Takes over a connection whose first byte is `*`. */
   accept(channel: Channel): ChannelHandler {
-    const connection = new Connection(this, channel, ++this.#lastId);
+    const connection = new Connection(this, channel, ++this.acceptedCount);
     this.#connections.add(connection);
     this.stats.connections = this.#connections.size;
     this.#timer ??= this.node.context.ports.timers.after(CHECK_MS, () => this.#check());

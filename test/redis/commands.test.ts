@@ -121,6 +121,15 @@ test('the command of a data type that keyval lacks fails with an error that name
   );
 });
 
+test('INFO counts the keys, and the HELP that an unknown subcommand recommends exists', async (t) => {
+  const client = await redisClient(t, (await readyNode(t)).address);
+  const [, , touched] = await inTurn(client, 'SET a 1', 'SET b 1', 'TOUCH a b c');
+  t.is(touched, 2);
+  t.regex(`${await client.call('INFO', 'keyspace')}`, /^db0:keys=2\r$/m);
+  for (const name of ['CLIENT', 'COMMAND', 'SCRIPT'])
+    t.regex(`${await client.call(name, 'HELP')}`, /^\+keyval supports these subcommands/);
+});
+
 test('a waiting KV.LOCK does not delay the KV.UNLOCK that follows it on the same connection', async (t) => {
   const client = await connected(t);
   const [token, handle] = (await client.call('KV.LOCK', 'job')) as string[];

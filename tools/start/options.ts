@@ -35,6 +35,7 @@ const maxLease: Option<number | null> = {
 export const startTool: Tool<StartOptions> = {
   name: 'start',
   about: 'Runs a local cluster, with one process per node, until you press Ctrl-C.',
+  notes: 'Pass other node options as environment variables, such as KEYVAL_REDIS_FLUSH=true for --redis-flush.',
   options: {
     nodes: integer('number of nodes', 3, 1, nodesMax),
     port: integer('port that the nodes listen on', defaultPort, 1, 65_535),

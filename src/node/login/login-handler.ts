@@ -278,9 +278,9 @@ export class LoginHandler implements FrameHandler {
   onLoginTimeout(connection: Connection): void {
     if (connection.channel.tlsFault && connection.bytesIn === 0) return connection.destroy();
     this.#fail(connection, 0, 'KV_DEADLINE', `no login within ${LOGIN_TIMEOUT_MS} ms`);
-    // A client that has sent nothing may speak HTTP or RESP, and would take the unsent frame for its first reply.
-    if (connection.bytesIn === 0) connection.destroy();
-    else connection.endSoon();
+    // A client that has sent nothing may speak HTTP or RESP, and would take the frame for its first reply.
+    if (connection.bytesIn === 0) connection.frames.abandon();
+    connection.endSoon();
   }
 
   closed(connection: Connection): void {

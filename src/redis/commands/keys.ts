@@ -49,6 +49,8 @@ function counting(name: string, part: DataCommand): MultiKeyCommand {
   };
 }
 
+const existence = inspection('exists', false, (ttlMs) => (ttlMs === null ? 0 : 1));
+
 const deletion: DataCommand = {
   form: 'data',
   name: 'del',
@@ -118,10 +120,8 @@ const renaming = {
 export const keyCommands: readonly Command[] = [
   counting('del', deletion),
   counting('unlink', deletion),
-  counting(
-    'exists',
-    inspection('exists', false, (ttlMs) => (ttlMs === null ? 0 : 1)),
-  ),
+  counting('exists', existence),
+  counting('touch', existence),
   inspection('type', false, (ttlMs) => (ttlMs === null ? NONE : STRING)),
   ttlReading('ttl', EX),
   ttlReading('pttl', PX),

@@ -9,6 +9,7 @@ import {
   WAIT_MS_MAX,
 } from '../../gateway/lock-handles.ts';
 import { redisNameOf } from '../../node/access/access.ts';
+import { LEASE_MS_MIN } from '../../protocol/limits.ts';
 import type { Connection } from '../connection.ts';
 import { syntaxError } from '../errors.ts';
 import { bytesOf } from '../execution/native-keys.ts';
@@ -38,8 +39,12 @@ function requestOf({ gateway, user, remoteHost, signal }: Connection, args: Args
   const waitMs = numberOf('wait') ?? 0;
   if (waitMs < 0 || waitMs > WAIT_MS_MAX)
     throw new ReplyError(`ERR WAIT must be from 0 to ${WAIT_MS_MAX} ms, got ${waitMs}`);
+  const leaseMs = numberOf('lease') ?? gateway.clients.defaultLeaseMs;
+  const { maxLeaseMs } = gateway.node.context.clusterMap?.settings ?? gateway.node.context.settings;
+  if (leaseMs < LEASE_MS_MIN || leaseMs > maxLeaseMs)
+    throw new ReplyError(`ERR LEASE must be from ${LEASE_MS_MIN} to ${maxLeaseMs} ms (--max-lease), got ${leaseMs}`);
   return {
-    leaseMs: numberOf('lease') ?? gateway.clients.defaultLeaseMs,
+    leaseMs,
     waitMs,
     isRead: values.has('read'),
     limit: numberOf('limit'),

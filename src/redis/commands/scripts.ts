@@ -22,6 +22,7 @@ import {
   READ,
   READ_WRITE,
 } from './command.ts';
+import { helpOf } from './server.ts';
 
 /** Looks up the commands that scripts call. It is passed in, because the table of commands includes these. */
 type FindCommand = (name: string) => Command | undefined;
@@ -140,6 +141,7 @@ async function serveScript(connection: Connection, args: Args): Promise<Reply> {
       replies.push((await gateway.scripts.find(user, sha.slice(0, 41).toLowerCase())) === null ? 0 : 1);
     return replies;
   }
+  if (subcommand === 'help') return helpOf('SCRIPT', ['LOAD <script>', 'EXISTS <sha1> ...', 'FLUSH']);
   if (subcommand !== 'flush') throw unknownSubcommandError('script', args[1] as string);
   if (args.length > 3 || !['sync', 'async'].includes(optionOf(args[2] ?? 'sync'))) throw syntaxError();
   await gateway.scripts.flush(user);

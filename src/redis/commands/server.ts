@@ -1,4 +1,5 @@
 /** The commands that describe the server. Every node presents itself as one standalone Redis. */
+import { ALL_KEYS } from '../../node/access/user.ts';
 import { version } from '../../version.ts';
 import type { Connection } from '../connection.ts';
 import { arityError, unknownSubcommandError } from '../errors.ts';
@@ -22,17 +23,35 @@ function memorySettingsOf({ gateway }: Connection): { maxmemory: number; policy:
   };
 }
 
+/** Returns the reply to a HELP subcommand, to which the error for an unknown subcommand refers. */
+export function helpOf(command: string, subcommands: readonly string[]): Reply {
+  return [`keyval supports these subcommands of ${command}:`, ...subcommands].map((line) => new Status(line));
+}
+
+/** Estimates the number of keys from this node's replicas. It is exact if the node has a replica of every partition. */
+function keyspaceOf({ gateway, user }: Connection): string[] {
+  const { replicas, partitionCount } = gateway.node.context;
+  const sizes = replicas.flatMap((replica) => replica?.state.keys.size ?? []);
+  const total = sizes.reduce((sum, size) => sum + size, 0);
+  if (total === 0 || !user.may('read', ALL_KEYS)) return [];
+  return [`db0:keys=${Math.round((total * partitionCount) / sizes.length)}`];
+}
+
 function info(connection: Connection, args: Args): Reply {
-  const { node, connectionCount } = connection.gateway;
+  const { node, connectionCount, stats } = connection.gateway;
   const { maxmemory, policy } = memorySettingsOf(connection);
   const sections: Readonly<Record<string, readonly string[]>> = {
     Server: [`redis_version:${REDIS_VERSION}`, 'redis_mode:standalone', `keyval_version:${version}`],
-    Clients: [`connected_clients:${connectionCount}`],
+    Clients: [`connected_clients:${connectionCount}`, 'blocked_clients:0'],
     Memory: [`used_memory:${node.context.memory.usedBytes}`, `maxmemory:${maxmemory}`, `maxmemory_policy:${policy}`],
     Persistence: ['loading:0'],
+    Stats: [
+      `total_connections_received:${connection.gateway.acceptedCount}`,
+      `total_commands_processed:${stats.commands}`,
+    ],
     Replication: ['role:master', 'connected_slaves:0'],
     Cluster: ['cluster_enabled:0'],
-    Keyspace: [],
+    Keyspace: keyspaceOf(connection),
   };
   const wanted = new Set(args.slice(1).map(optionOf));
   const isAll = wanted.size === 0 || ['all', 'default', 'everything'].some((name) => wanted.has(name));
@@ -78,6 +97,7 @@ function describe(command: Command): Reply {
 
 function listCommands(commands: ReadonlyMap<string, Command>, args: Args): Reply {
   const subcommand = optionOf(args[1] ?? 'info');
+  if (subcommand === 'help') return helpOf('COMMAND', ['COUNT', 'LIST', 'INFO [<name> ...]']);
   if (subcommand === 'count') return commands.size;
   if (subcommand === 'list') return [...commands.keys()];
   if (subcommand !== 'info') throw unknownSubcommandError('command', args[1] as string);

@@ -7,7 +7,7 @@ import { bytesOfText, OK, type Reply, ReplyError, ReplyMap, Status, textOfBytes 
 import { integerOf, optionOf, tryInteger } from './arguments.ts';
 import { queueOk } from './blocks.ts';
 import type { Args, Command } from './command.ts';
-import { REDIS_VERSION } from './server.ts';
+import { helpOf, REDIS_VERSION } from './server.ts';
 
 const NAME_BYTES_MAX = 1024;
 const PONG = new Status('PONG');
@@ -70,7 +70,7 @@ async function hello(connection: Connection, args: Args): Promise<Reply> {
 }
 
 const CLIENT_ARITIES: ReadonlyMap<string, number> = new Map(
-  Object.entries({ id: 2, getname: 2, setname: 3, setinfo: 4 }),
+  Object.entries({ id: 2, getname: 2, setname: 3, setinfo: 4, help: 2 }),
 );
 
 function checkClient(args: Args): void {
@@ -83,6 +83,7 @@ function checkClient(args: Args): void {
 function client(connection: Connection, args: Args): Reply {
   checkClient(args);
   const subcommand = optionOf(args[1]);
+  if (subcommand === 'help') return helpOf('CLIENT', ['ID', 'GETNAME', 'SETNAME <name>', 'SETINFO <option> <value>']);
   if (subcommand === 'id') return connection.id;
   if (subcommand === 'getname') return connection.name || null;
   if (subcommand === 'setname') connection.name = checkName(args[2] as string);

@@ -92,7 +92,7 @@ test('a login that does not complete in time is rejected and its connection clos
   scripted.advance(1);
   await new Promise((resolve) => setImmediate(resolve));
   // A client that has sent nothing may speak another protocol, so it gets no frame.
-  t.true(connections[0].channel.destroyed);
+  t.true(connections[0].channel.ended);
   t.is(connections[0].received().length, 0);
   for (const connection of connections.slice(1)) {
     t.true(connection.channel.ended);
