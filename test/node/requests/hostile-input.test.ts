@@ -27,7 +27,7 @@ const garbage: readonly [title: string, bytes: Uint8Array][] = [
   ['a length of 7', frame('HELO', 0, empty, 7)],
   ['a length of 2³²−1', frame('HELO', 0, empty, 0xffff_ffff)],
   ['a TLS client hello', Buffer.from('16030100f8010000f40303', 'hex')],
-  ['a Redis command', Buffer.from('*1\r\n$4\r\nPING\r\n')],
+  ['a memcached command', Buffer.from('get greeting\r\n')],
   ['bytes of 0xff', Buffer.alloc(10_000, 0xff)],
   ['bytes of 0', Buffer.alloc(10_000)],
 ];
