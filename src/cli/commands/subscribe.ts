@@ -1,11 +1,10 @@
 /** `keyval subscribe` prints the messages of a channel, or of all channels with a prefix. */
 import type { SubscribeOptions, Subscription, SubscriptionUpdate } from '../../client/watch/subscription.ts';
-import { subscriptionUpdateToJson } from '../../documents/watch-json.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { followUntilSignal } from '../shared/follow.ts';
 import { channelOf, channelOptions, prefixInsteadOf } from '../shared/key.ts';
-import { documentText, type Format, oneLine } from '../shared/output.ts';
+import { bytesField, type Document, documentText, type Format, oneLine } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
 
 type Update = SubscriptionUpdate<Uint8Array>;
@@ -52,7 +51,7 @@ async function printUpdates(
   messagesMax: number,
 ): Promise<void> {
   const printUpdate = (update: Update): Promise<void> =>
-    print(`${format === 'table' ? lineOf(update) : documentText(format, subscriptionUpdateToJson(update))}\n`);
+    print(`${format === 'table' ? lineOf(update) : documentText(format, documentOf(update))}\n`);
   await printUpdate({ type: 'live', cursor: subscription.cursor });
   let messages = 0;
   for await (const update of subscription) {
@@ -65,4 +64,16 @@ async function printUpdates(
 function lineOf(update: Update): string {
   if (update.type === 'message') return `message\t${oneLine(update.channelBytes)}\t${oneLine(update.value)}`;
   return update.type === 'gap' ? `gap\t${update.reason}` : update.type;
+}
+
+function documentOf(update: Update): Document {
+  if (update.type !== 'message') return update;
+  const { type, channelBytes, value, revision, cursor } = update;
+  return {
+    type,
+    ...bytesField('channel', channelBytes),
+    ...bytesField('value', value),
+    revision: `${revision}`,
+    cursor,
+  };
 }
