@@ -1,4 +1,5 @@
 /** Finds the command that a client has sent, checks that the connection may use it now, and starts it. */
+import type { Steps } from '../base/steps.ts';
 import { queueInBlock } from './commands/blocks.ts';
 import {
   type Args,
@@ -13,7 +14,7 @@ import { commandOf, unknownCommandError } from './commands/table.ts';
 import type { Connection } from './connection.ts';
 import { arityError } from './errors.ts';
 import { ReplyError } from './reply.ts';
-import { callOf, mapInSlices, runSlices, type Slices, slotOf, submitCall, submitRequest } from './requests.ts';
+import { callOf, mapInSlices, runSlices, slotOf, submitCall, submitRequest } from './requests.ts';
 
 /**
  * Starts a command. If it returns a promise, the connection's later commands wait for that.
@@ -64,7 +65,7 @@ function startCall(connection: Connection, command: DataCommand, args: Args): Pr
   return preparing === undefined ? submitCall(call) : preparing.then(() => submitCall(call));
 }
 
-function* startMultiKey(connection: Connection, command: MultiKeyCommand, args: Args): Slices {
+function* startMultiKey(connection: Connection, command: MultiKeyCommand, args: Args): Steps<void> {
   const calls = yield* mapInSlices(command.split(args), (part) => callOf(connection, command.part, part));
   const isSplittable = command.isSplitByDefault || connection.gateway.settings.crossSlot === 'split';
   const merge = mergeOrFail.bind(null, command);

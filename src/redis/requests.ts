@@ -1,4 +1,5 @@
 /** Checks data commands and MULTI blocks, divides them into units by slot (X6), and assembles their replies. */
+import type { Steps } from '../base/steps.ts';
 import type { Fence } from '../client/input/fence.ts';
 import { nameOf, tagOf, tooManyError } from '../client/transactions/operations.ts';
 import { KeyvalError } from '../errors.ts';
@@ -15,8 +16,7 @@ import type { Watched } from './execution/overlay.ts';
 import { isRelease, type Outcome, Unit } from './execution/unit.ts';
 import { bytesOfText, NULL_ARRAY, type Reply, ReplyError } from './reply.ts';
 
-/** Work that yields after every `CALLS_PER_SLICE` calls, so that a command with many keys does not stall the node. */
-export type Slices<T = void> = Generator<void, T>;
+/** A command with many keys yields after this many calls, so that it does not stall the node. */
 const CALLS_PER_SLICE = 2048;
 
 /** Several calls with one reply. */
@@ -87,7 +87,7 @@ export function firstReplyOf(outcome: Outcome): Reply {
 }
 
 /** Runs one slice in each event-loop turn. Returns a promise unless the first slice is the last. */
-export function runSlices({ gateway }: Connection, slices: Slices): Promise<undefined> | undefined {
+export function runSlices({ gateway }: Connection, slices: Steps<void>): Promise<undefined> | undefined {
   if (slices.next().done) return undefined;
   const runRest = async (): Promise<undefined> => {
     do await new Promise<void>((resolve) => gateway.node.context.ports.timers.atTurnEnd(resolve));
@@ -96,14 +96,14 @@ export function runSlices({ gateway }: Connection, slices: Slices): Promise<unde
   return runRest();
 }
 
-export function* mapInSlices<T, R>(items: readonly T[], map: (item: T) => R): Slices<R[]> {
+export function* mapInSlices<T, R>(items: readonly T[], map: (item: T) => R): Steps<R[]> {
   const results: R[] = [];
   for (const item of items) if (results.push(map(item)) % CALLS_PER_SLICE === 0) yield;
   return results;
 }
 
 /** Submits the units of a request, and replies when all have run. */
-export function* submitRequest(connection: Connection, request: Request): Slices {
+export function* submitRequest(connection: Connection, request: Request): Steps<void> {
   const { calls, watched = null, fence = null } = request;
   const groups = request.isSplittable ? yield* splitBySlot(calls) : [atomicGroup(connection, request)];
   if (groups.length === 0) return connection.reply(request.merge([]));
@@ -159,7 +159,7 @@ interface Group {
  * Groups calls by slot. A group continues in another if it would exceed the limits of a transaction, or if a possible
  * release would otherwise overtake a write of another kind (X8).
  */
-function* splitBySlot(calls: readonly Call[]): Slices<Group[]> {
+function* splitBySlot(calls: readonly Call[]): Steps<Group[]> {
   const groups: Group[] = [];
   const open = new Map<string, Group>();
   let lastWrite: Effect | null = null;

@@ -11,7 +11,7 @@ export class FanOut {
   readonly #ports: { readonly clock: Clock; readonly timers: Timers };
   /** The unfinished deliveries in round-robin order, with the functions that report their end. */
   readonly #queue: Map<Delivery, () => void> = new Map();
-  /** What remains of the current turn's slice, or null if it has not started. */
+  /** The time and bytes that deliveries may still use in this event-loop turn, or null if none has run in it. */
   #left: { ms: number; bytes: number } | null = null;
 
   constructor(ports: { readonly clock: Clock; readonly timers: Timers }) {
