@@ -109,14 +109,14 @@ test('the docs tests find at least 15 example programs and 8 commands in the man
   t.true(all.flatMap((text) => linesIn(text, '', 'keyval-node ')).length >= 2);
 });
 
-test('the README has at most 150 lines and links to every page outside docs/design', (t) => {
+test('the README has at most 150 lines and links to every page outside docs/internals', (t) => {
   const readme = pages.get('README.md') ?? '';
   t.true(readme.split('\n').length <= 150);
-  const others = [...pages.keys()].filter((path) => path !== 'README.md' && !path.startsWith('docs/design/'));
+  const others = [...pages.keys()].filter((path) => path !== 'README.md' && !path.startsWith('docs/internals/'));
   for (const path of others) t.true(readme.includes(`](${path})`), path);
 });
 
-test('every design rule ID (such as R12) cited in the code is defined in docs/design', (t) => {
+test('every design rule ID (such as R12) cited in the code is defined in docs/internals', (t) => {
   const cited = [
     ...below('src', '.ts'),
     ...below('tools', '.ts'),
@@ -124,7 +124,7 @@ test('every design rule ID (such as R12) cited in the code is defined in docs/de
     ...below('test', '.test.ts'),
     'src/ARCHITECTURE.md',
   ].flatMap((path) => readFileSync(join(root, path), 'utf8').match(/\b[RLHPSVCX][1-9]\d?\b/g) ?? []);
-  const defined = below('docs/design', '.md')
+  const defined = below('docs/internals', '.md')
     .map((page) => pages.get(page))
     .join('');
   t.deepEqual(

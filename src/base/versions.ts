@@ -1,5 +1,5 @@
 /**
- * The protocol version that introduced each feature (docs/reference/formats.md). The formats and computations of a
+ * The protocol version that introduced each feature (docs/operations/upgrading.md). The formats and computations of a
  * released version never change (H18).
  */
 

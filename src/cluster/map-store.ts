@@ -1,6 +1,6 @@
 /**
  * The part of the cluster map that describes the durable store, with its commands and queries. See
- * docs/design/store.md.
+ * docs/internals/store.md.
  */
 import type { Revision } from '../base/revision.ts';
 import type { MapSettings, NodeId } from './cluster-map.ts';

@@ -1,5 +1,5 @@
 /**
- * The interface between a node and its durable store (docs/design/store.md). `io/store/` implements it for SQLite and
+ * The interface between a node and its durable store (docs/internals/store.md). `io/store/` implements it for SQLite and
  * PostgreSQL, and `testing/` simulates it.
  *
  * A store holds one *copy* of each partition: the rows of one committed state, plus a *watermark* (or *mark*) that

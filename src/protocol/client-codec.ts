@@ -1,5 +1,5 @@
 /**
- * Layouts and encoders for the bodies of requests and replies between a client and a node. docs/reference/protocol.md
+ * Layouts and encoders for the bodies of requests and replies between a client and a node. docs/internals/protocol.md
  * specifies them in full. The node reads requests in place using the offsets exported here, so it allocates nothing per
  * message.
  */

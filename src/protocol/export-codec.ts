@@ -1,6 +1,6 @@
 /**
  * Layouts of the requests and replies that export a partition as pages of NDJSON and that compute digests.
- * docs/reference/protocol.md specifies them in full.
+ * docs/internals/protocol.md specifies them in full.
  */
 
 /**

@@ -3,7 +3,7 @@
  * gate, memory admission, retries, forwarding and metrics all read this table, and keep no lists of opcodes.
  *
  * Every field is required, and an opcode in request-opcodes.ts without a row fails the type check. See
- * docs/design/adding-an-operation.md.
+ * docs/internals/adding-an-operation.md.
  */
 
 import { EXPIRE_VERSION, GOSSIP_VERSION, VERSION_5, VERSION_6 } from '../base/versions.ts';

@@ -1,5 +1,5 @@
 /**
- * Encodes request frames and bodies. It is written from docs/reference/protocol.md alone, so the tests that use it fail
+ * Encodes request frames and bodies. It is written from docs/internals/protocol.md alone, so the tests that use it fail
  * if the code and the documentation diverge.
  */
 

@@ -52,7 +52,7 @@ function cells(line: string): string[] {
 /** The `nth` table under a heading. */
 export function tableUnder(heading: string, nth = 0): Table {
   const found = tables.filter((table) => table.heading === heading)[nth];
-  if (found === undefined) throw new Error(`docs/reference/protocol.md has no table ${nth} under '${heading}'`);
+  if (found === undefined) throw new Error(`docs/internals/protocol.md has no table ${nth} under '${heading}'`);
   return found;
 }
 
@@ -76,7 +76,7 @@ export interface ExampleFrame {
 /** The frames of the example in the code block of this language. */
 export function example(language: string): ExampleFrame[] {
   const block = new RegExp(`^\`\`\`${language}\\n([\\s\\S]*?)^\`\`\`$`, 'm').exec(text)?.[1];
-  if (block === undefined) throw new Error(`docs/reference/protocol.md has no example '${language}'`);
+  if (block === undefined) throw new Error(`docs/internals/protocol.md has no example '${language}'`);
   return block.split(/^(?=[→←])/m).map((lines) => ({
     from: lines.startsWith('→') ? 'client' : 'node',
     bytes: Buffer.from(lines.slice(1).replaceAll(/#.*$/gm, '').replaceAll(/\s/g, ''), 'hex'),

@@ -1,5 +1,5 @@
 /**
- * Builds users files, and logs in as docs/reference/protocol.md describes, without using src/. All users have the same
+ * Builds users files, and logs in as docs/internals/protocol.md describes, without using src/. All users have the same
  * password.
  */
 import { createHmac, scryptSync } from 'node:crypto';

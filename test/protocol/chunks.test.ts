@@ -28,7 +28,7 @@ function numbered(bytes: number): Uint8Array {
 
 /**
  * Reassembles a value from its chunks. Each chunk consists of `words` 32-bit numbers, an offset and the bytes, as
- * docs/reference/protocol.md specifies.
+ * docs/internals/protocol.md specifies.
  */
 function together(frames: readonly DecodedFrame[], words: number, total: number): Uint8Array {
   const value = new Uint8Array(total);

@@ -16,7 +16,7 @@ function revision(epoch: number, operation: number): bigint {
   return (BigInt(epoch) << 32n) | BigInt(operation >>> 0);
 }
 
-test('a get request (GETK) is encoded as docs/reference/protocol.md specifies', (t) => {
+test('a get request (GETK) is encoded as docs/internals/protocol.md specifies', (t) => {
   fc.assert(
     fc.property(u32, u32, anyKey, fc.constantFrom(0, 16, 32, 48), (messageId, timeLeftMs, key, flags) => {
       const { length } = key;

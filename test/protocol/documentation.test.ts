@@ -1,5 +1,5 @@
 /**
- * Checks docs/reference/protocol.md against the code. The tests compare its tables with constants and replay its
+ * Checks docs/internals/protocol.md against the code. The tests compare its tables with constants and replay its
  * examples against a node.
  */
 

@@ -78,7 +78,7 @@ test('the login reply (WLCM) and the routing table (TABL) survive an encode/deco
 const nonce = new Uint8Array(16).fill(3);
 const members = ['10.0.0.1:6234', '10.0.0.2:6234'];
 
-test("a client's HELO is encoded as docs/reference/protocol.md specifies", (t) => {
+test("a client's HELO is encoded as docs/internals/protocol.md specifies", (t) => {
   const fields = {
     versionOldest: 1,
     version: 2,
@@ -105,7 +105,7 @@ test("a client's greeting (HELO) can carry a session ID prefix, and is rejected 
 
 const headOfNode = { versionOldest: 1, version: 1, flags: 0, nonce, cluster: 'keyval', name: 'n', owner: null };
 
-test("a node's HELO is encoded as docs/reference/protocol.md specifies", (t) => {
+test("a node's HELO is encoded as docs/internals/protocol.md specifies", (t) => {
   const peer = {
     incarnation: new Uint8Array(8).fill(9),
     address: '10.0.0.2:6234',

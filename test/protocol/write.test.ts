@@ -1,4 +1,4 @@
-/** Tests the layout of a write request, which docs/reference/protocol.md specifies. */
+/** Tests the layout of a write request, which docs/internals/protocol.md specifies. */
 import test from 'ava';
 import { readU16, readU32, readU48 } from '../../src/base/bytes.ts';
 import { KEY_BYTES_MAX } from '../../src/protocol/limits.ts';
@@ -49,7 +49,7 @@ function writeFrame(opcode: number, head: Head, key: Uint8Array, payload: Uint8A
   });
 }
 
-test('a write request is encoded as docs/reference/protocol.md specifies', (t) => {
+test('a write request is encoded as docs/internals/protocol.md specifies', (t) => {
   fc.assert(
     fc.property(opcodesOfWrites, anyHead, anyKey, fc.uint8Array({ maxLength: 300 }), (opcode, head, key, payload) => {
       const expected = bodies.write({
@@ -109,7 +109,7 @@ test('L9: a fencing token and lock key appended to a write request decode correc
       t.deepEqual(
         bytes.subarray(before.length),
         bodies.fence(token, lockKey),
-        'the layout matches docs/reference/protocol.md',
+        'the layout matches docs/internals/protocol.md',
       );
       t.is(fenceLength(bytes, before.length, bytes.length), bytes.length - before.length);
       t.is(lockKeyEnd(bytes.length), before.length + lockKey.length);

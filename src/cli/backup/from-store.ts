@@ -30,7 +30,7 @@ interface IntactCopy {
 }
 
 const JOURNAL_ADVICE =
-  'put the journal of this database next to it; if the journal is lost, you can back up the older data without the latest writes by detaching the journal from a copy of the database, as described under "Journal" in docs/reference/store-format.md';
+  'put the journal of this database next to it; if the journal is lost, you can back up the older data without the latest writes by detaching the journal from a copy of the database, as described under "Journal" in docs/internals/store-format.md';
 
 /**
  * Writes a backup of the durable store. Returns true if it completed, or false if a signal interrupted it.

@@ -1,6 +1,6 @@
 /**
  * The entry point to the gossip protocol. A `Gossip` is one member of a group, with its own replica of the shared map.
- * All I/O goes through injected interfaces. The protocol is described in docs/design/gossip.md.
+ * All I/O goes through injected interfaces. The protocol is described in docs/internals/gossip.md.
  */
 
 import type { Channel, ChannelHandler } from '../../base/ports.ts';

@@ -1,5 +1,5 @@
 /**
- * Defines the SQL tables of a durable store (docs/reference/store-format.md), and converts owners, watermarks and keys
+ * Defines the SQL tables of a durable store (docs/internals/store-format.md), and converts owners, watermarks and keys
  * to and from their rows. Long keys are indexed by a prefix and a hash, large values are split into chunks (`pieces` in
  * the tables), and each row has a checksum.
  */

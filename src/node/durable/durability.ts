@@ -1,5 +1,5 @@
 /**
- * Coordinates everything that a node does to persist keys in the durable store (docs/design/store.md). The cluster map
+ * Coordinates everything that a node does to persist keys in the durable store (docs/internals/store.md). The cluster map
  * specifies whether the cluster has a store, and its mode. A node that lacks that kind of store still takes part, and
  * behaves as if its store were failing.
  *

@@ -1,5 +1,5 @@
 /**
- * Checks recorded client histories in the kvh/1 format (docs/design/histories.md). It verifies per-key linearizability,
+ * Checks recorded client histories in the kvh/1 format (docs/internals/histories.md). It verifies per-key linearizability,
  * mutual exclusion and fencing tokens of locks, fenced writes, and grow-only sets. Start reading at `judge.ts`, then
  * `register/judge-register.ts` and `register/search.ts`.
  */
@@ -15,7 +15,7 @@ export { formatVerdict } from './report.ts';
 /**
  * Checks a recorded history of client operations for violations of linearizability and of the lock guarantees.
  *
- * The history has one JSON object per line, in the kvh/1 format (docs/design/histories.md). All times in it are in
+ * The history has one JSON object per line, in the kvh/1 format (docs/internals/histories.md). All times in it are in
  * nanoseconds, including `ttl`, `skew` and `late`. A read at level `stale` or `mono` is checked only against that
  * weaker guarantee. Reads whose outcome is not `ok` are ignored.
  *

@@ -1,4 +1,4 @@
-/** Every request over a real socket, as docs/reference/protocol.md specifies it. */
+/** Every request over a real socket, as docs/internals/protocol.md specifies it. */
 import test from 'ava';
 import { connect, startNode } from '../../../src/index.ts';
 import * as bodies from '../../helpers/bodies.ts';

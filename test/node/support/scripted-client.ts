@@ -1,4 +1,4 @@
-/** A client of a scripted node that sends raw frames, and decodes the replies as docs/reference/protocol.md describes. */
+/** A client of a scripted node that sends raw frames, and decodes the replies as docs/internals/protocol.md describes. */
 import { codeOfWire } from '../../../src/errors.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import * as bodies from '../../helpers/bodies.ts';

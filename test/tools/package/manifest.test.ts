@@ -16,7 +16,7 @@ test('the version in package.json is valid for the changelog and matches package
 
 test('the changelog lists the same releases that the upgrade tests and formats.md refer to', (t) => {
   const tested = Object.values(versions).filter((value) => typeof value === 'string');
-  const table = /^## Releases\n\n(.*?)\n\n/ms.exec(read('docs/reference/formats.md'))?.[1] ?? '';
+  const table = /^## Releases\n\n(.*?)\n\n/ms.exec(read('docs/operations/upgrading.md'))?.[1] ?? '';
   const known = new Set<string>([...tested, ...(table.match(/\b[0-9a-f]{7}\b/g) ?? [])]);
   // The changelog starts after the first build, and protocol version 2 was never released by itself.
   for (const commit of [versions.RELEASED, versions.RELEASED_VERSION_2]) known.delete(commit);

@@ -148,7 +148,7 @@ async function stopAll(
 /**
  * Waits until every node logs that writes to its durable store fail. The test causes the failure by locking the SQLite
  * tables. A node notices the lock only after a delay, because it writes to a journal file before it writes to SQLite
- * (rule S34 in docs/design/store.md).
+ * (rule S34 in docs/internals/store.md).
  */
 async function untilJournalsFail(cluster: ProcessCluster): Promise<void> {
   await until(() => cluster.logged('store fails').length >= cluster.nodes.length, {

@@ -1,6 +1,6 @@
 /**
  * Names the few keys that all clients compete for in the chaos lock scenario. A numeric hash tag puts each lock in the
- * same partition as the keys that it guards, which fenced writes require (rule L9 in docs/design/locks.md).
+ * same partition as the keys that it guards, which fenced writes require (rule L9 in docs/internals/locks.md).
  *
  *     chaos:lock:{3}    the lock; its value counts the releases that also stored a value (rule L8)
  *     chaos:guard:{3}   written with the lock's fencing token, even by holders whose lease has expired

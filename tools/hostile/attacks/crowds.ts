@@ -61,7 +61,7 @@ const churn: Attack = {
       const reply = await wire.request('GETK', 1, getk('churn'), patience.hangMs);
       // Any reply, even an error, counts as success, because the request may be forwarded to another node. A closed
       // connection is acceptable too: a node that stalls until its read leases expire may close connections with
-      // pending replies (rule R12 in docs/design/replication.md).
+      // pending replies (rule R12 in docs/internals/replication.md).
       if (reply === null && wire.closed) tally.dropped += 1;
       else if (reply === null) tally.hung('no answer to a lone request');
       else tally.answered += 1;

@@ -42,7 +42,7 @@ const unauthenticated = exchangeAttack({
 
 type Prove = (secret: string, helloBody: Buffer, nonce: Buffer) => Buffer;
 
-/** Computes the login's challenge response from docs/reference/protocol.md, without using keyval's own code. */
+/** Computes the login's challenge response from docs/internals/protocol.md, without using keyval's own code. */
 const prove =
   (side: string): Prove =>
   (secret, helloBody, nonce) =>

@@ -58,7 +58,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await holds(t, next, [again, C]);
     await holds(t, next, [A], 2);
     t.deepEqual(await next.read(3, () => t.fail()), { mark: null, damage: null });
-    // These bytes are the row in the layout of docs/reference/store-format.md.
+    // These bytes are the row in the layout of docs/internals/store-format.md.
     const checksum = crc32(
       Buffer.from('0002 0001 00000003 b2d05e00 00000001 000000000000 61 6f6e65'.replaceAll(' ', ''), 'hex'),
     );
