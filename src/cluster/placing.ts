@@ -1,5 +1,8 @@
 /**
  * Rebalances the replicas after members or placement settings have changed, and when the removal of a member stalls.
+ *
+ * The commander computes the placement, because in the reducer every improvement would need a new cluster version (H18,
+ * H23). Replicas that an operator has moved stay where they are until the next placement.
  */
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { PlaceCommand, RetargetCommand } from './commands.ts';

@@ -1,11 +1,19 @@
 /**
- * The layout of a backup file (docs/operations/backup.md). Numbers are big-endian. The file is written and read
- * strictly in sequence, so it can be streamed through a pipe.
+ * The layout of a backup file. Numbers are big-endian. The file is written and read strictly in sequence,
+ * so it can be streamed through a pipe.
  *
  *     file    "KVBACKUP" | format u16 | head | (partition | (rows | more…)… | end)… | finish
  *     block   kind u8 | length u32 | body | CRC-32 of kind, length and body, seeded with the previous block's CRC
  *
- * The body of a `rows` block has the layout of base/wire-rows.ts. Its last value may continue in `more` blocks.
+ * The CRC is zlib's, and the first block's seed is 0. A file without a `finish` block is truncated.
+ *
+ * The `head` block is a JSON object with `cluster` (the cluster ID), `partitions`, `prefix`, `begun` (Unix ms),
+ * `version` and `ttlDowntime` (`count` if TTLs run from the timestamp of their partition). Readers ignore other fields.
+ * Each partition appears at most once, in any order, with the revision and time of its snapshot.
+ *
+ * The body of a `rows` block has the layout of base/wire-rows.ts. Its last value may continue in `more` blocks. In a
+ * backup of a running cluster below cluster version 5, or one that an older release made, the rows have revision 0, and
+ * the partition's revision is an upper bound for theirs.
  */
 
 export const MAGIC: Uint8Array = new TextEncoder().encode('KVBACKUP');

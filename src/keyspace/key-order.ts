@@ -8,6 +8,9 @@
  * - When keys arrive in ascending order, a full node stays full and a new one is started. Such an insertion also skips
  *   the search.
  * - A sparse node is dissolved into its two siblings, or takes entries from one of them.
+ *
+ * Every replica maintains the tree as it applies entries. Building it on demand would make insertions cheaper, but the
+ * first listing after a restart or failover would block the node while it sorts all keys.
  */
 
 import type { Arena } from '../base/arena.ts';

@@ -1,6 +1,10 @@
 /**
  * The types of cluster administration requests (CLUS) and their replies (CLUD). They are sent as JSON, and later
  * versions may add fields.
+ *
+ * A client sends `transfer` to the partition's primary. A node rejects `reform` while it has a link to another member.
+ * Because the node may be cut off, a client must also send `isTrial: false` only if no other member replies to
+ * `status`, including members that an earlier forced recovery separated from this cluster.
  */
 
 export type ClusterRequest =

@@ -13,6 +13,9 @@
  *                 token u64 (of the converted grant, or 0) | session 16 bytes | flow u32 | waited u32 (ms) |
  *                 name text8
  *   DLKV   partition u16 | attachment u64 | sequence u32 | cycle … (JSON, as in FAIL)
+ *
+ * A lock's waits list the conversions first and then the queue, each in order. A wait has flow 0 if it is listed only
+ * because other requests are queued after it. Grants without a flow are omitted.
  */
 import type { ByteReader } from '../base/byte-reader.ts';
 import { bytesEqual, hexOf } from '../base/bytes.ts';

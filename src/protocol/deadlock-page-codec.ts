@@ -7,6 +7,10 @@
  *   DLKP   flags u8 | owners, or locks as in DLKA
  *          flags: 1 last page, 2 partial report, 4 continues the previous page's lock, 8 contains owners
  *   owners format u8 | a list of u32 hash buckets (format 0), or a bitmap of all buckets (format 1)
+ *
+ * A member ignores kind 2 more than 2 s after the previous request. After the last page, kind 2 has no reply and only
+ * keeps the round valid for DLKV. An owner's bucket is (the first u32 of its session ID + its flow) mod 2^20, and
+ * bucket N is bit N mod 8 of byte N / 8 in the bitmap.
  */
 import { readU32 } from '../base/bytes.ts';
 import { OWNER_BITMAP_BYTES, OWNER_BUCKETS, OwnerFilter } from '../base/owner-filter.ts';

@@ -2,6 +2,13 @@
  * The types of the administration requests (CLUS) that inspect and break locks, and of their replies (L14). They are
  * sent as JSON, and later versions may add fields. Fencing tokens are decimal strings, and sessions are hexadecimal
  * prefixes of their ids. Times are durations in milliseconds, so that no clocks need to be compared.
+ *
+ * A listing starts at the cursor `{"partition":0,"slot":0}`, and restarts after KV_NOT_FOUND. A client that queries all
+ * nodes can use `walked` to detect a partition that moved and was reported twice or not at all.
+ *
+ * Only the key's primary serves `lock` and `break-lock`; other nodes reply with MOVD. `break-lock` names tokens, so a
+ * repeated request receives the same reply and cannot affect a later holder. The tokens from before and after a
+ * conversion both match. It fails with KV_NOT_HELD unless the lock is held, or was recently broken, with one of them.
  */
 
 /** A key, given as a string or, if it is not valid UTF-8, as base64. */

@@ -5,6 +5,8 @@
  * Between nodes at protocol version 2 or later, the caller's proof includes the address of the node that it connects
  * to, and that node's proof covers its entire reply (WLCM). An attacker therefore cannot relay a handshake to a third
  * node to impersonate either side.
+ *
+ * A client's proof omits the address, because a client may reach a node through an address that the node does not know.
  */
 import type { Crypto } from '../base/ports.ts';
 import { NONCE_BYTES, PROOF_BYTES, WELCOME_PROOF } from './hello-codec.ts';

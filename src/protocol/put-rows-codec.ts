@@ -6,6 +6,9 @@
  * The key in the request's header only selects the partition. The reply (DONE) ends with:
  *
  *   written u32 | same u32
+ *
+ * A write per row would cost a request, a log entry and a retry record on every replica. The rows share a revision,
+ * because replication derives an entry's operation number from its position in the log.
  */
 
 import { highU32, lowU32 } from '../base/bytes.ts';

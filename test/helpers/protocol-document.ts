@@ -2,14 +2,14 @@
 import { readFileSync } from 'node:fs';
 
 function readPage(name: string): string {
-  return readFileSync(new URL(`../../docs/reference/${name}.md`, import.meta.url), 'utf8');
+  return readFileSync(new URL(`../../docs/${name}.md`, import.meta.url), 'utf8');
 }
 
-const text = ['protocol', 'protocol-between-nodes'].map(readPage).join('\n');
+const text = ['internals/protocol', 'internals/protocol-between-nodes'].map(readPage).join('\n');
 
 /** Returns the error codes that have a table row in errors.md, to which the protocol page links for their meanings. */
 export function errorPageCodes(): Set<string> {
-  return new Set(readPage('errors').match(/(?<=^\| `)KV_\w+(?=` \|)/gm));
+  return new Set(readPage('reference/errors').match(/(?<=^\| `)KV_\w+(?=` \|)/gm));
 }
 
 export interface Table {
@@ -54,6 +54,12 @@ export function tableUnder(heading: string, nth = 0): Table {
   const found = tables.filter((table) => table.heading === heading)[nth];
   if (found === undefined) throw new Error(`docs/internals/protocol.md has no table ${nth} under '${heading}'`);
   return found;
+}
+
+/** Returns the header comment of a file below src/, to which the protocol pages refer for a layout. */
+export function headerOf(path: string): string {
+  const source = readFileSync(new URL(`../../src/${path}`, import.meta.url), 'utf8');
+  return source.slice(0, source.indexOf('*/'));
 }
 
 /** Removes the backticks around a cell's text. */

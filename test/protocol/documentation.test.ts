@@ -35,6 +35,7 @@ import { decodeOne } from '../helpers/decode.ts';
 import {
   errorPageCodes,
   example,
+  headerOf,
   headings,
   numberIn,
   type Table,
@@ -78,12 +79,14 @@ const known = Object.entries(opcodes).flatMap(([name, opcode]) => (typeof opcode
 
 test('protocol.md documents exactly the opcodes that the code defines', (t) => {
   const ofHeadings = headings.filter((heading) => /^[A-Z]{4}$/.test(heading));
-  const ofTables = ['Requests', 'Status and administration', 'Writes'].flatMap((heading) => opcodesIn(tables, heading));
-  t.deepEqual([...new Set([...ofHeadings, ...ofTables])].sort(), known.sort());
+  const sections = ['Requests', 'Status and administration', 'Writes'];
+  const ofTables = tables.filter(({ heading }) => sections.includes(heading)).flatMap(opcodesIn);
+  const ofPeers = tables.filter(({ columns }) => columns[0] === 'frame').flatMap(opcodesIn);
+  t.deepEqual([...new Set([...ofHeadings, ...ofTables, ...ofPeers])].sort(), known.sort());
 });
 
-function opcodesIn(from: readonly Table[], heading: string): string[] {
-  const cells = from.filter((table) => table.heading === heading).flatMap((table) => table.rows.flat());
+function opcodesIn(table: Table): string[] {
+  const cells = table.rows.flat();
   return cells.flatMap((cell) => [...cell.matchAll(/`([A-Z]{4})`/g)].map((match) => match[1] as string));
 }
 
@@ -196,6 +199,10 @@ const places: readonly [heading: string, field: string, at: number, table?: numb
   ['LODD', 'failed', loading.LOADED_FAILED],
   ['LODD', 'count', loading.LOADED_COUNT],
   ['LODD', 'failures', loading.LOADED_FAILURES],
+];
+
+/** The same for the layouts in the header of peer-codec.ts. */
+const peerOffsets: readonly [opcode: string, field: string, at: number][] = [
   ['ACKN', 'status', peer.ACK_STATUS],
   ['ACKN', 'configuration', peer.ACK_CONFIGURATION],
   ['ACKN', 'epoch', peer.ACK_EPOCH],
@@ -204,8 +211,8 @@ const places: readonly [heading: string, field: string, at: number, table?: numb
   ['BEAT', 'version', peer.BEAT_VERSION],
   ['BEAT', 'sent', peer.BEAT_SENT],
   ['BEAT', 'echo', peer.BEAT_ECHO],
-  ['STLL', 'node', peer.STALL_NODE],
-  ['STLL', 'stalled', peer.STALL_MS],
+  ['STLL', 'nodeId', peer.STALL_NODE],
+  ['STLL', 'stalledMs', peer.STALL_MS],
   ['CONF', 'epoch', peer.NAMED_EPOCH],
   ['CNFD', 'epoch', peer.NAMED_EPOCH],
   ['LRLS', 'epoch', peer.NAMED_EPOCH],
@@ -230,8 +237,24 @@ test('the documented field offsets match the offsets in the code', (t) => {
     const row = tableUnder(heading, table).rows.find(([, name]) => name === field);
     t.is(row?.[0], String(at), `${heading} ${field}`);
   }
-  const record = tableUnder('APND', 1).rows.map(([offset, field]) => [field, Number(offset)]);
-  t.deepEqual(record, [
+});
+
+/** Returns the fields and offsets that the header of peer-codec.ts gives for a frame, or for its records if any. */
+function peerLayout(opcode: string): [field: string, at: number][] {
+  const header = headerOf('protocol/peer-codec.ts').replaceAll(/\|\n \* +/g, '| ');
+  const [, frame = '', record] = new RegExp(` {3}${opcode} {3}(.*)(?:\\n \\* +record: (.*))?`).exec(header) ?? [];
+  let next = 0;
+  return (record ?? frame).split(' | ').map((field) => {
+    const [name = '', ...type] = field.split(' ');
+    const at = next;
+    next += sizeOf(type.join(' ')) ?? Number.NaN;
+    return [name, at];
+  });
+}
+
+test('the layouts in the header of peer-codec.ts match the offsets in the code', (t) => {
+  for (const [opcode, field, at] of peerOffsets) t.is(new Map(peerLayout(opcode)).get(field), at, `${opcode} ${field}`);
+  t.deepEqual(peerLayout('APND'), [
     ['length', peer.RECORD_LENGTH],
     ['partition', peer.RECORD_PARTITION],
     ['configuration', peer.RECORD_CONFIGURATION],
@@ -239,13 +262,13 @@ test('the documented field offsets match the offsets in the code', (t) => {
     ['operation', peer.RECORD_OPERATION],
     ['commit', peer.RECORD_COMMIT],
     ['kind', peer.RECORD_KIND],
-    ['time', peer.RECORD_TIME],
+    ['timeMs', peer.RECORD_TIME],
     ['body', peer.RECORD_BODY],
   ]);
 });
 
 test('the documented types of replication log entries match the code', (t) => {
-  const documented = tableUnder('APND', 2).rows.map(([kind]) => Number(kind));
+  const documented = tableUnder('APND').rows.map(([kind]) => Number(kind));
   t.deepEqual(
     documented,
     [...Object.values(EntryKind), ...Object.values(WriteKind)].sort((one, other) => one - other),
@@ -253,8 +276,8 @@ test('the documented types of replication log entries match the code', (t) => {
 });
 
 test('the documented tags of the sections of a snapshot match the code', (t) => {
-  const documented = tableUnder('SNAP', 1).rows.map(([tag]) => Number(tag));
-  t.deepEqual(documented, Object.values(Part));
+  const parts = [...headerOf('state/snapshot/layout.ts').matchAll(/^ \* {5,6}(\d+) (\w+)/gm)];
+  t.deepEqual(Object.fromEntries(parts.map(([, tag, name]) => [name, Number(tag)])), Part);
 });
 
 /** Sends the example's client frames to a node and checks that the replies match the document byte for byte. */

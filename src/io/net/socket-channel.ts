@@ -1,6 +1,9 @@
 /**
  * Adapts a TCP or TLS socket to the `Channel` interface. It disables Nagle's algorithm, enables TCP keep-alive to
  * detect dead peers, and delivers received data as plain Uint8Arrays.
+ *
+ * Writes go through the socket's stream. Writing to its private descriptor would save only about 5 % of the CPU time,
+ * which does not justify an undocumented API.
  */
 import type { OnReadOpts, Socket } from 'node:net';
 import type { Channel, ChannelHandler } from '../../base/ports.ts';

@@ -1,6 +1,8 @@
 /**
  * The client side of TLS: loads trusted CAs and client certificates, connects, and explains handshake failures.
  * Certificate verification cannot be disabled.
+ *
+ * The settings are plain data, so that they can be passed to worker threads.
  */
 import { X509Certificate } from 'node:crypto';
 import { isIP, type Socket, type TcpNetConnectOpts } from 'node:net';

@@ -4,6 +4,9 @@
  * All session IDs of a client share a prefix, called the owner. A connection's owner comes from its HELO frame, or else
  * from the first session that it uses. On a link between nodes, an OWNR frame sets the owner before each forwarded
  * request.
+ *
+ * Attachments are small numbers that recur in many partitions. Without this check, a flipped bit or a routing error
+ * could write, lock or unlock on behalf of another client.
  */
 
 import { readI32, readU32 } from '../../base/bytes.ts';

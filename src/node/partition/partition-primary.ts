@@ -5,6 +5,8 @@
  * Ordinary requests allocate no objects. Requests that wait longer, such as lock waits and reads of an expiring key,
  * are tracked separately. When the cluster map assigns another primary, this role ends and waiting clients are
  * redirected (R16).
+ *
+ * Each epoch has its own instance, so pending requests and timers cannot leak into the next epoch.
  */
 
 import { readI32 } from '../../base/bytes.ts';

@@ -1,6 +1,9 @@
 /**
  * Encodes one page of a range: the committed keys of several partitions, merged in byte order. The node keeps no state
  * between pages, because the client resumes with a narrower range.
+ *
+ * Only the first partition may make a request wait, and the others are skipped unless they are readable immediately.
+ * The rules for leases, expiry and the store thus need no variant for several partitions.
  */
 import { readU16, writeU16 } from '../../base/bytes.ts';
 import { KeyRange, RangeMerge } from '../../keyspace/key-range.ts';

@@ -5,6 +5,8 @@
  *
  * To other clients the session appears to end immediately, because a request for one of its locks releases that lock
  * first.
+ *
+ * If the primary changes before the session has ended, the session gets a new lease at the next primary.
  */
 
 import { writeU32 } from '../../base/bytes.ts';

@@ -1,6 +1,9 @@
 /**
  * This node's view of another node: its connections, incarnation and health, and the leases between the two. Each pair
  * of nodes has one control connection, and one bulk connection for large transfers.
+ *
+ * A member that loses a replica and is assigned it again has discarded the entries that it acknowledged. A primary
+ * therefore trusts a follower's progress only once `settledVersion` covers the partition's configuration.
  */
 import type { Address } from '../../base/ports.ts';
 import { NO_MEMBER } from '../../protocol/hello-codec.ts';

@@ -1,4 +1,9 @@
-/** Turns the nodes' cumulative counters into the rates and percentiles that the charts show. */
+/**
+ * Turns the nodes' cumulative counters into the rates and percentiles that the charts show.
+ *
+ * Each report is compared with the same node's previous one, on that node's clock, so a restart or a slow reply causes
+ * no spike.
+ */
 import type { NodeReport, StatusDocument } from '../../documents/status-json.ts';
 import type { CounterFacts, HistogramFacts } from '../../protocol/node-facts.ts';
 

@@ -1,4 +1,9 @@
-/** Sends requests to the HTTP API of the node that served the page. The credentials exist only in this object. */
+/**
+ * Sends requests to the HTTP API of the node that served the page. The credentials exist only in this object.
+ *
+ * A reload therefore needs a new login. A cookie would need sessions that all nodes share and can revoke, and the
+ * browser would also send it to other ports of the same host.
+ */
 
 const TIMEOUT_MS = 15_000;
 
