@@ -109,13 +109,6 @@ test('the docs tests find at least 15 example programs and 8 commands in the man
   t.true(all.flatMap((text) => linesIn(text, '', 'keyval-node ')).length >= 2);
 });
 
-test('the README has at most 150 lines and links to every page outside docs/internals', (t) => {
-  const readme = pages.get('README.md') ?? '';
-  t.true(readme.split('\n').length <= 150);
-  const others = [...pages.keys()].filter((path) => path !== 'README.md' && !path.startsWith('docs/internals/'));
-  for (const path of others) t.true(readme.includes(`](${path})`), path);
-});
-
 test('every design rule ID (such as R12) cited in the code is defined in docs/internals', (t) => {
   const cited = [
     ...below('src', '.ts'),

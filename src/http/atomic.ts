@@ -1,4 +1,9 @@
-/** Handles `POST /atomic`, which runs the transaction in its JSON body. */
+/**
+ * Handles `POST /atomic`, which runs the transaction in its JSON body.
+ *
+ * A check or get needs the `read` permission, an `incr` needs `read` and `write`, and other operations need `write`. A
+ * fence also needs `lock`.
+ */
 import type { AtomicOperation } from '../client/transactions/operations.ts';
 import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../documents/atomic-json.ts';
 import { KeyvalError, usage } from '../errors.ts';

@@ -1,4 +1,9 @@
-/** Serves the routes under `/locks`, which list, inspect and break locks as `keyval locks` does (L14). */
+/**
+ * Serves the routes under `/locks`, which list, inspect and break locks as `keyval locks` does (L14).
+ *
+ * Reading requires the `lock` or `admin` permission for the key or the entire prefix. Breaking requires `admin`, and is
+ * safe to repeat. Listings show a permit with the mode `concurrent-write`, and a read lock with `protected-read`.
+ */
 
 import type { ClusterAdmin } from '../client/admin/cluster-admin.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';

@@ -1,6 +1,10 @@
 /**
  * Handles HTTP GET and HEAD requests for a single key. A large value is fetched from the primary only if the response
  * needs it and this node has no copy.
+ *
+ * With `?local`, a node that does not host the key's partition replies with 404 and without `X-Age-Ms`. A caller that
+ * has checked a value's size with `?details` can send its revision in `If-Match`, so that it never downloads a larger
+ * replacement.
  */
 
 import type { Outline } from '../client/connection/reply-decoders.ts';

@@ -1,6 +1,9 @@
 /**
  * Serves `/vine`, the eventually consistent map that nodes replicate by gossip, from this node's own copy. No request
  * waits for another node or needs a quorum.
+ *
+ * A body sent as `application/json` is stored as the parsed value, and one sent as `application/octet-stream` as bytes.
+ * Any other body is a string if it is valid UTF-8. A write is lost if this node dies before passing it on.
  */
 
 import { isUtf8 } from 'node:buffer';

@@ -1,4 +1,9 @@
-/** Handles HTTP PUT, POST, PATCH and DELETE requests for a single key, including conditions, fencing tokens and TTLs. */
+/**
+ * Handles HTTP PUT, POST, PATCH and DELETE requests for a single key, including conditions, fencing tokens and TTLs.
+ *
+ * A streamed body is not retained, so a failover during its upload causes 503 or 504 instead of a retry. An upload
+ * reserves its memory on the primary when it starts, so many slow uploads can cause other large writes to be rejected.
+ */
 
 import { formatKey } from '../client/input/key-in-errors.ts';
 import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/request-options.ts';

@@ -58,10 +58,10 @@ needs('curl').serial(
       '{"revision":"R"}',
       '[{"prefix":"app/flags/"},"app/greeting"]',
       '[{"key":"app/flags/beta","bytes":2,"revision":"R"}]',
-      '{"revision":"R","sum":"1","values":[]}',
-      '{"revision":"R"}',
       '{"revision":"R"}',
       '{"released":true}',
+      '{"revision":"R","sum":"1","values":[]}',
+      '{"revision":"R"}',
       '',
     ]);
 

@@ -1,6 +1,10 @@
 /**
  * `npm run bench`: measures the throughput and latency of three local nodes. Samples alternate with those of a raw TCP
  * echo server, which is the baseline. Prints a table and saves all results in `.bench/`.
+ *
+ * Each system runs each case twice to warm up. The systems then alternate in rounds of 1 s, and each ratio is computed
+ * within a round. The client checks every value that it reads, and the warm-up verifies that no lock has two holders.
+ * The echo frames have the same mean size as keyval's, and the same number are in flight.
  */
 
 import { mkdirSync, writeFileSync } from 'node:fs';

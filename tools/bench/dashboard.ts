@@ -1,6 +1,10 @@
 /**
  * `npm run bench -- dashboard`: fills three nodes with keys and locks, and measures the dashboard in Chromium: the load
  * time of each view, the CPU time that open dashboards cost the nodes, and the time until a killed node is shown.
+ *
+ * One lock in 20 has a waiter. A load starts with an empty cache and ends when the view's data is visible. CPU time is
+ * that of the node that serves five dashboards, including its idle work. The manual's figures use `--seconds 12` and 32
+ * partitions; the cost of the Cluster view grows with that number.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';

@@ -1,6 +1,10 @@
 /**
  * `npm run bench -- deadlock`: measures the latency and CPU cost of deadlock detection on three real nodes while many
  * lock requests are waiting.
+ *
+ * All requests wait in one partition. Times are in periods of the detector, which last 1 s. CPU time is the sum over
+ * the nodes' main threads, including idle work. The stall is the most CPU time that a node used between two 10 ms
+ * timers. A chain is the worst case: every request could be part of a cycle, so each full search transfers all of them.
  */
 
 import { mkdtempDisposableSync } from 'node:fs';

@@ -1,6 +1,11 @@
 /**
  * `npm run bench -- eviction`: compares the hit rates of `eviction=lru` and `eviction=ttl` on three nodes with that of
  * Redis's `volatile-lru`, on the same Zipf workload and with the same number of cached keys.
+ *
+ * One client reads keys with a Zipf exponent of 0.99, and writes 1,000 bytes with a TTL of one hour after each miss.
+ * The values total ten times the memory limit. Redis receives the same sequence, with its `maxmemory` adjusted until it
+ * holds as many keys. The hit rate covers 200,000 reads after a warm-up with as many. The benchmark fails if
+ * `eviction=lru` has less than 0.95 of Redis's hit rate.
  */
 
 import { Prng } from '../../src/base/prng.ts';

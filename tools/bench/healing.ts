@@ -1,6 +1,9 @@
 /**
  * `npm run bench -- healing`: measures how long it takes to move or rebuild replicas after a membership change, and how
  * that affects concurrent requests.
+ *
+ * By default, a cluster grows from three members to five and shrinks to a different three. `--case loss` kills one of
+ * five members, and counts the time after `replace-after`. Values have 1 KiB, and `loadgen --verify` runs throughout.
  */
 
 import { mkdtemp, rm } from 'node:fs/promises';

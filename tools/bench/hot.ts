@@ -1,6 +1,10 @@
 /**
  * `npm run bench -- hot`: measures how fast several processes can read one hot key while it is being written. It
  * compares reads from the primary, from cached copies on other nodes, and from the client's near cache.
+ *
+ * Two further clients write the key and read it in `lease` mode, and their history must be linearizable. Use the
+ * cluster benchmark to estimate what one client achieves. The rates here are higher because eight clients keep all
+ * cores busy, more reads share each system call, and one key stays in the CPU cache.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -1,6 +1,9 @@
 /**
  * The client process that runs the cluster benchmark against Redis or redlock: `peers.ts PEER KEYS`. Each system gets
  * its own servers, and its client pipelines the requests of one event-loop turn.
+ *
+ * Redis is one `redis-server` without persistence, accessed through ioredis. For `WAIT 1` it has one replica, for which
+ * every SET waits. redlock uses three servers, with its default retry delay of 200 ms and with one of 20 ms.
  */
 import { RedisServer, Redlock } from '../redis.ts';
 import { KeySpace, type Store } from './cases.ts';

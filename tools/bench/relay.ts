@@ -1,6 +1,9 @@
 /**
  * `npm run bench -- relay`: measures the throughput of a client behind a TCP load balancer, relative to a client that
  * connects directly.
+ *
+ * The load is 80 % gets and 20 % puts, and alternates between the routes every 300 ms. The balancer is a TCP relay in
+ * Node.js on the same machine. The result is the median of 15 rounds.
  */
 
 import { type Client, connect } from '../../src/index.ts';

@@ -1,6 +1,9 @@
 /**
  * `npm run bench -- size`: measures the CPU usage of idle nodes in real clusters of several sizes, and the time to
  * restore all replicas after members are killed.
+ *
+ * Every member sends every other member ten heartbeats per second. An idle node therefore receives about 120 frames/s
+ * among 12 members and 1,000 among 100, and the busiest node twice as many.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';

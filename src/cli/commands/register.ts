@@ -1,4 +1,9 @@
-/** `keyval register KEY VALUE` maintains an ephemeral key until the process receives a signal. */
+/**
+ * `keyval register KEY VALUE` maintains an ephemeral key until the process receives a signal.
+ *
+ * The key's lock has the label `register`. `keyval locks break` deletes the key, but a running holder restores it.
+ * `keyval restore` treats the key as existing, and `keyval import` counts its line against `--max-errors`.
+ */
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { Registration } from '../../client/locks/registration.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';

@@ -1,6 +1,9 @@
 /**
  * Converts input in any format other than NDJSON to rows. The entire input is converted first, so that nothing is
  * stored unless all of it is valid.
+ *
+ * A CSV file at the limits for bytes and keys takes about 1.2 GiB of memory. A key with two different values is an
+ * error, except in `.env` files and listings, where the last value wins.
  */
 import { KeyvalError } from '../../errors.ts';
 import { readConsul } from './consul.ts';

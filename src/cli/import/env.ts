@@ -2,6 +2,10 @@
  * Reads `.env` files. Shells, Docker Compose and the dotenv libraries disagree on the details. This reader follows
  * Compose for quotes and comments and dotenv for backticks, but never expands a variable or runs a command. It reports
  * every value that these programs read differently. `util.parseEnv` is not used because it skips invalid lines.
+ *
+ * A line may start with `export`, quoted values may span lines, and the last value of a name wins. Single quotes are
+ * literal, so they suit Windows paths. Double quotes interpret `\n`, `\r`, `\t`, `\\`, `\"` and `\$`. In an unquoted
+ * value, `#` starts a comment only after a space or a tab.
  */
 import { InputError, quoted } from './input-error.ts';
 import type { RowSet } from './row-set.ts';

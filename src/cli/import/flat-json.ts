@@ -1,4 +1,9 @@
-/** Reads a flat JSON object, such as `{"host":"db1","port":5432}`, in which each member is a key with its value. */
+/**
+ * Reads a flat JSON object, such as `{"host":"db1","port":5432}`, in which each member is a key with its value.
+ *
+ * Strings lose their quotes, so a string for the JSON codec must be written as `"\"debug\""`. An object with a member
+ * named `key` or `value` is detected as an NDJSON row, and needs `--format json`.
+ */
 import { InputError, quoted } from './input-error.ts';
 import { JsonCursor } from './json-cursor.ts';
 import type { RowSet } from './row-set.ts';

@@ -1,4 +1,10 @@
-/** Finds the separator and the header row of a CSV or TSV file, and the meaning of its columns. */
+/**
+ * Finds the separator and the header row of a CSV or TSV file, and the meaning of its columns.
+ *
+ * The header row determines the separator (a comma, a semicolon, a tab or `|`), unless `--separator` or a first line
+ * such as `sep=;` specifies it. Rows above the header are skipped if they have one field or start with `#`. Column
+ * names may be in any letter case, and `name` is the key if there is no column `key`.
+ */
 import { counted } from '../../base/counted.ts';
 import { InputError, quoted } from './input-error.ts';
 import { normalizeName } from './json-cursor.ts';

@@ -9,6 +9,9 @@
  *
  * The command is started directly where there is no /bin/sh, as in some container images and on Windows, and where
  * processes cannot be listed, because signals could then only be sent to the supervisor.
+ *
+ * Unlike under flock(1), the command inherits no other ignored signal; `sh -c 'trap "" INT; exec command'` ignores one.
+ * It also inherits the soft limit on open files that Node.js has raised to the hard limit.
  */
 import { isUtf8 } from 'node:buffer';
 import { type ChildProcess, type IOType, spawn } from 'node:child_process';

@@ -1,4 +1,8 @@
-/** Runs the commands that print a stream of updates until they are interrupted. */
+/**
+ * Runs the commands that print a stream of updates until they are interrupted.
+ *
+ * If the pipe is closed, the command exits with 0 at its next write. After signal n, it exits with 128 + n.
+ */
 import { ExitCode } from '../../errors.ts';
 import { Interruption } from '../bulk/interruption.ts';
 import { type BytesClient, openClient } from './connection.ts';

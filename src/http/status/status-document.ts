@@ -1,4 +1,9 @@
-/** Builds the response to `GET /status` from a survey of the cluster. It copies no field that can contain a key. */
+/**
+ * Builds the response to `GET /status` from a survey of the cluster. It copies no field that can contain a key.
+ *
+ * A histogram has one count for each upper bound in `boundsMs`, followed by the count above the last bound. The
+ * counters exclude status queries, listings, watches, releases and lease renewals.
+ */
 import { counted } from '../../base/counted.ts';
 import { canLoseText, heldKeysOf, type UpNode } from '../../client/admin/health.ts';
 import type {

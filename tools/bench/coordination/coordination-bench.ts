@@ -1,6 +1,9 @@
 /**
  * `npm run bench -- coordination`: compares keyval's transactions and watches with etcd, and its semaphores with
  * redis-semaphore. It also measures barriers, conflicting transactions, and watches during a failover.
+ *
+ * keyval has three nodes without a store. etcd has three members with their data on tmpfs, and its client `etcd3` is
+ * connected to the leader. The systems alternate for five rounds of 2 s, and all figures include the client's cost.
  */
 
 import { existsSync, statfsSync } from 'node:fs';

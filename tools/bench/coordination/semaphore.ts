@@ -2,6 +2,9 @@
  * Compares `kv.semaphore` with redis-semaphore on one Redis server: first on one node, which like Redis replicates
  * nothing, and then on three. All callers run in this process and share one client per system, so the benchmark can
  * count how many of them work at a time.
+ *
+ * Each caller works for 5 ms. keyval serves the callers in order, whereas redis-semaphore lets a caller take the permit
+ * that it has just released, which explains its long waits.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';

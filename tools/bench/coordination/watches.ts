@@ -1,4 +1,9 @@
-/** Measures the latency of watch events, and how the cost of starting a watch depends on the number of keys. */
+/**
+ * Measures the latency of watch events, and how the cost of starting a watch depends on the number of keys.
+ *
+ * Events are measured with one put in flight. A new cluster has a higher p99 for about its first 15,000 events, while
+ * V8 optimizes the code.
+ */
 import { EventEmitter, once } from 'node:events';
 import { Etcd3 } from 'etcd3';
 import type { Client } from '../../../src/client.ts';

@@ -1,6 +1,14 @@
 /**
  * `npm run bench -- growth`: checks that CPU time and memory grow at most linearly with each input that a user can
  * scale, such as the number of keys or locks.
+ *
+ * CPU time is the user and system time of all threads, minus that of the idle process, as the median of seven samples.
+ * Memory is heap plus array buffers after a collection, minus a baseline. It includes fixed costs, so linear growth
+ * shows as less than 10 times, and it excludes the lease-renewal thread.
+ *
+ * With 10,000 calls in flight, the garbage collector has to copy their objects, which raises client CPU ratios above
+ * 10. With `--small-heap`, both sizes incur that cost. The rows about held locks keep at most 1,000 calls in flight.
+ * Client CPU ratios vary between runs, so repeat a row that is close to the limit.
  */
 import { Child } from '../../child.ts';
 import { currentMachine, machineText, table } from '../../figures.ts';
