@@ -9,11 +9,13 @@ import { codeBlocks, exampleFiles, manualPages, readText } from '../helpers/manu
 import { folderFor } from '../helpers/notes.ts';
 import { describes, LOCK_EXAMPLES, printedLockExamples, TAKES_LOCK } from './support/lock-examples.ts';
 
-/** The programs of other lock services, which docs/guide/migrating.md shows for comparison. */
-const FOREIGN_PROGRAM = /from '(?:redlock|etcd3)'/;
+/** Returns the file that must state the Node.js version for the programs in `path`. The guide states it once. */
+function versionNoticeFor(path: string): string {
+  return path.startsWith('docs/guide/') ? 'docs/guide/client.md' : path;
+}
 
 test('every code block in the manual that acquires a lock has exactly one entry in LOCK_EXAMPLES, the list of examples that the tests run', (t) => {
-  const examples = printedLockExamples().filter(({ code }) => !FOREIGN_PROGRAM.test(code));
+  const examples = printedLockExamples();
   t.deepEqual(
     examples.filter((example) => LOCK_EXAMPLES.filter((row) => describes(row, example)).length !== 1),
     [],
@@ -45,8 +47,9 @@ test('manual pages and example files state the Node.js version that their progra
       .map((path) => ({ path, code: readText(path) })),
   ];
   for (const { path, code } of programs) {
-    if (/\busing \w+ =/.test(code)) t.true(readText(path).includes('Node.js 24'), path);
-    else if (TAKES_LOCK.test(code)) t.regex(readText(path), /Node\.js 2[24]/, path);
+    const notice = readText(versionNoticeFor(path));
+    if (/\busing \w+ =/.test(code)) t.true(notice.includes('Node.js 24'), path);
+    else if (TAKES_LOCK.test(code)) t.regex(notice, /Node\.js 2[24]/, path);
   }
 });
 
