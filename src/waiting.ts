@@ -40,6 +40,11 @@ export function delay(timers: Scheduler, ms: number, signal?: AbortSignal): Prom
   return new Promise((resolve) => afterOrOnAbort(timers, ms, signal, () => resolve()));
 }
 
+/** Resolves at the end of the current event-loop turn, so that pending I/O is served first. */
+export function turnEnd(timers: Pick<Timers, 'atTurnEnd'>): Promise<void> {
+  return new Promise((resolve) => timers.atTurnEnd(resolve));
+}
+
 interface Timeout {
   readonly timers: Scheduler;
   readonly ms: number;

@@ -1,4 +1,5 @@
 /** Checks data commands and MULTI blocks, divides them into units by slot (X6), and assembles their replies. */
+
 import type { Steps } from '../base/steps.ts';
 import type { Fence } from '../client/input/fence.ts';
 import { nameOf, tagOf, tooManyError } from '../client/transactions/operations.ts';
@@ -7,17 +8,25 @@ import { SUPERUSER } from '../node/access/access.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
+import { turnEnd } from '../waiting.ts';
 import type { Args, Call, DataCommand, Effect } from './commands/command.ts';
 import type { Connection } from './connection.ts';
 import { OutageError } from './errors.ts';
 import { partlyDoneError } from './execution/executor.ts';
 import { bytesOf } from './execution/native-keys.ts';
 import type { Watched } from './execution/overlay.ts';
-import { isRelease, type Outcome, Unit } from './execution/unit.ts';
+import { isRelease, type Outcome, taskUnit, Unit } from './execution/unit.ts';
 import { bytesOfText, NULL_ARRAY, type Reply, ReplyError } from './reply.ts';
 
 /** A command with many keys yields after this many calls, so that it does not stall the node. */
 const CALLS_PER_SLICE = 2048;
+
+/** A KV.UNLOCK in a MULTI block. It runs once the block's calls have taken effect, and not if they have failed (X8). */
+export interface Release {
+  readonly args: Args;
+  run(): Promise<Reply>;
+  reply: Reply;
+}
 
 /** Several calls with one reply. */
 export interface Request {
@@ -28,6 +37,7 @@ export interface Request {
   readonly couldBeSplit: boolean;
   readonly watched?: ReadonlyMap<string, Watched | null> | null;
   readonly fence?: { readonly key: string; readonly token: bigint } | null;
+  readonly releases?: readonly Release[];
   /** Returns the reply, given that of each call. */
   merge(replies: readonly Reply[]): Reply;
 }
@@ -90,7 +100,7 @@ export function firstReplyOf(outcome: Outcome): Reply {
 export function runSlices({ gateway }: Connection, slices: Steps<void>): Promise<undefined> | undefined {
   if (slices.next().done) return undefined;
   const runRest = async (): Promise<undefined> => {
-    do await new Promise<void>((resolve) => gateway.node.context.ports.timers.atTurnEnd(resolve));
+    do await turnEnd(gateway.node.context.ports.timers);
     while (!slices.next().done);
   };
   return runRest();
@@ -104,14 +114,22 @@ export function* mapInSlices<T, R>(items: readonly T[], map: (item: T) => R): St
 
 /** Submits the units of a request, and replies when all have run. */
 export function* submitRequest(connection: Connection, request: Request): Steps<void> {
-  const { calls, watched = null, fence = null } = request;
+  const { calls, watched = null, fence = null, releases = [] } = request;
   const groups = request.isSplittable ? yield* splitBySlot(calls) : [atomicGroup(connection, request)];
-  if (groups.length === 0) return connection.reply(request.merge([]));
-  let bytes = calls.reduce((sum, { args }) => sum + sizeOf(args), 0);
+  if (groups.length + releases.length === 0) return connection.reply(request.merge([]));
+  let bytes = [...calls, ...releases].reduce((sum, { args }) => sum + sizeOf(args), 0);
   const reply = connection.reserveReply(bytes);
   const replies = new Array<Reply>(calls.length).fill(null);
   const failures: ReplyError[] = [];
-  let [left, hasWritten, isAborted] = [groups.length, false, false];
+  let [left, hasWritten, isAborted] = [groups.length + releases.length, false, false];
+  const callsEnded = groups.length > 0 && releases.length > 0 ? Promise.withResolvers<void>() : null;
+  let groupsLeft = groups.length;
+  const onUnitEnded = (): void => {
+    if (--left > 0) return;
+    if (connection.isClosed) return connection.completeReply(reply, null, bytes);
+    const failure = failureOf(failures, hasWritten);
+    connection.completeReply(reply, failure ?? (isAborted ? NULL_ARRAY : request.merge(replies)), bytes);
+  };
   const units = yield* mapInSlices(groups, ({ slot, indexes, keys }) => {
     const own = indexes.map((index) => calls[index] as Call);
     const effect = combinedEffect(own);
@@ -124,10 +142,8 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
         // The memory limit closes a connection, and then cannot limit it any further.
         if (!connection.isClosed) for (const [at, index] of indexes.entries()) replies[index] = outcome[at] as Reply;
       }
-      if (--left > 0) return;
-      if (connection.isClosed) return connection.completeReply(reply, null, bytes);
-      const failure = failureOf(failures, hasWritten);
-      connection.completeReply(reply, failure ?? (isAborted ? NULL_ARRAY : request.merge(replies)), bytes);
+      if (--groupsLeft === 0) callsEnded?.resolve();
+      onUnitEnded();
     });
     unit.isAtomic = !request.isSplittable;
     unit.watched = watched;
@@ -136,8 +152,26 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
     unit.isAlone = fence !== null;
     return unit;
   });
+  const hasSucceeded = async (): Promise<boolean> => {
+    await callsEnded?.promise;
+    return !isAborted && failures.length === 0;
+  };
+  for (const release of releases) units.push(releaseUnit(connection, release, hasSucceeded, onUnitEnded));
   for (const call of calls) call.reply = reply;
   connection.submit(units);
+}
+
+function releaseUnit(
+  connection: Connection,
+  release: Release,
+  mayRun: () => Promise<boolean>,
+  onEnded: () => void,
+): Unit {
+  const run = async (): Promise<Reply> => ((await mayRun()) ? release.run() : null);
+  return taskUnit(slotOf(connection, release.args[1] as string), 'unlock', run, (outcome) => {
+    release.reply = firstReplyOf(outcome);
+    onEnded();
+  });
 }
 
 /** Returns the error for a request whose units have had these failures, or null if there are none. */

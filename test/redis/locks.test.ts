@@ -1,7 +1,8 @@
 import test from 'ava';
+import { reservePort } from '../../tools/reserve-port.ts';
 import type { RespClient } from '../../tools/resp-client.ts';
 import { FileNode, readyNode } from '../helpers/node.ts';
-import { inTurn, redisClient } from './support/clients.ts';
+import { inTurn, pipelined, redisClient } from './support/clients.ts';
 import { untilMetric } from './support/metrics.ts';
 
 const shared = new FileNode();
@@ -62,4 +63,32 @@ test('KV.LOCK returns nil when its WAIT ends, and a waiter that disconnects leav
   await untilMetric(address, 'keyval_lock_waiters', 1);
   await holder.call('KV.UNLOCK', 'k', handle);
   t.true(BigInt((await waiting)[0]) > BigInt(token));
+});
+
+test('KV.UNLOCK in a block releases the lock after the fenced writes, and before a pipelined KV.LOCK', async (t) => {
+  const client = await connected(t);
+  const [token, handle] = await lock(client, '{job} LEASE 60000');
+  const block = ['MULTI', `KV.FENCE {job} ${token}`, `KV.UNLOCK {job} ${handle}`, 'INCR {job}:runs', 'EXEC'];
+  const [result, next] = (await pipelined(client, ...block, 'KV.LOCK {job} LEASE 60000')).slice(-2) as [unknown, Grant];
+  t.deepEqual(result, ['+OK', 1, 1]);
+  t.deepEqual(await inTurn(client, 'MULTI', `KV.UNLOCK {job} ${next[1]}`, 'EXEC'), ['+OK', '+QUEUED', [1]]);
+});
+
+test('KV.UNLOCK in a block retains the lock if the block is discarded, aborted by WATCH or fenced off', async (t) => {
+  const client = await connected(t);
+  const [token, handle] = await lock(client, 'held LEASE 60000');
+  const unlock = `KV.UNLOCK held ${handle}`;
+  await inTurn(client, 'MULTI', unlock, 'DISCARD');
+  t.is((await inTurn(client, 'WATCH other', 'SET other 1', 'MULTI', 'GET other', unlock, 'EXEC')).at(-1), null);
+  const fenced = await inTurn(client, 'MULTI', `KV.FENCE held ${BigInt(token) + 1n}`, 'SET held 1', unlock, 'EXEC');
+  t.regex(`${fenced.at(-1)}`, /^-FENCED/);
+  t.is(await client.call('KV.RENEW', 'held', handle), 1);
+});
+
+test('a node behind a port mapping serves locks and scripts although it cannot reach its advertised address', async (t) => {
+  const listen = `127.0.0.1:${await reservePort()}`;
+  await readyNode(t, { listen, advertise: `127.0.0.1:${await reservePort()}` });
+  const client = await redisClient(t, listen);
+  t.is((await lock(client, 'k')).length, 4);
+  t.is(await client.call('EVAL', "return redis.call('incr', KEYS[1])", 1, 'k'), 1);
 });

@@ -6,7 +6,7 @@ import type { Watched } from '../execution/overlay.ts';
 import { taskUnit } from '../execution/unit.ts';
 import { ARGUMENTS_MAX, COMMAND_BYTES_MAX } from '../parser.ts';
 import { OK, type Reply, ReplyError, Status } from '../reply.ts';
-import { callOf, checkCall, checkKey, runSlices, sizeOf, slotOf, submitRequest } from '../requests.ts';
+import { callOf, checkCall, checkKey, type Release, runSlices, sizeOf, slotOf, submitRequest } from '../requests.ts';
 import { type Args, type Call, type Command, mergeOrFail, READ } from './command.ts';
 
 const QUEUED = new Status('QUEUED');
@@ -24,6 +24,7 @@ interface Queued {
 export class Block {
   readonly commands: Queued[] = [];
   readonly calls: Call[] = [];
+  readonly releases: Release[] = [];
   bytes = 0;
   /** True if a command could not be queued, so that EXEC must fail. */
   hasFailed = false;
@@ -33,10 +34,7 @@ export class Block {
 /** Adds a command to a block. The connection's later commands wait for a returned promise. */
 export function queueInBlock(connection: Connection, block: Block, command: Command, args: Args): Promise<void> | void {
   const calls = callsOf(connection, command, args);
-  if (block.commands.length >= BLOCK_COMMANDS_MAX || block.bytes + sizeOf(args) > BLOCK_BYTES_MAX)
-    throw new ReplyError(
-      `ERR a MULTI block may have at most ${BLOCK_COMMANDS_MAX} commands and ${COMMAND_BYTES_MAX} bytes`,
-    );
+  checkCapacity(block, args);
   if (block.calls.length + calls.length > ARGUMENTS_MAX)
     throw new ReplyError(`ERR the commands of a MULTI block may name at most ${ARGUMENTS_MAX} keys in total`);
   block.bytes += sizeOf(args) + 128 * calls.length;
@@ -82,10 +80,11 @@ function exec(connection: Connection, args: Args): Promise<undefined> | undefine
   if (block === null) throw new ReplyError('ERR EXEC without MULTI');
   discard(connection);
   if (block.hasFailed) throw new ReplyError('EXECABORT Transaction discarded because of previous errors.');
-  const { commands, calls, fence } = block;
+  const { commands, calls, fence, releases } = block;
   // The user's permissions may have been reduced since the commands were queued.
   for (const call of calls) checkCall(call);
   if (fence !== null) checkKey(connection.user, ['lock'], fence.key);
+  for (const release of releases) checkKey(connection.user, ['lock'], release.args[1] as string);
   const couldBeSplit = watched === null && fence === null && calls.every(({ command }) => !command.prepare);
   const isSplittable = couldBeSplit && (calls.length === 0 || connection.gateway.settings.crossSlot === 'split');
   const merge = (replies: readonly Reply[]): Reply => {
@@ -95,7 +94,10 @@ function exec(connection: Connection, args: Args): Promise<undefined> | undefine
       return replyOf(replies.slice(end - count, end));
     });
   };
-  return runSlices(connection, submitRequest(connection, { calls, isSplittable, couldBeSplit, watched, fence, merge }));
+  return runSlices(
+    connection,
+    submitRequest(connection, { calls, isSplittable, couldBeSplit, watched, fence, releases, merge }),
+  );
 }
 
 function discard(connection: Connection): void {
@@ -164,17 +166,24 @@ export const blockCommands: readonly Command[] = [
     name: 'unwatch',
     arity: 1,
     scope: 'control',
-    serve(connection) {
+    serve(connection, args) {
       if (connection.block === null) connection.watched = null;
-      return connection.block === null ? OK : queueOk(connection.block);
+      return connection.block === null ? OK : queueWithoutCalls(connection.block, args);
     },
   },
 ];
 
-/** Adds a command that does nothing when the block runs, and returns its immediate reply. */
-export function queueOk(block: Block): Reply {
-  if (block.commands.length >= BLOCK_COMMANDS_MAX)
-    throw new ReplyError(`ERR a MULTI block may have at most ${BLOCK_COMMANDS_MAX} commands`);
-  block.commands.push({ count: 0, replyOf: () => OK });
+/** Adds a command that touches no key, and returns its immediate reply. `replyOf` is called when the block has run. */
+export function queueWithoutCalls(block: Block, args: Args, replyOf: () => Reply = () => OK): Reply {
+  checkCapacity(block, args);
+  block.bytes += sizeOf(args);
+  block.commands.push({ count: 0, replyOf });
   return QUEUED;
+}
+
+function checkCapacity({ commands, bytes }: Block, args: Args): void {
+  if (commands.length < BLOCK_COMMANDS_MAX && bytes + sizeOf(args) <= BLOCK_BYTES_MAX) return;
+  throw new ReplyError(
+    `ERR a MULTI block may have at most ${BLOCK_COMMANDS_MAX} commands and ${COMMAND_BYTES_MAX} bytes`,
+  );
 }

@@ -15,9 +15,9 @@ import { syntaxError } from '../errors.ts';
 import { bytesOf } from '../execution/native-keys.ts';
 import { type Outcome, taskUnit } from '../execution/unit.ts';
 import { type Reply, ReplyError, textOfBytes } from '../reply.ts';
-import { checkKey, firstReplyOf, sizeOf, slotOf } from '../requests.ts';
+import { checkKey, firstReplyOf, type Release, sizeOf, slotOf } from '../requests.ts';
 import { integerOf, optionOf } from './arguments.ts';
-import { queueOk } from './blocks.ts';
+import { queueWithoutCalls } from './blocks.ts';
 import type { Args, Command } from './command.ts';
 
 function lockCallOf({ gateway: { node, clients }, user }: Connection, key: string): LockCall {
@@ -76,16 +76,23 @@ function lock(connection: Connection, args: Args): undefined {
   connection.scheduler.add(taskUnit(slotOf(connection, key), 'read', async () => null, onStarted));
 }
 
-function unlock(connection: Connection, args: Args): undefined {
+function unlock(connection: Connection, args: Args): Reply | undefined {
   const [, key = '', handle = ''] = args;
   const call = lockCallOf(connection, key);
+  const run = (): Promise<Reply> => releaseHandle(call, handle).then(Number);
+  if (connection.block !== null) {
+    const release: Release = { args, run, reply: null };
+    const queued = queueWithoutCalls(connection.block, args, () => release.reply);
+    connection.block.releases.push(release);
+    return queued;
+  }
   const reply = connection.reserveReply(sizeOf(args));
-  const release = (): Promise<Reply> => releaseHandle(call, handle).then(Number);
   connection.scheduler.add(
-    taskUnit(slotOf(connection, key), 'unlock', release, (outcome) =>
+    taskUnit(slotOf(connection, key), 'unlock', run, (outcome) =>
       connection.completeReply(reply, firstReplyOf(outcome), sizeOf(args)),
     ),
   );
+  return undefined;
 }
 
 /** Waits for no other unit, because a delay could cost the lease. */
@@ -96,19 +103,20 @@ function renew(connection: Connection, args: Args): undefined {
   );
 }
 
-function fence({ block, user }: Connection, [, key = '', token = '']: Args): Reply {
+function fence({ block, user }: Connection, args: Args): Reply {
+  const [, key = '', token = ''] = args;
   if (block === null) throw new ReplyError('ERR KV.FENCE must be used after MULTI');
   checkKey(user, ['lock'], key);
   if (block.fence !== null) throw new ReplyError('ERR a MULTI block may have only one KV.FENCE');
   if (!/^[1-9]\d{0,19}$/.test(token) || BigInt(token) >= 2n ** 64n)
     throw new ReplyError('ERR the fencing token must be the first element of the reply to KV.LOCK');
   block.fence = { key, token: BigInt(token) };
-  return queueOk(block);
+  return queueWithoutCalls(block, args);
 }
 
 export const lockCommands: readonly Command[] = [
   { form: 'connection', name: 'kv.lock', arity: -2, usesDatabase: true, serve: lock },
   { form: 'connection', name: 'kv.renew', arity: 3, usesDatabase: true, serve: renew },
-  { form: 'connection', name: 'kv.unlock', arity: 3, usesDatabase: true, serve: unlock },
+  { form: 'connection', name: 'kv.unlock', arity: 3, usesDatabase: true, scope: 'control', serve: unlock },
   { form: 'connection', name: 'kv.fence', arity: 3, usesDatabase: true, scope: 'control', serve: fence },
 ];
