@@ -1,10 +1,12 @@
 /** Defines the context that an HTTP route handler receives: the authenticated request and access to the cluster. */
+
 import { KeyvalError, usage } from '../errors.ts';
 import type { Clients } from '../gateway/clients.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
+import { turnEnd } from '../waiting.ts';
 import type { HttpSettings } from './browsers.ts';
 import type { EventStreams } from './event-streams.ts';
 import type { Parameters } from './parameters.ts';
@@ -47,6 +49,6 @@ export async function requireEmptyBody({ exchange }: Call, message: string): Pro
  * @throws KeyvalError KV_STOPPING if the caller has disconnected or the node is stopping.
  */
 export async function yieldTurn({ node, exchange }: Call): Promise<void> {
-  await new Promise<void>((resolve) => node.context.ports.timers.atTurnEnd(resolve));
+  await turnEnd(node.context.ports.timers);
   exchange.connection.signal.throwIfAborted();
 }

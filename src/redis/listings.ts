@@ -1,4 +1,5 @@
 /** Walks the cluster's keys in byte order for SCAN and its relatives, within a share of the node's time and memory. */
+
 import { keyAfter } from '../base/byte-order.ts';
 import { ELECTION_PREFIX, KEEP_SUFFIX } from '../base/protected-keys.ts';
 import { skipEphemeralKey } from '../client/requests/delete-prefix.ts';
@@ -7,7 +8,7 @@ import { KeyvalError } from '../errors.ts';
 import type { Clients } from '../gateway/clients.ts';
 import { forbiddenText, type Right } from '../node/access/user.ts';
 import type { NodePorts } from '../node/ports.ts';
-import { Backoff } from '../waiting.ts';
+import { Backoff, turnEnd } from '../waiting.ts';
 import type { Connection } from './connection.ts';
 import type { Position } from './cursors.ts';
 import { OutageError } from './errors.ts';
@@ -149,7 +150,7 @@ export class Listings {
       checkWalk(walk);
       yield batch.splice(0);
       bytes = 0;
-      await new Promise<void>((resolve) => this.#ports.timers.atTurnEnd(resolve));
+      await turnEnd(this.#ports.timers);
     }
     checkWalk(walk);
     yield batch;

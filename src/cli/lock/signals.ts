@@ -2,8 +2,10 @@
  * Catches the signals that `keyval lock` receives. While keyval waits for the lock, a signal ends the wait. Afterwards
  * it is forwarded to the job. Ctrl-Z stops the job before keyval, because a stopped keyval cannot renew the lock.
  */
+
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { hasControllingTerminal } from '../../io/process/terminal.ts';
+import { turnEnd } from '../../waiting.ts';
 import { signalExitCode } from '../shared/failure.ts';
 import { signalsToHandle } from '../shared/parent-process.ts';
 
@@ -90,9 +92,9 @@ export class Catcher {
         await this.#recipient?.suspend();
       }
       // The handlers of signals that have arrived meanwhile run in the next event-loop turn.
-      await turnEnd();
+      await turnEnd(systemTimers);
       const polledAtMs = systemClock.monotonicMs();
-      await turnEnd();
+      await turnEnd(systemTimers);
       polls += 1;
       const isFresh = systemClock.monotonicMs() - polledAtMs < POLL_AGE_MS_MAX || polls >= POLLS_MAX;
       if (isFresh && !this.#mayJobRun) break;
@@ -106,10 +108,6 @@ export class Catcher {
     this.#isStopRequested = false;
     if (!this.#isStopping) this.#recipient?.resume();
   }
-}
-
-function turnEnd(): Promise<void> {
-  return new Promise((resolve) => systemTimers.atTurnEnd(resolve));
 }
 
 /** Installs the handlers. The signals then no longer end the process, and SIGUSR1 no longer starts the debugger. */

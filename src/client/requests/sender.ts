@@ -10,6 +10,7 @@ import type { Clock } from '../../base/ports.ts';
 import { COPIES_VERSION, VERSION_5, VERSION_6 } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
+import { PROTOCOL_VERSION } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -111,7 +112,8 @@ export class Sender {
 
   #send(operation: Operation, link: NodeLink): void {
     if (!link.up) return this.#waitFor(operation, link);
-    if (link.version < operation.version) return this.#retries.failed(operation, tooOld(link));
+    if (link.version < PROTOCOL_VERSION && link.version < operation.version)
+      return this.#retries.failed(operation, tooOld(link));
     if (operation.body !== null) return this.#sendBody(operation, link);
     if (operation.opcode === op.MGET) return this.#sendMultiGet(operation, link);
     // This field of an ATOM has the ID of its turn.

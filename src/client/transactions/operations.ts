@@ -1,5 +1,7 @@
 /** Validates and encodes the operations of a transaction, and explains why one of them failed. */
+
 import { readBigU64, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
+import { INT64_MAX, INT64_MIN } from '../../base/int64.ts';
 import { anything, bigint, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { type Code, KeyvalError, type KeyvalErrorOptions, reasonOf, usage, withReason } from '../../errors.ts';
 import * as wire from '../../protocol/atomic-codec.ts';
@@ -123,7 +125,6 @@ export interface Step {
   readonly argument: Uint8Array;
 }
 
-const INT64_MAX: bigint = 2n ** 63n - 1n;
 const NO_BYTES: Uint8Array = new Uint8Array(0);
 const LIMITED_VALUES: Readonly<Record<number, string>> = {
   [AtomicKind.putEphemeral]: 'an ephemeral value',
@@ -307,7 +308,7 @@ function publishStep<V>(operation: Publish<V>, codec: Codec<V>): Step {
 
 function incrementStep(operation: Increment): Step {
   validateOptions(tables.incr, operation);
-  const { incr, by = 1n, min = -INT64_MAX - 1n, max = INT64_MAX, ttlMs } = operation;
+  const { incr, by = 1n, min = INT64_MIN, max = INT64_MAX, ttlMs } = operation;
   const [amount, lowest, highest] = [integerOf('by', by), integerOf('min', min), integerOf('max', max)];
   if (lowest > highest) throw usage(`min must not be greater than max, got ${min} and ${max}`);
   const argument = encodeIntegers(amount, lowest, highest);
@@ -399,7 +400,7 @@ function operationError(code: Code, problem: string, options: KeyvalErrorOptions
 
 function describeRange(argument: Uint8Array): string {
   const [amount, min, max] = [0, 8, 16].map((at) => BigInt.asIntN(64, readBigU64(argument, at)));
-  const limits = [...(min === -INT64_MAX - 1n ? [] : [`min ${min}`]), ...(max === INT64_MAX ? [] : [`max ${max}`])];
+  const limits = [...(min === INT64_MIN ? [] : [`min ${min}`]), ...(max === INT64_MAX ? [] : [`max ${max}`])];
   return `would be outside its range (${limits.join(', ')}) after adding ${amount}`;
 }
 

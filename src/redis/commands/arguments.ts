@@ -1,9 +1,9 @@
 /** Parses integers and expiry times as Redis does. */
+import { isInt64 } from '../../base/int64.ts';
 import { TTL_MS_MAX } from '../../client/input/codecs.ts';
 import { notIntegerError } from '../errors.ts';
 import { ReplyError } from '../reply.ts';
 
-export const INT64_MIN: bigint = -(2n ** 63n);
 const INTEGER = /^(?:0|-?[1-9]\d{0,18})$/;
 
 /** The unit of an expiry time, and whether it counts from 1970 instead of from now. */
@@ -16,10 +16,6 @@ export const EX: TimeForm = { unitMs: 1000, isAbsolute: false };
 export const PX: TimeForm = { unitMs: 1, isAbsolute: false };
 export const EXAT: TimeForm = { unitMs: 1000, isAbsolute: true };
 export const PXAT: TimeForm = { unitMs: 1, isAbsolute: true };
-
-export function isInt64(value: bigint): boolean {
-  return BigInt.asIntN(64, value) === value;
-}
 
 /** Returns null unless `text` is a 64-bit integer without a plus sign, spaces or leading zeros. */
 export function tryInteger(text: string): bigint | null {

@@ -1,9 +1,10 @@
 /** The commands that add to a value. */
+import { INT64_MIN, isInt64 } from '../../base/int64.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { notIntegerError } from '../errors.ts';
 import { KEEP_TTL } from '../execution/overlay.ts';
 import { ReplyError } from '../reply.ts';
-import { INT64_MIN, integerOf, isInt64, tryInteger } from './arguments.ts';
+import { integerOf, tryInteger } from './arguments.ts';
 import { type Args, type Command, type DataCommand, READ_WRITE } from './command.ts';
 import { addDecimals, FLOAT_TEXT_BYTES_MAX, notFloatError } from './long-double.ts';
 

@@ -3,8 +3,8 @@
  * replica.
  */
 
-const INT64_MIN: bigint = -(2n ** 63n);
-const INT64_MAX: bigint = 2n ** 63n - 1n;
+import { isInt64 } from '../../base/int64.ts';
+
 /** The length of the longest 64-bit integer, `-9223372036854775808`. */
 export const DECIMAL_BYTES_MAX = 20;
 
@@ -32,10 +32,6 @@ export function parseDecimal(bytes: Uint8Array, start: number, end: number): big
   const magnitude = BigInt(high) * 1_000_000_000n + BigInt(low);
   const value = negative ? -magnitude : magnitude;
   return isInt64(value) ? value : null;
-}
-
-export function isInt64(value: bigint): boolean {
-  return value >= INT64_MIN && value <= INT64_MAX;
 }
 
 /** Writes `value` in decimal at the start of `target`, and returns the number of bytes written. */

@@ -2,11 +2,13 @@
  * Applies INCR, which adds to a key that holds a decimal 64-bit integer. The request's TTL applies only if it creates
  * the key.
  */
+
 import { readI32, readU32 } from '../../base/bytes.ts';
+import { isInt64 } from '../../base/int64.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { DECIMAL_BYTES_MAX, isInt64, parseDecimal, writeDecimal } from './decimal.ts';
+import { DECIMAL_BYTES_MAX, parseDecimal, writeDecimal } from './decimal.ts';
 import { KeyChange } from './key-listeners.ts';
 import { deadlineOf } from './key-writes.ts';
 

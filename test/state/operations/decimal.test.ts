@@ -1,5 +1,6 @@
 import test from 'ava';
-import { DECIMAL_BYTES_MAX, isInt64, parseDecimal, writeDecimal } from '../../../src/state/operations/decimal.ts';
+import { isInt64 } from '../../../src/base/int64.ts';
+import { DECIMAL_BYTES_MAX, parseDecimal, writeDecimal } from '../../../src/state/operations/decimal.ts';
 import fc from '../../helpers/fast-check.ts';
 
 const MAX = 2n ** 63n - 1n;
