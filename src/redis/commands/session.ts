@@ -5,7 +5,7 @@ import type { Connection } from '../connection.ts';
 import { arityError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
 import { bytesOfText, OK, type Reply, ReplyError, ReplyMap, Status, textOfBytes } from '../reply.ts';
 import { integerOf, optionOf, tryInteger } from './arguments.ts';
-import { queueOk } from './blocks.ts';
+import { queueWithoutCalls } from './blocks.ts';
 import type { Args, Command } from './command.ts';
 import { helpOf, REDIS_VERSION } from './server.ts';
 
@@ -120,7 +120,7 @@ export const sessionCommands: readonly Command[] = [
     scope: 'control',
     serve(connection, args) {
       if (connection.block !== null) {
-        if (args[1] === '0' && connection.database === '0') return queueOk(connection.block);
+        if (args[1] === '0' && connection.database === '0') return queueWithoutCalls(connection.block, args);
         throw new ReplyError('ERR a MULTI block cannot change the database; keyval has only database 0');
       }
       // Some clients ignore the error, so their data commands must fail too (X18).

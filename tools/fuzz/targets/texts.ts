@@ -2,13 +2,15 @@
  * Fuzzes the parsers for user input: addresses, endpoints, options, numbers and watch cursors. Each parser must either
  * accept the text or throw a KeyvalError.
  */
+
 import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from '../../../src/base/address.ts';
+import { isInt64 } from '../../../src/base/int64.ts';
 import { Values } from '../../../src/cli/shared/values.ts';
 import { parseEndpoints } from '../../../src/client/input/endpoints.ts';
 import { Cursor } from '../../../src/client/watch/cursor.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { checkNodeOptions } from '../../../src/server/check-options.ts';
-import { isInt64, parseDecimal, writeDecimal } from '../../../src/state/operations/decimal.ts';
+import { parseDecimal, writeDecimal } from '../../../src/state/operations/decimal.ts';
 import { mustHold, STATELESS, type Target } from '../target.ts';
 import { bytes } from '../world/frames.ts';
 
