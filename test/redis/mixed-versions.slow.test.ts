@@ -18,7 +18,7 @@ needs('git-history')(
     const [old, port, folder] = [await library(version), await reservePort(), folderFor(t)];
     const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${port}`);
     const optionsOf = (at: number) =>
-      ({ peers, listen: peers[at] as string, data: join(folder, `${at}`), partitions: 6, logLevel: 'silent' }) as const;
+      ({ peers, listen: peers[at] as string, data: join(folder, `${at}`), partitions: 8, logLevel: 'silent' }) as const;
     await using first = await startNode(optionsOf(0));
     await using second = await startNode(optionsOf(1));
     await using releasedNode = await old.startNode(optionsOf(2));
