@@ -5,7 +5,7 @@
  */
 
 import { assert } from '../base/assert.ts';
-import { HEALING_VERSION, SETTINGS_VERSION, VERSION_5 } from '../base/versions.ts';
+import { HEALING_VERSION, SETTINGS_VERSION, VERSION_5, VERSION_6 } from '../base/versions.ts';
 import { usage } from '../errors.ts';
 import { NEVER_ABSENT } from './absence.ts';
 import {
@@ -24,7 +24,8 @@ import { placeTargets } from './placement.ts';
 
 export type Founder = Pick<MapMember, 'id' | 'incarnation' | 'address' | 'zone' | 'role' | 'protocolVersion'>;
 
-export interface Bootstrap extends Omit<MapSettings, 'primaries' | 'replaceAfterMs' | 'countsDowntime' | 'eviction'> {
+export interface Bootstrap
+  extends Omit<MapSettings, 'primaries' | 'replaceAfterMs' | 'countsDowntime' | 'eviction' | 'defersMerges'> {
   readonly primaries?: PrimaryChoice;
   /**
    * True if no earlier cluster existed, so no client can still hold one of its locks. Set by `--new`, or if all state
@@ -77,7 +78,8 @@ function settingsFrom(bootstrap: Bootstrap): MapSettings {
   const primaries = clusterVersion < HEALING_VERSION ? 'spread' : (bootstrap.primaries ?? DEFAULT_PRIMARIES);
   const numbers = { partitions, replicas, min, maxLeaseMs, replaceAfterMs: 0 };
   const settings = { clusterId, clusterName, foundedAtSeconds, ...numbers, onLoss, clusterVersion, primaries };
-  return clusterVersion < VERSION_5 ? settings : { ...settings, countsDowntime: true };
+  if (clusterVersion < VERSION_5) return settings;
+  return { ...settings, countsDowntime: true, ...(clusterVersion >= VERSION_6 && { defersMerges: true }) };
 }
 
 function memberFrom({ id, incarnation, address, zone, role, protocolVersion }: Founder, slot: number): MapMember {

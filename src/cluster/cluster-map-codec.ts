@@ -8,7 +8,7 @@
  */
 
 import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
-import { HEALING_VERSION, STORE_VERSION, VERSION_5 } from '../base/versions.ts';
+import { HEALING_VERSION, STORE_VERSION, VERSION_5, VERSION_6 } from '../base/versions.ts';
 import {
   type ClusterMap,
   type LostPartition,
@@ -95,7 +95,10 @@ function itemsOfSettings(settings: MapSettings, format: number): readonly unknow
   if (format < HEALING_VERSION) return [...items, settings.clusterVersion];
   const withHealing = [...items, settings.clusterVersion, settings.primaries, settings.replaceAfterMs];
   if (format < VERSION_5) return withHealing;
-  return [...withHealing, settings.countsDowntime ? 1 : 0, ...(settings.eviction ? [settings.eviction] : [])];
+  const { countsDowntime, eviction, defersMerges } = settings;
+  const withDowntime = [...withHealing, countsDowntime ? 1 : 0];
+  if (defersMerges) return [...withDowntime, eviction ?? '', 1];
+  return eviction ? [...withDowntime, eviction] : withDowntime;
 }
 
 function readSettings(value: unknown, format: number): MapSettings | null {
@@ -113,9 +116,17 @@ function readSettings(value: unknown, format: number): MapSettings | null {
     primaries: format < HEALING_VERSION ? 'spread' : fields.choice(PRIMARY_CHOICES),
     replaceAfterMs: format < HEALING_VERSION ? 0 : fields.integer(WAIT_MS_MAX),
     ...(format >= VERSION_5 && fields.flag() ? { countsDowntime: true } : {}),
-    ...(format < VERSION_5 || fields.isAtEnd ? {} : { eviction: fields.choice(EVICTION_POLICIES) }),
+    ...(format < VERSION_5 || fields.isAtEnd ? {} : readOptionalSettings(fields)),
   };
+  if (settings.defersMerges && settings.clusterVersion < VERSION_6) return null;
   return fields.isComplete ? settings : null;
+}
+
+/** Reads the settings that are omitted from the end of the list while they are unset. */
+function readOptionalSettings(fields: JsonFields): Pick<MapSettings, 'eviction' | 'defersMerges'> {
+  const eviction = fields.optional(() => fields.choice(EVICTION_POLICIES));
+  if (eviction !== null && fields.isAtEnd) return { eviction };
+  return { ...(eviction && { eviction }), ...(fields.integer(1, 1) === 1 && { defersMerges: true }) };
 }
 
 /** Encodes a member as an array. The slot is omitted because it equals the member's index in the list. */

@@ -180,6 +180,8 @@ export interface MapSettings {
   readonly countsDowntime?: true;
   /** Whether keys with a TTL are evicted near the memory limit (C33). Absent until it is set, which means `none`. */
   readonly eviction?: EvictionPolicy;
+  /** If true, SQLite stores may use a change log (`store-merge=deferred`, S38). Since cluster version 6. */
+  readonly defersMerges?: true;
 }
 
 /** The result of applying a command to the cluster map. */

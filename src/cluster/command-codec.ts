@@ -98,6 +98,8 @@ function itemsOf(command: Command): readonly unknown[] {
       if (versionNeededBy(command) < HEALING_VERSION) return fields;
       const withHealing = [...fields, command.primaries ?? '', command.replaceAfterMs ?? '', command.replicas ?? ''];
       const downtime = command.countsDowntime === undefined ? '' : Number(command.countsDowntime);
+      if (command.defersMerges !== undefined)
+        return [...withHealing, downtime, command.eviction ?? '', Number(command.defersMerges)];
       if (command.eviction !== undefined) return [...withHealing, downtime, command.eviction];
       return downtime === '' ? withHealing : [...withHealing, downtime];
     }
@@ -173,8 +175,11 @@ function readCommand(fields: JsonFields): Command | null {
       const command = { kind, min, onLoss, primaries, replaceAfterMs, replicas };
       if (fields.isAtEnd) return command;
       const countsDowntime = fields.optional(() => fields.flag());
-      if (countsDowntime === null) return { ...command, eviction: fields.choice(EVICTION_POLICIES) };
-      return { ...command, countsDowntime, ...(fields.isAtEnd ? {} : { eviction: fields.choice(EVICTION_POLICIES) }) };
+      const withDowntime = { ...command, ...(countsDowntime !== null && { countsDowntime }) };
+      if (countsDowntime !== null && fields.isAtEnd) return withDowntime;
+      const eviction = fields.optional(() => fields.choice(EVICTION_POLICIES));
+      if (eviction !== null && fields.isAtEnd) return { ...withDowntime, eviction };
+      return { ...withDowntime, ...(eviction && { eviction }), defersMerges: fields.flag() };
     }
     default:
       return readStoreCommand(kind, fields);

@@ -48,14 +48,24 @@ export function upgrade(clusterMap: ClusterMap, command: UpgradeCommand): Applie
 
 export function changeSettings(
   clusterMap: ClusterMap,
-  { min, onLoss, primaries, replaceAfterMs = null, replicas = null, countsDowntime, eviction }: SettingsCommand,
+  {
+    min,
+    onLoss,
+    primaries,
+    replaceAfterMs = null,
+    replicas = null,
+    countsDowntime,
+    eviction,
+    defersMerges,
+  }: SettingsCommand,
 ): Applied {
   const { settings } = clusterMap;
-  const { countsDowntime: countedDowntime, ...others } = settings;
+  const { countsDowntime: countedDowntime, defersMerges: deferredMerges, ...others } = settings;
   const next: MapSettings = {
     ...others,
     ...((countsDowntime ?? countedDowntime) ? { countsDowntime: true } : {}),
     ...(eviction === undefined ? {} : { eviction }),
+    ...((defersMerges ?? deferredMerges) ? { defersMerges: true } : {}),
     replicas: replicas ?? settings.replicas,
     min: min ?? settings.min,
     onLoss: onLoss ?? settings.onLoss,
@@ -74,8 +84,8 @@ export function changeSettings(
   const isMoving = next.primaries !== settings.primaries || next.replicas !== settings.replicas;
   const isSame =
     next.min === settings.min && next.onLoss === settings.onLoss && next.eviction === settings.eviction && !isMoving;
-  if (isSame && next.replaceAfterMs === settings.replaceAfterMs && next.countsDowntime === countedDowntime)
-    return { clusterMap, refused: null };
+  const hasSameFlags = next.countsDowntime === countedDowntime && next.defersMerges === deferredMerges;
+  if (isSame && hasSameFlags && next.replaceAfterMs === settings.replaceAfterMs) return { clusterMap, refused: null };
   const draft = new MapDraft(clusterMap);
   if (isMoving) draft.unplacedSince = draft.version;
   draft.settings = next;

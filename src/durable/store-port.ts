@@ -128,6 +128,8 @@ export interface Batch {
   readonly parts: readonly BatchPart[];
   /** True if clients are waiting for the batch and the cluster version allows a local store to use a journal (S34). */
   readonly mayJournal?: boolean;
+  /** True if a local store under heavy load may append the rows to its change log, and merge them later (S38). */
+  readonly mayDefer?: boolean;
   /**
    * Returns the next page of rows, which may be empty. Rows follow the order of `parts`, and within a part removals
    * come first. A key may be removed several times but is written at most once.

@@ -53,6 +53,14 @@ export class RowWriter {
     return !this.isFull;
   }
 
+  /** Appends the current row of `row`. */
+  copy({ bytes, start, end }: RowReader): void {
+    this.#lastAt = this.#length;
+    this.#length += end - start;
+    if (this.#length > this.#bytes.length) this.#grow();
+    copyBytes(bytes, start, end, this.#bytes, this.#lastAt);
+  }
+
   removal(key: Uint8Array, start: number, end: number): boolean {
     return this.entry(key, start, end, key, 0, 0, 0, 0, 0);
   }
@@ -117,4 +125,24 @@ export class RowReader {
     this.end = this.keyEnd + readU32(bytes, at + 4);
     return true;
   }
+}
+
+/** Returns true if `rows` ends exactly where its last row does. */
+export function hasCompleteRows(rows: Uint8Array): boolean {
+  const row = new RowReader(rows);
+  while (row.end + ROW_HEAD_BYTES <= rows.length) row.next();
+  return row.end === rows.length;
+}
+
+/** Splits a page into the runs of rows that belong to one partition. */
+export function splitByPartition(rows: Uint8Array): { readonly partition: number; readonly rows: Uint8Array }[] {
+  const runs = [];
+  const row = new RowReader(rows);
+  for (let hasRow = row.next(); hasRow; ) {
+    const { partition, start } = row;
+    do hasRow = row.next();
+    while (hasRow && row.partition === partition);
+    runs.push({ partition, rows: rows.subarray(start, hasRow ? row.start : row.end) });
+  }
+  return runs;
 }

@@ -89,6 +89,11 @@ export interface SettingsChange {
    * for caches and needs cluster version 6), or those closest to expiry (`ttl`). The default is `none`.
    */
   readonly eviction?: 'none' | 'lru' | 'ttl';
+  /**
+   * Whether a SQLite store under heavy load may log changes and merge them into its tables up to 30 s later (`deferred`),
+   * which is much cheaper. It affects only programs that read the tables with SQL, and needs cluster version 6.
+   */
+  readonly storeMerge?: 'deferred' | 'immediate';
 }
 
 /** A request to remove a member from the cluster. The member's replicas are first moved to other members. */
@@ -198,6 +203,8 @@ export interface ClusterSummary {
     readonly ttlDowntime?: string;
     /** `none`, `lru` or `ttl`. Nodes older than version 5 omit it, and never evict keys. */
     readonly eviction?: string;
+    /** `deferred` or `immediate`. Nodes older than version 6 omit it, and merge immediately. */
+    readonly storeMerge?: string;
     /** The settings that an operator has set explicitly, out of `min`, `on-loss` and `replace-after`. */
     readonly asked?: readonly string[];
   };
@@ -327,6 +334,8 @@ export interface SettingsAnswer {
   readonly ttlDowntime?: string;
   /** Repeats the `eviction` of the request, for the same reason. */
   readonly eviction?: string;
+  /** Repeats the `storeMerge` of the request, which a node older than version 6 ignores. */
+  readonly storeMerge?: string;
 }
 
 /** An alias of `RecoveryAnswer`, retained for compatibility. */

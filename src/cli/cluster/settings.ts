@@ -105,6 +105,13 @@ const clusterSettings: readonly ClusterSetting[] = [
     change: oneOf(EVICTION_POLICIES, (eviction) => ({ eviction })),
     shown: ({ eviction = 'none' }) => eviction,
   },
+  {
+    name: 'store-merge',
+    rule: 'deferred or immediate',
+    summary: 'whether the tables of a SQLite store may be up to 30 s behind its change log under heavy load',
+    change: oneOf(['deferred', 'immediate'], (storeMerge) => ({ storeMerge })),
+    shown: ({ storeMerge = 'immediate' }) => storeMerge,
+  },
 ];
 
 /**

@@ -62,6 +62,7 @@ const settingsTable: OptionTable<SettingsChange> = new OptionTable('changeSettin
   replicas: anything,
   ttlDowntime: text,
   eviction: text,
+  storeMerge: text,
 });
 
 /** The options of {@link ClusterAdmin.removeMember}. */
@@ -233,7 +234,7 @@ export class ClusterAdmin {
    */
   async changeSettings(change: SettingsChange): Promise<void> {
     validateOptions(settingsTable, change);
-    const { ttlDowntime, eviction } = await this.#proposeAndWait(
+    const { ttlDowntime, eviction, storeMerge } = await this.#proposeAndWait(
       { command: 'settings', ...change },
       'the settings were',
     ).catch(async (error: KeyvalError) => {
@@ -247,6 +248,9 @@ export class ClusterAdmin {
     });
     if (ttlDowntime !== change.ttlDowntime) {
       throw new KeyvalError('KV_VERSION', 'ttl-downtime requires cluster version 5; upgrade all nodes first');
+    }
+    if (storeMerge !== change.storeMerge) {
+      throw new KeyvalError('KV_VERSION', 'store-merge requires cluster version 6; upgrade all nodes first');
     }
     if (eviction !== change.eviction) {
       throw new KeyvalError(

@@ -2,9 +2,11 @@
  * Writes the rows and watermarks of one batch to the database. It runs inside a transaction that has already locked the
  * batch's partitions (S1, S3).
  */
+
 import { hashBytes } from '../../base/bytes.ts';
 import type { BatchPart, Page, RejectedRow } from '../../durable/store-port.ts';
-import { RowReader } from '../../durable/stored-rows.ts';
+import { RowReader, splitByPartition } from '../../durable/stored-rows.ts';
+import type { ChangeLog } from './change-log.ts';
 import { CopyScan } from './copy-scan.ts';
 import type { Database, Row } from './database.ts';
 import { type Changes, checksumOf, indexKey, markRow, putOf } from './tables.ts';
@@ -26,6 +28,7 @@ export async function deleteRows(database: Database, partition: number): Promise
 export class BatchWrite {
   readonly refused: RejectedRow[] = [];
   readonly #database: Database;
+  readonly #log: ChangeLog | null;
   readonly #parts: readonly BatchPart[];
   /** The index in `#parts` of the part whose rows are currently arriving. */
   #partIndex = -1;
@@ -35,7 +38,8 @@ export class BatchWrite {
   #flushedMs: number = performance.now();
 
   /** @param parts The parts of the batch that the store has accepted. Rows of other partitions are ignored. */
-  constructor(database: Database, parts: readonly BatchPart[]) {
+  constructor(database: Database, log: ChangeLog | null, parts: readonly BatchPart[]) {
+    this.#log = log;
     this.#database = database;
     this.#parts = parts;
   }
@@ -48,7 +52,7 @@ export class BatchWrite {
     for (;;) {
       const page = await next();
       if (page === null) return false;
-      await this.#addRows(page.rows);
+      await this.#addPage(page.rows);
       if (page.isLast) break;
       if (this.#bytes >= FLUSH_BYTES || performance.now() - this.#flushedMs >= FLUSH_MS) await this.#flush();
     }
@@ -57,12 +61,18 @@ export class BatchWrite {
     return true;
   }
 
-  async #addRows(rows: Uint8Array): Promise<void> {
-    this.#bytes += rows.length;
-    for (const row = new RowReader(rows); row.next(); ) {
-      const { partition } = row;
+  async #addPage(page: Uint8Array): Promise<void> {
+    this.#bytes += page.length;
+    for (const { partition, rows } of splitByPartition(page)) {
       while ((this.#parts[this.#partIndex + 1]?.partition ?? Infinity) <= partition) await this.#nextPart();
-      if (this.#parts[this.#partIndex]?.partition !== partition) continue;
+      const part = this.#parts[this.#partIndex];
+      if (part?.partition !== partition) continue;
+      if (part.isWhole || this.#log === null || !(await this.#log.offer(partition, rows))) this.#addRows(rows);
+    }
+  }
+
+  #addRows(rows: Uint8Array): void {
+    for (const row = new RowReader(rows); row.next(); ) {
       if (!row.isRemoval) {
         if (!this.#comparison?.match(row)) this.#changes.puts.push(putOf(row));
       } else if (this.#comparison === null) this.#remove(rows.subarray(row.keyStart, row.keyEnd));
@@ -85,6 +95,7 @@ export class BatchWrite {
     this.#partIndex += 1;
     const part = this.#parts[this.#partIndex];
     if (!part?.isWhole) return;
+    await this.#log?.discard(part.partition);
     const comparison = new Comparison();
     const scan = new CopyScan(this.#database, part.partition);
     await scan.run((rows) => comparison.add(rows));

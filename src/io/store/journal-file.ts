@@ -1,18 +1,21 @@
 /**
  * The worker thread's side of a SQLite store's journal (S34). It creates and deletes the file, reads it, and merges its
- * records into the tables. The table `keyval_journal` names the journal and the last generation that was merged. It
- * exists only while there is a journal, and for that time the store has format 2.
+ * records into the database. The table `keyval_journal` names the journal and the last generation that was merged. It
+ * exists only while there is a journal, and for that time the store has at least format 2.
  */
+
 import { randomInt } from 'node:crypto';
 import { closeSync, fdatasyncSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { type StoredCopy, StoreError } from '../../durable/store-port.ts';
 import { describeFileError } from '../fs/file-errors.ts';
 import { syncFolderOf } from '../fs/long-files.ts';
+import type { ChangeLog } from './change-log.ts';
 import type { Database } from './database.ts';
 import { JournalChanges } from './journal-changes.ts';
 import { decodeRecords, encodeLabel, type Generation, hasLabel, RECORDS_BYTES } from './journal-format.ts';
+import { NetChanges } from './net-changes.ts';
 import type { SqliteFile } from './sqlite-file.ts';
-import { JOURNAL_FORMAT, markRow, STORE_FORMAT } from './tables.ts';
+import { markRow, UPDATE_FORMAT } from './tables.ts';
 
 const TABLE = 'keyval_journal';
 const ID_MAX = 2 ** 48 - 1;
@@ -30,9 +33,11 @@ export interface StartedJournal {
 export class JournalFile {
   readonly #file: SqliteFile;
   readonly #database: Database;
+  readonly #log: ChangeLog;
   readonly #isReadOnly: boolean;
 
-  constructor(file: SqliteFile, database: Database, isReadOnly: boolean) {
+  constructor(file: SqliteFile, database: Database, log: ChangeLog, isReadOnly: boolean) {
+    this.#log = log;
     this.#file = file;
     this.#database = database;
     this.#isReadOnly = isReadOnly;
@@ -77,7 +82,7 @@ export class JournalFile {
     count: number,
   ): JournalChanges {
     const file = contents ?? NO_BYTES;
-    const changes = new JournalChanges(file, copies);
+    const changes = new JournalChanges(copies);
     if (merged === null) return changes;
     let isIntact = hasLabel(file, merged.id);
     let previousBytes: number | null = null;
@@ -107,7 +112,7 @@ export class JournalFile {
     await createFile(path, id);
     await this.#database.query(`CREATE TABLE ${TABLE} (id integer NOT NULL, generation integer NOT NULL) STRICT`);
     await this.#database.query(`INSERT INTO ${TABLE} VALUES (?, 0)`, id);
-    await this.#database.query('UPDATE keyval_store SET format = ?', JOURNAL_FORMAT);
+    await this.#database.query(UPDATE_FORMAT);
     await this.#database.query('COMMIT');
     return { path, id, copies };
   }
@@ -131,7 +136,7 @@ export class JournalFile {
     const merged = await this.#lastMerged();
     if (merged !== null) {
       await this.#database.query(`DROP TABLE ${TABLE}`);
-      await this.#database.query('UPDATE keyval_store SET format = ?', STORE_FORMAT);
+      await this.#database.query(UPDATE_FORMAT);
     }
     const contents = this.load();
     await this.#commit(this.#decode(contents, copies, merged, 2));
@@ -145,7 +150,11 @@ export class JournalFile {
   async #commit(changes: JournalChanges): Promise<void> {
     if (changes.damage !== null) throw new StoreError('damaged', changes.damage);
     const { marks } = changes;
-    for (const [partition] of marks) await this.#database.apply(changes.changesOf(partition));
+    for (const [partition] of marks) {
+      const chunks = changes.chunksOf(partition);
+      if (chunks.length === 0 || (await this.#log.offer(partition, Buffer.concat(chunks)))) continue;
+      for (const net = new NetChanges(chunks); !net.isDone; ) await this.#database.apply(net.next());
+    }
     const rows = marks.map(([partition, mark]) => markRow(partition, mark));
     await this.#database.finish({ removals: [], puts: [] }, rows);
   }

@@ -19,7 +19,7 @@ import { ByteReader } from '../../base/byte-reader.ts';
 import { readU32, readU48, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import type { Revision } from '../../base/revision.ts';
 import type { BatchPart, Watermark } from '../../durable/store-port.ts';
-import { ROW_HEAD_BYTES, RowReader } from '../../durable/stored-rows.ts';
+import { hasCompleteRows } from '../../durable/stored-rows.ts';
 
 export const HALF_BYTES: number = 2 * 1024 * 1024;
 /** The size of both halves, which is also the offset of the label. */
@@ -168,13 +168,7 @@ function decodeRecord(record: Buffer): JournalRecord | null {
       },
     });
   }
-  const rows = record.subarray(record.length - fields.remaining);
+  const rows = new Uint8Array(record.buffer, record.byteOffset + record.length - fields.remaining, fields.remaining);
   if (fields.isTruncated || !hasCompleteRows(rows)) return null;
   return { bytes: record.length, previousBytes: readU32(record, PREVIOUS_BYTES), parts, rows };
-}
-
-function hasCompleteRows(rows: Uint8Array): boolean {
-  const row = new RowReader(rows);
-  while (row.end + ROW_HEAD_BYTES <= rows.length) row.next();
-  return row.end === rows.length;
 }

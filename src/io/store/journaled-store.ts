@@ -2,6 +2,7 @@
  * A SQLite store with a journal in front of its tables (S34). A small batch that clients are waiting for is committed
  * by one synced write to the journal, without involving the worker thread. The worker merges the journal into the
  * tables in the background, while further batches commit. Any other batch is written to the tables, after the journal.
+ * Under heavy load, the worker puts the rows of both into the change log first (S38).
  */
 
 import { compareRevisions, type Revision } from '../../base/revision.ts';
@@ -13,14 +14,17 @@ import {
   type Rescue,
   type StoredCopy,
   StoreError,
+  type StoreIdentity,
 } from '../../durable/store-port.ts';
 import { withTimeout } from '../../waiting.ts';
 import { systemTimers } from '../process/clock.ts';
 import type { StartedJournal } from './journal-file.ts';
-import { HALF_BYTES } from './journal-format.ts';
+import { type Generation, HALF_BYTES } from './journal-format.ts';
 import { JournalWriter } from './journal-writer.ts';
+import { LogMerger } from './log-merger.ts';
 import type { Call, StoreLimits, StoreSettings, WarningHandler } from './messages.ts';
 import { type FlowHandler, StoreProxy } from './store-proxy.ts';
+import { LOG_FORMAT, STORE_FORMAT } from './tables.ts';
 
 /** A batch with more pages is written to the tables, where its fixed cost no longer matters. */
 const PAGES_MAX = 4;
@@ -54,7 +58,15 @@ export class JournaledStore extends StoreProxy {
   #appendingMs = 0;
   #nextStartMs = 0;
   #hasStarted = false;
-  #isClosing = false;
+  #closing: Promise<void> | null = null;
+  /** The `mayDefer` of the latest batch. */
+  #mayDefer = false;
+  readonly #logMerger: LogMerger = new LogMerger(
+    (isFinal) => this.call({ kind: 'mergeLog', isFinal }),
+    (error) => {
+      this.#mergeError = error;
+    },
+  );
 
   constructor(settings: StoreSettings, warn: WarningHandler) {
     super(settings, warn);
@@ -67,6 +79,11 @@ export class JournaledStore extends StoreProxy {
     return result;
   }
 
+  override async open(user: StoreIdentity): Promise<void> {
+    await super.open(user);
+    this.#logMerger.mayHaveLog = this.openedFormat === LOG_FORMAT;
+  }
+
   override async claim(claims: readonly Claim[]): Promise<readonly StoredCopy[]> {
     if (this.#hasUnsyncedRecord) await this.#emptyJournal();
     const copies = await super.claim(claims);
@@ -74,11 +91,13 @@ export class JournaledStore extends StoreProxy {
     if (this.#writer !== null && copies.some(({ isTruncated }) => isTruncated))
       this.#fail(new StoreError('damaged', 'the journal was removed or damaged while the node was running'));
     if (!haveRevisions(copies, this.#revisions)) this.#stopWriter();
+    this.#logMerger.retry();
     return copies;
   }
 
   override async write(batch: Batch): Promise<BatchResult> {
     this.#throwMergeError();
+    this.#mayDefer = batch.mayDefer === true;
     if (!batch.mayJournal) this.#stopWriter();
     const { parts } = batch;
     if (!batch.mayJournal || parts.some(({ isWhole }) => isWhole)) return this.#writeTables(batch, []);
@@ -121,8 +140,10 @@ export class JournaledStore extends StoreProxy {
   /** Writes a batch to the tables. `pages` are the pages that have been taken from it already. */
   async #writeTables(batch: Batch, pages: (Page | null)[]): Promise<BatchResult> {
     await this.#emptyJournal();
+    const mayDefer = this.#mayDefer;
     const next = (): Page | null => (pages.length > 0 ? (pages.shift() as Page | null) : batch.next());
-    const result = await super.write({ parts: batch.parts, next }).catch((error) => this.#fail(error));
+    const result = await super.write({ parts: batch.parts, next, mayDefer }).catch((error) => this.#fail(error));
+    this.#logMerger.onWritten(mayDefer);
     for (const { partition, to } of batch.parts)
       if (!result.leftOut.includes(partition)) this.#revisions.set(partition, to);
     return result;
@@ -137,27 +158,34 @@ export class JournaledStore extends StoreProxy {
   override async setAside(): Promise<string> {
     this.#stopWriter();
     await this.#merging;
-    this.#mergeError = null;
     this.#hasUnsyncedRecord = false;
-    return super.setAside();
+    return super.setAside().finally(() => {
+      this.#mergeError = null;
+    });
   }
 
-  /** Merges and deletes the journal, which returns the store to format 1. If that fails, the next start does it. */
-  override async close(): Promise<void> {
-    const needsEnd = this.#hasStarted && !this.#isClosing;
-    this.#isClosing = true;
+  /** Merges and deletes the journal and the log, which returns the store to format 1. If that fails, the next start does it. */
+  override close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
     this.#writer?.abort('the store was closed');
     this.#stopWriter();
-    if (needsEnd) {
+    if (this.#hasStarted || this.openedFormat > STORE_FORMAT) {
       const ended = Promise.allSettled([this.call({ kind: 'endJournal' })]);
       await withTimeout(ended, { timers: systemTimers, ms: this.#limits.replyMs });
     }
+    // The journal's last records, or a batch in flight, may have started a log.
+    this.#logMerger.mayHaveLog ||= this.#mayDefer;
+    await this.#logMerger.end(this.#limits.statementMs);
     await super.close();
   }
 
   async #start(): Promise<void> {
     await this.#emptyJournal();
-    if (this.#isClosing) return;
+    if (this.#closing !== null) return;
     this.#hasStarted = true;
     this.#mayHaveLeftover = true;
     try {
@@ -167,7 +195,7 @@ export class JournaledStore extends StoreProxy {
       this.#revisions.clear();
       for (const { partition, mark } of copies) if (mark !== null) this.#revisions.set(partition, mark);
       this.#timer = setInterval(() => this.#onTimer(), this.#limits.mergeMs).unref();
-      if (this.#isClosing) this.#stopWriter();
+      if (this.#closing !== null) this.#stopWriter();
     } catch (error) {
       if (!(error instanceof StoreError) || error.category === 'damaged') throw error;
       this.#nextStartMs = performance.now() + RETRY_START_MS;
@@ -215,14 +243,16 @@ export class JournaledStore extends StoreProxy {
     if (writer === null || writer.usedBytes === 0) return;
     const { id, generation } = writer;
     writer.startNextGeneration();
-    this.#merging = this.#merge({ kind: 'mergeJournal', records: { id, generation } }, new Map(this.#revisions));
+    this.#merging = this.#merge({ id, generation }, new Map(this.#revisions));
   }
 
-  async #merge(call: Call, expected: ReadonlyMap<number, Revision>): Promise<void> {
+  async #merge(records: Generation, expected: ReadonlyMap<number, Revision>): Promise<void> {
+    const mayDefer = this.#mayDefer;
     try {
-      if (!haveRevisions(await this.call<StoredCopy[]>(call), expected))
+      if (!haveRevisions(await this.call<StoredCopy[]>({ kind: 'mergeJournal', records, mayDefer }), expected))
         throw new StoreError('transient', 'the database or its journal was modified by another program');
       this.#isReadBack = true;
+      this.#logMerger.onWritten(mayDefer);
     } catch (error) {
       this.#mergeError = error;
       this.#stopWriter();

@@ -35,6 +35,13 @@ export interface StoreLimits {
   readonly silenceMs: number;
   /** The interval at which a journal is merged into the tables, unless half of it fills up sooner (S34). */
   readonly mergeMs: number;
+  /** The number of changed rows that may arrive together without counting as a heavy load (S38). */
+  readonly burstRows: number;
+  /** The interval at which each partition's change log is merged under heavy load, in transactions of about `sliceMs`. */
+  readonly deferMs: number;
+  readonly sliceMs: number;
+  /** The size limit of the change log. */
+  readonly logBytes: number;
 }
 
 export const defaultLimits: StoreLimits = {
@@ -44,6 +51,10 @@ export const defaultLimits: StoreLimits = {
   holderMs: 5000,
   silenceMs: 120_000,
   mergeMs: 1000,
+  burstRows: 5000,
+  deferMs: 29_000,
+  sliceMs: 25,
+  logBytes: 256 * 1024 * 1024,
 };
 
 export interface StoreSettings {
@@ -74,15 +85,24 @@ export interface StoreContents {
   readonly copies: readonly StoredCopy[];
 }
 
+/** Whether more of the change log is due to be merged now, the rest is due later, or the store no longer has a log. */
+export type MergeProgress = 'more' | 'later' | 'done';
+
 export type Call =
   | { readonly kind: 'open'; readonly user: StoreIdentity }
   | { readonly kind: 'claim'; readonly claims: readonly Claim[] }
-  | { readonly kind: 'write'; readonly parts: readonly BatchPart[]; readonly page: Page | null }
+  | {
+      readonly kind: 'write';
+      readonly parts: readonly BatchPart[];
+      readonly page: Page | null;
+      readonly mayDefer: boolean;
+    }
   | { readonly kind: 'read'; readonly partition: number }
   | { readonly kind: 'drop'; readonly partition: number; readonly rescueAbove: Revision | null }
   | { readonly kind: 'writeRosters'; readonly rosters: readonly Roster[] }
   | { readonly kind: 'beat'; readonly serves: boolean }
-  | { readonly kind: 'mergeJournal'; readonly records: Generation }
+  | { readonly kind: 'mergeJournal'; readonly records: Generation; readonly mayDefer: boolean }
+  | { readonly kind: 'mergeLog'; readonly isFinal: boolean }
   | { readonly kind: 'startJournal' | 'endJournal' }
   | { readonly kind: 'contents' | 'readRosters' | 'setAside' | 'close' };
 

@@ -6,7 +6,7 @@ import { counted } from '../../base/counted.ts';
 import { StoreError, type StoreIdentity } from '../../durable/store-port.ts';
 import { haveSameOrigin, recoveriesOf } from '../../protocol/cluster-id.ts';
 import type { Database, MayOwn } from './database.ts';
-import { createTableSql, JOURNAL_FORMAT, type Owner, ownerOf, SELECT_OWNER, STORE_FORMAT, TABLES } from './tables.ts';
+import { createTableSql, LOG_FORMAT, type Owner, ownerOf, SELECT_OWNER, STORE_FORMAT, TABLES } from './tables.ts';
 
 /**
  * Throws a `StoreError` if the store's format version is not supported. It reads only the `format` column, which exists
@@ -14,8 +14,8 @@ import { createTableSql, JOURNAL_FORMAT, type Owner, ownerOf, SELECT_OWNER, STOR
  */
 export async function checkFormat(database: Database): Promise<void> {
   const format = (await database.query('SELECT format FROM keyval_store'))[0]?.[0] ?? STORE_FORMAT;
-  const newest = database.kind === 'local' ? JOURNAL_FORMAT : STORE_FORMAT;
-  if (format === STORE_FORMAT || format === newest) return;
+  const newest = database.kind === 'local' ? LOG_FORMAT : STORE_FORMAT;
+  if (Number(format) >= STORE_FORMAT && Number(format) <= newest) return;
   throw new StoreError(
     'unfit',
     `the store has format ${format}, but this version of keyval supports formats up to ${newest}; upgrade keyval, or run keyval backup --store with the newer version and keyval restore with this one`,
@@ -23,7 +23,7 @@ export async function checkFormat(database: Database): Promise<void> {
 }
 
 export function isOwnedBy(owner: Owner | null, { cluster, partitions }: StoreIdentity): boolean {
-  if (owner?.format !== STORE_FORMAT && owner?.format !== JOURNAL_FORMAT) return false;
+  if (owner === null || owner.format < STORE_FORMAT || owner.format > LOG_FORMAT) return false;
   return owner.cluster === cluster && owner.partitions === partitions;
 }
 

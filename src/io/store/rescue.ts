@@ -11,8 +11,7 @@ import { type Rescue, type StoredCopy, StoreError } from '../../durable/store-po
 import { RowReader } from '../../durable/stored-rows.ts';
 import { describeFileError } from '../fs/file-errors.ts';
 import { syncFileNow } from '../fs/sync-file.ts';
-import { CopyScan } from './copy-scan.ts';
-import type { Database } from './database.ts';
+import type { TakePage } from './copy-scan.ts';
 import type { StoreSettings } from './messages.ts';
 
 /**
@@ -21,7 +20,7 @@ import type { StoreSettings } from './messages.ts';
  * the copy's watermark, so a retried batch does not create a second file.
  */
 export async function rescue(
-  database: Database,
+  scan: (partition: number, take: TakePage) => Promise<unknown>,
   copy: StoredCopy | undefined,
   above: Revision | null,
   partitions: number,
@@ -38,7 +37,7 @@ export async function rescue(
     const head = { cluster: mark.cluster, partitions, prefix: '', begunMs: mark.unixMs, version };
     const writer = new BackupWriter(head, (bytes) => appendFileSync(part, bytes, { mode: 0o600 }));
     writer.partition(partition, mark, mark.unixMs);
-    await new CopyScan(database, partition).run((bytes) => {
+    await scan(partition, (bytes) => {
       for (const row = new RowReader(bytes); row.next(); ) {
         if (compareRevisions(row, above) <= 0) continue;
         const ttlMs = row.deadlineMs === 0 ? 0 : Math.max(1, row.deadlineMs - mark.logMs);

@@ -2,6 +2,7 @@
  * Implements the operations of the durable store as SQL transactions, for both SQLite and PostgreSQL. It runs in the
  * store's worker thread.
  */
+
 import * as v from 'valibot';
 import { pushAll } from '../../base/arrays.ts';
 import { type Revision, revisionText } from '../../base/revision.ts';
@@ -19,10 +20,12 @@ import {
   type Watermark,
 } from '../../durable/store-port.ts';
 import { BatchWrite, deleteRows } from './batch-write.ts';
-import { CopyScan } from './copy-scan.ts';
+import type { ChangeLog } from './change-log.ts';
+import { CopyScan, type TakePage } from './copy-scan.ts';
 import type { Database } from './database.ts';
 import type { JournalFile } from './journal-file.ts';
-import type { StoreContents, StoreSettings } from './messages.ts';
+import type { MergeProgress, StoreContents, StoreSettings } from './messages.ts';
+import { NetChanges } from './net-changes.ts';
 import { checkFormat, isOwnedBy, takeOwnership } from './ownership.ts';
 import { rescue } from './rescue.ts';
 import { copyOf, type Owner, ownerOf, SELECT_COPIES, SELECT_OWNER } from './tables.ts';
@@ -49,21 +52,33 @@ const rosterJson = v.pipe(
   v.object({ mapVersion: id, node: id, members: v.array(v.object({ id, address: v.string() })) }),
 );
 
+interface Scanned {
+  readonly rows: number;
+  readonly damage: string | null;
+}
+
+/** A database, and the journal and change log that only SQLite has. Reads include the rows of both. */
+export interface StoreParts {
+  readonly database: Database;
+  /** The caller must empty the journal before a write. */
+  readonly journal: JournalFile | null;
+  readonly log: ChangeLog | null;
+}
+
 export class SqlStore {
   readonly #database: Database;
   readonly #journal: JournalFile | null;
+  readonly #log: ChangeLog | null;
   readonly #settings: StoreSettings;
   #user: StoreIdentity | null;
   /** True if the tables and their owner have been verified and no call has failed since. */
   #isChecked = false;
 
-  /**
-   * @param journal The journal of a SQLite store. Reads include its records. The caller must empty it before a write.
-   * @param user The identity with which a previous worker thread opened the store, or null.
-   */
-  constructor(database: Database, journal: JournalFile | null, settings: StoreSettings, user: StoreIdentity | null) {
+  /** @param user The identity with which a previous worker thread opened the store, or null. */
+  constructor({ database, journal, log }: StoreParts, settings: StoreSettings, user: StoreIdentity | null) {
     this.#database = database;
     this.#journal = journal;
+    this.#log = log;
     this.#settings = settings;
     this.#user = user;
   }
@@ -73,16 +88,19 @@ export class SqlStore {
     return this.#user;
   }
 
-  async open(user: StoreIdentity): Promise<void> {
+  /** Opens the store for this node, and returns its format. */
+  async open(user: StoreIdentity): Promise<number> {
     const database = this.#database;
     this.#isChecked = false;
-    for (let races = 0; !this.#isChecked; races += 1) {
+    for (let races = 0; ; races += 1) {
       try {
         await database.begin('write');
         await takeOwnership(database, user, this.#settings.adopt);
+        const { format } = (await this.#owner()) as Owner;
         await database.query('COMMIT');
         this.#user = { ...user, hasUsedStore: true };
         this.#isChecked = true;
+        return format;
       } catch (cause) {
         const error = database.failed(cause);
         if (races === OPEN_RETRIES_MAX || !database.isRace(cause)) throw error;
@@ -101,6 +119,7 @@ export class SqlStore {
       return await work(this.#database);
     } catch (cause) {
       this.#isChecked = false;
+      this.#log?.onFailure();
       const error = this.#database.failed(cause);
       throw error.category === 'unfit' && this.#user !== null ? new StoreError('transient', error.message) : error;
     }
@@ -128,10 +147,18 @@ export class SqlStore {
   }
 
   /** Starts a write transaction, and passes the copies in the tables to `work`, which must commit it. */
-  transact<T>(work: (copies: StoredCopy[]) => Promise<T>): Promise<T> {
+  transact<T>(work: (copies: StoredCopy[]) => Promise<T>, mayDefer?: boolean): Promise<T> {
     return this.#call(async () => {
-      await this.#lock([]);
+      await this.#lock([], mayDefer);
       return work(await this.#copies());
+    });
+  }
+
+  /** Merges a slice of the change log. If `isFinal` is true, the entire log is due. */
+  mergeLog(isFinal: boolean): Promise<MergeProgress> {
+    return this.#call(async () => {
+      await this.#lock([], isFinal ? false : undefined);
+      return (this.#log as ChangeLog).mergeSlice();
     });
   }
 
@@ -166,17 +193,17 @@ export class SqlStore {
     });
   }
 
-  write(parts: readonly BatchPart[], next: () => Promise<Page | null>): Promise<BatchResult> {
+  write(parts: readonly BatchPart[], next: () => Promise<Page | null>, mayDefer: boolean): Promise<BatchResult> {
     return this.#call(async (database) => {
       const partitions = parts.map(({ partition }) => partition);
-      const copies = await this.#lock(partitions);
+      const copies = await this.#lock(partitions, mayDefer);
       const isAccepted = (part: BatchPart): boolean => this.#accepts(part, copies.get(part.partition));
       const accepted = parts.filter(isAccepted);
       const rescued: Rescue[] = [];
       for (const { partition, isWhole, rescueAbove } of accepted) {
         if (isWhole) pushAll(rescued, await this.#rescue(copies.get(partition), rescueAbove));
       }
-      const write = new BatchWrite(database, accepted);
+      const write = new BatchWrite(database, this.#log, accepted);
       if (accepted.length > 0 && (await write.run(next))) {
         return {
           leftOut: parts.flatMap((part) => (isAccepted(part) ? [] : part.partition)),
@@ -189,9 +216,10 @@ export class SqlStore {
     });
   }
 
-  async #lock(partitions: readonly number[]): Promise<Map<number, StoredCopy>> {
+  async #lock(partitions: readonly number[], mayDefer?: boolean): Promise<Map<number, StoredCopy>> {
     const { owner, copies } = await this.#database.beginWith(partitions);
     this.#checkOwner(owner);
+    await this.#log?.onBegin(this.user.partitions, mayDefer);
     return new Map(copies.map((copy) => [copy.partition, copy]));
   }
 
@@ -207,7 +235,29 @@ export class SqlStore {
   }
 
   #rescue(copy: StoredCopy | undefined, above: Revision | null): Promise<Rescue[]> {
-    return rescue(this.#database, copy, above, this.user.partitions, this.#settings);
+    return rescue(
+      (partition, take) => this.#scan(partition, [], take),
+      copy,
+      above,
+      this.user.partitions,
+      this.#settings,
+    );
+  }
+
+  /**
+   * Passes a copy's intact rows to `take`: those of the tables, with the changes of the log and then of `journaled`.
+   * Returns their number, and any damage that it has found.
+   */
+  async #scan(partition: number, journaled: readonly Uint8Array[], take: TakePage): Promise<Scanned> {
+    const logged = await this.#log?.table.read(partition);
+    const scan = new CopyScan(this.#database, partition);
+    const growth = await new NetChanges([...(logged?.chunks ?? []), ...journaled]).overlay(
+      (sink) => scan.run(sink),
+      take,
+    );
+    const [rows, { damaged }] = [scan.intact + growth, scan];
+    const damage = damaged > 0 ? `the checksum is wrong in ${damaged} of ${rows + damaged} rows` : null;
+    return { rows, damage: logged?.damage ?? damage };
   }
 
   read(partition: number, take: (rows: Uint8Array) => Promise<void>): Promise<ReadResult> {
@@ -218,22 +268,15 @@ export class SqlStore {
       const copies = (await database.query(`${SELECT_COPIES} WHERE partition = ?`, partition)).map(copyOf);
       const changes = await this.#journal?.changes(journal, copies);
       const mark = copies.map((copy) => changes?.advance(copy) ?? copy)[0]?.mark ?? null;
-      const scan = new CopyScan(database, partition);
-      let growth = 0;
       try {
-        if (mark !== null && changes !== undefined)
-          growth = await changes.overlay(partition, (sink) => scan.run(sink), take);
-        else if (mark !== null) await scan.run(take);
+        const damage = mark && damageOf(await this.#scan(partition, changes?.chunksOf(partition) ?? [], take), mark);
         await database.query('COMMIT');
+        return { mark, damage: mark && (changes?.damage ?? damage) };
       } catch (cause) {
         const error = database.failed(cause);
         if (error.category !== 'damaged') throw error;
         return { mark, damage: error.message };
       }
-      return {
-        mark,
-        damage: mark === null ? null : (changes?.damage ?? damageOf(scan.intact + growth, scan.damaged, mark)),
-      };
     });
   }
 
@@ -266,6 +309,7 @@ export class SqlStore {
   drop(partition: number, rescueAbove: Revision | null): Promise<Rescue[]> {
     return this.#call(async (database) => {
       const rescued = await this.#rescue((await this.#lock([partition])).get(partition), rescueAbove);
+      await this.#log?.discard(partition);
       await deleteRows(database, partition);
       await database.query('DELETE FROM keyval_partitions WHERE partition = ?', partition);
       await database.query('COMMIT');
@@ -274,7 +318,6 @@ export class SqlStore {
   }
 }
 
-function damageOf(intact: number, damaged: number, { keys, refused }: Watermark): string | null {
-  if (damaged > 0) return `the checksum is wrong in ${damaged} of ${intact + damaged} rows`;
-  return intact === keys - refused ? null : `expected ${keys - refused} stored rows, found ${intact}`;
+function damageOf({ rows, damage }: Scanned, { keys, refused }: Watermark): string | null {
+  return damage ?? (rows === keys - refused ? null : `expected ${keys - refused} stored rows, found ${rows}`);
 }

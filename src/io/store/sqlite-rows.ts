@@ -20,9 +20,9 @@ const PUT_MANY = putSql(ROWS_PER_STATEMENT);
 
 /**
  * Applies `changes` in the open transaction, and sorts its arrays in the process. `hasPieces` may be false only if the
- * table `keyval_pieces` was empty when the transaction started.
+ * table `keyval_pieces` is empty. Returns the new value of `hasPieces`.
  */
-export function writeRows(prepare: (sql: string) => StatementSync, changes: Changes, hasPieces: boolean): void {
+export function writeRows(prepare: (sql: string) => StatementSync, changes: Changes, hasPieces: boolean): boolean {
   const removals = changes.removals.sort(compareRows);
   const puts = changes.puts.sort(compareRows);
   if (hasPieces) {
@@ -33,10 +33,11 @@ export function writeRows(prepare: (sql: string) => StatementSync, changes: Chan
   for (const { partition, key } of removals) remove.run(partition, key);
   const rest = putGroups(prepare(PUT_MANY), ROWS_PER_STATEMENT, puts, 0);
   putGroups(prepare(PUT_ONE), 1, puts, rest);
-  for (const { partition, key, value } of puts) {
-    if (value.length <= INLINE_BYTES_MAX) continue;
+  const large = puts.filter(({ value }) => value.length > INLINE_BYTES_MAX);
+  for (const { partition, key, value } of large) {
     for (const [piece, bytes] of piecesOf(value).entries()) prepare(INSERT_PIECE).run(partition, key, piece, bytes);
   }
+  return hasPieces || large.length > 0;
 }
 
 /** Writes the complete groups of `size` rows from index `from` on. Returns the index of the first remaining row. */

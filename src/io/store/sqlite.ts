@@ -140,7 +140,7 @@ export class Sqlite implements Database {
   }
 
   async apply(changes: Changes): Promise<RejectedRow[]> {
-    writeRows((text) => this.#prepared(text), changes, this.#hasPieces);
+    this.#hasPieces = writeRows((text) => this.#prepared(text), changes, this.#hasPieces);
     return [];
   }
 

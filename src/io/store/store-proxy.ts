@@ -44,6 +44,8 @@ export class StoreProxy implements StorePort {
   readonly kind: StoreKind;
   readonly name: string;
   readonly mayAdopt: boolean;
+  /** The format that the store had when it was opened, or 0 before that. */
+  protected openedFormat = 0;
   readonly #thread: StoreThread;
 
   constructor(settings: StoreSettings, warn: WarningHandler) {
@@ -58,7 +60,7 @@ export class StoreProxy implements StorePort {
   }
 
   async open(user: StoreIdentity): Promise<void> {
-    await this.call({ kind: 'open', user });
+    this.openedFormat = await this.call({ kind: 'open', user });
     this.#thread.workerData = { ...this.#thread.workerData, user: { ...user, hasUsedStore: true } };
   }
 
@@ -79,11 +81,14 @@ export class StoreProxy implements StorePort {
       bytesInFlight += page?.rows.length ?? 0;
       return page;
     };
-    return this.call({ kind: 'write', parts: batch.parts, page: next() }, (flow, reply) => {
-      if (flow.kind === 'taken') bytesInFlight -= flow.bytes;
-      for (let pages = 0; pages < PAGES_PER_ACK && hasMore && bytesInFlight < WINDOW_BYTES; pages += 1)
-        reply({ kind: 'page', page: next() });
-    });
+    return this.call(
+      { kind: 'write', parts: batch.parts, page: next(), mayDefer: batch.mayDefer === true },
+      (flow, reply) => {
+        if (flow.kind === 'taken') bytesInFlight -= flow.bytes;
+        for (let pages = 0; pages < PAGES_PER_ACK && hasMore && bytesInFlight < WINDOW_BYTES; pages += 1)
+          reply({ kind: 'page', page: next() });
+      },
+    );
   }
 
   read(partition: number, take: (rows: Uint8Array) => void): Promise<ReadResult> {

@@ -10,7 +10,12 @@ import type { RowReader } from '../../durable/stored-rows.ts';
 
 export const STORE_FORMAT = 1;
 /** The format of a SQLite store while it has a journal, which releases that know only format 1 would overlook (S34). */
-export const JOURNAL_FORMAT = 2;
+const JOURNAL_FORMAT = 2;
+/** The format of a SQLite store while it has a change log, with or without a journal (S38). */
+export const LOG_FORMAT = 3;
+/** Sets a SQLite store's format to the oldest one that has all its tables. */
+export const UPDATE_FORMAT: string = `UPDATE keyval_store SET format = (SELECT max(CASE name
+  WHEN 'keyval_log' THEN ${LOG_FORMAT} WHEN 'keyval_journal' THEN ${JOURNAL_FORMAT} ELSE ${STORE_FORMAT} END) FROM sqlite_schema)`;
 export const TABLES = ['keyval_store', 'keyval_partitions', 'keyval_keys', 'keyval_pieces', 'keyval_nodes'] as const;
 
 export interface Dialect {

@@ -2,8 +2,10 @@
  * The entry point of the durable store's worker thread. It executes the calls that store-proxy.ts sends, and imports
  * only the database driver that is needed.
  */
+
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { type Page, StoreError } from '../../durable/store-port.ts';
+import { ChangeLog } from './change-log.ts';
 import { JournalFile } from './journal-file.ts';
 import {
   ALIVE_MS,
@@ -16,11 +18,11 @@ import {
   WINDOW_BYTES,
 } from './messages.ts';
 import type { Postgres } from './postgres.ts';
-import { SqlStore } from './sql-store.ts';
+import { SqlStore, type StoreParts } from './sql-store.ts';
 import type { Sqlite } from './sqlite.ts';
 import { SqliteFile } from './sqlite-file.ts';
 
-const WRITING_CALLS: readonly Call['kind'][] = ['write', 'drop', 'mergeJournal', 'endJournal'];
+const WRITING_CALLS: readonly Call['kind'][] = ['write', 'drop', 'mergeJournal', 'endJournal', 'mergeLog'];
 
 const port = parentPort as MessagePort;
 const { settings, user } = workerData as StoreWorkerData;
@@ -66,23 +68,24 @@ class PageChannel {
   }
 }
 
-async function loadDatabase(): Promise<[Sqlite | Postgres, JournalFile | null]> {
+async function loadDatabase(): Promise<StoreParts & { readonly database: Sqlite | Postgres }> {
   const { location, limits, isReadOnly } = settings;
   if (location.kind === 'shared') {
     const { Postgres } = await import('./postgres.ts');
     const warn = (message: string): void => post({ kind: 'warning', event: 'store settings need attention', message });
-    return [new Postgres(location.url, limits, isReadOnly, warn), null];
+    return { database: new Postgres(location.url, limits, isReadOnly, warn), journal: null, log: null };
   }
   const { Sqlite } = await import('./sqlite.ts');
   const file = new SqliteFile(location.path, limits.holderMs);
   const sqlite = new Sqlite(file, isReadOnly, (message) =>
     post({ kind: 'warning', event: 'store is held up', message }),
   );
-  return [sqlite, new JournalFile(file, sqlite, isReadOnly)];
+  const log = new ChangeLog(sqlite, limits);
+  return { database: sqlite, journal: new JournalFile(file, sqlite, log, isReadOnly), log };
 }
 
-const [database, journal] = await loadDatabase();
-const store = new SqlStore(database, journal, settings, user);
+const { database, journal, log } = await loadDatabase();
+const store = new SqlStore({ database, journal, log }, settings, user);
 const calls = new Map<number, PageChannel>();
 
 function perform(call: Call, pages: PageChannel): unknown {
@@ -95,7 +98,7 @@ function perform(call: Call, pages: PageChannel): unknown {
       return store.claim(call.claims);
     case 'write':
       pages.onFlow({ kind: 'page', page: call.page });
-      return store.write(call.parts, () => pages.next());
+      return store.write(call.parts, () => pages.next(), call.mayDefer);
     case 'read':
       return store.read(call.partition, (rows) => pages.send(rows));
     case 'drop':
@@ -103,7 +106,9 @@ function perform(call: Call, pages: PageChannel): unknown {
     case 'startJournal':
       return store.transact((copies) => (journal as JournalFile).start(copies));
     case 'mergeJournal':
-      return store.transact((copies) => (journal as JournalFile).merge(call.records, copies));
+      return store.transact((copies) => (journal as JournalFile).merge(call.records, copies), call.mayDefer);
+    case 'mergeLog':
+      return store.mergeLog(call.isFinal);
     case 'endJournal':
       return store.transact((copies) => (journal as JournalFile).end(copies));
     case 'readRosters':

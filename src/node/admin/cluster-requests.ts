@@ -138,6 +138,7 @@ const requestSchema = v.variant('command', [
     replicas: v.exactOptional(natural),
     ttlDowntime: v.exactOptional(v.picklist(['count', 'pause'])),
     eviction: v.exactOptional(v.picklist(EVICTION_POLICIES)),
+    storeMerge: v.exactOptional(v.picklist(['deferred', 'immediate'])),
   }),
   v.object({
     command: v.literal('remove'),
@@ -270,7 +271,7 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
 
 function settings(
   host: ClusterHost,
-  { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime, eviction }: SettingsChange,
+  { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime, eviction, storeMerge }: SettingsChange,
 ): SettingsAnswer {
   if (replicas !== undefined && (replicas < 1 || replicas > REPLICAS_MAX)) {
     throw usage(`replicas must be from 1 to ${REPLICAS_MAX}, got ${replicas}`);
@@ -290,8 +291,14 @@ function settings(
     replaceAfterMs: replaceAfterMs === 'auto' ? 0 : (replaceAfterMs ?? null),
     ...(ttlDowntime === undefined ? {} : { countsDowntime: ttlDowntime === 'count' }),
     ...(eviction && { eviction }),
+    ...(storeMerge && { defersMerges: storeMerge === 'deferred' }),
   });
-  return { ...reply, ...(ttlDowntime && { ttlDowntime }), ...(eviction && { eviction }) };
+  return {
+    ...reply,
+    ...(ttlDowntime && { ttlDowntime }),
+    ...(eviction && { eviction }),
+    ...(storeMerge && { storeMerge }),
+  };
 }
 
 /**

@@ -24,6 +24,7 @@ interface PartCursor {
 export class TableBatch implements Batch {
   readonly parts: BatchPart[] = [];
   readonly mayJournal: boolean;
+  readonly mayDefer: boolean;
   /**
    * True if the batch was aborted because there was no memory to preserve the keys that changed while it was being
    * read.
@@ -35,7 +36,8 @@ export class TableBatch implements Batch {
   readonly #reserve: (bytes: number) => boolean;
   #cursorIndex = 0;
 
-  constructor(reserve: (bytes: number) => boolean, mayJournal = false) {
+  constructor(reserve: (bytes: number) => boolean, mayJournal = false, mayDefer = false) {
+    this.mayDefer = mayDefer;
     this.mayJournal = mayJournal;
     this.#reserve = reserve;
   }

@@ -22,7 +22,7 @@ import { HALF_BYTES } from '../../../src/io/store/journal-format.ts';
 import type { StoreProxy } from '../../../src/io/store/store-proxy.ts';
 import { openStoreReader } from '../../../src/io/store/store-reader.ts';
 import { A, B, C } from './support/compliance.ts';
-import { type SqliteSite, sqliteSiteOf } from './support/sqlite-site.ts';
+import { formatOf, keysInTables, readOffline, type SqliteSite, sqliteSiteOf } from './support/sqlite-site.ts';
 import {
   batchOf,
   copyIn,
@@ -41,9 +41,6 @@ import {
 type WriteArguments = [number, Uint8Array, number, number, number, (error: Error) => void];
 
 const journaled = (...parts: Part[]): Batch => ({ ...batchOf(...parts), mayJournal: true });
-const formatOf = async (site: SqliteSite): Promise<string> =>
-  (await site.sql('SELECT format FROM keyval_store')).join();
-const keysInTables = (site: SqliteSite): Promise<string[]> => site.sql('SELECT CAST(key AS text) FROM keyval_keys');
 
 /** Copies the files of a running store, as a crash would leave them. No merge may be running. */
 function crashImage(t: ExecutionContext, site: SqliteSite): SqliteSite {
@@ -60,11 +57,6 @@ async function withRecords(t: ExecutionContext): Promise<{ site: SqliteSite; sto
   await store.write(journaled(step(1, [B], { keys: 2 })));
   await store.write(journaled(step(2, [['a', '', 0], C], { keys: 2 })));
   return { site, store };
-}
-
-async function readOffline({ url }: SqliteSite): ReturnType<typeof copyIn> {
-  const reader = await openStoreReader(url);
-  return copyIn(reader).finally(() => reader.close());
 }
 
 /** Makes the first record the only one, cuts it at `end` (counted from its end if negative) and repairs its checksum. */
@@ -303,8 +295,13 @@ test('S34: a copy of a live database made with VACUUM INTO is usable once the SQ
   const copy = sqliteSiteOf(t);
   await site.sql(`VACUUM INTO '${copy.path}'`);
   t.regex(String((await readOffline(copy)).damage), /journal, which holds the latest writes, is missing/);
+<<<<<<< Updated upstream
   // These are the statements in docs/internals/store-format.md.
   for (const statement of ['DROP TABLE keyval_journal', 'UPDATE keyval_store SET format = 1'])
+=======
+  // These are the statements in docs/reference/store-format.md.
+  for (const statement of ['DROP TABLE keyval_journal', 'UPDATE keyval_store SET format = 1 WHERE format = 2'])
+>>>>>>> Stashed changes
     await copy.sql(statement);
   t.deepEqual(await readOffline(copy), { rows: [A], damage: null });
   await holds(t, await opened(t, copy), [A]);

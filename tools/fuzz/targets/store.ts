@@ -3,6 +3,7 @@
  * the files in which a stopping node saves keys that it could not write to the store, and imported rows (PUTS). The
  * first byte of an input selects the format.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import { crc32 } from 'node:zlib';
 import { Turn } from '../../../src/base/turn.ts';
@@ -13,6 +14,7 @@ import { type BatchPart, StoreError } from '../../../src/durable/store-port.ts';
 import { RowReader, RowWriter } from '../../../src/durable/stored-rows.ts';
 import { JournalChanges } from '../../../src/io/store/journal-changes.ts';
 import { decodeRecords, encodeRecord, recordBytes } from '../../../src/io/store/journal-format.ts';
+import { NetChanges } from '../../../src/io/store/net-changes.ts';
 import { decodeMessage, type StoreMessage, sendMessage } from '../../../src/node/durable/messages.ts';
 import { encodeRescue, RescueReader } from '../../../src/node/durable/rescue-format.ts';
 import type { Peer } from '../../../src/node/peers/peer.ts';
@@ -54,6 +56,7 @@ export function storeTarget(): Target {
       'src/node/durable/rescue-format.ts',
       'src/io/store/journal-format.ts',
       'src/io/store/journal-changes.ts',
+      'src/io/store/net-changes.ts',
       'src/protocol/put-rows-codec.ts',
       'src/base/wire-rows.ts',
     ],
@@ -116,11 +119,10 @@ async function checkJournalRecord(rest: Uint8Array): Promise<void> {
   const { id, generation } = GENERATION;
   const checked = bytes(number(6, id), number(4, generation), number(4, RECORD_PREFIX_BYTES + rest.length), rest);
   const file = Buffer.from(bytes(number(4, crc32(checked)), checked));
-  const changes = new JournalChanges(file, [{ partition: 0, writerEpoch: 0, writer: '', mark: MARK }]);
+  const changes = new JournalChanges([{ partition: 0, writerEpoch: 0, writer: '', mark: MARK }]);
   for (const record of decodeRecords(file, GENERATION).records) changes.add(record);
-  changes.changesOf(0);
-  await changes.overlay(
-    0,
+  for (const net = new NetChanges(changes.chunksOf(0)); !net.isDone; ) net.next();
+  await new NetChanges(changes.chunksOf(0)).overlay(
     async () => undefined,
     (page) => {
       for (const row = new RowReader(page); row.next(); )

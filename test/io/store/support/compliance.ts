@@ -243,9 +243,9 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
   test('S25: a store is rejected if it has a different partition count or a newer format than the node', async (t, site) => {
     const store = await opened(t, site);
     await fails(t, store.open({ ...USER, partitions: 8 }), 'unfit', /has 4 partitions.*keyval backup --store/);
-    await site.sql('UPDATE keyval_store SET format = 3');
-    await fails(t, store.open(USER), 'unfit', /has format 3/);
-    await t.throwsAsync(openStoreReader(site.url), { code: 'KV_STORE', message: /has format 3/ });
+    await site.sql('UPDATE keyval_store SET format = 4');
+    await fails(t, store.open(USER), 'unfit', /has format 4/);
+    await t.throwsAsync(openStoreReader(site.url), { code: 'KV_STORE', message: /has format 4/ });
   });
 
   test("S6: a node's database calls fail with a transient error after another cluster takes over the store", async (t, site) => {

@@ -1,0 +1,193 @@
+/**
+ * Decides whether changed rows go to a SQLite store's change log or directly to its tables, and merges the log into the
+ * tables (S38). A row that is written directly rewrites almost a page of the B-tree. In the log, it waits until many
+ * changes share that page.
+ */
+import { StoreError } from '../../durable/store-port.ts';
+import { RowReader } from '../../durable/stored-rows.ts';
+import type { Database } from './database.ts';
+import { type LogRange, LogTable } from './log-table.ts';
+import type { MergeProgress, StoreLimits } from './messages.ts';
+import { NetChanges } from './net-changes.ts';
+
+/** The load is heavy while the changed rows are more than `limits.burstRows` ahead of this rate. */
+const LIGHT_ROWS_PER_MS = 0.5;
+/** The load becomes light at most this long after the last change. Backups write a partition only every 5 s. */
+const HEAVY_MS = 6000;
+/** Larger rows fill pages on their own, so the log would only write them twice. */
+const ROW_BYTES_MAX = 2048;
+/** One partition's share of `limits.logBytes`. A merge or a read holds a partition's log in memory. */
+const PARTITION_SHARE = 1 / 16;
+/** A log is merged early once it has this share of its limit. */
+const URGENT_SHARE = 0.75;
+
+/** A merge of one partition's log, which can span transactions. */
+interface Pass {
+  readonly range: LogRange;
+  readonly changes: NetChanges;
+  readonly startMs: number;
+}
+
+export class ChangeLog {
+  readonly table: LogTable;
+  readonly #database: Database;
+  readonly #limits: StoreLimits;
+  /** The size of each partition's log that is not empty, as of the current transaction. Null if the store has no log. */
+  #sizes: Map<number, number> | null = null;
+  #totalBytes = 0;
+  /** When each partition's log is due to be merged. The log of a previous process is due immediately. */
+  readonly #dueMs: Map<number, number> = new Map();
+  /** The partitions whose rows the current transaction writes directly. Logging later rows could reorder them. */
+  readonly #direct: Set<number> = new Set();
+  #pass: Pass | null = null;
+  #mayDefer = false;
+  #partitions = 1;
+  /** When the rows so far would have been written at the rate of a light load. */
+  #evenAtMs = 0;
+
+  constructor(database: Database, limits: StoreLimits) {
+    this.table = new LogTable(database);
+    this.#database = database;
+    this.#limits = limits;
+  }
+
+  /** Must be called at the start of every write transaction. `mayDefer` replaces the setting of the previous one. */
+  async onBegin(partitions: number, mayDefer: boolean = this.#mayDefer): Promise<void> {
+    this.#partitions = partitions;
+    this.#mayDefer = mayDefer;
+    this.#direct.clear();
+    this.#sizes = await this.table.sizes();
+    this.#totalBytes = 0;
+    for (const [partition, bytes] of this.#sizes ?? []) {
+      this.#totalBytes += bytes;
+      if (!this.#dueMs.has(partition)) this.#dueMs.set(partition, performance.now());
+    }
+  }
+
+  /** Must be called when a transaction has failed, because it may have contained a slice of the running pass. */
+  onFailure(): void {
+    this.#pass = null;
+  }
+
+  get #burstMs(): number {
+    return this.#limits.burstRows / LIGHT_ROWS_PER_MS;
+  }
+
+  get #isDeferring(): boolean {
+    return this.#mayDefer && this.#evenAtMs - performance.now() >= this.#burstMs;
+  }
+
+  /**
+   * Appends changed rows of one partition to the log, and returns true. If it returns false, the partition's log is
+   * empty, and the caller must write the rows to the tables.
+   */
+  async offer(partition: number, rows: Uint8Array): Promise<boolean> {
+    let count = 0;
+    for (const row = new RowReader(rows); row.next(); ) count += 1;
+    const nowMs = performance.now();
+    const aheadMs = Math.max(0, this.#evenAtMs - nowMs) + count / LIGHT_ROWS_PER_MS;
+    this.#evenAtMs = nowMs + Math.min(aheadMs, this.#burstMs + HEAVY_MS);
+    if (this.#direct.has(partition)) return false;
+    const hasLog = this.#sizes?.has(partition) === true;
+    const isWanted = hasLog
+      ? nowMs < (this.#dueMs.get(partition) as number) + this.#limits.deferMs
+      : this.#isDeferring && rows.length <= count * ROW_BYTES_MAX;
+    if (isWanted && this.#usedShare(partition, rows.length) <= 1 && (await this.#append(partition, rows))) return true;
+    // The merges have not kept up, so this batch waits for one. That bounds the size and the age of the log.
+    while (this.#sizes?.has(partition)) await this.#merge(partition, Number.POSITIVE_INFINITY);
+    this.#direct.add(partition);
+    return false;
+  }
+
+  /** Returns the share of its limit that the partition's log or the entire log would use with `added` more bytes. */
+  #usedShare(partition: number, added: number): number {
+    const own = (this.#sizes?.get(partition) ?? 0) + added;
+    return Math.max(own / PARTITION_SHARE, this.#totalBytes + added) / this.#limits.logBytes;
+  }
+
+  async #append(partition: number, rows: Uint8Array): Promise<boolean> {
+    if (this.#sizes === null) await this.table.create();
+    this.#sizes ??= new Map();
+    if (!(await this.table.append(partition, rows))) return false;
+    if (!this.#sizes.has(partition)) this.#schedule(partition, performance.now());
+    this.#resize(partition, rows.length);
+    return true;
+  }
+
+  /** Each partition has its own moment in a cycle of `limits.deferMs`, so that the merges are spread evenly. */
+  #schedule(partition: number, afterMs: number): void {
+    const { deferMs } = this.#limits;
+    this.#dueMs.set(partition, afterMs + deferMs - ((afterMs + (partition * deferMs) / this.#partitions) % deferMs));
+  }
+
+  #resize(partition: number, added: number): void {
+    const bytes = (this.#sizes?.get(partition) ?? 0) + added;
+    this.#totalBytes += added;
+    if (bytes === 0) this.#sizes?.delete(partition);
+    else this.#sizes?.set(partition, bytes);
+  }
+
+  /** Deletes a partition's log without merging it. The transaction must replace or delete all rows of the partition. */
+  async discard(partition: number): Promise<void> {
+    if (this.#sizes === null) return;
+    if (this.#pass?.range.partition === partition) this.#pass = null;
+    await this.table.clear(partition);
+    this.#resize(partition, -(this.#sizes.get(partition) ?? 0));
+  }
+
+  /** Merges the logs that are due for about `limits.sliceMs`, and commits the open write transaction. */
+  async mergeSlice(): Promise<MergeProgress> {
+    const untilMs = performance.now() + this.#limits.sliceMs;
+    let partition = this.#nextDue();
+    for (let hasTime = true; partition !== null && hasTime; hasTime = performance.now() < untilMs) {
+      await this.#merge(partition, untilMs);
+      partition = this.#nextDue();
+    }
+    if (this.#sizes?.size === 0 && !this.#isDeferring) {
+      await this.table.drop();
+      this.#sizes = null;
+    }
+    await this.#database.query('COMMIT');
+    if (this.#sizes === null) return 'done';
+    return partition === null ? 'later' : 'more';
+  }
+
+  /** Returns the partition of the running pass, or else the one that has been due longest, or null if none is due. */
+  #nextDue(): number | null {
+    if (this.#pass !== null && this.#sizes?.has(this.#pass.range.partition)) return this.#pass.range.partition;
+    const nowMs = this.#isDeferring ? performance.now() : Number.POSITIVE_INFINITY;
+    let [first, firstMs]: [number | null, number] = [null, Number.POSITIVE_INFINITY];
+    for (const partition of this.#sizes?.keys() ?? []) {
+      const dueMs = this.#dueMs.get(partition) as number;
+      if (dueMs < firstMs && (dueMs <= nowMs || this.#usedShare(partition, 0) > URGENT_SHARE))
+        [first, firstMs] = [partition, dueMs];
+    }
+    return first;
+  }
+
+  /**
+   * Starts or continues a pass, until it is complete or the time `untilMs` has come. The chunks are deleted only at the
+   * end, so an interrupted pass can be repeated.
+   */
+  async #merge(partition: number, untilMs: number): Promise<void> {
+    const running = this.#pass;
+    this.#pass = null;
+    const isResumed = running?.range.partition === partition && (await this.table.has(running.range));
+    const pass = isResumed ? running : await this.#startPass(partition);
+    do await this.#database.apply(pass.changes.next());
+    while (!pass.changes.isDone && performance.now() < untilMs);
+    if (!pass.changes.isDone) {
+      this.#pass = pass;
+      return;
+    }
+    await this.table.remove(pass.range);
+    this.#resize(partition, -pass.range.bytes);
+    this.#schedule(partition, pass.startMs);
+  }
+
+  async #startPass(partition: number): Promise<Pass> {
+    const { chunks, range, damage } = await this.table.read(partition);
+    if (damage !== null) throw new StoreError('damaged', damage);
+    return { range, startMs: performance.now(), changes: new NetChanges(chunks) };
+  }
+}

@@ -1,0 +1,253 @@
+/** The change log of a SQLite store: when it is used, how it is merged, and what survives crashes and damage (S38). */
+import { copyFileSync } from 'node:fs';
+import test, { type ExecutionContext } from 'ava';
+import { Prng } from '../../../src/base/prng.ts';
+import type { Batch } from '../../../src/durable/store-port.ts';
+import { ChangeLog } from '../../../src/io/store/change-log.ts';
+import { defaultLimits, type StoreLimits, type StoreSettings } from '../../../src/io/store/messages.ts';
+import { SqlStore } from '../../../src/io/store/sql-store.ts';
+import { Sqlite } from '../../../src/io/store/sqlite.ts';
+import { SqliteFile } from '../../../src/io/store/sqlite-file.ts';
+import { until } from '../../../tools/until.ts';
+import { A, B, C } from './support/compliance.ts';
+import { formatOf, keysInTables, readOffline, type SqliteSite, sqliteSiteOf } from './support/sqlite-site.ts';
+import {
+  batchOf,
+  copyIn,
+  fails,
+  holds,
+  manyRows,
+  marksOf,
+  opened,
+  type Part,
+  type Row,
+  revision,
+  step,
+  USER,
+} from './support/stores.ts';
+
+/** With these limits, every load is heavy and no merge ever becomes due. */
+const HEAVY = { burstRows: Number.NEGATIVE_INFINITY, deferMs: 1e12, mergeMs: 3_600_000 };
+const REMOVE_A: Row = ['a', '', 0];
+
+const deferred = (...parts: Part[]): Batch => ({ ...batchOf(...parts), mayDefer: true });
+const loggedBytes = async (site: SqliteSite) => Number(await site.sql('SELECT total(length(rows)) FROM keyval_log'));
+
+async function copyOf(t: ExecutionContext, site: SqliteSite): Promise<SqliteSite> {
+  const copy = sqliteSiteOf(t);
+  await site.sql(`VACUUM INTO '${copy.path}'`);
+  return copy;
+}
+
+/** Returns a store whose tables hold A and whose log adds B, and then C while it removes A. */
+async function withLog(t: ExecutionContext, limits: Partial<StoreLimits> = {}) {
+  const site = sqliteSiteOf(t);
+  const store = await opened(t, site, { limits: { ...HEAVY, ...limits } });
+  await store.write(batchOf(step(0, [A])));
+  await store.write(deferred(step(1, [B], { keys: 2 })));
+  await store.write(deferred(step(2, [REMOVE_A, C], { keys: 2 })));
+  return { site, store };
+}
+
+/** Opens a store in the test's thread, so that the test decides when each slice of a merge runs. */
+async function manualStore(t: ExecutionContext, more: Partial<StoreLimits> = {}) {
+  const site = sqliteSiteOf(t);
+  const limits = { ...defaultLimits, ...HEAVY, sliceMs: 0, ...more };
+  const database = new Sqlite(new SqliteFile(site.path, 0), false, () => {});
+  t.teardown(() => database.close());
+  const settings = { limits, adopt: null, isReadOnly: false } as StoreSettings;
+  const store = new SqlStore({ database, journal: null, log: new ChangeLog(database, limits) }, settings, null);
+  await store.open(USER);
+  const write = (...parts: Part[]) => {
+    const batch = batchOf(...parts);
+    return store.write(batch.parts, async () => batch.next(), true);
+  };
+  const read = (partition: number, take: (rows: Uint8Array) => void) =>
+    store.read(partition, async (rows) => take(rows));
+  await write(step(0, []));
+  return { site, database, write, read, mergeSlice: () => store.mergeLog(true) };
+}
+
+test('S38: a node, an offline reader and a copy made with VACUUM INTO all see the rows in the log', async (t) => {
+  const { site, store } = await withLog(t);
+  t.deepEqual([await formatOf(site), await keysInTables(site), await marksOf(store)], ['3', ['a'], [3]]);
+  await holds(t, store, [B, C]);
+  t.deepEqual(await readOffline(site), { rows: [B, C], damage: null });
+  await holds(t, await opened(t, await copyOf(t, site)), [B, C]);
+});
+
+test('S38: closing a store leaves complete tables in format 1, also if the log is from a killed node', async (t) => {
+  const { site, store } = await withLog(t);
+  const [killed, unused] = [await copyOf(t, site), sqliteSiteOf(t)];
+  await opened(t, unused);
+  await store.close();
+  await (await opened(t, killed)).close();
+  const columns = "SELECT s.name || '.' || c.name FROM sqlite_schema s, pragma_table_info(s.name) c ORDER BY 1";
+  for (const one of [site, killed]) {
+    t.deepEqual([await formatOf(one), await keysInTables(one)], ['1', ['b', 'c']]);
+    t.deepEqual(await one.sql(columns), await unused.sql(columns));
+  }
+});
+
+test('S38: rows go directly to the tables under a light load, with store-merge=immediate, or if they are large', async (t) => {
+  const cases = [
+    [{}, deferred, manyRows(100, 10)],
+    [HEAVY, batchOf, manyRows(100, 10)],
+    [HEAVY, deferred, manyRows(100, 3000)],
+  ] as const;
+  for (const [limits, toBatch, rows] of cases) {
+    const site = sqliteSiteOf(t);
+    const store = await opened(t, site, { limits });
+    for (const part of [step(0, []), step(1, rows)]) await store.write(toBatch(part));
+    t.deepEqual([await formatOf(site), (await keysInTables(site)).length], ['1', 100]);
+  }
+});
+
+test('S38: the log is merged in the background when it is due, and removed when deferring ends', async (t) => {
+  const { site, store } = await withLog(t, { deferMs: 300 });
+  await until(async () => `${await keysInTables(site)}` === 'b,c');
+  await store.write(batchOf(step(3, [A], { keys: 3 })));
+  await until(async () => (await formatOf(site)) === '1');
+  await holds(t, store, [A, B, C]);
+});
+
+test('S38: batches commit between the slices of a merge, and a crash after any slice loses nothing', async (t) => {
+  const { site, write, mergeSlice } = await manualStore(t);
+  const rows = manyRows(300, 1000);
+  await write(step(1, rows));
+  let from = 2;
+  for (; (await mergeSlice()) === 'more' && from < 5; from += 1) {
+    // The pass has merged the first key, but not the last.
+    for (const at of [0, 299]) rows[at] = [rows[at]?.[0] as string, `rewritten ${from}`, from + 1];
+    await write(step(from, [rows[0], rows[299]] as Row[], { keys: 300 }));
+    t.true((await keysInTables(site)).length < 300);
+    const killed = await copyOf(t, site);
+    await (await opened(t, killed)).close();
+    await holds(t, await opened(t, killed), rows);
+  }
+  while ((await mergeSlice()) !== 'done');
+  t.deepEqual([from, await readOffline(site)], [5, { rows, damage: null }]);
+});
+
+test('S38: a comparison during a merge is not overwritten by the rest of that merge', async (t) => {
+  const store = await manualStore(t);
+  await store.write(step(1, manyRows(300, 1000)));
+  t.is(await store.mergeSlice(), 'more');
+  await store.write(step(2, [A], { isWhole: true }));
+  await store.write(step(3, [B], { keys: 2 }));
+  while ((await store.mergeSlice()) !== 'done');
+  await holds(t, store, [A, B]);
+});
+
+test('S38: a full disk fails appends and merges with advice, and the log is merged once there is space', async (t) => {
+  const store = await manualStore(t);
+  const rows = manyRows(300, 1000);
+  await store.write(step(1, rows));
+  t.is(await store.mergeSlice(), 'more');
+  for (const call of [store.mergeSlice, () => store.write(step(2, manyRows(400, 900)))]) {
+    await store.database.query('PRAGMA max_page_count = 1');
+    await fails(t, call(), 'transient', /free some space/);
+    await holds(t, store, rows);
+  }
+  while ((await store.mergeSlice()) !== 'done');
+  await holds(t, store, rows);
+});
+
+test('S38: the log stays within its size limit even if no background merge runs', async (t) => {
+  const store = await manualStore(t, { logBytes: 16 * 10_000 });
+  const rows = manyRows(40, 1000);
+  const sizes = [];
+  for (const [at, row] of rows.entries()) {
+    await store.write(step(1 + at, [row], { keys: at + 1 }));
+    sizes.push(await loggedBytes(store.site));
+  }
+  t.is(Math.max(...sizes), 9 * 1030);
+  await holds(t, store, rows);
+});
+
+test('S24: a torn, truncated, missing or foreign log is reported as damage and never merged', async (t) => {
+  const site = sqliteSiteOf(t);
+  const store = await opened(t, site, { limits: HEAVY });
+  // Only overwrites are logged, so the number of rows does not reveal a loss.
+  for (const from of [0, 1, 2]) await store.write(deferred(step(from, [['a', `value ${from}`, from + 1]])));
+  const dropColumns = ['log_bytes', 'log_checksum'].map((name) => `ALTER TABLE keyval_partitions DROP COLUMN ${name}`);
+  const harms = [
+    ['UPDATE keyval_log SET rows = substr(rows, 1, 25) WHERE id = 2'],
+    ["UPDATE keyval_log SET rows = CAST(substr(rows, 1, 29) || '9' AS blob) WHERE id = 2"],
+    ['DELETE FROM keyval_log WHERE id = 2'],
+    ['DELETE FROM keyval_log'],
+    ['UPDATE keyval_log SET (checksum, rows) = (SELECT checksum, rows FROM keyval_log WHERE id = 1)'],
+    ['DROP TABLE keyval_log', 'UPDATE keyval_store SET format = 1'],
+    ['DROP TABLE keyval_log', ...dropColumns],
+  ];
+  for (const statements of harms) {
+    const copy = await copyOf(t, site);
+    for (const statement of statements) await copy.sql(statement);
+    const restarted = await opened(t, copy);
+    const { damage } = await copyIn(restarted);
+    t.regex(`${damage}`, /keyval_log, which holds the latest writes/, statements[0]);
+    await restarted.close();
+    t.is((await readOffline(copy)).damage, damage);
+  }
+});
+
+test('S24: a running node learns that a merge has found damage, and fills a new file', async (t) => {
+  const { site, store } = await withLog(t);
+  await site.sql('DELETE FROM keyval_log WHERE id = 1');
+  await store.write(batchOf(step(3, [], { keys: 2 })));
+  await fails(
+    t,
+    until(() => store.claim([]).then(() => false)),
+    'damaged',
+    /keyval_log/,
+  );
+  await store.setAside();
+  await store.open(USER);
+  await store.write(deferred(step(0, [B, C], { isWhole: true })));
+  await holds(t, store, [B, C]);
+});
+
+test('S19: deleting a partition saves its newer rows from the log, and leaves none of them behind', async (t) => {
+  const { store } = await withLog(t);
+  t.like(await store.drop(0, revision(1)), [{ partition: 0, rows: 1 }]);
+  await store.write(deferred(step(0, [A])));
+  await holds(t, store, [A]);
+});
+
+test('S38: after a crash in through mode, the journal overrides the log, and the log overrides the tables', async (t) => {
+  const { site, store } = await withLog(t);
+  await store.write({ ...deferred(step(3, [['b', '', 0], A], { keys: 2 })), mayJournal: true });
+  const killed = await copyOf(t, site);
+  copyFileSync(`${site.path}.journal`, `${killed.path}.journal`);
+  t.deepEqual([await formatOf(killed), await readOffline(killed)], ['3', { rows: [A, C], damage: null }]);
+  await (await opened(t, killed)).close();
+  t.deepEqual([await formatOf(killed), await keysInTables(killed)], ['1', ['a', 'c']]);
+});
+
+test('S1: the store agrees with a Map while random batches use the journal, the log and the tables', async (t) => {
+  t.timeout(120_000);
+  const random = new Prng(2);
+  const site = sqliteSiteOf(t);
+  const store = await opened(t, site, {
+    limits: { ...HEAVY, mergeMs: 20, deferMs: 100, sliceMs: 0, logBytes: 2 ** 23 },
+  });
+  const model = new Map<string, Row>();
+  const expected = (): Row[] => [...model.values()].sort(([one], [other]) => (one < other ? -1 : 1));
+  const keyOf = (index: number): string => `k${index}`.padStart(index % 10 === 0 ? 1100 : 0, '.');
+  for (let from = 0; from < 400; from += 1) {
+    const keys = [...new Set(Array.from({ length: random.below(300) }, () => keyOf(random.below(500))))];
+    const removals = keys.slice(0, random.below(30)).map((key): Row => [key, '', 0]);
+    const size = (): number => random.below(random.below(40) === 0 ? 30_000 : 300);
+    const puts = keys.slice(random.below(30)).map((key): Row => [key, `${from}`.padEnd(size(), '.'), from + 1]);
+    for (const [key] of removals) model.delete(key);
+    for (const row of puts) model.set(row[0], row);
+    const isWhole = random.below(50) === 0;
+    const batch = batchOf(step(from, isWhole ? expected() : [...removals, ...puts], { keys: model.size, isWhole }));
+    await store.write({ ...batch, mayJournal: from % 200 >= 100, mayDefer: from % 50 < 45 });
+    if (from % 10 === 0) await holds(t, store, expected());
+  }
+  await store.close();
+  t.is(await formatOf(site), '1');
+  await holds(t, await opened(t, site), expected());
+  t.is((await site.sql('SELECT 1 FROM keyval_pieces')).length, expected().filter((row) => row[1].length > 8192).length);
+});
