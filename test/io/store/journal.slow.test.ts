@@ -295,13 +295,8 @@ test('S34: a copy of a live database made with VACUUM INTO is usable once the SQ
   const copy = sqliteSiteOf(t);
   await site.sql(`VACUUM INTO '${copy.path}'`);
   t.regex(String((await readOffline(copy)).damage), /journal, which holds the latest writes, is missing/);
-<<<<<<< Updated upstream
   // These are the statements in docs/internals/store-format.md.
-  for (const statement of ['DROP TABLE keyval_journal', 'UPDATE keyval_store SET format = 1'])
-=======
-  // These are the statements in docs/reference/store-format.md.
   for (const statement of ['DROP TABLE keyval_journal', 'UPDATE keyval_store SET format = 1 WHERE format = 2'])
->>>>>>> Stashed changes
     await copy.sql(statement);
   t.deepEqual(await readOffline(copy), { rows: [A], damage: null });
   await holds(t, await opened(t, copy), [A]);
