@@ -11,6 +11,7 @@
 
 import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
+import type { Flushable } from '../../base/turn.ts';
 import { STORE_VERSION, VERSION_5 } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -45,7 +46,7 @@ const KEYS_SHOWN_MAX = 10;
 /** Permanently moves the primary role of a partition to the member in slot `to`. */
 export type Transfer = (partition: number, to: number) => void;
 
-export class Durability {
+export class Durability implements Flushable {
   isThrough = false;
   readonly orderlyStop: OrderlyStop;
   readonly #context: NodeContext;
@@ -310,16 +311,28 @@ export class Durability {
    */
   endOfTurn(): void {
     if (!this.isThrough) return;
-    const { clusterMap, primaries } = this.#context;
-    if (clusterMap?.store?.kind === 'local') {
-      for (const partition of this.durablePartitions) {
-        const primary = primaries[partition.id] ?? null;
-        if (primary !== null && primary.commitSent < partition.notes.lastChange)
-          this.#replicator.sendCommitPoint(primary);
-      }
-      this.#replicator.closeBatches();
-    }
+    // The backups start their batches sooner if the commit points leave before this node encodes its own batch.
+    if (this.#context.clusterMap?.store?.kind === 'local' && this.#sendCommitPoints())
+      this.#context.ports.turn.mark(this);
+    else this.flush();
+  }
+
+  /** Starts a batch for the changes that clients are waiting for, unless the store is busy. */
+  flush(): void {
     this.#activeStore?.storeChanges();
+  }
+
+  /** Returns true if any partition had a new commit point with changed keys. */
+  #sendCommitPoints(): boolean {
+    let hasSent = false;
+    for (const { id, notes } of this.durablePartitions) {
+      const primary = this.#context.primaries[id] ?? null;
+      if (primary === null || primary.commitSent >= notes.lastChange) continue;
+      this.#replicator.sendCommitPoint(primary);
+      hasSent ||= primary.commitSent >= notes.lastChange;
+    }
+    this.#replicator.closeBatches();
+    return hasSent;
   }
 
   tick(): void {
