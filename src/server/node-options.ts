@@ -562,7 +562,7 @@ export const nodeOptions: NodeOptionTable = {
     type: choice(['strict', 'lease']),
     defaultValue: defaultSettings.reads,
     describe:
-      'default read mode, in which the primary confirms each read with its backups (strict) or relies on its lease (lease)',
+      'default read mode, in which the primary confirms each read with its replicas (strict) or relies on its lease (lease)',
   },
   zone: {
     name: 'zone',

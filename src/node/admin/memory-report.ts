@@ -81,7 +81,7 @@ export class MemoryReport {
       );
     if (this.#isStarved) {
       reasons.push(
-        `primary ${this.#olderPrimary} sends no copy: it runs an older release, which sends none while it uses more than 90 % of its --max-memory; delete keys, or see "Upgrading a full cluster" in docs/operations/cluster.md`,
+        `primary ${this.#olderPrimary} sends no copy: it runs an older release, which sends none while it uses more than 90 % of its --max-memory; delete keys, or see "Upgrading a full cluster" in docs/operations/upgrading.md`,
       );
     }
     return reasons;

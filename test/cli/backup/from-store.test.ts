@@ -66,7 +66,7 @@ test('S34: backing up a store fails if its journal file is missing, even with --
     copies: store.copies.map((copy) => ({ ...copy, isTruncated: true })),
     read: async () => ({ mark, damage: 'the journal is missing' }),
   };
-  const message = /^the journal is missing; .*"Journal" in docs\/reference\/store-format\.md$/;
+  const message = /^the journal is missing; .*"Journal" in docs\/internals\/store-format\.md$/;
   for (const skipsDamaged of [false, true])
     await t.throwsAsync(backUp(truncated, skipsDamaged), { code: 'KV_STORE', message });
 });
