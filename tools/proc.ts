@@ -91,6 +91,13 @@ export function processCpuMs(pids: readonly number[]): number {
   return ticks * TICK_MS;
 }
 
+/** Returns the bytes that the processes have caused to be written to a disk. */
+export function diskBytesWritten(pids: readonly number[]): number {
+  const bytesOf = (pid: number): number =>
+    Number(/^write_bytes: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'latin1'))?.[1]);
+  return pids.reduce((sum, pid) => sum + bytesOf(pid), 0);
+}
+
 /** Resolves when the processes have finished their background work, such as writing to a store. */
 export async function untilIdle(pids: readonly number[]): Promise<void> {
   const isIdle = async (): Promise<boolean> => {

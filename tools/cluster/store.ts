@@ -53,6 +53,17 @@ export class TestStore implements AsyncDisposable {
     };
   }
 
+  /** Returns true if any node's SQLite file has a change log (S38). */
+  hasChangeLog({ nodes }: ProcessCluster): boolean {
+    return (
+      this.#setup.store === 'sqlite' &&
+      nodes.some(({ directory }) => {
+        using database = new DatabaseSync(sqliteFile(directory), { readOnly: true, timeout: SQLITE_TIMEOUT_MS });
+        return database.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'keyval_log'").get() !== undefined;
+      })
+    );
+  }
+
   /** Returns `key|value` of all rows, read with plain SQL: one list for PostgreSQL, or one per node's SQLite file. */
   async rows({ nodes }: ProcessCluster): Promise<string[][]> {
     if (this.#postgres !== null) {

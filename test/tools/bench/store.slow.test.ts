@@ -23,16 +23,16 @@ needs(
   'linux',
   'redis',
   'etcd',
+  'postgres',
 )('the store benchmark prints a result with its range for every measurement', async (t) => {
   t.timeout(600_000, 'the benchmark starts several dozen servers');
-  const stdout = await storeBench(t, `--keys 2000 --rounds 1 --seconds 0.05 --port 23240 --against ${root}`);
-  const rows = stdout.split('\n').filter((line) => line.startsWith('| '));
-  t.is(rows.length, 2 + 14);
-  for (const row of rows.slice(2)) t.regex(row, /\| +[\d.,]+ \([\d.,]+–[\d.,]+\) \|$/);
+  const stdout = await storeBench(t, '--keys 2000 --rounds 1 --seconds 0.05 --warm-up 0.05 --port 23240');
+  const rows = stdout.split('\n').filter((line) => /^\| (?!measure|-)/.test(line));
+  t.is(rows.length, 30);
+  for (const row of rows) t.regex(row, /\| +[\d.,]+ \([\d.,]+–[\d.,]+\) \|$/);
 });
 
 needs('linux')('the store benchmark reports which required programs are missing', async (t) => {
-  const stdout = await storeBench(t, '--groups durable,import', { ...process.env, PATH: '' });
+  const stdout = await storeBench(t, '--groups durable', { ...process.env, PATH: '' });
   t.regex(stdout, /durable was not measured: redis is not installed \(apt-get install redis-server\), and etcd is not/);
-  t.regex(stdout, /import was not measured: it needs another checkout \(--against DIR\)/);
 });

@@ -69,7 +69,7 @@ await runTool(
     const { etcdFolder, rounds, failovers } = options;
     if (!existsSync(etcdFolder)) throw usage(`--etcd-folder must be an existing directory, got '${etcdFolder}'`);
     const folder = prepareRun(parentFolder);
-    const settings = { ...options, data: new DataSet(keys, folder), folder, roundMs: seconds * 1000, against: null };
+    const settings = { ...options, data: new DataSet(keys, folder), folder, roundMs: seconds * 1000 };
     await measureGroups(
       GROUPS,
       groups,

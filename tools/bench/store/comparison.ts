@@ -1,6 +1,8 @@
 /** The common parts of the store and coordination benchmarks, which run groups of measurements and print one report. */
+import { spawnSync } from 'node:child_process';
 import { isEtcdInstalled } from '../../etcd.ts';
 import { currentMachine, digits, machineText, medianOf, ratiosOf, spreadOf, spreadText, table } from '../../figures.ts';
+import { postgresProgram } from '../../postgres-program.ts';
 import { isRedisInstalled } from '../../redis.ts';
 import type { DataSet } from './data-set.ts';
 
@@ -12,8 +14,6 @@ export interface Settings {
   readonly rounds: number;
   /** The benchmarks repeat each measurement in several rounds. This is how long one round sends requests. */
   readonly roundMs: number;
-  /** The path of a second, already built keyval checkout whose performance is compared with this one, or null. */
-  readonly against: string | null;
 }
 
 /** A row of the report that compares keyval with another system. Both arrays have one value per round. */
@@ -42,7 +42,7 @@ export function byMeasure(rounds: readonly Figures[]): Measurement[] {
   }));
 }
 
-type Requirement = 'redis' | 'etcd' | 'checkout';
+type Requirement = 'redis' | 'etcd' | 'postgres';
 
 export interface Group<S> {
   readonly requires?: readonly Requirement[];
@@ -61,7 +61,7 @@ export async function measureGroups<S extends Settings>(
   const skipped: string[] = [];
   for (const name of names) {
     const { requires = [], run } = groups[name] as Group<S>;
-    const missing = requires.flatMap((requirement) => whyMissing(requirement, settings) ?? []);
+    const missing = requires.flatMap((requirement) => whyMissing(requirement) ?? []);
     if (missing.length > 0) {
       skipped.push(`${name} was not measured: ${missing.join(', and ')}.`);
       continue;
@@ -83,11 +83,14 @@ export async function measureGroups<S extends Settings>(
 }
 
 /**
- * Returns the reason why a measurement cannot run because Redis, etcd or a second checkout is missing, or null if it
+ * Returns the reason why a measurement cannot run because Redis, etcd or PostgreSQL is missing, or null if it
  * can run.
  */
-function whyMissing(requirement: Requirement, { against }: Settings): string | null {
-  if (requirement === 'checkout') return against === null ? 'it needs another checkout (--against DIR)' : null;
+function whyMissing(requirement: Requirement): string | null {
+  if (requirement === 'postgres')
+    return spawnSync(postgresProgram('initdb'), ['--version']).status === 0
+      ? null
+      : 'PostgreSQL is not installed (apt-get install postgresql)';
   if (requirement === 'redis' ? isRedisInstalled() : isEtcdInstalled()) return null;
   return `${requirement} is not installed (apt-get install ${requirement}-server)`;
 }

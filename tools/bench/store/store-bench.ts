@@ -3,17 +3,17 @@
  * and etcd. It starts all servers itself, and reports which measurements it skipped because a program is missing.
  */
 
-import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { EtcdCluster } from '../../etcd.ts';
-import { decimal, integer, runTool, someOf, text, usage } from '../../options.ts';
+import { decimal, integer, runTool, someOf, text } from '../../options.ts';
 import { threadsCpuMs } from '../../proc.ts';
 import { type Comparison, type Group, measureGroups, type Settings } from './comparison.ts';
 import { DataSet } from './data-set.ts';
+import { compareDurableWrites, comparePostgres, compareWriteBehind } from './durable-writes.ts';
 import { comparePageCost, comparePrefixListing } from './listing.ts';
-import { compareDurableWrites, compareRestart } from './persistence.ts';
+import type { WriteSettings } from './puts.ts';
+import { compareRestart, compareSizes } from './restarts.ts';
 import { KeyvalCluster, prepareRun } from './systems.ts';
 import { compareBackupAndRestore, compareImport } from './transfers.ts';
 
@@ -51,12 +51,15 @@ async function compareIdleCpu({ folder, port, rounds, roundMs }: Settings): Prom
   ];
 }
 
-const GROUPS: Readonly<Record<string, Group<Settings>>> = {
+const GROUPS: Readonly<Record<string, Group<WriteSettings>>> = {
   prefix: { requires: ['etcd'], run: comparePrefixListing },
   page: { run: comparePageCost },
   restart: { requires: ['redis'], run: compareRestart },
   durable: { requires: ['redis', 'etcd'], run: compareDurableWrites },
-  import: { requires: ['checkout'], run: compareImport },
+  behind: { run: compareWriteBehind },
+  postgres: { requires: ['postgres'], run: comparePostgres },
+  size: { run: compareSizes },
+  import: { run: compareImport },
   backup: { requires: ['redis'], run: compareBackupAndRestore },
   idle: { requires: ['etcd'], run: compareIdleCpu },
 };
@@ -67,27 +70,28 @@ await runTool(
     about: 'Compares listings, restarts, durable writes, bulk transfers and idle CPU usage with Redis and etcd.',
     options: {
       groups: someOf('the measurements to run', Object.keys(GROUPS)),
-      keys: integer('the number of keys; page and durable also use a tenth of it', 1_000_000, 1000, 10_000_000),
+      keys: integer('the number of keys; page, durable and size also use a tenth of it', 1_000_000, 1000, 10_000_000),
       rounds: integer('the number of rounds', 5),
       seconds: decimal('the duration of a round of repeated requests', 2, 600),
-      against: text('another built checkout, with which the import is compared', null),
+      warmUp: decimal(
+        'the seconds of load before puts on SQLite are measured, so that its merges are included',
+        30,
+        600,
+      ),
       folder: text('where to create temporary files; its disk determines the durable writes', tmpdir()),
       port: integer('the first port to try', 26_950, 1, 65_000),
     },
   },
-  async ({ groups, keys, rounds, seconds, against, folder: parentFolder, port }) => {
-    if (against !== null && !existsSync(join(against, '.dist'))) {
-      throw usage(`--against must be a checkout of keyval in which npm run build has run, got '${against}'`);
-    }
+  async ({ groups, keys, rounds, seconds, warmUp, folder: parentFolder, port }) => {
     const folder = prepareRun(parentFolder);
 
-    const settings: Settings = {
+    const settings: WriteSettings = {
       data: new DataSet(keys, folder),
       folder,
       port,
       rounds,
       roundMs: seconds * 1000,
-      against: against === null ? null : resolve(against),
+      warmUpMs: warmUp * 1000,
     };
     const title = `${keys.toLocaleString('en')} keys. Medians of ${rounds} rounds; ratios are followed by their range.`;
     await measureGroups(GROUPS, groups, settings, title);

@@ -9,6 +9,7 @@ import type { Client } from '../../../src/client.ts';
 import { freeAddresses } from '../../cluster/addresses.ts';
 import { builtEntry, root } from '../../cluster/checkout.ts';
 import { type ClusterOptions, ProcessCluster } from '../../cluster/cluster.ts';
+import { TestStore } from '../../cluster/store.ts';
 import { ETCD_BATCH_OPERATIONS, type EtcdCluster } from '../../etcd.ts';
 import { usage } from '../../options.ts';
 import { untilIdle } from '../../proc.ts';
@@ -35,31 +36,34 @@ export function prepareRun(parentFolder: string): string {
 
 export interface KeyvalOptions {
   readonly nodes: number;
-  /** Whether the nodes write to SQLite after acknowledging a write (`behind`), before it (`through`), or not at all. */
+  /** Whether the nodes write to their store after acknowledging a write (`behind`), before it (`through`), or not at all. */
   readonly store: 'none' | 'behind' | 'through';
   /** The parent folder of the cluster's temporary folder. */
   readonly folder: string;
   /** The port for the nodes. If it is in use, the next free port is chosen. */
   readonly port: number;
-  /** The path of the built keyval checkout from which the nodes run. The default is the current checkout. */
-  readonly checkout?: string;
+  /** The default is SQLite. */
+  readonly database?: 'sqlite' | 'postgres';
   /** Command-line options for the Node.js executable that runs each keyval node. */
   readonly execArgv?: readonly string[];
 }
 
 /** A cluster that runs the compiled code, with the operations that the store benchmarks need. */
 export class KeyvalCluster extends ProcessCluster {
-  readonly #checkout: string;
+  readonly #store: TestStore;
 
   /** Resolves when all nodes are ready. */
   static async open(options: KeyvalOptions): Promise<KeyvalCluster> {
-    const { nodes, store, folder, port, checkout = root, execArgv = [] } = options;
+    const { nodes, store, folder, port, database = 'sqlite', execArgv = [] } = options;
     const hasState = store !== 'none';
-    const cluster = new KeyvalCluster(checkout, {
+    const prepared = await TestStore.prepare(hasState ? { store: database, mode: store } : { store, mode: 'behind' }, {
+      syncs: true,
+    });
+    const cluster = new KeyvalCluster(prepared, {
       addresses: await freeAddresses(nodes, port),
       folder: mkdtempSync(join(folder, 'keyval-')),
-      entry: builtEntry(checkout),
-      ownArgs: (directory) => (hasState ? ['--store', `sqlite:${directory}.sqlite`, '--store-mode', store] : []),
+      entry: builtEntry(),
+      ownArgs: prepared.argsOf,
       execArgv,
       hasState,
       isNew: !hasState,
@@ -68,9 +72,9 @@ export class KeyvalCluster extends ProcessCluster {
     return cluster;
   }
 
-  private constructor(checkout: string, options: ClusterOptions) {
+  private constructor(store: TestStore, options: ClusterOptions) {
     super(options);
-    this.#checkout = checkout;
+    this.#store = store;
   }
 
   get pids(): number[] {
@@ -87,7 +91,7 @@ export class KeyvalCluster extends ProcessCluster {
 
   /** Runs a `keyval` command against the cluster. Rejects if the command fails. */
   async command(...args: string[]): Promise<void> {
-    const all = [join(this.#checkout, '.dist', 'cli', 'keyval.js'), ...args, '--endpoints', this.endpoints.join(',')];
+    const all = [join(root, '.dist', 'cli', 'keyval.js'), ...args, '--endpoints', this.endpoints.join(',')];
     await promisify(execFile)(process.execPath, all);
   }
 
@@ -101,7 +105,10 @@ export class KeyvalCluster extends ProcessCluster {
   async untilStored(): Promise<void> {
     await using client = await this.connect();
     do await untilIdle(this.pids);
-    while ((await client.status()).nodes.some((node) => node.state !== 'up' || (node.store?.lagMs ?? 0) > 0));
+    while (
+      this.#store.hasChangeLog(this) ||
+      (await client.status()).nodes.some((node) => node.state !== 'up' || node.store?.lagMs || node.store?.backupLagMs)
+    );
   }
 
   /** Throws unless the cluster has exactly as many keys as the data set, and a sample has the right values. */
@@ -115,6 +122,7 @@ export class KeyvalCluster extends ProcessCluster {
 
   override async [Symbol.asyncDispose](): Promise<void> {
     await this.kill();
+    await this.#store[Symbol.asyncDispose]();
     rmSync(this.folder, { recursive: true, force: true });
   }
 }

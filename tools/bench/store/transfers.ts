@@ -5,26 +5,29 @@ import { processCpuMs } from '../../proc.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate, secondsFor } from '../sampling.ts';
 import type { Comparison, Settings } from './comparison.ts';
+import { column, measureCost, onRandomKey } from './puts.ts';
 import { fillRedis, KeyvalCluster } from './systems.ts';
 
-/**
- * Compares two keyval checkouts by the CPU time that their nodes need to import the data set and write all of it to
- * SQLite.
- */
-export async function compareImport({ data, folder, port, rounds, against }: Settings): Promise<Comparison[]> {
-  const cpuSeconds = async (version: { checkout?: string }): Promise<number> => {
-    await using cluster = await KeyvalCluster.open({ nodes: 3, store: 'behind', folder, port, ...version });
+/** Compares an import into three nodes with SQLite with one without a store, and the cost of a row with that of a put. */
+export async function compareImport({ data, folder, port, rounds, roundMs }: Settings): Promise<Comparison[]> {
+  const file = data.ndjsonFile();
+  const putMicros: number[] = [];
+  const run = async (store: 'none' | 'behind'): Promise<{ perSecond: number; micros: number }> => {
+    await using cluster = await KeyvalCluster.open({ nodes: 3, store, folder, port });
     const before = processCpuMs(cluster.pids);
-    await cluster.fill(data);
-    const seconds = (processCpuMs(cluster.pids) - before) / 1000;
+    const seconds = await secondsFor(() => cluster.command('import', file));
+    const micros = (1000 * (processCpuMs(cluster.pids) - before)) / data.size;
     await cluster.verify(data);
-    return seconds;
+    await using client = await cluster.connect();
+    const put = onRandomKey(data, (key, value) => client.put(key, value));
+    if (store === 'none') putMicros.push((await measureCost(put, cluster.pids, 3 * roundMs, roundMs)).micros);
+    return { perSecond: data.size / seconds, micros };
   };
-  const results = await alternate(rounds, {
-    keyval: () => cpuSeconds({}),
-    other: () => cpuSeconds({ checkout: against as string }),
-  });
-  return [['import into three nodes with SQLite: node CPU s', results.keyval, 'the other checkout', results.other]];
+  const { none, behind } = await alternate(rounds, { none: () => run('none'), behind: () => run('behind') });
+  return [
+    ['import with SQLite: rows/s', column(behind, 'perSecond'), 'no store', column(none, 'perSecond')],
+    ['import without a store: node CPU µs per row', column(none, 'micros'), 'a put', putMicros],
+  ];
 }
 
 /** Compares backup and restore with Redis. The times include the start-up of the `keyval` and `redis-cli` programs. */

@@ -40,6 +40,8 @@ export interface Round {
   readonly oldestLostMs: number;
   /** The time from the start of the processes until every partition serves reads. */
   readonly startMs: number;
+  /** True if the kill left a SQLite store with a change log (S38). */
+  readonly hasLog: boolean;
 }
 
 export interface CrashReport {
@@ -77,6 +79,7 @@ export async function crashes(options: CrashOptions): Promise<CrashReport> {
   const faults: string[] = [];
   while (rounds.length < options.rounds) {
     const { writes, killedMs } = await writeUntilKilled(kv, cluster, keys, options.seconds, rounds.length);
+    const hasLog = store.hasChangeLog(cluster);
     const startedMs = nowMs();
     await cluster.start();
     kv = await cluster.connect(PATIENT);
@@ -87,7 +90,7 @@ export async function crashes(options: CrashOptions): Promise<CrashReport> {
     if (fault !== null) faults.push(`round ${rounds.length + 1}: ${fault}`);
     const lost = lostOf(writes, after);
     const oldestLostMs = lost.reduce((oldest, { answeredMs }) => Math.max(oldest, killedMs - answeredMs), 0);
-    rounds.push({ answered: writes.filter(isAnswered).length, lost: lost.length, oldestLostMs, startMs });
+    rounds.push({ answered: writes.filter(isAnswered).length, lost: lost.length, oldestLostMs, startMs, hasLog });
     before = after;
   }
   await untilStored(kv);

@@ -2,8 +2,7 @@
 
 import { setTimeout } from 'node:timers/promises';
 import type { Client } from '../../../src/index.ts';
-import { freeAddresses } from '../../cluster/addresses.ts';
-import { ProcessCluster } from '../../cluster/cluster.ts';
+import { type ProcessCluster, startBuiltCluster } from '../../cluster/cluster.ts';
 import type { TestStore } from '../../cluster/store.ts';
 import { runLoops } from '../../load.ts';
 import { until } from '../../until.ts';
@@ -23,8 +22,8 @@ interface LoadLine {
 }
 
 /** Starts three nodes that persist their data in `store`. They listen on `port` or the next free port. */
-export async function startStoredCluster(store: TestStore, port: number): Promise<ProcessCluster> {
-  return ProcessCluster.start({ addresses: await freeAddresses(3, port), hasState: true, ownArgs: store.argsOf });
+export function startStoredCluster(store: TestStore, port: number): Promise<ProcessCluster> {
+  return startBuiltCluster({ port, hasState: true, ownArgs: store.argsOf });
 }
 
 /** Waits until the nodes have logged that every partition is loaded from the store, and returns those log lines. */

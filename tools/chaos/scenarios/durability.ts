@@ -1,44 +1,33 @@
-/**
- * The chaos scenario for durable stores. It checks that they meet their guarantees when all nodes are killed or stopped,
- * or measures their performance overhead.
- */
+/** The chaos scenario for durable stores. It checks that they meet their guarantees when all nodes are killed or stopped. */
 import { STORE_KINDS, STORE_MODES, type StoreSetup } from '../../cluster/store.ts';
-import { digits, medianOf, spreadOf, spreadText, table } from '../../figures.ts';
+import { spreadOf, spreadText, table } from '../../figures.ts';
 import { decimal, flag, integer, someOf, type Tool } from '../../options.ts';
 import { type CrashOptions, crashes } from '../durability/crashes.ts';
-import { type RateOptions, rates, type Turn } from '../durability/rates.ts';
 import { type StopOptions, type StopRound, stops } from '../durability/stops.ts';
 import type { Outcome } from '../report.ts';
 
-interface Options extends RateOptions, Pick<StopOptions, 'seed' | 'killFirst'> {
+interface Options extends Omit<CrashOptions, keyof StoreSetup>, Pick<StopOptions, 'seed' | 'killFirst'> {
   readonly stores: readonly StoreSetup['store'][];
   readonly modes: readonly StoreSetup['mode'][];
   readonly stops: boolean;
-  readonly rates: boolean;
 }
 
 type Result = Omit<Outcome, 'title'>;
 
 export const durabilityTool: Tool<Options> = {
   name: 'chaos -- durability',
-  about:
-    'Kills three nodes under load, restarts them from their durable store, and checks the data. With --rates, measures the overhead of the stores instead.',
+  about: 'Kills three nodes under load, restarts them from their durable store, and checks the data.',
   options: {
     stores: someOf('stores to test', STORE_KINDS),
     modes: someOf('store modes to test', STORE_MODES),
     keys: integer('number of keys in the cluster', 1_000_000, 64),
-    rounds: integer('number of kills, stops or measurement rounds', 20),
-    seconds: decimal(
-      'duration of the load per round; use 6 or more with --rates, because backups write to the store every 5 s',
-      2,
-    ),
+    rounds: integer('number of kills or stops', 20),
+    seconds: decimal('duration of the load per round', 2),
     stops: flag(
       'instead of killing the nodes, stop them with SIGTERM in random order; every second round has a store outage',
     ),
     killFirst: flag('with --stops: kill the first node of each round'),
     seed: integer('with --stops: random seed for the order and timing of the signals', 1),
-    rates: flag('instead of killing the nodes, compare put performance with a cluster that has no store'),
-    rate: integer('with --rates: puts per second at which latency is measured', 10_000),
     port: integer('the first port to try', 25_900, 1, 65_000),
   },
 };
@@ -53,8 +42,7 @@ export async function runDurability(options: Options): Promise<Outcome> {
       runStops({ ...options, ...setup, seed: options.seed + index, port: options.port + 10 * index }),
     );
     results.push(...(await Promise.all(runs)));
-  } else if (options.rates) results.push(await runRates([{ store: 'none', mode: 'behind' }, ...setups], options));
-  else for (const setup of setups) results.push(await runCrashes({ ...options, ...setup }));
+  } else for (const setup of setups) results.push(await runCrashes({ ...options, ...setup }));
   return {
     title,
     text: results.map(({ text }) => text).join('\n\n'),
@@ -63,7 +51,7 @@ export async function runDurability(options: Options): Promise<Outcome> {
 }
 
 function nameOf({ store, mode }: StoreSetup): string {
-  return store === 'none' ? 'no store' : `${store}, ${mode}`;
+  return `${store}, ${mode}`;
 }
 
 async function runCrashes(options: CrashOptions): Promise<Result> {
@@ -76,6 +64,8 @@ async function runCrashes(options: CrashOptions): Promise<Result> {
     `oldest lost write, ms before the kill: ${spreadText(spreadOf(rounds.map((one) => one.oldestLostMs)))}`,
     `seconds until all keys are served: ${spreadText(spreadOf(rounds.map((one) => one.startMs / 1000)))}`,
   ];
+  if (options.store === 'sqlite')
+    lines.push(`kills that left a change log: ${rounds.filter((one) => one.hasLog).length}`);
   if (faults.length === 0) lines.push(`every history is linearizable; plain SQL reads the same ${rows} rows`);
   return { text: lines.join('\n  '), failures: faults.map((fault) => `${name}: ${fault}`) };
 }
@@ -107,18 +97,4 @@ async function runStops(options: StopOptions): Promise<Result> {
     text: table(head, rows),
     failures: rounds.flatMap(({ faults }) => faults.map((text) => `${name}: ${text}`)),
   };
-}
-
-/** Measures the throughput and latency of each store configuration, and compares them with those of the first. */
-async function runRates(setups: readonly StoreSetup[], options: RateOptions): Promise<Result> {
-  const all = await rates(setups, options);
-  const rows = all.map((turns, index) => {
-    const median = (name: keyof Turn): string => digits(medianOf(turns.map((turn) => turn[name])));
-    const ratio = (name: keyof Turn): string =>
-      spreadText(spreadOf(turns.map((turn, round) => turn[name] / (all[0]?.[round]?.[name] as number))));
-    const name = nameOf(setups[index] as StoreSetup);
-    return [name, median('perSecond'), ratio('perSecond'), median('p50Ms'), median('p99Ms'), ratio('p99Ms')];
-  });
-  const head = ['', 'puts a second, 64 loops', '÷ no store', `p50 ms at ${options.rate}/s`, 'p99 ms', '÷ no store'];
-  return { text: table(head, rows), failures: [] };
 }
