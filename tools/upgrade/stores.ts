@@ -78,6 +78,15 @@ export async function openStores(released: Version, options: StoresOptions): Pro
     });
     checks.push(expectNone(`${name}: ${samples.length} keys keep value, revision and TTL over ${when}`, found));
   }
+  const settings = await withClient(cluster, async (client) =>
+    (await client.admin().views()).map((view) => `${'answer' in view && view.answer.cluster?.settings.storeMerge}`),
+  );
+  checks.push(
+    expectNone(
+      `${name}: the upgrade leaves store-merge=immediate`,
+      settings.filter((one) => one !== 'immediate'),
+    ),
+  );
   const repeated = tokens.filter((token, index) => token <= (tokens[index - 1] ?? 0n));
   return [
     ...checks,

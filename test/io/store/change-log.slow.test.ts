@@ -1,5 +1,8 @@
 /** The change log of a SQLite store: when it is used, how it is merged, and what survives crashes and damage (S38). */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { copyFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Batch } from '../../../src/durable/store-port.ts';
@@ -8,8 +11,10 @@ import { defaultLimits, type StoreLimits, type StoreSettings } from '../../../sr
 import { SqlStore } from '../../../src/io/store/sql-store.ts';
 import { Sqlite } from '../../../src/io/store/sqlite.ts';
 import { SqliteFile } from '../../../src/io/store/sqlite-file.ts';
+import { openStoreReader } from '../../../src/io/store/store-reader.ts';
 import { until } from '../../../tools/until.ts';
 import { A, B, C } from './support/compliance.ts';
+import { rowsAfter } from './support/endless-writer.ts';
 import { formatOf, keysInTables, readOffline, type SqliteSite, sqliteSiteOf } from './support/sqlite-site.ts';
 import {
   batchOf,
@@ -251,3 +256,27 @@ test('S1: the store agrees with a Map while random batches use the journal, the 
   await holds(t, await opened(t, site), expected());
   t.is((await site.sql('SELECT 1 FROM keyval_pieces')).length, expected().filter((row) => row[1].length > 8192).length);
 });
+
+for (const mode of ['behind', 'through'])
+  test(`S38: killing a process that appends and merges in ${mode} mode loses no committed batch`, async (t) => {
+    t.timeout(600_000);
+    const [site, random] = [sqliteSiteOf(t), new Prng(3)];
+    for (let kills = 0; kills < 5; kills += 1) {
+      const args = [`${import.meta.dirname}/support/endless-writer.ts`, site.url, mode];
+      const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
+      t.teardown(() => void child.kill('SIGKILL'));
+      let output = '';
+      child.stdout.on('data', (chunk) => {
+        output += chunk;
+      });
+      const closed = once(child, 'close');
+      await until(() => output !== '');
+      await delay(200 + random.below(500));
+      child.kill('SIGKILL');
+      t.deepEqual(await closed, [null, 'SIGKILL']);
+      const reader = await openStoreReader(site.url);
+      const stored = reader.copies[0]?.mark?.operation ?? 0;
+      t.true(stored >= Number(output.trim().split('\n').at(-1)));
+      await holds(t, reader, rowsAfter(stored)).finally(() => reader.close());
+    }
+  });

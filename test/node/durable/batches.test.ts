@@ -1,5 +1,7 @@
 /** The batches that a node passes to its store for one write. */
+
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
+import { decodeMap, encodeMap } from '../../../src/cluster/cluster-map-codec.ts';
 import type { Batch, Store } from '../../../src/durable/store-port.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { LOCAL_BEHIND, LOCAL_THROUGH, type StoredCluster, scenario } from '../support/stored-cluster.ts';
@@ -54,5 +56,20 @@ scenario(
       (await batchOfPut(c)).parts.map(({ isWhole }) => isWhole),
       [false],
     );
+  },
+);
+
+scenario(
+  'S38: a new cluster lets its stores defer merges, and store-merge changes that without affecting other settings',
+  { stores: [LOCAL_BEHIND, LOCAL_THROUGH] },
+  async (t, c) => {
+    t.true((await batchOfPut(c)).mayDefer);
+    for (const storeMerge of ['immediate', 'deferred'] as const) {
+      await c.client.admin().changeSettings({ storeMerge });
+      await c.client.admin().changeSettings({ eviction: 'ttl' });
+      t.is((await batchOfPut(c)).mayDefer, storeMerge === 'deferred');
+      t.true(c.map.settings.countsDowntime);
+      t.deepEqual(decodeMap(encodeMap(c.map))?.settings, c.map.settings);
+    }
   },
 );
