@@ -54,6 +54,8 @@ export interface StoredCopy {
    * (S34).
    */
   readonly isTruncated?: true;
+  /** Set if the store has found damage in the copy's change log, which a comparison repairs (S38). */
+  readonly isDamaged?: true;
 }
 
 /** Identifies the node that opens a store, and its cluster. */

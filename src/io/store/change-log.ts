@@ -26,10 +26,15 @@ interface Pass {
   readonly range: LogRange;
   readonly changes: NetChanges;
   readonly startMs: number;
+  readonly schemaVersion: number;
 }
 
 export class ChangeLog {
   readonly table: LogTable;
+  /** The partitions whose log a merge has found damaged. They are not merged again before a comparison repairs them. */
+  readonly damaged: Set<number> = new Set();
+  /** False if the store is known to have no log. */
+  mayExist = true;
   readonly #database: Database;
   readonly #limits: StoreLimits;
   /** The size of each partition's log that is not empty, as of the current transaction. Null if the store has no log. */
@@ -57,6 +62,9 @@ export class ChangeLog {
     this.#mayDefer = mayDefer;
     this.#direct.clear();
     this.#sizes = await this.table.sizes();
+    this.mayExist = this.#sizes !== null;
+    if (this.#sizes === null) this.#pass = null;
+    for (const partition of this.damaged) if (!this.#sizes?.has(partition)) this.damaged.delete(partition);
     this.#totalBytes = 0;
     for (const [partition, bytes] of this.#sizes ?? []) {
       this.#totalBytes += bytes;
@@ -88,12 +96,9 @@ export class ChangeLog {
     const aheadMs = Math.max(0, this.#evenAtMs - nowMs) + count / LIGHT_ROWS_PER_MS;
     this.#evenAtMs = nowMs + Math.min(aheadMs, this.#burstMs + HEAVY_MS);
     if (this.#direct.has(partition)) return false;
-    const hasLog = this.#sizes?.has(partition) === true;
-    const isWanted = hasLog
-      ? nowMs < (this.#dueMs.get(partition) as number) + this.#limits.deferMs
-      : this.#isDeferring && rows.length <= count * ROW_BYTES_MAX;
+    const isWanted = this.#sizes?.has(partition) || (this.#isDeferring && rows.length <= count * ROW_BYTES_MAX);
     if (isWanted && this.#usedShare(partition, rows.length) <= 1 && (await this.#append(partition, rows))) return true;
-    // The merges have not kept up, so this batch waits for one. That bounds the size and the age of the log.
+    // The merges have not kept up, so this batch waits for one. That bounds the size of the log.
     while (this.#sizes?.has(partition)) await this.#merge(partition, Number.POSITIVE_INFINITY);
     this.#direct.add(partition);
     return false;
@@ -108,6 +113,7 @@ export class ChangeLog {
   async #append(partition: number, rows: Uint8Array): Promise<boolean> {
     if (this.#sizes === null) await this.table.create();
     this.#sizes ??= new Map();
+    this.mayExist = true;
     if (!(await this.table.append(partition, rows))) return false;
     if (!this.#sizes.has(partition)) this.#schedule(partition, performance.now());
     this.#resize(partition, rows.length);
@@ -131,6 +137,7 @@ export class ChangeLog {
   async discard(partition: number): Promise<void> {
     if (this.#sizes === null) return;
     if (this.#pass?.range.partition === partition) this.#pass = null;
+    this.damaged.delete(partition);
     await this.table.clear(partition);
     this.#resize(partition, -(this.#sizes.get(partition) ?? 0));
   }
@@ -138,31 +145,26 @@ export class ChangeLog {
   /** Merges the logs that are due for about `limits.sliceMs`, and commits the open write transaction. */
   async mergeSlice(): Promise<MergeProgress> {
     const untilMs = performance.now() + this.#limits.sliceMs;
-    let partition = this.#nextDue();
-    for (let hasTime = true; partition !== null && hasTime; hasTime = performance.now() < untilMs) {
-      await this.#merge(partition, untilMs);
-      partition = this.#nextDue();
-    }
+    const due = this.#duePartitions();
+    for (let hasTime = true; due.length > 0 && hasTime; hasTime = performance.now() < untilMs)
+      await this.#merge(due.pop() as number, untilMs);
     if (this.#sizes?.size === 0 && !this.#isDeferring) {
       await this.table.drop();
       this.#sizes = null;
     }
     await this.#database.query('COMMIT');
     if (this.#sizes === null) return 'done';
-    return partition === null ? 'later' : 'more';
+    return due.length > 0 || this.#duePartitions().length > 0 ? 'more' : 'later';
   }
 
-  /** Returns the partition of the running pass, or else the one that has been due longest, or null if none is due. */
-  #nextDue(): number | null {
-    if (this.#pass !== null && this.#sizes?.has(this.#pass.range.partition)) return this.#pass.range.partition;
+  /** Returns the partitions whose logs are due. The last is that of the running pass, or else the one due longest. */
+  #duePartitions(): number[] {
     const nowMs = this.#isDeferring ? performance.now() : Number.POSITIVE_INFINITY;
-    let [first, firstMs]: [number | null, number] = [null, Number.POSITIVE_INFINITY];
-    for (const partition of this.#sizes?.keys() ?? []) {
-      const dueMs = this.#dueMs.get(partition) as number;
-      if (dueMs < firstMs && (dueMs <= nowMs || this.#usedShare(partition, 0) > URGENT_SHARE))
-        [first, firstMs] = [partition, dueMs];
-    }
-    return first;
+    const dueMsOf = (partition: number): number =>
+      partition === this.#pass?.range.partition ? 0 : (this.#dueMs.get(partition) as number);
+    return [...(this.#sizes?.keys() ?? [])]
+      .filter((one) => !this.damaged.has(one) && (dueMsOf(one) <= nowMs || this.#usedShare(one, 0) > URGENT_SHARE))
+      .sort((one, other) => dueMsOf(other) - dueMsOf(one));
   }
 
   /**
@@ -170,10 +172,10 @@ export class ChangeLog {
    * end, so an interrupted pass can be repeated.
    */
   async #merge(partition: number, untilMs: number): Promise<void> {
-    const running = this.#pass;
-    this.#pass = null;
-    const isResumed = running?.range.partition === partition && (await this.table.has(running.range));
-    const pass = isResumed ? running : await this.#startPass(partition);
+    const running = this.#pass?.range.partition === partition ? this.#pass : null;
+    if (running !== null) this.#pass = null;
+    const schemaVersion = await this.table.schemaVersion();
+    const pass = running?.schemaVersion === schemaVersion ? running : await this.#startPass(partition, schemaVersion);
     do await this.#database.apply(pass.changes.next());
     while (!pass.changes.isDone && performance.now() < untilMs);
     if (!pass.changes.isDone) {
@@ -185,9 +187,11 @@ export class ChangeLog {
     this.#schedule(partition, pass.startMs);
   }
 
-  async #startPass(partition: number): Promise<Pass> {
+  /** @throws StoreError if the log is damaged. The error is transient, because it does not affect other partitions. */
+  async #startPass(partition: number, schemaVersion: number): Promise<Pass> {
     const { chunks, range, damage } = await this.table.read(partition);
-    if (damage !== null) throw new StoreError('damaged', damage);
-    return { range, startMs: performance.now(), changes: new NetChanges(chunks) };
+    if (damage === null) return { range, schemaVersion, startMs: performance.now(), changes: new NetChanges(chunks) };
+    this.damaged.add(partition);
+    throw new StoreError('transient', `${damage}; the node rewrites the partition from memory once it is loaded`);
   }
 }

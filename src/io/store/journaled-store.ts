@@ -36,6 +36,7 @@ const APPENDED_AFTER_MERGE: BatchResult = { ...APPENDED, isReadBack: true };
 
 export class JournaledStore extends StoreProxy {
   readonly #limits: StoreLimits;
+  readonly #warn: WarningHandler;
   #writer: JournalWriter | null = null;
   /** True if a journal may exist that `#writer` does not own. It must be ended before the tables are written. */
   #mayHaveLeftover = true;
@@ -71,6 +72,7 @@ export class JournaledStore extends StoreProxy {
   constructor(settings: StoreSettings, warn: WarningHandler) {
     super(settings, warn);
     this.#limits = settings.limits;
+    this.#warn = warn;
   }
 
   protected override call<T>(call: Call, onFlow?: FlowHandler): Promise<T> {
@@ -81,7 +83,7 @@ export class JournaledStore extends StoreProxy {
 
   override async open(user: StoreIdentity): Promise<void> {
     await super.open(user);
-    this.#logMerger.mayHaveLog = this.openedFormat === LOG_FORMAT;
+    this.#logMerger.isNeeded ||= this.openedFormat === LOG_FORMAT;
   }
 
   override async claim(claims: readonly Claim[]): Promise<readonly StoredCopy[]> {
@@ -98,6 +100,7 @@ export class JournaledStore extends StoreProxy {
   override async write(batch: Batch): Promise<BatchResult> {
     this.#throwMergeError();
     this.#mayDefer = batch.mayDefer === true;
+    this.#logMerger.isNeeded ||= this.#mayDefer;
     if (!batch.mayJournal) this.#stopWriter();
     const { parts } = batch;
     if (!batch.mayJournal || parts.some(({ isWhole }) => isWhole)) return this.#writeTables(batch, []);
@@ -143,7 +146,7 @@ export class JournaledStore extends StoreProxy {
     const mayDefer = this.#mayDefer;
     const next = (): Page | null => (pages.length > 0 ? (pages.shift() as Page | null) : batch.next());
     const result = await super.write({ parts: batch.parts, next, mayDefer }).catch((error) => this.#fail(error));
-    this.#logMerger.onWritten(mayDefer);
+    this.#logMerger.start();
     for (const { partition, to } of batch.parts)
       if (!result.leftOut.includes(partition)) this.#revisions.set(partition, to);
     return result;
@@ -177,9 +180,12 @@ export class JournaledStore extends StoreProxy {
       const ended = Promise.allSettled([this.call({ kind: 'endJournal' })]);
       await withTimeout(ended, { timers: systemTimers, ms: this.#limits.replyMs });
     }
-    // The journal's last records, or a batch in flight, may have started a log.
-    this.#logMerger.mayHaveLog ||= this.#mayDefer;
-    await this.#logMerger.end(this.#limits.statementMs);
+    const reason = await this.#logMerger.end(this.#limits.statementMs);
+    if (reason !== null)
+      this.#warn(
+        `the change log of ${this.name} was not merged (${reason}); start and stop the node again before you read its tables with SQL`,
+        'store is held up',
+      );
     await super.close();
   }
 
@@ -252,7 +258,7 @@ export class JournaledStore extends StoreProxy {
       if (!haveRevisions(await this.call<StoredCopy[]>({ kind: 'mergeJournal', records, mayDefer }), expected))
         throw new StoreError('transient', 'the database or its journal was modified by another program');
       this.#isReadBack = true;
-      this.#logMerger.onWritten(mayDefer);
+      this.#logMerger.start();
     } catch (error) {
       this.#mergeError = error;
       this.#stopWriter();

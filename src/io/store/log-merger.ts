@@ -7,58 +7,64 @@ import { systemTimers } from '../process/clock.ts';
 import type { MergeProgress } from './messages.ts';
 
 const POLL_MS = 200;
+const RETRY_MS = 5000;
+/** A closing store gives up after this time, which leaves room in a stop timeout of 120 s, or after this many failures. */
+const END_MS = 60_000;
+const END_FAILURES_MAX = 3;
 
 export class LogMerger {
-  /** False if the store is known to have no log. */
-  mayHaveLog = false;
+  /** False if the store had no log when it was opened, and no batch has allowed one since. */
+  isNeeded = false;
   readonly #mergeSlice: (isFinal: boolean) => Promise<MergeProgress>;
   readonly #onError: (error: unknown) => void;
   #timer: NodeJS.Timeout | undefined;
-  #state: 'idle' | 'running' | 'failed' | 'ended' = 'idle';
+  #state: 'idle' | 'running' | 'ended' = 'idle';
+  #pauseMs: number = POLL_MS;
 
   constructor(mergeSlice: (isFinal: boolean) => Promise<MergeProgress>, onError: (error: unknown) => void) {
     this.#mergeSlice = mergeSlice;
     this.#onError = onError;
   }
 
-  /** Merges until the log is gone or a merge fails. Call it after every write, with the write's `mayDefer`. */
-  onWritten(mayDefer: boolean): void {
-    this.mayHaveLog ||= mayDefer;
-    if (!this.mayHaveLog || this.#state === 'running' || this.#state === 'ended') return;
+  /** Merges until the log is gone or a merge fails. Call it after every write. */
+  start(): void {
+    if (!this.isNeeded || this.#state !== 'idle') return;
     this.#state = 'running';
-    this.#runLater();
+    this.#timer = setTimeout(() => void this.#run(), this.#pauseMs).unref();
   }
 
   /** Tries again after a failed merge, in case no write follows. */
   retry(): void {
-    if (this.#state === 'failed') this.onWritten(false);
-  }
-
-  #runLater(): void {
-    this.#timer = setTimeout(() => void this.#run(), POLL_MS).unref();
+    if (this.#pauseMs === RETRY_MS) this.start();
   }
 
   async #run(): Promise<void> {
-    let progress: MergeProgress | 'failed' = 'more';
+    let progress: MergeProgress = 'more';
     try {
       while (progress === 'more' && this.#state === 'running') progress = await this.#mergeSlice(false);
+      this.#pauseMs = POLL_MS;
     } catch (error) {
-      progress = 'failed';
+      this.#pauseMs = RETRY_MS;
       this.#onError(error);
     }
-    if (this.#state === 'ended') return;
-    if (progress === 'later') return this.#runLater();
-    this.mayHaveLog = progress === 'failed';
-    this.#state = progress === 'failed' ? 'failed' : 'idle';
+    if (this.#state === 'running') this.#state = 'idle';
+    if (progress === 'later') this.start();
   }
 
-  /** Merges the entire log, unless a slice fails or takes longer than `sliceMs`. The next start merges what is left. */
-  async end(sliceMs: number): Promise<void> {
+  /** Merges the entire log, and returns null. Otherwise it returns the reason why a part is left for the next start. */
+  async end(sliceMs: number): Promise<string | null> {
     this.#state = 'ended';
     clearTimeout(this.#timer);
-    for (let hasMore = this.mayHaveLog; hasMore; ) {
-      const slice = this.#mergeSlice(true).catch(() => undefined);
-      hasMore = (await withTimeout(slice, { timers: systemTimers, ms: sliceMs })) === 'more';
+    if (!this.isNeeded) return null;
+    for (let failures = 0, untilMs = performance.now() + END_MS; performance.now() < untilMs; ) {
+      try {
+        const progress = await withTimeout(this.#mergeSlice(true), { timers: systemTimers, ms: sliceMs });
+        if (progress === undefined) break;
+        if (progress !== 'more') return progress === 'done' ? null : 'a part of it is damaged';
+      } catch (error) {
+        if (++failures === END_FAILURES_MAX) return (error as Error).message;
+      }
     }
+    return 'the disk is too slow';
   }
 }

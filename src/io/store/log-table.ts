@@ -7,18 +7,13 @@ import { crc32 } from 'node:zlib';
 import { StoreError } from '../../durable/store-port.ts';
 import { hasCompleteRows } from '../../durable/stored-rows.ts';
 import type { Database } from './database.ts';
-import { LOG_FORMAT, UPDATE_FORMAT } from './tables.ts';
+import { createTableSql, LOG_FORMAT, MARK_COLUMNS, SELECT_COPIES, UPDATE_FORMAT } from './tables.ts';
 
 const SUM_COLUMNS = ['log_bytes', 'log_checksum'];
 const CREATE = [
   'CREATE TABLE keyval_log (id integer PRIMARY KEY, partition integer NOT NULL, checksum integer NOT NULL, rows blob NOT NULL) STRICT',
   'CREATE INDEX keyval_log_partition ON keyval_log (partition)',
   ...SUM_COLUMNS.map((name) => `ALTER TABLE keyval_partitions ADD COLUMN ${name} integer NOT NULL DEFAULT 0`),
-  UPDATE_FORMAT,
-];
-const DROP = [
-  'DROP TABLE keyval_log',
-  ...SUM_COLUMNS.map((name) => `ALTER TABLE keyval_partitions DROP COLUMN ${name}`),
   UPDATE_FORMAT,
 ];
 const SELECT_SCHEMA = `SELECT (SELECT format FROM keyval_store), (SELECT count(*) FROM sqlite_schema WHERE name = 'keyval_log'),
@@ -32,7 +27,6 @@ const MISSING_TEXT =
 export interface LogRange {
   readonly partition: number;
   readonly lastId: number;
-  readonly lastChecksum: number;
   readonly bytes: number;
   readonly checksum: number;
 }
@@ -76,7 +70,17 @@ export class LogTable {
 
   /** Removes the log, which must be empty, and returns the store to its previous format. */
   async drop(): Promise<void> {
-    for (const statement of DROP) await this.#database.query(statement);
+    // DROP COLUMN would fail if the database has any invalid view, so the table of watermarks is created again.
+    const statements = [
+      'DROP TABLE keyval_log',
+      `CREATE TEMP TABLE copies AS ${SELECT_COPIES}`,
+      'DROP TABLE keyval_partitions',
+      createTableSql('keyval_partitions', this.#database.dialect),
+      `INSERT INTO keyval_partitions (writer_epoch, writer, ${MARK_COLUMNS.join()}) SELECT * FROM temp.copies`,
+      'DROP TABLE temp.copies',
+      UPDATE_FORMAT,
+    ];
+    for (const statement of statements) await this.#database.query(statement);
   }
 
   /** Appends a chunk and returns true, unless the store has no copy of the partition yet. */
@@ -90,7 +94,7 @@ export class LogTable {
   /** Reads and verifies a partition's log, which is empty if the store has none. */
   async read(partition: number): Promise<PartitionLog> {
     const chunks: Uint8Array[] = [];
-    const range = { partition, lastId: 0, lastChecksum: 0, bytes: 0, checksum: 0 };
+    const range = { partition, lastId: 0, bytes: 0, checksum: 0 };
     const state = await this.#state();
     if (state !== 'present') return { chunks, range, damage: state === 'absent' ? null : MISSING_TEXT };
     const select = 'SELECT id, checksum, rows FROM keyval_log WHERE partition = ? ORDER BY id';
@@ -98,7 +102,6 @@ export class LogTable {
       if (!(rows instanceof Uint8Array) || crc32(rows) !== checksum || !hasCompleteRows(rows)) continue;
       chunks.push(rows);
       range.lastId = id as number;
-      range.lastChecksum = checksum;
       range.bytes += rows.length;
       range.checksum += checksum;
     }
@@ -109,11 +112,9 @@ export class LogTable {
     return { chunks, range, damage: isIntact ? null : damage };
   }
 
-  /** Returns false if the chunks that an earlier transaction has read are gone, because the database was restored. */
-  async has({ lastId, lastChecksum }: LogRange): Promise<boolean> {
-    return (
-      (await this.#database.query('SELECT checksum FROM keyval_log WHERE id = ?', lastId))[0]?.[0] === lastChecksum
-    );
+  /** Returns a number that changes when the database is restored from a backup. */
+  async schemaVersion(): Promise<number> {
+    return (await this.#database.query('PRAGMA schema_version'))[0]?.[0] as number;
   }
 
   /** Deletes chunks whose changes are in the tables. */

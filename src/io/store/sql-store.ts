@@ -155,7 +155,8 @@ export class SqlStore {
   }
 
   /** Merges a slice of the change log. If `isFinal` is true, the entire log is due. */
-  mergeLog(isFinal: boolean): Promise<MergeProgress> {
+  async mergeLog(isFinal: boolean): Promise<MergeProgress> {
+    if (!this.#log?.mayExist) return 'done';
     return this.#call(async () => {
       await this.#lock([], isFinal ? false : undefined);
       return (this.#log as ChangeLog).mergeSlice();
@@ -189,7 +190,7 @@ export class SqlStore {
       this.#checkOwner(await this.#owner());
       const copies = await this.#latestCopies(this.#journal?.load() ?? null);
       await database.query('COMMIT');
-      return copies;
+      return copies.map((copy) => (this.#log?.damaged.has(copy.partition) ? { ...copy, isDamaged: true } : copy));
     });
   }
 

@@ -230,6 +230,10 @@ export class StoreSession {
     this.copies = copies;
     this.readAtMs = requestedAtMs;
     for (const copy of before.values()) this.#checkForOutsideChange(copy);
+    for (const { partition } of found.filter(({ isDamaged }) => isDamaged)) {
+      this.suspect.add(partition);
+      this.damaged.add(partition);
+    }
     this.#inDoubt.clear();
   }
 

@@ -1,7 +1,9 @@
 /** The change log of a SQLite store: when it is used, how it is merged, and what survives crashes and damage (S38). */
+
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync } from 'node:fs';
+import { backup, DatabaseSync } from 'node:sqlite';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
@@ -196,20 +198,57 @@ test('S24: a torn, truncated, missing or foreign log is reported as damage and n
   }
 });
 
-test('S24: a running node learns that a merge has found damage, and fills a new file', async (t) => {
+test('S24: a damaged log is reported for its partition, does not stop the merges of others, and is repaired by a comparison', async (t) => {
   const { site, store } = await withLog(t);
+  for (const from of [0, 1]) await store.write(deferred(step(from, from === 0 ? [] : [B], { partition: 1 })));
   await site.sql('DELETE FROM keyval_log WHERE id = 1');
   await store.write(batchOf(step(3, [], { keys: 2 })));
   await fails(
     t,
     until(() => store.claim([]).then(() => false)),
-    'damaged',
-    /keyval_log/,
+    'transient',
+    /keyval_log.*partition 0/,
   );
-  await store.setAside();
-  await store.open(USER);
-  await store.write(deferred(step(0, [B, C], { isWhole: true })));
+  t.deepEqual(
+    (await store.claim([])).map(({ isDamaged }) => isDamaged),
+    [true, undefined],
+  );
+  await until(async () => `${await keysInTables(site)}` === 'a,b');
+  await store.write(deferred(step(4, [B, C], { isWhole: true })));
   await holds(t, store, [B, C]);
+  t.false((await store.claim([])).some(({ isDamaged }) => isDamaged));
+});
+
+test('S38: a merge starts again if the commit of one of its slices fails', async (t) => {
+  const store = await manualStore(t);
+  const rows = manyRows(300, 1000);
+  await store.write(step(1, rows));
+  const { database } = store;
+  const query = database.query.bind(database);
+  database.query = (text, ...values) =>
+    text === 'COMMIT' ? Promise.reject(new Error('no space')) : query(text, ...values);
+  await fails(t, store.mergeSlice(), 'transient', /no space/);
+  database.query = query;
+  while ((await store.mergeSlice()) !== 'done');
+  await holds(t, store, rows);
+});
+
+test('S8: a merge starts again if the database is restored between two of its slices', async (t) => {
+  const store = await manualStore(t);
+  const rows = manyRows(300, 1000);
+  await store.write(step(1, rows));
+  using saved = new DatabaseSync((await copyOf(t, store.site)).path);
+  t.is(await store.mergeSlice(), 'more');
+  await backup(saved, store.site.path);
+  while ((await store.mergeSlice()) !== 'done');
+  await holds(t, store, rows);
+});
+
+test("S38: a user's invalid view does not keep a store in format 3", async (t) => {
+  const { site, store } = await withLog(t);
+  await site.sql('CREATE VIEW stale AS SELECT * FROM dropped');
+  await store.close();
+  t.is(await formatOf(site), '1');
 });
 
 test('S19: deleting a partition saves its newer rows from the log, and leaves none of them behind', async (t) => {
