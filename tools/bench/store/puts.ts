@@ -52,7 +52,8 @@ export async function measurePacedP99(step: Step, warmUpMs: number, durationMs: 
   const startMs = performance.now();
   const latencies: number[] = [];
   const failures: unknown[] = [];
-  for (let index = 0, pending = 0; failures.length === 0; ) {
+  let pending = 0;
+  for (let index = 0; failures.length === 0; ) {
     const dueMs = (index * 1000) / PACED_RATE;
     const isOver = dueMs >= warmUpMs + durationMs;
     if (isOver && pending === 0) return percentile(latencies, 99);
