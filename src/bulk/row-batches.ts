@@ -47,6 +47,11 @@ export class RowBatcher {
     this.#capacityBytes = limits.rowsMax === 1 ? 0 : Math.min(limits.bytesMax, Math.ceil(expectedBytes));
   }
 
+  /** True if the rows of some partition need more than one batch. */
+  get hasFullBatch(): boolean {
+    return this.#batches.length > this.#open.size;
+  }
+
   /** Copies a row into the current batch of the partition that owns the hash slot `slot`. */
   add({ bytes, keyStart, keyEnd, valueEnd, ttlMs }: RowSpan, slot: number, line: number): void {
     const { writer, lines } = this.#batchFor(slot >>> this.#shift, WIRE_ROW_HEAD_BYTES + valueEnd - keyStart);

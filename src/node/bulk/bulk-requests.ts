@@ -190,6 +190,8 @@ export class BulkRequests {
     while (left > 0 && this.#ready.size > 0) {
       const load = this.#ready.shift() as Load;
       const started = this.#startRows(load, Math.min(left, CONSECUTIVE_UNITS_MAX), nowMs);
+      // A load that is still collecting rows has used this turn to parse them.
+      if (started === 0 && load.waiting) break;
       left -= Math.max(started, MIN_UNITS_CHARGED);
     }
     this.#schedule();

@@ -32,6 +32,8 @@ export class Load {
   #nextLine = 1;
   #rows: WireRowReader = new WireRowReader(EMPTY);
   #hasRows = false;
+  /** Collects the rows of several steps, because one step has only a few rows for each partition. */
+  #batcher: RowBatcher | null = null;
   /** The batches that have not been started, last one first. */
   #batches: RowBatch[] = [];
   #written = 0;
@@ -70,6 +72,8 @@ export class Load {
     if (this.#batches.length === 0) {
       if (!this.#hasRows && this.#hasText) this.#parseStep();
       if (this.#hasRows) this.#batchStep(limits);
+      const isComplete = !this.#hasRows && !this.#hasText;
+      if (isComplete || this.#batcher?.hasFullBatch) this.#closeBatches();
     }
     return this.#batches.pop() ?? null;
   }
@@ -85,10 +89,16 @@ export class Load {
 
   #batchStep(limits: BatchLimits): void {
     const row = this.#rows;
-    const batcher = new RowBatcher(limits, (BATCH_HEADROOM * row.bytes.length) / limits.partitions);
+    const bytesLeft = row.bytes.length - row.valueEnd + this.#text.length - this.#textAt;
+    this.#batcher ??= new RowBatcher(limits, (BATCH_HEADROOM * bytesLeft) / limits.partitions);
+    const batcher = this.#batcher;
     for (let left = BATCH_STEP_ROWS; left > 0 && row.next(); left -= 1) batcher.add(row, slotOf(row), lineOf(row));
     this.#hasRows = !row.isAtEnd;
-    this.#batches = batcher.finish().reverse();
+  }
+
+  #closeBatches(): void {
+    if (this.#batcher !== null) this.#batches = this.#batcher.finish().reverse();
+    this.#batcher = null;
   }
 
   #parseStep(): void {
@@ -113,6 +123,7 @@ export class Load {
    * rows.
    */
   failRows(code: Code, message: string): void {
+    this.#closeBatches();
     if (this.#batches.length === 0 && !this.#hasRows && this.#hasText) this.#parseStep();
     for (const { lines } of this.#batches.splice(0).reverse()) for (const line of lines) this.fail(line, code, message);
     while (this.#rows.next()) this.fail(lineOf(this.#rows), code, message);
@@ -125,6 +136,7 @@ export class Load {
     this.#text = EMPTY;
     this.#rows = new WireRowReader(EMPTY);
     this.#hasRows = false;
+    this.#batcher = null;
     this.#batches = [];
   }
 
