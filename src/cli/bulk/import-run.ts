@@ -25,7 +25,7 @@ export interface ImportJob {
 }
 
 /** The maximum number of chunks (about 64 MiB) that are started while an earlier chunk is still incomplete. */
-const PENDING_MAX = 256;
+const PENDING_MAX = 128;
 const SPACE = 0x20;
 
 interface PendingChunk {

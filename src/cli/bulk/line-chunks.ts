@@ -24,10 +24,10 @@ export interface ChunkLimits {
 }
 
 /**
- * The target size of a chunk: large enough to be worth passing to a worker thread, and small enough to spread the work
- * over several nodes.
+ * The target size of a chunk: large enough to give each partition a batch of many rows, and small enough to spread the
+ * work over several nodes.
  */
-const CHUNK_BYTES: number = 256 * 1024;
+const CHUNK_BYTES: number = 512 * 1024;
 const NEWLINE = 0x0a;
 
 /**
