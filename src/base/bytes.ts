@@ -155,6 +155,21 @@ export function hashBytes(bytes: Uint8Array, start: number, end: number, seed = 
   return finish(state ^ (end - start)) | 0;
 }
 
+/** Returns the same hash as `hashBytes`. It is faster, so it pays to create a view for many ranges of one array. */
+export function hashView(view: DataView, start: number, end: number, seed = 0): number {
+  const wordsEnd = end - ((end - start) & 3);
+  let state = seed | 0;
+  for (let at = start; at < wordsEnd; at += 4) state = absorb(state, view.getInt32(at, true));
+  let tail = 0;
+  for (let at = end - 1; at >= wordsEnd; at--) tail = (tail << 8) | view.getUint8(at);
+  if (wordsEnd < end) state = absorb(state, tail);
+  return finish(state ^ (end - start)) | 0;
+}
+
+export function viewOf(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
 /** MurmurHash3 reads its words little-endian. */
 function readI32LittleEndian(bytes: Uint8Array, at: number): number {
   return (

@@ -5,7 +5,7 @@
  * same entries in a bucket compute the same sum (S35). The hash is part of the protocol between nodes, and is not
  * cryptographic.
  */
-import { hashBytes, readI32, writeU32 } from '../base/bytes.ts';
+import { hashBytes, hashView, readI32, writeU32 } from '../base/bytes.ts';
 import { absorb, finish } from '../base/mix.ts';
 import type { EntrySink } from './table-snapshot.ts';
 
@@ -95,13 +95,31 @@ export class BucketDigest implements EntrySink {
     const keyLow = hashBytes(key, keyStart, keyEnd, SEED_LOW);
     const keyHigh = hashBytes(key, keyStart, keyEnd, SEED_HIGH);
     // A key and its revision already identify a value, so 32 bits are enough to notice one that was tampered with.
-    const valueHash = hashBytes(value, valueStart, valueEnd);
+    this.#add(keyLow, keyHigh, hashBytes(value, valueStart, valueEnd), epoch, operation, deadlineMs);
+    return true;
+  }
+
+  /** Like `entry`, but faster, for a row of a page in which the value directly follows the key. */
+  addRow(
+    page: DataView,
+    keyStart: number,
+    keyEnd: number,
+    valueEnd: number,
+    epoch: number,
+    operation: number,
+    deadlineMs: number,
+  ): void {
+    const keyLow = hashView(page, keyStart, keyEnd, SEED_LOW);
+    const keyHigh = hashView(page, keyStart, keyEnd, SEED_HIGH);
+    this.#add(keyLow, keyHigh, hashView(page, keyEnd, valueEnd), epoch, operation, deadlineMs);
+  }
+
+  #add(keyLow: number, keyHigh: number, valueHash: number, epoch: number, operation: number, deadlineMs: number): void {
     const at = 2 * (keyLow & (this.buckets - 1));
     const sums = this.#sums;
     sums[at] = (sums[at] as number) + entryHash(keyHigh, valueHash, epoch | 0, operation | 0, deadlineMs);
     sums[at + 1] = (sums[at + 1] as number) + entryHash(keyLow, valueHash, epoch | 0, operation | 0, deadlineMs);
     this.lastBucket = at >>> 1;
-    return true;
   }
 
   /**

@@ -3,11 +3,13 @@ import {
   bytesEqual,
   copyBytes,
   hashBytes,
+  hashView,
   readBigU64,
   readI32,
   readU16,
   readU32,
   readU48,
+  viewOf,
   writeU16,
   writeU32,
   writeU48,
@@ -130,4 +132,13 @@ test('hashBytes spreads numbered keys evenly over the low bits', (t) => {
   const expected = keys / counts.length;
   const chiSquare = counts.reduce((sum, count) => sum + (count - expected) ** 2 / expected, 0);
   t.true(chiSquare < 330, `chi² of 255 degrees of freedom: ${chiSquare}`); // A uniform hash exceeds this bound once in a thousand trials.
+});
+
+test('hashView returns the same hash as hashBytes for any range and seed', (t) => {
+  fc.assert(
+    fc.property(fc.uint8Array({ minLength: 2 * PADDING, maxLength: 40 }), fc.integer(), (padded, seed) => {
+      const bytes = padded.subarray(PADDING);
+      t.is(hashView(viewOf(bytes), 1, bytes.length - 2, seed), hashBytes(bytes, 1, bytes.length - 2, seed));
+    }),
+  );
 });

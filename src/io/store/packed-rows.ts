@@ -4,6 +4,7 @@
  * for which a driver creates an array and two buffers each.
  */
 import { crc32 } from 'node:zlib';
+import { viewOf } from '../../base/bytes.ts';
 import { ROW_HEAD_BYTES } from '../../durable/stored-rows.ts';
 
 /** The numeric columns of `PackedColumns`, as SQL expressions that both databases understand. */
@@ -138,10 +139,6 @@ function copyShort(source: DataView, start: number, length: number, target: Data
   let done = 0;
   for (; done + 4 <= length; done += 4) target.setInt32(at + done, source.getInt32(start + done, true), true);
   for (; done < length; done += 1) target.setUint8(at + done, source.getUint8(start + done));
-}
-
-function viewOf(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
 /**

@@ -4,7 +4,7 @@
  * replaces only the buckets of keys in which they differ from the primary's state (S36).
  */
 import type { Arena } from '../../base/arena.ts';
-import { bytesEqual } from '../../base/bytes.ts';
+import { bytesEqual, viewOf } from '../../base/bytes.ts';
 import type { Watermark } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import { BucketDigest, bucketCountFor, hasBucket } from '../../keyspace/bucket-digest.ts';
@@ -49,11 +49,12 @@ export class BaseCopy {
   /** Adds a page of stored rows. */
   add(bytes: Uint8Array): void {
     const { keys, digest, bucketBySlot } = this;
+    const page = viewOf(bytes);
     for (const row = new RowReader(bytes); row.next(); ) {
       const { keyStart, keyEnd, end, epoch, operation, deadlineMs } = row;
       const slot = keys.put(bytes, keyStart, keyEnd, bytes, keyEnd, end, epoch, operation, deadlineMs);
       if (digest === null) continue;
-      digest.entry(bytes, keyStart, keyEnd, bytes, keyEnd, end, epoch, operation, deadlineMs);
+      digest.addRow(page, keyStart, keyEnd, end, epoch, operation, deadlineMs);
       bucketBySlot[slot] = digest.lastBucket;
     }
   }
