@@ -40,6 +40,9 @@ const BUCKET = 3;
 const NONE = -1;
 
 export class KeyIndex {
+  /** The range of the key that `locateKey` last returned. Any other method may change it. */
+  keyStart = 0;
+  keyEnd = 0;
   readonly #arena: Arena;
   readonly #hashKey: HashKey;
   #buckets: Int32Array<ArrayBuffer>;
@@ -116,7 +119,8 @@ export class KeyIndex {
     const slot = this.#takeSlot();
     this.#allocateBlock(slot, length, payloadBytes);
     if (length > INLINE_KEY_BYTES_MAX) this.#allocateLongKey(slot, length);
-    copyBytes(key, start, end, this.keyChunk(slot), this.keyOffset(slot));
+    const chunk = this.locateKey(slot);
+    copyBytes(key, start, end, chunk, this.keyStart);
     this.#fillBucket(slot, hash, this.#lastRef);
     this.#size++;
     return slot;
@@ -209,6 +213,21 @@ export class KeyIndex {
     return readU16(this.#arena.chunk(ref), this.#arena.offset(ref));
   }
 
+  /**
+   * Returns the array that contains the key, and sets `keyStart` and `keyEnd`. This reads the block once, where
+   * `keyChunk`, `keyOffset` and `keyLength` would each read it.
+   */
+  locateKey(slot: number): Uint8Array {
+    const ref = this.#ref(slot);
+    const chunk = this.#arena.chunk(ref);
+    const offset = this.#arena.offset(ref);
+    const length = readU16(chunk, offset);
+    const isLong = length > INLINE_KEY_BYTES_MAX;
+    this.keyStart = isLong ? 0 : offset + KEY_LENGTH_BYTES;
+    this.keyEnd = this.keyStart + length;
+    return isLong ? (this.#longKeys.get(slot) as Uint8Array) : chunk;
+  }
+
   /** Returns the array that contains the key, which starts at `keyOffset(slot)`. Valid until the index next changes. */
   keyChunk(slot: number): Uint8Array {
     if (this.keyLength(slot) > INLINE_KEY_BYTES_MAX) return this.#longKeys.get(slot) as Uint8Array;
@@ -221,8 +240,8 @@ export class KeyIndex {
 
   /** Copies the key in `slot` to `target` at offset `at`. */
   copyKey(slot: number, target: Uint8Array, at: number): void {
-    const offset = this.keyOffset(slot);
-    copyBytes(this.keyChunk(slot), offset, offset + this.keyLength(slot), target, at);
+    const chunk = this.locateKey(slot);
+    copyBytes(chunk, this.keyStart, this.keyEnd, target, at);
   }
 
   keyStartsWith(slot: number, prefix: Uint8Array, start: number, end: number): boolean {
@@ -273,13 +292,13 @@ export class KeyIndex {
   }
 
   #hasKey(slot: number, key: Uint8Array, start: number, end: number): boolean {
-    if (this.keyLength(slot) !== end - start) return false;
-    return bytesEqual(key, start, this.keyChunk(slot), this.keyOffset(slot), end - start);
+    const chunk = this.locateKey(slot);
+    return this.keyEnd - this.keyStart === end - start && bytesEqual(key, start, chunk, this.keyStart, end - start);
   }
 
   #bucketOf(slot: number): number {
-    const key = this.keyOffset(slot);
-    let bucket = keyedHash(this.keyChunk(slot), key, key + this.keyLength(slot), this.#hashKey) & this.#mask;
+    const chunk = this.locateKey(slot);
+    let bucket = keyedHash(chunk, this.keyStart, this.keyEnd, this.#hashKey) & this.#mask;
     while (this.#buckets[BUCKET * bucket] !== slot + 1) {
       assert(this.#buckets[BUCKET * bucket] !== 0, 'key is missing from the hash table');
       bucket = (bucket + 1) & this.#mask;

@@ -197,8 +197,11 @@ export class KeyTable {
       return this.putLarge(key, keyStart, keyEnd, copy, epoch, operation, deadlineMs);
     }
     const slot = this.#findOrInsert(key, keyStart, keyEnd, ENTRY_HEADER_BYTES + valueLength);
-    this.#writeMetadata(slot, epoch, operation, valueLength, deadlineMs);
-    copyBytes(value, valueStart, valueEnd, this.#index.chunk(slot), this.#blockValueOffset(slot));
+    const chunk = this.#index.chunk(slot);
+    const header = this.#index.payloadOffset(slot);
+    writeEntryHeader(chunk, header, epoch, operation, valueLength);
+    copyBytes(value, valueStart, valueEnd, chunk, header + ENTRY_HEADER_BYTES);
+    this.#onWritten(slot, deadlineMs);
     return slot;
   }
 
@@ -219,7 +222,8 @@ export class KeyTable {
       return this.put(key, keyStart, keyEnd, value, 0, value.length, epoch, operation, deadlineMs);
     }
     const slot = this.#findOrInsert(key, keyStart, keyEnd, ENTRY_HEADER_BYTES);
-    this.#writeMetadata(slot, epoch, operation, value.length, deadlineMs);
+    writeEntryHeader(this.#index.chunk(slot), this.#index.payloadOffset(slot), epoch, operation, value.length);
+    this.#onWritten(slot, deadlineMs);
     this.#largeValues.set(slot, value);
     this.#largeBytes += largeValueBytes(value.length);
     return slot;
@@ -411,8 +415,7 @@ export class KeyTable {
     return slot;
   }
 
-  #writeMetadata(slot: number, epoch: number, operation: number, valueLength: number, deadlineMs: number): void {
-    writeEntryHeader(this.#index.chunk(slot), this.#index.payloadOffset(slot), epoch, operation, valueLength);
+  #onWritten(slot: number, deadlineMs: number): void {
     const isEphemeral = deadlineMs === EPHEMERAL;
     if (isEphemeral || this.isEphemeral(slot)) this.#setEphemeral(slot, isEphemeral);
     this.#setDeadline(slot, isEphemeral ? 0 : deadlineMs);

@@ -12,7 +12,6 @@
  */
 
 import { type Arena, blockBytes } from '../base/arena.ts';
-import { readI32 } from '../base/bytes.ts';
 import type { KeyIndex } from '../base/key-index.ts';
 
 export const NODE_ENTRIES_MAX = 63;
@@ -80,9 +79,9 @@ export class OrderNodes {
    * negative number, zero or a positive number, and sets `matched`.
    */
   compare(key: Uint8Array, start: number, end: number, slot: number, known: number): number {
-    const other = this.#keys.keyChunk(slot);
-    const offset = this.#keys.keyOffset(slot);
-    const length = this.#keys.keyLength(slot);
+    const other = this.#keys.locateKey(slot);
+    const offset = this.#keys.keyStart;
+    const length = this.#keys.keyEnd - offset;
     const shorter = Math.min(length, end - start);
     let at = known;
     while (at < shorter && key[start + at] === other[offset + at]) at++;
@@ -126,12 +125,14 @@ export class OrderNodes {
       } else {
         // Every key between the bounds shares with the search key at least as much as both bounds do.
         const known = Math.min(matchedLow, matchedHigh);
-        if (this.compare(key, start, end, words[entry + SLOT] as number, known) < 0) {
+        const order = this.compare(key, start, end, words[entry + SLOT] as number, known);
+        const { matched } = this;
+        if (order < 0) {
           high = middle;
-          matchedHigh = this.matched;
+          matchedHigh = matched;
         } else {
           low = middle;
-          matchedLow = this.matched;
+          matchedLow = matched;
         }
       }
     }
@@ -262,7 +263,10 @@ export class OrderNodes {
     }
   }
 
-  /** Extends the prefix as far as possible. That reads every key, so it is done only if some heads are equal. */
+  /**
+   * Extends the prefix as far as possible. That reads every key, so it is done only if some heads are equal or the node
+   * has one entry. A node that ascending keys fill starts with one entry, and so never needs another extension.
+   */
   #extendPrefix(node: number, stride: number): void {
     const words = this.#arena.words(node);
     const at = this.#start(node);
@@ -270,7 +274,7 @@ export class OrderNodes {
     const last = first + ((words[at + COUNT] as number) - 1) * stride;
     let ties = 0;
     for (let entry = first; entry < last; entry += stride) ties += Number(words[entry] === words[entry + stride]);
-    if (ties <= TIES_MAX) return;
+    if (ties <= TIES_MAX && first !== last) return;
     const before = words[at + PREFIX_LENGTH] as number;
     const length = this.#sharedLength(words[first + SLOT] as number, words[last + SLOT] as number, before);
     if (length === before) return;
@@ -280,21 +284,19 @@ export class OrderNodes {
       words[entry] = this.#keys.keyLength(words[entry + SLOT] as number);
     }
     for (let entry = first; entry <= last; entry += stride) {
-      const slot = words[entry + SLOT] as number;
-      const start = this.#keys.keyOffset(slot);
-      words[entry] = headOf(this.#keys.keyChunk(slot), start + length, start + (words[entry] as number));
+      words[entry] = this.#headOfSlot(words[entry + SLOT] as number, length);
     }
   }
 
   #sharedLength(slot: number, other: number, known: number): number {
-    const start = this.#keys.keyOffset(slot);
-    this.compare(this.#keys.keyChunk(slot), start, start + this.#keys.keyLength(slot), other, known);
+    const key = this.#keys.locateKey(slot);
+    this.compare(key, this.#keys.keyStart, this.#keys.keyEnd, other, known);
     return this.matched;
   }
 
   #headOfSlot(slot: number, prefixLength: number): number {
-    const start = this.#keys.keyOffset(slot);
-    return headOf(this.#keys.keyChunk(slot), start + prefixLength, start + this.#keys.keyLength(slot));
+    const key = this.#keys.locateKey(slot);
+    return headOf(key, this.#keys.keyStart + prefixLength, this.#keys.keyEnd);
   }
 }
 
@@ -303,9 +305,9 @@ function nodeBytes(stride: number): number {
   return blockBytes(4 * (ENTRIES + NODE_ENTRIES_MAX * stride));
 }
 
+/** Short keys take the same path as others, because the first use of a rare path makes V8 recompile all callers. */
 function headOf(key: Uint8Array, start: number, end: number): number {
-  if (start + HEAD_BYTES <= end) return readI32(key, start) ^ SIGN;
   let head = 0;
-  for (let at = start; at < end; at++) head |= (key[at] as number) << (24 - 8 * (at - start));
+  for (let at = start; at < start + HEAD_BYTES; at++) head = (head << 8) | (at < end ? (key[at] as number) : 0);
   return head ^ SIGN;
 }
