@@ -14,12 +14,16 @@ import { systemTimers } from '../../io/process/clock.ts';
 
 const AFFECTED_V8 = '13.6.';
 
-const FLAGS: Readonly<Record<string, number>> = {
+const GC_FLAGS: Readonly<Record<string, number>> = {
   // V8 derives its limit for new buffers from this value, so 4 triggers a scavenge after 16 MiB of them. The young
   // generation of this thread already exists and keeps its size.
   '--scavenger-max-new-space-capacity-mb': 4,
   // Keys are stored outside the JavaScript heap, so letting the heap double costs little memory.
   '--heap-growing-percent': 100,
+};
+
+const FLAGS: Readonly<Record<string, number>> = {
+  ...GC_FLAGS,
   // A request passes through hundreds of small functions, and by default V8 stops inlining after 920 bytes of bytecode.
   '--max-inlined-bytecode-size': 2000,
   '--max-inlined-bytecode-size-cumulative': 16_000,
@@ -28,9 +32,10 @@ const FLAGS: Readonly<Record<string, number>> = {
 
 /**
  * V8 also counts the growing key table against the old generation. While a node loads its keys, the heap may therefore
- * grow further, which saves a full collection for about every 20 MiB of keys.
+ * grow further, which saves a full collection for about every 20 MiB of keys. The limits for inlining keep their
+ * defaults meanwhile, because compiling the load with higher ones costs more than it saves.
  */
-const LOADING_FLAGS: Readonly<Record<string, number>> = { ...FLAGS, '--heap-growing-percent': 400 };
+const LOADING_FLAGS: Readonly<Record<string, number>> = { ...GC_FLAGS, '--heap-growing-percent': 400 };
 /** A node that is not ready yet is loading keys if it has this much memory outside the JavaScript heap. */
 const LOADING_BYTES = 16 * 1024 * 1024;
 const LOADING_CHECK_MS = 50;
