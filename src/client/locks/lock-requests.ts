@@ -72,14 +72,14 @@ export class LockRequests {
     this.#dispatcher = dispatcher;
   }
 
-  get #nowMs(): number {
+  #now(): number {
     return this.#dispatcher.ports.clock.monotonicMs();
   }
 
   /** Requests a lock and resolves with its grant. `flow` is the requesting flow's `Flow.tag`, or 0 outside a flow. */
   acquire(key: Key, settings: LockSettings, flow: number): Promise<Granted> {
     const payload = payloadOf(settings, flow);
-    const nowMs = this.#nowMs;
+    const nowMs = this.#now();
     const wanted = { key, settings, payload, untilMs: nowMs + settings.waitMs };
     return new Promise((resolve, reject) => this.#begin(wanted, nowMs, settings.waitMs, resolve, reject));
   }
@@ -92,7 +92,7 @@ export class LockRequests {
         const cancelled = this.cancel(operation);
         settings.progress?.onCancel?.(cancelled);
       }
-      const retry = (leftMs: number): void => this.#begin(wanted, this.#nowMs, leftMs, resolve, reject);
+      const retry = (leftMs: number): void => this.#begin(wanted, this.#now(), leftMs, resolve, reject);
       this.#retryLater(error, untilMs, settings.signal, retry, reject);
     };
     const granted = (grant: unknown): void => {
@@ -118,7 +118,7 @@ export class LockRequests {
     reject: Fail,
   ): void {
     const reason = reasonOf(error);
-    const leftMs = untilMs - this.#nowMs;
+    const leftMs = untilMs - this.#now();
     if (reason?.kind !== 'too-early' || leftMs <= 0) return reject(error);
     const { random, timers } = this.#dispatcher.ports;
     const jitterMs = nextDelayMs(PAUSE_MS, PAUSE_MS, PAUSE_MS_MAX, random);
@@ -132,14 +132,14 @@ export class LockRequests {
     const cancel = afterOrOnAbort(timers, Math.min(pauseMs, leftMs), signal, (isAborted) => {
       this.#delayed.delete(fail);
       if (isAborted) reject(abortedWaitError(signal));
-      else retry(Math.max(0, untilMs - this.#nowMs));
+      else retry(Math.max(0, untilMs - this.#now()));
     });
     this.#delayed.add(fail);
   }
 
   /** Requests an upgrade of a held lock to a stronger mode. */
   convert(held: HeldLock, mode: number, settings: WaitSettings): PendingGrant {
-    return this.#convert(held, mode, this.#nowMs + settings.timeoutMs, settings);
+    return this.#convert(held, mode, this.#now() + settings.timeoutMs, settings);
   }
 
   /** Requests a downgrade of a held lock to a weaker mode. The request is retried until a node replies. */
@@ -153,7 +153,7 @@ export class LockRequests {
     const payload = conversionPayload(mode, held.sequence);
     const operation = new Operation(op.LCKK, held.key, payload, deadlineMs, take, reject);
     setToken(operation, held.token);
-    this.#submit(operation, settings, settings.waitMs, this.#nowMs);
+    this.#submit(operation, settings, settings.waitMs, this.#now());
     return { operation, granted };
   }
 
@@ -161,6 +161,7 @@ export class LockRequests {
     if (fetch) operation.flags |= WriteFlag.wantsValue;
     operation.span = Math.min(Math.ceil(waitMs), WAIT_FOREVER);
     operation.timeoutMs = timeoutMs;
+    operation.sentAtMs = nowMs;
     operation.queuedUntilMs = nowMs + waitMs + Math.max(timeoutMs, WAIT_END_MS);
     if (signal !== undefined) this.#listen(operation, signal);
     this.#dispatcher.submit(operation);
@@ -214,7 +215,7 @@ export class LockRequests {
   ): void {
     const operation = new Operation(op.ULKK, held.key, payload, Number.POSITIVE_INFINITY, released, failed);
     operation.shape = Shape.nothing;
-    if (storeWaitMs !== undefined) operation.storeWaitUntilMs = this.#nowMs + storeWaitMs;
+    if (storeWaitMs !== undefined) operation.storeWaitUntilMs = this.#now() + storeWaitMs;
     operation.flags = flags;
     operation.span = span;
     setToken(operation, held.token);

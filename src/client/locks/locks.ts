@@ -103,7 +103,7 @@ export class Locks<V> implements LockHost<V> {
     return this.#keys.delete(key, options);
   }
 
-  get #nowMs(): number {
+  #now(): number {
     return this.#dispatcher.ports.clock.monotonicMs();
   }
 
@@ -125,7 +125,7 @@ export class Locks<V> implements LockHost<V> {
     held.slots = grant.slots;
     held.leaseMs = Math.min(settings.leaseMs, this.#dispatcher.session.leaseMs);
     // The lock's lifetime starts at the grant, not when the request was queued.
-    if (!settings.renew) held.untilMs = this.#nowMs + held.leaseMs;
+    if (!settings.renew) held.untilMs = this.#now() + held.leaseMs;
     this.#register(held);
     if (suspicions !== this.#breakSuspicions) this.#verifyHeld(held);
     if (settings.fetch && grant.content === null) return this.#fetchValue(held, settings, grant.awaitsStore);
@@ -186,9 +186,9 @@ export class Locks<V> implements LockHost<V> {
    */
   #register(held: HeldLock): void {
     this.loseLocksIfHung(); // An earlier main-thread hang affects only the locks held before this one.
-    this.#renewal?.hold();
+    const nowMs = this.#renewal?.hold() ?? this.#now();
     const leaseUntilMs = this.#leaseUntilMs(held);
-    if (leaseUntilMs <= this.#nowMs) {
+    if (leaseUntilMs <= nowMs) {
       void this.#releases.releaseSilently(held);
       throw lateGrantError(held, this.#dispatcher.session.leaseMs);
     }
@@ -223,7 +223,7 @@ export class Locks<V> implements LockHost<V> {
    */
   leaseHolds(held: HeldLock): boolean {
     if (this.loseLocksIfHung()) return false;
-    const now = this.#nowMs;
+    const now = this.#now();
     if (now >= this.leaseUntilMs(held.partition)) this.#onLeaseExpired(held.partition);
     else if (now >= held.untilMs) this.#expireLock(held);
     else return true;
@@ -243,7 +243,7 @@ export class Locks<V> implements LockHost<V> {
     if (this.#leaseTimer !== null && this.#wakesAtMs <= untilMs) return;
     this.#leaseTimer?.cancel();
     this.#wakesAtMs = untilMs;
-    this.#leaseTimer = this.#dispatcher.ports.timers.after(Math.max(1, untilMs - this.#nowMs), () => {
+    this.#leaseTimer = this.#dispatcher.ports.timers.after(Math.max(1, untilMs - this.#now()), () => {
       this.#leaseTimer = null;
       this.checkLeases();
       this.#watchLeases();
@@ -253,7 +253,7 @@ export class Locks<V> implements LockHost<V> {
   /** Marks every lock whose lease has expired as lost. The cost does not depend on the number of locks that remain. */
   checkLeases(): void {
     if (this.loseLocksIfHung()) return;
-    const nowMs = this.#nowMs;
+    const nowMs = this.#now();
     for (const partition of this.#held.partitions())
       if (nowMs >= this.leaseUntilMs(partition)) this.#onLeaseExpired(partition);
     for (let held = this.#expiries.takeExpired(nowMs); held !== null; held = this.#expiries.takeExpired(nowMs))
@@ -296,7 +296,7 @@ export class Locks<V> implements LockHost<V> {
     if (held.untilMs === Number.POSITIVE_INFINITY)
       throw usage('extend: the lock is renewed automatically; acquire it with renew: false to extend it');
     const previousMs = held.untilMs;
-    held.untilMs = this.#nowMs + validateLease(ms);
+    held.untilMs = this.#now() + validateLease(ms);
     if (held.untilMs < previousMs) this.#expiries.add(held);
     this.#wakeBy(this.#leaseUntilMs(held));
   }

@@ -47,7 +47,8 @@ export class Pulse {
 
   /** A lower bound on how long the main thread has been blocked, in milliseconds. */
   get stalledMs(): number {
-    return this.#overdueMs(Atomics.load(this.cells, DUE));
+    // Every grant and release reads this, and one load usually suffices.
+    return Atomics.load(this.cells, OVERDUE) === 0 ? 0 : this.#overdueMs(Atomics.load(this.cells, DUE));
   }
 
   #overdueMs(due: number): number {

@@ -52,10 +52,15 @@ export class Renewal {
     return stalledMs > this.#parts.hangBudgetMs ? stalledMs : 0;
   }
 
-  /** Handles a lock grant: records a main-thread heartbeat, and starts background renewal if it is not running yet. */
-  hold(): void {
-    this.#tick();
-    if (this.#end === null && !this.#isOver) this.#begin();
+  /**
+   * Handles a lock grant: records a main-thread heartbeat, and starts background renewal if it is not running yet.
+   * Returns the current monotonic time, which saves the caller a reading of the clock.
+   */
+  hold(): number {
+    const nowMs = this.#tick();
+    if (this.#end !== null || this.#isOver) return nowMs;
+    this.#begin();
+    return this.#parts.dispatcher.ports.clock.monotonicMs();
   }
 
   /**
@@ -111,7 +116,7 @@ export class Renewal {
   #tickLater(): void {
     if (this.#isOver) return;
     const { dispatcher, onHang } = this.#parts;
-    this.#timer = dispatcher.ports.timers.after(this.#tickMs, () => {
+    this.#timer = dispatcher.ports.timers.after(this.#tickMs(), () => {
       this.#tickLater();
       if (this.hungMs > 0) onHang();
       this.#tick();
@@ -119,12 +124,14 @@ export class Renewal {
     this.#timer.keepProcess?.(false);
   }
 
-  get #tickMs(): number {
+  #tickMs(): number {
     return Math.min(TICK_MS_MAX, Math.max(TICK_MS_MIN, this.#parts.hangBudgetMs / TICKS_PER_BUDGET));
   }
 
-  #tick(): void {
-    this.#pulse.tick(this.#parts.dispatcher.ports.clock.monotonicMs() + this.#tickMs);
+  #tick(): number {
+    const nowMs = this.#parts.dispatcher.ports.clock.monotonicMs();
+    this.#pulse.tick(nowMs + this.#tickMs());
+    return nowMs;
   }
 
   #stop(): void {
