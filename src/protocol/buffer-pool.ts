@@ -4,6 +4,7 @@
  * pool retains a bounded number of each size.
  */
 import { assert } from '../base/assert.ts';
+import { viewOf } from '../base/views.ts';
 
 /**
  * The sizes of the smallest and the largest pooled buffer. Larger buffers are left to the garbage collector. Every
@@ -17,6 +18,7 @@ const FREE_BYTES_MAX: number = 1024 * 1024;
 const SMALLEST_SHIFT: number = Math.log2(POOLED_BYTES_MIN);
 const freeBuffers: Uint8Array[][] = [];
 for (let bytes = POOLED_BYTES_MIN; bytes <= POOLED_BYTES_MAX; bytes *= 2) freeBuffers.push([]);
+const views: WeakMap<Uint8Array, DataView> = new WeakMap();
 
 function sizeClass(bytes: number): number {
   return 31 - Math.clz32(bytes) - SMALLEST_SHIFT;
@@ -27,6 +29,15 @@ export function takeBuffer(bytes: number): Uint8Array {
   let size = POOLED_BYTES_MIN;
   while (size < bytes) size *= 2;
   return freeBuffers[sizeClass(size)]?.pop() ?? new Uint8Array(size);
+}
+
+/** Returns a view of a buffer from `takeBuffer`. The view of a pooled buffer is created only once. */
+export function viewOfBuffer(buffer: Uint8Array): DataView {
+  const known = views.get(buffer);
+  if (known !== undefined) return known;
+  const view = viewOf(buffer);
+  if (buffer.length <= POOLED_BYTES_MAX) views.set(buffer, view);
+  return view;
 }
 
 /** Returns a buffer from `takeBuffer` to the pool. The caller must not use the buffer afterwards. */

@@ -3,7 +3,7 @@
  * specifies them in full. The node reads requests in place using the offsets exported here, so it allocates nothing per
  * message.
  */
-import { copyBytes, readU32, writeU16, writeU32 } from '../base/bytes.ts';
+import { copyBytes, readU32 } from '../base/bytes.ts';
 import { NO_USER } from '../base/shares.ts';
 import type { FrameWriter } from './frame-writer.ts';
 
@@ -258,10 +258,10 @@ export function writeGet(
 ): void {
   writer.begin(opcode, messageId);
   writer.reserve(READ_KEY + keyLength);
-  const { buffer, length: at } = writer;
-  writeU32(buffer, at, timeLeftMs);
+  const { buffer, view, length: at } = writer;
+  view.setUint32(at, timeLeftMs);
   buffer[at + READ_FLAGS] = flags;
-  writeU16(buffer, at + READ_KEY_LENGTH, keyLength);
+  view.setUint16(at + READ_KEY_LENGTH, keyLength);
   copyBytes(key, 0, keyLength, buffer, at + READ_KEY);
   writer.length = at + READ_KEY + keyLength;
   writer.end();
@@ -277,10 +277,10 @@ export function writeDone(
   operation: number,
 ): void {
   writer.begin(opcode, messageId);
-  const { buffer, length: at } = writer; // `begin` has reserved enough space for these fields.
+  const { buffer, view, length: at } = writer; // `begin` has reserved enough space for these fields.
   buffer[at + DONE_OUTCOME] = outcome;
-  writeU32(buffer, at + DONE_EPOCH, epoch);
-  writeU32(buffer, at + DONE_OPERATION, operation);
+  view.setUint32(at + DONE_EPOCH, epoch);
+  view.setUint32(at + DONE_OPERATION, operation);
   writer.length = at + DONE_PAYLOAD;
 }
 

@@ -6,12 +6,14 @@
  * The writer borrows its buffer from a pool only while it has data. While one buffer is being sent, new frames go into
  * another.
  */
-import { copyBytes, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
+import { copyBytes, writeU32, writeU48 } from '../base/bytes.ts';
 import type { Channel } from '../base/ports.ts';
 import type { Flushable, Turn } from '../base/turn.ts';
-import { returnBuffer, takeBuffer } from './buffer-pool.ts';
+import { viewOf } from '../base/views.ts';
+import { returnBuffer, takeBuffer, viewOfBuffer } from './buffer-pool.ts';
 
 const NONE: Uint8Array = new Uint8Array(0);
+const NO_VIEW: DataView = viewOf(NONE);
 /** The maximum number of bytes per socket write. The next slice is written after the previous one has drained. */
 const SLICE_BYTES: number = 256 * 1024;
 /** The largest buffer size that is allocated in advance, based on the size of the previous flush. */
@@ -20,6 +22,8 @@ const BYTES_EXPECTED_MAX: number = 256 * 1024;
 export class FrameWriter {
   /** Holds the encoded frames that have not been written to the channel yet, in `buffer[0, length)`. */
   buffer: Uint8Array = NONE;
+  /** A view of `buffer`. */
+  view: DataView = NO_VIEW;
   length = 0;
   #frameAt = 0;
   /** Called with the encoded frames, `bytes[0, length)`, just before they are sent. */
@@ -58,8 +62,8 @@ export class FrameWriter {
     }
     this.reserve(64);
     this.#frameAt = this.length;
-    writeU32(this.buffer, this.length + 4, opcode);
-    writeU32(this.buffer, this.length + 8, messageId);
+    this.view.setUint32(this.length + 4, opcode);
+    this.view.setUint32(this.length + 8, messageId);
     this.length += 12;
   }
 
@@ -92,6 +96,7 @@ export class FrameWriter {
   #grow(bytes: number): void {
     const smaller = this.buffer;
     this.buffer = takeBuffer(Math.max(this.length + bytes, smaller.length * 2, this.#bytesExpected));
+    this.view = viewOfBuffer(this.buffer);
     if (smaller.length === 0) return;
     this.buffer.set(smaller.subarray(0, this.length));
     returnBuffer(smaller);
@@ -105,13 +110,13 @@ export class FrameWriter {
 
   u16(value: number): void {
     this.reserve(2);
-    writeU16(this.buffer, this.length, value);
+    this.view.setUint16(this.length, value);
     this.length += 2;
   }
 
   u32(value: number): void {
     this.reserve(4);
-    writeU32(this.buffer, this.length, value);
+    this.view.setUint32(this.length, value);
     this.length += 4;
   }
 
@@ -136,6 +141,7 @@ export class FrameWriter {
     this.onFlush?.(full, bytes);
     this.length = 0;
     this.buffer = NONE;
+    this.view = NO_VIEW;
     this.#bytesExpected = Math.min(bytes, BYTES_EXPECTED_MAX);
     if (bytes <= SLICE_BYTES && channel.write(full.subarray(0, bytes))) return returnBuffer(full);
     this.#sending = full;

@@ -118,17 +118,17 @@ export function beginWrite(
 ): void {
   writer.begin(write.opcode, write.messageId);
   writer.reserve(WRITE_KEY + keyLength);
-  const { buffer, length: at } = writer;
-  writeU32(buffer, at, timeLeftMs);
-  writeU32(buffer, at + WRITE_ATTACH_EPOCH, write.attachEpoch);
-  writeU32(buffer, at + WRITE_ATTACH_OPERATION, write.attachOperation);
-  writeU32(buffer, at + WRITE_SEQUENCE, write.sequence);
-  writeU32(buffer, at + WRITE_LOWEST_UNANSWERED, lowestUnanswered);
+  const { buffer, view, length: at } = writer;
+  view.setUint32(at, timeLeftMs);
+  view.setUint32(at + WRITE_ATTACH_EPOCH, write.attachEpoch);
+  view.setUint32(at + WRITE_ATTACH_OPERATION, write.attachOperation);
+  view.setUint32(at + WRITE_SEQUENCE, write.sequence);
+  view.setUint32(at + WRITE_LOWEST_UNANSWERED, lowestUnanswered);
   buffer[at + WRITE_FLAGS] = write.flags;
   writeU48(buffer, at + WRITE_SPAN, write.span);
-  writeU32(buffer, at + WRITE_EPOCH, write.epoch);
-  writeU32(buffer, at + WRITE_OPERATION, write.operation);
-  writeU16(buffer, at + WRITE_KEY_LENGTH, keyLength);
+  view.setUint32(at + WRITE_EPOCH, write.epoch);
+  view.setUint32(at + WRITE_OPERATION, write.operation);
+  view.setUint16(at + WRITE_KEY_LENGTH, keyLength);
   copyBytes(key, 0, keyLength, buffer, at + WRITE_KEY);
   writer.length = at + WRITE_KEY + keyLength;
 }

@@ -14,6 +14,7 @@
  */
 import { assert } from '../base/assert.ts';
 import { copyBytes, readU48, writeU48 } from '../base/bytes.ts';
+import { COPY_WORDS_BYTES_MAX, copyWords, viewOf } from '../base/views.ts';
 
 const ENTRIES_MIN = 16;
 const BYTES_MIN = 2048;
@@ -32,6 +33,13 @@ const OPERATION = 3;
 const TAG = 4;
 const COLUMNS = 5;
 
+/** A source of this size is usually a chunk from a socket with several entries, which pay for creating its view. */
+const CHUNK_BYTES_MIN = 256;
+const CHUNK_BYTES_MAX: number = 64 * 1024;
+/** The latest such chunk and its view. All logs share them, because a chunk has entries of many partitions. */
+let chunk: Uint8Array = new Uint8Array(0);
+let chunkView: DataView = viewOf(chunk);
+
 export class ReplicationLog {
   /** The position of the oldest retained entry. */
   first = 0;
@@ -39,6 +47,8 @@ export class ReplicationLog {
   next = 0;
   /** The buffer that holds all entries. It is replaced when the log grows, so callers must not cache it. */
   data: Uint8Array = new Uint8Array(BYTES_MIN);
+  /** A view of `data`. */
+  view: DataView = viewOf(this.data);
   #rows: Int32Array = new Int32Array(ENTRIES_MIN * COLUMNS);
   #owners: (object | null)[] = new Array(ENTRIES_MIN).fill(null);
   #mask: number = ENTRIES_MIN - 1;
@@ -82,7 +92,7 @@ export class ReplicationLog {
     const offset = this.#allocate(ENTRY_HEAD_BYTES + end - start);
     this.data[offset] = kind;
     writeU48(this.data, offset + 1, timeMs);
-    copyBytes(source, start, end, this.data, offset + ENTRY_HEAD_BYTES);
+    this.#copy(source, start, end, offset + ENTRY_HEAD_BYTES);
     return this.#register(epoch, operation, offset, ENTRY_HEAD_BYTES + end - start);
   }
 
@@ -92,8 +102,23 @@ export class ReplicationLog {
    */
   appendRaw(epoch: number, operation: number, source: Uint8Array, start: number, end: number): number {
     const offset = this.#allocate(end - start);
-    copyBytes(source, start, end, this.data, offset);
+    this.#copy(source, start, end, offset);
     return this.#register(epoch, operation, offset, end - start);
+  }
+
+  #copy(source: Uint8Array, start: number, end: number, offset: number): void {
+    if (end - start > COPY_WORDS_BYTES_MAX || source.length < CHUNK_BYTES_MIN || source.length > CHUNK_BYTES_MAX)
+      return copyBytes(source, start, end, this.data, offset);
+    if (source !== chunk) {
+      chunk = source;
+      chunkView = viewOf(source);
+    }
+    copyWords(chunkView, start, end, this.view, offset);
+  }
+
+  #setData(data: Uint8Array): void {
+    this.data = data;
+    this.view = viewOf(data);
   }
 
   #register(epoch: number, operation: number, offset: number, length: number): number {
@@ -141,7 +166,7 @@ export class ReplicationLog {
       this.#rows[this.#rowOf(position) + OFFSET] = at;
       at += bytes;
     }
-    this.data = larger;
+    this.#setData(larger);
     this.#tail = at;
   }
 
@@ -227,7 +252,7 @@ export class ReplicationLog {
   releaseSpareBytes(): void {
     const isLarge = this.data.length > RETAINED_BYTES_MAX;
     this.#isReleaseDue = isLarge && this.first !== this.next;
-    if (isLarge && !this.#isReleaseDue) this.data = new Uint8Array(BYTES_MIN);
+    if (isLarge && !this.#isReleaseDue) this.#setData(new Uint8Array(BYTES_MIN));
   }
 
   /** Discards the entry at `position` and all later entries (R15). */

@@ -1,15 +1,19 @@
 /**
  * A reusable view of the log entry that a partition is applying, with accessors for the fields that entry kinds share.
  */
-import { readI32, readU32, readU48 } from '../base/bytes.ts';
+import { readU48 } from '../base/bytes.ts';
+import { viewOf } from '../base/views.ts';
 import * as write from '../protocol/write.ts';
 import { ENTRY_REQUEST } from '../replication/entry-layout.ts';
 import { ENTRY_HEAD_BYTES, type ReplicationLog } from '../replication/replication-log.ts';
 
 export class EntryView {
   data: Uint8Array = new Uint8Array(0);
+  #view: DataView = viewOf(this.data);
   /** The offset in `data` at which the entry's body starts. */
   body = 0;
+  /** The base offset in `data` for reading the fields of the client's request (see entry-layout.ts). */
+  request = 0;
   /** The offset in `data` at which the entry ends. It moves back as trailing fields, such as a fence, are consumed. */
   end = 0;
   epoch = 0;
@@ -17,9 +21,12 @@ export class EntryView {
   timeMs = 0;
 
   read(log: ReplicationLog, position: number): void {
+    const offset = log.offset(position);
     this.data = log.data;
-    this.body = log.offset(position) + ENTRY_HEAD_BYTES;
-    this.end = log.offset(position) + log.length(position);
+    this.#view = log.view;
+    this.request = offset + ENTRY_REQUEST;
+    this.body = offset + ENTRY_HEAD_BYTES;
+    this.end = offset + log.length(position);
     this.epoch = log.epoch(position);
     this.operation = log.operation(position);
     this.timeMs = log.timeMs(position);
@@ -27,29 +34,24 @@ export class EntryView {
 
   // ---- fields of a client write
 
-  /** The base offset in `data` for reading the fields of the client's request (see entry-layout.ts). */
-  get request(): number {
-    return this.body - ENTRY_HEAD_BYTES + ENTRY_REQUEST;
-  }
-
   hasFlag(flag: number): boolean {
     return write.hasFlag(this.data, this.request, flag);
   }
 
   get attachEpoch(): number {
-    return readU32(this.data, this.request + write.WRITE_ATTACH_EPOCH);
+    return this.#view.getUint32(this.request + write.WRITE_ATTACH_EPOCH);
   }
 
   get attachOperation(): number {
-    return readI32(this.data, this.request + write.WRITE_ATTACH_OPERATION);
+    return this.#view.getInt32(this.request + write.WRITE_ATTACH_OPERATION);
   }
 
   get sequence(): number {
-    return readI32(this.data, this.request + write.WRITE_SEQUENCE);
+    return this.#view.getInt32(this.request + write.WRITE_SEQUENCE);
   }
 
   get lowestUnanswered(): number {
-    return readI32(this.data, this.request + write.WRITE_LOWEST_UNANSWERED);
+    return this.#view.getInt32(this.request + write.WRITE_LOWEST_UNANSWERED);
   }
 
   get span(): number {
@@ -58,11 +60,11 @@ export class EntryView {
 
   /** The epoch part of the request's expected revision or fencing token. */
   get namedEpoch(): number {
-    return readU32(this.data, this.request + write.WRITE_EPOCH);
+    return this.#view.getUint32(this.request + write.WRITE_EPOCH);
   }
 
   get namedOperation(): number {
-    return readI32(this.data, this.request + write.WRITE_OPERATION);
+    return this.#view.getInt32(this.request + write.WRITE_OPERATION);
   }
 
   get keyStart(): number {

@@ -57,7 +57,8 @@ class Model {
     };
     const { epoch, operation, kind, timeMs } = entry;
     const source = raw ? rawEntry(kind, timeMs, body) : body;
-    const framed = Uint8Array.of(9, 9, 9, ...source, 9);
+    // The log copies an entry differently if it is part of a large chunk.
+    const framed = Uint8Array.of(9, 9, 9, ...source, ...new Uint8Array(seed % 2 === 0 ? 1 : 300).fill(9));
     const [start, end] = [3, 3 + source.length];
     if (raw) this.log.appendRaw(epoch, operation, framed, start, end);
     else this.log.append(epoch, operation, kind, timeMs, framed, start, end);

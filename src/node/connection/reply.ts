@@ -2,7 +2,7 @@
  * Writes the reply frames that several components of a node send. A reply to a closed connection is silently discarded.
  */
 
-import { writeU32, writeU48 } from '../../base/bytes.ts';
+import { writeU48 } from '../../base/bytes.ts';
 import { type Code, codes } from '../../errors.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import * as codec from '../../protocol/client-codec.ts';
@@ -183,10 +183,10 @@ export function replyGot(to: ReplyTarget, messageId: number, keys: KeyTable, slo
 function writeValue(frames: FrameWriter, keys: KeyTable, slot: number, ttlMs: number): void {
   const valueLength = slot < 0 ? 0 : keys.valueLength(slot);
   frames.reserve(codec.GOT_VALUE + valueLength);
-  const { buffer, length: at } = frames;
+  const { buffer, view, length: at } = frames;
   buffer[at] = slot < 0 ? 0 : codec.GotFlag.value;
-  writeU32(buffer, at + codec.GOT_EPOCH, slot < 0 ? 0 : keys.epoch(slot));
-  writeU32(buffer, at + codec.GOT_OPERATION, slot < 0 ? 0 : keys.operation(slot));
+  view.setUint32(at + codec.GOT_EPOCH, slot < 0 ? 0 : keys.epoch(slot));
+  view.setUint32(at + codec.GOT_OPERATION, slot < 0 ? 0 : keys.operation(slot));
   writeU48(buffer, at + codec.GOT_TTL, ttlMs);
   if (valueLength > 0) keys.copyValue(slot, buffer, at + codec.GOT_VALUE);
   frames.length = at + codec.GOT_VALUE + valueLength;

@@ -3,8 +3,9 @@
  * (APND), and acknowledgements from backups to their primaries (ACKN). Both are batched per peer and encoded directly
  * into the link's frame writer.
  */
-import { copyBytes, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
+import { copyBytes, writeU48 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
+import { COPY_WORDS_BYTES_MAX, copyWords } from '../../base/views.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { ACKN, APND } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -134,15 +135,17 @@ export class Replicator {
     this.#openBatch(peer, frames);
     const bytes = codec.RECORD_KIND + end - start;
     frames.reserve(bytes);
-    const { buffer, length: at } = frames;
-    const { primary } = partition;
-    writeU32(buffer, at, bytes - 4);
-    writeU16(buffer, at + codec.RECORD_PARTITION, partition.id);
-    writeU32(buffer, at + codec.RECORD_CONFIGURATION, primary.epoch);
-    writeU32(buffer, at + codec.RECORD_EPOCH, epoch);
-    writeU32(buffer, at + codec.RECORD_OPERATION, operation);
-    writeU32(buffer, at + codec.RECORD_COMMIT, epoch === primary.epoch ? primary.commitOperation : 0);
-    copyBytes(data, start, end, buffer, at + codec.RECORD_KIND);
+    const { buffer, view, length: at } = frames;
+    const { primary, log } = partition;
+    view.setUint32(at, bytes - 4);
+    view.setUint16(at + codec.RECORD_PARTITION, partition.id);
+    view.setUint32(at + codec.RECORD_CONFIGURATION, primary.epoch);
+    view.setUint32(at + codec.RECORD_EPOCH, epoch);
+    view.setUint32(at + codec.RECORD_OPERATION, operation);
+    view.setUint32(at + codec.RECORD_COMMIT, epoch === primary.epoch ? primary.commitOperation : 0);
+    if (data === log.data && end - start <= COPY_WORDS_BYTES_MAX)
+      copyWords(log.view, start, end, view, at + codec.RECORD_KIND);
+    else copyBytes(data, start, end, buffer, at + codec.RECORD_KIND);
     frames.length = at + bytes;
     if (frames.frameBytes > BATCH_BYTES_MAX) this.#closeBatch(peer);
   }
@@ -232,12 +235,12 @@ export class Replicator {
       frames.bytes(this.#incarnation, 0, this.#incarnation.length);
     }
     frames.reserve(codec.ACK_BYTES);
-    const { buffer, length: at } = frames;
-    writeU16(buffer, at + codec.ACK_PARTITION, partition.id);
+    const { buffer, view, length: at } = frames;
+    view.setUint16(at + codec.ACK_PARTITION, partition.id);
     buffer[at + codec.ACK_STATUS] = status;
-    writeU32(buffer, at + codec.ACK_CONFIGURATION, partition.epoch);
-    writeU32(buffer, at + codec.ACK_EPOCH, epoch);
-    writeU32(buffer, at + codec.ACK_OPERATION, operation);
+    view.setUint32(at + codec.ACK_CONFIGURATION, partition.epoch);
+    view.setUint32(at + codec.ACK_EPOCH, epoch);
+    view.setUint32(at + codec.ACK_OPERATION, operation);
     frames.length = at + codec.ACK_BYTES;
   }
 }
