@@ -179,3 +179,14 @@ function readI32LittleEndian(bytes: Uint8Array, at: number): number {
     ((bytes[at + 3] as number) << 24)
   );
 }
+
+/** The largest number of bytes for which `copyWords` is faster than `copyBytes`. */
+export const COPY_WORDS_BYTES_MAX = 64;
+
+/** Copies `source[start, end)` to `target[at]` without a temporary array. The two ranges must not overlap. */
+export function copyWords(source: DataView, start: number, end: number, target: DataView, at: number): void {
+  const shift = at - start;
+  let index = start;
+  for (; index + 4 <= end; index += 4) target.setInt32(index + shift, source.getInt32(index, true), true);
+  for (; index < end; index += 1) target.setUint8(index + shift, source.getUint8(index));
+}

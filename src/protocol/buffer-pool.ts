@@ -4,7 +4,7 @@
  * pool retains a bounded number of each size.
  */
 import { assert } from '../base/assert.ts';
-import { viewOf } from '../base/views.ts';
+import { viewOf } from '../base/bytes.ts';
 
 /**
  * The sizes of the smallest and the largest pooled buffer. Larger buffers are left to the garbage collector. Every

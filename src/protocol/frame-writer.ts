@@ -6,10 +6,9 @@
  * The writer borrows its buffer from a pool only while it has data. While one buffer is being sent, new frames go into
  * another.
  */
-import { copyBytes, writeU32, writeU48 } from '../base/bytes.ts';
+import { copyBytes, viewOf, writeU32, writeU48 } from '../base/bytes.ts';
 import type { Channel } from '../base/ports.ts';
 import type { Flushable, Turn } from '../base/turn.ts';
-import { viewOf } from '../base/views.ts';
 import { returnBuffer, takeBuffer, viewOfBuffer } from './buffer-pool.ts';
 
 const NONE: Uint8Array = new Uint8Array(0);

@@ -13,8 +13,7 @@
  * the requester that is waiting for the entry's reply.
  */
 import { assert } from '../base/assert.ts';
-import { copyBytes, readU48, writeU48 } from '../base/bytes.ts';
-import { COPY_WORDS_BYTES_MAX, copyWords, viewOf } from '../base/views.ts';
+import { COPY_WORDS_BYTES_MAX, copyBytes, copyWords, readU48, viewOf, writeU48 } from '../base/bytes.ts';
 
 const ENTRIES_MIN = 16;
 const BYTES_MIN = 2048;

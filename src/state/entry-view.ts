@@ -1,8 +1,7 @@
 /**
  * A reusable view of the log entry that a partition is applying, with accessors for the fields that entry kinds share.
  */
-import { readU48 } from '../base/bytes.ts';
-import { viewOf } from '../base/views.ts';
+import { readU48, viewOf } from '../base/bytes.ts';
 import * as write from '../protocol/write.ts';
 import { ENTRY_REQUEST } from '../replication/entry-layout.ts';
 import { ENTRY_HEAD_BYTES, type ReplicationLog } from '../replication/replication-log.ts';

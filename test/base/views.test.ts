@@ -1,6 +1,6 @@
 /** Tests copying between views of byte arrays. */
 import test from 'ava';
-import { COPY_WORDS_BYTES_MAX, copyWords, viewOf } from '../../src/base/views.ts';
+import { COPY_WORDS_BYTES_MAX, copyWords, viewOf } from '../../src/base/bytes.ts';
 
 test('copyWords copies exactly the given range, for every length and alignment', (t) => {
   const source = Uint8Array.from({ length: 200 }, (_, index) => 255 - index).subarray(3);

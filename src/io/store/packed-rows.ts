@@ -4,7 +4,7 @@
  * for which a driver creates an array and two buffers each.
  */
 import { crc32 } from 'node:zlib';
-import { viewOf } from '../../base/bytes.ts';
+import { copyWords, viewOf } from '../../base/bytes.ts';
 import { ROW_HEAD_BYTES } from '../../durable/stored-rows.ts';
 
 /** The numeric columns of `PackedColumns`, as SQL expressions that both databases understand. */
@@ -102,8 +102,8 @@ function writeRows(
     view.setUint16(at + 16, deadlineMs / TWO_TO_32);
     view.setUint32(at + 18, deadlineMs);
     const keyEnd = at + ROW_HEAD_BYTES + keyLength;
-    copyShort(keysView, keyAt, keyLength, view, at + ROW_HEAD_BYTES);
-    if (valueLength < COPY_BY_SET_BYTES) copyShort(valuesView, valueAt, valueLength, view, keyEnd);
+    copyWords(keysView, keyAt, keyAt + keyLength, view, at + ROW_HEAD_BYTES);
+    if (valueLength < COPY_BY_SET_BYTES) copyWords(valuesView, valueAt, valueAt + valueLength, view, keyEnd);
     else rows.set(values.subarray(valueAt, valueAt + valueLength), keyEnd);
     at = keyEnd + valueLength;
     keyAt += keyLength;
@@ -133,12 +133,6 @@ function toggleChaining(rows: DataView, numbers: Float64Array): void {
     at += ROW_HEAD_BYTES + (numbers[index] as number) + (numbers[index + 1] as number);
     previous = (numbers[index + 5] as number) | 0;
   }
-}
-
-function copyShort(source: DataView, start: number, length: number, target: DataView, at: number): void {
-  let done = 0;
-  for (; done + 4 <= length; done += 4) target.setInt32(at + done, source.getInt32(start + done, true), true);
-  for (; done < length; done += 1) target.setUint8(at + done, source.getUint8(start + done));
 }
 
 /**

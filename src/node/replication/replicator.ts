@@ -3,9 +3,8 @@
  * (APND), and acknowledgements from backups to their primaries (ACKN). Both are batched per peer and encoded directly
  * into the link's frame writer.
  */
-import { copyBytes, writeU48 } from '../../base/bytes.ts';
+import { COPY_WORDS_BYTES_MAX, copyBytes, copyWords, writeU48 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
-import { COPY_WORDS_BYTES_MAX, copyWords } from '../../base/views.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { ACKN, APND } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
