@@ -1,7 +1,9 @@
 import test from 'ava';
 import {
   bytesEqual,
+  COPY_WORDS_BYTES_MAX,
   copyBytes,
+  copyWords,
   hashBytes,
   hashView,
   readBigU64,
@@ -141,4 +143,16 @@ test('hashView returns the same hash as hashBytes for any range and seed', (t) =
       t.is(hashView(viewOf(bytes), 1, bytes.length - 2, seed), hashBytes(bytes, 1, bytes.length - 2, seed));
     }),
   );
+});
+
+test('copyWords copies exactly the given range, for every length and alignment', (t) => {
+  const source = Uint8Array.from({ length: 200 }, (_, index) => 255 - index).subarray(3);
+  for (let length = 0; length <= COPY_WORDS_BYTES_MAX; length += 1) {
+    for (let start = 0; start < 4; start += 1) {
+      const [actual, expected] = [Buffer.alloc(200), Buffer.alloc(200)];
+      copyWords(viewOf(source), start, start + length, viewOf(actual.subarray(1)), 5);
+      expected.set(source.subarray(start, start + length), 6);
+      t.true(actual.equals(expected), `${length} bytes from offset ${start}`);
+    }
+  }
 });
