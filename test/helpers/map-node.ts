@@ -108,7 +108,7 @@ export class MapNode implements ClusterHost {
             leased: false,
             turnedAway: false,
             sendLarge: () => undefined,
-            destroy: () => undefined,
+            abort: () => undefined,
           },
           messageId,
           body,

@@ -381,6 +381,15 @@ export class Connection implements ChannelHandler, Sharer {
     void this.queue.whenEmpty().then(() => this.channel.end());
   }
 
+  abort(reason: string): void {
+    // The chunks of a large value would follow a reply that was discarded.
+    if (this.queue.transfers > 0) return this.destroy();
+    this.frames.length = 0;
+    // Clients treat this code like a broken connection, so they do not assume that their writes had no effect.
+    replyFail(this, 0, 'KV_UNREACHABLE', reason);
+    this.endSoon();
+  }
+
   destroy(): void {
     this.#ending = true;
     this.#isDestroyed = true;

@@ -46,8 +46,8 @@ export interface ReplyTarget {
     ttlMs: number,
     ageMs?: number,
   ): void;
-  /** Closes the connection immediately and discards unsent data. */
-  destroy(): void;
+  /** Discards the replies that have not been sent yet, reports `reason` to the client and closes the connection. */
+  abort(reason: string): void;
 }
 
 export function replyFail(to: ReplyTarget, messageId: number, code: Code, text: string): void {

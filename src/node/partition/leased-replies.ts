@@ -3,7 +3,7 @@
  * is read once per event-loop turn, after the last read of the state and before any reply is sent.
  *
  * If the process was paused for so long that a lease may have expired, none of the replies is sent. Their connections
- * are closed instead, and the clients retry. When a lease is about to expire, the clock is read for each reply.
+ * are closed with an error, and the clients retry. When a lease is about to expire, the clock is read for each reply.
  */
 
 import { FixedQueue } from '../../base/fixed-queue.ts';
@@ -17,6 +17,7 @@ import type { EpochLease } from './epoch-lease.ts';
  * this long on a busy machine.
  */
 const LEASE_LEFT_MS_MIN = 250;
+export const STALLED_TEXT = 'the node stalled for longer than its read lease and discarded its replies; connect again';
 
 export class LeasedReplies {
   readonly #context: NodeContext;
@@ -77,7 +78,7 @@ export class LeasedReplies {
     while (targets.size > 0) {
       const to = targets.shift() as ReplyTarget;
       to.leased = false;
-      if (isExpired) to.destroy();
+      if (isExpired) to.abort(STALLED_TEXT);
     }
     if (isExpired) this.#context.log.write('warn', 'this process slept past its leases', { connectionsClosed: size });
     this.#untilMs = Number.POSITIVE_INFINITY;

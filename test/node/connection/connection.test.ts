@@ -11,6 +11,7 @@ import {
 } from '../../../src/node/connection/connection.ts';
 import { FairShare, IMMEDIATE_UNITS, TURN_UNITS } from '../../../src/node/connection/fair-share.ts';
 import { LOGIN_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
+import { decodeFail } from '../../../src/protocol/login.ts';
 import { opcodeName, PONG } from '../../../src/protocol/opcode.ts';
 import { frame } from '../../helpers/bodies.ts';
 import { decodeChunks } from '../../helpers/decode.ts';
@@ -376,4 +377,24 @@ test('a throttled connection is queued only once, even if its socket delivers da
   }
   t.is(most, 1);
   t.is(recorder.events.length, 20 * 2 * TURN_UNITS);
+});
+
+test('an aborted connection sends an error instead of its unsent replies, and then closes', async (t) => {
+  const { connection, channel, manual } = bench();
+  pong(connection, 10);
+  connection.abort('the node stalled');
+  manual.end();
+  await turnOfLoop();
+  const [only, ...others] = decodeChunks([channel.sent]);
+  t.like(only, { opcode: 'FAIL', messageId: 0 });
+  t.like(decodeFail(only?.body as Uint8Array), { code: 'KV_UNREACHABLE', message: 'the node stalled' });
+  t.deepEqual(others, []);
+  t.true(channel.ended);
+});
+
+test('an aborted connection closes immediately if it is sending a large value', (t) => {
+  const { connection, channel } = bench();
+  connection.sendLarge(7, { value: new Uint8Array(1 << 20), isStored: () => true }, 1, 1, 0);
+  connection.abort('the node stalled');
+  t.true(channel.destroyed);
 });

@@ -52,6 +52,7 @@ test('R12: a node closes a connection if the read lease expires before its read 
   world.clockMs = 600;
   world.answers.endOfTurn();
   t.true(asked.closed);
+  t.regex(asked.failure, /stalled for longer than its read lease/);
   t.false(other.closed);
   t.deepEqual(world.logged, ['this process slept past its leases']);
   world.answers.endOfTurn();

@@ -54,7 +54,8 @@ export class Caller implements ReplyTarget {
     this.large.push(ageMs === undefined ? [messageId, value.length] : [messageId, value.length, ageMs]);
   }
 
-  destroy(): void {
+  abort(reason: string): void {
+    this.failure = reason;
     this.closed = true;
   }
 

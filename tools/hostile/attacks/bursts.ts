@@ -2,6 +2,7 @@
  * Attacks that send tens of thousands of requests in a single write on one connection, once per second. The node must
  * reply to every request.
  */
+import { STALLED_TEXT } from '../../../src/node/partition/leased-replies.ts';
 import { ATOMIC_OPERATIONS_MAX, AtomicKind } from '../../../src/protocol/atomic-codec.ts';
 import type { RoutingTable } from '../../../src/protocol/hello-codec.ts';
 import { BATCH_FRAMES_MAX } from '../../../src/protocol/limits.ts';
@@ -59,9 +60,14 @@ function burstAttack({ name, does, rejections = [], answersEach = 1, areWrites =
       await pause(Math.min(startMs + BURST_EVERY_MS, endMs) - performance.now());
     }
     tally.notes.push(`${answers} answered in at most ${Math.round(longestMs)} ms`);
-    const isAllowed = (kind: string): boolean =>
-      !kind.startsWith('KV_') || ['KV_OVERLOADED', ...rejections].includes(kind);
-    tally.expect([...wire.kinds.keys()].every(isAllowed), `refused: ${describeReply(wire.failure)}`);
+    // A busy machine can stall a node beyond its read lease. The node then closes the connection with one error (R12).
+    const hasStalled = describeReply(wire.failure).includes(STALLED_TEXT);
+    if (hasStalled) tally.notes.push('the node stalled and closed the connection');
+    const isAllowed = ([kind, count]: [string, number]): boolean =>
+      !kind.startsWith('KV_') ||
+      ['KV_OVERLOADED', ...rejections].includes(kind) ||
+      (hasStalled && kind === 'KV_UNREACHABLE' && count === 1);
+    tally.expect([...wire.kinds].every(isAllowed), `refused: ${describeReply(wire.failure)}`);
     wire.destroy();
   };
   return { name, does: `sends bursts of ${does}`, run };
@@ -79,7 +85,7 @@ async function oneBurst({ tally }: AttackContext, wire: Wire, bytes: Buffer, ans
   if (!wire.closed) return;
   // The node may disconnect a client that sends too much, but it must send an error first.
   tally.dropped += 1;
-  tally.expect(wire.failure !== null, 'the connection was closed without a word');
+  tally.expect(wire.failure !== null, 'the node closed the connection without sending an error');
 }
 
 /**
