@@ -14,7 +14,7 @@ import type { User } from '../node/access/user.ts';
 import { UPLOADED_BYTES_MAX } from '../node/connection/client-uploads.ts';
 import type { NodeContext } from '../node/context.ts';
 import { SESSIONS_PER_CONNECTION_MAX } from '../node/requests/session-requests.ts';
-import { OWNER_BYTES } from '../protocol/hello-codec.ts';
+import { LOCK_OWNER } from '../protocol/hello-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { delay } from '../waiting.ts';
 import { SharedReads } from './shared-reads.ts';
@@ -30,12 +30,6 @@ const codec: Codec<Buffer> = {
       ? Buffer.from(bytes.buffer, bytes.byteOffset, end)
       : Buffer.from(bytes.subarray(start, end)),
 };
-
-/**
- * The session ID prefix of all locks acquired over HTTP. It is the same on every node, so that any node can renew or
- * release a lock that was acquired through another. No user can claim this prefix (see `Access.ownerOf`).
- */
-export const LOCK_OWNER: Uint8Array = Buffer.alloc(OWNER_BYTES, 'HTTP');
 
 /** The maximum number of concurrent key scans (prefix listings and prefix deletions). */
 const SCANS_MAX = 32;

@@ -18,10 +18,11 @@ import { hasReason, KeyvalError, usage } from '../errors.ts';
 import { forbiddenText, type User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
 import { SESSION_BYTES } from '../protocol/client-codec.ts';
+import { LOCK_OWNER } from '../protocol/hello-codec.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN } from '../protocol/limits.ts';
 import { LABEL_BYTES_MAX, lockPayload, PERMITS_MAX, permitsPayload } from '../protocol/write.ts';
 import { delay } from '../waiting.ts';
-import { type Clients, LOCK_OWNER } from './clients.ts';
+import type { Clients } from './clients.ts';
 
 export interface LockCall {
   readonly node: Node;

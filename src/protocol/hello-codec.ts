@@ -60,6 +60,11 @@ export const NAMING_VERSION = 2;
 export const INCARNATION_BYTES = 8;
 /** The length of the owner id, the prefix that all session ids of one client share. */
 export const OWNER_BYTES = 8;
+/**
+ * The owner of the sessions behind HTTP and Redis lock handles. It is the same on every node, so that any node can renew
+ * or release a lock that was acquired through another. No user can claim this prefix (see `Access.ownerOf`).
+ */
+export const LOCK_OWNER: Uint8Array = new TextEncoder().encode('HTTPHTTP');
 
 export interface Hello {
   readonly versionOldest: number;

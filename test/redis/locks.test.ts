@@ -32,6 +32,18 @@ test('the LABEL of KV.LOCK appears in lock listings, and its handle works on ano
   t.deepEqual(await inTurn(await connected(t), ...lines), [0, 1, 1, 0]);
 });
 
+test('L20: a lock or permit that is released through Redis or HTTP is not recorded as lost', async (t) => {
+  const client = await connected(t);
+  const url = `http://${(await shared.node()).address}`;
+  for (const words of ['', ' READ', ' LIMIT 2']) {
+    const [, first] = await lock(client, `released LEASE 60000${words}`);
+    t.is(await client.call('KV.UNLOCK', 'released', first), 1);
+    const [, second] = await lock(client, `released LEASE 60000${words}`);
+    t.true((await fetch(`${url}/lock/released`, { method: 'DELETE', headers: { 'Lock-Session': second } })).ok);
+  }
+  t.deepEqual(((await (await fetch(`${url}/locks?key=released`)).json()) as { losses: unknown[] }).losses, []);
+});
+
 test('KV.LOCK rejects invalid options', async (t) => {
   const client = await connected(t);
   for (const words of [

@@ -127,7 +127,8 @@ export class DetachedLock {
   }
 
   /**
-   * Releases the lock and resolves when the release is committed. Returns false if the lock was not held.
+   * Releases the lock and resolves when the release is committed. Returns false if the lock was not held. It closes the
+   * session instead of sending ULKK, because a write would have to trust the caller's attachment (L20).
    * @throws KeyvalError KV_AMBIGUOUS if the release could not be confirmed.
    */
   async release(grant: DetachedGrant): Promise<boolean> {

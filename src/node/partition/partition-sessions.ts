@@ -3,6 +3,8 @@
  * R22). Only the primary tracks renewals. The log records just the start and the end of a session.
  */
 
+import { hexOf } from '../../base/bytes.ts';
+import { LOCK_OWNER } from '../../protocol/hello-codec.ts';
 import type { Attachment, Attachments } from '../../replication/attachments.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 import { isLeaseExpired, SessionClock } from './session-clock.ts';
@@ -14,6 +16,8 @@ const CHECK_MS = 100;
 const NONE = -1;
 /** The connection id that means "no connection". */
 const NO_CONNECTION = 0;
+/** The start of the ID of every session that a gateway opens for a lock handle. */
+const HANDLE_PREFIX: string = hexOf(LOCK_OWNER, 0, LOCK_OWNER.length);
 
 export class PartitionSessions {
   readonly #attachments: Attachments;
@@ -88,6 +92,8 @@ export class PartitionSessions {
   leave(session: Uint8Array): boolean {
     const slot = this.#attachments.findSession(session, 0);
     if (slot === NONE || this.#attachments.renewals.isEnding(slot)) return true;
+    // A gateway releases a handle's lock by closing its session, which must not be recorded as a loss (L20).
+    if (this.#attachments.hasSessionPrefix(slot, HANDLE_PREFIX)) this.#partition.sessionEnds.releaseFirst(slot);
     return this.#end(slot, false);
   }
 

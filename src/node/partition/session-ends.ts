@@ -77,6 +77,14 @@ export class SessionEnds {
     this.#partition.clearSoon();
   }
 
+  /** Releases the first lock of the session in `slot`, if it holds one and the partition is writable. */
+  releaseFirst(slot: number): void {
+    const held = this.#locks.firstHeld(slot);
+    if (held === NONE || !this.#partition.writable) return;
+    this.#appendRelease(slot, held);
+    this.#partition.changed();
+  }
+
   /** Releases up to about `most` locks of ending sessions. Returns the approximate number released. */
   clear(limit: number): number {
     let spent = 0;

@@ -57,10 +57,11 @@ export class TestSession {
   readonly #world: SessionWorld;
   readonly #leaseMs: number;
 
-  /** `name` is one letter; the session is attached once the world has settled. */
-  constructor(world: SessionWorld, name = 'a', leaseMs = 10_000) {
+  /** `name` is one letter, which fills the ID after `owner`. The session is attached once the world has settled. */
+  constructor(world: SessionWorld, name = 'a', leaseMs = 10_000, owner: Uint8Array = new Uint8Array(0)) {
     this.#world = world;
     this.id = new Uint8Array(16).fill(name.charCodeAt(0));
+    this.id.set(owner);
     this.#leaseMs = leaseMs;
     this.caller.owner = this.hex;
     this.attach();
