@@ -120,20 +120,24 @@ export class MemberRoutes {
   round(): NextRoute {
     const direct = this.directEndpoints();
     let gateways: readonly string[] | null = null;
-    let relayAttempts = 0;
+    const relayRoutes: Route[] = [];
     return (failures) => {
       const endpoint = direct.shift();
       if (endpoint !== undefined)
         return endpoint === this.#address ? { endpoint } : { endpoint, target: this.#address };
-      if (relayAttempts === ATTEMPTS_PER_ROUND || failures.some((failure) => this.#isFinal(failure))) return null;
+      if (relayRoutes.length === ATTEMPTS_PER_ROUND || failures.some((failure) => this.#isFinal(failure))) return null;
       if (gateways === null && !this.#claimRelayRound()) return null;
+      // When a gateway stops, all its clients reconnect together. Extra logins would delay those that requests wait for.
+      const isPending = failures.filter(({ route }) => relayRoutes.includes(route)).length < relayRoutes.length;
+      if (isPending && !this.#context.isNeeded()) return null;
       gateways ??= this.#context.gateways();
       const [gateway, ...others] = gateways.filter((one) => !failures.some((failure) => rulesOut(failure, one)));
       if (gateway === undefined) return null;
       // The same endpoint may be tried again, because a load balancer chooses another node each time.
       gateways = [...others, gateway];
-      relayAttempts += 1;
-      return { endpoint: gateway, target: this.#address };
+      const route = { endpoint: gateway, target: this.#address };
+      relayRoutes.push(route);
+      return route;
     };
   }
 
