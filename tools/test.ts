@@ -13,11 +13,17 @@ import { describeSkips, findSkips } from './test/skips.ts';
 type Stage = readonly [title: string, script: string, ...args: string[]];
 
 const SLOW_FILES = 'test/**/*.slow.test.ts';
+/**
+ * These tests expect that no request fails, which requires that the nodes respond within keyval's own timeouts. They
+ * run alone, because other tests can starve their processes for seconds.
+ */
+const SOLITARY_FILES = ['test/hostile/attacks.slow.test.ts', 'test/tools/chaos/service-run.slow.test.ts'];
 const IS_SLOW = process.argv.includes('--slow');
 /** Fast tests mostly wait, so two files run per core. Slow tests start many processes, so one file runs per core. */
 const CONCURRENCY = Math.min((IS_SLOW ? 1 : 2) * availableParallelism(), 8);
 const COLOR = process.stdout.isTTY && process.stdout.hasColors() ? ['--color'] : [];
-const AVA = ['node_modules/ava/entrypoints/cli.js', `--concurrency=${CONCURRENCY}`, ...COLOR] as const;
+const AVA = ['node_modules/ava/entrypoints/cli.js', ...COLOR] as const;
+const PARALLEL_AVA = [...AVA, `--concurrency=${CONCURRENCY}`] as const;
 /** The build stage. It runs before the tests that need .dist/, so that no test rebuilds it while another reads it. */
 const BUILD: Stage = ['Build', 'tools/build.ts'];
 
@@ -27,9 +33,13 @@ const FAST_STAGES: readonly Stage[] = [
   ['Types (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'tsconfig.json'],
   ['Types of the dashboard (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'src/ui'],
   BUILD,
-  ['Tests (ava)', ...AVA, 'test/**/*.test.ts', `!${SLOW_FILES}`],
+  ['Tests (ava)', ...PARALLEL_AVA, 'test/**/*.test.ts', `!${SLOW_FILES}`],
 ];
-const SLOW_STAGES: readonly Stage[] = [BUILD, ['Slow tests (ava)', ...AVA, SLOW_FILES]];
+const SLOW_STAGES: readonly Stage[] = [
+  BUILD,
+  ['Slow tests (ava)', ...PARALLEL_AVA, SLOW_FILES, ...SOLITARY_FILES.map((file) => `!${file}`)],
+  ['Slow tests that run alone (ava)', ...AVA, '--concurrency=1', ...SOLITARY_FILES],
+];
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const stages = IS_SLOW ? SLOW_STAGES : FAST_STAGES;

@@ -23,10 +23,15 @@ const DETAIL_LINES_MAX = 40;
 
 /** Counts the tests, given the complete output of `npm test` and its exit code. */
 export function tallyTests(output: string, exitCode: number): Tally {
-  const lines = lastStage(output);
-  const closing = lines.filter((line) => [badLine, passedLine, otherLine].some((pattern) => pattern.test(line)));
-  const stated = sum(closing, passedLine);
-  const passed = stated > 0 ? stated : count(lines, '✔');
+  const stages = stagesOf(output);
+  const isCounted = ([heading]: string[], at: number): boolean =>
+    at === stages.length - 1 || /\(ava\)/.test(`${heading}`);
+  const counted = stages.filter(isCounted);
+  const closing = counted
+    .flat()
+    .filter((line) => [badLine, passedLine, otherLine].some((pattern) => pattern.test(line)));
+  const stated = sum(lastStage(output), passedLine);
+  const passed = counted.reduce((total, lines) => total + (sum(lines, passedLine) || count(lines, '✔')), 0);
   const failed = sum(closing, badLine);
   const isUnclear = closing.length === 0 || (exitCode === 0) !== (failed === 0) || (exitCode === 0 && stated === 0);
   const avoidable = findSkips(output).filter(isAvoidable);
@@ -56,10 +61,15 @@ export function tallySmoke(output: string, exitCode: number): Tally {
   return { passed, failed: isUnclear ? Math.max(failed, 1) : failed, closing: [] };
 }
 
-/** Returns the output lines of the last stage that `npm test` ran, that is, the lines below its last heading. */
+/** Splits the output of `npm test` into the lines of each stage, which start with its heading. */
+function stagesOf(output: string): string[][] {
+  return stripVTControlCharacters(output)
+    .split(/^(?=── )/m)
+    .map((stage) => stage.split('\n'));
+}
+
 function lastStage(output: string): string[] {
-  const lines = stripVTControlCharacters(output).split('\n');
-  return lines.slice(lines.findLastIndex((line) => line.startsWith('── ')) + 1);
+  return stagesOf(output).at(-1) as string[];
 }
 
 function sum(lines: readonly string[], pattern: RegExp): number {

@@ -50,3 +50,10 @@ test('tallySmoke counts passed and failed smoke checks', (t) => {
   t.deepEqual(tallySmoke('  ✔ a\n  ✔ b\n', 0), { passed: 2, failed: 0, closing: [] });
   t.deepEqual(tallySmoke('  ✔ a\n  ✘ b: no\n', 1), { passed: 1, failed: 1, closing: [] });
 });
+
+test('tallyTests adds up the tests of all ava stages', (t) => {
+  const first = `${before}  ✔ a\n  ✔ b\n  ─\n\n  2 tests passed\n── 5/5: More tests (ava) ──\n\n  ✔ c\n`;
+  t.like(tallyTests(`${first}  ─\n\n  1 test passed\n`, 0), { passed: 3, failed: 0 });
+  t.like(tallyTests(`${first}  ✘ [fail]: d\n  ─\n\n  1 test failed\n`, 1), { passed: 3, failed: 1 });
+  t.is(tallyTests(first, 0).failed, 1, 'the last stage has no summary');
+});
