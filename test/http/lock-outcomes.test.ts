@@ -59,6 +59,17 @@ test('L4: the wait time that a lock response reports (waitedMs) is reduced by th
   t.like(told, { status: 200, waitedMs: Math.floor(12_000 / (1 + CLOCK_DRIFT)) });
 });
 
+test('L21: a handle is returned only after a renewal that follows the grant, so its lease is fresh after any wait', async (t) => {
+  const { world, node, told, grant } = await inLine();
+  await world.pass(12_000);
+  await grant();
+  const renewal = node.only();
+  t.deepEqual([renewal.opcode, told.status], ['KEEP', 0]);
+  await node.kept(renewal, [0], []);
+  await node.done(node.only(), 0n);
+  t.is(told.status, 200);
+});
+
 for (const [fate, status] of [
   ['confirmed', 503],
   ['unanswered', 504],

@@ -77,6 +77,7 @@ export class DetachedLock {
       wait.signal.throwIfAborted();
       const { token, slots } = await this.#waitForGrant(attachment, wait);
       const grant = { attachment, token, slot: slots?.[0] ?? null };
+      // The primary may have shortened the lease, so the grant must not be returned without this renewal (L21).
       if (!(await this.renew(grant)))
         throw new KeyvalError('KV_NO_SESSION', 'the lock was lost as soon as it was granted; request a longer lease');
       wait.signal.throwIfAborted();

@@ -95,6 +95,9 @@ export class PrimaryLocks {
     for (let index = 0; index < locks.grantedCount; index += 1) {
       const request = locks.granted[index] as number;
       this.waits.recordDuration(request, entry);
+      // A previous primary may have delivered a grant of its own epoch.
+      if (!this.waits.isConnected(request) && entry.epoch === this.#partition.primary.epoch)
+        this.#partition.sessions.onGrantUndelivered(locks.requests.attachment(request));
       this.waits.granted(request);
       if (this.permits.onGranted(request)) this.#partition.clearSoon();
     }

@@ -4,6 +4,7 @@
  */
 
 import { hexOf } from '../../base/bytes.ts';
+import { CLOCK_DRIFT } from '../../base/clock-drift.ts';
 import { LOCK_OWNER } from '../../protocol/hello-codec.ts';
 import type { Attachment, Attachments } from '../../replication/attachments.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
@@ -18,6 +19,8 @@ const NONE = -1;
 const NO_CONNECTION = 0;
 /** The start of the ID of every session that a gateway opens for a lock handle. */
 const HANDLE_PREFIX: string = hexOf(LOCK_OWNER, 0, LOCK_OWNER.length);
+/** The time that a disconnected gateway has to renew a session whose waiting request has been granted (L21). */
+const UNDELIVERED_LEASE_MS = 1000;
 
 export class PartitionSessions {
   readonly #attachments: Attachments;
@@ -77,6 +80,19 @@ export class PartitionSessions {
     if (slot === NONE || this.#attachments.renewals.isEnding(slot) || !this.#partition.primary.serving) return false;
     this.#recordRenewal(slot, via);
     return true;
+  }
+
+  /**
+   * Shortens the lease of a handle's session whose grant could not be sent, until its next renewal (L21). Other sessions
+   * retain their lease, because a native client may use a grant without renewing first (L4).
+   */
+  onGrantUndelivered(slot: number): void {
+    const attachments = this.#attachments;
+    if (!attachments.hasSessionPrefix(slot, HANDLE_PREFIX)) return;
+    const { renewals } = attachments;
+    const cutMs = (attachments.leaseMs(slot) - UNDELIVERED_LEASE_MS) * (1 + CLOCK_DRIFT);
+    renewals.renew(slot, Math.min(renewals.renewedAtMs(slot), this.#advanceClock() - cutMs));
+    this.#nextCheckMs = 0;
   }
 
   /** Prepares for a session to attach. If the same session is still being ended, that is completed first. */
