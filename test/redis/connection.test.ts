@@ -104,7 +104,7 @@ test('a stopping node replies to the commands that have started, and closes the 
   const closing = node.close();
   client.send(['INCR', 'n']);
   await Promise.all([closing, client.closed]);
-  t.regex(client.unread[0] as string, /^-CLUSTERDOWN/);
+  t.regex(client.unread[0] as string, /^-CLUSTERDOWN this node is stopping.*; reconnect/);
   t.deepEqual(
     client.unread.slice(1),
     Array.from({ length: 100 }, (_, at) => `:${at + 1}\r\n`),

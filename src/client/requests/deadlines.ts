@@ -209,11 +209,11 @@ export class Deadlines {
     const { partition } = operation;
     const link = router.known && partition >= 0 ? router.linkOf(partition) : null;
     if (link !== null && session.at(partition).attaching) {
-      const text = `${link.endpoint} did not attach the session to partition ${partition} before the deadline; too few of the partition's replicas may be reachable; check 'keyval cluster status'`;
+      const text = `the cluster did not respond in time, so the request was not sent; ${link.endpoint} may reach too few replicas of partition ${partition}; check 'keyval cluster status'`;
       return new KeyvalError('KV_NO_QUORUM', text);
     }
     if (link !== null && session.at(partition).isVerifying) {
-      const text = `${link.endpoint} did not renew the session in partition ${partition} before the deadline, so the request was not sent; check 'keyval cluster status'`;
+      const text = `the cluster did not respond in time, so the request was not sent; ${link.endpoint} did not renew this client's lease in partition ${partition}; check 'keyval cluster status'`;
       return new KeyvalError('KV_NO_QUORUM', text);
     }
     const why = order.isBlocked(operation)

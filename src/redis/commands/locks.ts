@@ -11,7 +11,7 @@ import {
 import { redisNameOf } from '../../node/access/access.ts';
 import { LEASE_MS_MIN } from '../../protocol/limits.ts';
 import type { Connection } from '../connection.ts';
-import { syntaxError } from '../errors.ts';
+import { OutageError, syntaxError } from '../errors.ts';
 import { bytesOf } from '../execution/native-keys.ts';
 import { type Outcome, taskUnit } from '../execution/unit.ts';
 import { type Reply, ReplyError, textOfBytes } from '../reply.ts';
@@ -19,6 +19,9 @@ import { checkKey, firstReplyOf, type Release, sizeOf, slotOf } from '../request
 import { integerOf, optionOf } from './arguments.ts';
 import { queueWithoutCalls } from './blocks.ts';
 import type { Args, Command } from './command.ts';
+
+const WAIT_CANCELLED_TEXT =
+  'this node is stopping or closing the connection, so the lock was not acquired; reconnect and send KV.LOCK again';
 
 function lockCallOf({ gateway: { node, clients }, user }: Connection, key: string): LockCall {
   checkKey(user, ['lock'], key);
@@ -60,7 +63,9 @@ async function acquire(call: LockCall, request: HandleRequest): Promise<Reply> {
     const { token, handle, leaseMs, waitedMs, slot } = await acquireHandle(call, request);
     return [`${token}`, handle, leaseMs, waitedMs, ...(slot === null ? [] : [slot])];
   } catch (error) {
-    if ((error as KeyvalError).code === 'KV_LOCK_BUSY') return null;
+    const { code } = error as KeyvalError;
+    if (code === 'KV_LOCK_BUSY') return null;
+    if (code === 'KV_STOPPING' && request.signal.aborted) throw new OutageError(false, WAIT_CANCELLED_TEXT);
     throw error;
   }
 }

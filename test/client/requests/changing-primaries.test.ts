@@ -541,7 +541,7 @@ test("when a write needs a session and the node does not reply to the request to
   const patient = world.client.put('key', 'v', { timeoutMs: 40_000 });
   const hasty = t.throwsAsync(world.client.put('other', 'v', { timeoutMs: 12_000 }), {
     code: 'KV_NO_QUORUM',
-    message: /did not attach the session to partition 0 before the deadline/,
+    message: /^the cluster did not respond in time, so the request was not sent; .* too few replicas of partition 0/,
   });
   await world.rest();
   t.is(world.end(A).only().opcode, 'ATCH');
