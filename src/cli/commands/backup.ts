@@ -2,9 +2,10 @@
 
 import { counted } from '../../base/counted.ts';
 import { StoreError } from '../../durable/store-port.ts';
+import { redactStoreUrl } from '../../durable/store-url.ts';
 import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { backUpCluster } from '../backup/from-cluster.ts';
-import { backUpStore } from '../backup/from-store.ts';
+import { backUpStores, type ReadableStore } from '../backup/from-store.ts';
 import type { BackupJob } from '../backup/job.ts';
 import { retryLimitsOf } from '../bulk/attempts.ts';
 import { Interruption } from '../bulk/interruption.ts';
@@ -25,14 +26,15 @@ export const backup: Command = {
   details: `Each partition is saved as a consistent snapshot, including TTLs. Locks are not saved. FILE is created only once
 the backup is complete and synced to disk, and only its owner can read it. Pass - to write to standard output.
 
-Use keyval restore to load the backup. With --store, the cluster does not need to be running.`,
+Use keyval restore to load the backup. With --store, the cluster does not need to be running. Repeat
+--store for the SQLite file of every node; the backup takes the newest copy of each partition.`,
   options: {
     prefix: valueOption('include only keys that start with this prefix'),
     force: flag('overwrite an existing FILE once the new file is complete'),
     rate: valueOption('maximum number of keys per second'),
     'retry-for': valueOption('how long to retry when a node does not reply', '1m'),
     store: valueOption('read from this durable store instead of a running cluster: sqlite:PATH or postgres://…'),
-    'skip-damaged': flag('skip damaged partitions (requires --store)'),
+    'skip-damaged': flag('use an older copy of a damaged partition, or else skip it (requires --store)'),
   },
   examples: [
     ['keyval backup monday.kvb', 'back up all keys'],
@@ -40,14 +42,14 @@ Use keyval restore to load the backup. With --store, the cluster does not need t
       'set -o pipefail; keyval backup --prefix user: - | gzip > users.kvb.gz',
       'save the keys with one prefix, compressed',
     ],
-    ['keyval backup --store sqlite:keys.db keys.kvb', 'back up a durable store without a running cluster'],
+    ['keyval backup --store sqlite:a.db --store sqlite:b.db keys.kvb', 'back up the stores of two stopped nodes'],
   ],
   run,
 };
 
 async function run({ operands: [path = ''], values, format }: Invocation): Promise<number> {
-  const url = values.text('store');
-  validateArguments(path, url, values);
+  const urls = values.texts('store');
+  validateArguments(path, urls.length > 0, values);
   const interruption = new Interruption();
   await using file = path === '-' ? null : await BackupFile.open(path, values.flag('force'));
   const output = file ?? new StreamOutput(printBlock);
@@ -55,7 +57,7 @@ async function run({ operands: [path = ''], values, format }: Invocation): Promi
   using progress = new Progress('backup', counters);
   const note = (line: string): void => progress.note(`keyval: ${line}`);
   const job = { output, prefix: values.text('prefix') ?? '', counters, interruption, note };
-  const isComplete = await (url === undefined ? fromCluster(job, values) : fromStore(url, job, values)).catch(
+  const isComplete = await (urls.length === 0 ? fromCluster(job, values) : fromStores(urls, job, values)).catch(
     (error: unknown) => {
       if (interruption.signal.aborted) return false;
       throw error;
@@ -84,12 +86,12 @@ async function printBlock(block: Uint8Array): Promise<void> {
   }
 }
 
-function validateArguments(path: string, url: string | undefined, values: Values): void {
+function validateArguments(path: string, hasStore: boolean, values: Values): void {
   if (path === '') throw usage('FILE must not be empty; pass a file name, or - for standard output');
   if (path === '-' && process.stdout.isTTY)
     throw usage('cannot write a binary backup to a terminal; pass a file name or redirect standard output');
-  if (url === undefined && values.flag('skip-damaged')) throw usage('--skip-damaged needs --store');
-  if (url !== undefined && (values.isGiven('rate') || values.isGiven('retry-for'))) {
+  if (!hasStore && values.flag('skip-damaged')) throw usage('--skip-damaged needs --store');
+  if (hasStore && (values.isGiven('rate') || values.isGiven('retry-for'))) {
     throw usage('--rate and --retry-for cannot be combined with --store');
   }
 }
@@ -100,12 +102,18 @@ function fromCluster(job: BackupJob, values: Values): Promise<boolean> {
   return withClient(values, (client) => backUpCluster({ ...job, ...limits, client, rateLimiter }));
 }
 
-async function fromStore(url: string, job: BackupJob, values: Values): Promise<boolean> {
+async function fromStores(urls: readonly string[], job: BackupJob, values: Values): Promise<boolean> {
   const { openStoreReader } = await import('../../io/store/store-reader.ts');
+  const stores: (ReadableStore & { close(): Promise<void> })[] = [];
   try {
-    const store = await openStoreReader(url, (message) => job.note(`--store: ${message}`));
-    return await backUpStore(store, { ...job, skipsDamaged: values.flag('skip-damaged') }).finally(() => store.close());
+    for (const url of urls) {
+      const reader = await openStoreReader(url, (message) => job.note(`--store: ${message}`));
+      stores.push({ ...reader, name: redactStoreUrl(url) });
+    }
+    return await backUpStores(stores, { ...job, skipsDamaged: values.flag('skip-damaged') });
   } catch (error) {
     throw error instanceof StoreError ? new KeyvalError('KV_STORE', error.message, { cause: error }) : error;
+  } finally {
+    await Promise.all(stores.map((store) => store.close()));
   }
 }

@@ -46,6 +46,11 @@ export class Values {
     return typeof value === 'string' ? value : undefined;
   }
 
+  /** Returns every value of an option that may be repeated. Unlike `list`, it does not split a value at commas. */
+  texts(name: string): string[] {
+    return [this.#raw[name] ?? this.#fallbacks[name]].flat().filter((value) => typeof value === 'string');
+  }
+
   /** Returns the entries of a comma-separated option. If the option was repeated, the lists are concatenated. */
   list(name: string): string[] | undefined {
     const value = this.#raw[name] ?? this.#fallbacks[name];

@@ -1,6 +1,15 @@
 /** Tests `keyval backup` as a process against real nodes, and restores the result. */
 
-import { lstatSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  copyFileSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -166,4 +175,28 @@ test.serial("S26: keys in a backup of a stopped node's database keep their origi
   t.regex((await keyval(t, address, ['restore', '--under', 'x', file])).stdout, /^restored 1 key .* 1 expired/);
   await using client = await clientOf(address);
   t.is(Math.round(Number((await client.getEntry('xsession'))?.ttlMs) / 3_600_000), 7);
+});
+
+test.serial('backup with several --store options omits a key that only an outdated file contains', async (t) => {
+  const folder = folderFor(t);
+  const [current, outdated, file] = [join(folder, 'keys.db'), join(folder, 'old,copy.db'), join(folder, 'all.kvb')];
+  const options = { port: PORT, store: `sqlite:${current}`, data: join(folder, 'state') };
+  const first = await nodeFor(t, options);
+  await fill(first.address);
+  await first.close();
+  copyFileSync(current, outdated);
+  const second = await nodeFor(t, { ...options, new: false });
+  {
+    await using client = await clientOf(second.address);
+    await client.delete('key-0');
+  }
+  await second.close();
+  for (const paths of [
+    [outdated, current],
+    [current, outdated],
+  ]) {
+    const stores = paths.flatMap((path) => ['--store', `sqlite:${path}`]);
+    t.like(await keyval(t, second.address, ['backup', '--force', ...stores, file]), { code: 0, stderr: '' });
+    t.deepEqual((await keysIn(readFileSync(file))).sort(), keys.slice(1));
+  }
 });
