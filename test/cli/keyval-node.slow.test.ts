@@ -1,8 +1,12 @@
 /** Tests the options of `keyval-node`, its startup log, and its startup errors. */
+import { chmodSync } from 'node:fs';
+import { dirname } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { WEAK_SECRET } from '../../src/base/weak-secret.ts';
 import { nodeCommandLine } from '../../src/cli/node/node-command-line.ts';
-import { KeyvalError, type NodeOptions, startNode, version } from '../../src/index.ts';
+import { EXPOSED_SECRET, type NodeConfiguration } from '../../src/cli/node/node-configuration.ts';
+import { KeyvalError, startNode, version } from '../../src/index.ts';
+import { needs } from '../helpers/needs.ts';
 import { startedNode } from '../helpers/node.ts';
 import { type Ended, fleeting, keyval, type Run, startKeyvalNode } from '../helpers/processes.ts';
 import { secretFile } from '../helpers/secret-file.ts';
@@ -68,7 +72,7 @@ const mistakes: readonly (readonly [readonly string[], RegExp])[] = [
 ];
 for (const [args, message] of mistakes) {
   test(`keyval-node rejects ${args.join(' ')} with: ${message.source}`, async (t) => {
-    const starting = nodeCommandLine(args).then((options) => startNode(options as NodeOptions));
+    const starting = nodeCommandLine(args).then((result) => startNode((result as NodeConfiguration).options));
     await t.throwsAsync(starting, { instanceOf: KeyvalError, code: 'KV_USAGE', message });
   });
 }
@@ -131,6 +135,18 @@ test.serial('keyval-node warns about a weak secret but still starts', async (t) 
   await Promise.all([weak.logged('serving'), good.logged('serving')]);
   t.is((await weak.logged(WEAK_SECRET)).level, 'warn');
   t.false(good.log.some(({ msg }) => msg === WEAK_SECRET));
+});
+
+needs('linux').serial('keyval-node and --check-config warn about a secret file that all users can read', async (t) => {
+  const path = secretFile(t, 'Hs7xQ2mVb9LpRt4kWc8y');
+  chmodSync(dirname(path), 0o755);
+  chmodSync(path, 0o644);
+  const args = ['--port', '0', '--secret-file', path];
+  t.like(await startKeyvalNode(t, args).logged(EXPOSED_SECRET), { level: 'warn', path });
+  const stderr = `keyval-node: warning: ${EXPOSED_SECRET} (${path})\n`;
+  t.like(await run(t, ...args, '--check-config'), { code: 0, stderr });
+  chmodSync(path, 0o640);
+  t.like(await run(t, ...args, '--check-config'), { code: 0, stderr: '' });
 });
 
 test.serial('keyval-node prints nothing with --log-level silent', async (t) => {

@@ -4,7 +4,6 @@ import { DEFAULT_PORT } from '../../base/address.ts';
 import { counted } from '../../base/counted.ts';
 import { redactCredentials } from '../../base/secret.ts';
 import { ExitCode, usage } from '../../errors.ts';
-import type { NodeOptions } from '../../index.ts';
 import { printedConfiguration } from '../config/configuration.ts';
 import { variablesOf } from '../config/option.ts';
 import { jsonSchemaOf } from '../config/schema.ts';
@@ -37,14 +36,14 @@ Exit codes:
   128 + n  ended immediately by signal n`;
 
 /**
- * Returns the options with which to start the node. If the command line requests something else, such as `--help` or
+ * Returns the configuration with which to start the node. If the command line requests something else, such as `--help` or
  * `--check-config`, does that and returns the exit code.
  * @throws KeyvalError KV_USAGE if the configuration is invalid.
  */
 export async function nodeCommandLine(
   argv: readonly string[],
   environment: Readonly<Record<string, string | undefined>> = process.env,
-): Promise<NodeOptions | number> {
+): Promise<NodeConfiguration | number> {
   const { args, rest } = splitAtDashes(argv);
   const raw = await parse(args);
   const surplus = [...raw._, ...(rest ?? [])][0];
@@ -56,9 +55,9 @@ export async function nodeCommandLine(
   const isCheck = values.flag('check-config');
   const configuration = await nodeConfiguration(raw, environment, { tryAddress: isCheck });
   if (isCheck) return reportCheckResult(configuration);
-  const { problems, options } = configuration;
+  const { problems } = configuration;
   if (problems.length > 0) throw usage(firstProblemWithCount(problems));
-  return values.flag('print-config') ? printAndSucceed(printedConfiguration(configuration.found)) : options;
+  return values.flag('print-config') ? printAndSucceed(printedConfiguration(configuration.found)) : configuration;
 }
 
 const EXAMPLES: readonly (readonly [line: string, what: string])[] = [

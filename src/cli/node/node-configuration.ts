@@ -10,6 +10,7 @@ import type { Address } from '../../base/ports.ts';
 import { storeName } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { NodeOptions } from '../../index.ts';
+import { isExposedFile } from '../../io/fs/exposed-file.ts';
 import { readSecretFile } from '../../io/fs/files.ts';
 import { readNamedFile } from '../../io/fs/watched-file.ts';
 import { isOwnAddress } from '../../io/net/acceptor.ts';
@@ -26,6 +27,8 @@ import type { Setting } from '../config/kinds.ts';
 import type { RawValues } from '../shared/values.ts';
 import { NODE_FILE_VARIABLE, nodeOptionTable } from './node-option-table.ts';
 
+export const EXPOSED_SECRET = 'all users of this machine can read a secret file: run chmod o-r on it';
+
 export interface NodeConfiguration {
   /** The options for `startNode`. They are valid only if `problems` is empty. */
   readonly options: NodeOptions;
@@ -40,9 +43,13 @@ export interface NodeConfiguration {
    * node logs its own.
    */
   readonly warnings: readonly string[];
+  /** The paths of the secret files that all users can read. */
+  readonly exposedSecrets: readonly string[];
   /** A one-line description of the configuration, for `--check-config`. Meaningful only if `problems` is empty. */
   readonly summary: string;
 }
+
+const SECRET_FILES = new Set(nodeOptionTable.filter(({ isSecretFile }) => isSecretFile).map(({ name }) => name));
 
 type FoundByName = ReadonlyMap<string, ResolvedOption>;
 
@@ -71,11 +78,15 @@ export async function nodeConfiguration(
   const { checked } = combined;
   const foreign = checked === null || !tryAddress ? [] : await checkListenAddress(checked.listen, found);
   const store = checkStoreSettings(checked, environment);
+  const exposedSecrets = [...found.values()]
+    .flatMap(({ option, value }) => (SECRET_FILES.has(option.name) && typeof value === 'string' ? [value] : []))
+    .filter(isExposedFile);
   return {
     options,
     found: checked === null ? [...found.values()] : withDerived(found, checked),
     problems: [...single, ...combined.problems, ...foreign, ...store.problems, ...(await tlsProblems(checked))],
-    warnings: store.warnings,
+    warnings: [...exposedSecrets.map((path) => `${EXPOSED_SECRET} (${path})`), ...store.warnings],
+    exposedSecrets,
     summary: checked === null ? '' : summaryOf(checked, found),
   };
 }

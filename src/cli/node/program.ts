@@ -14,8 +14,8 @@ export async function program(argv: readonly string[]): Promise<number> {
   surviveClosedPipes();
   exitOnUncaughtError();
   try {
-    const options = await nodeCommandLine(exactArguments(argv));
-    return typeof options === 'number' ? options : await serve(options);
+    const configuration = await nodeCommandLine(exactArguments(argv));
+    return typeof configuration === 'number' ? configuration : await serve(configuration);
   } catch (failure) {
     const exitCode = reportFailure('keyval-node', failure);
     await reportStartFailure(toKeyvalError(failure));

@@ -32,6 +32,6 @@ export function warnOfFileMounts(paths: readonly (string | undefined)[], log: Lo
 }
 
 /** Decodes a path from /proc/self/mountinfo, where spaces, tabs, newlines and backslashes are octal escapes. */
-function unescapePath(field: string): string {
+export function unescapePath(field: string): string {
   return field.replaceAll(/\\([0-7]{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)));
 }
