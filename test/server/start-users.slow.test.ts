@@ -57,6 +57,16 @@ test.serial('a client logs in as the user in its URL or options, even if it also
     t.notRegex((await t.throwsAsync(connect(`keyval://${login}@${address}`), { code: 'KV_USAGE' })).message, /fish/);
 });
 
+test.serial('a password with a trailing line break is rejected with a hint', async (t) => {
+  const { address } = await readyNode(t, { secret: 's', users: fileOf(t, usersText([ANNA])) });
+  for (const lineEnd of ['\n', '\r\n']) {
+    await t.throwsAsync(connect(address, { ...LOGIN, password: `${PASSWORD}${lineEnd}` }), {
+      code: 'KV_UNAUTHORIZED',
+      message: /^the user name or the password is wrong; the password ends with a line break[^;]*$/,
+    });
+  }
+});
+
 test.serial("a client rejects a node that cannot prove that it knows the user's password", async (t) => {
   for (const options of [{}, { secret: 's' }])
     await t.throwsAsync(connect((await readyNode(t, options)).address, LOGIN), { message: /has no users/ });

@@ -168,9 +168,9 @@ export class NodeConnection implements ChannelHandler {
       if (welcome === null) return;
       this.#password?.checkNode(welcome.proof);
       events.onWelcome(this, welcome);
-    } catch (error) {
-      if (!(error instanceof KeyvalError)) throw error;
-      this.#password?.refused(error);
+    } catch (failure) {
+      if (!(failure instanceof KeyvalError)) throw failure;
+      const error = this.#password?.refused(failure) ?? failure;
       const kind = error.code === 'KV_UNREACHABLE' ? 'unreachable' : 'refused';
       return this.#fail({ error, kind, ...(welcome === null ? {} : { clusterId: welcome.clusterId }) });
     }

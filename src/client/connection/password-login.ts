@@ -11,6 +11,8 @@ import { NONCE_BYTES } from '../../protocol/hello-codec.ts';
 import { clientProof, hashOf, nodeProof, SALT_BYTES, type Transcript } from '../../protocol/password-proofs.ts';
 import type { UserLogin } from '../input/user-login.ts';
 
+const LINE_FEED = 0x0a;
+const LINE_BREAK_HINT = 'the password ends with a line break, so remove that if you read the password from a file';
 const REJECTION_CACHE_MS = 60_000;
 /**
  * The maximum number of cached scrypt results, one per salt. Nodes that share a users file have the same salt for a
@@ -98,13 +100,17 @@ export class PasswordLogin {
     throw new KeyvalError('KV_UNAUTHORIZED', 'the node does not know the password of the user');
   }
 
-  refused(error: KeyvalError): void {
-    if (this.#attempt === null || error.code !== 'KV_UNAUTHORIZED') return;
+  /** Records a failed login, and returns the error to report. It has a hint if the password ends with a line break. */
+  refused(failure: KeyvalError): KeyvalError {
+    if (this.#attempt === null || failure.code !== 'KV_UNAUTHORIZED') return failure;
+    const hasLineBreak = this.#user.password.at(-1) === LINE_FEED;
+    const error = hasLineBreak ? new KeyvalError(failure.code, `${failure.message}; ${LINE_BREAK_HINT}`) : failure;
     this.#rejections.last = {
       salt: this.#attempt.salt,
       error,
       untilMs: this.#clock.monotonicMs() + REJECTION_CACHE_MS,
     };
+    return error;
   }
 
   /** Discards the login attempt when the login has finished or the connection has closed. */

@@ -78,7 +78,7 @@ export function handshakeError(cause: NodeJS.ErrnoException, socket: Socket): Er
   const { code = '' } = cause;
   if ((socket as TLSSocket).authorizationError) {
     const fault =
-      cause instanceof HostMismatchError ? cause.message : certificateFault(code, '--tls-ca (the option tls)');
+      cause instanceof HostMismatchError ? cause.message : certificateFault(code, '--tls-ca (the option tls.caFile)');
     return new KeyvalError('KV_TLS', `the node's certificate ${fault}`, { cause });
   }
   if (!code.startsWith('ERR_SSL_') && code !== 'EPROTO') return cause;

@@ -43,7 +43,10 @@ test("a client accepts a node's certificate only if it is valid for the node's h
 
 test('a client rejects a certificate that has expired or is signed by another CA', async (t) => {
   using foreign = new Certificates();
-  await t.throwsAsync(call(foreign.authority.node(['127.0.0.1'], 1)), refusal(/not signed by an authority/));
+  await t.throwsAsync(
+    call(foreign.authority.node(['127.0.0.1'], 1)),
+    refusal(/not signed by an authority in --tls-ca \(the option tls\.caFile\)/),
+  );
   const expired = authority.node(['expired', '127.0.0.1'], 0);
   await delay(1100);
   await t.throwsAsync(call(expired), refusal(/has expired/));
