@@ -1,6 +1,6 @@
 # Runs three nodes using the image built from the Containerfile. Each has a volume for its state and its SQLite file.
 #
-#   kubectl create secret generic keyval --from-literal=secret="$(head -c 32 /dev/urandom | base64)"
+#   kubectl create secret generic keyval --from-literal=secret="$(openssl rand -hex 32)"
 #   kubectl apply --filename examples/statefulset.yaml
 #
 # Clients in any namespace connect to keyval.NAMESPACE.svc. docs/operations/deployment.md covers scaling and TLS.

@@ -71,24 +71,27 @@ async function startScript(
   }
 }
 
-test.serial('the commands in users.md start a node whose users have the documented permissions', async (t) => {
-  const [script = '', ...others] = shellBlocks('docs/operations/users.md');
-  t.deepEqual(others, []);
-  const cwd = mkdtempSync(join(installation, 'users-'));
-  writeFileSync(join(cwd, 'ops-password'), 'password-of-ops\n');
-  await startScript(t, script, shellOptions(cwd, { KEYVAL_PORT_NUMBER: `${USERS_PORT}` }), 'password-of-shop\n');
+needs('openssl').serial(
+  'the commands in users.md start a node whose users have the documented permissions',
+  async (t) => {
+    const [script = '', ...others] = shellBlocks('docs/operations/users.md');
+    t.deepEqual(others, []);
+    const cwd = mkdtempSync(join(installation, 'users-'));
+    writeFileSync(join(cwd, 'ops-password'), 'password-of-ops\n');
+    await startScript(t, script, shellOptions(cwd, { KEYVAL_PORT_NUMBER: `${USERS_PORT}` }), 'password-of-shop\n');
 
-  await using shop = await connect(`keyval://shop:password-of-shop@127.0.0.1:${USERS_PORT}`);
-  await shop.put('shop/cart', 'full');
-  await shop.withLock('shop/cart', () => undefined);
-  await t.notThrowsAsync(shop.get('prices/tea'));
-  await t.throwsAsync(shop.put('prices/tea', '0'), { code: 'KV_FORBIDDEN' });
+    await using shop = await connect(`keyval://shop:password-of-shop@127.0.0.1:${USERS_PORT}`);
+    await shop.put('shop/cart', 'full');
+    await shop.withLock('shop/cart', () => undefined);
+    await t.notThrowsAsync(shop.get('prices/tea'));
+    await t.throwsAsync(shop.put('prices/tea', '0'), { code: 'KV_FORBIDDEN' });
 
-  await using ops = await connect(`keyval://ops:password-of-ops@127.0.0.1:${USERS_PORT}`);
-  t.is(String(await ops.get('shop/cart')), 'full');
-  await t.notThrowsAsync(ops.connections());
-  await t.throwsAsync(ops.put('shop/cart', 'empty'), { code: 'KV_FORBIDDEN' });
-});
+    await using ops = await connect(`keyval://ops:password-of-ops@127.0.0.1:${USERS_PORT}`);
+    t.is(String(await ops.get('shop/cart')), 'full');
+    await t.notThrowsAsync(ops.connections());
+    await t.throwsAsync(ops.put('shop/cart', 'empty'), { code: 'KV_FORBIDDEN' });
+  },
+);
 
 needs('curl').serial(
   'the commands in tls.md start a cluster that the keyval CLI and curl can reach over TLS',
