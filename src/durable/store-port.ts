@@ -54,6 +54,8 @@ export interface StoredCopy {
    * (S34).
    */
   readonly isTruncated?: true;
+  /** Names the journal's file and what is wrong with it, if `isTruncated` is set. */
+  readonly journalDamage?: string;
   /** Set if the store has found damage in the copy's change log, which a comparison repairs (S38). */
   readonly isDamaged?: true;
 }
@@ -200,9 +202,9 @@ export interface StorePort {
    * Registers this node's incarnation as the only writer of each given partition, and returns the metadata of all
    * stored copies. A claim has no effect if a higher epoch, or another incarnation in the same epoch, has already
    * claimed the partition. Waits for open transactions on these partitions to end (S6, S7). For a local store, `claims`
-   * is always empty.
+   * is always empty. If `verifiesLog` is true, a local store first checks its entire change log (S38).
    */
-  claim(claims: readonly Claim[]): Promise<readonly StoredCopy[]>;
+  claim(claims: readonly Claim[], verifiesLog?: boolean): Promise<readonly StoredCopy[]>;
   /**
    * Writes a batch in one transaction. If the call fails, the batch may or may not have been committed; call `claim`
    * and check the watermarks to find out.

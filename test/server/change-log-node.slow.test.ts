@@ -38,6 +38,20 @@ for (const mode of ['behind', 'through'] as const)
     },
   );
 
+for (const mode of ['behind', 'through'] as const)
+  for (const damage of ['DELETE FROM keyval_log', 'DROP TABLE keyval_log'])
+    test.serial(`a node in ${mode} mode that stops right after ${damage} rewrites its store from memory`, async (t) => {
+      const { site, node, kv, load } = await busyNode(t, mode);
+      await until(async () => (await site.sql('SELECT DISTINCT partition FROM keyval_log')).length === 4);
+      await load.stop();
+      await site.sql(damage);
+      const expected = await Array.fromAsync(kv.scan(), ({ key, value }) => `${key}=${value}`);
+      await node.close();
+      t.is(node.closeError, null);
+      t.is(await formatOf(site), '1');
+      t.is((await site.sql("SELECT key || '=' || value FROM keyval_keys")).sort().join(), expected.sort().join());
+    });
+
 test.serial(
   'a node in behind mode loads a copy that VACUUM INTO made under load, and its stop leaves complete tables',
   async (t) => {

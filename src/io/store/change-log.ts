@@ -31,7 +31,7 @@ interface Pass {
 
 export class ChangeLog {
   readonly table: LogTable;
-  /** The partitions whose log a merge has found damaged. They are not merged again before a comparison repairs them. */
+  /** The partitions whose log is known to be damaged. They are not merged again before a comparison repairs them. */
   readonly damaged: Set<number> = new Set();
   /** False if the store is known to have no log. */
   mayExist = true;
@@ -142,6 +142,16 @@ export class ChangeLog {
     this.#resize(partition, -(this.#sizes.get(partition) ?? 0));
   }
 
+  /**
+   * Checks every partition's log in the open transaction, and adds those that fail to `damaged`.
+   * @throws StoreError if the log's table or columns were dropped.
+   */
+  async verify(): Promise<void> {
+    for (const partition of (await this.table.sizes())?.keys() ?? [])
+      if (!this.damaged.has(partition) && (await this.table.read(partition)).damage !== null)
+        this.damaged.add(partition);
+  }
+
   /** Merges the logs that are due for about `limits.sliceMs`, and commits the open write transaction. */
   async mergeSlice(): Promise<MergeProgress> {
     const untilMs = performance.now() + this.#limits.sliceMs;
@@ -192,6 +202,8 @@ export class ChangeLog {
     const { chunks, range, damage } = await this.table.read(partition);
     if (damage === null) return { range, schemaVersion, startMs: performance.now(), changes: new NetChanges(chunks) };
     this.damaged.add(partition);
+    // The same cause has probably damaged other logs, which must not wait for their own merges to be repaired.
+    await this.verify();
     throw new StoreError('transient', `${damage}; the node rewrites the partition from memory once it is loaded`);
   }
 }

@@ -86,9 +86,9 @@ export class JournaledStore extends StoreProxy {
     this.#logMerger.isNeeded ||= this.openedFormat === LOG_FORMAT;
   }
 
-  override async claim(claims: readonly Claim[]): Promise<readonly StoredCopy[]> {
+  override async claim(claims: readonly Claim[], verifiesLog = false): Promise<readonly StoredCopy[]> {
     if (this.#hasUnsyncedRecord) await this.#emptyJournal();
-    const copies = await super.claim(claims);
+    const copies = await super.claim(claims, verifiesLog);
     this.#throwMergeError();
     if (this.#writer !== null && copies.some(({ isTruncated }) => isTruncated))
       this.#fail(new StoreError('damaged', 'the journal was removed or damaged while the node was running'));
@@ -176,17 +176,25 @@ export class JournaledStore extends StoreProxy {
   async #close(): Promise<void> {
     this.#writer?.abort('the store was closed');
     this.#stopWriter();
-    if (this.#hasStarted || this.openedFormat > STORE_FORMAT) {
-      const ended = Promise.allSettled([this.call({ kind: 'endJournal' })]);
-      await withTimeout(ended, { timers: systemTimers, ms: this.#limits.replyMs });
-    }
-    const reason = await this.#logMerger.end(this.#limits.statementMs);
-    if (reason !== null)
-      this.#warn(
-        `the change log of ${this.name} was not merged (${reason}); start and stop the node again before you read its tables with SQL`,
-        'store is held up',
-      );
+    if (this.#hasStarted || this.openedFormat > STORE_FORMAT) this.#warnIfUnmerged('journal', await this.#endJournal());
+    this.#warnIfUnmerged('change log', await this.#logMerger.end(this.#limits.statementMs));
     await super.close();
+  }
+
+  /** Merges and deletes the journal, and returns null. Otherwise it returns the reason why that has failed. */
+  async #endJournal(): Promise<string | null> {
+    const ended = this.call({ kind: 'endJournal' }).then(
+      () => null,
+      (error: Error) => error.message,
+    );
+    const reason = await withTimeout(ended, { timers: systemTimers, ms: this.#limits.replyMs });
+    return reason === undefined ? 'the disk is too slow' : reason;
+  }
+
+  #warnIfUnmerged(part: string, reason: string | null): void {
+    if (reason === null) return;
+    const advice = 'start and stop the node again before you read its tables with SQL or with an older release';
+    this.#warn(`the ${part} of ${this.name} was not merged (${reason}); ${advice}`, 'store is held up');
   }
 
   async #start(): Promise<void> {

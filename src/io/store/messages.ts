@@ -90,7 +90,7 @@ export type MergeProgress = 'more' | 'later' | 'done';
 
 export type Call =
   | { readonly kind: 'open'; readonly user: StoreIdentity }
-  | { readonly kind: 'claim'; readonly claims: readonly Claim[] }
+  | { readonly kind: 'claim'; readonly claims: readonly Claim[]; readonly verifiesLog: boolean }
   | {
       readonly kind: 'write';
       readonly parts: readonly BatchPart[];

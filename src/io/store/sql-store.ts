@@ -181,7 +181,7 @@ export class SqlStore {
    * Claims partitions for this node and returns the metadata of all stored copies. ON CONFLICT locks each row even if
    * the claim changes nothing, so this also waits for an earlier batch whose outcome is unknown (S7).
    */
-  claim(claims: readonly Claim[]): Promise<StoredCopy[]> {
+  claim(claims: readonly Claim[], verifiesLog = false): Promise<StoredCopy[]> {
     return this.#call(async (database) => {
       const sorted = claims.toSorted((one, other) => one.partition - other.partition);
       const list = (field: keyof Claim): string => `{${sorted.map((claim) => claim[field]).join()}}`;
@@ -189,6 +189,7 @@ export class SqlStore {
       if (claims.length > 0) await database.query(CLAIM, this.user.incarnation, list('partition'), list('epoch'));
       this.#checkOwner(await this.#owner());
       const copies = await this.#latestCopies(this.#journal?.load() ?? null);
+      if (verifiesLog) await this.#log?.verify();
       await database.query('COMMIT');
       return copies.map((copy) => (this.#log?.damaged.has(copy.partition) ? { ...copy, isDamaged: true } : copy));
     });

@@ -68,8 +68,8 @@ export class StoreProxy implements StorePort {
     return this.call({ kind: 'contents' });
   }
 
-  claim(claims: readonly Claim[]): Promise<readonly StoredCopy[]> {
-    return this.call({ kind: 'claim', claims });
+  claim(claims: readonly Claim[], verifiesLog = false): Promise<readonly StoredCopy[]> {
+    return this.call({ kind: 'claim', claims, verifiesLog });
   }
 
   write(batch: Batch): Promise<BatchResult> {

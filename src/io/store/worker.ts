@@ -95,7 +95,7 @@ function perform(call: Call, pages: PageChannel): unknown {
     case 'contents':
       return store.contents();
     case 'claim':
-      return store.claim(call.claims);
+      return store.claim(call.claims, call.verifiesLog);
     case 'write':
       pages.onFlow({ kind: 'page', page: call.page });
       return store.write(call.parts, () => pages.next(), call.mayDefer);

@@ -60,7 +60,7 @@ export class StoreSession {
   #openedFor = '';
   #pausedUntilMs = 0;
   #hasReadWhileStopping = false;
-  /** The partitions whose stored copies were lost with a corrupt file and have not been rewritten yet. */
+  /** The partitions whose stored copies were lost with a corrupt file or change log and have not been rewritten yet. */
   readonly #lost: Set<number> = new Set();
   /** The start time of a failure that has been logged. It is reset to null when the recovery is logged. */
   #loggedFailureSinceMs: number | null = null;
@@ -96,7 +96,7 @@ export class StoreSession {
 
   /**
    * True if this node is stopping and must read its SQLite file's watermarks once more, to detect whether the file was
-   * deleted since the last batch (S8).
+   * deleted or its change log was damaged since the last batch (S8, S38).
    */
   get needsLastRead(): boolean {
     return this.store.kind === 'local' && this.#context.stopping && !this.#hasReadWhileStopping;
@@ -221,7 +221,7 @@ export class StoreSession {
   async claim(claims: readonly Claim[]): Promise<void> {
     const requestedAtMs = this.#context.nowMs;
     const { stopping } = this.#context;
-    const found = await this.store.claim(claims).finally(() => {
+    const found = await this.store.claim(claims, this.needsLastRead).finally(() => {
       this.#hasReadWhileStopping = stopping;
     });
     if (claims.length > 0) this.onWritten();
@@ -233,6 +233,7 @@ export class StoreSession {
     for (const { partition } of found.filter(({ isDamaged }) => isDamaged)) {
       this.suspect.add(partition);
       this.damaged.add(partition);
+      this.#lost.add(partition);
     }
     this.#inDoubt.clear();
   }

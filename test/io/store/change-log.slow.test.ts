@@ -219,6 +219,23 @@ test('S24: a damaged log is reported for its partition, does not stop the merges
   t.false((await store.claim([])).some(({ isDamaged }) => isDamaged));
 });
 
+test('S38: when a merge finds one damaged log, the store reports all damaged logs', async (t) => {
+  const { site, store } = await withLog(t);
+  for (const from of [0, 1]) await store.write(deferred(step(from, from === 0 ? [] : [B], { partition: 1 })));
+  await site.sql('DELETE FROM keyval_log');
+  await store.write(batchOf(step(3, [], { keys: 2 })));
+  await fails(
+    t,
+    until(() => store.claim([]).then(() => false)),
+    'transient',
+    /keyval_log/,
+  );
+  t.deepEqual(
+    (await store.claim([])).map(({ isDamaged }) => isDamaged),
+    [true, true],
+  );
+});
+
 test('S38: a merge starts again if the commit of one of its slices fails', async (t) => {
   const store = await manualStore(t);
   const rows = manyRows(300, 1000);
