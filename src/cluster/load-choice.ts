@@ -112,7 +112,8 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
   const unproven = acceptsLoss ? null : adoptionObstacle(question, best, candidates, stored, isAsked);
   if (unproven !== null) return { why: unproven, needsOperator: true };
   const doubt = acceptsLoss ? null : lossRiskOf(best, candidates, awaited, stored, clusterMap);
-  if (doubt !== null) return { why: `${doubt}; ${recoveryAdvice(best, question.unixMs)}`, needsOperator: true };
+  if (doubt !== null)
+    return { why: `${doubt}${journalNote(candidates)}; ${recoveryAdvice(best, question.unixMs)}`, needsOperator: true };
   if (best.mark !== null && best.clockDoubt?.isBlocking)
     return {
       why: describeWrongClock(best.member.address, best.mark.unixMs, best.clockDoubt.unixMs),
@@ -218,7 +219,7 @@ function adoptionObstacle(
   if (!isAdopted || clusterMap.store?.kind !== 'local') return null;
   const newer = all.find((one) => one.isTruncated || (one.isDamaged && compareRevisions(one.mark ?? mark, mark) > 0));
   if (newer === undefined) return adoptionBlocker(adoption, mark.unixMs, isAsked);
-  return `the newest copy, on ${newer.member.address}, is damaged; restore that file, or run keyval cluster load --accept-loss to load an older copy`;
+  return `the newest copy, on ${newer.member.address}, is damaged${journalNote(all)}; restore that file, or run keyval cluster load --accept-loss to load an older copy`;
 }
 
 /**
@@ -250,11 +251,19 @@ function lossRiskOf(
   return `none of the members that stored every write (${names.join(', ')}) is available with its copy`;
 }
 
+/** Returns a remark that names the members without an intact journal, or an empty string if there are none (S34). */
+function journalNote(all: readonly Candidate[]): string {
+  const members = all.flatMap(({ member, isTruncated }) => (isTruncated ? [member] : []));
+  return members.length === 0 ? '' : ` (the store's .journal file is missing or damaged on ${namesOf(members)})`;
+}
+
 function recoveryAdvice({ mark, member, isDamaged }: Candidate, unixMs: number): string {
   const command = 'restore the correct store, or run keyval cluster load --accept-loss to';
   if (mark === null) return `${command} start the partition empty`;
+  if (isDamaged)
+    return `${command} load the intact rows of the copy on ${member.address}, which may lack writes of any age`;
   const ageSeconds = Math.max(0, Math.round((unixMs - mark.unixMs) / 1000));
-  return `${command} load ${isDamaged ? 'the intact rows of ' : ''}the copy on ${member.address}, which is ${ageSeconds} s old`;
+  return `${command} load the copy on ${member.address}, which is ${ageSeconds} s old`;
 }
 
 function sourceOf(

@@ -41,7 +41,7 @@ test('a restarted node loads acknowledged writes from the journal file of its SQ
 test('a SQLite store whose journal file is missing loads only after an operator accepts the data loss', async (t) => {
   await using node = await readyNode(t, await crashed(t, ['', '-wal']));
   await using kv = await node.client({ timeoutMs: 60_000 });
-  t.regex(`${node.status().obstacle}`, /every copy is damaged.*--accept-loss/);
+  t.regex(`${node.status().obstacle}`, /every copy is damaged.*\.journal file is missing.*--accept-loss/);
   await kv.admin().loadFromStore({ acceptsLoss: true });
   await kv.put('later', 'value');
   t.is(await kv.get('later'), 'value');

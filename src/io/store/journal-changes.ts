@@ -37,7 +37,7 @@ export class JournalChanges {
   /** Returns `copy` with the watermark that it reaches through the journal. */
   advance(copy: StoredCopy): StoredCopy {
     const mark = this.#partitions.get(copy.partition)?.mark ?? null;
-    return { ...copy, mark, ...(this.damage !== null && { isTruncated: true }) };
+    return { ...copy, mark, ...(this.damage !== null && { isTruncated: true, journalDamage: this.damage }) };
   }
 
   /** The new watermarks of the partitions that the journal changes. */

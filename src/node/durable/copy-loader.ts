@@ -24,26 +24,37 @@ const GIVE_UP_MS = 10_000;
 /** The log position and operation number that a partition has right after it is loaded from the store. */
 const LOADED = 1;
 
+/**
+ * What failed an integrity check when a copy was read. Damaged `rows`, in the tables or the change log, may have held
+ * writes of any age. A damaged `journal` may have been empty, but its error also hides any damage to the rows.
+ */
+type Damage = 'rows' | 'journal' | null;
+
+interface ReadOutcome {
+  readonly mark: Watermark | null;
+  readonly damage: Damage;
+  /** The rescue file that was applied, or null. */
+  readonly rescueFile: string | null;
+}
+
+const NOT_READ: ReadOutcome = { mark: null, damage: null, rescueFile: null };
+
 /** A partition's keys that have been read into a new state, which is not installed yet. */
-interface ReadCopy {
+interface ReadCopy extends ReadOutcome {
   readonly partition: number;
   readonly entry: MapPartition;
   readonly source: Source;
   readonly replica: PartitionReplica;
   readonly state: PartitionState;
   readonly mark: Watermark;
-  /** The rescue file that was applied, or null. */
-  readonly rescueFile: string | null;
   /** The preloaded copy that was available for the load, or null. */
   readonly base: BaseCopy | null;
 }
 
-interface Loaded {
+interface Loaded extends ReadOutcome {
   readonly source: Source;
   readonly mark: Watermark;
   readonly keys: number;
-  /** The rescue file that was applied, or null. */
-  readonly rescueFile: string | null;
   /** The downtime in milliseconds that was subtracted from the TTLs of the loaded keys (S18). */
   readonly downtimeMs: number;
 }
@@ -182,9 +193,9 @@ export class CopyLoader {
     const state = replica.newState();
     this.#loading.add(state);
     const base = this.#preloader?.get(partition) ?? null;
-    const { mark, rescueFile } = await this.#read(partition, source, state);
+    const { mark, damage, rescueFile } = await this.#read(partition, source, state);
     this.#inMemory.add(partition);
-    const copy = mark && { partition, entry, source, replica, state, mark, rescueFile, base };
+    const copy = mark && { partition, entry, source, replica, state, mark, damage, rescueFile, base };
     if (copy !== null && this.#isClockAccepted(copy)) return copy;
     this.#givenUp.set(partition, entry.epoch);
     return null;
@@ -196,7 +207,7 @@ export class CopyLoader {
   }
 
   #install(copy: ReadCopy): void {
-    const { partition, entry, source, replica, state, mark, rescueFile, base } = copy;
+    const { partition, entry, source, replica, state, mark, damage, rescueFile, base } = copy;
     if (!this.#isWanted(partition, entry.epoch)) return;
     // Check again, because the wall clock or the `ttl-downtime` setting may have changed during the write.
     if (!this.#isClockAccepted(copy)) return void this.#givenUp.set(partition, entry.epoch);
@@ -208,34 +219,30 @@ export class CopyLoader {
     this.#loading.delete(state);
     if (base !== null && rescueFile === null) this.#preloader?.onServed(partition, base, LOADED);
     const downtimeMs = Math.max(0, logMs - Math.max(source.logMs, mark.logMs));
-    this.#loaded.push({ source, mark, keys: state.keys.size, rescueFile, downtimeMs });
+    this.#loaded.push({ source, mark, damage, keys: state.keys.size, rescueFile, downtimeMs });
   }
 
   /**
    * Fills `state` from the partition's stored copy and from a newer rescue file, if there is one (S32). The returned
    * watermark is null if the data is unreadable or older than the `source` that the commander chose.
    */
-  async #read(
-    partition: number,
-    source: Source,
-    state: PartitionState,
-  ): Promise<{ readonly mark: Watermark | null; readonly rescueFile: string | null }> {
+  async #read(partition: number, source: Source, state: PartitionState): Promise<ReadOutcome> {
     const newest = this.#rescues?.newest(partition) ?? null;
     const section = newest !== null && compareRevisions(newest.mark, source) >= 0 ? newest : null;
     if (section?.since === null) this.#preloader?.discard(partition);
-    let mark = section?.since === null ? null : await this.#readCopy(partition, source, state);
-    let rescueFile: string | null = null;
+    let { mark, damage, rescueFile } =
+      section?.since === null ? NOT_READ : await this.#readCopy(partition, source, state);
     if (section !== null && fitsCopy(section, mark) && isNewer(section.mark, mark)) {
-      if (!(await this.#applyRescue(section, state))) return { mark: null, rescueFile };
+      if (!(await this.#applyRescue(section, state))) return NOT_READ;
       mark = section.mark;
       rescueFile = this.#rescues?.folder.pathOf(section.file) ?? null;
     }
-    if (mark !== null && compareRevisions(mark, source) >= 0) return { mark, rescueFile };
-    if (mark === null && this.#session.damaged.has(partition)) return { mark, rescueFile };
+    if (mark !== null && compareRevisions(mark, source) >= 0) return { mark, damage, rescueFile };
+    if (mark === null && this.#session.damaged.has(partition)) return NOT_READ;
     this.#session.readAtMs = Number.NEGATIVE_INFINITY;
     const fields = { partition, expected: revisionText(source), found: revisionText(mark) };
     this.#context.log.write('error', 'copy has gone back', fields);
-    return { mark: null, rescueFile };
+    return NOT_READ;
   }
 
   /** Applies one partition's rows from a rescue file to `state`. Returns false if the file can no longer be read. */
@@ -272,17 +279,17 @@ export class CopyLoader {
   }
 
   /**
-   * Reads a partition's stored rows into `state` and returns their watermark. Returns null if nothing is stored, or if
+   * Reads a partition's stored rows into `state`. The returned watermark is null if nothing is stored, or if
    * the rows are corrupt and the commander has not chosen to salvage them.
    */
-  async #readCopy(partition: number, source: Source, state: PartitionState): Promise<Watermark | null> {
+  async #readCopy(partition: number, source: Source, state: PartitionState): Promise<ReadOutcome> {
     const session = this.#session;
     const { log } = this.#context;
     const preloaded = this.#preloader?.take(partition);
     if (preloaded) {
       state.adoptKeys(preloaded.keys);
       session.onSuccess();
-      return session.markOf(partition);
+      return { ...NOT_READ, mark: session.markOf(partition) };
     }
     const { keys } = state;
     let fits = true;
@@ -295,18 +302,12 @@ export class CopyLoader {
       .finally(() => this.#progress.onPartitionRead());
     if (!fits) throw outOfMemoryError(partition);
     session.onSuccess();
-    if (damage !== null) {
-      session.damaged.add(partition);
-      session.suspect.add(partition);
-      log.write('error', 'copy is damaged', {
-        store: session.store.name,
-        partition,
-        why: damage,
-        soundRows: keys.size,
-      });
-      if (!source.isSalvaged) return null;
-    }
-    return mark;
+    if (damage === null) return { ...NOT_READ, mark };
+    session.damaged.add(partition);
+    session.suspect.add(partition);
+    log.write('error', 'copy is damaged', { store: session.store.name, partition, why: damage, soundRows: keys.size });
+    if (!source.isSalvaged) return NOT_READ;
+    return { mark, damage: session.copies.get(partition)?.isTruncated ? 'journal' : 'rows', rescueFile: null };
   }
 
   /**
@@ -363,14 +364,19 @@ export class CopyLoader {
     this.#loaded = [];
     const sum = (of: (one: Loaded) => number): number => loaded.reduce((total, one) => total + of(one), 0);
     const operationsLostAtLeast = sum(({ source, mark }) => (compareRevisions(mark, source) > 0 ? 0 : source.missing));
-    const rowsLost = sum(({ mark, keys }) => mark.keys - keys);
-    const isComplete = loaded.every(({ source }) => source.isComplete);
-    const loss = operationsLostAtLeast + rowsLost > 0 ? 'some' : isComplete ? 'none' : 'unknown';
+    // A copy that has lost deletions has more keys than its watermark says.
+    const rowsLost = sum(({ mark, keys }) => Math.max(0, mark.keys - keys));
+    // A watermark says nothing about the age of the writes that are missing from its own rows.
+    const isIntact = rowsLost === 0 && loaded.every(({ damage }) => damage === null);
+    const isComplete = isIntact && loaded.every(({ source }) => source.isComplete);
+    const hasLoss = operationsLostAtLeast > 0 || rowsLost > 0 || loaded.some(({ damage }) => damage === 'rows');
+    const loss = hasLoss ? 'some' : isComplete ? 'none' : 'unknown';
+    const untilUnixMs = loaded.map(({ source, mark }) => Math.max(source.untilUnixMs, mark.unixMs));
     log.write(loss === 'none' ? 'info' : 'warn', 'partitions loaded from the store', {
       store: this.#session.store.name,
       count: loaded.length,
       keys: sum(({ keys }) => keys),
-      completeUntil: smallestOf(loaded.map(({ source, mark }) => Math.max(source.untilUnixMs, mark.unixMs))),
+      completeUntil: isIntact ? smallestOf(untilUnixMs) : null,
       loss,
       operationsLostAtLeast: operationsLostAtLeast > 0 || isComplete ? operationsLostAtLeast : null,
       rowsLost,
@@ -378,6 +384,6 @@ export class CopyLoader {
       downtimeCountedMs: largestOf(loaded.map(({ downtimeMs }) => downtimeMs)),
       tookMs: Math.round(nowMs - this.#startedMs),
     });
-    this.clock.warnIfLongDown(largestOf(loaded.map(({ source, mark }) => Math.max(source.untilUnixMs, mark.unixMs))));
+    this.clock.warnIfLongDown(largestOf(untilUnixMs));
   }
 }

@@ -73,6 +73,8 @@ export class OwnStore {
   #awaitedBatch: readonly DurablePartition[] | null = null;
   /** True if there may be other work than the latest changes, so that `startNextJob` must choose the next job. */
   #mayHaveOtherWork = true;
+  /** What was wrong with the journal when the local store was last read. */
+  #journalDamage: string | undefined;
 
   constructor(context: NodeContext, store: Store, partitions: Partitions, host: Durability) {
     this.#context = context;
@@ -172,6 +174,18 @@ export class OwnStore {
   async #readLocal(): Promise<void> {
     await this.rosters?.read();
     await this.session.claim([]);
+    this.#logJournalDamage();
+  }
+
+  /** Logs a missing or damaged journal once, while an operator can still put the file back (S34). */
+  #logJournalDamage(): void {
+    const { copies, store } = this.session;
+    const damage = [...copies.values()].find(({ isTruncated }) => isTruncated)?.journalDamage;
+    if (damage !== undefined && damage !== this.#journalDamage) {
+      const why = `${damage}; if no other node has these writes, stop this node and put the journal of this database back`;
+      this.#context.log.write('error', 'journal is missing or damaged', { store: store.name, why });
+    }
+    this.#journalDamage = damage;
   }
 
   /**

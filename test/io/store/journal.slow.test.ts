@@ -140,7 +140,7 @@ test('S24: a store is reported as damaged if its journal is missing, corrupt or 
     const store = await opened(t, image);
     const { rows, damage } = await copyIn(store);
     t.deepEqual(rows, [A]);
-    t.like(await store.claim([]), [{ isTruncated: true }]);
+    t.like(await store.claim([]), [{ isTruncated: true, journalDamage: damage }]);
     t.is((await readOffline(image)).damage, damage);
     t.regex(String(damage), /keys\.db\.journal, which holds the latest writes, is (missing|damaged)/);
     await fails(t, store.write(journaled(step(1, [C]))), 'damaged', /keys\.db\.journal/);

@@ -28,9 +28,52 @@ scenario(
     t.regex(String((await c.untilLogged('partitions are not loaded')).why), /every copy is damaged/);
     await c.client.admin().loadFromStore({ acceptsLoss: true });
     t.deepEqual(await c.content(), { sound: '1' });
-    t.like(await c.untilLogged('partitions loaded from the store'), { rowsLost: 1 });
+    t.like(await c.untilLogged('partitions loaded from the store'), { loss: 'some', rowsLost: 1, completeUntil: null });
     await c.killAndStart();
     t.deepEqual(await c.content(), { sound: '1' });
+  },
+);
+
+scenario(
+  'S33: a damaged copy that lacks no key is reported as a loss of unknown age, without a negative count',
+  { stores: THROUGH, nodes: 1 },
+  async (t, c) => {
+    const { database } = c.primary.store;
+    await c.client.put('deleted', '1');
+    const { rows } = database.copyOf(0);
+    await c.client.delete('deleted');
+    c.kill();
+    database.copies.set(0, { ...database.copyOf(0), rows });
+    database.wasHarmed = true;
+    c.boot();
+    t.regex(String((await c.untilLogged('partitions are not loaded')).why), /which may lack writes of any age$/);
+    await c.client.admin().loadFromStore({ acceptsLoss: true });
+    t.like(await c.untilLogged('partitions loaded from the store'), {
+      loss: 'some',
+      rowsLost: 0,
+      operationsLostAtLeast: null,
+      completeUntil: null,
+    });
+  },
+);
+
+scenario(
+  'S34: a node names a missing journal once before the loss is accepted, and then reports the loss as unknown',
+  { store: LOCAL_THROUGH, nodes: 1 },
+  async (t, c) => {
+    const { local } = c.primary.store;
+    await c.client.put('a', '1');
+    c.kill();
+    local.copies.set(0, { ...local.copyOf(0), isTruncated: true, journalDamage: 'keys.db.journal is missing' });
+    local.wasHarmed = true;
+    c.boot();
+    t.regex(String((await c.untilLogged('partitions are not loaded')).why), /\.journal file is missing or damaged on /);
+    await c.sleep(25_000);
+    const lines = c.logged('journal is missing or damaged');
+    t.is(lines.length, 1);
+    t.regex(String(lines[0]?.why), /^keys\.db\.journal is missing; /);
+    await c.client.admin().loadFromStore({ acceptsLoss: true });
+    t.like(await c.untilLogged('partitions loaded from the store'), { loss: 'unknown' });
   },
 );
 
