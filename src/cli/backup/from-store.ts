@@ -59,18 +59,20 @@ export async function backUpStores(stores: readonly ReadableStore[], job: StoreJ
   const candidates = stores
     .flatMap((store) => store.copies.map((copy) => ({ ...copy, store })))
     .sort((one, other) => compareRanks(rankOf(one), rankOf(other)));
+  let skipped = 0;
   for (const copies of Map.groupBy(candidates, ({ partition }) => partition).values()) {
     if (interruption.signal.aborted) return false;
     const copy = await readNewestCopy(copies, job);
     if (copy !== null) await writeCopy(writer, copy, job);
+    else if (copies.some(({ mark }) => mark !== null)) skipped += 1;
   }
   const subject = stores.length === 1 ? 'the store holds' : 'the stores hold';
   if (counters.done === 0)
     throw new KeyvalError('KV_STORE', `${subject} no intact partition, so there is nothing to back up`);
-  if (counters.done < partitions) {
-    note(
-      `${subject} only ${counters.done} of ${counted(partitions, 'partition')}; pass --store once for each node's file`,
-    );
+  if (skipped > 0) note(`the backup lacks ${counted(skipped, 'damaged partition')} of ${partitions}`);
+  const held = counters.done + skipped;
+  if (held < partitions) {
+    note(`${subject} only ${held} of ${counted(partitions, 'partition')}; pass --store once for each node's file`);
   }
   writer.finish();
   return true;

@@ -79,7 +79,10 @@ test('S34: backing up a store fails if its journal file is missing, even with --
 test('S26: backup --skip-damaged saves the intact partitions and reports the damaged ones', async (t) => {
   const notes: string[] = [];
   t.deepEqual(await backUp(store, true, notes), [saved(0, [row('a:lasting', 'v'), row('a:living', 'v', 500)])]);
-  t.regex(notes.join('\n'), /^partition 1 .* skipping it\nthe store holds only 1 of 4 partitions/);
+  t.regex(
+    notes.join('\n'),
+    /^partition 1 .* skipping it\nthe backup lacks 1 damaged partition of 4\nthe store holds only 2 of 4 partitions/,
+  );
 });
 
 interface Copy {
@@ -135,6 +138,15 @@ test('a backup replaces a damaged copy with an equally recent one, and with an o
   t.deepEqual(notes, [
     'partition 0 of x is damaged: bad checksum; using an equally recent copy',
     'partition 0 of x is damaged: bad checksum; using an older copy',
+  ]);
+});
+
+test('backup --skip-damaged does not ask for more stores if the store holds every partition', async (t) => {
+  const notes: string[] = [];
+  await backUp(storeOf('x', [{ operation: 6, damage: 'bad checksum' }, { operation: 1 }]), true, notes);
+  t.deepEqual(notes, [
+    'partition 0 of x is damaged: bad checksum; skipping it',
+    'the backup lacks 1 damaged partition of 2',
   ]);
 });
 
