@@ -173,6 +173,19 @@ test('CLIENT GETNAME returns the name that a block earlier in the pipeline has s
   t.is((await pipelined(await connected(t), ...lines))[4], 'me');
 });
 
+test('CLIENT GETNAME in a block returns the name that an earlier block in the pipeline has set', async (t) => {
+  const lines = ['MULTI', 'SET named 1', 'CLIENT SETNAME me', 'EXEC', 'MULTI', 'CLIENT GETNAME', 'EXEC'];
+  t.deepEqual((await pipelined(await connected(t), ...lines)).at(-1), ['me']);
+});
+
+test('GETEX with PERSIST aborts a watching block only if it removes a TTL', async (t) => {
+  const client = await connected(t);
+  const execAfter = async (set: string) =>
+    (await pipelined(client, set, 'WATCH ex', 'GETEX ex PERSIST', 'MULTI', 'GET ex', 'EXEC')).at(-1);
+  t.deepEqual(await execAfter('SET ex 1'), ['1']);
+  t.is(await execAfter('SET ex 1 EX 100'), null);
+});
+
 test('EVAL reports a number of keys that exceeds its arguments, whatever their hash tags', async (t) => {
   const reply = await (await connected(t)).call('EVAL', 'return 1', 3, 'a', 'b');
   t.is(reply, "-ERR Number of keys can't be greater than number of args");

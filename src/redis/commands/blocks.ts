@@ -28,6 +28,8 @@ export class Block {
   bytes = 0;
   /** True if a command could not be queued, so that EXEC must fail. */
   hasFailed = false;
+  /** True if a command must wait for the connection's earlier units, so that EXEC must too. */
+  hasBarrier = false;
   fence: { readonly key: string; readonly token: bigint } | null = null;
 }
 
@@ -47,6 +49,7 @@ export function queueInBlock(connection: Connection, block: Block, command: Comm
       return connection.gateway.toReply(error);
     }
   };
+  block.hasBarrier ||= command.form === 'connection' && command.isBarrier === true;
   const early = command.form === 'connection' && command.isServedWhenQueued ? replyOf([]) : null;
   block.commands.push({ count: calls.length, replyOf: early === null ? replyOf : () => early });
   for (const call of calls) block.calls.push(call);
@@ -148,7 +151,14 @@ export const blockCommands: readonly Command[] = [
       return OK;
     },
   },
-  { form: 'connection', name: 'exec', arity: -1, scope: 'control', serve: exec },
+  {
+    form: 'connection',
+    name: 'exec',
+    arity: -1,
+    scope: 'control',
+    serve: (connection, args) =>
+      connection.block?.hasBarrier ? connection.idle().then(() => exec(connection, args)) : exec(connection, args),
+  },
   {
     form: 'connection',
     name: 'discard',

@@ -93,7 +93,10 @@ export class Overlay {
 
   /** Returns true if neither the value nor the TTL of a key has changed since WATCH. */
   isUnchanged(key: string, watched: Watched): boolean {
-    if (this.changes.has(key)) return false;
+    const change = this.changes.get(key);
+    // Removing the TTL of a key that has none, as GETEX can, changes nothing.
+    const isNoChange = change?.value === undefined && change?.ttlMs === NO_TTL && watched.deadlineMs === 0;
+    if (change !== undefined && !isNoChange) return false;
     const { revision, deadlineMs } = this.#read(key, true);
     return revision === watched.revision && deadlineMs === watched.deadlineMs;
   }
