@@ -25,6 +25,8 @@ export class FrameWriter {
   view: DataView = NO_VIEW;
   length = 0;
   #frameAt = 0;
+  /** Called at the start of every flush. It may discard the encoded frames. */
+  beforeFlush: (() => void) | null = null;
   /** Called with the encoded frames, `bytes[0, length)`, just before they are sent. */
   onFlush: ((bytes: Uint8Array, length: number) => void) | null = null;
   /** The size of the previous flush, used as the initial size of the next buffer. */
@@ -133,6 +135,7 @@ export class FrameWriter {
 
   /** Writes all encoded frames to the channel. Does nothing while the previous buffer is still being sent. */
   flush(channel: Channel): void {
+    this.beforeFlush?.();
     this.#isFlushScheduled = false;
     if (this.length === 0 || this.#sending !== null) return;
     const full = this.buffer;

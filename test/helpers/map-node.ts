@@ -105,7 +105,6 @@ export class MapNode implements ClusterHost {
             closed: false,
             owner: NO_OWNER,
             units: 0,
-            leased: false,
             turnedAway: false,
             sendLarge: () => undefined,
             abort: () => undefined,

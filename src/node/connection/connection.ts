@@ -114,7 +114,6 @@ export class Connection implements ChannelHandler, Sharer {
    * this field.
    */
   units = 0;
-  leased = false;
   /**
    * True if the client was redirected or told that a partition is unavailable, so it should get the next routing table
    * first.
@@ -382,9 +381,9 @@ export class Connection implements ChannelHandler, Sharer {
   }
 
   abort(reason: string): void {
+    this.frames.length = 0;
     // The chunks of a large value would follow a reply that was discarded.
     if (this.queue.transfers > 0) return this.destroy();
-    this.frames.length = 0;
     // Clients treat this code like a broken connection, so they do not assume that their writes had no effect.
     replyFail(this, 0, 'KV_UNREACHABLE', reason);
     this.endSoon();

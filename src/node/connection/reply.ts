@@ -30,8 +30,6 @@ export interface ReplyTarget {
    * request's handler adds to this field.
    */
   units: number;
-  /** True if replies that depend on the primary's lease were written in this event-loop turn (leased-replies.ts). */
-  leased: boolean;
   /**
    * True if the client was redirected or told that a partition is unavailable, so it is waiting for a new routing
    * table.

@@ -1,6 +1,7 @@
 /**
  * Checks the primary's lease for read replies in batches (R12). Reading the clock costs as much as a key lookup, so it
- * is read once per event-loop turn, after the last read of the state and before any reply is sent.
+ * is read once per event-loop turn, after the last read of the state and before any reply is sent. A connection that
+ * flushes earlier, because its socket has drained or it is sending a large value, runs the check first.
  *
  * If the process was paused for so long that a lease may have expired, none of the replies is sent. Their connections
  * are closed with an error, and the clients retry. When a lease is about to expire, the clock is read for each reply.
@@ -26,6 +27,7 @@ export class LeasedReplies {
   readonly #targets: FixedQueue<ReplyTarget> = new FixedQueue();
   /** The earliest expiry time among the leases that the pending replies depend on. */
   #untilMs: number = Number.POSITIVE_INFINITY;
+  readonly #checkEarly = (): void => this.endOfTurn();
 
   constructor(context: NodeContext, leases: Pick<Leases, 'checkClocks'>) {
     this.#context = context;
@@ -44,8 +46,9 @@ export class LeasedReplies {
     const untilMs = lease.untilAsOf(nowMs);
     if (untilMs - nowMs < LEASE_LEFT_MS_MIN) return this.mayNow(lease);
     if (untilMs < this.#untilMs) this.#untilMs = untilMs;
-    if (!to.leased) {
-      to.leased = true;
+    const { frames } = to;
+    if (frames.beforeFlush === null) {
+      frames.beforeFlush = this.#checkEarly;
       this.#targets.push(to);
     }
     return true;
@@ -77,7 +80,7 @@ export class LeasedReplies {
     const isExpired = this.#context.nowMs >= this.#untilMs;
     while (targets.size > 0) {
       const to = targets.shift() as ReplyTarget;
-      to.leased = false;
+      to.frames.beforeFlush = null;
       if (isExpired) to.abort(STALLED_TEXT);
     }
     if (isExpired) this.#context.log.write('warn', 'this process slept past its leases', { connectionsClosed: size });

@@ -1,8 +1,14 @@
 /** R12: a reply to a lease read is sent only if the lease still holds at the end of the event-loop turn. */
+import { setImmediate as turnOfLoop } from 'node:timers/promises';
 import test from 'ava';
+import { Connection } from '../../../src/node/connection/connection.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
 import { EpochLease } from '../../../src/node/partition/epoch-lease.ts';
 import { LeasedReplies } from '../../../src/node/partition/leased-replies.ts';
+import { DONE } from '../../../src/protocol/opcode.ts';
+import { decodeChunks } from '../../helpers/decode.ts';
+import { FakeChannel } from '../../helpers/fake-channel.ts';
+import { ManualTurn } from '../../helpers/manual-turn.ts';
 import { Caller } from '../support/caller.ts';
 import { contextOf } from '../support/context.ts';
 
@@ -40,7 +46,7 @@ test('R12: a read reply is sent if the read lease is still valid at the end of t
   world.clockMs = 599;
   world.answers.endOfTurn();
   t.false(caller.closed);
-  t.false(caller.leased);
+  t.is(caller.frames.beforeFlush, null);
 });
 
 test('R12: a node closes a connection if the read lease expires before its read reply is sent', (t) => {
@@ -103,3 +109,59 @@ test('R12: no read is served if the read lease expired before the event-loop ite
   world.untilMs = 100;
   t.false(world.answers.may(world.lease, new Caller()));
 });
+
+/** A real connection whose event-loop turn never ends, so that only an early flush sends its replies. */
+function connectionOf(world: World) {
+  const channel = new FakeChannel();
+  const handler = { frame: () => undefined, badLength: () => undefined, closed: () => undefined };
+  const connection = new Connection(1, channel, new ManualTurn().turn, handler, () => world.clockMs);
+  channel.handler = connection;
+  const read = (): void => {
+    if (world.answers.may(world.lease, connection)) connection.frames.write(DONE, 1);
+  };
+  const sendLarge = (): void => connection.sendLarge(2, { value: new Uint8Array(10), isStored: () => true }, 1, 1, 0);
+  const sent = (): string[] => decodeChunks([channel.sent]).map(({ opcode }) => opcode);
+  return { channel, connection, read, sendLarge, sent };
+}
+
+for (const [clockMs, outcome] of [
+  [599, 'sends a read reply whose lease is valid'],
+  [600, 'discards a read reply whose lease has expired'],
+] as const) {
+  const isValid = clockMs < 600;
+
+  test(`R12: a socket that drains before the end of the turn ${outcome}`, (t) => {
+    const world = new World();
+    const { connection, read, sent } = connectionOf(world);
+    read();
+    world.clockMs = clockMs;
+    connection.drained();
+    t.deepEqual(sent(), [isValid ? 'DONE' : 'FAIL']);
+  });
+
+  test(`R12: a large value that starts before the end of the turn ${outcome}`, async (t) => {
+    const world = new World();
+    const { channel, read, sendLarge, sent } = connectionOf(world);
+    read();
+    sendLarge();
+    world.clockMs = clockMs;
+    await turnOfLoop();
+    t.deepEqual([sent().includes('DONE'), sent().includes('GOTK'), channel.destroyed], [isValid, isValid, !isValid]);
+  });
+
+  test(`R12: a large value that ends before the end of the turn ${outcome}`, async (t) => {
+    const world = new World();
+    const { channel, read, sendLarge, sent } = connectionOf(world);
+    sendLarge();
+    channel.holds = true;
+    await turnOfLoop();
+    channel.drain();
+    await turnOfLoop();
+    read();
+    world.clockMs = clockMs;
+    channel.holds = false;
+    channel.drain();
+    await turnOfLoop();
+    t.deepEqual([sent().includes('DONE'), channel.destroyed], [isValid, !isValid]);
+  });
+}

@@ -35,7 +35,6 @@ export class Caller implements ReplyTarget {
   owner: string = NO_OWNER;
   userId = 0;
   units = 0;
-  leased = false;
   turnedAway = false;
   /** The message of the last FAIL that was read. */
   failure = '';
