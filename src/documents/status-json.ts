@@ -23,6 +23,7 @@ export const WARNING_SEVERITIES = {
   'option-mismatch': 'warning',
   'certificate-expiring': 'warning',
   'critical-zone': 'info',
+  'file-limit-low': 'info',
   'memory-rejections': 'info',
   'upgrade-in-progress': 'info',
   'no-store': 'info',

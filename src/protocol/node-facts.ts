@@ -209,6 +209,14 @@ export interface CounterFacts {
   readonly lockWaits: HistogramFacts;
 }
 
+/** An open-file limit (`ulimit -n`) that allows fewer connections than --max-connections. */
+export interface FileLimitFacts {
+  /** The number of client connections that fit within the limit. */
+  readonly connections: number;
+  /** The value of --max-connections. */
+  readonly maxConnections: number;
+}
+
 /** The expiry of a node's TLS certificate. */
 export interface CertificateFacts {
   /** The Unix time in milliseconds at which the certificate expires. */

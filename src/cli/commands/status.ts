@@ -5,6 +5,7 @@ import { type HotRow, hotGroups } from '../../client/admin/cluster-status.ts';
 import {
   canLoseText,
   countPartitions,
+  fileLimitText,
   heldKeysOf,
   memoryProblems,
   NO_COMMANDER,
@@ -108,6 +109,10 @@ export function statusText(
     up
       .flatMap(memoryProblems)
       .map(({ code, text }) => (code === 'memory-full' ? `${text}; delete keys or raise the limit` : text))
+      .join('\n'),
+    up
+      .flatMap((node) => fileLimitText(node) ?? [])
+      .map((text) => `${text}; raise ulimit -n`)
       .join('\n'),
     up.flatMap(storeOf).join('\n') || NO_STORE_WARNING,
   ];

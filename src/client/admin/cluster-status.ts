@@ -6,6 +6,7 @@ import type {
   CertificateFacts,
   ConnectionFacts,
   CounterFacts,
+  FileLimitFacts,
   GossipFacts,
   HotKeyFacts,
   MemoryFacts,
@@ -66,6 +67,8 @@ export interface NodeFacts {
   readonly counters?: CounterFacts;
   /** The expiry of the node's TLS certificate. Absent without TLS, and on nodes before protocol version 5. */
   readonly certificate?: CertificateFacts;
+  /** Present if the node's open-file limit is too low. Nodes before protocol version 6 omit it. */
+  readonly lowFileLimit?: FileLimitFacts;
   /** The status of the node's worker threads. */
   readonly workers: WorkerFacts;
   /** The number of keys in the partitions of which this node is the primary. */

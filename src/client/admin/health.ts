@@ -83,6 +83,13 @@ export function criticalZoneText(zone: string): string {
   return `zone ${zone} is a single point of failure: the voters outside it are not a majority`;
 }
 
+/** Describes a node's open-file limit if it is too low for `--max-connections`, and otherwise returns null. */
+export function fileLimitText({ endpoint, lowFileLimit }: UpNode): string | null {
+  if (lowFileLimit === undefined) return null;
+  const { connections, maxConnections } = lowFileLimit;
+  return `the open-file limit of ${endpoint} allows only ${counted(connections, 'connection')}, but --max-connections is ${maxConnections}`;
+}
+
 export function memoryProblems({ endpoint, memory, protocol }: UpNode): MemoryProblem[] {
   const { usedBytes, maxBytes, state, rejectedRequests = 0, partitionsWithoutMemory = 0 } = memory;
   const share = maxBytes === 0 ? 0 : usedBytes / maxBytes;

@@ -4,6 +4,7 @@ import { counted } from '../../base/counted.ts';
 import {
   acceptsWrites,
   criticalZoneText,
+  fileLimitText,
   type MemoryProblem,
   memoryProblems,
   NO_STORE_WARNING,
@@ -142,6 +143,7 @@ function nodeWarnings({ address, state, facts }: SurveyedMember, survey: Survey)
     ...memoryProblems(facts).map(({ code, text }) => warning(code, address, `${text}.`, MEMORY_ACTIONS[code])),
     ...storeWarnings(facts),
     ...certificateWarnings(facts, survey.unixMs),
+    ...fileLimitWarnings(facts),
   ];
 }
 
@@ -201,6 +203,12 @@ function certificateWarnings({ endpoint, certificate }: UpNode, unixMs: number):
   const message = `The TLS certificate of ${endpoint} ${expiresAtMs > unixMs ? 'expires' : 'expired'} at ${new Date(expiresAtMs).toISOString()}.`;
   const action = 'Replace the certificate and key files. The node loads them without a restart.';
   return [warning('certificate-expiring', endpoint, message, action)];
+}
+
+function fileLimitWarnings(facts: UpNode): WarningDocument[] {
+  const text = fileLimitText(facts);
+  const action = 'Raise `ulimit -n` above twice `--max-connections`, or lower that option, and restart the node.';
+  return text === null ? [] : [warning('file-limit-low', facts.endpoint, toSentence(text), action)];
 }
 
 function setupWarnings(summary: ClusterSummary, members: readonly SurveyedMember[]): WarningDocument[] {

@@ -23,6 +23,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const gossip = node.gossip?.facts();
   const hot = hotFacts(node.dataPlane.hotKeys, user);
   const mismatches = context.agreement.mismatches();
+  const { connectionsMax, connectionsFit = Number.POSITIVE_INFINITY } = settings;
   return {
     cluster: settings.cluster,
     address: settings.address,
@@ -42,6 +43,9 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
     ...(mismatches.length === 0 ? {} : { mismatches }),
     ...(gossip && { gossip }),
     ...(certificate && { certificate: { expiresAtMs: certificate.expiresAtMs, expiresSoon: certificate.expiresSoon } }),
+    ...(connectionsFit < connectionsMax && {
+      lowFileLimit: { connections: connectionsFit, maxConnections: connectionsMax },
+    }),
     counters: node.counters(),
     workers: ports.workers.stats,
     ...dataCounts(node, primaries),

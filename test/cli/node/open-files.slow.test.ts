@@ -7,6 +7,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { ExecutionContext } from 'ava';
+import { statusText } from '../../../src/cli/commands/status.ts';
+import type { UpNode } from '../../../src/client/admin/health.ts';
 import { type Client, connect } from '../../../src/index.ts';
 import { RawHttp } from '../../helpers/http.ts';
 import { needs } from '../../helpers/needs.ts';
@@ -41,6 +43,21 @@ async function nodeWithFiles(t: ExecutionContext, files: number) {
   const address = (await until('serving')).address as string;
   return { node, address, seen, until };
 }
+
+onLinux('keyval status reports an open-file limit that is too low for --max-connections', async (t) => {
+  const { address } = await nodeWithFiles(t, 256);
+  await using client = await connect(address, PATIENT);
+  const status = await client.status();
+  t.regex(
+    statusText(status, null, Number.POSITIVE_INFINITY),
+    /open-file limit of \S+ allows only 1\d\d connections, but --max-connections is 10000; raise ulimit -n/,
+  );
+  const nodes = status.nodes.map((node) => {
+    const { lowFileLimit: _, ...older } = node as UpNode;
+    return older;
+  });
+  t.notRegex(statusText({ ...status, nodes }), /ulimit/, 'a node of an older release does not report its limit');
+});
 
 onLinux(
   'idle unauthenticated connections do not lock out a new client when the node is limited to 256 open files',
