@@ -10,6 +10,10 @@ const PAIRS_MIN = 8;
 /** Common passwords, which do not count towards a secret's strength. Neither do runs such as `abc`, `321` and `aaa`. */
 const COMMON_PASSWORDS = /change.?me|default|example|keyval|letmein|password|qwertyuiop|asdfghjkl|zxcvbnm|secret/;
 
+/** The command names a new file, because overwriting a file would retain its permissions. */
+export const WEAK_SECRET_ADVICE =
+  'write a random secret to a new file that only you can read: (umask 077 && head -c 32 /dev/urandom | base64 > new-secret)';
+/** The name of a released log event, which must not change. Log it with `WEAK_SECRET_ADVICE` as the field `advice`. */
 export const WEAK_SECRET =
   'the secret is short or easily guessed from a recorded login; this writes a good one, for all nodes and clients: head -c 32 /dev/urandom | base64 > secret';
 

@@ -7,7 +7,7 @@ import { resolve } from 'node:path';
 import { formatAddress } from '../base/address.ts';
 import type { Address, Log } from '../base/ports.ts';
 import { Turn } from '../base/turn.ts';
-import { isWeakSecret, WEAK_SECRET } from '../base/weak-secret.ts';
+import { isWeakSecret, WEAK_SECRET, WEAK_SECRET_ADVICE } from '../base/weak-secret.ts';
 import { bulkWriterOf } from '../client/bulk/put-rows.ts';
 import type { KeyvalError } from '../errors.ts';
 import { HeldElsewhere } from '../io/fs/directory-lock.ts';
@@ -212,7 +212,7 @@ function logStartup({ settings }: CheckedNodeOptions, directory: StateDirectory 
   const limit =
     memoryBytesMax === 0 ? 'none: the operating system may kill the node if memory runs out' : memoryBytesMax;
   log.write('info', 'memory limit', { bytes: limit, machineBytes: machineMemoryBytes() });
-  if (secret !== null && isWeakSecret(secret)) log.write('warn', WEAK_SECRET, {});
+  if (secret !== null && isWeakSecret(secret)) log.write('warn', WEAK_SECRET, { advice: WEAK_SECRET_ADVICE });
   if (settings.acceptSecret !== undefined)
     log.write('warn', 'a second secret is accepted: remove --accept-secret-file when the rotation is complete', {});
   if (directory !== null) log.write('info', 'state directory', { path: directory.path });

@@ -1,8 +1,9 @@
 /** Tests the options of `keyval-node`, its startup log, and its startup errors. */
-import { chmodSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { execFileSync } from 'node:child_process';
+import { chmodSync, readFileSync, statSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { WEAK_SECRET } from '../../src/base/weak-secret.ts';
+import { isWeakSecret, WEAK_SECRET } from '../../src/base/weak-secret.ts';
 import { nodeCommandLine } from '../../src/cli/node/node-command-line.ts';
 import { EXPOSED_SECRET, type NodeConfiguration } from '../../src/cli/node/node-configuration.ts';
 import { KeyvalError, startNode, version } from '../../src/index.ts';
@@ -135,6 +136,15 @@ test.serial('keyval-node warns about a weak secret but still starts', async (t) 
   await Promise.all([weak.logged('serving'), good.logged('serving')]);
   t.is((await weak.logged(WEAK_SECRET)).level, 'warn');
   t.false(good.log.some(({ msg }) => msg === WEAK_SECRET));
+});
+
+needs('linux').serial('the advice for a weak secret creates a strong one that only its owner can read', async (t) => {
+  const path = secretFile(t, 'swordfish');
+  const { advice } = await startKeyvalNode(t, ['--port', '0', '--secret-file', path, ...fleeting]).logged(WEAK_SECRET);
+  execFileSync('sh', ['-c', `umask 022; ${`${advice}`.split(': ')[1]}`], { cwd: dirname(path) });
+  const created = join(dirname(path), 'new-secret');
+  t.is(statSync(created).mode & 0o777, 0o600);
+  t.false(isWeakSecret(readFileSync(created)));
 });
 
 needs('linux').serial('keyval-node and --check-config warn about a secret file that all users can read', async (t) => {

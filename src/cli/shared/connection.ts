@@ -1,6 +1,6 @@
 /** Creates the client through which a `keyval` command connects to the cluster. */
 import { DEFAULT_ENDPOINT } from '../../base/address.ts';
-import { isWeakSecret, WEAK_SECRET } from '../../base/weak-secret.ts';
+import { isWeakSecret, WEAK_SECRET_ADVICE } from '../../base/weak-secret.ts';
 import type { Client } from '../../client/client.ts';
 import { connect } from '../../client/index.ts';
 import type { ConnectOptions } from '../../client/input/options.ts';
@@ -32,7 +32,10 @@ export async function openClient(values: Values, extras: Extras = {}): Promise<B
   const secretFile = values.text('secret-file');
   const secret = secretFile === undefined ? null : await readSecretFile(secretFile);
   // Warn only on a terminal, so that scripts that read standard error see no unexpected line.
-  if (secret !== null && process.stderr.isTTY && isWeakSecret(secret)) note(WEAK_SECRET);
+  if (secret !== null && process.stderr.isTTY && isWeakSecret(secret))
+    note(
+      `the secret is short or easily guessed from a recorded login; for all nodes and clients, ${WEAK_SECRET_ADVICE}`,
+    );
   return connect(endpoints, {
     codec: 'buffer',
     ...tlsOptionOf(values),

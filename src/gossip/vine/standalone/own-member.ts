@@ -3,7 +3,7 @@
 import { hostname } from 'node:os';
 import { formatAddress, isWildcard } from '../../../base/address.ts';
 import type { Address, Timers } from '../../../base/ports.ts';
-import { isWeakSecret } from '../../../base/weak-secret.ts';
+import { isWeakSecret, WEAK_SECRET_ADVICE } from '../../../base/weak-secret.ts';
 import { lookUpsOf } from '../../../io/net/dns.ts';
 import { ownAddresses } from '../../../io/net/gossip-addresses.ts';
 import { systemCipher } from '../../../io/net/gossip-cipher.ts';
@@ -54,7 +54,7 @@ export class OwnMember {
       log.write(
         'warn',
         'the secret is short or easily guessed; this makes a good one: head -c 32 /dev/urandom | base64',
-        {},
+        { advice: WEAK_SECRET_ADVICE },
       );
   }
 
