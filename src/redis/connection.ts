@@ -35,6 +35,8 @@ export class Connection implements ChannelHandler {
   database = '0';
   /** The commands since MULTI, or null outside a block. */
   block: Block | null = null;
+  /** True from a KV.FENCE outside MULTI until RESET. Meanwhile, only a fenced block may write (X20). */
+  hasStrayFence = false;
   watched: Map<string, Watched | null> | null = null;
   /** The number of channels and patterns to which the connection has subscribed. */
   subscriptionCount = 0;
@@ -107,6 +109,7 @@ export class Connection implements ChannelHandler {
   /** Returns the connection to its initial state. */
   reset(): void {
     Object.assign(this, { user: ANONYMOUS, protocol: 2, name: '', database: '0', block: null, watched: null });
+    this.hasStrayFence = false;
     this.gateway.onReset(this);
   }
 

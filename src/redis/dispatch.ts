@@ -23,6 +23,7 @@ import { callOf, mapInSlices, runSlices, slotOf, submitCall, submitRequest } fro
 export function dispatch(connection: Connection, args: Args): Promise<void> | void {
   const command = commandOf(args[0] as string);
   if (command === undefined) throw unknownCommandError(args);
+  if (command.name === 'kv.fence' && connection.block === null) connection.hasStrayFence = true;
   if (!hasValidArity(command, args)) throw arityError(command.name);
   checkState(connection, command);
   if (connection.block !== null && !(command.form === 'connection' && command.scope === 'control'))
@@ -49,6 +50,15 @@ function checkState(connection: Connection, command: Command): void {
     throw new ReplyError(
       `ERR keyval has only database 0, but the connection has selected ${connection.database}; use a key prefix instead`,
     );
+  if (connection.hasStrayFence && !connection.block?.fence && mayWrite(command))
+    throw new ReplyError(
+      'ERR this connection has sent KV.FENCE outside MULTI, so it rejects unfenced writes; send MULTI before KV.FENCE, and send RESET or reconnect to allow other writes',
+    );
+}
+
+function mayWrite(command: Command): boolean {
+  if (command.form === 'connection') return command.name.startsWith('flush');
+  return (command.form === 'data' ? command : command.part).effect !== 'read';
 }
 
 function startCall(connection: Connection, command: DataCommand, args: Args): Promise<void> | void {

@@ -155,6 +155,22 @@ test('a block with KV.FENCE writes only while the lock is held', async (t) => {
   t.is(await client.call('GET', '{f}n'), '1');
 });
 
+test('after KV.FENCE outside MULTI, a connection rejects unfenced writes until RESET', async (t) => {
+  const client = await connected(t);
+  const [token, handle] = (await client.call('KV.LOCK', '{s}lock', 'LEASE', 60_000)) as string[];
+  const fence = `KV.FENCE {s}lock ${token}`;
+  const writes = ['SET {s}n 5', 'MSET {s}n 5', 'DEL {s}n', 'EVAL return 1 {s}n', 'PUBLISH {s}n 5', 'FLUSHDB'];
+  for (const stray of [fence, 'KV.FENCE {s}lock']) {
+    t.is(await client.call('RESET'), '+RESET');
+    const [, ...replies] = await pipelined(client, stray, ...writes);
+    for (const reply of replies) t.regex(`${reply}`, /^-ERR .*KV.FENCE outside MULTI/);
+  }
+  t.regex(`${(await inTurn(client, 'MULTI', 'SET {s}n 5', 'EXEC'))[2]}`, /^-EXECABORT /);
+  t.deepEqual((await pipelined(client, 'MULTI', fence, 'INCR {s}n', 'EXEC'))[3], ['+OK', 1]);
+  const others = await inTurn(client, 'GET {s}n', `KV.UNLOCK {s}lock ${handle}`, 'RESET', 'INCR {s}n');
+  t.deepEqual(others, ['1', 1, '+RESET', 2]);
+});
+
 test('a MULTI block may select database 0, and fails if it selects another or has an unknown subcommand', async (t) => {
   const client = await connected(t);
   t.deepEqual((await pipelined(client, 'MULTI', 'SELECT 0', 'EXEC'))[2], ['+OK']);
