@@ -14,9 +14,16 @@ import { Output, type PendingReply } from './output.ts';
 import { COMMAND_BYTES_MAX, CommandParser } from './parser.ts';
 import { encodeReply, type Protocol, type Reply, ReplyError } from './reply.ts';
 
-/** A connection stops reading while it has this many units or replies pending, or this many bytes queued. */
+/** A connection starts no command while it has this many units or replies pending, or this many bytes queued. */
 const PENDING_MAX = 1024;
 const QUEUED_BYTES_MAX: number = 4 * 1024 * 1024;
+/**
+ * While a lock request waits, a connection that starts no command still reads this much input. A disconnect arrives
+ * after the input, so a paused socket would not report it.
+ */
+const READ_AHEAD_BYTES: number = 1024 * 1024;
+/** The estimated memory that a received chunk takes in addition to its bytes. */
+const CHUNK_OVERHEAD_BYTES = 256;
 /** After its commands have taken this long to start, a connection lets the node serve other events. */
 const SLICE_MS = 2;
 const SHORT_CHUNK_BYTES = 8192;
@@ -40,6 +47,8 @@ export class Connection implements ChannelHandler {
   watched: Map<string, Watched | null> | null = null;
   /** The number of channels and patterns to which the connection has subscribed. */
   subscriptionCount = 0;
+  /** The number of unfinished KV.LOCK commands that may wait. */
+  lockWaitCount = 0;
   /** The memory that the gateway has counted for this connection. */
   countedBytes = 0;
   readonly #channel: Channel;
@@ -48,6 +57,7 @@ export class Connection implements ChannelHandler {
   #parser: CommandParser = new CommandParser();
   /** The received chunks that have not been parsed completely. */
   #input: Buffer[] = [];
+  #inputBytes = 0;
   /** The units of a split request that have not been added to the scheduler yet, in reverse order. */
   #unsubmitted: Unit[] = [];
   /** The memory of the commands that have started and have no reply yet. */
@@ -123,6 +133,7 @@ export class Connection implements ChannelHandler {
     if (this.scheduler.hasFailures) this.#forgetFailures();
     const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
     this.#input.push(bytes);
+    this.#inputBytes += bytes.length + CHUNK_OVERHEAD_BYTES;
     this.#process();
     this.#backlog.onWaiting();
     // The channel reuses its buffer.
@@ -135,7 +146,8 @@ export class Connection implements ChannelHandler {
     this.#isProcessing = true;
     while (this.#startNext());
     this.#isProcessing = false;
-    if (this.#input.length > 0 !== this.#isPaused) this.#setPaused(!this.#isPaused);
+    const isFull = this.#inputBytes > (this.lockWaitCount > 0 ? READ_AHEAD_BYTES : 0);
+    if (isFull !== this.#isPaused) this.#setPaused(isFull);
     if (this.scheduler.hasFailures) this.#forgetFailures();
     this.#onProgress?.resolve();
     this.#onProgress = null;
@@ -175,6 +187,7 @@ export class Connection implements ChannelHandler {
       const args = parser.next(bytes);
       if (parser.offset === bytes.length) {
         this.#input.shift();
+        this.#inputBytes -= bytes.length + CHUNK_OVERHEAD_BYTES;
         parser.offset = 0;
       }
       return args;
@@ -220,7 +233,7 @@ export class Connection implements ChannelHandler {
 
   /** Lets new units run after an outage, once the commands that the client had pipelined before it have failed (X9). */
   #forgetFailures(): void {
-    if (this.#isPaused || this.#isHeld || this.#unsubmitted.length > 0) return;
+    if (this.#input.length > 0 || this.#isHeld || this.#unsubmitted.length > 0) return;
     if (this.#backlog.isRead) this.scheduler.forgetFailures();
   }
 
@@ -316,7 +329,7 @@ export class Connection implements ChannelHandler {
     // Commands outlive their connection. If they were not counted, a client could avoid the limit by reconnecting.
     const bytes = this.isClosed
       ? Math.min(this.countedBytes, this.#heldBytes)
-      : this.#parser.heldBytes + this.#heldBytes + this.#output.bytes + (this.block?.bytes ?? 0);
+      : this.#inputBytes + this.#parser.heldBytes + this.#heldBytes + this.#output.bytes + (this.block?.bytes ?? 0);
     if (bytes !== this.countedBytes) this.gateway.countMemory(this, bytes);
   }
 
@@ -331,6 +344,7 @@ export class Connection implements ChannelHandler {
   /** Starts no further command, and closes the connection when the others have their replies. */
   endInput(): void {
     this.#input = [];
+    this.#inputBytes = 0;
     this.#parser = new CommandParser();
     this.finished();
   }

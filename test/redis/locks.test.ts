@@ -77,6 +77,22 @@ test('KV.LOCK returns nil when its WAIT ends, and a waiter that disconnects leav
   t.true(BigInt((await waiting)[0]) > BigInt(token));
 });
 
+test('a waiter that disconnects leaves the queue although its connection has too many pending commands', async (t) => {
+  const { address } = await readyNode(t);
+  await lock(await redisClient(t, address), 'k LEASE 60000');
+  const wait = ['KV.LOCK', 'k', 'WAIT', 600_000, 'LEASE', 60_000];
+  for (const [waiters, commands] of [
+    [1024, Array(1100).fill(wait)],
+    [1, [wait, ...Array(20_000).fill(['PING'])]],
+  ] as const) {
+    const gone = await redisClient(t, address);
+    gone.send(...commands);
+    await untilMetric(address, 'keyval_lock_waiters', waiters);
+    gone.socket.destroy();
+    await t.notThrowsAsync(untilMetric(address, 'keyval_lock_waiters', 0));
+  }
+});
+
 test('KV.UNLOCK in a block releases the lock after the fenced writes, and before a pipelined KV.LOCK', async (t) => {
   const client = await connected(t);
   const [token, handle] = await lock(client, '{job} LEASE 60000');

@@ -75,7 +75,12 @@ function lock(connection: Connection, args: Args): undefined {
   const key = args[1] as string;
   const [call, request] = [lockCallOf(connection, key), requestOf(connection, args)];
   const { promise, resolve, reject } = Promise.withResolvers<Reply>();
-  connection.replyLater(promise, sizeOf(args));
+  const waits = request.waitMs > 0 ? 1 : 0;
+  connection.lockWaitCount += waits;
+  const onEnded = (): void => {
+    connection.lockWaitCount -= waits;
+  };
+  connection.replyLater(promise.finally(onEnded), sizeOf(args));
   const onStarted = (outcome: Outcome): void =>
     outcome instanceof ReplyError ? reject(outcome) : resolve(acquire(call, request));
   connection.scheduler.add(taskUnit(slotOf(connection, key), 'read', async () => null, onStarted));
