@@ -202,6 +202,17 @@ test('GETEX with PERSIST aborts a watching block only if it removes a TTL', asyn
   t.is(await execAfter('SET ex 1 EX 100'), null);
 });
 
+test('a rejected write to a watched key that is absent does not abort the block', async (t) => {
+  const client = await connected(t);
+  // The values together exceed the limit of a commit.
+  const pairs = Array.from({ length: 20 }, (_, at) => `{rejected}${at} ${'x'.repeat(60_000)}`).join(' ');
+  for (const send of [inTurn, pipelined]) {
+    const replies = await send(client, 'WATCH {rejected}0', `MSET ${pairs}`, 'MULTI', 'GET {rejected}0', 'EXEC');
+    t.regex(`${replies[1]}`, /^-ERR /);
+    t.deepEqual(replies[4], [null]);
+  }
+});
+
 test('EVAL reports a number of keys that exceeds its arguments, whatever their hash tags', async (t) => {
   const reply = await (await connected(t)).call('EVAL', 'return 1', 3, 'a', 'b');
   t.is(reply, "-ERR Number of keys can't be greater than number of args");

@@ -38,6 +38,8 @@ export class Overlay {
   readonly messages: Message[] = [];
   /** The keys whose snapshot the units have used. The flag is true if they have also used the TTL. */
   readonly used: Map<string, boolean> = new Map();
+  /** Undoes what the units have recorded outside the overlay, in case its changes do not take effect. */
+  readonly undos: (() => void)[] = [];
   /** When the scripts of the current unit must end, in monotonic time, or 0 before the first of them starts. */
   scriptDeadlineMs = 0;
   /** The total size of the values and messages that were written. */

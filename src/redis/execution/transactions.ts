@@ -92,6 +92,14 @@ export class Transactions {
         await pause;
       }
       const overlay = new Overlay(attempt, this.#keys.unixMs);
+      try {
+        return await executeAndCommit(attempt, overlay);
+      } catch (error) {
+        if (error instanceof KeyvalError && error.outcome !== 'unknown') for (const undo of overlay.undos) undo();
+        throw error;
+      }
+    };
+    const executeAndCommit = async (attempt: Attempt, overlay: Overlay): Promise<Outcome[]> => {
       const outcomes = this.#execute(units, overlay);
       const steps = this.#stepsOf(overlay, slot);
       if (steps.length > 0 || fence !== null) {
@@ -225,12 +233,17 @@ function executeUnit(unit: Unit, overlay: Overlay, clock: Clock): Outcome {
   return replies;
 }
 
-/** Makes the connection's next EXEC fail if a watched key of the unit has changed. */
+/**
+ * Makes the connection's next EXEC fail if a watched key of the unit has changed. An uncommitted change counts
+ * immediately, because that EXEC may be in the same batch.
+ */
 function recordChanges({ observed, keys }: Unit, overlay: Overlay): void {
   if (observed === null) return;
   for (const key of keys) {
     const state = observed.get(key);
-    if (state && !overlay.isUnchanged(key, state)) observed.set(key, null);
+    if (!state || overlay.isUnchanged(key, state)) continue;
+    observed.set(key, null);
+    if (overlay.changes.has(key)) overlay.undos.push(() => observed.set(key, state));
   }
 }
 
