@@ -36,6 +36,7 @@ export type RequirementName =
   | 'linux'
   | 'nginx'
   | 'openssl'
+  | 'pgbouncer'
   | 'pgrep'
   | 'php'
   | 'postgres'
@@ -75,6 +76,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   linux: { isMet: () => process.platform === 'linux', advice: 'run the tests on Linux', isSystemFeature: true },
   nginx: { isMet: () => isOnPath('nginx', PATH_WITH_SBIN), debianPackage: 'nginx-light' },
   openssl: program('openssl', 'openssl'),
+  pgbouncer: { isMet: () => isOnPath('pgbouncer', PATH_WITH_SBIN), debianPackage: 'pgbouncer' },
   pgrep: program('pgrep', 'procps'),
   php: program('php', 'php-cli'),
   postgres: { isMet: () => postgresProgram('initdb') !== 'initdb' || isOnPath('initdb'), debianPackage: 'postgresql' },

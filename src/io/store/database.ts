@@ -2,7 +2,7 @@
  * The database driver interface that `SqlStore` uses. It hides all differences between SQLite and PostgreSQL. A driver
  * runs one transaction at a time.
  */
-import type { RejectedRow, StoredCopy, StoreError, StoreKind } from '../../durable/store-port.ts';
+import type { BatchPart, RejectedRow, StoredCopy, StoreError, StoreKind } from '../../durable/store-port.ts';
 import type { VerifiedPage } from './packed-rows.ts';
 import type { Changes, Dialect, KeyRow, Owner } from './tables.ts';
 
@@ -28,6 +28,12 @@ export interface Database {
   begin(access: 'read' | 'write'): Promise<void>;
   /** Starts a write transaction and locks the given partitions, waiting for other transactions that hold them. */
   beginWith(partitions: readonly number[]): Promise<Locked>;
+  /**
+   * A faster alternative to `beginWith` for a batch of differences. It starts a write transaction by advancing the
+   * watermarks, which also locks them, and returns the store's owner. Returns null, without an open transaction, unless
+   * `writer` has claimed every copy and each is at the revision that its part expects (S6).
+   */
+  beginAdvancing?(parts: readonly BatchPart[], writer: string): Promise<Owner | null>;
   /** Runs a SQL statement and returns its rows. Each `?` in `text` is a placeholder for the next of `values`. */
   query(text: string, ...values: Value[]): Promise<Row[]>;
   /**

@@ -10,8 +10,19 @@ import { describeFailure } from './libpq/failures.ts';
 import type { ConnectionSettings } from './libpq/settings.ts';
 import type { StoreLimits } from './messages.ts';
 
+/** A statement that the server parses and plans only once, unless the connection may go through a pooler. */
+export interface Prepared {
+  readonly name: string;
+  readonly text: string;
+}
+
 /** A SQL statement and its parameters. Each `?` in the text is a placeholder for the next value. */
-export type Statement = readonly [text: string, ...values: Value[]];
+export type Statement = readonly [text: string | Prepared, ...values: Value[]];
+
+/** The plan of `text` must not depend on the size of the tables, because it may be reused after they have grown. */
+export function prepared(name: string, text: string): Prepared {
+  return { name: `keyval_${name}`, text: numberPlaceholders(text) };
+}
 
 // Parsing bigint as Number is safe, because every number in the tables is below 2^53. The setting is global, but no
 // other code in this thread uses `pg`.
@@ -31,7 +42,9 @@ export class PostgresLink {
   #connecting: AbortController | null = null;
   /** The error that `send` throws while there is no connection. */
   #disconnectReason: Error = new Error('not connected');
-  /** The SET LOCAL statements that are appended to each BEGIN. */
+  /** False if a pooler may run each transaction in another server process, so that there is no session state. */
+  #hasSession = false;
+  /** The SET LOCAL statements that are appended to each BEGIN if there is no session state. */
   #settings = '';
 
   constructor(connectionSettings: () => ConnectionSettings, limits: StoreLimits) {
@@ -61,7 +74,12 @@ export class PostgresLink {
     // because it is stronger than `on`.
     const text = "SELECT name FROM pg_settings WHERE name = ANY (?::text[]) AND setting <> 'remote_apply'";
     const [known = []] = await this.send([[text, `{${Object.keys(wanted).join()}}`]]);
-    this.#settings = known.map(([name]) => `; SET LOCAL ${name} = ${wanted[name as string]}`).join('');
+    const assignments = known.map(([name]) => `${name} = ${wanted[name as string]}`);
+    // A server announces its process ID at login. A pooler announces an ID of its own, to route cancellation requests.
+    const [[[processId] = []] = []] = await this.send([['SELECT pg_backend_pid()']]);
+    this.#hasSession = processId === (client as pg.Client & { readonly processID?: number }).processID;
+    this.#settings = this.#hasSession ? '' : assignments.map((one) => `; SET LOCAL ${one}`).join('');
+    if (this.#hasSession) await this.send([[assignments.map((one) => `SET ${one}`).join('; ')]]);
   }
 
   /**
@@ -84,10 +102,8 @@ export class PostgresLink {
     const errors: unknown[] = [];
     client.connection.stream.cork();
     const replies = statements.map(([text, ...values]) => ({
-      limitMs: text.startsWith('BEGIN') ? replyMs : statementMs + replyMs,
-      reply: client
-        .query({ text: values.length === 0 ? text : numberPlaceholders(text), values, rowMode: 'array' })
-        .catch((error) => void errors.push(error)),
+      limitMs: typeof text === 'string' && text.startsWith('BEGIN') ? replyMs : statementMs + replyMs,
+      reply: client.query(this.#queryOf(text, values)).catch((error) => void errors.push(error)),
     }));
     client.connection.stream.uncork();
     const rows: Row[][] = [];
@@ -99,6 +115,12 @@ export class PostgresLink {
     }
     if (errors.length > 0) throw errors[0];
     return rows;
+  }
+
+  #queryOf(sql: string | Prepared, values: Value[]): pg.QueryArrayConfig {
+    if (typeof sql === 'string')
+      return { text: values.length === 0 ? sql : numberPlaceholders(sql), values, rowMode: 'array' };
+    return { name: this.#hasSession ? sql.name : '', text: sql.text, values, rowMode: 'array' };
   }
 
   #disconnect(why: Error): void {

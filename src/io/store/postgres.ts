@@ -1,14 +1,15 @@
 /**
- * The PostgreSQL driver of the durable store (S13, S23). A small batch takes two round trips: one to lock its
- * partitions, and one to write and commit.
+ * The PostgreSQL driver of the durable store (S13, S23). A small batch takes two round trips: one to advance its
+ * watermarks, and one to write its rows and commit.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { HeartbeatRow, RejectedRow, StoreError, StoreIdentity } from '../../durable/store-port.ts';
+import type { BatchPart, HeartbeatRow, RejectedRow, StoreError, StoreIdentity } from '../../durable/store-port.ts';
 import type { Database, Locked, MayOwn, Row, ScanChunk, Value } from './database.ts';
 import { stateOf } from './libpq/failures.ts';
 import { type ConnectionSettings, resolveSettings } from './libpq/settings.ts';
 import type { StoreLimits } from './messages.ts';
-import { PostgresLink, type Statement } from './postgres-link.ts';
+import { bytesArray, numberArray } from './postgres-arrays.ts';
+import { PostgresLink, prepared, type Statement } from './postgres-link.ts';
 import { scanPostgres } from './postgres-scan.ts';
 import { PostgresTables } from './postgres-tables.ts';
 import {
@@ -18,6 +19,8 @@ import {
   INSERT_PIECE,
   KEY_COLUMNS,
   MARK_COLUMNS,
+  markRow,
+  type Owner,
   ownerOf,
   PIECE_BYTES,
   type Put,
@@ -40,26 +43,38 @@ const ROW_ERROR_STATES = /^(?:22|23|54)/;
 const CONFLICT_STATES = ['23505', '42P07', '42710', '40001', '40P01'];
 
 const unnest = (types: string): string => `SELECT * FROM unnest(${types.replaceAll(/\w+/g, '?::$&[]')})`;
-const PUT = upsertSql('keyval_keys', KEY_COLUMNS, 2, unnest('int8, bytea, bytea, int8, int8, int8, int8, int8, bytea'));
+const PUT = prepared(
+  'put',
+  upsertSql('keyval_keys', KEY_COLUMNS, 2, unnest('int8, bytea, bytea, int8, int8, int8, int8, int8, bytea')),
+);
 const MARK = upsertSql(
   'keyval_partitions',
   MARK_COLUMNS,
   1,
   unnest('int8, text, int8, int8, int8, int8, int8, int8, int8'),
 );
-const MARK_AND_PUT = `WITH marks AS (${MARK}) ${PUT}`;
-/** The number of columns of `SELECT_OWNER`, which distinguishes its row from those of `SELECT_COPIES`. */
-const OWNER_COLUMNS = 4;
-/** The OID of the type `bytea`. */
-const BYTEA = 17;
+/**
+ * Counts the copies that have the expected writer and revision. Unlike an UPDATE with a join, an upsert locks its rows
+ * in the given order, which prevents deadlocks with claims. A row that it inserts has no writer, and does not count.
+ */
+const ADVANCE = prepared(
+  'advance',
+  `WITH advanced AS (${MARK}
+    WHERE (${['partition', 'writer_epoch', 'epoch', 'operation'].map((name) => `keyval_partitions.${name}`).join()})
+    IN (${unnest('int8, int8, int8, int8')}) RETURNING writer)
+  SELECT count(*) FROM advanced WHERE writer = ?`,
+);
+const LOCK = `${SELECT_COPIES} WHERE partition = ANY (?::int8[]) ORDER BY partition FOR UPDATE`;
+const OWNER = prepared('owner', SELECT_OWNER);
 const NOW_MS = '(extract(epoch FROM now()) * 1000)::int8';
 const BEAT = `INSERT INTO keyval_nodes (incarnation, address, beats, unix_ms) VALUES (?, ?, 1, ${NOW_MS})
   ON CONFLICT (incarnation) DO UPDATE SET beats = keyval_nodes.beats + 1, unix_ms = excluded.unix_ms`;
 const PRUNE = `DELETE FROM keyval_nodes WHERE unix_ms < ${NOW_MS} - ${NODE_ROW_MS}`;
 
-interface JustLocked {
-  readonly partitions: readonly number[];
-  readonly locked: Locked;
+interface Advanced {
+  readonly parts: readonly BatchPart[];
+  readonly writer: string;
+  readonly owner: Owner;
 }
 
 export class Postgres implements Database {
@@ -76,8 +91,8 @@ export class Postgres implements Database {
   readonly #heartbeatLink: PostgresLink;
   readonly #tables: PostgresTables;
   #hasPieces = true;
-  /** The partitions and the result of `beginWith`, until the transaction runs another statement. */
-  #justLocked: JustLocked | null = null;
+  /** The arguments and the result of `beginAdvancing`, until the transaction runs another statement. */
+  #justAdvanced: Advanced | null = null;
   #hasPruned = false;
 
   constructor(url: string, limits: StoreLimits, isReadOnly: boolean, warn: (message: string) => void) {
@@ -92,25 +107,42 @@ export class Postgres implements Database {
   }
 
   async query(text: string, ...values: Value[]): Promise<Row[]> {
-    this.#justLocked = null;
+    this.#justAdvanced = null;
     return (await this.#link.send([[text, ...values]]))[0] as Row[];
   }
 
   async begin(access: 'read' | 'write'): Promise<void> {
-    this.#justLocked = null;
+    this.#justAdvanced = null;
     await this.#link.begin(access, []);
   }
 
   async beginWith(partitions: readonly number[]): Promise<Locked> {
-    // Commands without parameters can share one query, which costs both sides less than one query each. The owner is
-    // read by a separate command, so that it sees any change that committed while the locks were awaited.
-    const lock = `${SELECT_COPIES} WHERE partition = ANY ('${numberArray(partitions, Number)}') ORDER BY partition FOR UPDATE`;
-    const [rows = []] = await this.#link.begin('write', [[`${lock}; ${SELECT_OWNER}`]]);
-    const owner = rows.at(-1)?.length === OWNER_COLUMNS ? rows.pop() : undefined;
+    const { rows, owner } = await this.#beginLocking([LOCK, numberArray(partitions, Number)]);
+    return { owner, copies: rows.map(copyOf) };
+  }
+
+  async beginAdvancing(parts: readonly BatchPart[], writer: string): Promise<Owner | null> {
+    const { rows, owner } = await this.#beginLocking([
+      ADVANCE,
+      ...markColumns(parts.map(({ partition, to }) => markRow(partition, to))),
+      numberArray(parts, (part) => part.partition),
+      numberArray(parts, (part) => part.writerEpoch),
+      numberArray(parts, (part) => part.from?.epoch ?? -1),
+      numberArray(parts, (part) => part.from?.operation ?? -1),
+      writer,
+    ]);
+    if (owner === null || rows[0]?.[0] !== parts.length) return this.query('ROLLBACK').then(() => null);
+    this.#justAdvanced = { parts, writer, owner };
+    return owner;
+  }
+
+  /** Starts a write transaction with a statement that locks watermarks. Returns its rows and the store's owner. */
+  async #beginLocking(statement: Statement): Promise<{ readonly rows: Row[]; readonly owner: Owner | null }> {
+    this.#justAdvanced = null;
+    // The owner is read by a separate statement, so that it sees any change that committed while the locks were awaited.
+    const [rows = [], [owner] = []] = await this.#link.begin('write', [statement, [OWNER]]);
     this.#hasPieces = Boolean(owner?.[3]);
-    const locked = { owner: ownerOf(owner), copies: rows.map(copyOf) };
-    this.#justLocked = { partitions, locked };
-    return locked;
+    return { rows, owner: ownerOf(owner) };
   }
 
   tables(mayOwn?: MayOwn): Promise<string[]> {
@@ -122,7 +154,7 @@ export class Postgres implements Database {
   }
 
   async apply({ removals, puts }: Changes): Promise<RejectedRow[]> {
-    this.#justLocked = null;
+    this.#justAdvanced = null;
     const refused: RejectedRow[] = [];
     if (removals.length > 0) await this.#link.send(this.#removeStatements(removals));
     await this.#put(puts, refused);
@@ -162,12 +194,11 @@ export class Postgres implements Database {
   }
 
   async finish({ removals, puts }: Changes, marks: readonly Row[]): Promise<boolean> {
-    const columns = MARK_COLUMNS.map((_, at) => `{${marks.map((mark) => JSON.stringify(mark[at])).join()}}`);
-    if (this.#justLocked !== null && !puts.some(isInPieces)) return this.#finishSmall({ removals, puts }, columns);
-    this.#justLocked = null;
+    if (this.#justAdvanced !== null && !puts.some(isInPieces)) return this.#finishSmall({ removals, puts });
+    this.#justAdvanced = null;
     // If an earlier statement fails, RELEASE fails too and the COMMIT in the same query string is skipped, so the
     // transaction stays open.
-    const ending: Statement[] = [[MARK, ...columns], ['RELEASE SAVEPOINT attempt; COMMIT']];
+    const ending: Statement[] = [[MARK, ...markColumns(marks)], ['RELEASE SAVEPOINT attempt; COMMIT']];
     return (
       (await this.#attempt([...this.#removeStatements(removals), ...this.#putStatements(puts), ...ending], puts)) ===
       null
@@ -175,23 +206,19 @@ export class Postgres implements Database {
   }
 
   /**
-   * Finishes a batch that has not written anything yet, without the cost of a savepoint. If the database rejects a row,
+   * Finishes a batch that has only advanced its watermarks, without the cost of a savepoint. If the database rejects a row,
    * the transaction is started again.
    */
-  async #finishSmall({ removals, puts }: Changes, markColumns: readonly string[]): Promise<boolean> {
-    const { partitions, locked } = this.#justLocked as JustLocked;
-    this.#justLocked = null;
-    const writes: Statement[] =
-      puts.length === 0
-        ? [[MARK, ...markColumns]]
-        : [...this.#removePieceStatements(puts), [MARK_AND_PUT, ...markColumns, ...putColumns(puts)]];
+  async #finishSmall({ removals, puts }: Changes): Promise<boolean> {
+    const { parts, writer, owner } = this.#justAdvanced as Advanced;
+    this.#justAdvanced = null;
     try {
       // After an error, COMMIT rolls back.
-      await this.#link.send([...this.#removeStatements(removals), ...writes, ['COMMIT']]);
+      await this.#link.send([...this.#removeStatements(removals), ...this.#putStatements(puts), ['COMMIT']]);
       return true;
     } catch (cause) {
       if (puts.length === 0 || !ROW_ERROR_STATES.test(stateOf(cause))) throw cause;
-      if (!isDeepStrictEqual(await this.beginWith(partitions), locked)) throw cause;
+      if (!isDeepStrictEqual(await this.beginAdvancing(parts, writer), owner)) throw cause;
       return false;
     }
   }
@@ -245,6 +272,15 @@ export class Postgres implements Database {
   }
 }
 
+/** Returns the parameters of `MARK` for the results of `markRow`. */
+function markColumns(marks: readonly Row[]): Value[] {
+  return MARK_COLUMNS.map((name, at) =>
+    name === 'cluster'
+      ? `{${marks.map((mark) => JSON.stringify(mark[at])).join()}}`
+      : numberArray(marks, (mark) => mark[at] as number),
+  );
+}
+
 /** Returns the parameters of `PUT`. */
 function putColumns(puts: readonly Put[]): Value[] {
   return [
@@ -267,30 +303,4 @@ function isInPieces({ value }: Put): boolean {
 function deleteStatement(table: string, keys: readonly RowKey[]): Statement {
   const text = `DELETE FROM ${table} WHERE (partition, key) IN (${unnest('int8, bytea')})`;
   return [text, numberArray(keys, (row) => row.partition), bytesArray(keys, (row) => row.key)];
-}
-
-/** Encodes one column of many rows as an array parameter, so that a single statement can write all the rows. */
-function numberArray<T>(rows: readonly T[], column: (row: T) => number): string {
-  return `{${rows.map(column).join()}}`;
-}
-
-/**
- * Encodes a column as a `bytea[]` in PostgreSQL's binary format. The text format would be twice as long and be parsed
- * twice.
- */
-function bytesArray<T>(rows: readonly T[], column: (row: T) => Uint8Array | null): Uint8Array {
-  const items = rows.map(column);
-  // The array header holds the number of dimensions, a has-nulls flag, the element type, the length and the lower
-  // bound.
-  const head = [1, Number(items.includes(null)), BYTEA, items.length, 1];
-  const array = Buffer.allocUnsafe(items.reduce((sum, item) => sum + 4 + (item?.length ?? 0), 4 * head.length));
-  let at = 0;
-  for (const field of head) at = array.writeInt32BE(field, at);
-  for (const item of items) {
-    at = array.writeInt32BE(item?.length ?? -1, at);
-    if (item === null) continue;
-    array.set(item, at);
-    at += item.length;
-  }
-  return array;
 }

@@ -198,12 +198,12 @@ export class SqlStore {
   write(parts: readonly BatchPart[], next: () => Promise<Page | null>, mayDefer: boolean): Promise<BatchResult> {
     return this.#call(async (database) => {
       const partitions = parts.map(({ partition }) => partition);
-      const copies = await this.#lock(partitions, mayDefer);
-      const isAccepted = (part: BatchPart): boolean => this.#accepts(part, copies.get(part.partition));
+      const copies = (await this.#advance(parts)) ? null : await this.#lock(partitions, mayDefer);
+      const isAccepted = (part: BatchPart): boolean => !copies || this.#accepts(part, copies.get(part.partition));
       const accepted = parts.filter(isAccepted);
       const rescued: Rescue[] = [];
       for (const { partition, isWhole, rescueAbove } of accepted) {
-        if (isWhole) pushAll(rescued, await this.#rescue(copies.get(partition), rescueAbove));
+        if (isWhole) pushAll(rescued, await this.#rescue(copies?.get(partition), rescueAbove));
       }
       const write = new BatchWrite(database, this.#log, accepted);
       if (accepted.length > 0 && (await write.run(next))) {
@@ -216,6 +216,14 @@ export class SqlStore {
       await database.query('ROLLBACK');
       return { leftOut: partitions, refused: [], rescued: [] };
     });
+  }
+
+  /** Returns true if the database has started the batch's transaction and accepts all parts. */
+  async #advance(parts: readonly BatchPart[]): Promise<boolean> {
+    if (parts.some(({ isWhole }) => isWhole)) return false;
+    const owner = await this.#database.beginAdvancing?.(parts, this.user.incarnation);
+    if (owner) this.#checkOwner(owner);
+    return Boolean(owner);
   }
 
   async #lock(partitions: readonly number[], mayDefer?: boolean): Promise<Map<number, StoredCopy>> {

@@ -10,6 +10,7 @@ import { openStoreReader } from '../../../src/io/store/store-reader.ts';
 import { PostgresServer, queryPostgres } from '../../../tools/postgres.ts';
 import { needs } from '../../helpers/needs.ts';
 import { A, B, C, compliance } from './support/compliance.ts';
+import { pooledDatabase } from './support/pgbouncer.ts';
 import {
   batchOf,
   fails,
@@ -88,6 +89,35 @@ test('S6: only the node that most recently became primary of a partition can wri
   await holds(t, one, [B]);
 });
 
+test('S6: a batch of differences skips a copy with another writer, epoch or revision, or without a watermark row', async (t) => {
+  const changes = ["writer = 'two'", 'writer_epoch = 2', 'epoch = 7', 'operation = 7', 'partition = 3'];
+  for (const change of changes) {
+    const site = await siteOf(t);
+    const store = await opened(t, site);
+    await store.write(batchOf(step(0, [A]), step(0, [A], { partition: 1 })));
+    await site.sql(`UPDATE keyval_partitions SET ${change} WHERE partition = 1`);
+    const others = 'SELECT p::text FROM keyval_partitions p WHERE partition > 0 ORDER BY partition';
+    const before = await site.sql(others);
+    const { leftOut } = await store.write(batchOf(step(1, [B], { keys: 2 }), step(1, [B], { partition: 1 })));
+    t.deepEqual([leftOut, await site.sql(others)], [[1], before], change);
+    t.deepEqual(await site.sql('SELECT count(*) FROM keyval_keys WHERE partition = 1'), ['1']);
+    await holds(t, store, [A, B]);
+  }
+});
+
+test('S7: a batch locks its watermarks in ascending order, so that it cannot deadlock with a claim', async (t) => {
+  const site = await siteOf(t);
+  const store = await opened(t, site);
+  await store.write(batchOf(step(0, []), step(0, [], { partition: 1 })));
+  // An update moves the first watermark behind the second in the table's file.
+  await store.write(batchOf(step(1, [])));
+  const gate = await holding(t, site, 'SELECT 1 FROM keyval_partitions WHERE partition = 0 FOR UPDATE');
+  const written = store.write(batchOf(step(2, [A]), step(1, [A], { partition: 1 })));
+  await untilWaiting(site, 1);
+  await gate.query('SELECT 1 FROM keyval_partitions WHERE partition = 1 FOR UPDATE NOWAIT; COMMIT');
+  t.deepEqual((await written).leftOut, []);
+});
+
 test('S7: a node can update its heartbeat row while a table lock blocks its data writes', async (t) => {
   const site = await siteOf(t);
   const [one, again] = [await opened(t, site), await opened(t, site)];
@@ -119,6 +149,34 @@ test("S7, S23: keyval's write transactions set their own timeouts and force sync
   await store.write(batchOf(step(0, [A])));
   t.deepEqual(await site.sql('SELECT seen FROM keyval_keys'), ['on 30s 50s 30000']);
 });
+
+test('S23: on a direct connection, the statements of a batch are prepared', async (t) => {
+  const site = await siteOf(t);
+  const store = await opened(t, site);
+  await site.sql(`CREATE FUNCTION prepared() RETURNS text LANGUAGE sql
+    AS $$ SELECT string_agg(name, ' ' ORDER BY name) FROM pg_prepared_statements $$`);
+  await site.sql('ALTER TABLE keyval_keys ADD seen text DEFAULT prepared()');
+  await store.write(batchOf(step(0, [A])));
+  t.deepEqual(await site.sql('SELECT seen FROM keyval_keys'), ['keyval_advance keyval_owner keyval_put']);
+});
+
+needs('postgres', 'pgbouncer').serial(
+  'S23: behind a transaction pooler, nodes share a server connection, apply their timeouts and leave no session state',
+  async (t) => {
+    const url = await pooledDatabase(t, server);
+    const sql = async (text: string): Promise<string[]> =>
+      (await queryPostgres(url, text)).map((row) => String(Object.values(row)[0]));
+    const site = { url, folder: folderOf(t), sql };
+    const [one, two] = [await opened(t, site), await opened(t, site)];
+    await sql("ALTER TABLE keyval_keys ADD seen text DEFAULT current_setting('statement_timeout')");
+    await one.write(batchOf(step(0, [A])));
+    await two.write(batchOf(step(1, [B], { keys: 2 })));
+    await one.write(batchOf(step(2, [C], { keys: 3 })));
+    await holds(t, two, [A, B, C]);
+    t.deepEqual(await sql('SELECT DISTINCT seen FROM keyval_keys'), ['30s']);
+    t.deepEqual([await sql('SHOW statement_timeout'), await sql('TABLE pg_prepared_statements')], [['0'], []]);
+  },
+);
 
 test('S13: if PostgreSQL rejects some rows of a batch, they are reported and the rest is written', async (t) => {
   const site = await siteOf(t);
