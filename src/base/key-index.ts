@@ -37,12 +37,15 @@ const INITIAL_SLOTS = 4;
 const INITIAL_BUCKETS = 8;
 /** The number of integers per bucket: slot + 1, hash and block ref. */
 const BUCKET = 3;
+const CACHE_LINE_BYTES = 64;
 const NONE = -1;
 
 export class KeyIndex {
   /** The range of the key that `locateKey` last returned. Any other method may change it. */
   keyStart = 0;
   keyEnd = 0;
+  /** Uses the bytes that `prefetch` reads, so that the compiler cannot drop these reads. */
+  prefetchedBits = 0;
   readonly #arena: Arena;
   readonly #hashKey: HashKey;
   #buckets: Int32Array<ArrayBuffer>;
@@ -206,6 +209,23 @@ export class KeyIndex {
       if ((this.#refs[at] as number) >= 0) return at;
     }
     return NONE;
+  }
+
+  /**
+   * Loads the blocks of `slots[from, to)`, which may be free, into the processor's cache. The loop is so short that its
+   * cache misses overlap, while a caller that copies one entry after another would wait for each of them.
+   */
+  prefetch(slots: Int32Array, from: number, to: number): void {
+    let bits = 0;
+    for (let index = from; index < to; index++) {
+      const slot = slots[index] as number;
+      const ref = slot < this.#slotsTouched ? (this.#refs[slot] as number) : NONE;
+      if (ref < 0) continue;
+      const chunk = this.#arena.chunk(ref);
+      const offset = this.#arena.offset(ref);
+      bits |= (chunk[offset] as number) | (chunk[offset + CACHE_LINE_BYTES] as number);
+    }
+    this.prefetchedBits = bits;
   }
 
   keyLength(slot: number): number {

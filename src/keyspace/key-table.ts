@@ -272,6 +272,11 @@ export class KeyTable {
     return this.#index.next(slot, end);
   }
 
+  /** Makes reading the entries in `slots[from, to)` faster. Some of the slots may be free. */
+  prefetch(slots: Int32Array, from: number, to: number): void {
+    this.#index.prefetch(slots, from, to);
+  }
+
   keyLength(slot: number): number {
     return this.#index.keyLength(slot);
   }

@@ -62,6 +62,8 @@ const CHUNK_BYTES = 64 * 1024;
 const HEADER_BYTES = 24;
 const TWO_TO_32 = 0x1_0000_0000;
 
+const PREFETCHED_SLOTS = 64;
+
 const NO_MARKS: Uint8Array = new Uint8Array(0);
 
 interface Chunk {
@@ -241,6 +243,8 @@ export class TableSnapshot implements ChangeWatcher {
     const from = lowerBound(slots, this.#cursor);
     const end = Math.min(slots.length, from + VISITS_PER_PAGE_MAX);
     for (let index = from; index < end; index += 1) {
+      if ((index - from) % PREFETCHED_SLOTS === 0)
+        this.#table.prefetch(slots, index, Math.min(end, index + PREFETCHED_SLOTS));
       const slot = slots[index] as number;
       this.#cursor = slot + 1;
       const isInUse = this.#table.next(slot, slot + 1) >= 0;
