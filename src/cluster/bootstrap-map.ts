@@ -6,6 +6,7 @@
 
 import { assert } from '../base/assert.ts';
 import { HEALING_VERSION, SETTINGS_VERSION, VERSION_5, VERSION_6 } from '../base/versions.ts';
+import { DEFER_MS_DEFAULT } from '../durable/store-port.ts';
 import { usage } from '../errors.ts';
 import { NEVER_ABSENT } from './absence.ts';
 import {
@@ -25,7 +26,7 @@ import { placeTargets } from './placement.ts';
 export type Founder = Pick<MapMember, 'id' | 'incarnation' | 'address' | 'zone' | 'role' | 'protocolVersion'>;
 
 export interface Bootstrap
-  extends Omit<MapSettings, 'primaries' | 'replaceAfterMs' | 'countsDowntime' | 'eviction' | 'defersMerges'> {
+  extends Omit<MapSettings, 'primaries' | 'replaceAfterMs' | 'countsDowntime' | 'eviction' | 'storeMergeMs'> {
   readonly primaries?: PrimaryChoice;
   /**
    * True if no earlier cluster existed, so no client can still hold one of its locks. Set by `--new`, or if all state
@@ -79,7 +80,7 @@ function settingsFrom(bootstrap: Bootstrap): MapSettings {
   const numbers = { partitions, replicas, min, maxLeaseMs, replaceAfterMs: 0 };
   const settings = { clusterId, clusterName, foundedAtSeconds, ...numbers, onLoss, clusterVersion, primaries };
   if (clusterVersion < VERSION_5) return settings;
-  return { ...settings, countsDowntime: true, ...(clusterVersion >= VERSION_6 && { defersMerges: true }) };
+  return { ...settings, countsDowntime: true, ...(clusterVersion >= VERSION_6 && { storeMergeMs: DEFER_MS_DEFAULT }) };
 }
 
 function memberFrom({ id, incarnation, address, zone, role, protocolVersion }: Founder, slot: number): MapMember {

@@ -95,9 +95,9 @@ function itemsOfSettings(settings: MapSettings, format: number): readonly unknow
   if (format < HEALING_VERSION) return [...items, settings.clusterVersion];
   const withHealing = [...items, settings.clusterVersion, settings.primaries, settings.replaceAfterMs];
   if (format < VERSION_5) return withHealing;
-  const { countsDowntime, eviction, defersMerges } = settings;
+  const { countsDowntime, eviction, storeMergeMs } = settings;
   const withDowntime = [...withHealing, countsDowntime ? 1 : 0];
-  if (defersMerges) return [...withDowntime, eviction ?? '', 1];
+  if (storeMergeMs) return [...withDowntime, eviction ?? '', storeMergeMs];
   return eviction ? [...withDowntime, eviction] : withDowntime;
 }
 
@@ -118,15 +118,15 @@ function readSettings(value: unknown, format: number): MapSettings | null {
     ...(format >= VERSION_5 && fields.flag() ? { countsDowntime: true } : {}),
     ...(format < VERSION_5 || fields.isAtEnd ? {} : readOptionalSettings(fields)),
   };
-  if (settings.defersMerges && settings.clusterVersion < VERSION_6) return null;
+  if (settings.storeMergeMs && settings.clusterVersion < VERSION_6) return null;
   return fields.isComplete ? settings : null;
 }
 
 /** Reads the settings that are omitted from the end of the list while they are unset. */
-function readOptionalSettings(fields: JsonFields): Pick<MapSettings, 'eviction' | 'defersMerges'> {
+function readOptionalSettings(fields: JsonFields): Pick<MapSettings, 'eviction' | 'storeMergeMs'> {
   const eviction = fields.optional(() => fields.choice(EVICTION_POLICIES));
   if (eviction !== null && fields.isAtEnd) return { eviction };
-  return { ...(eviction && { eviction }), ...(fields.integer(1, 1) === 1 && { defersMerges: true }) };
+  return { ...(eviction && { eviction }), storeMergeMs: fields.integer(WAIT_MS_MAX, 1) };
 }
 
 /** Encodes a member as an array. The slot is omitted because it equals the member's index in the list. */

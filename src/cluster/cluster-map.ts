@@ -180,8 +180,8 @@ export interface MapSettings {
   readonly countsDowntime?: true;
   /** Whether keys with a TTL are evicted near the memory limit (C33). Absent until it is set, which means `none`. */
   readonly eviction?: EvictionPolicy;
-  /** If true, SQLite stores may use a change log (`store-merge=deferred`, S38). Since cluster version 6. */
-  readonly defersMerges?: true;
+  /** How long SQLite stores may leave changes in their logs (S38). It is omitted if it is 0. Since cluster version 6. */
+  readonly storeMergeMs?: number;
 }
 
 /** The result of applying a command to the cluster map. */

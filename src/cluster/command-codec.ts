@@ -98,8 +98,8 @@ function itemsOf(command: Command): readonly unknown[] {
       if (versionNeededBy(command) < HEALING_VERSION) return fields;
       const withHealing = [...fields, command.primaries ?? '', command.replaceAfterMs ?? '', command.replicas ?? ''];
       const downtime = command.countsDowntime === undefined ? '' : Number(command.countsDowntime);
-      if (command.defersMerges !== undefined)
-        return [...withHealing, downtime, command.eviction ?? '', Number(command.defersMerges)];
+      if (command.storeMergeMs !== undefined)
+        return [...withHealing, downtime, command.eviction ?? '', command.storeMergeMs];
       if (command.eviction !== undefined) return [...withHealing, downtime, command.eviction];
       return downtime === '' ? withHealing : [...withHealing, downtime];
     }
@@ -179,7 +179,7 @@ function readCommand(fields: JsonFields): Command | null {
       if (countsDowntime !== null && fields.isAtEnd) return withDowntime;
       const eviction = fields.optional(() => fields.choice(EVICTION_POLICIES));
       if (eviction !== null && fields.isAtEnd) return { ...withDowntime, eviction };
-      return { ...withDowntime, ...(eviction && { eviction }), defersMerges: fields.flag() };
+      return { ...withDowntime, ...(eviction && { eviction }), storeMergeMs: fields.integer(WAIT_MS_MAX) };
     }
     default:
       return readStoreCommand(kind, fields);

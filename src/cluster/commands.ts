@@ -184,7 +184,7 @@ export interface SettingsCommand {
   /** Since version 5. If absent, the setting is unchanged. */
   readonly countsDowntime?: boolean;
   readonly eviction?: EvictionPolicy;
-  readonly defersMerges?: boolean;
+  readonly storeMergeMs?: number;
 }
 
 /** Raises the epoch of every partition to at least `epoch`, without changing its primary (S26). */
@@ -227,7 +227,7 @@ export function versionNeededBy(command: Command): number {
     case 'drop':
       return HEALING_VERSION;
     case 'settings':
-      if (command.defersMerges !== undefined) return VERSION_6;
+      if (command.storeMergeMs !== undefined) return VERSION_6;
       if (command.eviction !== undefined) return versionOfEviction(command.eviction);
       if (command.countsDowntime !== undefined) return VERSION_5;
       return (command.primaries ?? command.replaceAfterMs ?? command.replicas ?? null) === null

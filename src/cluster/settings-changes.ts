@@ -56,16 +56,16 @@ export function changeSettings(
     replicas = null,
     countsDowntime,
     eviction,
-    defersMerges,
+    storeMergeMs = clusterMap.settings.storeMergeMs,
   }: SettingsCommand,
 ): Applied {
   const { settings } = clusterMap;
-  const { countsDowntime: countedDowntime, defersMerges: deferredMerges, ...others } = settings;
+  const { countsDowntime: countedDowntime, storeMergeMs: previousMergeMs, ...others } = settings;
   const next: MapSettings = {
     ...others,
     ...((countsDowntime ?? countedDowntime) ? { countsDowntime: true } : {}),
     ...(eviction === undefined ? {} : { eviction }),
-    ...((defersMerges ?? deferredMerges) ? { defersMerges: true } : {}),
+    ...(storeMergeMs ? { storeMergeMs } : {}),
     replicas: replicas ?? settings.replicas,
     min: min ?? settings.min,
     onLoss: onLoss ?? settings.onLoss,
@@ -84,7 +84,7 @@ export function changeSettings(
   const isMoving = next.primaries !== settings.primaries || next.replicas !== settings.replicas;
   const isSame =
     next.min === settings.min && next.onLoss === settings.onLoss && next.eviction === settings.eviction && !isMoving;
-  const hasSameFlags = next.countsDowntime === countedDowntime && next.defersMerges === deferredMerges;
+  const hasSameFlags = next.countsDowntime === countedDowntime && next.storeMergeMs === previousMergeMs;
   if (isSame && hasSameFlags && next.replaceAfterMs === settings.replaceAfterMs) return { clusterMap, refused: null };
   const draft = new MapDraft(clusterMap);
   if (isMoving) draft.unplacedSince = draft.version;

@@ -83,6 +83,10 @@ export interface Roster {
   readonly members: readonly { readonly id: number; readonly address: string }[];
 }
 
+/** The `deferMs` of a new cluster's batches, and the limit for that setting (S38). */
+export const DEFER_MS_DEFAULT = 30_000;
+export const DEFER_MS_MAX = 300_000;
+
 export interface Claim {
   readonly partition: number;
   readonly epoch: number;
@@ -132,8 +136,8 @@ export interface Batch {
   readonly parts: readonly BatchPart[];
   /** True if clients are waiting for the batch and the cluster version allows a local store to use a journal (S34). */
   readonly mayJournal?: boolean;
-  /** True if a local store under heavy load may append the rows to its change log, and merge them later (S38). */
-  readonly mayDefer?: boolean;
+  /** How long a local store under heavy load may leave the rows in its change log (S38). The default is 0. */
+  readonly deferMs?: number;
   /**
    * Returns the next page of rows, which may be empty. Rows follow the order of `parts`, and within a part removals
    * come first. A key may be removed several times but is written at most once.

@@ -90,10 +90,10 @@ export interface SettingsChange {
    */
   readonly eviction?: 'none' | 'lru' | 'ttl';
   /**
-   * Whether a SQLite store under heavy load may log changes and merge them into its tables up to 30 s later (`deferred`),
-   * which is much cheaper. It affects only programs that read the tables with SQL, and needs cluster version 6.
+   * How long a SQLite store under heavy load may log changes before it merges them into its tables, from 0 to 5 minutes.
+   * A longer delay is cheaper, but programs that read the tables with SQL see older data. It needs cluster version 6.
    */
-  readonly storeMerge?: 'deferred' | 'immediate';
+  readonly storeMergeMs?: number;
 }
 
 /** A request to remove a member from the cluster. The member's replicas are first moved to other members. */
@@ -203,8 +203,8 @@ export interface ClusterSummary {
     readonly ttlDowntime?: string;
     /** `none`, `lru` or `ttl`. Nodes older than version 5 omit it, and never evict keys. */
     readonly eviction?: string;
-    /** `deferred` or `immediate`. Nodes older than version 6 omit it, and merge immediately. */
-    readonly storeMerge?: string;
+    /** Nodes older than version 6 omit it, and merge immediately. */
+    readonly storeMergeMs?: number;
     /** The settings that an operator has set explicitly, out of `min`, `on-loss` and `replace-after`. */
     readonly asked?: readonly string[];
   };
@@ -334,8 +334,8 @@ export interface SettingsAnswer {
   readonly ttlDowntime?: string;
   /** Repeats the `eviction` of the request, for the same reason. */
   readonly eviction?: string;
-  /** Repeats the `storeMerge` of the request, which a node older than version 6 ignores. */
-  readonly storeMerge?: string;
+  /** Repeats the `storeMergeMs` of the request, which a node older than version 6 ignores. */
+  readonly storeMergeMs?: number;
 }
 
 /** An alias of `RecoveryAnswer`, retained for compatibility. */

@@ -66,7 +66,7 @@ const commands: fc.Arbitrary<Command> = fc.oneof(
       replicas: fc.constant(null),
       countsDowntime: fc.boolean(),
       eviction: fc.constant('lru' as const),
-      defersMerges: fc.boolean(),
+      storeMergeMs: fc.nat(300_000),
     },
     { requiredKeys: ['kind', 'min', 'onLoss', 'primaries', 'replaceAfterMs', 'replicas'] },
   ),

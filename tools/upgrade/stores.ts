@@ -79,12 +79,12 @@ export async function openStores(released: Version, options: StoresOptions): Pro
     checks.push(expectNone(`${name}: ${samples.length} keys keep value, revision and TTL over ${when}`, found));
   }
   const settings = await withClient(cluster, async (client) =>
-    (await client.admin().views()).map((view) => `${'answer' in view && view.answer.cluster?.settings.storeMerge}`),
+    (await client.admin().views()).map((view) => `${'answer' in view && view.answer.cluster?.settings.storeMergeMs}`),
   );
   checks.push(
     expectNone(
       `${name}: the upgrade leaves store-merge=immediate`,
-      settings.filter((one) => one !== 'immediate'),
+      settings.filter((one) => one !== '0'),
     ),
   );
   const repeated = tokens.filter((token, index) => token <= (tokens[index - 1] ?? 0n));

@@ -107,10 +107,13 @@ const clusterSettings: readonly ClusterSetting[] = [
   },
   {
     name: 'store-merge',
-    rule: 'deferred or immediate',
-    summary: 'whether the tables of a SQLite store may be up to 30 s behind its change log under heavy load',
-    change: oneOf(['deferred', 'immediate'], (storeMerge) => ({ storeMerge })),
-    shown: ({ storeMerge = 'immediate' }) => storeMerge,
+    rule: 'a duration of at most 5m, or immediate',
+    summary: 'how far the tables of a SQLite store may be behind its change log under heavy load',
+    change: (value) => {
+      const storeMergeMs = value === 'immediate' ? 0 : parseDurationMs(value);
+      return storeMergeMs === null ? null : { storeMergeMs };
+    },
+    shown: ({ storeMergeMs }) => (storeMergeMs ? `${storeMergeMs / MS_PER_SECOND}s` : 'immediate'),
   },
 ];
 

@@ -62,7 +62,7 @@ const settingsTable: OptionTable<SettingsChange> = new OptionTable('changeSettin
   replicas: anything,
   ttlDowntime: text,
   eviction: text,
-  storeMerge: text,
+  storeMergeMs: anything,
 });
 
 /** The options of {@link ClusterAdmin.removeMember}. */
@@ -234,7 +234,7 @@ export class ClusterAdmin {
    */
   async changeSettings(change: SettingsChange): Promise<void> {
     validateOptions(settingsTable, change);
-    const { ttlDowntime, eviction, storeMerge } = await this.#proposeAndWait(
+    const { ttlDowntime, eviction, storeMergeMs } = await this.#proposeAndWait(
       { command: 'settings', ...change },
       'the settings were',
     ).catch(async (error: KeyvalError) => {
@@ -249,7 +249,7 @@ export class ClusterAdmin {
     if (ttlDowntime !== change.ttlDowntime) {
       throw new KeyvalError('KV_VERSION', 'ttl-downtime requires cluster version 5; upgrade all nodes first');
     }
-    if (storeMerge !== change.storeMerge) {
+    if (storeMergeMs !== change.storeMergeMs) {
       throw new KeyvalError('KV_VERSION', 'store-merge requires cluster version 6; upgrade all nodes first');
     }
     if (eviction !== change.eviction) {

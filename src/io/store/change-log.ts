@@ -3,7 +3,7 @@
  * tables (S38). A row that is written directly rewrites almost a page of the B-tree. In the log, it waits until many
  * changes share that page.
  */
-import { StoreError } from '../../durable/store-port.ts';
+import { DEFER_MS_DEFAULT, StoreError } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import type { Database } from './database.ts';
 import { type LogRange, LogTable } from './log-table.ts';
@@ -20,6 +20,8 @@ const ROW_BYTES_MAX = 2048;
 const PARTITION_SHARE = 1 / 16;
 /** A log is merged early once it has this share of its limit. */
 const URGENT_SHARE = 0.75;
+/** Each log is merged once in this share of the permitted delay, which leaves time for the merge itself. */
+const CYCLE_SHARE = 29 / 30;
 
 /** A merge of one partition's log, which can span transactions. */
 interface Pass {
@@ -45,7 +47,9 @@ export class ChangeLog {
   /** The partitions whose rows the current transaction writes directly. Logging later rows could reorder them. */
   readonly #direct: Set<number> = new Set();
   #pass: Pass | null = null;
-  #mayDefer = false;
+  #deferMs = 0;
+  /** The size limit of the entire log. */
+  #bytesMax = 0;
   #partitions = 1;
   /** When the rows so far would have been written at the rate of a light load. */
   #evenAtMs = 0;
@@ -56,10 +60,11 @@ export class ChangeLog {
     this.#limits = limits;
   }
 
-  /** Must be called at the start of every write transaction. `mayDefer` replaces the setting of the previous one. */
-  async onBegin(partitions: number, mayDefer: boolean = this.#mayDefer): Promise<void> {
+  /** Must be called at the start of every write transaction. `deferMs` replaces the setting of the previous one. */
+  async onBegin(partitions: number, deferMs: number = this.#deferMs): Promise<void> {
     this.#partitions = partitions;
-    this.#mayDefer = mayDefer;
+    if (deferMs < this.#deferMs) this.#dueMs.clear();
+    this.#deferMs = deferMs;
     this.#direct.clear();
     this.#sizes = await this.table.sizes();
     this.mayExist = this.#sizes !== null;
@@ -70,6 +75,9 @@ export class ChangeLog {
       this.#totalBytes += bytes;
       if (!this.#dueMs.has(partition)) this.#dueMs.set(partition, performance.now());
     }
+    // A lower limit applies only once the log has shrunk, because batches would otherwise wait for merges.
+    const bytesMax = this.#limits.logBytes * Math.max(1, deferMs / DEFER_MS_DEFAULT);
+    if (bytesMax > this.#bytesMax || this.#totalBytes <= bytesMax * URGENT_SHARE) this.#bytesMax = bytesMax;
   }
 
   /** Must be called when a transaction has failed, because it may have contained a slice of the running pass. */
@@ -82,7 +90,7 @@ export class ChangeLog {
   }
 
   get #isDeferring(): boolean {
-    return this.#mayDefer && this.#evenAtMs - performance.now() >= this.#burstMs;
+    return this.#deferMs > 0 && this.#evenAtMs - performance.now() >= this.#burstMs;
   }
 
   /**
@@ -107,7 +115,7 @@ export class ChangeLog {
   /** Returns the share of its limit that the partition's log or the entire log would use with `added` more bytes. */
   #usedShare(partition: number, added: number): number {
     const own = (this.#sizes?.get(partition) ?? 0) + added;
-    return Math.max(own / PARTITION_SHARE, this.#totalBytes + added) / this.#limits.logBytes;
+    return Math.max(own / (PARTITION_SHARE * this.#limits.logBytes), (this.#totalBytes + added) / this.#bytesMax);
   }
 
   async #append(partition: number, rows: Uint8Array): Promise<boolean> {
@@ -120,10 +128,10 @@ export class ChangeLog {
     return true;
   }
 
-  /** Each partition has its own moment in a cycle of `limits.deferMs`, so that the merges are spread evenly. */
+  /** Each partition has its own moment in the cycle, so that the merges are spread evenly. */
   #schedule(partition: number, afterMs: number): void {
-    const { deferMs } = this.#limits;
-    this.#dueMs.set(partition, afterMs + deferMs - ((afterMs + (partition * deferMs) / this.#partitions) % deferMs));
+    const cycleMs = Math.max(1, this.#deferMs * CYCLE_SHARE);
+    this.#dueMs.set(partition, afterMs + cycleMs - ((afterMs + (partition * cycleMs) / this.#partitions) % cycleMs));
   }
 
   #resize(partition: number, added: number): void {

@@ -60,8 +60,8 @@ export class JournaledStore extends StoreProxy {
   #nextStartMs = 0;
   #hasStarted = false;
   #closing: Promise<void> | null = null;
-  /** The `mayDefer` of the latest batch. */
-  #mayDefer = false;
+  /** The `deferMs` of the latest batch. */
+  #deferMs = 0;
   readonly #logMerger: LogMerger = new LogMerger(
     (isFinal) => this.call({ kind: 'mergeLog', isFinal }),
     (error) => {
@@ -99,8 +99,8 @@ export class JournaledStore extends StoreProxy {
 
   override async write(batch: Batch): Promise<BatchResult> {
     this.#throwMergeError();
-    this.#mayDefer = batch.mayDefer === true;
-    this.#logMerger.isNeeded ||= this.#mayDefer;
+    this.#deferMs = batch.deferMs ?? 0;
+    this.#logMerger.isNeeded ||= this.#deferMs > 0;
     if (!batch.mayJournal) this.#stopWriter();
     const { parts } = batch;
     if (!batch.mayJournal || parts.some(({ isWhole }) => isWhole)) return this.#writeTables(batch, []);
@@ -143,9 +143,9 @@ export class JournaledStore extends StoreProxy {
   /** Writes a batch to the tables. `pages` are the pages that have been taken from it already. */
   async #writeTables(batch: Batch, pages: (Page | null)[]): Promise<BatchResult> {
     await this.#emptyJournal();
-    const mayDefer = this.#mayDefer;
+    const deferMs = this.#deferMs;
     const next = (): Page | null => (pages.length > 0 ? (pages.shift() as Page | null) : batch.next());
-    const result = await super.write({ parts: batch.parts, next, mayDefer }).catch((error) => this.#fail(error));
+    const result = await super.write({ parts: batch.parts, next, deferMs }).catch((error) => this.#fail(error));
     this.#logMerger.start();
     for (const { partition, to } of batch.parts)
       if (!result.leftOut.includes(partition)) this.#revisions.set(partition, to);
@@ -261,9 +261,9 @@ export class JournaledStore extends StoreProxy {
   }
 
   async #merge(records: Generation, expected: ReadonlyMap<number, Revision>): Promise<void> {
-    const mayDefer = this.#mayDefer;
+    const deferMs = this.#deferMs;
     try {
-      if (!haveRevisions(await this.call<StoredCopy[]>({ kind: 'mergeJournal', records, mayDefer }), expected))
+      if (!haveRevisions(await this.call<StoredCopy[]>({ kind: 'mergeJournal', records, deferMs }), expected))
         throw new StoreError('transient', 'the database or its journal was modified by another program');
       this.#isReadBack = true;
       this.#logMerger.start();

@@ -37,10 +37,9 @@ export interface StoreLimits {
   readonly mergeMs: number;
   /** The number of changed rows that may arrive together without counting as a heavy load (S38). */
   readonly burstRows: number;
-  /** The interval at which each partition's change log is merged under heavy load, in transactions of about `sliceMs`. */
-  readonly deferMs: number;
+  /** The approximate duration of each transaction that merges the change log. */
   readonly sliceMs: number;
-  /** The size limit of the change log. */
+  /** The size limit of the change log. It grows in proportion to a delay above the default. */
   readonly logBytes: number;
 }
 
@@ -52,7 +51,6 @@ export const defaultLimits: StoreLimits = {
   silenceMs: 120_000,
   mergeMs: 1000,
   burstRows: 5000,
-  deferMs: 29_000,
   sliceMs: 25,
   logBytes: 256 * 1024 * 1024,
 };
@@ -95,13 +93,13 @@ export type Call =
       readonly kind: 'write';
       readonly parts: readonly BatchPart[];
       readonly page: Page | null;
-      readonly mayDefer: boolean;
+      readonly deferMs: number;
     }
   | { readonly kind: 'read'; readonly partition: number }
   | { readonly kind: 'drop'; readonly partition: number; readonly rescueAbove: Revision | null }
   | { readonly kind: 'writeRosters'; readonly rosters: readonly Roster[] }
   | { readonly kind: 'beat'; readonly serves: boolean }
-  | { readonly kind: 'mergeJournal'; readonly records: Generation; readonly mayDefer: boolean }
+  | { readonly kind: 'mergeJournal'; readonly records: Generation; readonly deferMs: number }
   | { readonly kind: 'mergeLog'; readonly isFinal: boolean }
   | { readonly kind: 'startJournal' | 'endJournal' }
   | { readonly kind: 'contents' | 'readRosters' | 'setAside' | 'close' };

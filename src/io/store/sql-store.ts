@@ -147,9 +147,9 @@ export class SqlStore {
   }
 
   /** Starts a write transaction, and passes the copies in the tables to `work`, which must commit it. */
-  transact<T>(work: (copies: StoredCopy[]) => Promise<T>, mayDefer?: boolean): Promise<T> {
+  transact<T>(work: (copies: StoredCopy[]) => Promise<T>, deferMs?: number): Promise<T> {
     return this.#call(async () => {
-      await this.#lock([], mayDefer);
+      await this.#lock([], deferMs);
       return work(await this.#copies());
     });
   }
@@ -158,7 +158,7 @@ export class SqlStore {
   async mergeLog(isFinal: boolean): Promise<MergeProgress> {
     if (!this.#log?.mayExist) return 'done';
     return this.#call(async () => {
-      await this.#lock([], isFinal ? false : undefined);
+      await this.#lock([], isFinal ? 0 : undefined);
       return (this.#log as ChangeLog).mergeSlice();
     });
   }
@@ -195,10 +195,10 @@ export class SqlStore {
     });
   }
 
-  write(parts: readonly BatchPart[], next: () => Promise<Page | null>, mayDefer: boolean): Promise<BatchResult> {
+  write(parts: readonly BatchPart[], next: () => Promise<Page | null>, deferMs: number): Promise<BatchResult> {
     return this.#call(async (database) => {
       const partitions = parts.map(({ partition }) => partition);
-      const copies = (await this.#advance(parts)) ? null : await this.#lock(partitions, mayDefer);
+      const copies = (await this.#advance(parts)) ? null : await this.#lock(partitions, deferMs);
       const isAccepted = (part: BatchPart): boolean => !copies || this.#accepts(part, copies.get(part.partition));
       const accepted = parts.filter(isAccepted);
       const rescued: Rescue[] = [];
@@ -226,10 +226,10 @@ export class SqlStore {
     return Boolean(owner);
   }
 
-  async #lock(partitions: readonly number[], mayDefer?: boolean): Promise<Map<number, StoredCopy>> {
+  async #lock(partitions: readonly number[], deferMs?: number): Promise<Map<number, StoredCopy>> {
     const { owner, copies } = await this.#database.beginWith(partitions);
     this.#checkOwner(owner);
-    await this.#log?.onBegin(this.user.partitions, mayDefer);
+    await this.#log?.onBegin(this.user.partitions, deferMs);
     return new Map(copies.map((copy) => [copy.partition, copy]));
   }
 

@@ -82,7 +82,7 @@ export class StoreProxy implements StorePort {
       return page;
     };
     return this.call(
-      { kind: 'write', parts: batch.parts, page: next(), mayDefer: batch.mayDefer === true },
+      { kind: 'write', parts: batch.parts, page: next(), deferMs: batch.deferMs ?? 0 },
       (flow, reply) => {
         if (flow.kind === 'taken') bytesInFlight -= flow.bytes;
         for (let pages = 0; pages < PAGES_PER_ACK && hasMore && bytesInFlight < WINDOW_BYTES; pages += 1)

@@ -98,7 +98,7 @@ function perform(call: Call, pages: PageChannel): unknown {
       return store.claim(call.claims, call.verifiesLog);
     case 'write':
       pages.onFlow({ kind: 'page', page: call.page });
-      return store.write(call.parts, () => pages.next(), call.mayDefer);
+      return store.write(call.parts, () => pages.next(), call.deferMs);
     case 'read':
       return store.read(call.partition, (rows) => pages.send(rows));
     case 'drop':
@@ -106,7 +106,7 @@ function perform(call: Call, pages: PageChannel): unknown {
     case 'startJournal':
       return store.transact((copies) => (journal as JournalFile).start(copies));
     case 'mergeJournal':
-      return store.transact((copies) => (journal as JournalFile).merge(call.records, copies), call.mayDefer);
+      return store.transact((copies) => (journal as JournalFile).merge(call.records, copies), call.deferMs);
     case 'mergeLog':
       return store.mergeLog(call.isFinal);
     case 'endJournal':

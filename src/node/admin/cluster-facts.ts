@@ -87,7 +87,7 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
       replaceAfterMs: replaceAfterOf(clusterMap),
       ttlDowntime: settings.countsDowntime ? 'count' : 'pause',
       eviction: settings.eviction ?? 'none',
-      storeMerge: settings.defersMerges ? 'deferred' : 'immediate',
+      storeMergeMs: settings.storeMergeMs ?? 0,
       asked: [
         ...(settings.min === 0 ? [] : ['min']),
         ...(settings.onLoss === 'auto' ? [] : ['on-loss']),

@@ -16,6 +16,7 @@ import { isUpDataMember, memberAt, successorOf } from '../../cluster/electorate.
 import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { askLoadCommand } from '../../cluster/store-changes.ts';
+import { DEFER_MS_MAX } from '../../durable/store-port.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import type {
   ClusterRequest,
@@ -138,7 +139,7 @@ const requestSchema = v.variant('command', [
     replicas: v.exactOptional(natural),
     ttlDowntime: v.exactOptional(v.picklist(['count', 'pause'])),
     eviction: v.exactOptional(v.picklist(EVICTION_POLICIES)),
-    storeMerge: v.exactOptional(v.picklist(['deferred', 'immediate'])),
+    storeMergeMs: v.exactOptional(natural),
   }),
   v.object({
     command: v.literal('remove'),
@@ -271,13 +272,16 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
 
 function settings(
   host: ClusterHost,
-  { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime, eviction, storeMerge }: SettingsChange,
+  { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime, eviction, storeMergeMs }: SettingsChange,
 ): SettingsAnswer {
   if (replicas !== undefined && (replicas < 1 || replicas > REPLICAS_MAX)) {
     throw usage(`replicas must be from 1 to ${REPLICAS_MAX}, got ${replicas}`);
   }
   if (typeof replaceAfterMs === 'number' && replaceAfterMs > WAIT_MS_MAX) {
     throw usage(`replace-after must be at most ${WAIT_MS_MAX} ms (49 days), got ${replaceAfterMs} ms`);
+  }
+  if (storeMergeMs !== undefined && storeMergeMs > DEFER_MS_MAX) {
+    throw usage(`store-merge must be at most ${DEFER_MS_MAX} ms (5 minutes), got ${storeMergeMs} ms`);
   }
   if (onLoss === 'load' && mapOf(host).store === undefined) {
     throw usage('on-loss=load needs a store; start every node with --store');
@@ -291,13 +295,13 @@ function settings(
     replaceAfterMs: replaceAfterMs === 'auto' ? 0 : (replaceAfterMs ?? null),
     ...(ttlDowntime === undefined ? {} : { countsDowntime: ttlDowntime === 'count' }),
     ...(eviction && { eviction }),
-    ...(storeMerge && { defersMerges: storeMerge === 'deferred' }),
+    ...(storeMergeMs !== undefined && { storeMergeMs }),
   });
   return {
     ...reply,
     ...(ttlDowntime && { ttlDowntime }),
     ...(eviction && { eviction }),
-    ...(storeMerge && { storeMerge }),
+    ...(storeMergeMs !== undefined && { storeMergeMs }),
   };
 }
 

@@ -288,7 +288,7 @@ export class CopyWriter {
     const { store, settings } = this.#clusterMap;
     // Below this cluster version, the node could be downgraded to a release that cannot read a journal (S34).
     const mayJournal = store?.mode === 'through' && settings.clusterVersion >= VERSION_5;
-    const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve), mayJournal, settings.defersMerges);
+    const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve), mayJournal, settings.storeMergeMs);
     const stillRefused = partitions.map((partition) => this.#add(batch, partition));
     this.#isWriting = true;
     let result: BatchResult;

@@ -24,7 +24,7 @@ interface PartCursor {
 export class TableBatch implements Batch {
   readonly parts: BatchPart[] = [];
   readonly mayJournal: boolean;
-  readonly mayDefer: boolean;
+  readonly deferMs: number;
   /**
    * True if the batch was aborted because there was no memory to preserve the keys that changed while it was being
    * read.
@@ -36,8 +36,8 @@ export class TableBatch implements Batch {
   readonly #reserve: (bytes: number) => boolean;
   #cursorIndex = 0;
 
-  constructor(reserve: (bytes: number) => boolean, mayJournal = false, mayDefer = false) {
-    this.mayDefer = mayDefer;
+  constructor(reserve: (bytes: number) => boolean, mayJournal = false, deferMs = 0) {
+    this.deferMs = deferMs;
     this.mayJournal = mayJournal;
     this.#reserve = reserve;
   }
@@ -72,6 +72,7 @@ export class TableBatch implements Batch {
   /** Copies the removals and the first `count` of `SMALL_SLOTS` to the page. Returns false if they are too large. */
   #copyIfSmall(keys: KeyTable, removals: Uint8Array, count: number): boolean {
     if (count < 0) return false;
+    keys.prefetch(SMALL_SLOTS, 0, count);
     let bytes = removals.length;
     let used = 0;
     for (let index = 0; index < count; index += 1) {

@@ -33,11 +33,12 @@ import {
   USER,
 } from './support/stores.ts';
 
-/** With these limits, every load is heavy and no merge ever becomes due. */
-const HEAVY = { burstRows: Number.NEGATIVE_INFINITY, deferMs: 1e12, mergeMs: 3_600_000 };
+/** With these limits, every load is heavy. With this delay, no merge ever becomes due. */
+const HEAVY = { burstRows: Number.NEGATIVE_INFINITY, mergeMs: 3_600_000 };
+const FOREVER_MS = 1e12;
 const REMOVE_A: Row = ['a', '', 0];
 
-const deferred = (...parts: Part[]): Batch => ({ ...batchOf(...parts), mayDefer: true });
+const deferred = (...parts: Part[]): Batch => ({ ...batchOf(...parts), deferMs: FOREVER_MS });
 const loggedBytes = async (site: SqliteSite) => Number(await site.sql('SELECT total(length(rows)) FROM keyval_log'));
 
 async function copyOf(t: ExecutionContext, site: SqliteSite): Promise<SqliteSite> {
@@ -47,17 +48,17 @@ async function copyOf(t: ExecutionContext, site: SqliteSite): Promise<SqliteSite
 }
 
 /** Returns a store whose tables hold A and whose log adds B, and then C while it removes A. */
-async function withLog(t: ExecutionContext, limits: Partial<StoreLimits> = {}) {
+async function withLog(t: ExecutionContext, deferMs = FOREVER_MS) {
   const site = sqliteSiteOf(t);
-  const store = await opened(t, site, { limits: { ...HEAVY, ...limits } });
+  const store = await opened(t, site, { limits: HEAVY });
   await store.write(batchOf(step(0, [A])));
-  await store.write(deferred(step(1, [B], { keys: 2 })));
-  await store.write(deferred(step(2, [REMOVE_A, C], { keys: 2 })));
+  await store.write({ ...batchOf(step(1, [B], { keys: 2 })), deferMs });
+  await store.write({ ...batchOf(step(2, [REMOVE_A, C], { keys: 2 })), deferMs });
   return { site, store };
 }
 
 /** Opens a store in the test's thread, so that the test decides when each slice of a merge runs. */
-async function manualStore(t: ExecutionContext, more: Partial<StoreLimits> = {}) {
+async function manualStore(t: ExecutionContext, more: Partial<StoreLimits> = {}, deferMs = 30_000) {
   const site = sqliteSiteOf(t);
   const limits = { ...defaultLimits, ...HEAVY, sliceMs: 0, ...more };
   const database = new Sqlite(new SqliteFile(site.path, 0), false, () => {});
@@ -67,7 +68,7 @@ async function manualStore(t: ExecutionContext, more: Partial<StoreLimits> = {})
   await store.open(USER);
   const write = (...parts: Part[]) => {
     const batch = batchOf(...parts);
-    return store.write(batch.parts, async () => batch.next(), true);
+    return store.write(batch.parts, async () => batch.next(), deferMs);
   };
   const read = (partition: number, take: (rows: Uint8Array) => void) =>
     store.read(partition, async (rows) => take(rows));
@@ -111,7 +112,7 @@ test('S38: rows go directly to the tables under a light load, with store-merge=i
 });
 
 test('S38: the log is merged in the background when it is due, and removed when deferring ends', async (t) => {
-  const { site, store } = await withLog(t, { deferMs: 300 });
+  const { site, store } = await withLog(t, 300);
   await until(async () => `${await keysInTables(site)}` === 'b,c');
   await store.write(batchOf(step(3, [A], { keys: 3 })));
   await until(async () => (await formatOf(site)) === '1');
@@ -170,6 +171,27 @@ test('S38: the log stays within its size limit even if no background merge runs'
   }
   t.is(Math.max(...sizes), 9 * 1030);
   await holds(t, store, rows);
+});
+
+test('S38: the size limit of the entire log grows in proportion to a delay above 30 s', async (t) => {
+  const row = manyRows(1, 1000);
+  for (const [deferMs, expectedRows] of [
+    [1000, 16],
+    [30_000, 16],
+    [60_000, 32],
+  ] as const) {
+    const { site, write } = await manualStore(t, { logBytes: 16 * 1030 }, deferMs);
+    for (let partition = 1; partition <= 40; partition += 1)
+      for (const part of [step(0, [], { partition }), step(1, row, { partition })]) await write(part);
+    t.is(await loggedBytes(site), expectedRows * 1030);
+  }
+});
+
+test('S38: lowering the delay merges the changes that were logged under the longer one', async (t) => {
+  const { site, store } = await withLog(t);
+  await store.write({ ...batchOf(step(3, [], { keys: 2 })), deferMs: FOREVER_MS / 2 });
+  await until(async () => `${await keysInTables(site)}` === 'b,c');
+  await holds(t, store, [B, C]);
 });
 
 test('S24: a torn, truncated, missing or foreign log is reported as damage and never merged', async (t) => {
@@ -290,7 +312,7 @@ test('S1: the store agrees with a Map while random batches use the journal, the 
   const random = new Prng(2);
   const site = sqliteSiteOf(t);
   const store = await opened(t, site, {
-    limits: { ...HEAVY, mergeMs: 20, deferMs: 100, sliceMs: 0, logBytes: 2 ** 23 },
+    limits: { ...HEAVY, mergeMs: 20, sliceMs: 0, logBytes: 2 ** 23 },
   });
   const model = new Map<string, Row>();
   const expected = (): Row[] => [...model.values()].sort(([one], [other]) => (one < other ? -1 : 1));
@@ -304,7 +326,7 @@ test('S1: the store agrees with a Map while random batches use the journal, the 
     for (const row of puts) model.set(row[0], row);
     const isWhole = random.below(50) === 0;
     const batch = batchOf(step(from, isWhole ? expected() : [...removals, ...puts], { keys: model.size, isWhole }));
-    await store.write({ ...batch, mayJournal: from % 200 >= 100, mayDefer: from % 50 < 45 });
+    await store.write({ ...batch, mayJournal: from % 200 >= 100, deferMs: from % 50 < 45 ? 100 : 0 });
     if (from % 10 === 0) await holds(t, store, expected());
   }
   await store.close();

@@ -63,11 +63,12 @@ scenario(
   'S38: a new cluster lets its stores defer merges, and store-merge changes that without affecting other settings',
   { stores: [LOCAL_BEHIND, LOCAL_THROUGH] },
   async (t, c) => {
-    t.true((await batchOfPut(c)).mayDefer);
-    for (const storeMerge of ['immediate', 'deferred'] as const) {
-      await c.client.admin().changeSettings({ storeMerge });
+    t.is((await batchOfPut(c)).deferMs, 30_000);
+    await t.throwsAsync(c.client.admin().changeSettings({ storeMergeMs: 300_001 }), { code: 'KV_USAGE' });
+    for (const storeMergeMs of [0, 300_000]) {
+      await c.client.admin().changeSettings({ storeMergeMs });
       await c.client.admin().changeSettings({ eviction: 'ttl' });
-      t.is((await batchOfPut(c)).mayDefer, storeMerge === 'deferred');
+      t.is((await batchOfPut(c)).deferMs, storeMergeMs);
       t.true(c.map.settings.countsDowntime);
       t.deepEqual(decodeMap(encodeMap(c.map))?.settings, c.map.settings);
     }

@@ -14,6 +14,8 @@ const VALUES = Array.from({ length: 1000 }, (_, index) => valueFor(keyAt(index))
 export interface WriteSettings extends Settings {
   /** How long a load runs before it is measured. A SQLite store merges at its full rate only after 30 s (S38). */
   readonly warmUpMs: number;
+  /** The setting `store-merge` of the larger cluster in the comparison of sizes. */
+  readonly mergeDelayMs: number;
 }
 
 export interface Cost {

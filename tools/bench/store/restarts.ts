@@ -1,6 +1,7 @@
 /** Measures the time that servers need to restart from their data on disk. */
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
+import { DEFER_MS_DEFAULT } from '../../../src/durable/store-port.ts';
 import { processCpuMs } from '../../proc.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate, secondsFor } from '../sampling.ts';
@@ -78,18 +79,25 @@ export async function compareSizes({
   rounds,
   roundMs,
   warmUpMs,
+  mergeDelayMs,
 }: WriteSettings): Promise<(Comparison | Measurement)[]> {
   await using stack = new AsyncDisposableStack();
-  const open = async (keys: DataSet): Promise<() => Promise<Cost & { readonly recoveryMicros: number }>> => {
+  const open = async (
+    keys: DataSet,
+    storeMergeMs: number,
+  ): Promise<() => Promise<Cost & { readonly recoveryMicros: number }>> => {
     const cluster = stack.use(await KeyvalCluster.open({ nodes: 3, store: 'behind', folder, port }));
     await cluster.fill(keys);
     return async () => {
       await using client = await cluster.connect();
+      await client.admin().changeSettings({ storeMergeMs });
+      // A longer delay lengthens the cycle of merges, which the warm-up and the round must both cover.
+      const factor = storeMergeMs / DEFER_MS_DEFAULT;
       const cost = await measureCost(
         onRandomKey(keys, (key, value) => client.put(key, value)),
         cluster.pids,
-        warmUpMs,
-        roundMs,
+        factor * warmUpMs,
+        factor * roundMs,
       );
       await cluster.kill();
       const seconds = await secondsFor(() => cluster.start());
@@ -98,8 +106,8 @@ export async function compareSizes({
     };
   };
   const { large, small } = await alternate(rounds, {
-    large: await open(data),
-    small: await open(new DataSet(Math.floor(data.size / 10), folder)),
+    large: await open(data, mergeDelayMs),
+    small: await open(new DataSet(Math.floor(data.size / 10), folder), DEFER_MS_DEFAULT),
   });
   const measures = [
     ['puts/s', 'perSecond'],

@@ -78,11 +78,12 @@ await runTool(
         30,
         600,
       ),
+      mergeDelay: integer('the setting store-merge in seconds for the larger cluster of size', 30, 1, 300),
       folder: text('where to create temporary files; its disk determines the durable writes', tmpdir()),
       port: integer('the first port to try', 26_950, 1, 65_000),
     },
   },
-  async ({ groups, keys, rounds, seconds, warmUp, folder: parentFolder, port }) => {
+  async ({ groups, keys, rounds, seconds, warmUp, mergeDelay, folder: parentFolder, port }) => {
     const folder = prepareRun(parentFolder);
 
     const settings: WriteSettings = {
@@ -92,6 +93,7 @@ await runTool(
       rounds,
       roundMs: seconds * 1000,
       warmUpMs: warmUp * 1000,
+      mergeDelayMs: mergeDelay * 1000,
     };
     const title = `${keys.toLocaleString('en')} keys. Medians of ${rounds} rounds; ratios are followed by their range.`;
     await measureGroups(GROUPS, groups, settings, title);

@@ -17,7 +17,7 @@ if (import.meta.main) {
   const [url = '', mode] = process.argv.slice(2);
   // With these limits, a merge is running most of the time.
   const store = proxyOf(url, '', {
-    limits: { burstRows: 0, deferMs: 150, sliceMs: 0, mergeMs: 10, logBytes: 2 ** 23 },
+    limits: { burstRows: 0, sliceMs: 0, mergeMs: 10, logBytes: 2 ** 23 },
   });
   await store.open(USER);
   for (let [from = 0] = await marksOf(store); ; from += 1) {
@@ -28,7 +28,7 @@ if (import.meta.main) {
         { keys: KEYS },
       ),
     );
-    await store.write({ ...batch, mayDefer: true, mayJournal: mode === 'through' });
+    await store.write({ ...batch, deferMs: 150, mayJournal: mode === 'through' });
     writeSync(1, `${from + 1}\n`);
   }
 }
