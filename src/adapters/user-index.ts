@@ -4,6 +4,8 @@
  *
  * A session that is being regenerated has no entry until it is saved. `destroySessionsOf` therefore also writes a
  * *revocation*, the key `PREFIX.revoked/USER/.keep`, which that save checks afterwards.
+ *
+ * The tag is in the entry instead of the session's key, so that the session stays where released adapters read it.
  */
 import type { SessionData } from 'express-session';
 import { describeValue } from '../base/option-table.ts';

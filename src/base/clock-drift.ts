@@ -15,7 +15,10 @@ export function grantorWaitMs(leaseMs: number): number {
   return leaseMs * (1 + CLOCK_DRIFT) + CLOCK_SLACK_MS;
 }
 
-/** Returns the longest lease that a holder may assume if the grantor waits `waitMs`. */
+/**
+ * Returns the longest lease that a holder may assume if the grantor waits `waitMs`. Use it instead of `grantorWaitMs`
+ * where a longer wait would delay a failover.
+ */
 export function holderLeaseMs(waitMs: number): number {
   return Math.floor((waitMs - CLOCK_SLACK_MS) / (1 + CLOCK_DRIFT));
 }

@@ -111,6 +111,7 @@ export class Clients {
 
   /**
    * Runs `work` with a dedicated client for one large value, so that a slow HTTP caller does not block other requests.
+   * The binary protocol has no flow control for a single request, and TCP's would stop the entire connection.
    * @throws KeyvalError KV_OVERLOADED if too many values, or too many bytes, are being streamed.
    */
   async withStreamClient<T>(

@@ -5,6 +5,8 @@
  *
  * A folder is represented by its prefix, which ends with a delimiter. No listed key can look the same, because a key
  * with a delimiter after the listing's prefix belongs to a folder.
+ *
+ * Seeking needs no index of folders and no frame of its own, but can cost one round trip per folder.
  */
 import { writePrefixEnd } from '../base/byte-order.ts';
 import { type KeySpan, spanAfter } from '../client/requests/key-span.ts';

@@ -4,6 +4,9 @@
  * value, the revision and the deadline. The sums do not depend on the order of the entries, and two nodes that hold the
  * same entries in a bucket compute the same sum (S35). The hash is part of the protocol between nodes, and is not
  * cryptographic.
+ *
+ * One comparison covers equal, older and diverged copies. It costs a pass of hashing on each side, which is cheaper
+ * than encoding and inserting the keys.
  */
 import { hashBytes, hashView, readI32, writeU32 } from '../base/bytes.ts';
 import { absorb, finish } from '../base/mix.ts';

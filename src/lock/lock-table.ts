@@ -16,6 +16,8 @@
  * priority over the queue, as in the VMS lock manager. A new conversion goes after the pending ones, except that it
  * goes before the first one that its current mode blocks, because the two would otherwise wait for each other. Waiters
  * therefore do not starve, and the conversions of one lock never form a cycle.
+ *
+ * A converting holder needs that priority: it may block the queue, so it would deadlock at the end of it.
  */
 
 import type { Arena } from '../base/arena.ts';

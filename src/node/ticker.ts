@@ -1,5 +1,6 @@
 /**
- * Schedules a node's periodic tick, which sends the heartbeats and runs all other periodic work.
+ * Schedules a node's periodic tick, which sends the heartbeats and runs all other periodic work. The gossip protocol
+ * has its own timer.
  *
  * An idle node spends most of its CPU time on waking up and on socket calls. A node therefore ticks when the Raft
  * leader's heartbeat arrives, so that its reply and its own heartbeat share one wake-up and one socket write. Without

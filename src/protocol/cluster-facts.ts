@@ -5,6 +5,8 @@
  * A client sends `transfer` to the partition's primary. A node rejects `reform` while it has a link to another member.
  * Because the node may be cut off, a client must also send `isTrial: false` only if no other member replies to
  * `status`, including members that an earlier forced recovery separated from this cluster.
+ *
+ * `keyval cluster recover` sends `reform`.
  */
 
 export type ClusterRequest =

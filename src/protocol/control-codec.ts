@@ -21,7 +21,12 @@
  *        16 × (newest protocol version − 1)
  * ```
  *
- * cluster/cluster-map-codec.ts encodes commands. A promise is saved in the state directory in the layout of FNDQ.
+ * The *settings* of a bootstrap set are its fields from `name` to `flags`. FNDC's recovery suffix is the part of the
+ * cluster ID after `~`. A node without a cluster treats JOIN as an announcement of the sender. The receiver of GONE
+ * ignores a map that does not list it as removed.
+ *
+ * cluster/command-codec.ts encodes commands, and cluster/cluster-map-codec.ts the map. A promise is saved in the state
+ * directory in the layout of FNDQ.
  */
 
 import { ByteReader } from '../base/byte-reader.ts';

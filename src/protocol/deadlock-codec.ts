@@ -16,6 +16,9 @@
  *
  * A lock's waits list the conversions first and then the queue, each in order. A wait has flow 0 if it is listed only
  * because other requests are queued after it. Grants without a flow are omitted.
+ *
+ * An owner is a flow number with the first 8 bytes of the session ID, which all sessions of a client share. A lock's
+ * key is only for display: it is truncated, and has U+FFFD in place of invalid UTF-8.
  */
 import type { ByteReader } from '../base/byte-reader.ts';
 import { bytesEqual, hexOf } from '../base/bytes.ts';

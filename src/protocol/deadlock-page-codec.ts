@@ -11,6 +11,10 @@
  * A member ignores kind 2 more than 2 s after the previous request. After the last page, kind 2 has no reply and only
  * keeps the round valid for DLKV. An owner's bucket is (the first u32 of its session ID + its flow) mod 2^20, and
  * bucket N is bit N mod 8 of byte N / 8 in the bitmap.
+ *
+ * `after` is the time for which a request must have waited to count. The reply to kind 0 has the owners on its last
+ * page. Any page may be empty. A report is partial if the sender skipped waits because it was not serving their
+ * partition or lacked its lease. A member can take part in a full and a short search (L19) at the same time.
  */
 import { readU32 } from '../base/bytes.ts';
 import { OWNER_BITMAP_BYTES, OWNER_BUCKETS, OwnerFilter } from '../base/owner-filter.ts';

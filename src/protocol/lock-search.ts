@@ -1,4 +1,8 @@
-/** Defines which locks a search finds (L14). Primaries apply it, and clients apply it to the replies of older nodes. */
+/**
+ * Defines which locks a search finds (L14). Primaries apply it, and clients apply it to the replies of older nodes.
+ *
+ * A listing is limited and omits waiters, so a filter in the caller alone would miss locks.
+ */
 import { printable } from '../base/printable.ts';
 import { bytesToText, resolveEscapes } from '../base/raw-text.ts';
 

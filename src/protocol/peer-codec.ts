@@ -4,7 +4,7 @@
  * APND carries all log entries that one event-loop turn appended for a follower. `length` counts the bytes after it.
  * `configuration` is the sender's epoch (R2) and `epoch` is the entry's. `commit` is the last committed operation of
  * that epoch, or 0 if there is none. A record of kind 0 carries only the commit point, and its `operation` is the last
- * one sent.
+ * one sent. Operations count from 1 within an epoch, and `timeMs` is the entry's log time in Unix milliseconds (R23).
  *
  *   APND   incarnation 8 bytes (the sender's) | record …
  *          record: length u32 | partition u16 | configuration u32 | epoch u32 | operation u32 | commit u32 |
@@ -19,8 +19,8 @@
  *
  * BEAT is the heartbeat, sent every 100 ms; a node that is silent for 600 ms is considered down. `sent` is the sender's
  * clock in microseconds. `echo` repeats the last `sent` that the sender received, and grants the receiver a lease
- * counted from that time (R12). An `echo` of 0 grants nothing. `version` is the version of the cluster map that the
- * sender has applied.
+ * counted from that time (R12). An `echo` of 0 grants nothing, so `sent` is never 0. `version` is the version of the
+ * cluster map that the sender has applied.
  *
  *   BEAT   incarnation 8 bytes | flags u8 | version u32 | sent u48 | echo u48 | capacity u48
  *
@@ -44,8 +44,9 @@
  *   EVCT   partition u16 | epoch u32 | operation u32 | bytes u32 | idleMs u32
  *          A backup that has applied the log up to that operation requests the eviction of keys of that size (C34).
  *          `idleMs` is present only with `eviction=lru`. It is the time for which each victim must have been idle.
+ *          There is no reply, and the primary may evict less, so the backup repeats the request while it needs memory.
  *   IDLE   partition u16 | epoch u32 | idleMs u32
- *          A primary reports how long its least recently used key has been idle (C38).
+ *          A primary reports how long its least recently used key has been idle, or 0 if no key is evictable (C38).
  *   USED   key
  *          A backup reports a key of which it has served a stale read (C37).
  *   SNAP   partition u16 | configuration u32 | number u32 | slice …
@@ -53,7 +54,7 @@
  *          and no slice asks for the digest of the receiver's base copy (S36).
  *   SNPD   partition u16 | configuration u32 | number u32 | status u8
  *          Acknowledges a chunk: 0 send more, 1 snapshot installed, 2 start over, 3 out of memory. The reply to number
- *          0 continues with keys u32 | sum u32 u32 × buckets, if the sender has a base copy.
+ *          0 has status 0, and continues with keys u32 | sum u32 u32 × buckets, if the sender has a base copy.
  *   STLL   incarnation 8 bytes | nodeId u48 | stalledMs u32
  *          Reports how long the sender's main thread has been blocked. Another thread sends it on the liveness
  *          link. A report is valid for 300 ms and is repeated while the stall lasts.

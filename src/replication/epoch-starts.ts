@@ -2,6 +2,8 @@
  * Records the position at which each epoch starts in a partition's log, like Kafka's leader epoch cache (KIP-101). This
  * converts between log positions and revisions (epoch, operation). Only one primary appends in an epoch, so two logs
  * that contain the same revision are identical up to that entry.
+ *
+ * After a failover, the primary and a backup therefore usually find their last common entry with one message.
  */
 import { assert } from '../base/assert.ts';
 import { NO_REVISION, type Revision } from '../base/revision.ts';

@@ -1,6 +1,8 @@
 /**
  * Benchmarks one simulated gossip cluster with encrypted traffic, and yields each measurement as a line of text as soon
  * as it is available.
+ *
+ * Computation takes no simulated time, so the figures do not depend on the machine. Bytes exclude retransmissions.
  */
 
 import { digits, spreadOf, spreadText } from '../figures.ts';

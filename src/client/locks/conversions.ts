@@ -9,6 +9,9 @@
  * The caller's wait is bounded, but the conversion can outlive it: the client repeats the cancellation (CNCL) of an
  * upgrade, or the downgrade request itself, until the node replies. Until then, the node holds the lock in the client's
  * mode or a stronger one, and the client starts no other conversion of that lock.
+ *
+ * A direct conversion between concurrent-write and protected-read could admit conflicting holders before the client
+ * has received its grant.
  */
 
 import { isDownward, LockMode } from '../../base/lock-mode.ts';

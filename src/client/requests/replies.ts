@@ -147,7 +147,8 @@ export class Replies {
 
   /**
    * Handles the reply that a lock request has joined the wait queue. The node now tracks the request in that queue, so
-   * its sequence number no longer counts as unacknowledged (L5).
+   * its sequence number no longer counts as unacknowledged (L5). Otherwise, a long wait would stop the bounded window
+   * of retained outcomes from advancing, and block the session's later writes (R22).
    */
   #onQueued(operation: Operation): void {
     operation.queued = true;

@@ -5,6 +5,9 @@
  *
  * The socket is wrapped in a channel before any data arrives, so that the node's limits on unauthenticated connections
  * also cover clients that send nothing or stall in the handshake.
+ *
+ * This layer only records a TLS problem, as `tlsFault`. The login then rejects the connection with a frame that the
+ * client can understand.
  */
 import { Socket } from 'node:net';
 import type { Channel, ChannelHandler } from '../../base/ports.ts';

@@ -2,6 +2,8 @@
  * Spreads the cleanup of disconnected sockets over several event-loop turns. When a proxy restarts, thousands of
  * connections end at the same time, and closing them all in one turn would delay requests and heartbeats by half a
  * second.
+ *
+ * A handler may therefore be notified of a close several turns late.
  */
 import { Socket } from 'node:net';
 

@@ -5,6 +5,8 @@
  *
  * To keep the latency of other requests low, the work in flight is limited (row-window.ts), and only a little is
  * started per event-loop turn. Work is counted in units of one put. Concurrent loads are served round-robin.
+ *
+ * Writing through a client means that routing, retries and outcomes are implemented only once.
  */
 
 import { readU32 } from '../../base/bytes.ts';

@@ -4,6 +4,8 @@
  * The value is read at the time of the grant, or later while the lock is still held, so it is never stale. If the key
  * is due to expire (R23) or the value does not fit in one frame, the reply omits the value and the client reads it
  * separately.
+ *
+ * The read needs no read lease, because the grant is a committed entry.
  */
 
 import { GotFlag } from '../../protocol/client-codec.ts';

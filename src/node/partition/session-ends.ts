@@ -1,7 +1,7 @@
 /**
  * Ends sessions on a partition's primary (L3, R22). One log entry ends a session and releases all its locks, which
  * would stall every replica if there were many. The locks of such a session are therefore released gradually first,
- * with one entry per lock.
+ * with one entry per lock. These are ordinary `cancel` entries, which every cluster version understands.
  *
  * To other clients the session appears to end immediately, because a request for one of its locks releases that lock
  * first.

@@ -2,6 +2,9 @@
  * Enforces a user's permissions in front of the request handler. Every frame on a user's connection, including those
  * inside a batch, is checked here before it is served, deferred or forwarded. Unknown opcodes are rejected. Connections
  * that logged in with the cluster secret bypass this check.
+ *
+ * A user's session IDs get a prefix that is a keyed hash, which separates users without any replicated state. When a
+ * user loses a permission, the node closes the user's connections, so requests in flight need no second check.
  */
 
 import { hexOf, readU16 } from '../../base/bytes.ts';

@@ -7,6 +7,7 @@
  *
  *     slice            checksum u32 | sequence u32 | parts …
  *                      The checksum is the CRC-32 of the rest of the slice, seeded with the previous checksum.
+ *                      The sequence starts at 0.
  *     part             tag u8 | length u32 | body
  *
  *      1 head          version u8 | partition u16 | epoch u32 | operation u32 | position u48 | timeMs u48 |
@@ -32,7 +33,7 @@
  *     13 held          Request numbers, u32 each: each session's locks in the order in which they were granted.
  *      7 waits         Request numbers, u32 each: each session's waits in the order in which they started.
  *      8 freeRequests  The free request numbers, u32 each. They are reused from the end of the list.
- *     14 losses        Starts the history of lost locks: total count u48 | sinceMs u48
+ *     14 losses        Starts the history of lost locks: total count u48 | log time since which it is complete u48
  *     15 loss          One of the most recently lost locks, oldest first:
  *                      cause u8 | atMs u48 | key length u16 | token u32 u32 | mode u8 | flow u32 | sinceMs u48 |
  *                      delayMs u32 | has session u8 | session ID 16 bytes, if present | name text16 |
@@ -47,9 +48,10 @@
  *                      for each name: position of its change u48 | length u8 | name. A name of the prefix length
  *                      stands for all keys that start with it.
  *      9 entry         key length u16 | value length u32 | epoch u32 | operation u32 | deadlineMs u64 | key | value
- *                      The deadline of an ephemeral key is 2^53 − 1.
+ *                      The deadline is in log time. It is 0 without a TTL, and 2^53 − 1 for an ephemeral key.
  *     10 more          Further bytes of the preceding entry's value, if it did not fit into one slice.
  *     11 end           The counts: sessions u32 | locks u32 | waits u32 | keys u32
+ *                      In a differential snapshot, `keys` includes those that the receiver retains from its base copy.
  *
  * Parts appear in the order listed, and sessions in any order among themselves. Session slots and request numbers are
  * preserved, including their free lists, because the results of later log entries refer to them. The slots of keys and

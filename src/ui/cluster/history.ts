@@ -3,6 +3,8 @@
  *
  * Each report is compared with the same node's previous one, on that node's clock, so a restart or a slow reply causes
  * no spike.
+ *
+ * The page retains the history, so that a node needs no timer and no memory for charts.
  */
 import type { NodeReport, StatusDocument } from '../../documents/status-json.ts';
 import type { CounterFacts, HistogramFacts } from '../../protocol/node-facts.ts';

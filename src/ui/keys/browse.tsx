@@ -1,4 +1,8 @@
-/** The key browser: one live page of the folders and keys with a prefix. */
+/**
+ * The key browser: one live page of the folders and keys with a prefix.
+ *
+ * It polls the visible page, because a watch would first list the entire prefix.
+ */
 import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { resolveEscapes } from '../../base/raw-text.ts';

@@ -1,6 +1,8 @@
 /**
  * Keeps the current view in the URL's fragment, as in `#/keys?prefix=app/`. The page's own path never changes, so its
  * relative URLs work under any sub-path of a proxy.
+ *
+ * A browser does not send the fragment, so the node needs no list of views.
  */
 import { useEffect, useState } from 'preact/hooks';
 import { parseQuery, type Query, withQuery } from './query.ts';

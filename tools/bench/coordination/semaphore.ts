@@ -5,6 +5,8 @@
  *
  * Each caller works for 5 ms. keyval serves the callers in order, whereas redis-semaphore lets a caller take the permit
  * that it has just released, which explains its long waits.
+ *
+ * Three nodes grant slightly fewer permits than one, because they replicate each grant before the next holder starts.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';

@@ -5,6 +5,9 @@
  * Memory is measured first, because a node retains capacity once it has allocated it. After a warm-up at a small size,
  * the baseline is taken once, and the peaks of both sizes are compared with it. CPU time is measured last, when the JIT
  * has compiled the code.
+ *
+ * A CPU sample does the same total work at both sizes. The cases `members` and `gossip` run in the simulator, and
+ * include its cost.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -1,6 +1,10 @@
 /**
  * Runs one seed of the gossip simulation. Members write, delete and make quorum calls under random faults. The run has
  * three phases. After each, all faults are lifted and the members must converge.
+ *
+ * Datagrams are lost, duplicated, reordered, replayed or mixed with garbage. The network is cut in both directions, in
+ * one, or only for UDP or TCP. Members are killed, restarted, stopped, paused or slowed down, and their clocks can be
+ * wrong by up to a year.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import { pick } from '../../../src/testing/cluster/swarm.ts';
