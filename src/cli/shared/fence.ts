@@ -6,8 +6,8 @@
 import type { Fence } from '../../client/input/fence.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { usage } from '../../errors.ts';
-import { type CommandOption, type OptionTable, valueOption } from './command-line.ts';
-import { literalKey } from './key.ts';
+import { type CommandOption, flag, type OptionTable, valueOption } from './command-line.ts';
+import { base64Key, literalKey } from './key.ts';
 import type { Values } from './values.ts';
 
 export const fenceOptions: OptionTable = {
@@ -15,6 +15,7 @@ export const fenceOptions: OptionTable = {
     'write only while the lock is held with this fencing token, which keyval lock provides in KEYVAL_FENCE',
   ),
   'lock-key': lockKeyOption('KEY'),
+  'base64-lock-key': flag('decode --lock-key from base64, as inside keyval lock --base64-key'),
 };
 
 /** Defines `--lock-key` for a command in which it defaults to `operand`. */
@@ -24,13 +25,17 @@ export function lockKeyOption(operand: string): CommandOption {
 
 /**
  * Returns the `fence` option for a write to `key`, or an empty object if `--fence` was not passed.
- * @throws KeyvalError KV_USAGE if the token is invalid, or if `--lock-key` was passed without `--fence`.
+ * @throws KeyvalError KV_USAGE if the token or the key is invalid, or if an option lacks the one that it refines.
  */
 export function fenceOf(key: Key, values: Values): { readonly fence?: Fence } {
   const token = tokenOf(values.text('fence'));
   const lockKey = values.text('lock-key');
   if (token === undefined && lockKey !== undefined) throw usage('--lock-key requires --fence');
-  return token === undefined ? {} : { fence: { key: lockKey === undefined ? key : literalKey(lockKey), token } };
+  const isBase64 = values.flag('base64-lock-key');
+  if (isBase64 && lockKey === undefined) throw usage('--base64-lock-key requires --lock-key');
+  if (token === undefined) return {};
+  if (lockKey === undefined) return { fence: { key, token } };
+  return { fence: { key: isBase64 ? base64Key('--lock-key', lockKey) : literalKey(lockKey), token } };
 }
 
 /** Parses `--fence`. An empty value, which an unset shell variable produces, is an error and never means "no fence". */

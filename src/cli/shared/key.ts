@@ -58,7 +58,14 @@ export function prefixInsteadOf(
 }
 
 function decodeOperand(name: string, operand: string, values: Values): Key {
-  if (!values.flag('base64-key')) return literalKey(operand);
+  return values.flag('base64-key') ? base64Key(name, operand) : literalKey(operand);
+}
+
+/**
+ * Decodes the argument `name` from base64.
+ * @throws KeyvalError KV_USAGE if the base64 is invalid.
+ */
+export function base64Key(name: string, operand: string): Key {
   const bytes = Buffer.from(operand, 'base64');
   if (bytes.toString('base64').replace(/=+$/, '') === operand.replace(/=+$/, '')) return new Uint8Array(bytes);
   throw usage(`${name} is not valid base64: '${operand}'`);

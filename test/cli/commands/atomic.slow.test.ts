@@ -51,6 +51,8 @@ test.serial('`keyval atomic` rejects an invalid transaction before contacting a 
     [[join(folderFor(t), 'absent')], '', /absent does not exist/],
     [['[{"get":"a"}]'], '', /pass JSON with --operations/],
     [['--fence', '1'], '[{"get":"a"}]', /requires --lock-key/],
+    [['--fence', '1', '--base64-lock-key'], '[{"get":"a"}]', /--base64-lock-key requires --lock-key/],
+    [['--fence', '1', '--lock-key', '{a}', '--base64-lock-key'], '[{"get":"a"}]', /--lock-key is not valid base64/],
   ];
   for (const [args, input, message] of cases) {
     const { code, stderr } = await keyval(t, '', ['atomic', ...args], { input });

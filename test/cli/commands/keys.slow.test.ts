@@ -98,6 +98,23 @@ test.serial(
   },
 );
 
+test.serial('L9: with --base64-lock-key, a lock on a binary key fences a write to another key', async (t) => {
+  const key = Buffer.from('{bin}\0\xff', 'latin1');
+  const lock = await client.lock(key);
+  const args = [
+    'incr',
+    '{bin}n',
+    '--fence',
+    `${lock.token}`,
+    '--lock-key',
+    key.toString('base64'),
+    '--base64-lock-key',
+  ];
+  t.deepEqual(await run(t, args), ok('1\n'));
+  await lock.release({ confirm: true });
+  t.is((await run(t, args)).code, 6);
+});
+
 test.serial('put stores binary data from stdin byte for byte', async (t) => {
   const value = Buffer.from([0xff, 0, 0x0a, 0x0d, 0x80]);
   t.is((await run(t, ['put', 'binary', '-'], { input: value })).code, 0);
