@@ -152,7 +152,9 @@ async function writeUntilKilled(
 }
 
 async function completeUntil(cluster: ProcessCluster, kv: Client): Promise<number> {
-  return Math.min(...(await loadsOf(cluster, kv)).map((line) => line.completeUntil));
+  const times = (await loadsOf(cluster, kv)).map((line) => line.completeUntil);
+  if (times.every((time) => time !== null)) return Math.min(...times);
+  throw new Error('a node loaded a damaged or incomplete copy after a kill');
 }
 
 export function isAnswered({ answeredMs }: Write): boolean {

@@ -16,7 +16,8 @@ export const STOP_GRACE_MS = 60_000;
 /** The fields of the log event `partitions loaded from the store`. */
 interface LoadLine {
   readonly count: number;
-  readonly completeUntil: number;
+  /** Null if a copy was damaged or lacked rows. */
+  readonly completeUntil: number | null;
   readonly loss: 'none' | 'some' | 'unknown';
   readonly rescueFiles: readonly string[];
 }
