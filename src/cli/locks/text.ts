@@ -86,7 +86,7 @@ function reasonOf({ cause, by, delayMs }: PastLoss): string {
     case 'closed':
       return 'its session was closed while it held the lock';
     case 'given-back':
-      return 'the lease expired on the client before a renewal was acknowledged, so the client released the lock';
+      return 'the client gave the lock up, because the lease expired on the client, or its program hung or exited';
     case 'broken':
       return `broken by ${actor}`;
     case 'delay-ended':

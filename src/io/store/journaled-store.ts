@@ -1,8 +1,9 @@
 /**
  * A SQLite store with a journal in front of its tables (S34). A small batch that clients are waiting for is committed
- * by one synced write to the journal, without involving the worker thread. The worker merges the journal into the
- * tables in the background, while further batches commit. Any other batch is written to the tables, after the journal.
- * Under heavy load, the worker puts the rows of both into the change log first (S38).
+ * by one synced write to the journal, without involving the worker thread. The changes that arrive meanwhile share the
+ * next sync. The worker merges the journal into the tables in the background, while further batches commit. Any other
+ * batch is written to the tables, after the journal. Under heavy load, the worker puts the rows of both into the
+ * change log first (S38).
  */
 
 import { compareRevisions, type Revision } from '../../base/revision.ts';
