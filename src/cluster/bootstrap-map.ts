@@ -5,8 +5,8 @@
  */
 
 import { assert } from '../base/assert.ts';
+import { DEFER_MS_DEFAULT } from '../base/merge-delay.ts';
 import { HEALING_VERSION, SETTINGS_VERSION, VERSION_5, VERSION_6 } from '../base/versions.ts';
-import { DEFER_MS_DEFAULT } from '../durable/store-port.ts';
 import { usage } from '../errors.ts';
 import { NEVER_ABSENT } from './absence.ts';
 import {

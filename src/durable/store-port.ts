@@ -83,10 +83,6 @@ export interface Roster {
   readonly members: readonly { readonly id: number; readonly address: string }[];
 }
 
-/** The `deferMs` of a new cluster's batches, and the limit for that setting (S38). */
-export const DEFER_MS_DEFAULT = 30_000;
-export const DEFER_MS_MAX = 300_000;
-
 export interface Claim {
   readonly partition: number;
   readonly epoch: number;

@@ -3,7 +3,8 @@
  * tables (S38). A row that is written directly rewrites almost a page of the B-tree. In the log, it waits until many
  * changes share that page.
  */
-import { DEFER_MS_DEFAULT, StoreError } from '../../durable/store-port.ts';
+import { DEFER_MS_DEFAULT } from '../../base/merge-delay.ts';
+import { StoreError } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import type { Database } from './database.ts';
 import { type LogRange, LogTable } from './log-table.ts';

@@ -221,9 +221,9 @@ export class SqlStore {
   /** Returns true if the database has started the batch's transaction and accepts all parts. */
   async #advance(parts: readonly BatchPart[]): Promise<boolean> {
     if (parts.some(({ isWhole }) => isWhole)) return false;
-    const owner = await this.#database.beginAdvancing?.(parts, this.user.incarnation);
-    if (owner) this.#checkOwner(owner);
-    return Boolean(owner);
+    const foundOwner = await this.#database.beginAdvancing?.(parts, this.user.incarnation);
+    if (foundOwner) this.#checkOwner(foundOwner);
+    return Boolean(foundOwner);
   }
 
   async #lock(partitions: readonly number[], deferMs?: number): Promise<Map<number, StoredCopy>> {

@@ -6,6 +6,7 @@
 import * as v from 'valibot';
 import { grantorWaitMs } from '../../base/clock-drift.ts';
 import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
+import { DEFER_MS_MAX } from '../../base/merge-delay.ts';
 import type { Clock } from '../../base/ports.ts';
 import { REPLICAS_MAX } from '../../base/replicas.ts';
 import { epochAtClock } from '../../cluster/clock-epochs.ts';
@@ -16,7 +17,6 @@ import { isUpDataMember, memberAt, successorOf } from '../../cluster/electorate.
 import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { askLoadCommand } from '../../cluster/store-changes.ts';
-import { DEFER_MS_MAX } from '../../durable/store-port.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import type {
   ClusterRequest,

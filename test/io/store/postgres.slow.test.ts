@@ -105,6 +105,15 @@ test('S6: a batch of differences skips a copy with another writer, epoch or revi
   }
 });
 
+test('S6: a batch of differences fails once another cluster has taken the store over', async (t) => {
+  const site = await siteOf(t);
+  const store = await opened(t, site);
+  await store.write(batchOf(step(0, [A])));
+  await site.sql("UPDATE keyval_store SET cluster = 'bb'");
+  await fails(t, store.write(batchOf(step(1, [B], { keys: 2 }))), 'transient', /belongs to cluster bb/);
+  t.deepEqual(await site.sql('SELECT operation FROM keyval_partitions WHERE partition = 0'), ['1']);
+});
+
 test('S7: a batch locks its watermarks in ascending order, so that it cannot deadlock with a claim', async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, site);

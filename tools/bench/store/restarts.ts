@@ -1,7 +1,7 @@
 /** Measures the time that servers need to restart from their data on disk. */
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
-import { DEFER_MS_DEFAULT } from '../../../src/durable/store-port.ts';
+import { DEFER_MS_DEFAULT } from '../../../src/base/merge-delay.ts';
 import { processCpuMs } from '../../proc.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate, secondsFor } from '../sampling.ts';
