@@ -347,7 +347,7 @@ export class Durability implements Flushable {
     this.#own?.tick();
     if (isRound) this.#runRound(clusterMap);
     if (clusterMap.store === undefined) return;
-    this.#settling.tick(this.durablePartitions, clusterMap, this.#failure, isRound);
+    this.#settling.tick(this.durablePartitions, clusterMap, this.#failure, this.#activeStore?.outageMs ?? 0, isRound);
     if (this.#activeStore === null && !this.isThrough) this.#settling.outdateCopies(this.durablePartitions, clusterMap);
     this.#forgetNotes();
   }

@@ -327,6 +327,13 @@ export class OwnStore {
     return Math.min(lagMs, this.#watch?.unansweredMs ?? 0);
   }
 
+  /** How long a shared store has accepted neither this node's jobs nor its heartbeats. It is 0 for a local store (S12). */
+  get outageMs(): number {
+    const { failure, failingSinceMs } = this.session;
+    if (failure === null || this.#watch === null) return 0;
+    return this.#context.nowMs - Math.max(failingSinceMs, this.#watch.wroteAtMs);
+  }
+
   /**
    * The age of the oldest change that the store lacks in any partition that this node hosts. It is infinite while the
    * store is failing, because the changes may belong to a partition that has moved to other nodes (S20).

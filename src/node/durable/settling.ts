@@ -13,8 +13,9 @@ import type { MarkRow, Send, SettledRow } from './messages.ts';
 
 const FLOORS_MS = 10_000;
 /**
- * In write-through mode, once a change has gone unstored for this long, new requests that would wait for the store are
- * rejected. Requests that are already waiting fail too if the store is known to be failing (S12).
+ * In write-through mode, once a change has gone unstored or a shared store has been unwritable for this long, new
+ * requests that would wait for the store are rejected. Requests that have waited this long fail too if the store is
+ * known to be failing (S12).
  */
 export const STALL_MS = 3000;
 /** The maximum time that replies are held for a store that is slow but not failing. */
@@ -54,20 +55,21 @@ export class Settling {
 
   /**
    * Detects stalled partitions, sends settled positions to followers, and proposes changes to durable sets and floors.
-   * `failure` describes the current problem with this node's store, if any. If `resendsAll` is true, unchanged
-   * positions are sent too.
+   * `failure` describes the current problem with this node's store, if any, and `outageMs` is how long a shared store
+   * has been unwritable. If `resendsAll` is true, unchanged positions are sent too.
    */
   tick(
     partitions: readonly DurablePartition[],
     clusterMap: ClusterMap,
     failure: string | null,
+    outageMs: number,
     resendsAll: boolean,
   ): void {
     const { control, nowMs } = this.#context;
     const isShared = clusterMap.store?.kind === 'shared';
     const epochs = partitions.flatMap((partition) => this.#marksOf(partition) ?? []);
     for (const partition of partitions)
-      if (partition.replica.gate !== null) this.#checkStall(partition, clusterMap, failure);
+      if (partition.replica.gate !== null) this.#checkStall(partition, clusterMap, failure, outageMs);
     this.#sendSettled(epochs.filter(({ partition, sentPosition }) => resendsAll || sentPosition !== partition.settled));
     const sets = isShared ? [] : epochs.flatMap((marks) => marks.nextSetChange(clusterMap, nowMs) ?? []);
     for (const changes of chunkChanges(sets)) control.propose({ kind: 'durable-sets', changes });
@@ -91,14 +93,15 @@ export class Settling {
     for (const changes of chunkChanges(floors)) control.propose({ kind: 'floors', changes });
   }
 
-  #checkStall(partition: DurablePartition, clusterMap: ClusterMap, failure: string | null): void {
+  #checkStall(partition: DurablePartition, clusterMap: ClusterMap, failure: string | null, outageMs: number): void {
     const ageMs = partition.times.ageMs(partition.settled, this.#context.nowMs);
     partition.stall = null;
-    if (ageMs < STALL_MS) return;
+    const stalledMs = Math.max(ageMs, outageMs);
+    if (stalledMs < STALL_MS) return;
     const lacking =
       clusterMap.store?.kind === 'local' ? (this.#marksOf(partition)?.laggingMembers(clusterMap) ?? []) : [];
-    partition.stall = storeStallText(partition.id, lacking, ageMs, failure ?? 'run keyval status for details');
-    if (failure !== null || ageMs > HELD_MS_MAX) partition.held.fail(partition.stall);
+    partition.stall = storeStallText(partition.id, lacking, stalledMs, failure ?? 'run keyval status for details');
+    if (ageMs >= (failure === null ? HELD_MS_MAX : STALL_MS)) partition.held.fail(partition.stall);
   }
 
   #sendSettled(epochs: readonly EpochWatermarks[]): void {

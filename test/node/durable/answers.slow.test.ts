@@ -140,6 +140,26 @@ scenario(
   },
 );
 
+scenario(
+  'S12: while a shared store is down, an idle partition reports that it rejects writes, and applies none',
+  { store: SHARED_THROUGH },
+  async (t, c) => {
+    const writable = async (): Promise<number[]> =>
+      (await c.client.status()).nodes.flatMap((node) => (node.state === 'up' ? node.partitions.serving : []));
+    await c.client.put('old', '1');
+    await c.sleep(3000);
+    t.true((await writable()).some((count) => count > 0));
+    const mend = c.suffer('down');
+    await c.sleep(15_000);
+    t.true((await writable()).every((count) => count === 0));
+    await t.throwsAsync(c.client.put('refused', '1', { timeoutMs: 5000 }), { code: 'KV_NO_QUORUM' });
+    t.is(await c.client.get('old'), '1');
+    mend();
+    await c.client.put('new', '1', { timeoutMs: 10_000 });
+    t.deepEqual(await c.content(), { old: '1', new: '1' });
+  },
+);
+
 for (const trouble of ['down', 'stalled'] as const) {
   scenario(
     `S12: a primary transfers its role to another node when its database connection is ${trouble}`,
