@@ -3,6 +3,7 @@
  * entry with its parser and display format to `clusterSettings`.
  */
 import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
+import { DEFER_MS_DEFAULT, isMergeDelay } from '../../base/merge-delay.ts';
 import { parseDurationMs } from '../../base/quantities.ts';
 import { usage } from '../../errors.ts';
 import type { ClusterSummary, SettingsChange } from '../../protocol/cluster-facts.ts';
@@ -107,11 +108,12 @@ const clusterSettings: readonly ClusterSetting[] = [
   },
   {
     name: 'store-merge',
-    rule: 'a duration of at most 5m, or immediate',
+    rule: 'a duration from 1s to 5m, immediate or auto',
     summary: 'how far the tables of a SQLite store may be behind its change log under heavy load',
     change: (value) => {
+      if (value === 'auto') return { storeMergeMs: DEFER_MS_DEFAULT };
       const storeMergeMs = value === 'immediate' ? 0 : parseDurationMs(value);
-      return storeMergeMs === null ? null : { storeMergeMs };
+      return storeMergeMs !== null && isMergeDelay(storeMergeMs) ? { storeMergeMs } : null;
     },
     shown: ({ storeMergeMs }) => (storeMergeMs ? `${storeMergeMs / MS_PER_SECOND}s` : 'immediate'),
   },

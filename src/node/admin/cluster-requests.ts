@@ -6,7 +6,7 @@
 import * as v from 'valibot';
 import { grantorWaitMs } from '../../base/clock-drift.ts';
 import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
-import { DEFER_MS_MAX } from '../../base/merge-delay.ts';
+import { isMergeDelay } from '../../base/merge-delay.ts';
 import type { Clock } from '../../base/ports.ts';
 import { REPLICAS_MAX } from '../../base/replicas.ts';
 import { epochAtClock } from '../../cluster/clock-epochs.ts';
@@ -280,8 +280,8 @@ function settings(
   if (typeof replaceAfterMs === 'number' && replaceAfterMs > WAIT_MS_MAX) {
     throw usage(`replace-after must be at most ${WAIT_MS_MAX} ms (49 days), got ${replaceAfterMs} ms`);
   }
-  if (storeMergeMs !== undefined && storeMergeMs > DEFER_MS_MAX) {
-    throw usage(`store-merge must be at most ${DEFER_MS_MAX} ms (5 minutes), got ${storeMergeMs} ms`);
+  if (storeMergeMs !== undefined && !isMergeDelay(storeMergeMs)) {
+    throw usage(`store-merge must be 0 or from 1 second to 5 minutes, got ${storeMergeMs} ms`);
   }
   if (onLoss === 'load' && mapOf(host).store === undefined) {
     throw usage('on-loss=load needs a store; start every node with --store');

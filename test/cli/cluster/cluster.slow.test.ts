@@ -242,6 +242,9 @@ test('cluster settings shows and changes settings, and accepts their names in an
   const summary = async (): Promise<ClusterSummary> => bestView(await admin.views())?.cluster as ClusterSummary;
   const before = await summary();
   t.regex(settingsText(before), /min +2 +derived from the number of members\non-loss +stop +set explicitly/);
+  const delays = ['2M', 'Immediate', 'auto'].map((value) => parseSettingChange(`store-merge=${value}`).storeMergeMs);
+  t.deepEqual(delays, [120_000, 0, 30_000]);
+  t.throws(() => parseSettingChange('store-merge=120'), { code: 'KV_USAGE', message: /from 1s to 5m/ });
   await admin.changeSettings(parseSettingChange('MIN = 1'));
   const after = await summary();
   t.like(after.settings, { min: 1, asked: ['min', 'on-loss'] });
@@ -297,7 +300,7 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   ],
   [
     ['settings', 'max=2'],
-    "invalid setting 'max=2'; expected NAME=VALUE with one of these names: min (a positive integer or auto), on-loss (stop, empty, load or auto), replace-after (a duration of at least 1s, or auto), primaries (together or spread), replicas (a positive integer), ttl-downtime (count or pause), eviction (none, lru or ttl), store-merge (a duration of at most 5m, or immediate)",
+    "invalid setting 'max=2'; expected NAME=VALUE with one of these names: min (a positive integer or auto), on-loss (stop, empty, load or auto), replace-after (a duration of at least 1s, or auto), primaries (together or spread), replicas (a positive integer), ttl-downtime (count or pause), eviction (none, lru or ttl), store-merge (a duration from 1s to 5m, immediate or auto)",
   ],
   [['settings', 'primaries=alone'], "primaries must be together or spread, got 'alone'"],
   [['remove'], 'missing ADDRESS; usage: keyval cluster remove ADDRESS'],

@@ -64,7 +64,8 @@ scenario(
   { stores: [LOCAL_BEHIND, LOCAL_THROUGH] },
   async (t, c) => {
     t.is((await batchOfPut(c)).deferMs, 30_000);
-    await t.throwsAsync(c.client.admin().changeSettings({ storeMergeMs: 300_001 }), { code: 'KV_USAGE' });
+    for (const storeMergeMs of [999, 300_001])
+      await t.throwsAsync(c.client.admin().changeSettings({ storeMergeMs }), { code: 'KV_USAGE' });
     for (const storeMergeMs of [0, 300_000]) {
       await c.client.admin().changeSettings({ storeMergeMs });
       await c.client.admin().changeSettings({ eviction: 'ttl' });
