@@ -92,8 +92,8 @@ export interface SettingsChange {
    */
   readonly eviction?: 'none' | 'lru' | 'ttl';
   /**
-   * How long a SQLite store under heavy load may log changes before it merges them into its tables: 0, or from 1 second to
-   * 5 minutes. A longer delay is cheaper, but programs that read the tables with SQL see older data. It needs
+   * How long a SQLite store under heavy load may log changes before it merges them into its tables: 0, or from 1 second
+   * to 5 minutes. A longer delay is cheaper, but programs that read the tables with SQL see older data. It needs
    * cluster version 6.
    */
   readonly storeMergeMs?: number;

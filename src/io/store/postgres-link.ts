@@ -32,8 +32,13 @@ const KEEP_ALIVE_SECONDS = 5;
 
 const BEGIN = {
   read: 'BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY',
-  write: 'BEGIN ISOLATION LEVEL READ COMMITTED',
+  write: "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL keyval.writing = 'on'",
 };
+/**
+ * A SQL condition that holds only in a write transaction. If a BEGIN fails, for example because it is cancelled, each
+ * statement that was pipelined after it commits on its own.
+ */
+export const IN_WRITE_TRANSACTION = "current_setting('keyval.writing', true) = 'on'";
 
 export class PostgresLink {
   readonly #connectionSettings: () => ConnectionSettings;

@@ -9,7 +9,7 @@ import { stateOf } from './libpq/failures.ts';
 import { type ConnectionSettings, resolveSettings } from './libpq/settings.ts';
 import type { StoreLimits } from './messages.ts';
 import { bytesArray, numberArray } from './postgres-arrays.ts';
-import { PostgresLink, prepared, type Statement } from './postgres-link.ts';
+import { IN_WRITE_TRANSACTION, PostgresLink, prepared, type Statement } from './postgres-link.ts';
 import { scanPostgres } from './postgres-scan.ts';
 import { PostgresTables } from './postgres-tables.ts';
 import {
@@ -47,19 +47,15 @@ const PUT = prepared(
   'put',
   upsertSql('keyval_keys', KEY_COLUMNS, 2, unnest('int8, bytea, bytea, int8, int8, int8, int8, int8, bytea')),
 );
-const MARK = upsertSql(
-  'keyval_partitions',
-  MARK_COLUMNS,
-  1,
-  unnest('int8, text, int8, int8, int8, int8, int8, int8, int8'),
-);
+const MARK_ROWS = unnest('int8, text, int8, int8, int8, int8, int8, int8, int8');
+const MARK = upsertSql('keyval_partitions', MARK_COLUMNS, 1, MARK_ROWS);
 /**
  * Counts the copies that have the expected writer and revision. Unlike an UPDATE with a join, an upsert locks its rows
  * in the given order, which prevents deadlocks with claims. A row that it inserts has no writer, and does not count.
  */
 const ADVANCE = prepared(
   'advance',
-  `WITH advanced AS (${MARK}
+  `WITH advanced AS (${upsertSql('keyval_partitions', MARK_COLUMNS, 1, `${MARK_ROWS} WHERE ${IN_WRITE_TRANSACTION}`)}
     WHERE (${['partition', 'writer_epoch', 'epoch', 'operation'].map((name) => `keyval_partitions.${name}`).join()})
     IN (${unnest('int8, int8, int8, int8')}) RETURNING writer)
   SELECT count(*) FROM advanced WHERE writer = ?`,
@@ -206,8 +202,8 @@ export class Postgres implements Database {
   }
 
   /**
-   * Finishes a batch that has only advanced its watermarks, without the cost of a savepoint. If the database rejects a row,
-   * the transaction is started again.
+   * Finishes a batch that has only advanced its watermarks, without the cost of a savepoint. If the database rejects
+   * a row, the transaction is started again.
    */
   async #finishSmall({ removals, puts }: Changes): Promise<boolean> {
     const { parts, writer, owner } = this.#justAdvanced as Advanced;

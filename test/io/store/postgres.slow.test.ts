@@ -114,6 +114,29 @@ test('S6: a batch of differences fails once another cluster has taken the store 
   t.deepEqual(await site.sql('SELECT operation FROM keyval_partitions WHERE partition = 0'), ['1']);
 });
 
+test('S1: if the BEGIN of a batch fails, the statements that were sent with it advance no watermark', async (t) => {
+  const site = await siteOf(t);
+  let breaksBegin = false;
+  const proxy = createServer((client) => {
+    const upstream = connect(server.port, '127.0.0.1').on('error', () => client.destroy());
+    upstream.pipe(client);
+    client.on('error', () => {}).on('close', () => upstream.end());
+    client.on('data', (chunk: Buffer) => {
+      if (breaksBegin && chunk.includes('BEGIN')) chunk.write('BEGAN', chunk.indexOf('BEGIN'));
+      upstream.write(chunk);
+    });
+  }).listen(0, '127.0.0.1');
+  await once(proxy, 'listening');
+  t.teardown(() => void proxy.close());
+  const url = site.url.replace(`:${server.port}/`, `:${(proxy.address() as AddressInfo).port}/`);
+  const store = await opened(t, { ...site, url });
+  await store.write(batchOf(step(0, [A])));
+  breaksBegin = true;
+  await fails(t, store.write(batchOf(step(1, [B], { keys: 2 }))), 'transient', /BEGAN/);
+  breaksBegin = false;
+  t.deepEqual(await marksOf(store), [1]);
+});
+
 test('S7: a batch locks its watermarks in ascending order, so that it cannot deadlock with a claim', async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, site);
