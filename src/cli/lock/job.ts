@@ -137,7 +137,8 @@ export class Job {
   async #waitForRemainingProcesses(): Promise<void> {
     await this.#forwarding;
     if (this.#terminated !== null) return;
-    signalEach(this.#unawareProcesses(), 'SIGTERM');
+    if (this.#wasSignalled) signalEach(this.#unawareProcesses(), 'SIGTERM');
+    else this.#processes.signalAll('SIGTERM');
     this.#startKillTimer();
     const explanation = systemTimers.after(EXPLAIN_AFTER_MS, () => {
       const remaining = this.#processes.list();
@@ -154,13 +155,13 @@ export class Job {
   }
 
   /**
-   * Returns the processes that no signal has asked to exit. If only the command itself was killed, that is all of them.
-   * Otherwise it is those that ignored the signal (a script's background commands ignore SIGINT) and their children.
+   * Returns the processes that the forwarded signals have not asked to exit: those that ignored them (a script's
+   * background commands ignore SIGINT) and their children.
    */
   #unawareProcesses(): ProcessInfo[] {
     const unaware = new Map<number, ProcessInfo>();
     for (const info of this.#processes.list()) {
-      const isUnaware = !this.#wasSignalled || (this.#ignoredEverySignal.get(info.pid) ?? unaware.has(info.parent));
+      const isUnaware = this.#ignoredEverySignal.get(info.pid) ?? unaware.has(info.parent);
       if (isUnaware) unaware.set(info.pid, info);
     }
     return [...unaware.values()];

@@ -39,6 +39,9 @@ async function bash(t: ExecutionContext, script: string, files = {}, inTerminal 
   return output.replaceAll('\r', '');
 }
 
+/** Creates the file `ready` itself, because a child misses a signal that arrives before its `exec`. */
+const READY_CHILD = "sh -c 'touch ready; exec sleep 60'";
+
 const linux = needs('linux', 'bash').serial;
 const terminal = needs('linux', 'bash', 'script').serial;
 
@@ -141,7 +144,7 @@ linux('`keyval lock --kill-after` kills a descendant process that ignores SIGTER
 });
 
 linux('if the command under `keyval lock` is killed, its children get SIGTERM and time to clean up', async (t) => {
-  const job = `(trap 'sleep 0.5; echo cleaned; exit' TERM; touch ready; sleep 60 & wait) & until [ -e ready ]; do :; done; kill -9 $$`;
+  const job = `(trap 'sleep 0.5; echo cleaned; exit' TERM; ${READY_CHILD} & wait) & until [ -e ready ]; do :; done; kill -9 $$`;
   t.is(await bash(t, `${LOCK} k -- sh job.sh; echo $?`, { 'job.sh': job }), 'cleaned\n137\n');
 });
 
@@ -153,7 +156,7 @@ linux("`keyval lock` leaves its command's background processes running when the 
 });
 
 linux('a signal reaches a command that runs under two nested `keyval lock` calls', async (t) => {
-  const job = `trap 'sleep 0.3; echo cleaned; exit 9' TERM; touch ready; sleep 60 & wait`;
+  const job = `trap 'sleep 0.3; echo cleaned; exit 9' TERM; ${READY_CHILD} & wait`;
   const script = `
     ${LOCK} outer -- ${LOCK} inner -- sh job.sh & await test -e ready; sleep 0.1; kill -TERM $!; wait $!; echo $?
     ${LOCK} outer --wait 0 -- ${LOCK} inner --wait 0 -- echo free`;
@@ -187,7 +190,7 @@ terminal('a command under `keyval lock` ignores SIGHUP if sh starts keyval in th
 for (const inTerminal of [false, true]) {
   const title = `signals reach the job even if /proc belongs to another PID namespace, ${inTerminal ? 'in' : 'without'} a terminal`;
   needs('bash', 'script', 'root-namespaces').serial(title, async (t) => {
-    const job = `(setsid sh -c "trap 'sleep 0.3; echo cleaned; exit' TERM; touch ready; sleep 60 & wait" &); exec sleep 60`;
+    const job = `(setsid sh -c "trap 'sleep 0.3; echo cleaned; exit' TERM; ${READY_CHILD} & wait" &); exec sleep 60`;
     const inner = `${LOCK} k -- sh job.sh & until [ -e ready ]; do sleep 0.05; done; sleep 0.1; kill -TERM $!; wait $!; echo $?`;
     const files = { 'job.sh': job, 'inner.sh': inner };
     t.is(await bash(t, 'unshare --pid --fork sh inner.sh', files, inTerminal), 'cleaned\n143\n');
