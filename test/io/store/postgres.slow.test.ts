@@ -35,14 +35,18 @@ ava.before(async () => {
 });
 ava.after.always(() => server?.close());
 
+function siteAt(t: ExecutionContext, url: string): Site {
+  const sql = async (text: string): Promise<string[]> =>
+    (await queryPostgres(url, text)).map((row) => String(Object.values(row)[0]));
+  return { url, folder: folderOf(t), sql };
+}
+
 /** Creates an empty schema for one test, which is much faster than creating a database. */
 async function siteOf(t: ExecutionContext): Promise<Site> {
   schemas += 1;
-  const url = `${server.url()}?options=-csearch_path%3Ds${schemas}`;
-  const sql = async (text: string): Promise<string[]> =>
-    (await queryPostgres(url, text)).map((row) => String(Object.values(row)[0]));
-  await sql(`CREATE SCHEMA s${schemas}`);
-  return { url, folder: folderOf(t), sql };
+  const site = siteAt(t, `${server.url()}?options=-csearch_path%3Ds${schemas}`);
+  await site.sql(`CREATE SCHEMA s${schemas}`);
+  return site;
 }
 
 /** Runs `text` in a transaction and leaves the transaction open. */
@@ -195,10 +199,8 @@ test('S23: on a direct connection, the statements of a batch are prepared', asyn
 needs('postgres', 'pgbouncer').serial(
   'S23: behind a transaction pooler, nodes share a server connection, apply their timeouts and leave no session state',
   async (t) => {
-    const url = await pooledDatabase(t, server);
-    const sql = async (text: string): Promise<string[]> =>
-      (await queryPostgres(url, text)).map((row) => String(Object.values(row)[0]));
-    const site = { url, folder: folderOf(t), sql };
+    const site = siteAt(t, await pooledDatabase(t, server));
+    const { sql } = site;
     const [one, two] = [await opened(t, site), await opened(t, site)];
     await sql("ALTER TABLE keyval_keys ADD seen text DEFAULT current_setting('statement_timeout')");
     await one.write(batchOf(step(0, [A])));
