@@ -2,7 +2,7 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync } from 'node:fs';
+import { closeSync, copyFileSync, openSync, readFileSync } from 'node:fs';
 import { backup, DatabaseSync } from 'node:sqlite';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
@@ -341,20 +341,21 @@ for (const mode of ['behind', 'through'])
     const [site, random] = [sqliteSiteOf(t), new Prng(3)];
     for (let kills = 0; kills < 5; kills += 1) {
       const args = [`${import.meta.dirname}/support/endless-writer.ts`, site.url, mode];
-      const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
+      // A pipe would fill up while another test blocks this thread.
+      const progress = `${site.folder}/progress`;
+      const output = openSync(progress, 'w');
+      const child = spawn(process.execPath, args, { stdio: ['ignore', output, 'inherit'] });
+      closeSync(output);
+      const committed = (): number => Number(readFileSync(progress, 'utf8').split('\n').at(-2) ?? 0);
       t.teardown(() => void child.kill('SIGKILL'));
-      let output = '';
-      child.stdout.on('data', (chunk) => {
-        output += chunk;
-      });
       const closed = once(child, 'close');
-      await until(() => output !== '');
+      await until(() => committed() > 0);
       await delay(200 + random.below(500));
       child.kill('SIGKILL');
       t.deepEqual(await closed, [null, 'SIGKILL']);
       const reader = await openStoreReader(site.url);
       const stored = reader.copies[0]?.mark?.operation ?? 0;
-      t.true(stored >= Number(output.trim().split('\n').at(-1)));
+      t.true(stored >= committed());
       await holds(t, reader, rowsAfter(stored)).finally(() => reader.close());
     }
   });
