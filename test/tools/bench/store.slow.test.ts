@@ -29,7 +29,7 @@ needs(
   const stdout = await storeBench(t, '--keys 2000 --rounds 1 --seconds 0.05 --warm-up 0.05 --port 23240');
   const rows = stdout.split('\n').filter((line) => /^\| (?!measure|-)/.test(line));
   t.is(rows.length, 30);
-  for (const row of rows) t.regex(row, /\| +[\d.,]+ \([\d.,]+–[\d.,]+\) \|$/);
+  for (const row of rows) t.regex(row, /\| +[\d.,]+ \([\d.,]+–[\d.,]+\) \|$/, stdout);
 });
 
 needs('linux')('the store benchmark reports which required programs are missing', async (t) => {

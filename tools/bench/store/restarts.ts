@@ -2,7 +2,7 @@
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { DEFER_MS_DEFAULT } from '../../../src/base/merge-delay.ts';
-import { processCpuMs } from '../../proc.ts';
+import { processCpuMs, threadsCpuMs } from '../../proc.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate, secondsFor } from '../sampling.ts';
 import type { Comparison, Measurement, Settings } from './comparison.ts';
@@ -68,7 +68,8 @@ async function restartRedis(args: readonly string[], data: DataSet): Promise<Res
   await data.verifySample((key) => redis.client.get(key));
   const seconds = (performance.now() - startMs) / 1000;
   data.verifyCount('Redis', await redis.client.dbsize());
-  return { seconds, cpuSeconds: processCpuMs([redis.pid]) / 1000 };
+  // Redis loads a small dump in less than the resolution of `processCpuMs`. None of its threads exits.
+  return { seconds, cpuSeconds: threadsCpuMs([redis.pid]) / 1000 };
 }
 
 /** Compares the cost of a put, and of the recovery from a kill of all nodes under load, with those for a tenth of the keys. */
