@@ -77,7 +77,7 @@ export class PostgresServer implements AsyncDisposable {
     await new Promise<void>((resolve, reject) => {
       child.stderr.on('data', (chunk) => {
         log = log.slice(-2000) + chunk;
-        if (log.includes('ready to accept connections')) resolve();
+        if (/ready to accept (?:read-only )?connections/.test(log)) resolve();
       });
       child.on('error', reject).on('close', () => {
         this.#process = null;

@@ -43,6 +43,7 @@ export const IN_WRITE_TRANSACTION = "current_setting('keyval.writing', true) = '
 export class PostgresLink {
   readonly #connectionSettings: () => ConnectionSettings;
   readonly #limits: StoreLimits;
+  readonly #warn: (message: string) => void;
   #client: pg.Client | null = null;
   #connecting: AbortController | null = null;
   /** The error that `send` throws while there is no connection. */
@@ -52,14 +53,15 @@ export class PostgresLink {
   /** The SET LOCAL statements that are appended to each BEGIN if there is no session state. */
   #settings = '';
 
-  constructor(connectionSettings: () => ConnectionSettings, limits: StoreLimits) {
+  constructor(connectionSettings: () => ConnectionSettings, limits: StoreLimits, warn: (message: string) => void) {
     this.#connectionSettings = connectionSettings;
     this.#limits = limits;
+    this.#warn = warn;
   }
 
   async #connect(): Promise<void> {
     this.#connecting = new AbortController();
-    const client = await connect(this.#connectionSettings(), this.#limits.replyMs, this.#connecting.signal);
+    const client = await connect(this.#connectionSettings(), this.#limits.replyMs, this.#connecting.signal, this.#warn);
     client.on('error', (error) => this.#client === client && this.#disconnect(error));
     this.#client = client;
     const wanted: Record<string, string | number> = {

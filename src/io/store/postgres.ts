@@ -92,13 +92,14 @@ export class Postgres implements Database {
   #hasPruned = false;
 
   constructor(url: string, limits: StoreLimits, isReadOnly: boolean, warn: (message: string) => void) {
+    // A backup's role may be read-only by default, so even its session on the primary need not be writable.
+    const preferredTarget = isReadOnly ? 'primary' : 'read-write';
     let resolved: ConnectionSettings | undefined;
     // The settings are resolved only once. If the root certificate file disappears later, connections then fail instead
     // of silently skipping verification.
-    const settings = (): ConnectionSettings =>
-      (resolved ??= { ...resolveSettings(url, process.env), prefersWritable: !isReadOnly });
-    this.#link = new PostgresLink(settings, limits);
-    this.#heartbeatLink = new PostgresLink(settings, { ...limits, statementMs: limits.replyMs });
+    const settings = (): ConnectionSettings => (resolved ??= { ...resolveSettings(url, process.env), preferredTarget });
+    this.#link = new PostgresLink(settings, limits, warn);
+    this.#heartbeatLink = new PostgresLink(settings, { ...limits, statementMs: limits.replyMs }, warn);
     this.#tables = new PostgresTables(isReadOnly, warn);
   }
 

@@ -26,17 +26,19 @@ interface Failure {
 
 /**
  * Returns a client that is connected to the first suitable server. `defaultTimeoutMs` limits each attempt unless
- * `connect_timeout` is set.
+ * `connect_timeout` is set. Reports to `warn` if a primary is preferred and the server is a standby.
  * @throws StoreError that lists why each server failed, or the abort reason if `signal` is aborted.
  */
 export async function connect(
   settings: ConnectionSettings,
   defaultTimeoutMs: number,
   signal: AbortSignal,
+  warn: (message: string) => void = () => {},
 ): Promise<pg.Client> {
   const servers = settings.shufflesServers ? shuffled(settings.servers) : settings.servers;
   const targets = targetsOf(settings);
   const failures: Failure[] = [];
+  const standbys = new Set<Server>();
   let candidates = servers;
   for (const target of targets) {
     const loggedIn: Server[] = [];
@@ -44,9 +46,12 @@ export async function connect(
       for (const usesTls of server.isSocket ? [false] : settings.tls.attempts) {
         const attempt = new Attempt(settings, server, usesTls);
         try {
-          return await attempt.run(target, settings.connectTimeoutMs ?? defaultTimeoutMs, signal);
+          const client = await attempt.run(target, settings.connectTimeoutMs ?? defaultTimeoutMs, signal);
+          if (standbys.has(server)) warn(standbyWarning(server));
+          return client;
         } catch (cause) {
           signal.throwIfAborted();
+          if (target === 'primary' && attempt.isStandby) standbys.add(server);
           if (attempt.isLoggedIn && target !== targets.at(-1)) loggedIn.push(server);
           else failures.push({ server, cause });
           if (!attempt.mayTryOtherTransport(cause)) break;
@@ -64,14 +69,22 @@ export async function connect(
 }
 
 /** Returns the kinds of server to look for, in order of preference. */
-function targetsOf({ target, prefersWritable, servers }: ConnectionSettings): Target[] {
-  if (target === 'prefer-standby') return ['standby', 'any'];
-  return target === 'any' && prefersWritable && servers.length > 1 ? ['read-write', 'any'] : [target];
+function targetsOf({ target, preferredTarget, servers }: ConnectionSettings): Target[] {
+  if (target !== undefined) return target === 'prefer-standby' ? ['standby', 'any'] : [target];
+  // Even a single server is checked for being a primary, so that a standby causes a warning.
+  if (preferredTarget === 'primary') return ['primary', 'any'];
+  return preferredTarget === 'read-write' && servers.length > 1 ? ['read-write', 'any'] : ['any'];
+}
+
+function standbyWarning({ address, port }: Server): string {
+  return `found no primary, so keyval reads the standby ${address} port ${port}, which may lack the latest writes; set target_session_attrs to primary to fail instead, or to any to accept a standby`;
 }
 
 /** One attempt to connect to one PostgreSQL server, with or without TLS. */
 class Attempt {
   isLoggedIn = false;
+  /** True if the check of the target found that the server is a standby. */
+  isStandby = false;
   readonly #settings: ConnectionSettings;
   readonly #server: Server;
   readonly #usesTls: boolean;
@@ -102,7 +115,7 @@ class Attempt {
       if (this.#owesProof) throw invalidSetting('the server did not complete the SCRAM authentication');
       this.#checkAuthMethod();
       this.isLoggedIn = true;
-      await checkTarget(client, target);
+      await this.#checkTarget(client, target);
       return client;
     } catch (cause) {
       client.connection.stream.destroy();
@@ -192,15 +205,17 @@ class Attempt {
     if (channelBinding === 'require' && !(method === 'scram-sha-256' && this.#offersBinding))
       throw invalidSetting('channel_binding=require needs TLS and a server that authenticates with scram-sha-256');
   }
-}
 
-async function checkTarget(client: pg.Client, target: Target): Promise<void> {
-  if (target === 'any') return;
-  const [isReadOnly, isStandby] = (await client.query({ text: SESSION_STATE, rowMode: 'array' })).rows[0] as boolean[];
-  const access = isReadOnly ? 'read-only' : 'read-write';
-  const role = isStandby ? 'standby' : 'primary';
-  if (target !== access && target !== role)
-    throw invalidSetting(`the server is a ${access} ${role}, but target_session_attrs is ${target}`);
+  async #checkTarget(client: pg.Client, target: Target): Promise<void> {
+    if (target === 'any') return;
+    const { rows } = await client.query({ text: SESSION_STATE, rowMode: 'array' });
+    const [isReadOnly, isStandby] = rows[0] as [boolean, boolean];
+    this.isStandby = isStandby;
+    const access = isReadOnly ? 'read-only' : 'read-write';
+    const role = isStandby ? 'standby' : 'primary';
+    if (target !== access && target !== role)
+      throw invalidSetting(`the server is a ${access} ${role}, but target_session_attrs is ${target}`);
+  }
 }
 
 function summarize({ servers, tls }: ConnectionSettings, failures: readonly Failure[]): StoreError {

@@ -61,9 +61,10 @@ export interface Server {
 export interface ConnectionSettings {
   readonly servers: readonly Server[];
   readonly shufflesServers: boolean;
-  readonly target: Target;
-  /** If true, the target `any` means a writable server if there is one. A node sets this; psql has no such setting. */
-  readonly prefersWritable?: boolean;
+  /** The value of `target_session_attrs`, or undefined if it is not set. */
+  readonly target: Target | undefined;
+  /** The kind of server to try first if `target` is undefined. The store sets this; psql has no such setting. */
+  readonly preferredTarget?: 'read-write' | 'primary';
   readonly user: string;
   readonly database: string;
   readonly password: string | undefined;
@@ -96,7 +97,7 @@ export function resolveSettings(url: string, env: NodeJS.ProcessEnv): Connection
   return {
     servers,
     shufflesServers: parameters.choice('load_balance_hosts', ['disable', 'random']) === 'random',
-    target: parameters.choice('target_session_attrs', TARGETS) ?? 'any',
+    target: parameters.choice('target_session_attrs', TARGETS),
     user,
     database: parameters.get('dbname') ?? user,
     password: parameters.get('password'),
