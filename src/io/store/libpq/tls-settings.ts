@@ -1,9 +1,10 @@
 /** Interprets `sslmode` and the other TLS parameters as libpq does, and turns them into options for `node:tls`. */
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import tls, { type ConnectionOptions, type PeerCertificate, type SecureVersion } from 'node:tls';
 import { StoreError } from '../../../durable/store-port.ts';
+import { attempt } from '../../process/proc-files.ts';
 import { invalidSetting, type Parameters, readSettingFile } from './parameters.ts';
 
 const MODES = ['disable', 'allow', 'prefer', 'require', 'verify-ca', 'verify-full', 'no-verify'] as const;
@@ -98,7 +99,17 @@ export function resolveTls(parameters: Parameters, usesTcp: boolean): TlsSetting
     maxVersion: parameters.choice('ssl_max_protocol_version', VERSIONS),
   };
   if (usesTcp) warnIfWeaker(parameters, mode, settings);
+  if (cert !== undefined) warnIfKeyIsExposed(parameters, key);
   return settings;
+}
+
+/** Warns about a key file that libpq would reject for its mode. It is no error, because keyval 0.1.0 accepted it. */
+function warnIfKeyIsExposed({ warnings }: Parameters, path: string): void {
+  const stats = process.platform === 'win32' ? null : attempt(() => statSync(path));
+  if (stats?.isFile() && (stats.mode & (stats.uid === 0 ? 0o037 : 0o077)) !== 0)
+    warnings.push(
+      `other users have access to the sslkey file ${path}; run chmod 600 on it, or chmod 640 if root owns it`,
+    );
 }
 
 function modeOf(parameters: Parameters): Mode | undefined {

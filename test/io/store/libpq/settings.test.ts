@@ -1,10 +1,11 @@
 /** S23: the errors and warnings for PostgreSQL URLs. psql.slow.test.ts compares the connections with those of psql. */
-import { writeFileSync } from 'node:fs';
+import { chmodSync, chownSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { storeName } from '../../../../src/durable/store-url.ts';
 import { resolveSettings } from '../../../../src/io/store/libpq/settings.ts';
 import { nodeStore } from '../../../../src/io/store/node-store.ts';
+import { needs } from '../../../helpers/needs.ts';
 import { folderOf } from '../support/stores.ts';
 
 const BASE = 'postgres://u@db.test/d?';
@@ -96,4 +97,28 @@ test('a node reports problems with its PostgreSQL settings before it connects', 
   await create('sslmode=prefer').close();
   t.regex(lines.join(), /^warn store settings need attention: with sslmode=prefer/);
   t.throws(() => create('sslmode=on'), { code: 'KV_USAGE', message: /sslmode must be one of/ });
+});
+
+needs('linux')('an sslkey file that libpq would reject for its mode causes one warning with the fix', (t) => {
+  const HOME = folderOf(t);
+  const [cert, key] = [join(HOME, 'client.crt'), join(HOME, 'client.key')];
+  const warningsOf = (mode = 'verify-full') =>
+    resolveSettings(`${BASE}sslmode=${mode}&sslcert=${cert}&sslkey=${key}`, { HOME }).warnings;
+  const warningsWith = (mode: number) => {
+    chmodSync(key, mode);
+    return warningsOf();
+  };
+  t.deepEqual(warningsOf(), [], 'the connection reports a missing file');
+  writeFileSync(key, '');
+  t.deepEqual(warningsWith(0o644), [
+    `other users have access to the sslkey file ${key}; run chmod 600 on it, or chmod 640 if root owns it`,
+  ]);
+  t.deepEqual(warningsOf('disable'), [], 'the key is not used');
+  t.is(warningsWith(0o660).length, 1);
+  t.deepEqual(warningsWith(0o600), []);
+  if (statSync(key).uid === 0) {
+    t.deepEqual(warningsWith(0o640), []);
+    chownSync(key, 65534, 65534);
+  }
+  t.is(warningsWith(0o640).length, 1);
 });
