@@ -14,6 +14,7 @@ import { print, printErrorLine } from '../shared/streams.ts';
 import { type RawValues, Values } from '../shared/values.ts';
 import { type NodeConfiguration, nodeConfiguration } from './node-configuration.ts';
 import { NODE_FILE_VARIABLE, NODE_PROGRAM, nodeCommandOptions, nodeOptionTable } from './node-option-table.ts';
+import { unknownVariableText } from './unknown-variables.ts';
 
 const EPILOGUE = `Command-line options override environment variables, which override the configuration file.
 Environment: ${[...variablesOf(nodeOptionTable), NODE_FILE_VARIABLE].join(', ')}.
@@ -54,10 +55,17 @@ export async function nodeCommandLine(
   if (values.flag('config-schema')) return printAndSucceed(jsonText(jsonSchemaOf(NODE_PROGRAM, nodeOptionTable)));
   const isCheck = values.flag('check-config');
   const configuration = await nodeConfiguration(raw, environment, { tryAddress: isCheck });
+  const { problems, unknownVariables } = configuration;
+  if (!isCheck && problems.length === 0 && !values.flag('print-config')) return configuration;
+  // No node will log these, and a mistyped variable may be the cause of a problem.
+  for (const unknown of unknownVariables) printWarning(unknownVariableText(unknown));
   if (isCheck) return reportCheckResult(configuration);
-  const { problems } = configuration;
   if (problems.length > 0) throw usage(firstProblemWithCount(problems));
-  return values.flag('print-config') ? printAndSucceed(printedConfiguration(configuration.found)) : configuration;
+  return printAndSucceed(printedConfiguration(configuration.found));
+}
+
+function printWarning(warning: string): void {
+  printErrorLine(`${NODE_PROGRAM}: warning: ${warning}`);
 }
 
 const EXAMPLES: readonly (readonly [line: string, what: string])[] = [
@@ -93,7 +101,7 @@ async function printAndSucceed(text: string): Promise<number> {
  * output. Warnings and errors go to standard error, one per line.
  */
 function reportCheckResult({ problems, warnings, summary }: NodeConfiguration): Promise<number> {
-  for (const warning of warnings) printErrorLine(`${NODE_PROGRAM}: warning: ${warning}`);
+  for (const warning of warnings) printWarning(warning);
   if (problems.length === 0) return printAndSucceed(`the configuration is valid: ${summary}\n`);
   for (const problem of problems) reportFailure(NODE_PROGRAM, usage(problem));
   return Promise.resolve(ExitCode.usage);

@@ -26,6 +26,7 @@ import { configurationOf, optionLabel, type ResolvedOption, sourceText } from '.
 import type { Setting } from '../config/kinds.ts';
 import type { RawValues } from '../shared/values.ts';
 import { NODE_FILE_VARIABLE, nodeOptionTable } from './node-option-table.ts';
+import { findUnknownVariables, type UnknownVariable } from './unknown-variables.ts';
 
 export const EXPOSED_SECRET = 'all users of this machine can read a secret file: run chmod o-r on it';
 
@@ -45,6 +46,7 @@ export interface NodeConfiguration {
   readonly warnings: readonly string[];
   /** The paths of the secret files that all users can read. */
   readonly exposedSecrets: readonly string[];
+  readonly unknownVariables: readonly UnknownVariable[];
   /** A one-line description of the configuration, for `--check-config`. Meaningful only if `problems` is empty. */
   readonly summary: string;
 }
@@ -87,6 +89,7 @@ export async function nodeConfiguration(
     problems: [...single, ...combined.problems, ...foreign, ...store.problems, ...(await tlsProblems(checked))],
     warnings: [...exposedSecrets.map((path) => `${EXPOSED_SECRET} (${path})`), ...store.warnings],
     exposedSecrets,
+    unknownVariables: findUnknownVariables(environment),
     summary: checked === null ? '' : summaryOf(checked, found),
   };
 }

@@ -16,18 +16,20 @@ import { signalExitCode } from '../shared/failure.ts';
 import { signalsToHandle } from '../shared/parent-process.ts';
 import { onLauncherGone, reportReady } from './launcher.ts';
 import { EXPOSED_SECRET, type NodeConfiguration } from './node-configuration.ts';
+import { UNKNOWN_VARIABLE } from './unknown-variables.ts';
 import { limitYoungGeneration, tuneV8During } from './v8-flags.ts';
 
 /**
  * Runs a node until it is stopped or fails, and returns the exit code.
  * @throws KeyvalError KV_USAGE or KV_ADDRESS_IN_USE if the node cannot start.
  */
-export async function serve({ options, exposedSecrets }: NodeConfiguration): Promise<number> {
+export async function serve({ options, exposedSecrets, unknownVariables }: NodeConfiguration): Promise<number> {
   const stop = Promise.withResolvers<string>();
   onStopSignal(stop.resolve);
   onLauncherGone(() => stop.resolve('the launcher is gone'));
   const node = await startNode(withProcessDefaults(await withOwnPeer(options)));
   for (const path of exposedSecrets) node.log.write('warn', EXPOSED_SECRET, { path });
+  for (const unknown of unknownVariables) node.log.write('warn', UNKNOWN_VARIABLE, { ...unknown });
   logStart(node, options);
   tuneV8During(node.ready());
   const limitBytes = node.ownProcess(new SystemMemory());
