@@ -13,6 +13,7 @@ import {
 } from './shared/client-configuration.ts';
 import { type Command, invocationOf, synopsis } from './shared/command.ts';
 import { commandLine, examplesText, splitAtDashes, toUsageError } from './shared/command-line.ts';
+import { withLockKeyAdvice } from './shared/fence.ts';
 import { print } from './shared/streams.ts';
 import { table } from './shared/table.ts';
 import type { RawValues } from './shared/values.ts';
@@ -38,10 +39,15 @@ export async function program(argv: readonly string[]): Promise<number> {
   if (chosen === null) return ExitCode.ok;
   const { command, raw } = chosen;
   const { values, printed } = await clientConfiguration(raw);
-  if (!values.flag('print-config') && command !== null)
+  if (values.flag('print-config') || command === null) {
+    await print(printed);
+    return ExitCode.ok;
+  }
+  try {
     return (await command.run(invocationOf(command, raw._.slice(1), rest, values))) ?? ExitCode.ok;
-  await print(printed);
-  return ExitCode.ok;
+  } catch (error) {
+    throw withLockKeyAdvice(error, values);
+  }
 }
 
 /**

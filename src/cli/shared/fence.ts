@@ -5,7 +5,7 @@
 
 import type { Fence } from '../../client/input/fence.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
-import { usage } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { type CommandOption, flag, type OptionTable, valueOption } from './command-line.ts';
 import { base64Key, literalKey } from './key.ts';
 import type { Values } from './values.ts';
@@ -36,6 +36,23 @@ export function fenceOf(key: Key, values: Values): { readonly fence?: Fence } {
   if (token === undefined) return {};
   if (lockKey === undefined) return { fence: { key, token } };
   return { fence: { key: isBase64 ? base64Key('--lock-key', lockKey) : literalKey(lockKey), token } };
+}
+
+/**
+ * Returns a command's error, with advice to add `--base64-lock-key` if the fence was rejected and `--lock-key` looks
+ * like base64. Any other error is returned unchanged.
+ */
+export function withLockKeyAdvice(error: unknown, values: Values): unknown {
+  if (!(error instanceof KeyvalError) || !['KV_FENCE_PARTITION', 'KV_FENCED'].includes(error.code)) return error;
+  const lockKey = values.text('lock-key');
+  if (lockKey === undefined || values.flag('base64-lock-key')) return error;
+  const decoded = Buffer.from(lockKey, 'base64');
+  if (decoded.toString('base64') !== lockKey) return error;
+  // Words such as `jobs` are valid base64 too, so require another sign: padding, an encoded hash tag or a binary KEY.
+  if (!lockKey.endsWith('=') && !/\{[^}]+\}/.test(decoded.toString('latin1')) && !values.flag('base64-key'))
+    return error;
+  const advice = 'if --lock-key is base64, as inside keyval lock --base64-key, add --base64-lock-key';
+  return new KeyvalError(error.code, `${error.message}; ${advice}`, { cause: error });
 }
 
 /** Parses `--fence`. An empty value, which an unset shell variable produces, is an error and never means "no fence". */
