@@ -31,22 +31,6 @@ const SEMAPHORE_METHODS = ['acquire', 'tryAcquire', 'withPermit'];
 
 type Method = (...args: unknown[]) => unknown;
 
-let isInnerCall = false;
-
-/**
- * Runs `body` without publishing the calls that it makes synchronously. A published method uses this to call other
- * methods, so that subscribers count its work only once.
- */
-export function runUnpublished<T>(body: () => T): T {
-  const wasInnerCall = isInnerCall;
-  isInnerCall = true;
-  try {
-    return body();
-  } finally {
-    isInnerCall = wasInnerCall;
-  }
-}
-
 export function publishCalls(client: { readonly namespaceHost: NamespaceHost }, cluster: string): void {
   if (!calls.hasSubscribers) return;
   // Namespaces send their reads and writes through a view of the client.
@@ -68,9 +52,7 @@ function publishMethod(object: object, name: string, cluster: string, keyOf: (ar
   // because it may be too sensitive to record in a trace.
   const attributes = Object.freeze({ 'db.system.name': 'keyval', 'db.namespace': cluster, 'db.operation.name': name });
   replaceMethod(object, name, (...args) =>
-    isInnerCall
-      ? method.apply(object, args)
-      : calls.tracePromise(method, { name, attributes, key: keyOf(args) }, object, ...args),
+    calls.tracePromise(method, { name, attributes, key: keyOf(args) }, object, ...args),
   );
 }
 

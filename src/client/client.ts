@@ -25,7 +25,7 @@ import { BulkLoader, type LoadResult } from './bulk/bulk.ts';
 import { checkReplicas, type PartitionCheck } from './bulk/check.ts';
 import { digestOfValue, type ValueDigest } from './bulk/digest.ts';
 import { type ExportedPage, type ExportOptions, exportAll, exportPartition } from './bulk/export.ts';
-import { publishCalls, runUnpublished } from './call-channel.ts';
+import { publishCalls } from './call-channel.ts';
 import { traceCalls } from './call-traces.ts';
 import { ClientCore, NO_OPTIONS, type SharedParts } from './client-core.ts';
 import type { ClientPorts } from './connection/node-link.ts';
@@ -230,6 +230,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   async getMany<T extends V = V>(keys: readonly Key[], options?: ReadOptions): Promise<(Stated<T> | null)[]> {
     validateOptions(tables.getMany, options);
     validateKeys('getMany', keys);
+    // When tracing is on, `get` is wrapped on the instance. Call it for each key, so that each read is traced.
+    if (Object.hasOwn(this, 'get')) return Promise.all(keys.map((key: Key) => this.get<T>(key, options)));
     return this.#requester.readMany<T>(keys, options);
   }
 
@@ -343,7 +345,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   async deleteMany(keys: readonly Key[], options?: WriteOptions): Promise<boolean[]> {
     validateOptions(tables.deleteMany, options);
     validateKeys('deleteMany', keys);
-    return awaitAllWrites(runUnpublished(() => keys.map((key) => this.delete(key, options))));
+    return awaitAllWrites(keys.map((key) => this.delete(key, options)));
   }
 
   /**
@@ -370,12 +372,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
         isFenced: fence !== undefined,
         accept,
         get: (bounds) =>
-          run(() =>
-            runUnpublished(() =>
-              this.getEntry(key, { ...this.#requester.freshReadOptions, ...readOptions, ...bounds }),
-            ),
-          ),
-        delete: (condition) => run(() => runUnpublished(() => this.delete(key, { ...options, ...condition }))),
+          run(() => this.getEntry(key, { ...this.#requester.freshReadOptions, ...readOptions, ...bounds })),
+        delete: (condition) => run(() => this.delete(key, { ...options, ...condition })),
         timeLeftMs: () => deadlineMs + this.#core.pausedMs() - this.#core.dispatcher.ports.clock.monotonicMs(),
       });
     } finally {
@@ -480,7 +478,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     options?: RequestOptions,
   ): Promise<BatchResult<Stated<T>>[]> {
     validateOptions(tables.batch, options);
-    return runUnpublished(() => runBatch<V, V>(this, operations, options)) as Promise<BatchResult<T>[]>;
+    return runBatch<V, V>(this, operations, options) as Promise<BatchResult<T>[]>;
   }
 
   /** @internal Sends a RATE request, and returns the body of its reply. */
@@ -796,7 +794,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   ): Promise<Lock<V> | LockGroup<V> | null> {
     validateOptions(tryLockTable, options);
     try {
-      return await runUnpublished(() => this.lock(wanted, { ...options, waitMs: 0 }));
+      return await this.lock(wanted, { ...options, waitMs: 0 });
     } catch (error) {
       if (error instanceof KeyvalError && error.code === 'KV_LOCK_BUSY') return null;
       throw error;

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { tracingChannel } from 'node:diagnostics_channel';
 import test from 'ava';
-import { connect, type Namespace } from '../../src/index.ts';
+import { connect } from '../../src/index.ts';
 import { readyNode } from '../helpers/node.ts';
 
 test.serial('the diagnostics tracing channel publishes each client call with its result or error', async (t) => {
@@ -55,22 +55,3 @@ test.serial(
     ]);
   },
 );
-
-test.serial('the tracing channel publishes a call once, even if the client implements it with others', async (t) => {
-  const { address } = await readyNode(t);
-  const names: string[] = [];
-  tracingChannel('keyval:call').start.subscribe((call) => names.push((call as { name: string }).name));
-  await using kv = await connect(address, { timeoutMs: 60_000 });
-  for (const target of [kv, kv.namespace('p/')] as Namespace<string>[]) {
-    await target.put('a', '1');
-    t.deepEqual(await target.getMany(['a', 'b']), ['1', null]);
-    t.is(await target.getAndDelete('a'), '1');
-    await target.deleteMany(['a', 'b']);
-    await target.tryLock('lock');
-    t.deepEqual(names.splice(0), ['put', 'getMany', 'getAndDelete', 'deleteMany', 'tryLock']);
-  }
-  await kv.batch([{ put: 'a', value: '1' }, { get: 'a' }]);
-  await t.throwsAsync(async () => kv.batch(null as never), { code: 'KV_USAGE' });
-  await kv.get('a');
-  t.deepEqual(names, ['batch', 'batch', 'get']);
-});
