@@ -70,9 +70,9 @@ export async function connect(
 
 /** Returns the kinds of server to look for, in order of preference. */
 function targetsOf({ target, preferredTarget, servers }: ConnectionSettings): Target[] {
-  if (target !== undefined) return target === 'prefer-standby' ? ['standby', 'any'] : [target];
+  if (target !== undefined && target !== 'any') return target === 'prefer-standby' ? ['standby', 'any'] : [target];
   // Even a single server is checked for being a primary, so that a standby causes a warning.
-  if (preferredTarget === 'primary') return ['primary', 'any'];
+  if (preferredTarget === 'primary' && target === undefined) return ['primary', 'any'];
   return preferredTarget === 'read-write' && servers.length > 1 ? ['read-write', 'any'] : ['any'];
 }
 

@@ -63,7 +63,7 @@ export interface ConnectionSettings {
   readonly shufflesServers: boolean;
   /** The value of `target_session_attrs`, or undefined if it is not set. */
   readonly target: Target | undefined;
-  /** The kind of server to try first if `target` is undefined. The store sets this; psql has no such setting. */
+  /** The kind of server to try first if `target` permits any. The store sets this; psql has no such setting. */
   readonly preferredTarget?: 'read-write' | 'primary';
   readonly user: string;
   readonly database: string;

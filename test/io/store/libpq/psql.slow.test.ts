@@ -295,6 +295,7 @@ for (const one of WITHOUT_PSQL)
 
 for (const [url, database] of [
   ['app@{replica},{host}/main', 'main'],
+  ['app@{replica},{host}/main?target_session_attrs=any', 'main'],
   ['app@{broken},{replica}/main', 'copy'],
   ['plain_only@{replica},{host}/main?sslmode=disable&target_session_attrs=read-only', 'copy'],
 ] as const)
