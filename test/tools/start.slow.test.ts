@@ -119,8 +119,7 @@ test.serial('the example shell commands that npm start prints still work after t
   t.is(suggested.length, 4);
   process.kill(run.nodePid(formatAddress(addresses[0] as Address)), 'SIGKILL');
   const script = suggested.join('\n').replace('sleep 5', 'echo locked');
-  const env = { ...process.env, KEYVAL_TIMEOUT: '30s' };
-  const { stdout } = await promisify(execFile)('sh', ['-ec', script], { cwd: root, env });
+  const { stdout } = await promisify(execFile)('sh', ['-ec', script], { cwd: root });
   t.regex(stdout, /^hello\n?locked$/m);
 });
 
