@@ -22,6 +22,13 @@ import type { NodeContext } from '../context.ts';
 
 /** A failure that lasts is logged again after this time. */
 const LOG_AGAIN_MS = 60_000;
+/** The maximum number of failures that are logged within `LOG_AGAIN_MS`. */
+const LOGGED_FAILURES_MAX = 5;
+
+interface LoggedFailure {
+  readonly atMs: number;
+  readonly message: string | null;
+}
 
 export class StoreSession {
   readonly store: Store;
@@ -64,7 +71,8 @@ export class StoreSession {
   readonly #lost: Set<number> = new Set();
   /** The start time of a failure that has been logged. It is reset to null when the recovery is logged. */
   #loggedFailureSinceMs: number | null = null;
-  #loggedAtMs: number = Number.NEGATIVE_INFINITY;
+  /** The most recently logged failures, oldest first. */
+  #logged: readonly LoggedFailure[] = [];
 
   constructor(context: NodeContext, store: Store, onIdle: () => void) {
     this.#context = context;
@@ -176,10 +184,16 @@ export class StoreSession {
 
   #logFailure(): void {
     const { log, nowMs } = this.#context;
-    if (nowMs - this.#loggedAtMs < LOG_AGAIN_MS) return;
-    this.#loggedAtMs = nowMs;
+    const recent = this.#recentlyLogged();
+    const isRepeated = this.#loggedFailureSinceMs !== null && recent.at(-1)?.message === this.failure;
+    if (isRepeated || recent.length >= LOGGED_FAILURES_MAX) return;
+    this.#logged = [...recent, { atMs: nowMs, message: this.failure }];
     this.#loggedFailureSinceMs ??= this.failingSinceMs;
     log.write('error', 'store fails', { store: this.store.name, message: this.failure });
+  }
+
+  #recentlyLogged(): readonly LoggedFailure[] {
+    return this.#logged.filter(({ atMs }) => this.#context.nowMs - atMs < LOG_AGAIN_MS);
   }
 
   /** Records that the store has accepted a write: a claim, a batch or a heartbeat. */
@@ -199,6 +213,8 @@ export class StoreSession {
     this.failure = null;
     const sinceMs = this.#loggedFailureSinceMs;
     if (sinceMs === null || this.writableSinceMs === Number.POSITIVE_INFINITY) return;
+    // The recovery waits until another failure could be logged, so that it is never the last event during an outage.
+    if (this.#recentlyLogged().length >= LOGGED_FAILURES_MAX) return;
     this.#loggedFailureSinceMs = null;
     const { log, nowMs } = this.#context;
     log.write('info', 'store works again', { store: this.store.name, afterMs: Math.round(nowMs - sinceMs) });
