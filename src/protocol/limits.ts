@@ -35,6 +35,8 @@ export const VALUE_BYTES_MAX: number = 64 * 1024 * 1024;
 export const INLINE_VALUE_BYTES_MAX: number = 64 * 1024;
 /** The payload size of one chunk of a large value. */
 export const FRAGMENT_BYTES: number = 64 * 1024;
+/** The minimum transfer rate of an HTTP body, and of a large value that a client reads. */
+export const TRANSFER_BYTES_PER_MS_MIN = 16;
 /** The approximate maximum size of one page of a scan. A single large entry may exceed it. */
 export const SCAN_PAGE_BYTES_MAX: number = 256 * 1024;
 export const SCAN_PAGE_ENTRIES_MAX = 10_000;

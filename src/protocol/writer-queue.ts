@@ -10,6 +10,8 @@ import { FrameWriter } from './frame-writer.ts';
 export class WriterQueue implements Flushable {
   readonly frames: FrameWriter;
   readonly mutex: SendMutex = new SendMutex();
+  /** The size of the chunks of large values that were passed to the channel since the queue's owner reset this field. */
+  chunkBytes = 0;
   readonly #channel: Channel;
   #closed = false;
   #pieceBytes = 0;
@@ -102,6 +104,7 @@ export class WriterQueue implements Flushable {
   async #sendPiece(piece: Uint8Array): Promise<boolean> {
     if (this.#closed) return false;
     this.#pieceBytes = piece.length;
+    this.chunkBytes += piece.length;
     if (!this.#channel.write(piece)) await this.#channelDrained();
     this.#pieceBytes = 0;
     return !this.#closed;

@@ -4,6 +4,7 @@ import type { Socket } from 'node:net';
 import { formatAddress } from '../../base/address.ts';
 import { NO_USER, Shares } from '../../base/shares.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
+import { TRANSFER_BYTES_PER_MS_MIN } from '../../protocol/limits.ts';
 import type { HttpConnectionInfo } from '../net/acceptor.ts';
 
 export interface HttpLimits {
@@ -30,14 +31,12 @@ export const defaultHttpLimits: HttpLimits = {
   phaseMs: { head: 5000, body: 10_000, work: Number.POSITIVE_INFINITY, response: 30_000, idle: 75_000, closing: 2000 },
 };
 
-/** The minimum transfer rate of a request or response body. */
-const BYTES_PER_MS = 16;
 /**
  * How much extra time a response can accumulate by sending data, as a multiple of its timeout. Linux buffers up to 4
- * MiB per socket and accepts more only after about a third has been sent. Until then, a client that reads at the
- * minimum rate looks stalled.
+ * MiB per socket and accepts more only after about a third has been sent, and a receiver reopens its window in steps
+ * of up to 2 MiB. A client that reads at the minimum rate therefore looks stalled until it has read the sum of both.
  */
-const CREDIT_TIMEOUTS_MAX = 4;
+const CREDIT_TIMEOUTS_MAX = 8;
 /**
  * The interval between timeout checks. Elapsed time is counted in checks, not read from a clock, so that a stall of the
  * node itself does not time out its clients.
@@ -102,7 +101,7 @@ export class HttpConnection {
   onTransferred(bytes: number): void {
     if (this.phase === 'closing') return;
     const creditMsMax = this.phase === 'response' ? CREDIT_TIMEOUTS_MAX * this.all.limits.phaseMs.response : 0;
-    this.#spentMs = Math.max(-creditMsMax, this.#spentMs - bytes / BYTES_PER_MS);
+    this.#spentMs = Math.max(-creditMsMax, this.#spentMs - bytes / TRANSFER_BYTES_PER_MS_MIN);
   }
 
   /** Suspends or resumes the response's timeout, which must not run while the node has nothing to send. */

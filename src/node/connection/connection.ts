@@ -15,7 +15,7 @@ import { sendFragments } from '../../protocol/chunks.ts';
 import { GotFlag } from '../../protocol/client-codec.ts';
 import { DecodeStatus, FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { LOGIN_FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
+import { LOGIN_FRAME_LENGTH_MAX, TRANSFER_BYTES_PER_MS_MIN } from '../../protocol/limits.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
 import type { User } from '../access/user.ts';
 import { type FairShare, type Sharer, unitsOf } from './fair-share.ts';
@@ -34,6 +34,12 @@ export const QUEUE_DROP_BYTES: number = 256 * 1024 * 1024;
 export const LARGE_REPLIES_MAX = 16;
 /** The node closes a connection if it has unsent data and the other side has read nothing for this long. */
 export const STUCK_MS = 30_000;
+/**
+ * The most time that the chunks of large values can add to STUCK_MS. Socket buffers accept data in bursts of up to about
+ * 4 MiB, so a client that reads at the minimum rate looks stalled for minutes. The bursts add up if a relay or an HTTP
+ * gateway passes the value on.
+ */
+export const READING_MS_MAX: number = (16 * 1024 * 1024) / TRANSFER_BYTES_PER_MS_MIN;
 /** How long a client has to close its side of the connection after the node has ended it. */
 export const GOODBYE_MS = 5000;
 /** The `owner` of a connection that has not used a session yet. It is not a prefix of any session ID. */
@@ -141,6 +147,8 @@ export class Connection implements ChannelHandler, Sharer {
   #progressAtMs: number;
   /** True if the other side has read data since the last `overdue` check. */
   #progressed = false;
+  /** When a client that reads at the minimum rate will have read the chunks of large values that were sent so far. */
+  #chunksReadAtMs = 0;
   /** When the current incomplete frame started arriving, or 0 if there is none. */
   #frameSinceMs = 0;
   #framesBefore = 0;
@@ -340,11 +348,21 @@ export class Connection implements ChannelHandler, Sharer {
     if (this.#progressed || (queuedBytes === 0 && !this.#ending)) this.#progressAtMs = now;
     this.#progressed = false;
     const waitedMs = now - this.#progressAtMs;
-    if (waitedMs > STUCK_MS) return 'the client is not reading its replies';
+    this.#addReadingTime(now);
+    if (waitedMs > STUCK_MS && now - this.#chunksReadAtMs > STUCK_MS) return 'the client is not reading its replies';
     if (this.#ending && queuedBytes === 0 && waitedMs > GOODBYE_MS)
       return 'the client did not close the connection in time';
     const slow = this.#frameSinceMs > 0 && !this.#paused && this.peer < 0;
     return slow && now - this.#frameSinceMs > FRAME_MS ? 'the client did not finish sending a frame in time' : null;
+  }
+
+  /** Gives a client the time to read the chunks that were sent since the last call. A link to a node gets none. */
+  #addReadingTime(now: number): void {
+    const { queue } = this;
+    if (queue.chunkBytes === 0 || this.peer >= 0) return;
+    const readAtMs = Math.max(now, this.#chunksReadAtMs) + queue.chunkBytes / TRANSFER_BYTES_PER_MS_MIN;
+    this.#chunksReadAtMs = Math.min(readAtMs, now + READING_MS_MAX);
+    queue.chunkBytes = 0;
   }
 
   /** Cancels the login timeout. */

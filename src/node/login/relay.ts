@@ -15,7 +15,7 @@ import { writeFail } from '../../protocol/client-codec.ts';
 import { type Hello, HelloFlag, Role, type Welcome } from '../../protocol/hello-codec.ts';
 import { CLIENT_FRAME_LENGTH_MAX, FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import { Caller } from '../../protocol/login.ts';
-import { FAIL } from '../../protocol/opcode.ts';
+import { FAIL, FRAG } from '../../protocol/opcode.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
 import type { Connections } from '../connection/connections.ts';
 import type { NodeContext } from '../context.ts';
@@ -98,6 +98,8 @@ export class Relay implements FrameHandler {
     const { partner, decoder } = from;
     if (partner === null) return from === this.#upstream ? this.#logIn(from) : from.destroy();
     if (partner.closed) return;
+    // A slow reader of a large value gets as much time from the relay as from the target.
+    if (decoder.opcode === FRAG) partner.queue.chunkBytes += decoder.bodyEnd - decoder.bodyStart;
     const { frames } = partner;
     frames.begin(decoder.opcode, decoder.messageId);
     frames.bytes(decoder.buffer, decoder.bodyStart, decoder.bodyEnd);

@@ -18,7 +18,7 @@ function secondsAllowed(phase: 'body' | 'response', bytesMoved: number): number 
 test('the time allowed for sending an HTTP response grows with its size, but the time for receiving a request body is fixed', (t) => {
   t.deepEqual(
     [0, 160_000, 2 ** 26].map((bytes) => secondsAllowed('response', bytes)),
-    [30, 40, 150],
+    [30, 40, 270],
   );
   t.is(secondsAllowed('body', 2 ** 26), 10);
 });

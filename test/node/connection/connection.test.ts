@@ -7,10 +7,11 @@ import {
   GOODBYE_MS,
   QUEUE_DROP_BYTES,
   QUEUE_PAUSE_BYTES,
+  READING_MS_MAX,
   STUCK_MS,
 } from '../../../src/node/connection/connection.ts';
 import { FairShare, IMMEDIATE_UNITS, TURN_UNITS } from '../../../src/node/connection/fair-share.ts';
-import { LOGIN_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
+import { LOGIN_FRAME_LENGTH_MAX, TRANSFER_BYTES_PER_MS_MIN } from '../../../src/protocol/limits.ts';
 import { decodeFail } from '../../../src/protocol/login.ts';
 import { opcodeName, PONG } from '../../../src/protocol/opcode.ts';
 import { frame } from '../../helpers/bodies.ts';
@@ -227,6 +228,26 @@ test('a client times out if it reads none of its pending replies for too long', 
   manual.end();
   clock.nowMs += STUCK_MS + 1;
   t.is(connection.overdue, 'the client is not reading its replies');
+});
+
+test('the chunks of large values extend the timeout of a client up to a limit, but not that of a node', (t) => {
+  for (const [peer, chunkBytes, extraMs] of [
+    [-1, 5000 * TRANSFER_BYTES_PER_MS_MIN, 5000],
+    [-1, 2 ** 30, READING_MS_MAX],
+    [0, 2 ** 30, 0],
+  ] as const) {
+    const { connection, channel, manual, clock } = bench();
+    connection.peer = peer;
+    connection.queue.chunkBytes = chunkBytes;
+    channel.holds = true;
+    pong(connection, 10);
+    manual.end();
+    t.is(connection.overdue, null);
+    clock.nowMs += STUCK_MS + extraMs;
+    t.is(connection.overdue, null);
+    clock.nowMs += 1;
+    t.is(connection.overdue, 'the client is not reading its replies');
+  }
 });
 
 test('a connection between nodes does not time out while its output makes progress', (t) => {
