@@ -120,6 +120,12 @@ export class SimGateway {
     return { reconnect: () => refuse(false), arrived: promise };
   }
 
+  /** Kills the gateway's node together with its internal clients. */
+  kill(): void {
+    this.#process.crash(false);
+    this.#cluster.kill([this.#seat]);
+  }
+
   async connect(): Promise<RespClient> {
     const socket = new EventEmitter();
     const channel = await this.#cluster.sim.addBystander(`redis${++lastId}`).transport.connect(
