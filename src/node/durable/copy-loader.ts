@@ -299,7 +299,7 @@ export class CopyLoader {
         fits &&= this.#applyRows(bytes, state);
         this.#progress.onKeysRead(keys.size - before);
       })
-      .finally(() => this.#progress.onPartitionRead());
+      .finally(() => this.#progress.onPartitionRead(partition));
     if (!fits) throw outOfMemoryError(partition);
     session.onSuccess();
     if (damage === null) return { ...NOT_READ, mark };

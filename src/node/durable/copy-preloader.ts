@@ -174,7 +174,7 @@ export class CopyPreloader {
       if (isIntact && isUnread()) this.#copies.set(partition, copy);
     } finally {
       this.#reading = null;
-      this.#progress.onPartitionRead();
+      this.#progress.onPartitionRead(partition);
       if (this.get(partition) !== copy) copy.keys.clear();
       if (this.#unread?.delete(partition)) this.onFinished(partition);
     }

@@ -8,9 +8,8 @@ const LOG_EVERY_MS = 2000;
 export class LoadProgress {
   readonly #context: NodeContext;
   readonly #session: StoreSession;
-  /** The keys and partitions that have been read completely since the node last had nothing to read. */
-  #keys = 0;
-  #partitions = 0;
+  /** The number of keys in each partition that has been read since the node last had nothing to read. */
+  readonly #read: Map<number, number> = new Map();
   /** The keys that have been read of the current partition. */
   #currentKeys = 0;
   #startedMs: number | null = null;
@@ -25,19 +24,26 @@ export class LoadProgress {
     this.#currentKeys += keys;
   }
 
-  onPartitionRead(): void {
-    this.#keys += this.#currentKeys;
+  /** Ends the current partition. A partition that is read again, for example after a failure, counts once. */
+  onPartitionRead(partition: number): void {
+    this.#read.set(partition, this.#currentKeys);
     this.#currentKeys = 0;
-    this.#partitions += 1;
+  }
+
+  /** Returns the totals of the partitions that have been read and need not be read again. */
+  #completed(unread: ReadonlySet<number>): { keys: number; partitions: number } {
+    const counts = [...this.#read].filter(([partition]) => !unread.has(partition));
+    return { keys: counts.reduce((sum, [, keys]) => sum + keys, 0), partitions: counts.length };
   }
 
   /** Returns the progress, given the partitions that have not been read completely yet, or null if there are none. */
   status(unread: ReadonlySet<number>): ReadProgress | null {
     if (unread.size === 0) return null;
-    let keys = this.#keys;
+    const completed = this.#completed(unread);
+    let { keys } = completed;
     for (const partition of unread) keys += this.#session.markOf(partition)?.keys ?? 0;
-    const keysRead = Math.min(keys, this.#keys + this.#currentKeys);
-    return { keysRead, keys, partitionsRead: this.#partitions, partitions: this.#partitions + unread.size };
+    const keysRead = Math.min(keys, completed.keys + this.#currentKeys);
+    return { keysRead, keys, partitionsRead: completed.partitions, partitions: completed.partitions + unread.size };
   }
 
   /** Logs the progress when reading starts, every few seconds while the store works, and when reading ends. */
@@ -53,15 +59,9 @@ export class LoadProgress {
     }
     if (this.#startedMs !== null) {
       const tookMs = Math.round(nowMs - this.#startedMs);
-      log.write('info', 'finished reading the store', {
-        store,
-        keys: this.#keys,
-        partitions: this.#partitions,
-        tookMs,
-      });
+      log.write('info', 'finished reading the store', { store, ...this.#completed(unread), tookMs });
     }
     this.#startedMs = null;
-    this.#keys = 0;
-    this.#partitions = 0;
+    if (this.#read.size > 0) this.#read.clear();
   }
 }
