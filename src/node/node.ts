@@ -270,7 +270,7 @@ export class Node implements ControlHost, PeerHost {
     if (isBootstrapped) context.agreement.onBootstrapped();
     if (isBootstrapped || hasGainedSecondMember(context, clusterMap, before)) logFullRestart(context, clusterMap);
     if (!context.control.isReplaying) logMembers(context.log, clusterMap, before);
-    logLost(context.log, clusterMap, before);
+    logLost(context, clusterMap, before);
     this.dataPlane.clusterMapChanged(clusterMap, before);
     this.gossip?.tick();
   }

@@ -38,8 +38,11 @@ function eventOf(now: MapMember | null, then: MapMember | null): string | null {
 /** The maximum number of partitions listed in one log line. */
 const SHOWN_MAX = 16;
 
-/** Logs the partitions that were lost or restarted empty since `before`. Data loss must never be silent (R9). */
-export function logLost(log: Log, clusterMap: ClusterMap, before: ClusterMap | null): void {
+/**
+ * Logs the partitions that were lost or restarted empty since `before`. Data loss must never be silent (R9), so a loss
+ * from before this node's restart is logged again, with the field `replayed`.
+ */
+export function logLost({ log, control }: NodeContext, clusterMap: ClusterMap, before: ClusterMap | null): void {
   if (clusterMap.partitions === before?.partitions) return;
   const lost: number[] = [];
   const begun: number[] = [];
@@ -50,14 +53,15 @@ export function logLost(log: Log, clusterMap: ClusterMap, before: ClusterMap | n
     const isLoaded = (clusterMap.store?.partitions[partition]?.source ?? null) !== null;
     if (entry.firstEpoch !== then.firstEpoch && !isLoaded) begun.push(partition);
   });
-  if (lost.length > 0) {
+  const isStored = clusterMap.store !== undefined;
+  const origin = { book: clusterMap.version, ...(control.isReplaying && { replayed: true }) };
+  if (lost.length > 0 && !(isStored && control.isReplaying)) {
     const keepers = clusterMap.partitions[lost[0] as number]?.lost?.keepers ?? [];
-    const isStored = clusterMap.store !== undefined;
     log.write(isStored ? 'info' : 'error', isStored ? 'partitions are in no memory any more' : 'partitions lost', {
       count: lost.length,
       partitions: listPartitions(lost),
       keepers,
-      book: clusterMap.version,
+      ...origin,
       ...(!isStored &&
         lossPolicyOf(clusterMap) === 'stop' && {
           fix: `to restart them without their keys, run: ${RESTART_LOST_COMMAND}`,
@@ -65,7 +69,7 @@ export function logLost(log: Log, clusterMap: ClusterMap, before: ClusterMap | n
     });
   }
   if (begun.length > 0) {
-    const fields = { count: begun.length, partitions: listPartitions(begun), book: clusterMap.version };
+    const fields = { count: begun.length, partitions: listPartitions(begun), ...origin };
     log.write('warn', 'lost partitions begin anew, empty', fields);
   }
 }

@@ -21,6 +21,10 @@ scenario(
       }
     }
     t.regex(String(c.logged('partitions lost').at(-1)?.fix), CURE);
+    const replays = c.logged('partitions lost').map(({ replayed }) => replayed === true);
+    t.deepEqual(replays.slice(0, 3), [false, false, false]);
+    // Raft stores its commit index only with other changes, so not every node knows that it has applied the entry before.
+    t.true(replays.slice(3).includes(true));
     await c.client.admin().changeSettings({ onLoss: 'empty' });
     await c.served();
     await t.notThrowsAsync(c.client.put('key', 'value'));

@@ -22,3 +22,17 @@ scenario(
     t.is(restartsLogged(second), 3);
   },
 );
+
+scenario(
+  'a restarted node does not log the loads of earlier restarts a second time',
+  { store: LOCAL_BEHIND, nodes: 1 },
+  async (t, cluster) => {
+    for (const restarts of [1, 2, 3]) {
+      cluster.kill();
+      cluster.boot();
+      await cluster.served();
+      await cluster.stored();
+      t.is(cluster.logged('partitions are in no memory any more').length, restarts);
+    }
+  },
+);
