@@ -33,11 +33,12 @@ const OTHER_USES = [
   /^KEYVAL_(?:[^=]*_)?(?:SERVICE_(?:HOST=|PORT[_=])|PORT_\d+_(?:TCP|UDP|SCTP)[_=]|PORT=\w+:\/\/|NAME=\/|ENV_)/,
 ];
 
-/** Returns the unknown `KEYVAL_*` variables, without their values. An empty variable counts as unset. */
+/** Returns the unknown `KEYVAL_*` variables in any letter case, without their values. An empty variable counts as unset. */
 export function findUnknownVariables(environment: Readonly<Record<string, string | undefined>>): UnknownVariable[] {
   return Object.entries(environment).flatMap(([variable, value]) => {
-    const name = variable.slice(PREFIX.length);
-    if (!value || !variable.startsWith(PREFIX) || OPTION_NAMES.includes(name)) return [];
+    const upperCase = variable.toUpperCase();
+    const name = upperCase.slice(PREFIX.length);
+    if (!value || !upperCase.startsWith(PREFIX) || (variable === upperCase && OPTION_NAMES.includes(name))) return [];
     if (OTHER_USES.some((pattern) => pattern.test(`${variable}=${value}`))) return [];
     const near = nearest(name, OPTION_NAMES) ?? OPTION_NAMES.find((known) => known.startsWith(`${name}_`));
     return { variable, nearest: near === undefined ? null : PREFIX + near };

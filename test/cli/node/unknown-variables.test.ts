@@ -12,6 +12,7 @@ test('an unknown variable is reported with the nearest valid name, if there is o
     KEYVAL_PORT: '7000',
     KEYVAL_CLUSTER_NAME: 'blue',
     KEYVAL_XYZ: '1',
+    keyval_max_memory: '1G',
     KEYVAL_EMPTY: '',
     OTHER: '1',
   };
@@ -21,6 +22,7 @@ test('an unknown variable is reported with the nearest valid name, if there is o
     { variable: 'KEYVAL_PORT', nearest: 'KEYVAL_PORT_NUMBER' },
     { variable: 'KEYVAL_CLUSTER_NAME', nearest: null },
     { variable: 'KEYVAL_XYZ', nearest: null },
+    { variable: 'keyval_max_memory', nearest: 'KEYVAL_MAX_MEMORY' },
   ]);
 });
 
