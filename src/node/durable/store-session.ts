@@ -14,6 +14,7 @@ import {
   type Store,
   type StoredCopy,
   StoreError,
+  type StoreErrorKind,
   type Watermark,
 } from '../../durable/store-port.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -27,7 +28,7 @@ const LOGGED_FAILURES_MAX = 5;
 
 interface LoggedFailure {
   readonly atMs: number;
-  readonly message: string | null;
+  readonly category: StoreErrorKind;
 }
 
 export class StoreSession {
@@ -162,13 +163,13 @@ export class StoreSession {
       return control.failed(new KeyvalError('KV_STORE', `--store ${this.store.name}: ${message}`));
     }
     if (category === 'damaged' && this.store.kind === 'local') this.damage = message;
-    this.#logFailure();
+    this.#logFailure(category);
   }
 
   /** Records that a heartbeat found the shared store read-only. Other jobs are not paused, because reads still work. */
   onReadOnly(error: StoreError): void {
     this.#recordFailure(error);
-    this.#logFailure();
+    this.#logFailure(error.category);
   }
 
   #recordFailure({ message, category }: StoreError): void {
@@ -182,12 +183,12 @@ export class StoreSession {
     if (this.store.kind === 'shared') this.writableSinceMs = Number.POSITIVE_INFINITY;
   }
 
-  #logFailure(): void {
+  #logFailure(category: StoreErrorKind): void {
     const { log, nowMs } = this.#context;
     const recent = this.#recentlyLogged();
-    const isRepeated = this.#loggedFailureSinceMs !== null && recent.at(-1)?.message === this.failure;
+    const isRepeated = this.#loggedFailureSinceMs !== null && recent.at(-1)?.category === category;
     if (isRepeated || recent.length >= LOGGED_FAILURES_MAX) return;
-    this.#logged = [...recent, { atMs: nowMs, message: this.failure }];
+    this.#logged = [...recent, { atMs: nowMs, category }];
     this.#loggedFailureSinceMs ??= this.failingSinceMs;
     log.write('error', 'store fails', { store: this.store.name, message: this.failure });
   }

@@ -22,21 +22,17 @@ scenario('a second outage within a minute is logged, and so is its end', ONE_NOD
   t.deepEqual(eventsOf(c), ['fails', 'works again', 'fails', 'works again']);
 });
 
-scenario(
-  'a failure with another cause within a minute is logged, but a repeated one is not',
-  ONE_NODE,
-  async (t, c) => {
-    const mend = c.suffer('down');
-    await writeAndWait(c);
-    c.suffer('read-only');
-    mend();
-    await c.sleep(30_000);
-    t.deepEqual(
-      c.logged('store fails').map(({ message }) => /read-only/.test(`${message}`)),
-      [false, true],
-    );
-  },
-);
+scenario('a failure of another kind within a minute is logged, but a repeated one is not', ONE_NODE, async (t, c) => {
+  const mend = c.suffer('down');
+  await writeAndWait(c);
+  c.suffer('read-only');
+  mend();
+  await c.sleep(30_000);
+  t.deepEqual(
+    c.logged('store fails').map(({ message }) => /read-only/.test(`${message}`)),
+    [false, true],
+  );
+});
 
 scenario('a flapping store logs five failures per minute, and no recovery while it fails', ONE_NODE, async (t, c) => {
   for (let outage = 0; outage < 8; outage += 1) {
