@@ -91,7 +91,7 @@ class PartitionChecker {
       if (began?.kind === 'none' && primary !== this.#primary) continue;
       if (began !== null && began.kind !== 'digest') return this.#withoutPrimary(began);
       const at = began?.digest.revision ?? target;
-      replies = [...(began === null ? [] : [began]), ...(await this.#queryReplicas(at, began === null))];
+      replies = [...(began === null ? [] : [began]), ...(await this.#queryReplicas(at, began?.link))];
       if (digestsOf(replies).every(({ state }) => state === 'digest')) return this.#compare(replies, at);
       const furthest = furthestRevision(replies);
       // No replica reached the target, so writes have paused. The next attempt uses the primary's current revision.
@@ -106,7 +106,7 @@ class PartitionChecker {
 
   /** Compares the backups at their current revision. The primary is not serving, so no writes are changing them. */
   async #withoutPrimary(primary: Reply): Promise<PartitionCheck> {
-    const backups = await this.#queryReplicas(0n, false);
+    const backups = await this.#queryReplicas(0n, primary.link);
     const at = furthestRevision(backups);
     const replies = backups.map((one): Reply => {
       if (one.kind !== 'digest' || one.digest.revision === at) return one;
@@ -127,10 +127,11 @@ class PartitionChecker {
     return this.#dispatcher.router.linkOf(this.#partition);
   }
 
-  #queryReplicas(revision: bigint, withPrimary: boolean): Promise<Reply[]> {
+  /** Queries all replicas except `queried`, which has replied already and may no longer be the primary. */
+  #queryReplicas(revision: bigint, queried?: NodeLink): Promise<Reply[]> {
     const primary = this.#primary;
-    const links = this.#dispatcher.router.links.filter((link) =>
-      link === primary ? withPrimary : this.#scope.includes(link.endpoint, this.#partition),
+    const links = this.#dispatcher.router.links.filter(
+      (link) => link !== queried && (link === primary || this.#scope.includes(link.endpoint, this.#partition)),
     );
     return Promise.all(links.map((link) => this.#queryReplica(link, revision)));
   }

@@ -512,6 +512,19 @@ test('a checksum request to a specific replica is not rerouted after a failover'
   t.is((await check).value?.verdict, 'same');
 });
 
+test('a check compares each replica once if the primary changes while it computes its checksum', async (t) => {
+  const world = await ClientWorld.connected(primaryA);
+  const { first: check } = await world.startCheck();
+  const digestOf = (fill: number) => [0, number(8, 5n), number(6, 1), new Uint8Array(32).fill(fill)];
+  const ofA = world.end(A).only();
+  await world.end(C).push(primaryB);
+  await world.end(A).say(op.HSHD, ofA.messageId, ...digestOf(0));
+  t.deepEqual(world.end(A).asked(), []);
+  await world.end(B).say(op.HSHD, world.end(B).only().messageId, ...digestOf(1));
+  await world.end(C).say(op.HSHD, world.end(C).only().messageId, ...digestOf(0));
+  t.like((await check).value, { verdict: 'differs', replicas: [{ node: A }, { node: B }, { node: C }] });
+});
+
 test('a ping to a specific node is not rerouted after a failover', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   const ping = world.client.ping(A);
