@@ -59,6 +59,8 @@ export async function openStores(released: Version, options: StoresOptions): Pro
     return written;
   });
   const tokens = [await withClient(cluster, (client) => freshToken(client, 'job'))];
+  // A release without this setting merges immediately.
+  const [mergeBefore = 0] = await withClient(cluster, readStoreMergeMs);
   const backups = { cluster: join(folder, 'cluster.kvb'), store: join(folder, 'store.kvb') };
   await runKeyval(['backup', backups.cluster], cluster.endpoints, released.root);
 
@@ -78,13 +80,11 @@ export async function openStores(released: Version, options: StoresOptions): Pro
     });
     checks.push(expectNone(`${name}: ${samples.length} keys keep value, revision and TTL over ${when}`, found));
   }
-  const settings = await withClient(cluster, async (client) =>
-    (await client.admin().views()).map((view) => `${'answer' in view && view.answer.cluster?.settings.storeMergeMs}`),
-  );
+  const mergeAfter = await withClient(cluster, readStoreMergeMs);
   checks.push(
     expectNone(
-      `${name}: the upgrade leaves store-merge=immediate`,
-      settings.filter((one) => one !== '0'),
+      `${name}: the upgrade leaves store-merge at ${mergeBefore} ms`,
+      mergeAfter.filter((ms) => ms !== mergeBefore).map(String),
     ),
   );
   const repeated = tokens.filter((token, index) => token <= (tokens[index - 1] ?? 0n));
@@ -107,6 +107,12 @@ async function restore(file: string, samples: Samples, { port }: StoresOptions):
   });
   await runKeyval(['restore', file], node.endpoints);
   return await withClient(node, (client) => changedSamples(client, samples, 'higher'));
+}
+
+/** Returns the setting `store-merge` as each node reports it. */
+async function readStoreMergeMs(client: Client<Uint8Array>): Promise<(number | undefined)[]> {
+  const views = await client.admin().views();
+  return views.map((view) => ('answer' in view ? view.answer.cluster?.settings.storeMergeMs : undefined));
 }
 
 async function withClient<T>(cluster: ProcessCluster, use: (client: Client<Uint8Array>) => Promise<T>): Promise<T> {

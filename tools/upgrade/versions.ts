@@ -18,6 +18,8 @@ export const RELEASED_VERSION_2 = '519c54e';
 export const RELEASED_VERSION_4 = '7b741ec';
 /** The third release, which speaks protocol version 5. */
 export const RELEASED_VERSION_5 = '61967e3';
+/** Release 0.2.0, which speaks protocol version 6. */
+export const RELEASED_VERSION_6 = 'e92ebe0';
 
 const PARTS = ['package.json', 'README.md', 'src', 'tools'] as const;
 const run = promisify(execFile);
