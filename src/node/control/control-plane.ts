@@ -80,7 +80,7 @@ export class ControlPlane {
     this.ports = ports;
     this.#startedMs = ports.clock.monotonicMs();
     this.identity = identity;
-    this.keeper = new StateKeeper(disk, ports.random, (error) => this.failed(error));
+    this.keeper = new StateKeeper(disk, ports, (error) => this.failed(error));
     this.waiting = new Waiting(ports.clock, ports.log);
     this.self = founderOf({ identity, nodeId: this.keeper.nodeId, isVolatile: this.keeper.isVolatile });
     this.#bootstrap = new Bootstrap(this);
@@ -484,6 +484,11 @@ export class ControlPlane {
    */
   get commanderHeardMs(): number {
     return this.#member?.commanderHeardMs ?? Number.NEGATIVE_INFINITY;
+  }
+
+  /** How long the current write to the state directory has been waiting for the disk, or 0 if there is none. */
+  get syncWaitMs(): number {
+    return this.keeper.syncWaitMs;
   }
 
   get status(): ControlStatus {

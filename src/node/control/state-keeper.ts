@@ -3,12 +3,13 @@
  * the state directory, or in memory if the node has none. Only one write runs at a time.
  */
 import { assert } from '../../base/assert.ts';
-import type { Disk, DiskStep, Random } from '../../base/ports.ts';
+import type { Clock, Disk, DiskStep, Random } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import { DurableLog } from '../../raft/durable-log.ts';
 import { type Identity, identityStep, readIdentity } from '../../raft/identity.ts';
 import { type DurableState, NO_NODE, type RaftStorage, type Snapshot } from '../../raft/messages.ts';
+import type { ControlPorts } from './host.ts';
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 /**
@@ -42,8 +43,8 @@ export class StateKeeper {
    * @throws KeyvalError if the directory is damaged, was written by a newer version, or is not a keyval state
    *   directory.
    */
-  constructor(disk: Disk | null, random: Random, failed: (error: KeyvalError) => void) {
-    this.#disk = disk === null ? null : new WatchedDisk(disk);
+  constructor(disk: Disk | null, { clock, random }: ControlPorts, failed: (error: KeyvalError) => void) {
+    this.#disk = disk === null ? null : new WatchedDisk(disk, clock);
     this.#failed = failed;
     const known = this.#disk === null ? null : readIdentity(this.#disk);
     this.#isFresh = known === null;
@@ -85,6 +86,10 @@ export class StateKeeper {
 
   get isBusy(): boolean {
     return this.#disk?.isWriting ?? false;
+  }
+
+  get syncWaitMs(): number {
+    return this.#disk?.waitMs ?? 0;
   }
 
   /** Writes the node ID to a new state directory. Calls `done` immediately if the ID is already stored. */
@@ -170,11 +175,18 @@ function randomNodeId(random: Random): number {
 class WatchedDisk implements Disk {
   isWriting = false;
   readonly #disk: Disk;
+  readonly #clock: Clock;
+  #startedMs = 0;
   #isStopped = false;
   #idle: (() => void) | null = null;
 
-  constructor(disk: Disk) {
+  constructor(disk: Disk, clock: Clock) {
     this.#disk = disk;
+    this.#clock = clock;
+  }
+
+  get waitMs(): number {
+    return this.isWriting ? this.#clock.monotonicMs() - this.#startedMs : 0;
   }
 
   get path(): string {
@@ -197,6 +209,7 @@ class WatchedDisk implements Disk {
     if (this.#isStopped) return;
     assert(!this.isWriting, 'control: a disk write is already in progress');
     this.isWriting = true;
+    this.#startedMs = this.#clock.monotonicMs();
     this.#disk.write(steps, (error) => {
       this.isWriting = false;
       if (this.#isStopped) this.#idle?.();

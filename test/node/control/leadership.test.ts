@@ -116,3 +116,15 @@ test('a node without a Raft leader logs a warning periodically', (t) => {
   t.is(node.lines.filter((line) => /warn no commander/.test(line)).length, 2);
   t.true((node.plane?.status.withoutLeaderMs ?? 0) > 11_000);
 });
+
+test('syncWaitMs is the age of the pending disk write, and 0 once it has finished', (t) => {
+  const world = founded(9);
+  const node = world.up.find((one) => one !== world.commander) as SimNode;
+  node.syncMs = 400;
+  commanderOf(world).plane?.transferLeadership();
+  world.until('it writes', () => node.disk.isWriting);
+  world.run(300);
+  t.is(Math.round(node.plane?.syncWaitMs ?? 0), 300);
+  world.run(5000);
+  t.is(node.plane?.syncWaitMs, 0);
+});

@@ -21,6 +21,8 @@ export class SimNode {
   disk: SimDisk;
   plane: ControlPlane | null = null;
   incarnations = 0;
+  /** The time added to each disk write. */
+  syncMs = 0;
   failure: KeyvalError | null = null;
   /** Cluster maps as they came in this incarnation. */
   clusterMaps: ClusterMap[] = [];
@@ -44,7 +46,7 @@ export class SimNode {
 
   #writing(): void {
     const { incarnations } = this;
-    this.world.after(this.#random.float() * this.world.options.diskMaxMs, () => {
+    this.world.after(this.syncMs + this.#random.float() * this.world.options.diskMaxMs, () => {
       if (this.incarnations === incarnations && this.plane !== null) this.disk.complete();
     });
   }
