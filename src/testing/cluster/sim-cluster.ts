@@ -70,6 +70,7 @@ export class Seat {
     this.disk = new SimDisk(world, this.host, settings.diskStepMs);
     this.store = new MachineStore(world, this.host, settings.store ?? null, database);
     this.store.comparedRowMs = settings.comparedRowMs ?? 0;
+    this.store.disk = this.disk;
     this.disk.onLost = (): void => this.store.loseDisk();
   }
 

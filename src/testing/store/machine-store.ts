@@ -6,6 +6,7 @@ import type { Prng } from '../../base/prng.ts';
 import type { StoreChoice } from '../../cluster/map-store.ts';
 import type { BatchPart, ProgressFile } from '../../durable/store-port.ts';
 import { pick } from '../cluster/swarm.ts';
+import type { SimDisk } from '../world/sim-disk.ts';
 import type { World } from '../world/world.ts';
 import { type SimCopy, SimDatabase } from './sim-database.ts';
 import { SimRescueFolder } from './sim-rescue-folder.ts';
@@ -44,6 +45,8 @@ export class MachineStore {
   shared: SimDatabase;
   /** The time that the durable store takes to compare one row. */
   comparedRowMs = 0;
+  /** The disk whose slow syncs delay the local store. */
+  disk: SimDisk | null = null;
   events: StoreEvents | null = null;
   /** The number of times that a node on this machine has read a partition. */
   reads = 0;

@@ -226,7 +226,7 @@ class SimStore<Kind extends StoreKind> {
    * uses a closed store.
    */
   async #call<T>(body: (user: StoreIdentity) => Promise<T>): Promise<T> {
-    const { world, random } = this.#machine;
+    const { world, random, disk } = this.#machine;
     const user = this.#user;
     if (this.#isBusy || user === null)
       world.fail(
@@ -236,6 +236,10 @@ class SimStore<Kind extends StoreKind> {
     if (user === null) throw new StoreError('transient', 'the store is closed');
     this.#isBusy = true;
     try {
+      if (this.kind === 'local' && disk !== null && disk.syncMs > 0) {
+        await new Promise<void>((resolve) => disk.afterSync(this.#process, resolve));
+        this.#machine.waitedAtMs = world.nowMs;
+      }
       this.#database.checkOwner(user);
       return await body(user);
     } finally {

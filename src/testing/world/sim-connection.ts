@@ -26,6 +26,8 @@ export interface ConnectionLimits {
  */
 const scratch: Uint8Array = new Uint8Array(128 * 1024);
 const OVERWRITTEN = 0xdb;
+/** The time after which unanswered keep-alive probes close an idle connection. */
+const PROBES_FAIL_MS = 25_000;
 
 export function systemError(code: string, what: string): Error {
   return Object.assign(new Error(`${what} ${code}`), { code });
@@ -41,6 +43,8 @@ export class SimEnd implements Channel {
   readonly reverseLink: SimLink;
   other: SimEnd | null = null;
   handler: ChannelHandler | null = null;
+  /** The time since which the network drops all packets of this connection, or null if it delivers them. */
+  forgottenAtMs: number | null = null;
   #open = true;
   #reading = true;
   #endReceived = false;
@@ -58,6 +62,11 @@ export class SimEnd implements Channel {
 
   get open(): boolean {
     return this.#open;
+  }
+
+  /** True if the packets that this endpoint sends are dropped. */
+  get isCutOff(): boolean {
+    return this.link.cut || this.forgottenAtMs !== null;
   }
 
   get unsentBytes(): number {
@@ -145,7 +154,7 @@ export class SimEnd implements Channel {
     const other = this.other as SimEnd;
     const { world, counters } = this.#net;
     if (!other.open) return;
-    if (this.link.cut) return; // The reset is lost. The peer notices the close when it next sends.
+    if (this.isCutOff) return; // The reset is lost. The peer notices the close when it next sends.
     counters.resets += 1;
     world.schedule(null, this.link.latencyMs(), () => other.broken(systemError('ECONNRESET', 'read')));
   }
@@ -155,6 +164,8 @@ export class SimEnd implements Channel {
    */
   probe(): void {
     const { other } = this;
+    const forgottenMs = this.nowMs - (this.forgottenAtMs ?? this.nowMs);
+    if (this.#open && this.#out.isSilent && forgottenMs > PROBES_FAIL_MS) this.timedOut();
     if (!this.#open || other === null || other.open || this.link.cut) return;
     if (this.#net.isUp(other.process.host) && other.#out.isSilent) other.#reset();
   }

@@ -9,8 +9,8 @@
  * killed, the interrupted step stays in the page cache: the restarted node can read it, but a later power failure may
  * still undo it unless it was synced.
  *
- * The disk can also be full, slow, wiped or silently corrupted. A node must detect lost or corrupt state, so that it
- * never contradicts a vote or promise that it made earlier.
+ * The disk can also be full, slow, hung, wiped or silently corrupted. A node must detect lost or corrupt state, so that
+ * it never contradicts a vote or promise that it made earlier.
  */
 import { concatBytes } from '../../base/bytes.ts';
 import { grantorWaitMs } from '../../base/clock-drift.ts';
@@ -36,6 +36,9 @@ const COMPLETION_PROBABILITY = 0.3;
 
 /** The probability that a power failure undoes an unsynced change to a file. */
 const UNSYNCED_LOSS_PROBABILITY = 0.5;
+
+/** The interval at which a delayed sync checks whether its fault has ended. */
+const SYNC_POLL_MS = 50;
 
 /** The previous state of a file with unsynced changes, to which a power failure can revert the file. */
 interface Unsynced {
@@ -63,6 +66,8 @@ export class SimDisk {
   wasCopied = false;
   /** True if a write has failed since the node last started. */
   hasFailed = false;
+  /** The time that a fault adds to every sync, including those of a local store. It is infinite if the disk hangs. */
+  syncMs = 0;
   /**
    * Called when a fault destroys the entire disk, so that the machine's files outside the state directory can be
    * deleted too.
@@ -234,9 +239,18 @@ export class SimDisk {
 
   #scheduleStep(): void {
     const writing = this.#writing;
-    this.#world.schedule(this.#user, this.#latencyMs, () => {
+    const user = this.#user;
+    const step = (): void => {
       if (this.#writing === writing) this.#step(writing as Writing);
-    });
+    };
+    this.#world.schedule(user, this.#latencyMs, () => this.afterSync(user, step));
+  }
+
+  /** Calls `run` when `syncMs` have passed, or earlier if the fault ends. */
+  afterSync(process: SimProcess | null, run: () => void, waitedMs = 0): void {
+    const waitMs = Math.min(this.syncMs - waitedMs, SYNC_POLL_MS);
+    if (waitMs <= 0) return run();
+    this.#world.schedule(process, waitMs, () => this.afterSync(process, run, waitedMs + waitMs));
   }
 
   #step(writing: Writing): void {

@@ -1,4 +1,4 @@
-/** A one-way network link between two simulated machines. It models latency, jitter, bandwidth and outages. */
+/** A one-way link between two simulated machines. It models latency, jitter, bandwidth, loss and outages. */
 import type { Prng } from '../../base/prng.ts';
 
 export interface LinkQuality {
@@ -18,6 +18,15 @@ const LATENCY_MS_MAX = 2500;
 /** The quality of a link between two processes on the same machine. */
 export const LOOPBACK: LinkQuality = { delayMs: 0.02, jitterMs: 0.02, bytesPerMs: 1_000_000, tears: 0 };
 
+/** A lasting fault of a link. Both times apply to the round trip, so each direction adds half of them. */
+export interface Impairment {
+  readonly roundTripMs?: number;
+  /** The maximum random time that is added to `roundTripMs`. */
+  readonly jitterMs?: number;
+  /** The probability that a packet is lost, which must be below 1. */
+  readonly loss?: number;
+}
+
 export class SimLink {
   readonly quality: LinkQuality;
   readonly random: Prng;
@@ -25,6 +34,7 @@ export class SimLink {
   #cuts = 0;
   /** The factor by which congestion currently slows the link down. 1 means normal speed. */
   slowness = 1;
+  impairments: readonly Impairment[] = [];
   /**
    * The time at which the sender finishes transmitting all queued bytes. All connections on the link share its
    * bandwidth.
@@ -53,7 +63,15 @@ export class SimLink {
   /** Returns a random one-way packet latency, excluding the time spent waiting for bandwidth. */
   latencyMs(): number {
     const { delayMs, jitterMs } = this.quality;
-    return Math.min((delayMs + this.random.float() * jitterMs) * this.slowness, LATENCY_MS_MAX);
+    let latencyMs = Math.min((delayMs + this.random.float() * jitterMs) * this.slowness, LATENCY_MS_MAX);
+    for (const added of this.impairments)
+      latencyMs += ((added.roundTripMs ?? 0) + this.random.float() * (added.jitterMs ?? 0)) / 2;
+    return latencyMs;
+  }
+
+  /** Decides whether the next packet is lost. */
+  dropsPacket(): boolean {
+    return this.impairments.some(({ loss = 0 }) => this.random.float() < loss);
   }
 
   /** Reserves bandwidth for `bytes` bytes sent at `nowMs`, and returns their arrival time. */

@@ -135,7 +135,7 @@ export class SimNetwork {
     if (attempt.settled || attempt.from.state === 'dead') return;
     const there = this.link(attempt.from.host, attempt.host);
     const back = this.link(attempt.host, attempt.from.host);
-    if (there.cut || back.cut || !this.isUp(attempt.host)) {
+    if (there.cut || back.cut || !this.isUp(attempt.host) || there.dropsPacket() || back.dropsPacket()) {
       this.world.schedule(null, retryMs, () => this.#sendSyn(attempt, retryMs * 2));
       return;
     }
@@ -231,6 +231,11 @@ export class SimNetwork {
     }
     this.counters.resets += ends.length;
     return ends.length;
+  }
+
+  /** Silences the open connections between two hosts, like a firewall that has lost its state. New ones work. */
+  forget(a: string, b: string): void {
+    for (const end of [...this.#between(a, b), ...this.#between(b, a)]) end.forgottenAtMs ??= this.world.nowMs;
   }
 
   /**

@@ -37,6 +37,8 @@ export class SimPipe {
   /** The number of delivered bytes whose acknowledgement is held up because the reverse link is blocked. */
   #unacknowledged = 0;
   #lastArrivalMs = 0;
+  /** The time at which the most recently lost packet is retransmitted successfully. */
+  #resendAtMs = 0;
   #arrival: SimEvent | null = null;
   #stalledSinceMs = -1;
   #awaitsDrain = false;
@@ -126,7 +128,20 @@ export class SimPipe {
   #send(bytes: Uint8Array): void {
     const { link, nowMs } = this.#sender;
     this.#kernelBytes += bytes.length;
-    this.#enqueuePacket(bytes, link.arrivalMs(nowMs, bytes.length) - nowMs);
+    this.#enqueuePacket(bytes, link.arrivalMs(nowMs, bytes.length) - nowMs + this.#lossDelayMs());
+  }
+
+  /**
+   * Returns how long packet loss delays a chunk. The retransmission timeout doubles with each loss (RFC 6298), and
+   * chunks that are written in the meantime leave with the retransmission.
+   */
+  #lossDelayMs(): number {
+    const { link, nowMs } = this.#sender;
+    if (this.#resendAtMs <= nowMs) {
+      this.#resendAtMs = nowMs;
+      for (let timeoutMs = RESEND_MS; link.dropsPacket(); timeoutMs *= 2) this.#resendAtMs += timeoutMs;
+    }
+    return this.#resendAtMs - nowMs;
   }
 
   #enqueuePacket(bytes: Uint8Array | null, afterMs: number): void {
@@ -168,7 +183,7 @@ export class SimPipe {
   #arrive(): void {
     const sender = this.#sender;
     if (this.#closed) return;
-    if (sender.link.cut || !sender.isReceiverUp) return this.#stall();
+    if (sender.isCutOff || !sender.isReceiverUp) return this.#stall();
     if (sender.receiverPaused) return;
     const first = this.#inFlight[0] as Packet;
     if (first.bytes === null) {

@@ -377,3 +377,15 @@ test('a full disk stops writes to the Raft log, and a restart recovers the ackno
   const { state } = DurableLog.open(machine.restart(false), identity);
   t.is(state.entries.length, 1);
 });
+
+test('a write to a hung disk completes only after the fault has ended', async (t) => {
+  const { world, disk, process } = new Machine(1);
+  let isDone = false;
+  disk.syncMs = Number.POSITIVE_INFINITY;
+  disk.attach(process).write([create('a', 'one')], () => {
+    isDone = true;
+  });
+  t.false(await world.run(60_000, () => isDone || disk.files.has('a')));
+  disk.syncMs = 0;
+  t.true(await world.run(100, () => isDone));
+});

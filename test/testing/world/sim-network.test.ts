@@ -1,5 +1,6 @@
 import test from 'ava';
 import type { Channel, ChannelHandler } from '../../../src/base/ports.ts';
+import { flap, impair } from '../../../src/testing/cluster/lasting-faults.ts';
 import { MachineClock } from '../../../src/testing/world/sim-clock.ts';
 import type { LinkQuality } from '../../../src/testing/world/sim-link.ts';
 import { SimNetwork } from '../../../src/testing/world/sim-network.ts';
@@ -261,4 +262,51 @@ test("the delayBytes() fault resets the sender's connection, yet its last bytes 
   await pair.world.run(5100);
   t.is(pair.far.bytes.length, sent);
   t.is(pair.far.finishes, 1);
+});
+
+/** Sends one byte and returns the simulated time until it arrives, rounded down to a multiple of 10 ms. */
+async function transitMs({ world, near, far }: Pair): Promise<number> {
+  const [sentMs, received] = [world.nowMs, far.bytes.length];
+  near.channel?.write(Uint8Array.of(1));
+  await world.run(60_000, () => far.bytes.length > received);
+  return 10 * Math.floor((world.nowMs - sentMs) / 10);
+}
+
+test('an impaired link adds half of the round trip in one direction until the fault ends', async (t) => {
+  const pair = await Pair.connected();
+  const end = impair(pair.network, [['b', 'a']], { roundTripMs: 500 });
+  t.is(await transitMs(pair), 250);
+  end();
+  t.is(await transitMs(pair), 0);
+});
+
+test('a lost packet is retransmitted after 200 ms, and the timeout doubles with each further loss', async (t) => {
+  const pair = await Pair.connected();
+  impair(pair.network, [['a', 'b']], { loss: 0.3 });
+  const times = new Set<number>();
+  for (let sent = 0; sent < 300; sent += 1) times.add(await transitMs(pair));
+  t.deepEqual([...times].sort((a, b) => a - b).slice(0, 4), [0, 200, 600, 1400]);
+});
+
+test('a flapping link is cut at the start of each period until the fault ends', async (t) => {
+  const { world, network } = new Pair(1);
+  const end = flap(network, [['a', 'b']], 100, 300);
+  world.schedule(null, 620, end);
+  let states = '';
+  await world.run(50);
+  for (; world.nowMs < 1000; await world.run(100)) states += network.link('b', 'a').cut ? 'x' : '-';
+  t.is(states, 'x--x------');
+});
+
+test('a forgotten connection is silent until both ends time out, while a new connection works', async (t) => {
+  const pair = await Pair.connected();
+  pair.network.forget('a', 'b');
+  pair.near.channel?.write(Uint8Array.of(9));
+  pair.connect();
+  await pair.world.run(500);
+  t.is(await transitMs(pair), 0);
+  t.deepEqual([pair.near.ends, pair.far.ends], [[], []]);
+  await pair.world.run(40_000);
+  t.deepEqual(pair.far.bytes, [1]);
+  t.deepEqual([...pair.near.ends, ...pair.far.ends].map(codeOf), ['ETIMEDOUT', 'ETIMEDOUT']);
 });
