@@ -8,6 +8,7 @@ import { usage } from '../options.ts';
 import { type Ingredient, ingredients } from './combined/plan.ts';
 import { DRILLS, type DrillKind } from './scenario/drills.ts';
 import type { RunOptions } from './scenario/scenario.ts';
+import { type SickMix, sickRun } from './sick/plan.ts';
 
 /** By default every fifth seed runs a membership scenario (a drill), taken in turn from `DEFAULT_DRILLS`. */
 const SEEDS_PER_DRILL = 5;
@@ -35,7 +36,7 @@ type StoreName = `${StoreChoice['kind']}-${StoreChoice['mode']}`;
 export const STORE_NAMES: readonly StoreName[] = Object.keys(STORES) as StoreName[];
 
 /** The options of `npm run simulate` that select the kinds of runs. */
-export interface Mix {
+export interface Mix extends SickMix {
   readonly seconds: number;
   readonly nodes: number | null;
   readonly load: LoadKind;
@@ -59,10 +60,28 @@ export const DEFAULT_MIX: Mix = {
   combine: 'some',
   coordination: 'some',
   routing: 'direct',
+  sick: 'none',
+  size: null,
+  role: 'any',
+  kill: 'some',
+  rate: null,
+  lasts: 16,
 };
+
+/** The options that apply only to runs with a lasting fault, and those that apply only to other runs. */
+const SICK_ONLY: readonly (keyof Mix)[] = ['size', 'role', 'kill', 'rate', 'lasts'];
+const NOT_SICK: readonly (keyof Mix)[] = ['seconds', 'load', 'drill', 'combine', 'coordination', 'routing'];
 
 /** Returns the simulation options for `seed`. @throws KeyvalError KV_USAGE when the options contradict each other */
 export function runOptions(seed: number, mix: Mix): RunOptions {
+  const ignored = changedOptions(mix).find((name) => (mix.sick === 'none' ? SICK_ONLY : NOT_SICK).includes(name));
+  if (ignored !== undefined)
+    throw usage(`--${ignored} cannot be used ${mix.sick === 'none' ? 'without' : 'with'} --sick; leave it out`);
+  if (mix.sick !== 'none') {
+    if (mix.nodes !== null && (mix.nodes < 3 || mix.nodes > 5))
+      throw usage(`--sick needs 3 to 5 nodes, got --nodes ${mix.nodes}`);
+    return { ...sickRun(seed, mix), ...fixedCluster(seed, mix) };
+  }
   const run =
     mix.routing === 'direct'
       ? directRun(seed, mix)
@@ -80,14 +99,21 @@ function hasCoordination(seed: number, { coordination, drill, load, seconds }: M
   return seed % SEEDS_PER_COORDINATION === 0 && load === 'all' && drill !== 'size' && seconds <= COMBINED_SECONDS_MAX;
 }
 
+/** Returns the number of nodes and the store, as far as the options do not leave them to the seed. */
+function fixedCluster(seed: number, mix: Mix): Pick<RunOptions, 'nodes' | 'store'> {
+  const { nodes } = mix;
+  const store = storeOf(seed, { ...mix, drill: 'none' });
+  return { ...(nodes !== null && { nodes }), ...(mix.store !== 'some' && { store: store && STORES[store] }) };
+}
+
+function changedOptions(mix: Mix): (keyof Mix)[] {
+  return (Object.keys(DEFAULT_MIX) as (keyof Mix)[]).filter((name) => mix[name] !== DEFAULT_MIX[name]);
+}
+
 function directRun(seed: number, mix: Mix): RunOptions {
   const { seconds, nodes, load } = mix;
   const allowed = ingredientsOf(seed, mix);
-  if (allowed !== null) {
-    const store = mix.store === 'none' ? null : storeOf(seed, { ...mix, drill: 'none' });
-    const fixed = { ...(nodes !== null && { nodes }), ...(mix.store !== 'some' && { store: store && STORES[store] }) };
-    return { seed, seconds, load, ingredients: allowed, ...fixed };
-  }
+  if (allowed !== null) return { seed, seconds, load, ingredients: allowed, ...fixedCluster(seed, mix) };
   const drill = drillOf(seed, mix);
   const store = storeOf(seed, mix);
   return {
@@ -102,7 +128,7 @@ function directRun(seed: number, mix: Mix): RunOptions {
 
 /** Returns the command that runs `seed` again. It lists only the options that differ from the defaults. */
 export function replayCommand(seed: number, mix: Mix): string {
-  const changed = (Object.keys(DEFAULT_MIX) as (keyof Mix)[]).filter((name) => mix[name] !== DEFAULT_MIX[name]);
+  const changed = changedOptions(mix);
   return [`npm run simulate -- --replay ${seed}`, ...changed.map((name) => `--${name} ${mix[name]}`)].join(' ');
 }
 

@@ -13,12 +13,16 @@ import { drillKinds } from './scenario/drills.ts';
 import { plannedFaults, type RunResult, runScenario, runSeed } from './scenario/scenario.ts';
 import { faultsAsText, faultsOfText, shrink } from './scenario/shrink.ts';
 import { DEFAULT_MIX, replayCommand, runOptions, STORE_NAMES } from './seed-mix.ts';
+import { roles } from './sick/plan.ts';
+import { sicknessKinds } from './sick/sicknesses.ts';
 
 const ExitCode = { passed: 0, failed: 1, untried: 3 } as const;
 /** The limits on how often a failing seed is rerun to minimize it. The longer a run is, the fewer reruns it gets. */
 const SHRINK_RUNS_MAX = 60;
 const SHRINK_RUNS_MIN = 4;
 const SHRINK_SECONDS_MAX = 3600;
+/** Matches the trace lines of a client's request loops, which have names such as `c1/2`. */
+const OPERATION_LINE = /^\s*\S+ s +c\d+\//;
 
 const OPTIONS = {
   seeds: integer('number of seeds', 20),
@@ -54,6 +58,24 @@ const OPTIONS = {
     ['direct', 'balancer'],
     'direct',
   ),
+  sick: oneOf(
+    'lasting fault, during which the cluster must make progress (all lets the seed decide; mixed adds several to the ordinary faults)',
+    ['none', 'all', ...sicknessKinds, 'mixed'],
+    DEFAULT_MIX.sick,
+  ),
+  size: integer('with --sick: size of the fault in ms, or in percent for loss; by default the seed decides', null),
+  role: oneOf(
+    'with --sick: role of the sick node (both is primary and commander)',
+    ['any', ...roles],
+    DEFAULT_MIX.role,
+  ),
+  kill: oneOf(
+    'with --sick delay, freeze, hang or disks: seeds that also kill a second node',
+    ['some', 'all', 'none'],
+    DEFAULT_MIX.kill,
+  ),
+  rate: integer('with --sick: timed calls per second; by default the seed decides', null, 10),
+  lasts: integer('with --sick: simulated seconds for which the fault lasts', DEFAULT_MIX.lasts, 12),
   once: flag('run each seed once instead of twice'),
   keepGoing: flag('continue after a seed fails'),
   jobs: integer('number of processes', availableParallelism()),
@@ -61,6 +83,7 @@ const OPTIONS = {
   until: decimal('with --replay: end all faults after this many seconds', null),
   only: text('with --replay: inject only these faults, as INDEX or INDEX:DURATION, such as 3,7:250', null),
   history: text('with --replay: write the history to this file, for npm run judge', null),
+  brief: flag('with --replay: omit the operations of clients from the trace'),
   noShrink: flag('print a failing run without minimizing it'),
 };
 
@@ -77,6 +100,7 @@ async function campaign(options: Options): Promise<number> {
     return ExitCode.failed;
   }
   const isComplete =
+    options.sick === 'none' &&
     load === 'all' &&
     drill === 'some' &&
     options.store === 'some' &&
@@ -95,7 +119,8 @@ async function explain(seed: number, options: Options): Promise<string> {
   const failing = await runSeed({ ...run, trace: true }, !once);
   if (failing.breach === null) return `seed ${seed} passes when it is run alone`;
   const again = replayCommand(seed, options);
-  if (noShrink || failing.breach.rule === 'not deterministic') return formatFailure(failing, again);
+  if (noShrink || run.sick !== undefined || failing.breach.rule === 'not deterministic')
+    return formatFailure(failing, again);
   const runsMax = Math.max(SHRINK_RUNS_MIN, Math.floor(SHRINK_SECONDS_MAX / seconds));
   const { result, untilSeconds } = await shrink(failing, run, Math.min(runsMax, SHRINK_RUNS_MAX));
   const only = faultsAsText(result.faults, failing.faults);
@@ -111,7 +136,8 @@ async function replay(options: Options, seed: number): Promise<number> {
     ...(until === null ? {} : { untilSeconds: until }),
     ...(only === null ? {} : { faults: faultsOfText(only, plannedFaults(run)) }),
   });
-  process.stdout.write(`${result.trace.join('\n')}\n`);
+  const trace = options.brief ? result.trace.filter((line) => !OPERATION_LINE.test(line)) : result.trace;
+  process.stdout.write(`${[...trace, ...result.figures].join('\n')}\n`);
   if (history !== null) writeHistory(history, result);
   const verdict = result.breach === null ? 'passes' : `breaks '${result.breach.rule}': ${result.breach.text}`;
   process.stdout.write(`\nseed ${seed} ${verdict}\nhash ${result.hash}, ${result.counters.events} events\n`);
@@ -142,6 +168,8 @@ await runTool<Options>(
   --seeds 50 --combine memory,stops              full clusters and orderly stops, alone and together
   --seeds 100 --coordination all                 transactions, watches and ephemeral keys in every kind of run
   --seeds 1 --drill size --once                  a hundred members start, grow, lose some and heal
+  --seeds 300 --sick all --once                  slow nodes, lossy links and hung disks
+  --replay 1 --sick delay --size 500 --brief     the nodes' log and the latencies while one node is 500 ms late
   --replay 17 --only 3,7                         seed 17 with two of its faults, with the full trace
   gossip --help                                  the options of the gossip simulator
 

@@ -20,7 +20,7 @@ export class SideClient {
   readonly random: Prng;
   readonly #sim: SimClient;
   /** For each partition, a hash tag (as in Redis Cluster) that places a key in that partition. */
-  readonly #tags: string[] = [];
+  readonly #tags: readonly string[];
 
   constructor(load: Workload, options: ConnectOptions<string> = {}) {
     const { cluster, names } = load;
@@ -30,8 +30,7 @@ export class SideClient {
     this.name = this.process.name;
     this.client = this.#sim.client.on('warning', ({ message }) => cluster.world.trace.line(this.name, message));
     this.random = cluster.world.random(`load of ${this.name}`);
-    for (let at = 0; Object.keys(this.#tags).length < cluster.settings.partitions; at += 1)
-      this.#tags[names.partitionOf(`side${at}`)] ??= `side${at}`;
+    this.#tags = names.tagsByPartition('side');
   }
 
   /** Returns a key that belongs to `partition` (see scenario/key-names.ts). `name` must consist of word characters. */

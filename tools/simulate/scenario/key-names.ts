@@ -36,6 +36,14 @@ export class KeyNames {
       this.#eras[one] = (this.#eras[one] as number) + 1;
   }
 
+  /** Returns for each partition a hash tag that starts with `prefix` and places a key in that partition. */
+  tagsByPartition(prefix: string): string[] {
+    const tags: string[] = [];
+    for (let at = 0; Object.keys(tags).length < this.#eras.length; at += 1)
+      tags[this.partitionOf(`${prefix}${at}`)] ??= `${prefix}${at}`;
+    return tags;
+  }
+
   /** Returns the partition of a key or hash tag. */
   partitionOf(base: string): number {
     const bytes = encoder.encode(base);

@@ -45,6 +45,9 @@ import {
   planCombined,
 } from '../combined/plan.ts';
 import { CoordinationRun } from '../coordination/coordination-run.ts';
+import { mixLastingFaults } from '../sick/mixed-faults.ts';
+import { type SickPlan, sickLoad, sickSettings } from '../sick/plan.ts';
+import { SickRun } from '../sick/sick-run.ts';
 import { StoreRun, withStore } from '../store/store-run.ts';
 import { DrillSteps } from './drill-steps.ts';
 import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
@@ -86,6 +89,10 @@ export interface RunOptions {
    * measures a large cluster (`drill: 'size'`).
    */
   readonly coordination?: boolean;
+  /** Injects this one fault for `seconds`, and checks the cluster's progress while it lasts (sick/sick-run.ts). */
+  readonly sick?: SickPlan;
+  /** If true, random lasting faults accompany the ordinary ones (sick/mixed-faults.ts). */
+  readonly hasLastingFaults?: boolean;
   /** If true, retains the full trace instead of its last lines. */
   readonly trace?: boolean;
 }
@@ -104,7 +111,7 @@ export interface RunResult {
   readonly load: LoadSettings;
   readonly counters: Counters;
   readonly trace: readonly string[];
-  /** The measurements of a membership scenario, as lines for the report. */
+  /** The measurements of a membership scenario or a lasting fault, as lines for the report. */
   readonly figures: readonly string[];
   /**
    * The last few histories of client operations that were checked for linearizability, each as JSON lines (format
@@ -175,6 +182,7 @@ class Scenario {
   readonly #untilMs: number;
   readonly #loadSettings: LoadSettings;
   readonly #drill: Drill | null;
+  readonly #sick: SickPlan | null;
   readonly #store: StoreRun | null;
   readonly #ingredients: ReadonlySet<Ingredient> | null;
   readonly #coordination: CoordinationRun | null;
@@ -185,10 +193,10 @@ class Scenario {
     this.#world = new World(options.seed, { trace: options.trace });
     this.#seconds = options.seconds ?? SECONDS;
     this.#drill = options.drill === undefined ? null : DRILLS[options.drill];
+    this.#sick = options.sick ?? null;
     const { ingredients: allowed } = options;
     this.#ingredients = allowed === undefined ? null : chooseIngredients(this.#world.random('ingredients'), allowed);
-    const load = LOADS[options.load ?? 'all'](this.#world.random('load'));
-    this.#loadSettings = this.#ingredients === null ? load : combinedLoad(load);
+    this.#loadSettings = this.#chooseLoad(options.load ?? 'all');
     // Nodes with the oldest protocol version cannot relay client traffic, which a load balancer requires.
     const balancing = options.viaBalancer ? { viaBalancer: true, isUpgraded: false } : {};
     const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot, ...balancing };
@@ -226,12 +234,25 @@ class Scenario {
       allKilled: () => this.#onAllDown(),
     });
     this.#observer.watchSteps();
+    if (options.hasLastingFaults) mixLastingFaults(this.#cluster, this.#untilMs);
+  }
+
+  #chooseLoad(kind: LoadKind): LoadSettings {
+    const load = LOADS[kind](this.#world.random('load'));
+    if (this.#sick !== null) return sickLoad(load);
+    return this.#ingredients === null ? load : combinedLoad(load);
+  }
+
+  /** True if the run follows a script, whose failures three replicas must survive. */
+  get #isScripted(): boolean {
+    return this.#drill !== null || this.#sick !== null;
   }
 
   #settings(nodes: number | undefined): ClusterSettings {
     const chosen = clusterSettings(this.#world.random('cluster'));
     if (this.#ingredients !== null)
       return combinedSettings(this.#world.random('combined'), this.#ingredients, chosen, nodes);
+    if (this.#sick !== null) return sickSettings(this.#sick, { ...chosen, nodes: nodes ?? 3 });
     if (this.#drill === null) return { ...chosen, nodes: nodes ?? chosen.nodes };
     return drillSettings(this.#drill, chosen, nodes ?? pick(this.#world.random('drill size'), this.#drill.nodes));
   }
@@ -248,7 +269,7 @@ class Scenario {
   #lost(partition: number): void {
     // With a durable store, data loss is checked later, when the partition is reloaded (store/load-watch.ts).
     if (this.#store !== null) return;
-    if (this.#drill === null) this.#load.forget(partition);
+    if (!this.#isScripted) this.#load.forget(partition);
     else this.#world.fail('partition lost', `partition ${partition} is lost, though a replica of it was to survive`);
   }
 
@@ -275,7 +296,7 @@ class Scenario {
       };
       pushAll(faults, planFaults(random, plan));
       if (isLockLoad) pushAll(faults, planFaults(random, { ...plan, kinds: HOLDER_FAULTS, ...HOLDER_FAULTS_COUNT }));
-      if (store === undefined || this.#drill !== null) continue;
+      if (store === undefined || this.#isScripted) continue;
       pushAll(faults, [
         ...planFaults(random, { ...plan, ...STORE_FAULTS }),
         ...planFaults(random, { ...plan, ...OUTAGES }),
@@ -316,7 +337,8 @@ class Scenario {
     if (this.#ingredients !== null) this.#startCombined(this.#ingredients);
     this.#coordination?.start();
     this.#runner.plan(this.faults);
-    await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));
+    if (this.#sick !== null) this.#figures = [await new SickRun(this.#load, this.#sick).run(this.#untilMs)];
+    else await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));
     await this.#combined?.mustRecover(this.#store);
     await world.run(AFTER_MS);
     await this.#settle();
