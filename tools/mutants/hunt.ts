@@ -20,6 +20,7 @@ const DEFAULT_SECONDS: Readonly<Record<string, number>> = {
   simulate: 30,
   campaign: DEFAULT_MIX.seconds,
   coordination: DEFAULT_MIX.seconds,
+  sick: DEFAULT_MIX.lasts,
   raft: 20,
 };
 /**

@@ -10,9 +10,9 @@
  *
  * The second line names what must detect the mutant: a test file, or a simulation and the maximum number of seeds. The
  * simulations are plain clusters (`simulate`), the default mix of `npm run simulate` without (`campaign`) or with
- * (`coordination`) transactions, watches and ephemeral keys, and the Raft core alone (`raft`). The `-` lines must occur
- * exactly once in the file, ignoring formatting, and the `+` lines replace them. More changes may follow, each with
- * its file name.
+ * (`coordination`) transactions, watches and ephemeral keys, lasting faults (`sick`), and the Raft core alone (`raft`).
+ * The `-` lines must occur exactly once in the file, ignoring formatting, and the `+` lines replace them. More changes
+ * may follow, each with its file name.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
@@ -32,7 +32,7 @@ interface Edit {
 export interface Mutant {
   readonly rule: string;
   readonly breaks: string;
-  /** The simulation (`simulate`, `campaign`, `coordination` or `raft`) or test file that must detect the mutant. */
+  /** The simulation or test file that must detect the mutant. */
   readonly detector: string;
   /** The simulation must detect the mutant within this many seeds. */
   readonly seedsMax: number;
@@ -109,7 +109,7 @@ export function unfit(mutants: readonly Mutant[]): string[] {
       return [(error as Error).message];
     }
     const exists =
-      ['simulate', 'campaign', 'coordination', 'raft'].includes(mutant.detector) ||
+      ['simulate', 'campaign', 'coordination', 'sick', 'raft'].includes(mutant.detector) ||
       existsSync(join(ROOT, mutant.detector));
     return exists ? [] : [`the mutant '${mutant.breaks}': there is no ${mutant.detector}`];
   });

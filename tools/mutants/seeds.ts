@@ -1,21 +1,18 @@
 /**
- * `seeds.ts simulate|campaign|coordination|raft FIRST COUNT SECONDS`: runs simulation seeds until one fails. Mutation
- * testing runs this file inside the mutated copy of the source. It prints a JSON line before each seed and after a
- * failure.
+ * `seeds.ts SIMULATION FIRST COUNT SECONDS`: runs simulation seeds until one fails. Mutation testing runs this file
+ * inside the mutated copy of the source. It prints a JSON line before each seed and after a failure.
  */
+import type { Mix } from '../simulate/seed-mix.ts';
 import type { SeedEvent } from './attempt.ts';
 
 type Run = (seed: number, seconds: number) => Promise<string | null>;
 
-/**
- * Returns a function that simulates one seed with the default options of `npm run simulate`. If `coordination` is
- * `all`, every run also tests transactions and watches. If it is `none`, no run does.
- */
-async function mixOf(coordination: 'all' | 'none'): Promise<Run> {
+/** Returns a function that simulates one seed as `npm run simulate` does with the given options. */
+async function mixOf(optionsOf: (seconds: number) => Partial<Mix>): Promise<Run> {
   const { runScenario } = await import('../simulate/scenario/scenario.ts');
   const { DEFAULT_MIX, runOptions } = await import('../simulate/seed-mix.ts');
   return async (seed, seconds) =>
-    (await runScenario(runOptions(seed, { ...DEFAULT_MIX, seconds, coordination }))).breach?.rule ?? null;
+    (await runScenario(runOptions(seed, { ...DEFAULT_MIX, ...optionsOf(seconds) }))).breach?.rule ?? null;
 }
 
 const simulations: Readonly<Record<string, () => Promise<Run>>> = {
@@ -23,8 +20,9 @@ const simulations: Readonly<Record<string, () => Promise<Run>>> = {
     const { runScenario } = await import('../simulate/scenario/scenario.ts');
     return async (seed, seconds) => (await runScenario({ seed, seconds })).breach?.rule ?? null;
   },
-  campaign: () => mixOf('none'),
-  coordination: () => mixOf('all'),
+  campaign: () => mixOf((seconds) => ({ seconds, coordination: 'none' })),
+  coordination: () => mixOf((seconds) => ({ seconds, coordination: 'all' })),
+  sick: () => mixOf((lasts) => ({ lasts, sick: 'all' })),
   raft: async () => {
     const { runSeed } = await import('../../test/raft/support/world.ts');
     return async (seed, seconds) => {

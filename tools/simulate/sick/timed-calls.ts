@@ -142,6 +142,7 @@ export function gapMsOf(calls: readonly Call[]): number {
 }
 
 export function latencyText(ms: number): string {
+  if (Number.isNaN(ms)) return '-';
   return ms === Number.POSITIVE_INFINITY ? '∞' : digits(ms);
 }
 

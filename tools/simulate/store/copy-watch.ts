@@ -81,9 +81,10 @@ export class CopyWatch extends RunPart<RunContext> {
       world.fail('S10', `partition ${primary.id}: ${seat.host} has not stored a change for a second`);
   }
 
-  #canStore({ store, process, node }: Seat, { id, epoch }: PartitionPrimary): boolean {
+  #canStore({ store, disk, process, node }: Seat, { id, epoch }: PartitionPrimary): boolean {
     const { database, choice } = store;
     if (process?.state !== 'running' || choice?.kind !== node?.clusterMap?.store?.kind) return false;
+    if (choice?.kind === 'local' && disk.syncMs > 0) return false;
     if (store.healthyForMs < RECOVERY_MS || database.wasHarmed || database.copyOf(id).writerEpoch > epoch) return false;
     return this.world.nowMs - store.waitedAtMs > POLL_MS && this.cluster.settings.memoryBytesMax === 0;
   }
