@@ -12,13 +12,16 @@ export interface ChildOptions {
   /** Node.js options for the child, which does not inherit those of the parent. */
   readonly execArgv?: readonly string[];
   readonly env?: NodeJS.ProcessEnv;
+  /** A command prefix, such as `unshare --net`, that runs Node.js. */
+  readonly wrapper?: readonly string[];
 }
 
 export class Child implements AsyncDisposable {
   readonly #process: ChildProcess;
 
-  constructor(entry: URL, { args = [], execArgv = [], env = process.env }: ChildOptions = {}) {
-    this.#process = fork(entry, [...args], { execArgv: [...execArgv], env });
+  constructor(entry: URL, { args = [], execArgv = [], env = process.env, wrapper = [] }: ChildOptions = {}) {
+    const [execPath, ...before] = [...wrapper, process.execPath, ...execArgv];
+    this.#process = fork(entry, [...args], { execPath, execArgv: before, env });
   }
 
   ask<T>(question: unknown): Promise<T> {

@@ -14,10 +14,12 @@ const POLL_MS = 100;
 /** The most operations in one transaction. etcd's default of 128 would make filling a cluster slow. */
 export const ETCD_BATCH_OPERATIONS = 1000;
 
-interface Member {
+export interface Member {
   readonly name: string;
   readonly clientUrl: string;
   readonly peerUrl: string;
+  /** The command to which the member's options are appended. The default is `etcd`. */
+  readonly command?: readonly string[];
 }
 
 export function isEtcdInstalled(): boolean {
@@ -72,7 +74,8 @@ export class EtcdCluster implements AsyncDisposable {
   }
 }
 
-function startMember(member: Member, members: readonly Member[], folder: string): ChildProcess {
+/** Starts or restarts a member, whose data and log are in `folder`. */
+export function startMember(member: Member, members: readonly Member[], folder: string): ChildProcess {
   const options = {
     name: member.name,
     'data-dir': join(folder, member.name),
@@ -84,9 +87,10 @@ function startMember(member: Member, members: readonly Member[], folder: string)
     'max-txn-ops': ETCD_BATCH_OPERATIONS,
   };
   const args = Object.entries(options).map(([name, value]) => `--${name}=${value}`);
-  const log = openSync(join(folder, `${member.name}.log`), 'w');
+  const log = openSync(join(folder, `${member.name}.log`), 'a');
+  const [program = 'etcd', ...before] = member.command ?? [];
   try {
-    return spawn('etcd', args, { stdio: ['ignore', log, log] });
+    return spawn(program, [...before, ...args], { stdio: ['ignore', log, log] });
   } finally {
     closeSync(log);
   }
@@ -97,7 +101,10 @@ function isRunning(child: ChildProcess): boolean {
 }
 
 /** Returns the leader, or null if a member exits or no leader is elected in time. */
-async function findLeader(members: readonly Member[], processes: readonly ChildProcess[]): Promise<Member | null> {
+export async function findLeader(
+  members: readonly Member[],
+  processes: readonly ChildProcess[],
+): Promise<Member | null> {
   const look = async (): Promise<Member | null> => {
     for (const member of members) if (await isLeader(member)) return member;
     return null;

@@ -31,6 +31,7 @@ import { runPlannedStop } from './scenarios/planned-stop.ts';
 import { runRecipes } from './scenarios/recipes.ts';
 import { runRedis } from './scenarios/redis.ts';
 import { runService } from './scenarios/service.ts';
+import { runSick, sickTool } from './scenarios/sick.ts';
 import { runStaleReads } from './scenarios/stale-reads.ts';
 import { runTotalLoss } from './scenarios/total-loss.ts';
 import type { Course } from './scene.ts';
@@ -110,4 +111,5 @@ async function runSelected(options: ChaosOptions, operands: readonly string[]): 
 if (process.argv[2] === 'durability') await runAlone(durabilityTool, runDurability);
 else if (process.argv[2] === 'full-cluster') await runAlone(fullClusterTool, runFullCluster);
 else if (process.argv[2] === 'lock-jobs') await runAlone(lockJobsTool, runLockJobs);
+else if (process.argv[2] === 'sick') await runAlone(sickTool, runSick);
 else await runTool(chaosTool, runSelected);

@@ -19,7 +19,7 @@ export const scenarioNames = [
 ] as const;
 export type ScenarioName = (typeof scenarioNames)[number];
 /** These scenarios have their own options. */
-const SEPARATE_SCENARIOS: readonly string[] = ['durability', 'full-cluster', 'lock-jobs'];
+const SEPARATE_SCENARIOS: readonly string[] = ['durability', 'full-cluster', 'lock-jobs', 'sick'];
 
 export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly scenario: readonly ScenarioName[];
@@ -36,6 +36,7 @@ export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly store: StoreSetup['store'];
   readonly storeMode: StoreSetup['mode'];
   readonly user: boolean;
+  readonly roundTrip: number;
   readonly seed: number;
   readonly port: number;
   /** The base name of the history files. If it is null, the histories are deleted after a successful run. */
@@ -66,6 +67,7 @@ Scenarios that run alone, without proxies. Name one as the first argument, and a
   durability     kills or stops all nodes under load, and checks the data in their durable store
   full-cluster   restarts, replaces and backs up nodes at their memory limit, or overfills a cache
   lock-jobs      interrupts jobs that run under keyval lock; two jobs must never overlap
+  sick           makes a node, its disk or the network slow or unreliable; the cluster must keep serving
 
 Exit codes: 0 all checks passed; 1 a check failed; 2 invalid options.`;
 
@@ -101,6 +103,7 @@ export const chaosTool: Tool<ChaosOptions> = {
     rounds: integer('service: number of rounds, each with one fault', 30, 1, 1000),
     faults: someOf('service: faults to inject', FAULTS),
     longestOutage: integer('service: length of the longest outage in seconds', 60, 1, 600),
+    roundTrip: integer('service: round-trip time in ms of the connections to the nodes and to nginx', 2, 0, 1000),
     seed: seed('random seed that selects the faults and operations'),
     port: integer('port of the nodes and proxies, each of which has its own address', 27_360, 1024, 65_535),
     history: text('save the histories as FILE-1, FILE-2, …, FILE-locks and FILE-redis, for `npm run judge`', null),

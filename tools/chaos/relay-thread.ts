@@ -3,5 +3,9 @@ import { workerData } from 'node:worker_threads';
 import { serve } from '../thread.ts';
 import { type RelayAddress, RelayNetwork } from './relay.ts';
 
-const { addresses, tampers } = workerData as { addresses: readonly RelayAddress[]; tampers: boolean };
-serve(await RelayNetwork.start(addresses, tampers));
+const { addresses, tampers, roundTripMs } = workerData as {
+  addresses: readonly RelayAddress[];
+  tampers: boolean;
+  roundTripMs?: number;
+};
+serve(await RelayNetwork.start(addresses, tampers, roundTripMs));

@@ -51,15 +51,22 @@ export class RelayNetwork {
   /** The hosts of the nodes between which the proxies are allowed to drop, duplicate or reorder frames. */
   readonly #tampered: readonly string[];
   readonly #tamperer: Tamperer = new Tamperer();
+  /** The state of a lane without faults. */
+  readonly #healthy: Lane;
 
-  private constructor(tampered: readonly string[]) {
+  private constructor(tampered: readonly string[], roundTripMs: number) {
+    this.#healthy = { ...NO_FAULTS, delayMs: roundTripMs / 2 };
     this.#tampered = tampered;
   }
 
-  /** Starts the TCP proxies, and resolves when all of them listen. @throws Error if an address is in use */
-  static async start(relays: readonly RelayAddress[], tampers = false): Promise<RelayNetwork> {
+  /**
+   * Starts the TCP proxies, and resolves when all of them listen. Even without faults, they add at least `roundTripMs`.
+   * @throws Error if an address is in use
+   */
+  static async start(relays: readonly RelayAddress[], tampers = false, roundTripMs = 0): Promise<RelayNetwork> {
     const network = new RelayNetwork(
       tampers ? relays.flatMap(({ target }) => target).map((target) => parse(target).host) : [],
+      roundTripMs,
     );
     try {
       for (const relay of relays) await network.#listen(relay);
@@ -94,7 +101,7 @@ export class RelayNetwork {
 
   #lane(from: string, to: string): Lane {
     const name = `${from}>${to}`;
-    const lane = this.#lanes.get(name) ?? { ...NO_FAULTS };
+    const lane = this.#lanes.get(name) ?? { ...this.#healthy };
     this.#lanes.set(name, lane);
     return lane;
   }
@@ -115,7 +122,7 @@ export class RelayNetwork {
 
   /** Removes all faults. */
   heal(): void {
-    for (const lane of this.#lanes.values()) Object.assign(lane, NO_FAULTS);
+    for (const lane of this.#lanes.values()) Object.assign(lane, this.#healthy);
     for (const connection of this.#connections) connection.laneChanged();
   }
 

@@ -37,6 +37,8 @@ export interface NodeSettings {
   readonly ownArgs?: ((directory: string) => readonly string[]) | undefined;
   /** The options for Node.js itself. */
   readonly execArgv?: readonly string[];
+  /** Returns the command prefix for the node with this listen address, such as one that enters its network namespace. */
+  readonly wrapperOf?: (listen: string) => readonly string[];
   /** Whether each node has a state directory. By default, nothing survives a restart. */
   readonly hasState?: boolean;
   /** Whether the nodes run with `--new`, which skips the startup wait for old lock leases. The default is true. */
@@ -103,7 +105,7 @@ export class ClusterNode {
 
   /** Starts a process without waiting for it. The previous process must have ended. */
   launch({ forget = false, entry = this.#entry, args: extraArgs = [] }: LaunchOptions = {}): void {
-    const { args = [], ownArgs, execArgv = [], hasState = false, isNew = true } = this.#settings;
+    const { args = [], ownArgs, wrapperOf, execArgv = [], hasState = false, isNew = true } = this.#settings;
     const { address, listen, directory, logFile } = this;
     if (forget) rmSync(directory, { recursive: true, force: true });
     if (this.#process === null) writeFileSync(logFile, '');
@@ -113,7 +115,7 @@ export class ClusterNode {
     if (address !== listen) own.push('--advertise', address);
     const env = { KEYVAL_MAX_MEMORY: `${this.#memoryLimit}`, ...(isNew && { KEYVAL_NEW: '1' }) };
     const all = [...this.peerArgs, ...own, ...args, ...extraArgs];
-    this.#process = new NodeProcess({ entry, args: all, execArgv, logFile, env });
+    this.#process = new NodeProcess({ entry, args: all, execArgv, wrapper: wrapperOf?.(listen), logFile, env });
     if (this.#settings.watchesMemory) this.#followPeak();
   }
 

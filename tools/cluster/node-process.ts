@@ -23,6 +23,8 @@ export interface NodeProcessOptions {
   readonly args: readonly string[];
   /** The options for Node.js itself. */
   readonly execArgv: readonly string[];
+  /** A command prefix, such as `nsenter`, that replaces itself with Node.js. */
+  readonly wrapper?: readonly string[] | undefined;
   readonly logFile: string;
   /** Default values for environment variables. The launcher's own environment takes precedence. */
   readonly env: Readonly<Record<string, string>>;
@@ -37,12 +39,13 @@ export class NodeProcess {
   isReady = false;
   hasEnded = false;
 
-  constructor({ entry, args, execArgv, logFile, env }: NodeProcessOptions) {
+  constructor({ entry, args, execArgv, wrapper = [], logFile, env }: NodeProcessOptions) {
+    const [program, ...before] = [...wrapper, process.execPath];
     const log = openSync(logFile, 'a');
     try {
       this.child = spawn(
-        process.execPath,
-        [...threadPoolFlags(process.env.NODE_OPTIONS), ...execArgv, entry, ...args],
+        program,
+        [...before, ...threadPoolFlags(process.env.NODE_OPTIONS), ...execArgv, entry, ...args],
         {
           stdio: ['ignore', log, log, 'ipc'],
           // A separate process group keeps Ctrl-C from reaching the node, so that only the launcher signals it to stop.

@@ -23,6 +23,7 @@ export const PATH_WITH_SBIN: string = [process.env.PATH, '/usr/sbin', '/sbin'].j
 
 export type RequirementName =
   | 'bash'
+  | 'cc'
   | 'chromium'
   | 'curl'
   | 'django-redis'
@@ -50,12 +51,14 @@ export type RequirementName =
   | 'ruby-redis'
   | 'script'
   | 'systemd-analyze'
+  | 'tun'
   | 'user-namespaces'
   | 'veth'
   | 'zsh';
 
 export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   bash: program('bash', 'bash'),
+  cc: { isMet: () => succeeds('cc', '-E', '-include', 'linux/if_tun.h', '-'), debianPackage: 'build-essential' },
   chromium: { isMet: () => chromiumProgram() !== undefined, debianPackage: 'chromium' },
   curl: program('curl', 'curl'),
   'django-redis': { isMet: () => pythonWith('django_redis') !== undefined, debianPackage: 'python3-django-redis' },
@@ -94,6 +97,24 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   'ruby-redis': { isMet: () => succeeds('ruby', '-e', 'require "redis"'), debianPackage: 'ruby-redis' },
   script: program('script', 'bsdutils'),
   'systemd-analyze': program('systemd-analyze', 'systemd'),
+  tun: {
+    isMet: () =>
+      succeeds(
+        'unshare',
+        '--map-root-user',
+        '--net',
+        '--pid',
+        '--fork',
+        '--mount-proc',
+        'ip',
+        'tuntap',
+        'add',
+        'mode',
+        'tun',
+      ),
+    advice: 'run the tests on Linux, with ip, unprivileged user namespaces and access to /dev/net/tun',
+    isSystemFeature: true,
+  },
   'user-namespaces': {
     isMet: () => succeeds('unshare', '--user', '--map-root-user', '--net', 'true'),
     advice: 'run the tests on Linux, with unprivileged user namespaces enabled',

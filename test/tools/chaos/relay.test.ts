@@ -6,6 +6,7 @@ import { EventEmitter, once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { RelayNetwork } from '../../../tools/chaos/relay.ts';
+import { reservePort } from '../../../tools/reserve-port.ts';
 
 const A = '127.0.0.11';
 const B = '127.0.0.13';
@@ -48,12 +49,16 @@ interface Upload {
   open(host: string): Promise<{ caller: End; node: End }>;
 }
 
-async function upload(t: ExecutionContext, port: number): Promise<Upload> {
+async function upload(t: ExecutionContext, port: number, roundTripMs = 0): Promise<Upload> {
   const accepted = new EventEmitter();
   const server: Server = createServer({ allowHalfOpen: true }, (socket) => accepted.emit('socket', new End(socket)));
   server.listen({ host: NODE, port });
   await once(server, 'listening');
-  const network = await RelayNetwork.start([{ listen: `127.0.1.12:${port}`, target: `${NODE}:${port}` }]);
+  const network = await RelayNetwork.start(
+    [{ listen: `127.0.1.12:${port}`, target: `${NODE}:${port}` }],
+    false,
+    roundTripMs,
+  );
   const sockets: Socket[] = [];
   t.teardown(() => {
     for (const socket of sockets) socket.destroy();
@@ -218,4 +223,17 @@ test('the TCP proxy resets the connection if its target is not listening', async
   const caller = new End(connect({ host: '127.0.1.12', port: 27309, localAddress: A }));
   await caller.until(() => caller.closed);
   t.is(caller.error, 'ECONNRESET');
+});
+
+test('the round-trip time applies from the start, and remains after the faults are removed', async (t) => {
+  const { network, open } = await upload(t, await reservePort(), 60);
+  const { caller, node } = await open(A);
+  node.socket.pipe(node.socket);
+  for (const expected of ['a', 'aa']) {
+    const startMs = performance.now();
+    caller.socket.write('a');
+    await caller.received(expected);
+    t.true(performance.now() - startMs >= 60);
+    network.heal();
+  }
 });

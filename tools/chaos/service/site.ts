@@ -1,7 +1,7 @@
 /**
  * Runs everything that the service scenario needs: PostgreSQL, three nodes, nginx, two pairs of instances of the
  * example service, and a browser. Each pair has its own keys. All traffic to a node or to nginx passes through a relay,
- * a TCP proxy that can inject faults.
+ * a TCP proxy that adds the round-trip time and can inject faults.
  *
  *     direct-1, direct-2 ─────────────────────────────► relays ──► nodes ──► PostgreSQL
  *     nginx-1, nginx-2 ──► relay ──► nginx (WebSocket) ──┘
@@ -40,7 +40,7 @@ export class Site implements AsyncDisposable {
   #turn = 0;
 
   /** Starts all servers, and resolves when the browser has loaded each service instance's page. Throws on failure. */
-  static async start({ options: { port, storeMode }, folder }: Course): Promise<Site> {
+  static async start({ options: { port, storeMode, roundTrip }, folder }: Course): Promise<Site> {
     const entry = await buildEntry();
     await using started = new AsyncDisposableStack();
     const hosts = hostsOf(NODES, 2 * SHOPS.length, port);
@@ -56,7 +56,9 @@ export class Site implements AsyncDisposable {
       { listen: proxy, target: nginx.address },
     ];
     const relayThread = new URL('../relay-thread.ts', import.meta.url);
-    const relays = started.use(await startThread<RelayNetwork>(relayThread, { addresses, tampers: false })).calls;
+    const relays = started.use(
+      await startThread<RelayNetwork>(relayThread, { addresses, tampers: false, roundTripMs: roundTrip }),
+    ).calls;
     const cluster = started.use(
       await ProcessCluster.start({
         addresses: hosts.nodes,

@@ -1,0 +1,160 @@
+/** Runs keyval on simulated hosts, from its build, with SQLite stores and otherwise default options. */
+
+import { DEFAULT_PORT } from '../../../src/base/address.ts';
+import { hashSlot, partitionOfSlot } from '../../../src/base/hash-slot.ts';
+import type { Client } from '../../../src/index.ts';
+import type { PartitionFacts } from '../../../src/protocol/cluster-facts.ts';
+import { builtEntry } from '../../cluster/checkout.ts';
+import { ProcessCluster } from '../../cluster/cluster.ts';
+import { TestStore } from '../../cluster/store.ts';
+import { type Hosts, ipOf } from '../../hosts/hosts.ts';
+import { until } from '../../until.ts';
+import { findBlocker, viewsOf, whoIsWho } from '../who-is-who.ts';
+import type { Role, Setup } from './cases.ts';
+import type { SetAside, System, SystemClient } from './system.ts';
+
+const POLLING = { intervalMs: 100, timeoutMs: 60_000 };
+
+export class KeyvalSystem implements System {
+  readonly endpoints: readonly string[];
+  readonly #cluster: ProcessCluster;
+  readonly #kv: Client;
+
+  /** Resolves when all replicas are in sync. The nodes are assigned to `zones` zones in turn, unless that is 0. */
+  static async start(hosts: Hosts, { mode }: Setup, folder: string, zones: number): Promise<KeyvalSystem> {
+    const addresses = hosts.servers.map((host) => `${ipOf(host)}:${DEFAULT_PORT}`);
+    const cluster = new ProcessCluster({
+      addresses,
+      folder,
+      entry: builtEntry(),
+      hasState: true,
+      args: ['--insecure'],
+      ownArgs: (await TestStore.prepare({ store: 'sqlite', mode })).argsOf,
+      wrapperOf: (listen) => hosts.wrapperOf(addresses.indexOf(listen)),
+    });
+    await Promise.all(
+      cluster.nodes.map((node, host) => node.start({ args: zones > 0 ? ['--zone', `zone-${host % zones}`] : [] })),
+    );
+    const system = new KeyvalSystem(cluster, await cluster.connect());
+    await system.#untilSettled();
+    return system;
+  }
+
+  private constructor(cluster: ProcessCluster, kv: Client) {
+    this.endpoints = cluster.endpoints;
+    this.#cluster = cluster;
+    this.#kv = kv;
+  }
+
+  get complaints(): string[] {
+    return this.#cluster.complaints;
+  }
+
+  get setAside(): SetAside[] {
+    const events = this.#cluster
+      .logged<{ address: string; reason: string; time: string; book: number }>('member set aside')
+      .map(({ address, reason, time, book }) => ({
+        host: this.endpoints.indexOf(address),
+        reason,
+        unixMs: new Date(time).getTime(),
+        book,
+      }))
+      .sort((a, b) => a.unixMs - b.unixMs);
+    // Every node logs the same version of the cluster map.
+    return events.filter(
+      (event) => event === events.find(({ host, book }) => host === event.host && book === event.book),
+    );
+  }
+
+  async arrange(role: Role): Promise<number> {
+    const { commander } = await whoIsWho(this.#kv);
+    const partitions = await this.#kv.admin().partitions();
+    const isPrimary = role.includes('primary');
+    const candidates = this.endpoints.filter((address) => (address === commander) === role.includes('commander'));
+    const sick = rank(
+      candidates,
+      partitions.map(({ primary }) => primary),
+    ).at(isPrimary ? 0 : -1) as string;
+    for (const { partition, primary, target } of partitions) {
+      if (!target.includes(sick) || (primary === sick) === isPrimary) continue;
+      const to = isPrimary ? sick : this.endpoints.find((address) => address !== sick && target.includes(address));
+      await this.#kv.admin().transfer(partition, to);
+    }
+    await this.#untilSettled();
+    return this.endpoints.indexOf(sick);
+  }
+
+  async #untilSettled(): Promise<void> {
+    const isPlaced = ({ primary, target }: PartitionFacts): boolean => primary === target[0];
+    const isSettled = async (): Promise<boolean> =>
+      findBlocker(await viewsOf(this.#kv), this.endpoints.length) === null &&
+      (await this.#kv.admin().partitions()).every(isPlaced);
+    await until(isSettled, { ...POLLING, goal: 'all partitions are in sync and have their preferred primaries' });
+  }
+
+  async roleOf(host: number): Promise<Role> {
+    const { commander, primaries } = await whoIsWho(this.#kv);
+    const { address } = this.#cluster.node(host);
+    if (primaries.includes(address)) return commander === address ? 'primary+commander' : 'primary';
+    return commander === address ? 'commander' : 'backup';
+  }
+
+  async partnerOf(host: number, role: 'primary' | 'backup'): Promise<number> {
+    const { address } = this.#cluster.node(host);
+    const others = this.endpoints.filter((other) => other !== address);
+    const partitions = await this.#kv
+      .admin()
+      .at(others[0] as string)
+      .partitions();
+    const partners = partitions
+      .filter(({ target }) => target.includes(address))
+      .flatMap(({ primary, inSync }) => inSync.filter((member) => (member === primary) === (role === 'primary')));
+    return this.endpoints.indexOf(rank(others, partners)[0] as string);
+  }
+
+  async connect(): Promise<SystemClient> {
+    const kv = this.#kv;
+    return {
+      prefixes: hashTagsOf(kv.dispatcher.router.partitions),
+      get: (key) => kv.get(key),
+      put: (key, value) => kv.put(key, value),
+      lockAndRelease: async (key) => (await kv.lock(key)).release(),
+      hold: async (key) => {
+        const lock = await kv.lock(key);
+        return () => lock.held;
+      },
+    };
+  }
+
+  signal(host: number, signal: NodeJS.Signals): void {
+    void this.#cluster.node(host).signal(signal);
+  }
+
+  kill(host: number): Promise<unknown> {
+    return this.#cluster.node(host).kill();
+  }
+
+  launch(host: number): void {
+    this.#cluster.node(host).launch();
+  }
+
+  async countKeys(host: number): Promise<number> {
+    const node = (await this.#kv.status()).nodes.find(({ endpoint }) => endpoint === this.endpoints[host]);
+    return node?.state === 'up' ? (node.heldKeys ?? 0) : 0;
+  }
+}
+
+/** Sorts `addresses` by how often they occur in `mentions`, with the most frequent first. */
+function rank(addresses: readonly string[], mentions: readonly (string | null)[]): string[] {
+  const countOf = (address: string): number => mentions.filter((mention) => mention === address).length;
+  return addresses.toSorted((a, b) => countOf(b) - countOf(a));
+}
+
+function hashTagsOf(partitions: number): string[] {
+  return Array.from({ length: partitions }, (_, partition) => {
+    for (let number = 0; ; number++) {
+      const tag = Buffer.from(`{${number}}`);
+      if (partitionOfSlot(hashSlot(tag, 0, tag.length), partitions) === partition) return tag.toString();
+    }
+  });
+}
