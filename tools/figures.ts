@@ -98,6 +98,9 @@ export function table(columns: readonly string[], rows: readonly (readonly strin
   return [line(columns), line(rule), ...rows.map(line)].join('\n');
 }
 
+/** The environment variable that holds the simulated round-trip time, so that every report states it. */
+export const ROUND_TRIP_VARIABLE = 'SIMULATED_ROUND_TRIP_MS';
+
 export interface Machine {
   readonly cores: number;
   readonly processor: string;
@@ -109,11 +112,12 @@ export interface Machine {
 }
 
 export function currentMachine(): Machine {
+  const roundTripMs = process.env[ROUND_TRIP_VARIABLE];
   return {
     cores: cpus().length,
     processor: cpus()[0]?.model.trim() ?? 'unknown',
     memoryBytes: totalmem(),
-    system: `${type()} ${release()}`,
+    system: `${type()} ${release()}${roundTripMs ? ` with a simulated round trip of ${roundTripMs} ms` : ''}`,
     node: process.version,
     load: loadavg()[0] ?? 0,
   };

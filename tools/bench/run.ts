@@ -1,4 +1,5 @@
 /** `npm run bench -- [SUITE] [OPTIONS]`: runs one of the benchmark suites, by default `cluster`. */
+import { decimal, runTool, usage } from '../options.ts';
 
 const SUITES: Readonly<Record<string, readonly [program: string, about: string]>> = {
   cluster: ['./bench.ts', 'throughput and latency of three nodes, optionally compared with Redis'],
@@ -29,17 +30,32 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
   'native-free': ['../../native-free-bench/native-free-bench.ts', 'the effect of native add-ons'],
 };
 
+const ROUND_TRIP_HELP = 'delays the packets between all clients and servers, including Redis and etcd';
+
 const list = Object.entries(SUITES)
   .map(([name, [, about]]) => `  ${name.padEnd(12)} ${about}\n`)
   .join('');
 const first = process.argv[2] ?? '-';
 const name = first.startsWith('-') ? 'cluster' : (process.argv.splice(2, 1)[0] as string);
 const suite = Object.hasOwn(SUITES, name) ? SUITES[name] : undefined;
+const roundTripAt = process.argv.findIndex((arg) => /^--round-trip(=|$)/.test(arg));
 
 if (suite === undefined) {
   process.stderr.write(`bench: KV_USAGE: unknown suite '${name}'; choose one of these:\n${list}`);
   process.exitCode = 2;
+} else if (roundTripAt >= 0) {
+  // This process parses only --round-trip, and leaves the other options to the suite.
+  const own = process.argv.splice(roundTripAt, process.argv[roundTripAt]?.includes('=') ? 1 : 2);
+  const others = process.argv.splice(2, Infinity, ...own);
+  const options = { roundTrip: decimal(ROUND_TRIP_HELP, 0, 1000, 0) };
+  await runTool({ name: 'bench', about: suite[1], options }, async ({ roundTrip }) => {
+    if (name === 'install') throw usage('the install suite needs the npm registry, so omit --round-trip');
+    const { runWithRoundTrip } = await import('../hosts/slow-loopback.ts');
+    return await runWithRoundTrip(roundTrip, [import.meta.filename, name, ...others]);
+  });
 } else {
+  const wantsHelp = process.argv.includes('--help');
   await import(suite[0]);
+  if (wantsHelp && name !== 'install') process.stdout.write(`\n--round-trip MS ${ROUND_TRIP_HELP}.\n`);
   if (first === '--help') process.stdout.write(`\nSuites (npm run bench -- SUITE [OPTIONS]):\n${list}`);
 }
