@@ -32,3 +32,5 @@ export const VERSION_5 = 5;
  * change TTLs (C44).
  */
 export const VERSION_6 = 6;
+/** Adds the measurement of links in heartbeats, longer read leases on slow links, and setting sick members aside (H27). */
+export const VERSION_7 = 7;

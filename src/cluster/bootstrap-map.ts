@@ -6,7 +6,7 @@
 
 import { assert } from '../base/assert.ts';
 import { DEFER_MS_DEFAULT } from '../base/merge-delay.ts';
-import { HEALING_VERSION, SETTINGS_VERSION, VERSION_5, VERSION_6 } from '../base/versions.ts';
+import { HEALING_VERSION, SETTINGS_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../base/versions.ts';
 import { usage } from '../errors.ts';
 import { NEVER_ABSENT } from './absence.ts';
 import {
@@ -26,7 +26,10 @@ import { placeTargets } from './placement.ts';
 export type Founder = Pick<MapMember, 'id' | 'incarnation' | 'address' | 'zone' | 'role' | 'protocolVersion'>;
 
 export interface Bootstrap
-  extends Omit<MapSettings, 'primaries' | 'replaceAfterMs' | 'countsDowntime' | 'eviction' | 'storeMergeMs'> {
+  extends Omit<
+    MapSettings,
+    'primaries' | 'replaceAfterMs' | 'countsDowntime' | 'eviction' | 'storeMergeMs' | 'slowNodes'
+  > {
   readonly primaries?: PrimaryChoice;
   /**
    * True if no earlier cluster existed, so no client can still hold one of its locks. Set by `--new`, or if all state
@@ -80,7 +83,12 @@ function settingsFrom(bootstrap: Bootstrap): MapSettings {
   const numbers = { partitions, replicas, min, maxLeaseMs, replaceAfterMs: 0 };
   const settings = { clusterId, clusterName, foundedAtSeconds, ...numbers, onLoss, clusterVersion, primaries };
   if (clusterVersion < VERSION_5) return settings;
-  return { ...settings, countsDowntime: true, ...(clusterVersion >= VERSION_6 && { storeMergeMs: DEFER_MS_DEFAULT }) };
+  return {
+    ...settings,
+    countsDowntime: true,
+    ...(clusterVersion >= VERSION_6 && { storeMergeMs: DEFER_MS_DEFAULT }),
+    ...(clusterVersion >= VERSION_7 && { slowNodes: 'set-aside' }),
+  };
 }
 
 function memberFrom({ id, incarnation, address, zone, role, protocolVersion }: Founder, slot: number): MapMember {

@@ -7,8 +7,7 @@
  * settings, the members, the partitions and the top-level array.
  */
 
-import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
-import { HEALING_VERSION, STORE_VERSION, VERSION_5, VERSION_6 } from '../base/versions.ts';
+import { HEALING_VERSION, STORE_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../base/versions.ts';
 import {
   type ClusterMap,
   type LostPartition,
@@ -16,7 +15,9 @@ import {
   type MapPartition,
   type MapSettings,
   NO_MEMBER,
+  SICK_REASONS,
 } from './cluster-map.ts';
+import { itemsOfOptionalSettings, readOptionalSettings } from './command-codec.ts';
 import { allMembers } from './electorate.ts';
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
 import { itemOfLeaseBounds, readLeaseBounds } from './lease-bounds.ts';
@@ -95,10 +96,7 @@ function itemsOfSettings(settings: MapSettings, format: number): readonly unknow
   if (format < HEALING_VERSION) return [...items, settings.clusterVersion];
   const withHealing = [...items, settings.clusterVersion, settings.primaries, settings.replaceAfterMs];
   if (format < VERSION_5) return withHealing;
-  const { countsDowntime, eviction, storeMergeMs } = settings;
-  const withDowntime = [...withHealing, countsDowntime ? 1 : 0];
-  if (storeMergeMs) return [...withDowntime, eviction ?? '', storeMergeMs];
-  return eviction ? [...withDowntime, eviction] : withDowntime;
+  return [...withHealing, settings.countsDowntime ? 1 : 0, ...itemsOfOptionalSettings(settings)];
 }
 
 function readSettings(value: unknown, format: number): MapSettings | null {
@@ -116,17 +114,11 @@ function readSettings(value: unknown, format: number): MapSettings | null {
     primaries: format < HEALING_VERSION ? 'spread' : fields.choice(PRIMARY_CHOICES),
     replaceAfterMs: format < HEALING_VERSION ? 0 : fields.integer(WAIT_MS_MAX),
     ...(format >= VERSION_5 && fields.flag() ? { countsDowntime: true } : {}),
-    ...(format < VERSION_5 || fields.isAtEnd ? {} : readOptionalSettings(fields)),
+    ...(format < VERSION_5 || fields.isAtEnd ? {} : readOptionalSettings(fields, 1)),
   };
   if (settings.storeMergeMs && settings.clusterVersion < VERSION_6) return null;
+  if (settings.slowNodes && settings.clusterVersion < VERSION_7) return null;
   return fields.isComplete ? settings : null;
-}
-
-/** Reads the settings that are omitted from the end of the list while they are unset. */
-function readOptionalSettings(fields: JsonFields): Pick<MapSettings, 'eviction' | 'storeMergeMs'> {
-  const eviction = fields.optional(() => fields.choice(EVICTION_POLICIES));
-  if (eviction !== null && fields.isAtEnd) return { eviction };
-  return { ...(eviction && { eviction }), storeMergeMs: fields.integer(WAIT_MS_MAX, 1) };
 }
 
 /** Encodes a member as an array. The slot is omitted because it equals the member's index in the list. */
@@ -135,7 +127,16 @@ function itemsOfMember(member: MapMember, format: number): readonly unknown[] {
   const items = [id, incarnation, former, address, zone, role, joinedAt, health, failuresMs];
   if (format === 1) return items;
   if (format < HEALING_VERSION) return [...items, member.protocolVersion];
-  return [...items, member.protocolVersion, member.absentMs, member.healthSinceMs, member.drainTo ?? ''];
+  const withHealing = [...items, member.protocolVersion, member.absentMs, member.healthSinceMs, member.drainTo ?? ''];
+  const sickness = member.aside ?? member.warning;
+  if (sickness === undefined) return withHealing;
+  return [...withHealing, sickness.reason, sickness.roundTripMs, sickness.sinceMs, member.aside ? 1 : 0];
+}
+
+function readSickness(fields: JsonFields): Pick<MapMember, 'aside' | 'warning'> {
+  const reason = fields.choice(SICK_REASONS);
+  const sickness = { reason, roundTripMs: fields.integer(), sinceMs: fields.integer(UNIX_MS_MAX) };
+  return fields.flag() ? { aside: sickness } : { warning: sickness };
 }
 
 /**
@@ -159,6 +160,7 @@ function readRow(value: unknown, slot: number, format: number): { readonly membe
     absentMs: format < HEALING_VERSION ? 0 : fields.integer(),
     healthSinceMs: format < HEALING_VERSION ? 0 : fields.integer(UNIX_MS_MAX),
     drainTo: format < HEALING_VERSION ? null : fields.optional(() => fields.integer(NO_MEMBER)),
+    ...(!fields.isAtEnd && readSickness(fields)),
   };
   return fields.isComplete ? { member } : null;
 }
@@ -204,6 +206,7 @@ function isConsistent(clusterMap: ClusterMap): boolean {
     areDistinct(present.map((member) => member.id)) &&
     areDistinct(present.map((member) => member.address)) &&
     present.every((member) => member.joinedAt <= clusterMap.version) &&
+    (clusterMap.settings.clusterVersion >= VERSION_7 || !present.some((member) => member.aside ?? member.warning)) &&
     clusterMap.partitions.every((partition) => isValidPartition(partition, clusterMap))
   );
 }

@@ -18,6 +18,22 @@ export const NO_MEMBER = 0xffff;
 
 export type MemberHealth = 'up' | 'down' | 'leaving';
 
+/** The reasons for which a member is sick, from the mildest to the most severe (H28). */
+export const SICK_REASONS = ['latency', 'leases', 'flapping', 'disk'] as const;
+export type SickReason = (typeof SICK_REASONS)[number];
+
+export interface Sickness {
+  readonly reason: SickReason;
+  /** The member's round-trip time when the commander found the reason. For stalls, it is that of a stall. */
+  readonly roundTripMs: number;
+  /** The Unix time of the commander's decision, in milliseconds. */
+  readonly sinceMs: number;
+}
+
+/** What the commander does about a member whose only fault is its latency. */
+export const SLOW_NODE_POLICIES = ['warn', 'set-aside', 'ignore'] as const;
+export type SlowNodePolicy = (typeof SLOW_NODE_POLICIES)[number];
+
 export interface MapMember {
   readonly slot: number;
   readonly id: NodeId;
@@ -57,6 +73,10 @@ export interface MapMember {
    * take over its replicas, or NO_MEMBER for no preference.
    */
   readonly drainTo: number | null;
+  /** Present while this incarnation is set aside (H29). Since cluster version 7. */
+  readonly aside?: Sickness;
+  /** Present instead of `aside` while the member is slow, but must not be set aside for that. */
+  readonly warning?: Sickness;
 }
 
 /** Describes a lost partition, that is, a partition with no remaining replica that holds all committed entries (R9). */
@@ -182,6 +202,8 @@ export interface MapSettings {
   readonly eviction?: EvictionPolicy;
   /** How long SQLite stores may leave changes in their logs (S38). It is omitted if it is 0. Since cluster version 6. */
   readonly storeMergeMs?: number;
+  /** The `slow-nodes` setting. It is absent in a cluster that was bootstrapped before version 7, which means `warn`. */
+  readonly slowNodes?: SlowNodePolicy;
 }
 
 /** The result of applying a command to the cluster map. */

@@ -8,7 +8,7 @@
 
 import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
 import { HEALING_VERSION } from '../base/versions.ts';
-import { NO_MEMBER } from './cluster-map.ts';
+import { type MapSettings, NO_MEMBER, SICK_REASONS, SLOW_NODE_POLICIES } from './cluster-map.ts';
 import type { Command, InSyncCommand, PartitionCommand, PlaceCommand } from './commands.ts';
 import { isPartitionCommand, type MemberIncarnation, type PartitionVersion, versionNeededBy } from './commands.ts';
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
@@ -55,6 +55,10 @@ function itemsOf(command: Command): readonly unknown[] {
     case 'leaving':
     case 'remove':
       return [command.kind, command.slot, command.incarnation, command.nowMs];
+    case 'sickness': {
+      const { kind, slot, incarnation, reason, isAside, roundTripMs, nowMs } = command;
+      return [kind, slot, incarnation, reason ?? '', Number(isAside), roundTripMs, nowMs];
+    }
     case 'raise-epochs':
       return [command.kind, command.epoch];
     case 'admit':
@@ -98,10 +102,8 @@ function itemsOf(command: Command): readonly unknown[] {
       if (versionNeededBy(command) < HEALING_VERSION) return fields;
       const withHealing = [...fields, command.primaries ?? '', command.replaceAfterMs ?? '', command.replicas ?? ''];
       const downtime = command.countsDowntime === undefined ? '' : Number(command.countsDowntime);
-      if (command.storeMergeMs !== undefined)
-        return [...withHealing, downtime, command.eviction ?? '', command.storeMergeMs];
-      if (command.eviction !== undefined) return [...withHealing, downtime, command.eviction];
-      return downtime === '' ? withHealing : [...withHealing, downtime];
+      const optional = itemsOfOptionalSettings(command);
+      return downtime === '' && optional.length === 0 ? withHealing : [...withHealing, downtime, ...optional];
     }
   }
 }
@@ -124,6 +126,15 @@ function readCommand(fields: JsonFields): Command | null {
     case 'leaving':
     case 'remove':
       return { kind, ...readMember(fields), nowMs: fields.integer(UNIX_MS_MAX) };
+    case 'sickness':
+      return {
+        kind,
+        ...readMember(fields),
+        reason: fields.optional(() => fields.choice(SICK_REASONS)),
+        isAside: fields.flag(),
+        roundTripMs: fields.integer(),
+        nowMs: fields.integer(UNIX_MS_MAX),
+      };
     case 'raise-epochs':
       return { kind, epoch: fields.integer(EPOCH_MAX) };
     case 'admit':
@@ -177,13 +188,28 @@ function readCommand(fields: JsonFields): Command | null {
       const countsDowntime = fields.optional(() => fields.flag());
       const withDowntime = { ...command, ...(countsDowntime !== null && { countsDowntime }) };
       if (countsDowntime !== null && fields.isAtEnd) return withDowntime;
-      const eviction = fields.optional(() => fields.choice(EVICTION_POLICIES));
-      if (eviction !== null && fields.isAtEnd) return { ...withDowntime, eviction };
-      return { ...withDowntime, ...(eviction && { eviction }), storeMergeMs: fields.integer(WAIT_MS_MAX) };
+      return { ...withDowntime, ...readOptionalSettings(fields, 0) };
     }
     default:
       return readStoreCommand(kind, fields);
   }
+}
+
+/** The settings at the end of a command's or a map's list of settings. The list ends with the last one that is set. */
+type OptionalSettings = Pick<MapSettings, 'eviction' | 'storeMergeMs' | 'slowNodes'>;
+
+export function itemsOfOptionalSettings({ eviction, storeMergeMs, slowNodes }: OptionalSettings): readonly unknown[] {
+  const items = [eviction ?? '', storeMergeMs ?? '', slowNodes ?? ''];
+  return items.slice(0, items.findLastIndex((item) => item !== '') + 1);
+}
+
+export function readOptionalSettings(fields: JsonFields, mergeMsMin: number): OptionalSettings {
+  const eviction = fields.optional(() => fields.choice(EVICTION_POLICIES));
+  if (eviction !== null && fields.isAtEnd) return { eviction };
+  const storeMergeMs = fields.optional(() => fields.integer(WAIT_MS_MAX, mergeMsMin));
+  const settings = { ...(eviction && { eviction }), ...(storeMergeMs !== null && { storeMergeMs }) };
+  if (storeMergeMs !== null && fields.isAtEnd) return settings;
+  return { ...settings, slowNodes: fields.choice(SLOW_NODE_POLICIES) };
 }
 
 function readVersion(fields: JsonFields): PartitionVersion {

@@ -19,6 +19,7 @@ import { Healing } from './healing.ts';
 import { placingOf } from './placing.ts';
 import { drainedMembers } from './removals.ts';
 import { Revivals } from './revivals.ts';
+import { SickMembers } from './sick-members.ts';
 import { type TransferRequest, TransferRequests } from './transfer-requests.ts';
 import { upgradeOf, versionOf } from './upgrade.ts';
 
@@ -47,6 +48,7 @@ interface Proposed {
  */
 export class Commander {
   readonly #silence = new Silence();
+  readonly #sickMembers = new SickMembers();
   readonly #cutOffs = new CutOffs();
   readonly #revivals = new Revivals();
   readonly #absences = new Absences();
@@ -66,11 +68,18 @@ export class Commander {
     this.#cutOffs.report(report, nowMs);
   }
 
+  /** True if the last call of `decide` found that the commander itself is sick (H28). */
+  get shouldStepDown(): boolean {
+    return this.#sickMembers.shouldStepDown;
+  }
+
   decide(clusterMap: ClusterMap, observation: Observation): Decision {
     const { nowMs, unixMs, withoutStore = [] } = observation;
     this.#silence.observe(clusterMap, observation);
     for (const [key, { atMs }] of [...this.#proposed]) if (nowMs - atMs >= RETRY_MS) this.#proposed.delete(key);
     const wanted: Command[] = [
+      // A member that returns from an outage must be set aside before a primary can add it to an in-sync set.
+      ...this.#sickMembers.commands(clusterMap, observation),
       ...this.#healthCommands(clusterMap, observation),
       ...this.#cutOffs.commands(clusterMap, observation, this.#silence),
       // The upgrade comes first, because only cluster version 5 derives the epoch of a restarted partition from the

@@ -5,8 +5,8 @@
  */
 
 import { type EvictionPolicy, versionOfEviction } from '../base/eviction-policy.ts';
-import { HEALING_VERSION, SETTINGS_VERSION, STORE_VERSION, VERSION_5, VERSION_6 } from '../base/versions.ts';
-import type { MapSettings, NodeId } from './cluster-map.ts';
+import { HEALING_VERSION, SETTINGS_VERSION, STORE_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../base/versions.ts';
+import type { MapSettings, NodeId, SickReason, SlowNodePolicy } from './cluster-map.ts';
 import type { LeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand, type StoreCommand } from './map-store.ts';
 
@@ -53,6 +53,15 @@ export interface HealthCommand extends MemberIncarnation {
  */
 export interface LeaveCommand extends MemberIncarnation {
   readonly kind: 'leaving' | 'remove';
+  readonly nowMs: number;
+}
+
+/** Sets a sick member aside or records a warning about it. A `reason` of null declares it healthy (H29). */
+export interface SicknessCommand extends MemberIncarnation {
+  readonly kind: 'sickness';
+  readonly reason: SickReason | null;
+  readonly isAside: boolean;
+  readonly roundTripMs: number;
   readonly nowMs: number;
 }
 
@@ -185,6 +194,7 @@ export interface SettingsCommand {
   readonly countsDowntime?: boolean;
   readonly eviction?: EvictionPolicy;
   readonly storeMergeMs?: number;
+  readonly slowNodes?: SlowNodePolicy;
 }
 
 /** Raises the epoch of every partition to at least `epoch`, without changing its primary (S26). */
@@ -196,6 +206,7 @@ export interface RaiseEpochsCommand {
 export type Command =
   | JoinCommand
   | HealthCommand
+  | SicknessCommand
   | LeaveCommand
   | AdmitCommand
   | DrainCommand
@@ -216,6 +227,8 @@ export type Command =
 export function versionNeededBy(command: Command): number {
   if (isStoreCommand(command)) return STORE_VERSION;
   switch (command.kind) {
+    case 'sickness':
+      return VERSION_7;
     case 'batch':
       return VERSION_6;
     case 'admit':
@@ -227,6 +240,7 @@ export function versionNeededBy(command: Command): number {
     case 'drop':
       return HEALING_VERSION;
     case 'settings':
+      if (command.slowNodes !== undefined) return VERSION_7;
       if (command.storeMergeMs !== undefined) return VERSION_6;
       if (command.eviction !== undefined) return versionOfEviction(command.eviction);
       if (command.countsDowntime !== undefined) return VERSION_5;

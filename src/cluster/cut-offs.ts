@@ -88,7 +88,7 @@ export class CutOffs {
     const able = electorate.filter((slot) => slot !== entry.primary && isResponsive(slot) && reach(slot) >= needed);
     const isSteady = (slot: number): boolean => {
       const member = memberIn(clusterMap, slot);
-      return member !== null && !isFlapping(member, unixMs);
+      return member !== null && member.aside === undefined && !isFlapping(member, unixMs);
     };
     return able.find(isSteady) ?? able[0] ?? NO_MEMBER;
   }

@@ -32,7 +32,7 @@
  */
 import { compareRanks } from '../base/arrays.ts';
 import { type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
-import { electorateOf, isAlive, isFlapping, type Membership, memberIn } from './electorate.ts';
+import { electorateOf, isAlive, isFlapping, type Membership, memberIn, severityOf } from './electorate.ts';
 
 /**
  * Returns the partition in a new epoch with the best available up-to-date replica as primary, or without a primary if
@@ -70,8 +70,8 @@ export function primaryEpoch(
 
 /**
  * Returns the slot of the best candidate for primary, or NO_MEMBER if there is none (R14). In-sync replicas are
- * preferred to eligible ones, then the placement order decides, then the longest uptime. Members that are leaving or
- * flapping come last.
+ * preferred to eligible ones, then the placement order decides, then the longest uptime. Members that are leaving, set aside
+ * or flapping come last.
  */
 export function choosePrimary(partition: MapPartition, membership: Membership, nowMs: number): number {
   let best: readonly number[] | null = null;
@@ -79,7 +79,7 @@ export function choosePrimary(partition: MapPartition, membership: Membership, n
   for (const slot of electorateOf(partition)) {
     const member = memberIn(membership, slot);
     if (member === null || member.health === 'down' || member.role !== 'data') continue;
-    const rank = rankOf(member, partition, nowMs);
+    const rank = rankOf(member, severityOf(membership, slot), partition, nowMs);
     if (best !== null && compareRanks(rank, best) >= 0) continue;
     best = rank;
     chosen = slot;
@@ -88,10 +88,11 @@ export function choosePrimary(partition: MapPartition, membership: Membership, n
 }
 
 /** Returns the member's rank as a candidate for primary. Ranks are compared lexicographically, and lower is better. */
-function rankOf(member: MapMember, partition: MapPartition, nowMs: number): readonly number[] {
+function rankOf(member: MapMember, severity: number, partition: MapPartition, nowMs: number): readonly number[] {
   const place = partition.target.indexOf(member.slot);
   return [
     member.health === 'leaving' || member.drainTo !== null ? 1 : 0,
+    severity,
     isFlapping(member, nowMs) ? 1 : 0,
     partition.isr.includes(member.slot) ? 0 : 1,
     place === -1 ? partition.target.length : place,

@@ -5,7 +5,7 @@
 
 import { SETTINGS_VERSION } from '../base/versions.ts';
 import type { ClusterMap, LossPolicy, MapMember, MapPartition, NodeId } from './cluster-map.ts';
-import { NO_MEMBER } from './cluster-map.ts';
+import { NO_MEMBER, SICK_REASONS } from './cluster-map.ts';
 
 /** The members and settings of a cluster map, without the partitions. */
 export type Membership = Pick<ClusterMap, 'members' | 'settings'>;
@@ -93,13 +93,21 @@ export function isUpDataMember(membership: Pick<ClusterMap, 'members'>, slot: nu
   return member !== null && member.health === 'up' && member.role === 'data';
 }
 
+/** Returns 0 if the member is not set aside, and otherwise a number that rises with the severity of its reason. */
+export function severityOf(membership: Pick<ClusterMap, 'members'>, slot: number): number {
+  const aside = memberIn(membership, slot)?.aside;
+  return aside === undefined ? 0 : 1 + SICK_REASONS.indexOf(aside.reason);
+}
+
 /**
  * Returns the slots of the replicas that need to catch up: members that are up and either assigned to the partition or
- * eligible, but not in sync.
+ * eligible, but neither in sync nor set aside.
  */
 export function learnersOf(clusterMap: Pick<ClusterMap, 'members'>, partition: MapPartition): number[] {
   const wanted = [...partition.target, ...partition.eligible.filter((slot) => !partition.target.includes(slot))];
-  return wanted.filter((slot) => !partition.isr.includes(slot) && isUpDataMember(clusterMap, slot));
+  return wanted.filter(
+    (slot) => !partition.isr.includes(slot) && isUpDataMember(clusterMap, slot) && severityOf(clusterMap, slot) === 0,
+  );
 }
 
 /**
@@ -154,9 +162,10 @@ export function routingOf(clusterMap: ClusterMap): Routing {
 
 /**
  * Returns the in-sync replica that should become primary in a planned hand-over, or NO_MEMBER if no other one is up.
- * Replicas that are assigned to the partition are preferred.
+ * Healthy replicas are preferred, and then those that are assigned to the partition.
  */
 export function successorOf(clusterMap: ClusterMap, { primary, isr, target }: MapPartition): number {
   const preferred = [...target.filter((slot) => isr.includes(slot)), ...isr];
+  preferred.sort((one, other) => severityOf(clusterMap, one) - severityOf(clusterMap, other));
   return preferred.find((slot) => slot !== primary && isUpDataMember(clusterMap, slot)) ?? NO_MEMBER;
 }

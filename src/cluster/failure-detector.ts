@@ -3,6 +3,7 @@
  * if none has arrived. Only heartbeats from the incarnation recorded in the cluster map count.
  */
 import type { EvictionPolicy } from '../base/eviction-policy.ts';
+import type { HealthReports } from './blame.ts';
 import type { ClusterMap, LossPolicy, MapMember } from './cluster-map.ts';
 
 export interface ObservedMember {
@@ -17,6 +18,8 @@ export interface ObservedMember {
   readonly isStalled: boolean;
   /** The newest protocol version that both the member and the commander support. */
   readonly protocolVersion: number;
+  /** The typical round-trip time between the commander and the member. */
+  readonly roundTripMs?: number;
 }
 
 export interface OwnOptions {
@@ -45,6 +48,7 @@ export interface Observation {
   readonly members: readonly (ObservedMember | null | undefined)[];
   /** The slots of the members that have reported that they run without the cluster's store (S27). */
   readonly withoutStore?: readonly number[];
+  readonly reports?: HealthReports;
 }
 
 /**

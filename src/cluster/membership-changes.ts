@@ -32,7 +32,7 @@ export const ALL_STOPPED_MS = 32_000;
  * How long to wait after a partition is lost through a restart. The old process no longer serves, but a read lease that
  * it granted can remain valid for this long (R12).
  */
-const READ_LEASE_WAIT_MS = 1_000;
+export const READ_LEASE_WAIT_MS = 1_000;
 
 export function join(draft: MapDraft, command: JoinCommand): string | null {
   const { clusterVersion } = draft.settings;

@@ -8,6 +8,7 @@
  * as soon as the partition's version has advanced (R1, R17).
  */
 import { STORE_VERSION } from '../base/versions.ts';
+import { changeSickness } from './aside.ts';
 import { type Applied, type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { MapDraft } from './cluster-map-draft.ts';
 import { type Command, type PartitionCommand, type RaiseEpochsCommand, versionNeededBy } from './commands.ts';
@@ -39,6 +40,8 @@ function change(clusterMap: ClusterMap, command: Command): Applied {
     case 'down':
     case 'up':
       return applyToDraft(clusterMap, (draft) => changeHealth(draft, command));
+    case 'sickness':
+      return applyToDraft(clusterMap, (draft) => changeSickness(draft, command));
     case 'leaving':
     case 'remove':
       return applyToDraft(clusterMap, (draft) => leave(draft, command));

@@ -56,6 +56,7 @@ export function changeSettings(
     replicas = null,
     countsDowntime,
     eviction,
+    slowNodes,
     storeMergeMs = clusterMap.settings.storeMergeMs,
   }: SettingsCommand,
 ): Applied {
@@ -66,6 +67,7 @@ export function changeSettings(
     ...((countsDowntime ?? countedDowntime) ? { countsDowntime: true } : {}),
     ...(eviction === undefined ? {} : { eviction }),
     ...(storeMergeMs ? { storeMergeMs } : {}),
+    ...(slowNodes && { slowNodes }),
     replicas: replicas ?? settings.replicas,
     min: min ?? settings.min,
     onLoss: onLoss ?? settings.onLoss,
@@ -84,7 +86,10 @@ export function changeSettings(
   const isMoving = next.primaries !== settings.primaries || next.replicas !== settings.replicas;
   const isSame =
     next.min === settings.min && next.onLoss === settings.onLoss && next.eviction === settings.eviction && !isMoving;
-  const hasSameFlags = next.countsDowntime === countedDowntime && next.storeMergeMs === previousMergeMs;
+  const hasSameFlags =
+    next.countsDowntime === countedDowntime &&
+    next.storeMergeMs === previousMergeMs &&
+    next.slowNodes === settings.slowNodes;
   if (isSame && hasSameFlags && next.replaceAfterMs === settings.replaceAfterMs) return { clusterMap, refused: null };
   const draft = new MapDraft(clusterMap);
   if (isMoving) draft.unplacedSince = draft.version;

@@ -4,7 +4,7 @@
  * transfers run at a time, and only to members that have been in sync for a while.
  */
 import { type ClusterMap, type MapPartition, NO_MEMBER, scaledLimit } from './cluster-map.ts';
-import { isFlapping, isUpDataMember, memberIn } from './electorate.ts';
+import { isFlapping, isUpDataMember, memberIn, severityOf, successorOf } from './electorate.ts';
 
 export interface TransferRequest {
   readonly partition: number;
@@ -76,13 +76,18 @@ export class TransferRequests {
 /** Returns the slot of the member that should replace the current primary, or NO_MEMBER if the primary should stay. */
 function betterPrimary(clusterMap: ClusterMap, partition: MapPartition, unixMs: number): number {
   const { primary, target, isr } = partition;
-  if (primary === NO_MEMBER || primary === target[0]) return NO_MEMBER;
+  if (primary === NO_MEMBER || (primary === target[0] && severityOf(clusterMap, primary) === 0)) return NO_MEMBER;
   const isGood = (slot: number): boolean => {
     const member = memberIn(clusterMap, slot);
-    if (member === null || member.drainTo !== null) return false;
+    if (member === null || member.drainTo !== null || member.aside !== undefined) return false;
     return isr.includes(slot) && isUpDataMember(clusterMap, slot) && !isFlapping(member, unixMs);
   };
   const to = target.find(isGood) ?? NO_MEMBER;
+  if (to === NO_MEMBER) {
+    const successor = successorOf(clusterMap, partition);
+    const mustMove = !target.includes(primary) && target.includes(successor) && severityOf(clusterMap, successor) > 0;
+    return mustMove || severityOf(clusterMap, successor) < severityOf(clusterMap, primary) ? successor : NO_MEMBER;
+  }
   if (to === primary) return NO_MEMBER;
   const isMisplaced = !target.includes(primary) || !isGood(primary);
   return to === target[0] || isMisplaced ? to : NO_MEMBER;

@@ -6,7 +6,7 @@
 
 import { type ClusterMap, NO_MEMBER } from '../cluster/cluster-map.ts';
 import { CNFD, LRLS } from '../protocol/opcode.ts';
-import { beginNamed } from '../protocol/peer-codec.ts';
+import { BeatFlag, beginNamed } from '../protocol/peer-codec.ts';
 import type { Connection } from './connection/connection.ts';
 import type { Connections } from './connection/connections.ts';
 import type { NodeContext } from './context.ts';
@@ -24,10 +24,12 @@ import { type HandleAgain, ParkedRequests } from './partition/parked-requests.ts
 import type { PartitionPrimary } from './partition/partition-primary.ts';
 import { Partitions, type PartitionsHost } from './partition/partitions.ts';
 import type { PrimaryHost } from './partition/primary-host.ts';
+import { RenewalReplies } from './partition/renewal-replies.ts';
 import { StaleReads } from './partition/stale-reads.ts';
 import { StrictReads } from './partition/strict-reads.ts';
 import { Leases } from './peers/leases.ts';
 import type { Peer } from './peers/peer.ts';
+import { RoundTrips } from './peers/round-trips.ts';
 import { CatchUp } from './replication/catch-up.ts';
 import { Followers } from './replication/followers.ts';
 import { HandOvers } from './replication/hand-overs.ts';
@@ -64,6 +66,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   /** Read handling, and requests that must wait before they can be served. */
   readonly leasedReplies: LeasedReplies;
   readonly strictReads: StrictReads;
+  readonly renewals: RenewalReplies;
   readonly staleReads: StaleReads;
   readonly hotKeys: HotKeys;
   readonly parked: ParkedRequests;
@@ -107,6 +110,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.leasedReplies = new LeasedReplies(context, this.leases);
     this.hotKeys = new HotKeys(context, this.leasedReplies);
     this.strictReads = new StrictReads(context, host.handleAgain);
+    this.renewals = new RenewalReplies(context, this.strictReads);
     this.parked = new ParkedRequests(context, host.handleAgain);
     this.turns = new Turns(context, this.parked, host.handleAgain);
     this.polls = new Polls(context, this);
@@ -182,6 +186,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
    */
   onPeerRestarted(peer: Peer): void {
     peer.closedTimestamp.void(this.#context.nowMs);
+    peer.roundTrips = new RoundTrips();
     peer.pieceDrops.clear();
     peer.entryDrops.clear();
     this.largeWrites.onMemberRestarted(peer.slot);
@@ -217,11 +222,10 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   }
 
   /** Handles a heartbeat from a peer. `sent` and `echo` are the timestamps from the BEAT frame, in microseconds. */
-  onHeartbeat(peer: Peer, vouches: boolean, version: number, sent: number, echo: number): void {
-    this.staleReads.onHeartbeat(peer, vouches, version, sent, echo);
+  onHeartbeat(peer: Peer, flags: number, version: number, sent: number, echo: number): void {
+    this.staleReads.onHeartbeat(peer, (flags & BeatFlag.vouches) !== 0, version, sent, echo);
     this.largeWrites.onHeartbeat(peer, echo / 1000);
-    this.leases.onHeartbeat(peer, version, sent, echo);
-    if (this.parked.size > 0) this.#context.ports.turn.wake();
+    this.leases.onHeartbeat(peer, (flags & BeatFlag.longLease) !== 0, version, sent, echo);
   }
 
   /**
@@ -269,6 +273,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.turns.endOfTurn();
     if (this.parked.size > 0) this.parked.retry();
     this.polls.endOfTurn();
+    if (this.renewals.size > 0) this.renewals.sendDue();
     this.strictReads.endOfTurn();
     if (this.handOvers.size > 0) this.handOvers.tick();
     this.evictor.endOfTurn();
@@ -304,7 +309,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.deadlocks.tick();
     if (isMaintenanceDue && idle.sweepFrom === 0) this.leaseBounds.tick();
     this.durability.tick();
-    if (this.parked.size > 0 || this.replicator.pending || this.evictor.isOn) ports.turn.wake();
+    if (this.parked.size + this.renewals.size > 0 || this.replicator.pending || this.evictor.isOn) ports.turn.wake();
   }
 
   #logRoles(event: string, ids: readonly number[]): void {

@@ -96,7 +96,7 @@ export class Node implements ControlHost, PeerHost {
       reportUnreachable: (partition, slots) => this.#duties.reportUnreachable(partition, slots),
       transfer: (partition, to) => void this.#duties.transfer(partition, to),
     });
-    this.#duties = new CommanderDuties(context, this.dataPlane.handOvers);
+    this.#duties = new CommanderDuties(context, this.dataPlane.handOvers, this.dataPlane.leases.health);
     this.requestStats = new RequestStats(ports.clock);
     this.#requests = new RequestHandler(this);
     context.memory.remeasure = (): void => {
@@ -314,6 +314,7 @@ export class Node implements ControlHost, PeerHost {
     if (isMaintenanceDue) this.memoryReport.tick();
     if (isMaintenanceDue) context.agreement.tick();
     dataPlane.staleReads.vouch();
+    dataPlane.leases.health.tick();
     this.#links.tick();
     dataPlane.tick();
     if (isMaintenanceDue && context.clusterMap !== null) context.epochGuard.tick(context.clusterMap);

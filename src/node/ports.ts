@@ -43,6 +43,8 @@ export interface NodePorts {
   openBulkWriter(): Promise<BulkWriter>;
   /** Returns the process ID, CPU time and resident memory for the node's status. */
   processFacts(): ProcessFacts;
+  /** Returns how long the event loop has worked since the previous call. If it is absent, work takes no time. */
+  takeBusyMs?(): number;
 }
 
 /** Tells other nodes that this process is still alive while its main thread is stalled. See peers/links.ts. */

@@ -22,10 +22,17 @@
  * counted from that time (R12). An `echo` of 0 grants nothing, so `sent` is never 0. `version` is the version of the
  * cluster map that the sender has applied.
  *
- *   BEAT   incarnation 8 bytes | flags u8 | version u32 | sent u48 | echo u48 | capacity u48
+ *   BEAT   incarnation 8 bytes | flags u8 | version u32 | sent u48 | echo u48 | capacity u48 | health
+ *          health: probe u48 | busyMs u8 | syncWaitMs u16 | count u8 | link × count
+ *          link: slot u16 | roundTripMs u16 | latency u32 | leases u32 | flapping u8
  *
- * `capacity` is present only with eviction and a memory limit. It is the memory that the sender would have free
- * after evicting every evictable key (C35).
+ * `health` is present with the flag of that name, from version 7 on (H27). `probe` is a `sent` of the receiver plus the
+ * time for which the sender held it, or 0, so its age on arrival is a round trip. `busyMs` is how long the sender's
+ * event loop worked between two recent ticks, and `syncWaitMs` is the age of its pending write to the state directory.
+ * The links are those of the sender that have a fault (`LinkFault` in cluster/blame.ts).
+ *
+ * `capacity` is the memory that the sender would have free after evicting every evictable key (C35). Without eviction
+ * or a memory limit, it is omitted, or has its highest value if `health` follows.
  *
  * The remaining frames are:
  *
@@ -91,6 +98,16 @@ export const BEAT_SENT: number = INCARNATION_BYTES + 5;
 export const BEAT_ECHO: number = INCARNATION_BYTES + 11;
 export const BEAT_BYTES: number = INCARNATION_BYTES + 17;
 export const BEAT_CAPACITY_BYTES = 6;
+export const CAPACITY_UNLIMITED: number = 2 ** 48 - 1;
+
+export const HEALTH_BUSY = 6;
+export const HEALTH_SYNC_WAIT = 7;
+export const HEALTH_COUNT = 9;
+export const HEALTH_LINKS = 10;
+export const LINK_BYTES = 13;
+/** The maximum number of links in a heartbeat. A node with more faulty links cannot blame a single peer anyway. */
+export const LINKS_MAX = 16;
+
 export const BeatFlag = {
   /**
    * The sender has reached its memory limit, so the primaries that replicate to it must reject writes that need memory.
@@ -101,6 +118,10 @@ export const BeatFlag = {
    * replicates in sync to the receiver. The receiver uses this to bound the age of stale reads (R13).
    */
   vouches: 2,
+  /** The frame has the `health` fields. */
+  health: 4,
+  /** The sender honors the lease of this frame for 1,000 ms instead of 600 ms, because the link is slow (R12). */
+  longLease: 8,
 } as const;
 
 /** The offsets of the partition and epoch fields with which CONF, CNFD, LRLS, REPT, WISH, EVCT and IDLE start. */

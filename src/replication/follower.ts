@@ -21,7 +21,7 @@ export class Follower {
   state: number = FollowerState.unknown;
   /** True if the replica is in the in-sync set of the last applied cluster map. */
   inSync = false;
-  /** True if the replica is in a proposed in-sync set whose outcome is not known yet (R5, R19). */
+  /** True if the replica is being proposed for the in-sync set, and the outcome is not known yet (R5, R19). */
   proposed = false;
 
   /** The log position of the snapshot that is being sent to the replica, or -1 if none is. */

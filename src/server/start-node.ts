@@ -21,6 +21,7 @@ import { withOwnPeer } from '../io/net/own-peer.ts';
 import { tcpTransportOf } from '../io/net/tcp-transport.ts';
 import { systemClock, systemTimers } from '../io/process/clock.ts';
 import { createLog } from '../io/process/log.ts';
+import { loopWorkMeter } from '../io/process/loop-work.ts';
 import { machineMemoryBytes } from '../io/process/machine-memory.ts';
 import { type OpenFiles, openFiles } from '../io/process/open-files.ts';
 import { processFacts } from '../io/process/process-memory.ts';
@@ -201,6 +202,7 @@ function run(
     ...(tls && { certificate: tls }),
     openBulkWriter: () => bulkWriter(running),
     processFacts,
+    takeBusyMs: loopWorkMeter(),
   });
   const running: RunningNode = new RunningNode(node, acceptor, turn, directory, stored, tls);
   node.start();

@@ -227,8 +227,8 @@ function writeReplicationMetrics(out: Exposition, node: Node): void {
   );
   out.counter(
     'keyval_lease_waits_total',
-    'Reads that had to wait for the primary to obtain its read lease.',
-    dataPlane.parked.leaseWaits,
+    'Reads that waited for the other replicas because the primary had no read lease.',
+    dataPlane.strictReads.leaseWaits,
   );
   out.gauge(
     'keyval_replication_pending_entries',

@@ -34,8 +34,8 @@ export function waitsForLostBackup(context: NodeContext, partition: number): boo
 
 interface Roles {
   readonly self: number;
-  /** The number of partitions that are assigned to the member but do not have it in sync. */
-  behind: number;
+  /** The partitions that are assigned to the member but do not have it in sync. */
+  readonly outOfSync: number[];
   /** The partitions of which the member is primary. */
   readonly own: number[];
 }
@@ -46,10 +46,10 @@ const knownRoles: WeakMap<ClusterMap['partitions'], Roles> = new WeakMap();
 function rolesOf({ partitions }: ClusterMap, self: number): Roles {
   const known = knownRoles.get(partitions);
   if (known?.self === self) return known;
-  const roles: Roles = { self, behind: 0, own: [] };
+  const roles: Roles = { self, outOfSync: [], own: [] };
   partitions.forEach(({ target, isr, primary }, partition) => {
     if (primary === self) roles.own.push(partition);
-    else if (primary !== NO_MEMBER && target.includes(self) && !isr.includes(self)) roles.behind += 1;
+    else if (primary !== NO_MEMBER && target.includes(self) && !isr.includes(self)) roles.outOfSync.push(partition);
   });
   knownRoles.set(partitions, roles);
   return roles;
@@ -60,7 +60,10 @@ export function readiness(context: NodeContext): string[] {
   const { clusterMap, members, primaries, control, nowMs } = context;
   if (clusterMap === null || members.self === NO_MEMBER) return [waiting(context)];
   const { self } = members;
-  const { behind, own } = rolesOf(clusterMap, self);
+  const { outOfSync, own } = rolesOf(clusterMap, self);
+  // A member that is set aside may stay out of sync for good, which must not block a rolling restart (H29).
+  const isAside = clusterMap.members[self]?.aside !== undefined;
+  const behind = isAside ? outOfSync.filter((id) => !context.backups[id]?.isFollowing).length : outOfSync.length;
   const reasons: string[] = [];
   const silentMs = Math.round(nowMs - control.commanderHeardMs);
   if (isWithoutCommander(context))

@@ -58,8 +58,6 @@ export class Digests {
 
   /** Replies with the SHA-256 of a key's committed value. */
   value(partition: PartitionPrimary, to: Connection, messageId: number, bytes: Uint8Array, start: number): void {
-    if (!partition.serving || !partition.lease.holds)
-      return replyFail(to, messageId, 'KV_NO_QUORUM', partition.blockingReason());
     const { keys } = partition.state;
     const keyStart = start + codec.HASH_KEY;
     const keyEnd = keyStart + readU16(bytes, start + codec.HASH_KEY_LENGTH);

@@ -5,6 +5,7 @@
 import { readU16, readU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
 import * as codec from '../../protocol/export-codec.ts';
+import { HASH, XPRT } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
 import { emptyKey, malformed, rejectIfLate } from '../connection/rejections.ts';
 import { replyFail, replyMoved } from '../connection/reply.ts';
@@ -47,11 +48,10 @@ export class ExportRequests {
     const snapshot = readU32(bytes, start + codec.EXPORT_SNAPSHOT);
     const rowsMax = readU32(bytes, start + codec.EXPORT_ROWS_MAX) || Number.POSITIVE_INFINITY;
     if (flags !== 0 && isPacked !== (snapshot === 0)) return void malformed(from, messageId, 'XPRT');
-    if (!primary.serving || !primary.lease.holds)
-      return replyFail(from, messageId, 'KV_NO_QUORUM', primary.blockingReason());
-    if (snapshot === 0)
-      return this.#exports.begin(primary, from, messageId, rowsMax, bytes.slice(prefixStart, end), isPacked);
-    this.#exports.next(partition, snapshot, from, messageId, rowsMax, flags);
+    primary.reads.whenCurrent(from, messageId, XPRT, bytes.subarray(start, end), (body) => {
+      if (snapshot !== 0) return this.#exports.next(partition, snapshot, from, messageId, rowsMax, flags);
+      this.#exports.begin(primary, from, messageId, rowsMax, body.slice(codec.EXPORT_PREFIX), isPacked);
+    });
   }
 
   /** Handles a HASH request, which returns the digest of one value or of an entire partition. */
@@ -77,7 +77,10 @@ export class ExportRequests {
       if (primary !== null && !primary.serving)
         return replyFail(from, messageId, 'KV_NO_QUORUM', primary.blockingReason());
       this.#digests.partition(replica.state, from, messageId, bytes, start);
-    } else if (primary !== null) this.#digests.value(primary, from, messageId, bytes, start);
+    } else if (primary !== null)
+      primary.reads.whenCurrent(from, messageId, HASH, bytes.subarray(start, end), (body) =>
+        this.#digests.value(primary, from, messageId, body, 0),
+      );
   }
 
   closed(connection: Connection): void {

@@ -12,18 +12,21 @@ import { REPT, WISH } from '../../protocol/opcode.ts';
 import { beginNamed } from '../../protocol/peer-codec.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import type { HealthReports } from '../peers/health-reports.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
 
-/** The retry interval for transferring leadership away from a commander that is being removed. */
+/** The retry interval for transferring leadership away from a commander that is sick or being removed. */
 const TRANSFER_RETRY_MS = 1_000;
 
 export class CommanderDuties {
   readonly #context: NodeContext;
   readonly #handOvers: HandOvers;
+  readonly #health: HealthReports;
   #policy: Commander | null = null;
   #leftMs: number = Number.NEGATIVE_INFINITY;
 
-  constructor(context: NodeContext, handOvers: HandOvers) {
+  constructor(context: NodeContext, handOvers: HandOvers, health: HealthReports) {
+    this.#health = health;
     this.#context = context;
     this.#handOvers = handOvers;
   }
@@ -71,20 +74,18 @@ export class CommanderDuties {
       self: known.self,
       members,
       withoutStore,
+      reports: clusterMap.members.map((_, slot) => this.#health.of(slot)),
     });
     for (const command of commands) this.#context.control.propose(command);
     for (const { partition, to } of transferRequests) this.requestTransfer(clusterMap, partition, to);
-    this.#stepDownIfDrained(clusterMap);
+    // The next commander completes the removal of this node once it holds no more data (H10).
+    const isRemovable = clusterMap.members[known.self]?.drainTo != null && isDrained(clusterMap, known.self);
+    if (isRemovable || this.#policy.shouldStepDown) this.#stepDown();
   }
 
-  /**
-   * Transfers Raft leadership if this node is being removed and holds no more data, so that the next commander can
-   * complete the removal (H10).
-   */
-  #stepDownIfDrained(clusterMap: ClusterMap): void {
-    const { control, members, nowMs } = this.#context;
-    const drainTo = clusterMap.members[members.self]?.drainTo ?? null;
-    if (drainTo === null || nowMs - this.#leftMs < TRANSFER_RETRY_MS || !isDrained(clusterMap, members.self)) return;
+  #stepDown(): void {
+    const { control, nowMs } = this.#context;
+    if (nowMs - this.#leftMs < TRANSFER_RETRY_MS) return;
     this.#leftMs = nowMs;
     control.transferLeadership();
   }
@@ -97,7 +98,13 @@ export class CommanderDuties {
     // After this process was paused, the peers' timeouts are reset. That must not count as a heartbeat, or a member
     // that is down would be marked up.
     const incarnation = peer.isPresumed && (isDown || !isStalled) ? null : peer.incarnation;
-    return { heardMs, incarnation: incarnation === null ? null : hexOf(incarnation), isStalled, protocolVersion };
+    return {
+      heardMs,
+      incarnation: incarnation === null ? null : hexOf(incarnation),
+      isStalled,
+      protocolVersion,
+      roundTripMs: peer.roundTrips.typicalMs,
+    };
   }
 
   /**
@@ -110,6 +117,7 @@ export class CommanderDuties {
     const entry = clusterMap?.partitions[partition];
     if (clusterMap === null || entry === undefined) return 'the cluster has not been bootstrapped yet';
     if (!entry.target.includes(to)) return 'that member is not assigned to the partition';
+    if (clusterMap.members[to]?.aside !== undefined) return 'that member is set aside; see keyval status';
     const target = [to, ...entry.target.filter((slot) => slot !== to)];
     if (entry.target[0] !== to)
       this.#context.control.propose({ kind: 'retarget', partition, version: entry.version, target });

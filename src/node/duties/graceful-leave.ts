@@ -5,7 +5,7 @@
  */
 
 import { type ClusterMap, NO_MEMBER, scaledLimit } from '../../cluster/cluster-map.ts';
-import { minOf, successorOf } from '../../cluster/electorate.ts';
+import { isUpDataMember, minOf, severityOf, successorOf } from '../../cluster/electorate.ts';
 import { delay } from '../../waiting.ts';
 import type { NodeContext } from '../context.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
@@ -94,10 +94,13 @@ export class Departure {
     this.#context.control.propose({ kind: 'leaving', slot, incarnation, nowMs: unixMs });
   }
 
-  /** Returns true if this node is still in an in-sync set that is large enough to commit without it. */
+  /** Returns true if this node is still in an in-sync set that is large enough without it, or is about to be (H29). */
   #canLeaveInSyncSet(clusterMap: ClusterMap, self: number): boolean {
+    const isInReserve = (slot: number): boolean => severityOf(clusterMap, slot) > 0 && isUpDataMember(clusterMap, slot);
     return clusterMap.partitions.some(
-      (entry) => entry.isr.includes(self) && entry.isr.length > minOf(clusterMap, entry),
+      (entry) =>
+        entry.isr.includes(self) &&
+        new Set([...entry.isr, ...entry.target.filter(isInReserve)]).size > minOf(clusterMap, entry),
     );
   }
 }

@@ -15,6 +15,7 @@ export function logMembers(log: Log, clusterMap: ClusterMap, before: ClusterMap 
   for (let slot = 0; slot < slots; slot += 1) {
     const now = clusterMap.members[slot] ?? null;
     const then = before.members[slot] ?? null;
+    if (now !== null && now.incarnation === then?.incarnation) logSickness(log, now, then, clusterMap.version);
     const event = now === then ? null : eventOf(now, then);
     const one = now ?? then;
     if (event === null || one === null) continue;
@@ -26,6 +27,16 @@ export function logMembers(log: Log, clusterMap: ClusterMap, before: ClusterMap 
       book: clusterMap.version,
     });
   }
+}
+
+function logSickness(log: Log, { address, slot, aside, warning }: MapMember, then: MapMember, book: number): void {
+  if (aside?.reason === then.aside?.reason && warning?.reason === then.warning?.reason) return;
+  if (aside === undefined && then.aside !== undefined) log.write('info', 'member returned', { address, slot, book });
+  const sickness = aside ?? warning;
+  if (sickness !== undefined) {
+    const { reason, roundTripMs } = sickness;
+    log.write('warn', aside ? 'member set aside' : 'member slow', { address, slot, reason, roundTripMs, book });
+  } else if (then.warning !== undefined) log.write('info', 'member no longer slow', { address, slot, book });
 }
 
 function eventOf(now: MapMember | null, then: MapMember | null): string | null {

@@ -7,7 +7,7 @@
 import { readI32, readU32, readU48, writeU32 } from '../../base/bytes.ts';
 import { VERSION_6 } from '../../base/versions.ts';
 import * as codec from '../../protocol/client-codec.ts';
-import { LMTS } from '../../protocol/opcode.ts';
+import { LMTS, WANT } from '../../protocol/opcode.ts';
 import {
   LOCK_TAKES_PERMITS,
   lockFlagsOf,
@@ -158,14 +158,29 @@ export class PrimaryLocks {
 
   /**
    * Handles WANT, which checks that a lock is still held under a fencing token and optionally subscribes the holder to
-   * notifications about waiters. This is a read, so it requires the primary's lease (R12).
+   * notifications about waiters. This is a read, so it requires the primary's lease or a confirmation (R10, R12).
    */
   watch(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
-    const { state, serving, lease } = this.#partition;
-    if (!serving || !lease.holds) return void this.#partition.rejectAsUnavailable(to, messageId);
-    const { attachments, locks } = state;
-    const slot = attachmentIn(attachments, bytes, start);
-    if (rejectIfForeignAttachment(attachments, slot, to, messageId)) return;
+    const { state, reads } = this.#partition;
+    const slot = attachmentIn(state.attachments, bytes, start);
+    if (rejectIfForeignAttachment(state.attachments, slot, to, messageId)) return;
+    if (this.#partition.serving && this.#partition.lease.holds)
+      return this.#checkHeld(slot, to, messageId, bytes, start, end);
+    // A session that attaches while the request waits has not passed the check of its owner.
+    reads.whenCurrent(to, messageId, WANT, bytes.subarray(start, end), (body) =>
+      this.#checkHeld(
+        slot === NONE ? NONE : attachmentIn(state.attachments, body, 0),
+        to,
+        messageId,
+        body,
+        0,
+        body.length,
+      ),
+    );
+  }
+
+  #checkHeld(slot: number, to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
+    const { locks } = this.#partition.state;
     if (slot !== NONE) to.units += unitsOfRequests(locks.scanCost(slot));
     const held = slot === NONE ? NONE : locks.heldFor(slot, readI32(bytes, end - 4));
     const epoch = readU32(bytes, start + WRITE_EPOCH);

@@ -49,13 +49,26 @@ export class EpochLease {
     return this.#recomputeExpiry();
   }
 
-  /**
-   * The time since which the lease has been held without interruption. It is meaningful only while the lease is held.
-   */
-  get fromMs(): number {
+  /** The time since which all grantors have been in contact. It is meaningful only while they are. */
+  get contactFromMs(): number {
     let from = Number.NEGATIVE_INFINITY;
-    for (const slot of this.#grantors) from = Math.max(from, this.#context.members.leaseFromMs(slot));
+    for (const slot of this.#grantors) from = Math.max(from, this.#context.members.contactFromMs(slot));
     return from;
+  }
+
+  /** Returns a time until which the primary holds the lease or can expect all grantors to confirm it (R10). */
+  contactUntilAsOf(nowMs: number): number {
+    const leasedUntil = this.untilAsOf(nowMs);
+    if (nowMs < leasedUntil) return leasedUntil;
+    let until = Number.POSITIVE_INFINITY;
+    for (const slot of this.#grantors) until = Math.min(until, this.#context.members.contactUntilMs(slot));
+    return Math.max(until, leasedUntil);
+  }
+
+  /** True if all grantors reply, however late. That suffices for work that takes effect only through the log. */
+  get isInContact(): boolean {
+    const { nowMs } = this.#context;
+    return nowMs < this.contactUntilAsOf(nowMs);
   }
 
   #recomputeExpiry(): number {

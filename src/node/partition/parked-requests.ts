@@ -1,7 +1,7 @@
 /**
  * Holds ("parks") requests that a partition cannot serve yet, and retries them later. A request may wait for the expiry
- * of its key to commit (R23), for the primary to obtain its lease (R12), for the cluster map to allow a longer lock
- * lease (L15), or for a new primary to start serving.
+ * of its key to commit (R23), for the cluster map to allow a longer lock lease (L15), or for a new primary to start
+ * serving.
  */
 
 import { readU32, writeU32 } from '../../base/bytes.ts';
@@ -58,8 +58,6 @@ export function rejectIfCongested(to: ReplyTarget, messageId: number): boolean {
 }
 
 export class ParkedRequests {
-  /** The total number of requests that have had to wait for the primary's lease. */
-  leaseWaits = 0;
   /** The estimated memory used by the parked requests. */
   bytes = 0;
   readonly #context: NodeContext;
@@ -85,7 +83,6 @@ export class ParkedRequests {
         'too many requests are waiting for their partitions to become available; retry later',
       );
     }
-    if (until === Until.leased) this.leaseWaits += 1;
     const at = this.#context.primaries[partition] ?? null;
     const untilMs = this.#context.nowMs + timeLeftOf(body);
     this.#enqueue({ partition, until, at, to, owner: to.owner, messageId, opcode, body, untilMs });
@@ -122,7 +119,6 @@ export class ParkedRequests {
   #failExpired({ to, messageId, until }: ParkedRequest): void {
     const texts: Readonly<Record<number, string>> = {
       [Until.serving]: "the deadline passed before the partition's primary was ready to serve requests",
-      [Until.leased]: 'the deadline passed while the primary was waiting for a read lease from the other replicas',
       [Until.leaseBound]:
         'the deadline passed before the commander had recorded the lease of this lock; see keyval status',
     };
@@ -135,19 +131,27 @@ export class ParkedRequests {
     if (until === Until.serving) return primary.starting;
     if (primary !== at) return false;
     if (until === Until.leaseBound) return !this.#haveBoundsChanged && primary.writable && !this.#context.stopping;
-    return until === Until.leased ? primary.serving && !primary.lease.holds : primary.applied <= until;
+    return primary.applied <= until;
   }
 
-  /**
-   * Retries a request on behalf of the client that sent it. The connection's current owner is restored afterwards,
-   * because a link between nodes may be forwarding for another client by now.
-   */
-  #retryRequest({ to, owner, opcode, messageId, body, untilMs }: ParkedRequest, nowMs: number): void {
+  #retryRequest(request: ParkedRequest, nowMs: number): void {
+    const { to, opcode, messageId, body, untilMs } = request;
     if (operationOf(opcode)?.mutates === false && rejectIfCongested(to, messageId)) return;
     writeU32(body, 0, toTimeLeft(untilMs - nowMs));
-    const { owner: currentOwner } = to;
-    to.owner = owner;
-    this.#handleAgain(to, opcode, messageId, body);
-    to.owner = currentOwner;
+    handleAsOwner(request, this.#handleAgain);
   }
+}
+
+/**
+ * Handles a deferred request on behalf of the client that sent it. The connection's current owner is restored
+ * afterwards, because a link between nodes may be forwarding for another client by now.
+ */
+export function handleAsOwner(
+  { to, owner, opcode, messageId, body }: Pick<ParkedRequest, 'to' | 'owner' | 'opcode' | 'messageId' | 'body'>,
+  handleAgain: HandleAgain,
+): void {
+  const { owner: currentOwner } = to;
+  to.owner = owner;
+  handleAgain(to, opcode, messageId, body);
+  to.owner = currentOwner;
 }

@@ -40,6 +40,11 @@ export class PartitionBackup {
     replica.core.promise(epoch);
   }
 
+  /** True if the replica has the log up to an entry of the current primary. */
+  get isFollowing(): boolean {
+    return this.replica.core.epochs.lastEpoch === this.epoch && !(this.heard && this.ackStatus !== AcceptStatus.held);
+  }
+
   /** Prepares an acknowledgement that reports where this backup's log ends, so that the primary resumes from there. */
   announce(nowMs: number): void {
     this.announcedAtMs = nowMs;

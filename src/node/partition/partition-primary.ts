@@ -202,7 +202,7 @@ export class PartitionPrimary {
   }
 
   /**
-   * True if the primary renews sessions, provided that it also holds its lease (L3, R12). Renewals continue even when
+   * True if the primary renews sessions, under its lease or after a confirmation (L3). Renewals continue even when
    * too few replicas are in sync for writes.
    */
   get acceptsRenewals(): boolean {
@@ -538,7 +538,7 @@ export class PartitionPrimary {
   tick(): void {
     if (this.log.first < this.applied) dropAcknowledged(this, this.#host);
     this.sessions.tick();
-    if (!this.serving || !this.lease.holds) return;
+    if (!this.serving || !this.lease.isInContact) return;
     this.#clearedUntilMs = this.logTimeMs();
     this.#clearMore();
     this.locks.tick();

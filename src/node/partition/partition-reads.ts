@@ -13,9 +13,10 @@ import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import { multiGetOperationsAt, replyMultiGet } from './multi-get.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
-import { type PrimaryHost, Until } from './primary-host.ts';
+import type { PrimaryHost } from './primary-host.ts';
 import { requestedRange, writeRangePage } from './range-page.ts';
 import { scannedRange, writeScanPage } from './scan-page.ts';
+import type { ServeRead } from './strict-reads.ts';
 import { replyValue } from './value-reply.ts';
 
 export const NOT_NOW = -2;
@@ -37,8 +38,8 @@ export class PartitionReads {
   }
 
   /**
-   * Returns whether a read may be served now. If not, the read is rejected or is deferred until the primary has its
-   * lease or a confirmation from the other replicas.
+   * Returns whether a read may be served now. If not, the read is rejected or is deferred until the other replicas have
+   * confirmed the primary.
    */
   #mayServe(
     to: ReplyTarget,
@@ -53,10 +54,21 @@ export class PartitionReads {
     if (confirmed) return true;
     const strict = this.isStrict(bytes[start + codec.READ_FLAGS] as number);
     if (!strict && this.#host.leasedReplies.may(this.#partition.lease, to)) return true;
-    const body = this.#copy(bytes, start, end);
-    if (strict) this.#host.strictReads.add(this.#partition.id, to, messageId, opcode, body);
-    else this.#host.parked.park(this.#partition.id, Until.leased, to, messageId, opcode, body);
+    if (!strict) this.#host.strictReads.leaseWaits += 1;
+    this.#host.strictReads.add(this.#partition.id, to, messageId, opcode, this.#copy(bytes, start, end));
     return false;
+  }
+
+  /**
+   * Calls `serve` with the body of a read other than a get or scan: immediately if the primary holds its lease, and
+   * otherwise once the other replicas have confirmed the primary. Rejects the read if neither is possible.
+   */
+  whenCurrent(to: ReplyTarget, messageId: number, opcode: number, body: Uint8Array, serve: ServeRead): void {
+    const { id, serving, lease } = this.#partition;
+    if (serving && lease.holds) return serve(body);
+    if (!serving || !lease.isInContact) return void this.#partition.rejectAsUnavailable(to, messageId);
+    this.#host.strictReads.leaseWaits += 1;
+    this.#host.strictReads.add(id, to, messageId, opcode, Uint8Array.from(body), serve);
   }
 
   /** Returns whether a read with these flags needs a round of confirmations instead of the lease. */

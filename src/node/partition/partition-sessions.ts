@@ -39,8 +39,8 @@ export class PartitionSessions {
   /** Advances the session clock, which runs only while renewals are possible, and returns its current time. */
   #advanceClock(): number {
     const { nowMs, lease, acceptsRenewals } = this.#partition;
-    const fromMs = this.#wasRenewing ? lease.fromMs : nowMs;
-    this.#clock.advance(nowMs, fromMs, acceptsRenewals ? lease.untilAsOf(nowMs) : Number.NEGATIVE_INFINITY);
+    const fromMs = this.#wasRenewing ? lease.contactFromMs : nowMs;
+    this.#clock.advance(nowMs, fromMs, acceptsRenewals ? lease.contactUntilAsOf(nowMs) : Number.NEGATIVE_INFINITY);
     this.#wasRenewing = acceptsRenewals;
     return this.#clock.nowMs;
   }
@@ -80,6 +80,11 @@ export class PartitionSessions {
     if (slot === NONE || this.#attachments.renewals.isEnding(slot) || !this.#partition.primary.serving) return false;
     this.#recordRenewal(slot, via);
     return true;
+  }
+
+  /** Returns the lease of a session, which must be attached. */
+  leaseMsOf(session: Uint8Array): number {
+    return this.#attachments.leaseMs(this.#attachments.findSession(session, 0));
   }
 
   /**
@@ -128,7 +133,7 @@ export class PartitionSessions {
   tick(): void {
     if (this.#attachments.size === 0) return;
     const now = this.#advanceClock();
-    if (now < this.#nextCheckMs || !this.#partition.writable || !this.#partition.lease.holds) return;
+    if (now < this.#nextCheckMs || !this.#partition.writable || !this.#partition.lease.isInContact) return;
     const attachments = this.#attachments;
     const { renewals } = attachments;
     let next = Number.POSITIVE_INFINITY;

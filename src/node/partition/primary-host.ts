@@ -17,10 +17,8 @@ import type { StrictReads } from './strict-reads.ts';
 export const Until = {
   /** Wait until this node starts serving the partition. */
   serving: -1,
-  /** Wait until the primary holds a lease from every replica that could replace it (R12). */
-  leased: -2,
   /** Wait until the cluster map allows a lease as long as the one that the lock request needs (L15). */
-  leaseBound: -3,
+  leaseBound: -2,
 } as const;
 
 /** The node-wide services that a partition's primary uses. */
@@ -32,7 +30,7 @@ export interface PrimaryHost {
   readonly clearance: Pick<Clearance, 'wait'>;
   readonly leasedReplies: Pick<LeasedReplies, 'may' | 'mayNow'>;
   readonly parked: Pick<ParkedRequests, 'park'>;
-  readonly strictReads: Pick<StrictReads, 'add'>;
+  readonly strictReads: Pick<StrictReads, 'add' | 'leaseWaits'>;
   readonly losses: Pick<LockLosses, 'add'>;
   readonly connections: { of(id: number): ReplyTarget | null };
 }

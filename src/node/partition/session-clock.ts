@@ -1,11 +1,11 @@
 /**
  * The clock on which a primary measures how long sessions have gone without a renewal (L3). It runs only while renewals
- * are possible: the partition is serving, the primary holds its own lease (R12), and the process is not stalled.
+ * are possible: the partition is serving, the other replicas reply to the primary, and the process is not stalled.
  *
  * An interruption pauses the clock without resetting it. A dead client's session therefore expires even if
  * interruptions are frequent, and a live client is not penalized for time in which it could not renew.
  *
- *   primary's lease   ├────────┤  ├─────┤    ├──────►
+ *   replicas reply    ├────────┤  ├─────┤    ├──────►
  *   this clock        0 ···· 3 s  3 · 5 s    5 s ···
  *
  * The clock never runs ahead of real time. A holder counts its lease from when it sent a renewal (L4), whereas the

@@ -1,7 +1,7 @@
 /**
- * Serves strict reads, which rely on no clock (R10). A partition's waiting reads share one confirmation round that
- * starts after they arrived. In the round, every other replica that could be elected confirms that it has seen no newer
- * epoch. Each round has a new number.
+ * Serves strict reads, which rely on no clock, and the reads of a primary that lacks its lease (R10). A partition's
+ * waiting reads share one confirmation round that starts after they arrived. In the round, every other replica that
+ * could be elected confirms that it has seen no newer epoch. Each round has a new number.
  */
 
 import { CONF } from '../../protocol/opcode.ts';
@@ -11,6 +11,7 @@ import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
 import {
   type HandleAgain,
+  handleAsOwner,
   type ParkedRequest,
   rejectIfCongested,
   timeLeftOf,
@@ -21,20 +22,25 @@ import type { PartitionPrimary } from './partition-primary.ts';
 
 /** The maximum number of waiting strict reads. Further reads are rejected with KV_OVERLOADED. */
 const READS_MAX = 100_000;
-/** The time after which an incomplete confirmation round is restarted, because its messages may have been lost. */
-const ROUND_TIMEOUT_MS = 200;
+/** A request for a confirmation is repeated after its round trip plus this time, because it may have been lost. */
+const RESEND_MS = 200;
 
-type Read = Pick<ParkedRequest, 'to' | 'messageId' | 'opcode' | 'body' | 'untilMs'>;
+/** Replies to a read from the primary's current state. */
+export type ServeRead = (body: Uint8Array) => void;
+
+type Read = Pick<ParkedRequest, 'to' | 'owner' | 'messageId' | 'opcode' | 'body' | 'untilMs'> & {
+  readonly serve: ServeRead | null;
+};
 
 interface Round {
   readonly number: number;
   /** The value of `started` after the round had started. Unlike `number`, it never wraps around. */
   readonly ordinal: number;
   readonly epoch: number;
-  readonly beganMs: number;
+  sentMs: number;
   /** The slots of the members that have not confirmed yet. */
   readonly missing: Set<number>;
-  readonly reads: Read[];
+  reads: Read[];
 }
 
 export class StrictReads {
@@ -42,6 +48,8 @@ export class StrictReads {
   rounds = 0;
   /** The total number of confirmation rounds started. */
   started = 0;
+  /** The total number of reads that needed a confirmation only because the primary had no lease. */
+  leaseWaits = 0;
   /** The estimated memory used by the waiting reads. */
   bytes = 0;
   readonly #context: NodeContext;
@@ -58,12 +66,33 @@ export class StrictReads {
     this.#handleAgain = handleAgain;
   }
 
-  add(partition: number, to: ReplyTarget, messageId: number, opcode: number, body: Uint8Array): void {
+  /** Defers a read until its primary is confirmed. `serve` is null for gets and scans. */
+  add(
+    partition: number,
+    to: ReplyTarget,
+    messageId: number,
+    opcode: number,
+    body: Uint8Array,
+    serve: ServeRead | null = null,
+  ): void {
     if (this.#size >= READS_MAX || this.bytes > WAITING_BYTES_MAX)
-      return replyFail(to, messageId, 'KV_OVERLOADED', 'too many strict reads are in flight; retry later');
+      return replyFail(
+        to,
+        messageId,
+        'KV_OVERLOADED',
+        'too many reads are waiting for the other replicas; retry later',
+      );
     this.#size += 1;
     this.bytes += body.length + WAITING_BYTES;
-    const read: Read = { to, messageId, opcode, body, untilMs: this.#context.nowMs + timeLeftOf(body) };
+    const read: Read = {
+      to,
+      owner: to.owner,
+      messageId,
+      opcode,
+      body,
+      untilMs: this.#context.nowMs + timeLeftOf(body),
+      serve,
+    };
     const waiting = this.#queued.get(partition);
     if (waiting === undefined) this.#queued.set(partition, [read]);
     else waiting.push(read);
@@ -77,7 +106,8 @@ export class StrictReads {
   confirmedSince(primary: PartitionPrimary, started: number): boolean {
     if (primary.lease.grantors.length === 0 || (this.#confirmed.get(primary) ?? 0) > started) return true;
     const isRequested = (this.#rounds.get(primary.id)?.ordinal ?? 0) > started || this.#queued.has(primary.id);
-    if (!isRequested) this.#queued.set(primary.id, []);
+    if (isRequested) return false;
+    this.#queued.set(primary.id, []);
     this.#context.ports.turn.wake();
     return false;
   }
@@ -97,7 +127,7 @@ export class StrictReads {
     const ordinal = this.started;
     const { epoch, lease } = partition;
     const missing = new Set(lease.grantors);
-    const round: Round = { number: ordinal >>> 0, ordinal, epoch, beganMs: this.#context.nowMs, missing, reads };
+    const round: Round = { number: ordinal >>> 0, ordinal, epoch, sentMs: this.#context.nowMs, missing, reads };
     this.#rounds.set(id, round);
     if (missing.size === 0) return this.#complete(id, round);
     for (const slot of missing) this.#requestConfirmation(slot, id, round);
@@ -125,17 +155,19 @@ export class StrictReads {
     this.rounds += 1;
     this.#confirmed.set(partition, round.ordinal);
     this.#untrack(round.reads);
-    for (const { to, messageId, opcode, body } of round.reads)
-      if (!to.closed && !rejectIfCongested(to, messageId)) partition.reads.serveConfirmed(to, messageId, opcode, body);
+    for (const { to, messageId, opcode, body, serve } of round.reads) {
+      if (to.closed || rejectIfCongested(to, messageId)) continue;
+      if (serve === null) partition.reads.serveConfirmed(to, messageId, opcode, body);
+      else if (partition.serving) serve(body);
+      else partition.rejectAsUnavailable(to, messageId);
+    }
     this.#context.ports.turn.wake();
   }
 
   /** Passes reads back to the request handler, because the epoch in which they arrived has ended on this node. */
   #redispatch(reads: readonly Read[]): void {
     this.#untrack(reads);
-    for (const { to, opcode, messageId, body } of reads) {
-      if (!to.closed) this.#handleAgain(to, opcode, messageId, body);
-    }
+    for (const read of reads) if (!read.to.closed) handleAsOwner(read, this.#handleAgain);
   }
 
   #untrack(reads: readonly Read[]): void {
@@ -143,7 +175,7 @@ export class StrictReads {
     for (const { body } of reads) this.bytes -= body.length + WAITING_BYTES;
   }
 
-  /** Restarts a partition's confirmation round, because its replicas or primary have changed or the round timed out. */
+  /** Restarts a partition's confirmation round, because its replicas or primary have changed. */
   configured(partition: number): void {
     const round = this.#rounds.get(partition);
     if (round === undefined) return;
@@ -153,10 +185,19 @@ export class StrictReads {
   }
 
   tick(): void {
-    const { nowMs } = this.#context;
-    for (const [partition, { beganMs }] of [...this.#rounds])
-      if (nowMs - beganMs > ROUND_TIMEOUT_MS) this.configured(partition);
+    for (const [partition, round] of this.#rounds) {
+      round.reads = this.#dropExpired(round.reads);
+      this.#resendIfDue(partition, round);
+    }
     for (const [partition, reads] of [...this.#queued]) this.#queued.set(partition, this.#dropExpired(reads));
+  }
+
+  /** Repeats the requests under the round's number, so that a reply counts however long it takes. */
+  #resendIfDue(partition: number, round: Round): void {
+    const { members, nowMs } = this.#context;
+    if ([...round.missing].some((slot) => nowMs - round.sentMs <= RESEND_MS + members.roundTripMs(slot))) return;
+    round.sentMs = nowMs;
+    for (const slot of round.missing) this.#requestConfirmation(slot, partition, round);
   }
 
   #dropExpired(reads: readonly Read[]): Read[] {

@@ -26,7 +26,7 @@ export class KnownMembers {
 
   /** Updates the peers from a new cluster map. Connects to all members and stops dialing removed ones. */
   clusterMapChanged(clusterMap: ClusterMap, links: Pick<Links, 'to' | 'forget'>): void {
-    const { control, settings, nowMs } = this.#context;
+    const { control, settings } = this.#context;
     const own = memberOf(clusterMap, control.nodeId);
     const self = own !== null && own.incarnation === this.#incarnation ? own.slot : NO_MEMBER;
     this.changedSelf = self !== this.self;
@@ -42,7 +42,7 @@ export class KnownMembers {
       gone.delete(peer);
       peer.slot = slot;
       this.checkIncarnation(peer);
-      peer.lease.mapApplied(clusterMap.version, nowMs);
+      peer.lease.mapApplied(clusterMap.version);
     });
     for (const peer of gone) this.#leave(peer, links);
   }
@@ -90,8 +90,18 @@ export class KnownMembers {
     return peer?.isNamed ? peer.lease.untilMs : Number.NEGATIVE_INFINITY;
   }
 
-  /** Returns the time since which this node has continuously held a read lease from the member in `slot`. */
-  leaseFromMs(slot: number): number {
-    return this.#bySlot[slot]?.lease.fromMs ?? Number.POSITIVE_INFINITY;
+  /** Returns the time since which the member in `slot` has continuously been in contact (`PeerLease`). */
+  contactFromMs(slot: number): number {
+    return this.#bySlot[slot]?.lease.contactFromMs ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** Returns the time until which the member in `slot` counts as being in contact. */
+  contactUntilMs(slot: number): number {
+    return this.peerOf(slot)?.lease.contactUntilMs ?? Number.NEGATIVE_INFINITY;
+  }
+
+  /** Returns the typical round-trip time to the member in `slot`, or 0 if it is unknown. */
+  roundTripMs(slot: number): number {
+    return this.#bySlot[slot]?.roundTrips.typicalMs ?? 0;
   }
 }

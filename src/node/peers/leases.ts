@@ -3,12 +3,14 @@
  * peer-lease.ts). It also invalidates all received leases when the local clock jumps.
  */
 
+import { VERSION_7 } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { INCARNATION_BYTES } from '../../protocol/hello-codec.ts';
 import { BEAT } from '../../protocol/opcode.ts';
-import { BeatFlag } from '../../protocol/peer-codec.ts';
+import { BeatFlag, CAPACITY_UNLIMITED } from '../../protocol/peer-codec.ts';
 import type { Connection } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
+import { HealthReports } from './health-reports.ts';
 import type { Peer } from './peer.ts';
 
 /**
@@ -16,8 +18,11 @@ import type { Peer } from './peer.ts';
  * clock slewing (base/clock-drift.ts) stays below this limit for the duration of a lease.
  */
 const CLOCK_JUMP_MS = 100;
+/** Above this round-trip time, the normal lease would be about to expire whenever its renewal arrives. */
+const SLOW_LINK_MS = 150;
 
 export class Leases {
+  readonly health: HealthReports;
   readonly #context: NodeContext;
   readonly #voided: () => void;
   /** The wall clock minus the monotonic clock at the last tick. */
@@ -29,6 +34,7 @@ export class Leases {
   constructor(context: NodeContext, voided: () => void) {
     const { clock } = context.ports;
     this.#context = context;
+    this.health = new HealthReports(context);
     this.#voided = voided;
     this.#clockDistanceMs = clock.unixMs() - clock.monotonicMs();
   }
@@ -41,17 +47,22 @@ export class Leases {
     const { incarnation, memory, members, clusterMap, nowMs } = this.#context;
     const { frames } = connection;
     const grants = peer.isNamed && members.self !== NO_MEMBER && peer.lease.heardSent > 0;
+    const hasHealth = peer.protocolVersion >= VERSION_7;
+    const isLong = peer.roundTrips.currentMs > SLOW_LINK_MS;
+    const linkFlags = (hasHealth ? BeatFlag.health : 0) | (isLong ? BeatFlag.longLease : 0);
     frames.begin(BEAT, 0);
     frames.bytes(incarnation, 0, INCARNATION_BYTES);
-    frames.u8((memory.full ? BeatFlag.memoryFull : 0) | (peer.vouches ? BeatFlag.vouches : 0));
+    frames.u8((memory.full ? BeatFlag.memoryFull : 0) | (peer.vouches ? BeatFlag.vouches : 0) | linkFlags);
     frames.u32(clusterMap?.version ?? 0);
     frames.u48(Math.max(1, Math.floor(nowMs * 1000)));
     frames.u48(grants ? peer.lease.heardSent : 0);
-    if (memory.pinnedBytes !== null) frames.u48(Math.min(Math.floor(memory.capacityBytes), 2 ** 48 - 1));
+    if (memory.pinnedBytes !== null) frames.u48(Math.min(Math.floor(memory.capacityBytes), CAPACITY_UNLIMITED));
+    else if (hasHealth) frames.u48(CAPACITY_UNLIMITED);
+    if (hasHealth) this.health.write(peer, frames);
     frames.end();
     if (!grants) return;
     peer.lease.heardSent = 0;
-    peer.lease.granted(this.#context.touch());
+    peer.lease.granted(this.#context.touch(), isLong);
   }
 
   /**
@@ -59,12 +70,13 @@ export class Leases {
    * @param sent the peer's send time in microseconds, which identifies its lease request
    * @param echo the send time of this node's lease request that the peer grants, or 0 if it grants none
    */
-  onHeartbeat(peer: Peer, version: number, sent: number, echo: number): void {
+  onHeartbeat(peer: Peer, isLong: boolean, version: number, sent: number, echo: number): void {
     peer.lease.heardSent = sent;
     peer.recordMapVersion(version);
     const askedMs = echo / 1000;
     if (echo === 0 || askedMs > this.#context.nowMs || askedMs < this.#fromMs) return;
-    peer.lease.received(askedMs, version, this.#context.clusterMap?.version ?? 0, this.#context.nowMs);
+    if (peer.lease.hasLapsed(this.#context.nowMs)) peer.roundTrips.onLapse();
+    peer.lease.received(askedMs, version, this.#context.clusterMap?.version ?? 0, this.#context.nowMs, isLong);
   }
 
   /**

@@ -11,6 +11,7 @@ import type { Connection } from '../connection/connection.ts';
 import type { Uploads } from '../connection/uploads.ts';
 import { ClosedTimestamp } from './closed-timestamp.ts';
 import { PeerLease } from './peer-lease.ts';
+import { RoundTrips } from './round-trips.ts';
 import { ChunkDrops, EntryDrops } from './upload-drops.ts';
 
 /** The interval between heartbeats. */
@@ -71,6 +72,8 @@ export class Peer {
   /** The large values that this peer, as a primary, has uploaded to this node. */
   readonly uploads: Uploads;
   readonly lease: PeerLease = new PeerLease();
+  /** The measurements of the link to the peer's current incarnation. */
+  roundTrips: RoundTrips = new RoundTrips();
   /** The time up to which the peer has sent this node all its commits (R13). */
   readonly closedTimestamp: ClosedTimestamp = new ClosedTimestamp();
   /** The cluster map version in the peer's latest heartbeat on the current connection. */

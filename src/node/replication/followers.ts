@@ -95,10 +95,11 @@ export class Followers {
   /**
    * Returns whether to retain an oversized log for a follower that is catching up from a snapshot. While the log is
    * retained, the primary rejects or delays writes (`isBackedUp`, `retainsTooMuch`). Without this pause,
-   * a high write rate could force the snapshot to restart forever (H7).
+   * a high write rate could force the snapshot to restart forever (H7). No write waits for a member that is set aside.
    */
   #holdsWritesFor(follower: Follower): boolean {
-    const { nowMs } = this.#context;
+    const { nowMs, clusterMap } = this.#context;
+    if (clusterMap?.members[follower.member]?.aside !== undefined) return false;
     const { snapshotAt } = follower;
     const hold = this.#holds.get(follower);
     if (snapshotAt < 0 || snapshotAt === hold?.snapshotAt) return hold !== undefined && nowMs < hold.untilMs;

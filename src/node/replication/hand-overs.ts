@@ -16,7 +16,8 @@ import type { InSyncKeeper } from './in-sync-keeper.ts';
 import type { Replicator } from './replicator.ts';
 
 /**
- * The time within which the target must catch up. After that, the hand-over is cancelled without having been proposed.
+ * The time within which the target must catch up, in addition to two round trips. After that, the hand-over is
+ * cancelled without having been proposed.
  */
 const DRAIN_MS = 2000;
 /**
@@ -116,7 +117,8 @@ export class HandOvers {
       handOver.proposedMs = this.#context.nowMs;
       return this.#propose(id, handOver);
     }
-    if (this.#context.nowMs - handOver.beganMs > DRAIN_MS) this.#cancel(id, handOver);
+    if (this.#context.nowMs - handOver.beganMs > DRAIN_MS + 2 * this.#context.members.roundTripMs(to))
+      this.#cancel(id, handOver);
   }
 
   #propose(id: number, handOver: HandOver): void {

@@ -1,12 +1,13 @@
 /**
  * Maintains the in-sync sets of the partitions of which this node is primary. It proposes removing followers that are
- * unreachable or too slow (R18), and adding followers that have caught up (R19).
+ * unreachable, too slow (R18) or set aside (H29), and adding followers that have caught up (R19).
  *
  * A change takes effect only through the cluster map. Until then, writes wait both for the followers being removed and
  * for those being added. A proposal is valid for one version of the partition's map entry, so the primary withdraws an
  * obsolete proposal by advancing that version.
  */
 
+import { isNeeded } from '../../cluster/aside.ts';
 import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
 import { minOf } from '../../cluster/electorate.ts';
@@ -21,6 +22,8 @@ import { IN_FLIGHT_PER_FOLLOWER_MAX, SlowFollowers } from './slow-followers.ts';
  * The interval at which a pending proposal is resent, because it may have been lost or sent to a previous commander.
  */
 const RESEND_MS = 400;
+/** A follower keeps up if it acknowledges an entry within its round trip plus this time. */
+const KEEPING_UP_MS = 250;
 
 /**
  * Reports unreachable followers to the commander when removing them would shrink the in-sync set below its minimum size
@@ -42,6 +45,8 @@ export class InSyncKeeper {
   readonly #slow: SlowFollowers = new SlowFollowers();
   /** The pending proposals, by partition ID. */
   readonly #proposals: Map<number, Proposal> = new Map();
+  /** For each follower that trails the commit point, the position that it must reach and the time at which it is due. */
+  readonly #goals: WeakMap<Follower, { readonly position: number; readonly dueMs: number }> = new WeakMap();
   #reportedAtMs = 0;
   /** True if the current sweep over the partitions reports unreachable followers. */
   #reports = false;
@@ -72,12 +77,16 @@ export class InSyncKeeper {
 
   #checkPartition(partition: PartitionPrimary, clusterMap: ClusterMap, entry: MapPartition): void {
     if (!this.#isSettled(partition.id, entry)) return;
-    if (partition.closedFor !== null || this.#isStable(partition)) return;
+    if (partition.closedFor !== null || this.#isStable(partition, clusterMap)) return;
     const gone = partition.primary.followers.filter((one) => one.inSync && !this.#isReachable(one));
-    const { nowMs } = this.#context;
+    const { nowMs, members } = this.#context;
     const slow = partition.primary.followers.filter(
-      (one) => one.inSync && this.#slow.isTooSlow(one, partition.log, nowMs),
+      (one) => one.inSync && this.#slow.isTooSlow(one, partition.log, nowMs, members.roundTripMs(one.member)),
     );
+    const isWanted = (one: Follower): boolean => this.#isNeeded(partition, clusterMap, one, [...gone, ...slow]);
+    const joining = partition.primary.followers.filter((one) => this.#mayJoin(partition, entry, one) && isWanted(one));
+    for (const one of partition.primary.followers)
+      if (!one.inSync) this.#awaitIfClose(partition, one, joining.includes(one));
     const mayLose = entry.isr.length - minOf(clusterMap, entry);
     // Unreachable and slow followers are removed in separate proposals, so that neither group blocks the removal of the
     // other.
@@ -87,8 +96,10 @@ export class InSyncKeeper {
       for (const { member } of slow) this.#slow.penalize(member, nowMs);
       return this.#propose('shrink', partition, clusterMap, entry, slow);
     }
+    const spare = partition.primary.followers.find((one) => one.inSync && !isWanted(one));
+    if (spare !== undefined && mayLose > 0) return this.#propose('shrink', partition, clusterMap, entry, [spare]);
     // Adding a follower may make it possible to remove followers that the minimum size currently protects.
-    const ready = partition.primary.followers.filter((one) => this.#hasCaughtUp(partition, entry, one));
+    const ready = joining.filter(({ match }) => match >= partition.primary.commit);
     if (ready.length > 0) return this.#proposeExpand(partition, clusterMap, entry, ready);
     // A primary never shrinks the in-sync set below the minimum itself. It leaves the decision to the commander (R18).
     if (gone.length > 0 && this.#reports) {
@@ -104,11 +115,12 @@ export class InSyncKeeper {
    * Returns true if the in-sync set needs no attention: all in-sync followers are reachable and up to date, and no
    * other follower is about to join. This check covers the common case without allocating.
    */
-  #isStable({ primary, log }: PartitionPrimary): boolean {
+  #isStable({ primary, log }: PartitionPrimary, { members }: ClusterMap): boolean {
     const { followers } = primary;
     for (let index = 0; index < followers.length; index += 1) {
       const follower = followers[index] as Follower;
       if (follower.inSync ? !this.#isReachable(follower) : follower.state === FollowerState.following) return false;
+      if (follower.inSync ? members[follower.member]?.aside !== undefined : follower.proposed) return false;
       // A follower that is behind must be monitored for slowness.
       if (follower.inSync && follower.match < log.next) return false;
     }
@@ -159,19 +171,63 @@ export class InSyncKeeper {
   }
 
   /**
-   * Returns whether a follower may be added to the in-sync set (R19). It must have acknowledged the log in this epoch,
-   * up to the commit point and including the epoch's first entry.
+   * Returns whether a follower may be added to the in-sync set once it has reached the commit point (R19). It must have
+   * acknowledged the log in this epoch, including the epoch's first entry.
    *
    * It must also have applied the partition's current map entry, because a member that was unassigned and then
    * reassigned has discarded the entries that it acknowledged earlier.
    */
-  #hasCaughtUp({ primary }: PartitionPrimary, entry: MapPartition, follower: Follower): boolean {
+  #mayJoin({ primary }: PartitionPrimary, entry: MapPartition, follower: Follower): boolean {
     if (follower.inSync || follower.state !== FollowerState.following) return false;
-    if (!this.#slow.mayReturn(follower.member, this.#context.nowMs)) return false;
-    if (follower.match < primary.commit || follower.match <= primary.barrier) return false;
+    if (!primary.frozen && !this.#slow.mayReturn(follower.member, this.#context.nowMs)) return false;
+    if (follower.match <= primary.barrier) return false;
     const isWanted = entry.target.includes(follower.member) || entry.eligible.includes(follower.member);
     const peer = this.#context.members.peerOf(follower.member);
     return isWanted && peer?.healthy === true && peer.settledVersion >= entry.version;
+  }
+
+  /** Returns false for a follower that is set aside, unless the partition or its durable set needs it (H29). */
+  #isNeeded(
+    { id, replica }: PartitionPrimary,
+    clusterMap: ClusterMap,
+    { member }: Follower,
+    failing: readonly Follower[],
+  ): boolean {
+    const { aside, id: nodeId = 0 } = clusterMap.members[member] ?? {};
+    if (aside === undefined) return true;
+    const entry = clusterMap.partitions[id] as MapPartition;
+    if (
+      isNeeded(
+        clusterMap,
+        entry,
+        member,
+        failing.map((one) => one.member),
+      )
+    )
+      return true;
+    if (replica.gate === null || clusterMap.store?.kind !== 'local' || aside.reason === 'disk') return false;
+    const { stall, stored } = replica.gate;
+    return stall !== null || (stored.durable.includes(nodeId) && stored.durable.length <= minOf(clusterMap, entry));
+  }
+
+  /**
+   * Makes commits wait briefly for a joining follower that keeps up, but is farther away than the in-sync replicas.
+   * Under steady writes, it would otherwise never reach the commit point. The partition must have no pending proposal.
+   */
+  #awaitIfClose(partition: PartitionPrimary, follower: Follower, isJoining: boolean): void {
+    const { nowMs, members } = this.#context;
+    const { commit } = partition.primary;
+    const goal = this.#goals.get(follower);
+    const isInTime = isJoining && goal !== undefined && nowMs <= goal.dueMs;
+    if ((isInTime && follower.match < goal.position) || (isJoining && follower.match >= commit)) return;
+    const wasAwaited = follower.proposed;
+    follower.proposed = isInTime;
+    if (isJoining)
+      this.#goals.set(follower, {
+        position: commit,
+        dueMs: nowMs + KEEPING_UP_MS + members.roundTripMs(follower.member),
+      });
+    if (wasAwaited) partition.changed();
   }
 
   /**

@@ -34,8 +34,10 @@ export class SlowFollowers {
   /**
    * Returns whether the follower is stuck or its backlog has exceeded the limit for too long. Call it on every tick.
    */
-  isTooSlow(follower: Follower, log: ReplicationLog, nowMs: number): boolean {
-    if (this.#isStuck(follower, log, nowMs)) return true;
+  isTooSlow(follower: Follower, log: ReplicationLog, nowMs: number, roundTripMs = 0): boolean {
+    // A backlog also lengthens the round trip, which must not excuse it.
+    const allowanceMs = Math.min(roundTripMs, LAG_TIMEOUT_MS);
+    if (this.#isStuck(follower, log, nowMs, STUCK_MS + allowanceMs)) return true;
     const isAbove = log.bytesFrom(Math.max(log.first, follower.match)) > IN_FLIGHT_PER_FOLLOWER_MAX;
     if (!isAbove) {
       this.#since.delete(follower);
@@ -43,20 +45,20 @@ export class SlowFollowers {
     }
     const since = this.#since.get(follower) ?? nowMs;
     this.#since.set(follower, since);
-    return nowMs - since > LAG_TIMEOUT_MS;
+    return nowMs - since > LAG_TIMEOUT_MS + allowanceMs;
   }
 
   /**
-   * Returns whether the follower has left an entry unacknowledged for longer than STUCK_MS. This can happen even while
-   * it sends heartbeats, for example if its disk hangs.
+   * Returns whether the follower has left an entry unacknowledged for longer than `limitMs`. This can happen even while
+   * it sends heartbeats.
    */
-  #isStuck(follower: Follower, log: ReplicationLog, nowMs: number): boolean {
+  #isStuck(follower: Follower, log: ReplicationLog, nowMs: number, limitMs: number): boolean {
     const waited = this.#goals.get(follower);
     if (waited === undefined || follower.match >= waited.goal) {
       this.#goals.set(follower, { goal: log.next, sinceMs: nowMs });
       return false;
     }
-    return nowMs - waited.sinceMs > STUCK_MS;
+    return nowMs - waited.sinceMs > limitMs;
   }
 
   /** Starts the penalty delay for a member that is being removed from an in-sync set for being slow. */

@@ -248,12 +248,16 @@ export class PeerHandler implements FrameHandler {
     if (bodyEnd - bodyStart < codec.BEAT_BYTES) return this.#malformed(connection, 'BEAT');
     const flags = buffer[bodyStart + codec.BEAT_FLAGS] as number;
     peer.memoryFull = (flags & codec.BeatFlag.memoryFull) !== 0;
-    const hasCapacity = bodyEnd - bodyStart >= codec.BEAT_BYTES + codec.BEAT_CAPACITY_BYTES;
-    peer.capacityBytes = hasCapacity ? readU48(buffer, bodyStart + codec.BEAT_BYTES) : Number.POSITIVE_INFINITY;
     const version = readU32(buffer, bodyStart + codec.BEAT_VERSION);
     const sent = readU48(buffer, bodyStart + codec.BEAT_SENT);
     const echo = readU48(buffer, bodyStart + codec.BEAT_ECHO);
-    this.#dataPlane.onHeartbeat(peer, (flags & codec.BeatFlag.vouches) !== 0, version, sent, echo);
+    const healthAt = bodyStart + codec.BEAT_BYTES + codec.BEAT_CAPACITY_BYTES;
+    const capacity = healthAt <= bodyEnd ? readU48(buffer, bodyStart + codec.BEAT_BYTES) : codec.CAPACITY_UNLIMITED;
+    peer.capacityBytes = capacity < codec.CAPACITY_UNLIMITED ? capacity : Number.POSITIVE_INFINITY;
+    const hasHealth = (flags & codec.BeatFlag.health) !== 0;
+    if (hasHealth && !this.#dataPlane.leases.health.read(peer, sent, buffer, healthAt, bodyEnd))
+      return this.#malformed(connection, 'BEAT');
+    this.#dataPlane.onHeartbeat(peer, flags, version, sent, echo);
   }
 
   /** Handles a chunk of a large value, which the peer will reference in a later log entry. */

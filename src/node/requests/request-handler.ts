@@ -130,7 +130,7 @@ export class RequestHandler implements FrameHandler {
       case op.ATCH:
         return this.#attach(from, messageId, bytes, start, end);
       case op.KEEP:
-        return keepAlive(this.#context, from, messageId, bytes, start, end);
+        return keepAlive(this.#context, this.#host.dataPlane.renewals, from, messageId, bytes, start, end);
       case op.CLOS:
         return leave(this.#context.primaries, from, messageId, bytes, start, end);
       case op.SCAN:

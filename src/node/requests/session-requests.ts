@@ -8,14 +8,13 @@ import { NumberSet } from '../../base/number-set.ts';
 import { NO_USER } from '../../base/shares.ts';
 import { VERSION_6 } from '../../base/versions.ts';
 import * as codec from '../../protocol/client-codec.ts';
-import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { KEPT } from '../../protocol/opcode.ts';
 import type { Follower } from '../../replication/follower.ts';
 import type { Connection } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import { rejectIfForeignSession } from '../connection/session-ownership.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import { type RenewalReplies, type SessionReply, sendSessionReply } from '../partition/renewal-replies.ts';
 
 /** The maximum number of sessions per connection. A typical client needs only a few. */
 export const SESSIONS_PER_CONNECTION_MAX = 1000;
@@ -89,7 +88,7 @@ type Primaries = readonly (PartitionPrimary | null)[];
 
 /**
  * Renews a session's lease in each requested partition (L3). The reply lists the partitions that were renewed and those
- * that this node does not serve. A primary renews sessions only while it holds its own lease (R12), because its
+ * that this node does not serve. A primary renews sessions only under its own lease or after a confirmation, because its
  * successor restarts every session's lease.
  *
  * An unknown session is reported as such only where a client could attach it now. Clients use this to find out whether a
@@ -97,26 +96,28 @@ type Primaries = readonly (PartitionPrimary | null)[];
  */
 export function keepAlive(
   { primaries, members, stopping }: Pick<NodeContext, 'primaries' | 'members' | 'stopping'>,
+  renewals: RenewalReplies,
   to: ReplyTarget,
   messageId: number,
   bytes: Uint8Array,
   start: number,
   end: number,
 ): void {
-  const serves = (primary: PartitionPrimary): boolean => primary.acceptsRenewals && primary.lease.holds;
+  const serves = (primary: PartitionPrimary): boolean => primary.acceptsRenewals && primary.lease.isInContact;
   const isMissing = ({ member, mustHold }: Follower): boolean => mustHold && members.anyPeerOf(member)?.state !== 'up';
   const commits = (primary: PartitionPrimary): boolean =>
     primary.writable && !stopping && !primary.primary.followers.some(isMissing);
-  replyPerPartition(
-    primaries,
-    to,
-    messageId,
-    bytes,
-    start,
-    end,
-    serves,
-    (primary, id) => primary.sessions.renew(id, to.id) || (commits(primary) ? false : null),
-  );
+  const unconfirmed: PartitionPrimary[] = [];
+  let leaseMs = 0;
+  const reply = actPerPartition(primaries, to, messageId, bytes, start, end, serves, (primary, id) => {
+    if (!primary.sessions.renew(id, to.id)) return commits(primary) ? false : null;
+    if (primary.lease.holds) return true;
+    unconfirmed.push(primary);
+    leaseMs = primary.sessions.leaseMsOf(id);
+    return null;
+  });
+  // The wait must leave the client enough of its lease in the partitions that needed no confirmation.
+  if (reply !== undefined) renewals.send(reply, unconfirmed, reply.succeeded.length > 0 ? leaseMs / 3 : leaseMs);
 }
 
 /**
@@ -132,15 +133,19 @@ export function leave(
   end: number,
 ): void {
   const serves = (primary: PartitionPrimary): boolean => primary.primary.serving;
-  replyPerPartition(primaries, to, messageId, bytes, start, end, serves, (primary, id, session) => {
+  const reply = actPerPartition(primaries, to, messageId, bytes, start, end, serves, (primary, id, session) => {
     const leaves = primary.sessions.leave(id);
     if (leaves) forgetSession(to, session, primary.id);
     return leaves;
   });
+  if (reply !== undefined) sendSessionReply(reply);
 }
 
-/** `act` returns whether the session exists in a partition, or null to list the partition as not served. */
-function replyPerPartition(
+/**
+ * Returns the reply to a session request, or undefined after rejecting it. `act` returns whether the session exists in
+ * a partition, or null to list the partition as not served.
+ */
+function actPerPartition(
   primaries: Primaries,
   to: ReplyTarget,
   messageId: number,
@@ -149,15 +154,15 @@ function replyPerPartition(
   end: number,
   serves: (primary: PartitionPrimary) => boolean,
   act: (primary: PartitionPrimary, id: Uint8Array, session: string) => boolean | null,
-): void {
+): SessionReply | undefined {
   const isTruncated = end - start < codec.KEEP_PARTITIONS;
   const count = isTruncated ? 0 : readU16(bytes, start + codec.KEEP_COUNT);
   if (isTruncated || count > primaries.length || end - start !== codec.KEEP_PARTITIONS + count * 2) {
-    return replyFail(to, messageId, 'KV_BAD_REQUEST', 'malformed KEEP or CLOS request');
+    return void replyFail(to, messageId, 'KV_BAD_REQUEST', 'malformed KEEP or CLOS request');
   }
   const session = sessionIn(bytes, start + codec.KEEP_SESSION);
   const id = bytes.subarray(start + codec.KEEP_SESSION, start + codec.KEEP_SESSION + codec.SESSION_BYTES);
-  if (rejectIfForeignSession(to, messageId, session)) return;
+  if (rejectIfForeignSession(to, messageId, session)) return undefined;
   const succeeded: number[] = [];
   const elsewhere: number[] = [];
   for (let index = 0; index < count; index += 1) {
@@ -168,15 +173,7 @@ function replyPerPartition(
     if (exists) succeeded.push(partition);
     else if (exists === null && partition < primaries.length) elsewhere.push(partition);
   }
-  to.frames.begin(KEPT, messageId);
-  writePartitions(to.frames, succeeded);
-  writePartitions(to.frames, elsewhere);
-  to.frames.end();
-}
-
-function writePartitions(frames: FrameWriter, partitions: readonly number[]): void {
-  frames.u16(partitions.length);
-  for (const partition of partitions) frames.u16(partition);
+  return { to, messageId, succeeded, elsewhere };
 }
 
 function sessionIn(bytes: Uint8Array, start: number): string {

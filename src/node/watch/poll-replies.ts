@@ -52,9 +52,9 @@ export interface ReplyHost {
   readonly strictReads: Pick<StrictReads, 'confirmedSince'>;
 }
 
-/** Returns whether the primary can serve polls, which requires its lease (C13). */
+/** Returns whether the primary can serve polls, which requires contact with the other replicas (C13). */
 export function isReadable(primary: PartitionPrimary, nowMs: number): boolean {
-  return primary.serving && primary.lease.untilAsOf(nowMs) > nowMs;
+  return primary.serving && primary.lease.contactUntilAsOf(nowMs) > nowMs;
 }
 
 export class PollReplies {
@@ -101,11 +101,19 @@ export class PollReplies {
     }
     if (this.#rejection !== null) return this.#reject(poll, this.#rejection);
     poll.waitingSinceMs = isWaiting ? Math.min(poll.waitingSinceMs, nowMs) : Number.POSITIVE_INFINITY;
-    const isLate = nowMs >= poll.untilMs || nowMs - poll.waitingSinceMs >= PATIENCE_MS;
+    const isLate = nowMs >= poll.untilMs || (isWaiting && nowMs - poll.waitingSinceMs >= this.#patienceMs);
     const isReady = poll.has(PollFlag.confirm) ? !isWaiting : hasNews;
     if (!isReady && !isLate) return isWaiting || isUnsettled ? PollResult.blocked : PollResult.idle;
     this.#write(poll, count);
     return PollResult.answered;
+  }
+
+  /** A poll may have to wait for the current round of confirmations, and then for its own. */
+  get #patienceMs(): number {
+    let slowestMs = 0;
+    for (const { healthy, roundTrips } of this.#context.peers)
+      if (healthy) slowestMs = Math.max(slowestMs, roundTrips.typicalMs);
+    return PATIENCE_MS + 2 * slowestMs;
   }
 
   #reject({ to, messageId }: Poll, [code, text]: Rejection): number {
@@ -149,9 +157,10 @@ export class PollReplies {
     return (this.#context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6;
   }
 
-  /** Returns false if the poll is a strict read for which the other replicas have not confirmed the primary yet. */
+  /** Returns false if the poll needs a confirmation of the primary that the other replicas have not given yet. */
   #isConfirmed(poll: Poll, primary: PartitionPrimary): boolean {
-    if (!poll.has(PollFlag.confirm) || !primary.reads.isStrict(poll.flags)) return true;
+    if (!poll.has(PollFlag.confirm)) return true;
+    if (!primary.reads.isStrict(poll.flags) && primary.lease.holds) return true;
     return this.#host.strictReads.confirmedSince(primary, poll.roundsBefore);
   }
 
@@ -227,11 +236,17 @@ export class PollReplies {
     writeU32(frames.buffer, batchesAt - 4, frames.length - batchesAt);
   }
 
-  #statusOf({ to }: Poll, primary: PartitionPrimary | null, state: number): number {
+  #statusOf(poll: Poll, primary: PartitionPrimary | null, state: number): number {
     if (state === PollStatus.moved) return state;
-    if (state === State.waiting || !this.#host.leasedReplies.may((primary as PartitionPrimary).lease, to))
-      return PollStatus.unavailable;
+    if (state === State.waiting || !this.#mayReply(poll, primary as PartitionPrimary)) return PollStatus.unavailable;
     return state < State.idle ? state : PollStatus.ok;
+  }
+
+  /** Only a confirming poll claims that its heads are current. The batches of any other poll are simply committed. */
+  #mayReply(poll: Poll, primary: PartitionPrimary): boolean {
+    if (this.#host.leasedReplies.may(primary.lease, poll.to)) return true;
+    if (!poll.has(PollFlag.confirm)) return primary.lease.isInContact;
+    return this.#host.strictReads.confirmedSince(primary, poll.roundsBefore);
   }
 }
 

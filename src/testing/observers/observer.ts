@@ -424,10 +424,10 @@ export class Observer {
 
   /** Adds a node's own statistics to the run's counters. Called when the node's process or the run ends. */
   ended({ dataPlane }: Node): void {
-    const { catchUp, strictReads, parked, handOvers, partitions } = dataPlane;
+    const { catchUp, strictReads, handOvers, partitions } = dataPlane;
     this.#counters.count('snapshotsInstalled', catchUp.receiver.installed);
     this.#counters.count('strictRounds', strictReads.rounds);
-    this.#counters.count('leaseWaits', parked.leaseWaits + partitions.waitsForPreviousLeases);
+    this.#counters.count('leaseWaits', strictReads.leaseWaits + partitions.waitsForPreviousLeases);
     this.#counters.count('handOvers', handOvers.done);
     this.#counters.count('truncations', partitions.truncations);
   }

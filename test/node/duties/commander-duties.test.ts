@@ -3,6 +3,7 @@ import test from 'ava';
 import { SILENT_MS } from '../../../src/cluster/failure-detector.ts';
 import type { Uploads } from '../../../src/node/connection/uploads.ts';
 import { CommanderDuties } from '../../../src/node/duties/commander-duties.ts';
+import { HealthReports } from '../../../src/node/peers/health-reports.ts';
 import { Peer } from '../../../src/node/peers/peer.ts';
 import type { HandOvers } from '../../../src/node/replication/hand-overs.ts';
 import { mapOf, withMember } from '../../helpers/cluster-maps.ts';
@@ -28,7 +29,7 @@ test('a pause of the Raft leader does not cause a dead member to be marked as up
       propose: (command) => void proposed.push(`${command.kind} ${'slot' in command ? command.slot : ''}`),
     },
   });
-  const duties = new CommanderDuties(context, null as unknown as HandOvers);
+  const duties = new CommanderDuties(context, null as unknown as HandOvers, new HealthReports(context));
   const [, , dead] = peers as [Peer, Peer, Peer];
   const tick = (nowMs: number): void => {
     context.nowMs = nowMs;

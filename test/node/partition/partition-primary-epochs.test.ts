@@ -238,26 +238,26 @@ test('R23: a key whose TTL ends during a failover is expired by the new primary'
 
 // ---- R12, R10
 
-test('R12: a read waits until all required backups have granted the read lease', (t) => {
+test('R10, R12: a read waits for a confirmation unless all required backups have granted the read lease', (t) => {
   const { world, session } = withSession(2);
   world.lease(1, 0);
   world.lease(2, 6000);
   t.deepEqual([...session.get('k'), ...session.scan()], []);
   world.retryParked();
   t.deepEqual(session.read(), []);
-  world.leases.set(1, 6000);
-  world.retryParked();
+  world.confirmed();
   t.deepEqual(session.read(), ['2 GOTK nothing', '3 SCND 7 at 9.2 done:']);
+  world.leases.set(1, 6000);
+  t.deepEqual(session.get('k'), ['4 GOTK nothing']);
 });
 
-test('R12: a primary that was paused until its read lease expired serves no read before the lease is renewed', (t) => {
+test('R12: a primary that was paused until its read lease expired serves no read before it is confirmed', (t) => {
   const { world, session } = withSession(1);
   world.lease(1, 6000);
   t.deepEqual(session.get('k'), ['2 GOTK nothing']);
   world.sleptMs = 1000;
   t.deepEqual(session.get('k'), []);
-  world.leases.set(1, 6001);
-  world.retryParked();
+  world.confirmed();
   t.deepEqual(session.read(), ['3 GOTK nothing']);
 });
 
@@ -292,7 +292,7 @@ test('R10: a strict read waits for the backups to confirm the primary, even with
   world.confirmed();
   t.deepEqual(session.read(), ['3 GOTK nothing', '4 SCND 7 at 9.2 done:']);
   t.deepEqual(session.get('k', ReadsFlag.lease), []);
-  t.is(world.parked.length, 1);
+  t.is(world.confirming.length, 1);
 });
 
 // ---- other blocking reasons

@@ -1,6 +1,7 @@
 /** Sessions at a partition's primary: leases (L3), and what a session's end does (L5). */
 import test from 'ava';
 import { grantorWaitMs } from '../../../src/base/clock-drift.ts';
+import { RenewalReplies } from '../../../src/node/partition/renewal-replies.ts';
 import { keepAlive } from '../../../src/node/requests/session-requests.ts';
 import { keep } from '../../helpers/bodies.ts';
 import { Caller } from '../support/caller.ts';
@@ -157,30 +158,69 @@ test('L3: a session that is not renewed still expires even if the primary repeat
   t.true(servedMs <= END_MS + 2 * 470);
 });
 
-test('L3, R12: a primary without a read lease refuses to renew sessions', (t) => {
+const PARTITION_HEX = PARTITION.toString(16).padStart(4, '0');
+const RENEWED = `KEPT 0001${PARTITION_HEX}0000`;
+const NOT_SERVED = `KEPT 00000001${PARTITION_HEX}`;
+
+/** A session whose renewals go through the request handler. `confirm` completes a round of confirmations. */
+function renewing() {
   const world = new PartitionWorld({ backups: 1 });
-  const session = new TestSession(world);
+  const body = keep(new TestSession(world).id, [PARTITION]);
   const primaries = Array.from({ length: PARTITION + 1 }, (_, id) => (id === PARTITION ? world.primary : null));
-  const body = keep(session.id, [PARTITION]);
-  const answer = (): string => {
-    const caller = new Caller();
-    keepAlive(
-      { primaries, members: { anyPeerOf: () => ({ state: 'up' }) } as never, stopping: false },
-      caller,
-      1,
-      body,
-      0,
-      body.length,
-    );
-    return caller
-      .takeFrames()
-      .map((frame) => `${frame.opcode} ${Buffer.from(frame.body).toString('hex')}`)
-      .join();
+  const node = { primaries, members: { anyPeerOf: () => ({ state: 'up' }) } as never, stopping: false };
+  const rounds = { started: 0, confirmedSince: (_: unknown, before: number): boolean => rounds.started > before };
+  const renewals = new RenewalReplies(world as never, rounds);
+  const caller = new Caller();
+  const replies = () => {
+    renewals.sendDue();
+    return caller.takeFrames().map((frame) => `${frame.opcode} ${Buffer.from(frame.body).toString('hex')}`);
   };
-  const id = PARTITION.toString(16).padStart(4, '0');
-  t.is(answer(), `KEPT 0001${id}0000`);
+  const renew = () => {
+    keepAlive(node, renewals, caller, 1, body, 0, body.length);
+    return replies();
+  };
+  return { world, renewals, renew, replies, confirm: () => rounds.started++ };
+}
+
+test('L3, R12: a primary that has lost contact with a backup rejects renewals', (t) => {
+  const { world, renew } = renewing();
+  t.deepEqual(renew(), [RENEWED]);
   world.lease(1, 0);
-  t.is(answer(), `KEPT 00000001${id}`);
+  t.deepEqual(renew(), [NOT_SERVED]);
+});
+
+test('L3, R10: without a read lease, a renewal waits for a confirmation that started after it', (t) => {
+  const { world, renewals, renew, replies, confirm } = renewing();
+  world.lease(1, 0);
+  world.contactUntilMs = Number.POSITIVE_INFINITY;
+  confirm();
+  t.deepEqual(renew(), []);
+  confirm();
+  t.deepEqual(replies(), [RENEWED]);
+  t.is(renewals.size, 0);
+});
+
+for (const [event, cause] of Object.entries({
+  'the epoch ends': (world: PartitionWorld) => world.primary.end(),
+  'the contact is lost': (world: PartitionWorld) => Object.assign(world, { contactUntilMs: 0 }),
+  'its lease has passed': (world: PartitionWorld) => Object.assign(world, { nowMs: world.nowMs + LEASE_MS }),
+}))
+  test(`L3, R10: an unconfirmed renewal is not served if ${event}`, (t) => {
+    const { world, renew, replies } = renewing();
+    world.lease(1, 0);
+    world.contactUntilMs = Number.POSITIVE_INFINITY;
+    t.deepEqual(renew(), []);
+    cause(world);
+    t.deepEqual(replies(), [NOT_SERVED]);
+  });
+
+test('L3: a session expires while the backups reply too late for a read lease', (t) => {
+  const { world } = renewing();
+  world.lease(1, 0);
+  world.contactUntilMs = Number.POSITIVE_INFINITY;
+  world.pass(END_MS + 200);
+  world.settle();
+  t.is(world.primary.state.attachments.size, 0);
 });
 
 test('L3: renewing an unknown session fails', (t) => {

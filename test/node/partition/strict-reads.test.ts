@@ -103,7 +103,7 @@ test('R10: when a strict read waits for the backups to confirm the primary, conf
   t.deepEqual(subject.caller.read(), []);
 });
 
-test('R10: the leadership check for waiting strict reads is repeated if it times out', (t) => {
+test('R10: a late confirmation completes its own round, but serves no read that arrived after the round had started', (t) => {
   const subject = new Subject();
   subject.get();
   subject.reads.endOfTurn();
@@ -113,10 +113,13 @@ test('R10: the leadership check for waiting strict reads is repeated if it times
   subject.reads.tick();
   subject.reads.endOfTurn();
   subject.confirm(2, 1);
-  t.deepEqual(subject.caller.read(), []);
+  t.deepEqual(subject.caller.read(), ['1 GOTK nothing']);
+  subject.reads.endOfTurn();
   subject.confirm(1, 2);
+  subject.confirm(2, 1);
+  t.deepEqual(subject.caller.read(), []);
   subject.confirm(2, 2);
-  t.deepEqual(subject.caller.read(), ['1 GOTK nothing', '2 GOTK nothing']);
+  t.deepEqual(subject.caller.read(), ['2 GOTK nothing']);
 });
 
 test('R10: the leadership check for strict reads starts again when the in-sync set changes', (t) => {

@@ -17,9 +17,9 @@ test('R12: when a peer with a newer cluster configuration grants a read lease, t
   const lease = new PeerLease();
   lease.received(1000, 8, 7, 1000);
   t.is(lease.untilMs, Number.NEGATIVE_INFINITY);
-  lease.mapApplied(7, 1200);
+  lease.mapApplied(7);
   t.is(lease.untilMs, Number.NEGATIVE_INFINITY);
-  lease.mapApplied(8, 1200);
+  lease.mapApplied(8);
   t.is(lease.untilMs, 1000 + LEASE_MS);
 });
 
@@ -30,7 +30,7 @@ test('a read lease is not shortened by a renewal that arrives out of order or th
   t.is(lease.untilMs, 1000 + LEASE_MS);
   lease.received(900, 7, 7, 900);
   t.is(lease.untilMs, 1000 + LEASE_MS);
-  lease.mapApplied(9, 1200);
+  lease.mapApplied(9);
   t.is(lease.untilMs, 1100 + LEASE_MS);
 });
 
@@ -39,7 +39,7 @@ test('R12: an invalidated read lease becomes valid again only when a peer grants
   lease.received(1000, 7, 7, 1000);
   lease.received(1100, 8, 7, 1100);
   lease.void();
-  lease.mapApplied(8, 1200);
+  lease.mapApplied(8);
   t.is(lease.untilMs, Number.NEGATIVE_INFINITY);
   lease.received(1200, 8, 8, 1200);
   t.is(lease.untilMs, 1200 + LEASE_MS);
@@ -55,17 +55,32 @@ test('R3, R12: when a peer restarts, a node discards the read lease that it got 
   t.is(lease.grantedUntilMs, 1000 + GRACE_MS);
 });
 
-test('L3: when a read lease expires and is then renewed, the node does not count the gap as time during which it held the lease', (t) => {
+test('L3: the period of contact restarts after a gap in the grants', (t) => {
   const lease = new PeerLease();
   lease.received(1000, 7, 7, 1002);
   lease.received(1100, 7, 7, 1102);
-  t.is(lease.fromMs, 1002);
+  t.is(lease.contactFromMs, 1002);
   lease.received(1700, 7, 7, 1703);
-  t.is(lease.fromMs, 1703, 'it had run out');
-  lease.received(1800, 8, 7, 1801);
-  lease.mapApplied(8, 2300);
-  t.is(lease.fromMs, 2300, 'so it had before the cluster map came');
+  t.is(lease.contactFromMs, 1703);
   lease.void();
-  lease.received(2400, 8, 8, 2401);
-  t.is(lease.fromMs, 2401);
+  lease.received(1800, 7, 7, 1801);
+  t.is(lease.contactFromMs, 1801);
+});
+
+test('R10: grants that are too late or need a newer cluster map maintain the contact, but give no lease', (t) => {
+  const lease = new PeerLease();
+  lease.received(1000, 7, 7, 2000);
+  t.true(lease.hasLapsed(2100));
+  lease.received(2100, 8, 7, 2101);
+  t.false(lease.hasLapsed(2200));
+  t.like(lease, { contactFromMs: 2000, contactUntilMs: 2558, untilMs: 1458 });
+});
+
+test('R12: a normal lease does not shorten an earlier long one at either end', (t) => {
+  const lease = new PeerLease();
+  lease.granted(1000, true);
+  lease.received(1000, 7, 7, 1001, true);
+  lease.granted(1100);
+  lease.received(1100, 7, 7, 1101);
+  t.like(lease, { grantedUntilMs: 2000, untilMs: 1791 });
 });

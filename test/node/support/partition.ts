@@ -10,7 +10,7 @@ import { CLEARED_PER_TURN } from '../../../src/node/partition/clearance.ts';
 import { PartitionBackup } from '../../../src/node/partition/partition-backup.ts';
 import { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import { PartitionReplica } from '../../../src/node/partition/partition-replica.ts';
-import { type PrimaryHost, Until } from '../../../src/node/partition/primary-host.ts';
+import type { PrimaryHost } from '../../../src/node/partition/primary-host.ts';
 import { HEARTBEAT_MS } from '../../../src/node/peers/peer.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import * as codec from '../../../src/protocol/peer-codec.ts';
@@ -64,6 +64,8 @@ export class PartitionWorld {
   readonly leases: Map<number, number> = new Map();
   /** Since when all members have granted their leases. */
   leasedFromMs: number = Number.NEGATIVE_INFINITY;
+  /** The time until which the backups reply, even if the primary has no lease. */
+  contactUntilMs: number = Number.NEGATIVE_INFINITY;
   /** The members for which the primary retains no log unless they are in sync. */
   readonly given: Set<number> = new Set();
   readonly parked: ParkedRead[] = [];
@@ -231,8 +233,7 @@ export class PartitionWorld {
   /** Serves the parked reads that no longer have to wait. */
   retryParked(): void {
     for (const read of this.parked.splice(0)) {
-      const waits =
-        read.until === Until.leased ? !this.primary.lease.holds : read.until >= 0 && this.primary.applied <= read.until;
+      const waits = read.until >= 0 && this.primary.applied <= read.until;
       if (waits) this.parked.push(read);
       else this.#read(read, false);
     }
@@ -267,7 +268,9 @@ export class PartitionWorld {
       },
       members: {
         leaseUntilMs: (member) => this.leases.get(member) ?? Number.POSITIVE_INFINITY,
-        leaseFromMs: () => this.leasedFromMs,
+        contactFromMs: () => this.leasedFromMs,
+        contactUntilMs: () => this.contactUntilMs,
+        roundTripMs: () => 0,
       },
     });
   }
@@ -293,6 +296,7 @@ export class PartitionWorld {
         park: (_, until, to, messageId, opcode, body) => void this.parked.push({ until, to, messageId, opcode, body }),
       },
       strictReads: {
+        leaseWaits: 0,
         add: (_, to, messageId, opcode, body) => void this.confirming.push({ to, messageId, opcode, body }),
       },
       losses: {

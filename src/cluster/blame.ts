@@ -1,0 +1,127 @@
+/**
+ * Finds the sick members from the members' reports on their links and disks (H28). A member is blamed only if it stands
+ * out, so a fault that affects all links or all disks blames no member.
+ */
+import { largestOf } from '../base/arrays.ts';
+import type { ClusterMap, MapMember, Sickness, SickReason } from './cluster-map.ts';
+import { allMembers } from './electorate.ts';
+
+/** The time that one bit of a fault's history covers. */
+export const HISTORY_STEP_MS = 200;
+/** The history of a fault that lasts. */
+export const ALWAYS = 0xffff_ffff;
+
+type LinkReason = Exclude<SickReason, 'disk'>;
+
+/** One end's view of a faulty link. Each reason has a history of 32 bits, of which the lowest is the most recent. */
+export interface LinkFault extends Readonly<Record<LinkReason, number>> {
+  /** The member at the other end. */
+  readonly slot: number;
+  readonly roundTripMs: number;
+}
+
+export interface HealthReport {
+  /** The age of the member's pending write to its state directory, and the highest such age of the last seconds. */
+  readonly syncWaitMs: number;
+  readonly slowestSyncMs: number;
+  readonly links: readonly LinkFault[];
+}
+
+/** The members' current reports, by slot. */
+export type HealthReports = readonly (HealthReport | null)[];
+
+export interface Blame extends Pick<Sickness, 'reason' | 'roundTripMs'> {
+  readonly slot: number;
+  /** True if a single link is faulty, so that the member is only the end of it that is easier to spare. */
+  readonly isTentative: boolean;
+}
+
+/** A single pause or outage is not a sickness, so a member must have had this many separate faults. */
+const EPISODES_MIN = 3;
+/** A member's links or disk must be this many times worse than those of the others. */
+const CONTRAST = 3;
+const HUNG_SYNC_MS = 1500;
+
+/** A fault that the member in slot `by` reports for its link to the member in `slot`. */
+interface Complaint extends Pick<LinkFault, 'slot' | 'roundTripMs'> {
+  readonly by: number;
+  readonly history: number;
+}
+
+/** Returns the data members that are sick according to `reports`. A member appears once for each reason. */
+export function blame(clusterMap: ClusterMap, reports: HealthReports): Blame[] {
+  if (!reports.some((report) => report !== null && (report.links.length > 0 || report.syncWaitMs >= HUNG_SYNC_MS)))
+    return [];
+  const byLinks = (['flapping', 'leases', 'latency'] as const).flatMap((one) => blameLinks(clusterMap, reports, one));
+  return [...blameDisks(clusterMap, reports), ...byLinks].filter(
+    ({ slot }) => clusterMap.members[slot]?.role === 'data',
+  );
+}
+
+function blameDisks(clusterMap: ClusterMap, reports: HealthReports): Blame[] {
+  const members = allMembers(clusterMap);
+  return members.flatMap(({ slot, aside }) => {
+    const waitMs = reports[slot]?.syncWaitMs ?? 0;
+    if (waitMs < HUNG_SYNC_MS) return [];
+    const faster = reports.filter((other) => other !== null && other.slowestSyncMs * CONTRAST < waitMs);
+    const standsOut = faster.length * 2 > members.length || aside?.reason === 'disk';
+    return standsOut ? [{ slot, reason: 'disk', roundTripMs: 0, isTentative: false }] : [];
+  });
+}
+
+function blameLinks(clusterMap: ClusterMap, reports: HealthReports, reason: LinkReason): Blame[] {
+  const members = allMembers(clusterMap);
+  const complaints = members.flatMap(({ slot: by }) =>
+    (reports[by]?.links ?? []).flatMap((link) => (link[reason] === 0 ? [] : [{ ...link, by, history: link[reason] }])),
+  );
+  // The links of a member that is known to have this fault say nothing about their other ends.
+  const isReliable = ({ slot, health, aside }: MapMember): boolean =>
+    (reports[slot] ?? null) !== null && health !== 'down' && aside?.reason !== reason;
+  const reliable = new Set(members.filter(isReliable).map(({ slot }) => slot));
+  const credible = complaints.filter(({ by }) => reliable.has(by));
+  const blamed = [...Map.groupBy(credible, ({ slot }) => slot)].flatMap(([slot, own]) => {
+    const observers = reliable.size - Number(reliable.has(slot));
+    if (own.length < Math.max(2, observers / 2)) return [];
+    if (episodesIn(own.reduce((union, { history }) => union | history, 0)) < EPISODES_MIN) return [];
+    // The links can recover from one outage at different times.
+    if (weightOf(own) === own.length) return [];
+    // Each observer has one link to this member, and one to each other observer.
+    const others = credible.filter((one) => one.by !== slot && one.slot !== slot && reliable.has(one.slot));
+    if (weightOf(others) * CONTRAST > weightOf(own) * (observers - 1)) return [];
+    return [{ slot, reason, roundTripMs: slowestOf(own), isTentative: false }];
+  });
+  if (blamed.length > 0 || reports.filter((report) => report !== null).length < 3) return blamed;
+  const current = complaints.filter(({ slot }) => (reports[slot] ?? null) !== null);
+  return blameOneLink(clusterMap, current, reason);
+}
+
+/** Blames one end of the only faulty link, if a primary replicates over it. */
+function blameOneLink({ members, partitions }: ClusterMap, complaints: Complaint[], reason: LinkReason): Blame[] {
+  const both = complaints.filter(({ history }) => episodesIn(history) >= EPISODES_MIN);
+  const [one, other] = both;
+  if (one === undefined || both.length > 2 || one.by !== other?.slot || one.slot !== other.by) return [];
+  if ((weightOf(complaints) - weightOf(both)) * CONTRAST > weightOf(both)) return [];
+  const usesOf = ({ by, slot }: Complaint): number =>
+    partitions.filter(({ primary, target }) => primary === by && target.includes(slot)).length;
+  if (usesOf(one) + usesOf(other) === 0) return [];
+  const { slot } = both.find((end) => members[end.slot]?.aside) ?? (usesOf(one) >= usesOf(other) ? one : other);
+  return [{ slot, reason, roundTripMs: slowestOf(both), isTentative: true }];
+}
+
+/** Counts the separate faults in a history. Two members can record the same fault in adjacent steps. */
+function episodesIn(history: number): number {
+  let count = 0;
+  for (let bits = history; bits !== 0; bits >>>= bits & 1 ? 2 : 1) count += bits & 1;
+  return count;
+}
+
+function weightOf(complaints: readonly Complaint[]): number {
+  return complaints.reduce((sum, { history }) => sum + episodesIn(history), 0);
+}
+
+function slowestOf(complaints: readonly Complaint[]): number {
+  return largestOf(
+    complaints.map(({ roundTripMs }) => roundTripMs),
+    0,
+  );
+}

@@ -1,0 +1,136 @@
+/**
+ * Writes and reads the `health` fields of heartbeats, in which every node reports its disk and its faulty links to
+ * every other (H27). A new commander can therefore judge the members without first collecting reports.
+ */
+import { ByteReader } from '../../base/byte-reader.ts';
+import { copyBytes, readU16, readU48, writeU16, writeU32 } from '../../base/bytes.ts';
+import { ALWAYS, type HealthReport, type LinkFault } from '../../cluster/blame.ts';
+import type { FrameWriter } from '../../protocol/frame-writer.ts';
+import * as codec from '../../protocol/peer-codec.ts';
+import type { NodeContext } from '../context.ts';
+import { HEARTBEAT_MS, type Peer, SILENCE_MS } from './peer.ts';
+
+/** A peer is late if each recent round trip is `LATE_FACTOR` times that of the best peer, and `LATE_MS` longer. */
+const LATE_FACTOR = 4;
+const LATE_MS = 25;
+/** How long the slowest sync of a node counts as recent. */
+const SYNC_MEMORY_MS = 10_000;
+const U16_MAX = 0xffff;
+
+/** The latest report of one node. Its links stay encoded, because only the commander reads them. */
+class Report {
+  readonly links: Uint8Array = new Uint8Array(codec.LINKS_MAX * codec.LINK_BYTES);
+  count = 0;
+  syncWaitMs = 0;
+  atMs: number = Number.NEGATIVE_INFINITY;
+  #slowestSyncMs = 0;
+  #slowestAtMs = 0;
+
+  update(count: number, syncWaitMs: number, nowMs: number): void {
+    this.count = count;
+    this.syncWaitMs = syncWaitMs;
+    this.atMs = nowMs;
+    if (syncWaitMs < this.#slowestSyncMs && nowMs - this.#slowestAtMs < SYNC_MEMORY_MS) return;
+    this.#slowestSyncMs = syncWaitMs;
+    this.#slowestAtMs = nowMs;
+  }
+
+  decode(): HealthReport {
+    const links: LinkFault[] = [];
+    for (const reader = new ByteReader(this.links, 0, this.count * codec.LINK_BYTES); reader.remaining > 0; ) {
+      const [slot, roundTripMs] = [reader.u16(), reader.u16()];
+      links.push({ slot, roundTripMs, latency: reader.u32(), leases: reader.u32(), flapping: reader.u8() && ALWAYS });
+    }
+    return { syncWaitMs: this.syncWaitMs, slowestSyncMs: this.#slowestSyncMs, links };
+  }
+}
+
+export class HealthReports {
+  readonly #context: NodeContext;
+  readonly #own: Report = new Report();
+  readonly #received: WeakMap<Peer, Report> = new WeakMap();
+  /** The longer work of the last two ticks, because a node may tick before it reads what arrived during its work. */
+  #busyMs = 0;
+  #previousBusyMs = 0;
+  #previousPauseMs = 0;
+
+  constructor(context: NodeContext) {
+    this.#context = context;
+  }
+
+  /** Evaluates the links and updates this node's report. Call it on every tick, before the heartbeats are sent. */
+  tick(): void {
+    const { peers, ports, control, nowMs } = this.#context;
+    const busyMs = ports.takeBusyMs?.() ?? 0;
+    const pauseMs = nowMs - this.#own.atMs - HEARTBEAT_MS;
+    this.#busyMs = Math.max(busyMs, this.#previousBusyMs);
+    const delayMs = Math.max(this.#busyMs, pauseMs, this.#previousPauseMs);
+    this.#previousBusyMs = busyMs;
+    this.#previousPauseMs = pauseMs;
+    let bestMs = Number.POSITIVE_INFINITY;
+    for (const peer of peers) {
+      const { roundTrips } = peer;
+      // After a pause of this node, it is not known yet whether the peer has been silent.
+      const isUnknown = pauseMs > HEARTBEAT_MS || peer.isPresumed || peer.isStalled(nowMs);
+      roundTrips.tick(delayMs, nowMs);
+      if (!isUnknown) roundTrips.observeSilence(nowMs - peer.heardAtMs > SILENCE_MS, nowMs);
+      if (peer.isNamed && nowMs - roundTrips.sampledAtMs < SILENCE_MS) bestMs = Math.min(bestMs, roundTrips.typicalMs);
+    }
+    const lateMs = Math.max(LATE_FACTOR * bestMs, bestMs + LATE_MS);
+    let count = 0;
+    for (const peer of peers)
+      if (count < codec.LINKS_MAX && peer.isNamed && this.#addIfFaulty(peer, lateMs, count)) count += 1;
+    this.#own.update(count, Math.min(U16_MAX, Math.round(control.syncWaitMs)), nowMs);
+  }
+
+  /** Writes the link to `peer` at `index` of this node's report, and returns true, if the link has a fault. */
+  #addIfFaulty({ slot, roundTrips }: Peer, lateMs: number, index: number): boolean {
+    const { nowMs } = this.#context;
+    const isLate = roundTrips.floorMs > lateMs;
+    const stalls = roundTrips.stalls.bitsAt(nowMs);
+    const lapses = roundTrips.lapses.bitsAt(nowMs);
+    const isFlapping = roundTrips.isFlapping(nowMs);
+    if (!isLate && stalls === 0 && lapses === 0 && !isFlapping) return false;
+    const { links } = this.#own;
+    const at = index * codec.LINK_BYTES;
+    const roundTripMs = isLate || stalls === 0 ? roundTrips.typicalMs : roundTrips.stallMs;
+    writeU16(links, at, slot);
+    writeU16(links, at + 2, Math.min(U16_MAX, Math.round(roundTripMs)));
+    writeU32(links, at + 4, isLate ? ALWAYS : stalls);
+    writeU32(links, at + 8, lapses);
+    links[at + 12] = Number(isFlapping);
+    return true;
+  }
+
+  /** Appends the `health` fields to a heartbeat for `peer`. */
+  write(peer: Peer, frames: FrameWriter): void {
+    const { syncWaitMs, count, links } = this.#own;
+    frames.u48(peer.roundTrips.takeProbe(this.#context.nowMs));
+    frames.u8(Math.min(0xff, Math.round(this.#busyMs)));
+    frames.u16(syncWaitMs);
+    frames.u8(count);
+    frames.bytes(links, 0, count * codec.LINK_BYTES);
+  }
+
+  /** Handles the `health` fields at `bytes[start]`. Returns false if they are malformed. */
+  read(peer: Peer, sent: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const count = bytes[start + codec.HEALTH_COUNT] ?? 0;
+    const after = start + codec.HEALTH_LINKS + count * codec.LINK_BYTES;
+    if (after > end || count > codec.LINKS_MAX) return false;
+    const { nowMs } = this.#context;
+    peer.roundTrips.onHeartbeat(sent, readU48(bytes, start), bytes[start + codec.HEALTH_BUSY] as number, nowMs);
+    if (!this.#received.has(peer)) this.#received.set(peer, new Report());
+    const report = this.#received.get(peer) as Report;
+    copyBytes(bytes, start + codec.HEALTH_LINKS, after, report.links, 0);
+    report.update(count, readU16(bytes, start + codec.HEALTH_SYNC_WAIT), nowMs);
+    return true;
+  }
+
+  /** Returns the current report of the member in `slot`, or null if it has sent none recently. */
+  of(slot: number): HealthReport | null {
+    const { members, nowMs } = this.#context;
+    const peer = members.peerOf(slot);
+    const report = slot === members.self ? this.#own : peer && this.#received.get(peer);
+    return report && nowMs - report.atMs < SILENCE_MS ? report.decode() : null;
+  }
+}
