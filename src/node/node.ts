@@ -252,6 +252,10 @@ export class Node implements ControlHost, PeerHost {
 
   // ---- the cluster
 
+  roundTripMs(address: string): number {
+    return this.#links.get(address)?.roundTrips.typicalMs ?? 0;
+  }
+
   send(address: string, opcode: number, encode: (frames: FrameWriter) => void): boolean {
     const frames = this.#links.get(address)?.control?.frames;
     if (frames === undefined) return false;

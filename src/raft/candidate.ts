@@ -69,6 +69,19 @@ abstract class Campaign implements Role {
 
 export class PreCandidate extends Campaign {
   readonly name = 'pre-candidate';
+  /** The candidacy of the current term, if it has timed out. Votes from slow or distant nodes can still win it. */
+  readonly #candidacy: Candidate | null = null;
+
+  constructor(core: Core, previous: Role) {
+    super(core);
+    if (previous instanceof Candidate) this.#candidacy = previous;
+    if (previous instanceof PreCandidate) this.#candidacy = previous.#candidacy;
+  }
+
+  override step(message: Message): void {
+    if (message.type === 'vote-reply') this.#candidacy?.step(message);
+    else super.step(message);
+  }
 
   protected request(to: NodeId): Message {
     const { id, term, log } = this.core;

@@ -70,6 +70,10 @@ export class Core {
   isSnapshotNew = false;
   isSnapshotInstalled = false;
   outbox: Message[] = [];
+  /** Returns the recent round-trip time to a node, or 0 if it is unknown. */
+  roundTripMs: (id: NodeId) => number = () => 0;
+  /** The duration of this node's slower recent disk writes, up to `SYNC_MS_MAX`. */
+  syncMs = 0;
 
   constructor(
     id: NodeId,
@@ -107,6 +111,12 @@ export class Core {
     return seniorityRank(seniority, voters, this.id, this.lastLeader);
   }
 
+  /** The median round-trip time to the voters that would take part in the next election. */
+  get electionRoundTripMs(): number {
+    const others = this.configurations.newest.voters.filter((id) => id !== this.id && id !== this.lastLeader);
+    return others.map(this.roundTripMs).sort((a, b) => a - b)[others.length >> 1] ?? 0;
+  }
+
   /** True if this node is a voter in the current membership configuration. */
   get isVoter(): boolean {
     return this.configurations.newest.voters.includes(this.id);
@@ -134,7 +144,8 @@ export class Core {
 
   send(message: Message): void {
     assert(message.to !== this.id, 'a Raft node must not send a message to itself');
-    if (this.outbox.length < this.settings.outboxMax) this.outbox.push(message);
+    if (this.outbox.length >= this.settings.outboxMax) this.outbox.shift();
+    this.outbox.push(message);
   }
 
   /** Appends an entry that this node created as leader. */

@@ -1,8 +1,8 @@
 /**
  * The Raft election timer. By default, a follower starts an election after 600 ms without a message from the leader,
- * plus 100 ms for each voter with a longer uptime, plus a random 0 to 50 ms. The timer restarts when the process
- * resumes from a pause, because the node could not receive heartbeats during the pause. Timing affects only
- * availability, never safety.
+ * plus 100 ms and a round trip for each voter with a longer uptime, plus a random 0 to 50 ms. The timer restarts when
+ * the process resumes from a pause, because the node could not receive heartbeats during the pause. Timing affects
+ * only availability, never safety.
  */
 
 import type { NodeId } from './messages.ts';
@@ -44,8 +44,12 @@ export class ElectionClock {
   nowMs: number;
   /** The time of the last message from a leader, or -Infinity if there has been none. */
   heardMs: number;
+  /** The round-trip time to the other voters. Candidates that start less than this far apart can split the vote. */
+  roundTripMs = 0;
   #countingFromMs: number;
   #timeoutMs = 0;
+  #rank = 0;
+  #votingMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(settings: RaftSettings, random: RandomSource, nowMs: number) {
     this.#settings = settings;
@@ -73,6 +77,17 @@ export class ElectionClock {
     this.#countingFromMs = this.nowMs;
   }
 
+  /** Restarts the election timer because this node's vote is still being written, and so has not been sent yet. */
+  onVotePending(): void {
+    this.#votingMs = this.nowMs;
+    this.#countingFromMs = this.nowMs;
+  }
+
+  /** True if this node's vote is so recent that it must not help to start another election. */
+  get isVoting(): boolean {
+    return this.nowMs - this.#votingMs < stickyMs(this.#settings);
+  }
+
   /**
    * Restarts the election timer with a new random timeout, for example after granting a vote or starting an election.
    */
@@ -83,11 +98,12 @@ export class ElectionClock {
 
   /** Picks a new random election timeout without changing the time at which the timer started. */
   randomizeTimeout(rank: number): void {
+    this.#rank = rank;
     this.#timeoutMs = electionTimeoutMs(this.#settings, rank, this.#random);
   }
 
   get dueMs(): number {
-    return this.#countingFromMs + this.#timeoutMs;
+    return this.#countingFromMs + this.#timeoutMs + this.#rank * this.roundTripMs;
   }
 
   get isDue(): boolean {

@@ -1,7 +1,7 @@
 /**
  * The Raft leader role (Raft §5.3, §5.4, §8). The leader replicates its log to all other members and commits an entry
  * of its own term once a majority has stored it. It steps down if a majority has not replied within the election
- * timeout (Raft thesis 6.2).
+ * timeout plus a round trip (Raft thesis 6.2).
  */
 import { assert } from '../base/assert.ts';
 import { applyChange, type Change, encodeConfiguration } from './configuration.ts';
@@ -175,6 +175,7 @@ export class Leader implements Role {
     }
     assert(index <= log.lastIndex, 'a follower acknowledged an entry that the leader does not have');
     progress.accepted(index, log.baseIndex);
+    progress.storedMs = progress.heardMs;
     this.#commit();
     this.#continueTransfer(progress);
   }
@@ -183,6 +184,7 @@ export class Leader implements Role {
     const progress = this.#recordReply(from);
     if (progress === null) return;
     progress.onHeartbeatReply(round);
+    if (progress.match === this.#core.log.lastIndex) progress.storedMs = progress.heardMs;
     const isLost = this.#core.nowMs - progress.snapshotSentMs >= snapshotRetryMs(this.#core.settings);
     if (progress.state === 'snapshot' && isLost) progress.probeFrom(progress.match + 1);
     // The follower is behind, so an append may have been lost. Another append, even an empty one, detects the gap.
@@ -232,7 +234,9 @@ export class Leader implements Role {
     if (this.#transfer !== null) return 'transferring';
     const progress = this.#progress.get(target);
     if (progress === undefined || !core.configurations.newest.voters.includes(target)) return 'not-a-voter';
-    this.#transfer = { target, deadlineMs: core.nowMs + core.settings.electionMs, isTargetNotified: false };
+    // The target must store and acknowledge the last entries, and then store its own vote and request this node's.
+    const deadlineMs = core.nowMs + core.settings.electionMs + 2 * (core.roundTripMs(target) + core.syncMs);
+    this.#transfer = { target, deadlineMs, isTargetNotified: false };
     this.#continueTransfer(progress);
     return null;
   }
@@ -265,9 +269,9 @@ export class Leader implements Role {
   }
 
   #lastQuorumContactMs(): number {
-    const { id, nowMs, configurations } = this.#core;
+    const { id, nowMs, configurations, roundTripMs } = this.#core;
     return reachedByMajority(configurations.newest.voters, (voter) =>
-      voter === id ? nowMs : (this.#progress.get(voter)?.heardMs ?? Number.NEGATIVE_INFINITY),
+      voter === id ? nowMs : (this.#progress.get(voter)?.heardMs ?? Number.NEGATIVE_INFINITY) + roundTripMs(voter),
     );
   }
 
@@ -340,7 +344,7 @@ function sendSnapshot(core: Core, progress: Progress): void {
 /**
  * Tracks a Raft leadership transfer (Raft thesis 3.10). The leader stops accepting proposals, waits until the target
  * has its entire log, and then asks the target to start an election immediately. If the transfer has not completed
- * within one election timeout, the leader aborts it and continues to lead.
+ * by its deadline, the leader aborts it and continues to lead.
  */
 interface Transfer {
   readonly target: NodeId;

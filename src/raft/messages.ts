@@ -154,20 +154,24 @@ export type Message =
   | ReadRequest
   | ReadReply;
 
+/** Messages to send, and committed entries to apply. */
+export interface Output {
+  readonly messages: readonly Message[];
+  readonly committed: readonly Entry[];
+}
+
 /**
  * A batch of work that Raft passes to its caller. The caller must, in this order: persist `hardState`, `snapshot` and
- * `entries` atomically, send `messages`, load `snapshot` if `isInstalled` is set, apply `committed`, and call
+ * `entries` atomically, load `snapshot` if `isInstalled` is set, send `messages`, apply `committed`, and call
  * `advance()`.
  */
-export interface Ready {
+export interface Ready extends Output {
   readonly hardState: HardState | null;
   readonly snapshot: Snapshot | null;
   /** True if the snapshot came from the leader and must replace the state machine. False if this node created it. */
   readonly isInstalled: boolean;
   /** The entries to persist. They overwrite any stored entries from the first one's index onwards. */
   readonly entries: readonly Entry[];
-  readonly messages: readonly Message[];
-  readonly committed: readonly Entry[];
 }
 
 /** The persisted Raft state from which a node starts. */

@@ -32,11 +32,14 @@ export class Progress {
   snapshotSentMs = 0;
   /** The time of the follower's last reply of any kind in this term. */
   heardMs: number;
+  /** The time of the follower's last reply that showed that its disk is not holding up any entry. */
+  storedMs: number;
   /** The highest heartbeat round that the follower has acknowledged. */
   round = 0;
   /** The last heartbeat round sent to the follower. `#roundBeforeProbe` is its value when the last probe was sent. */
   roundSent = 0;
   #roundBeforeProbe = 0;
+  #probeEntries = 0;
   /** The highest commit index sent to the follower in an append. */
   commitSent = 0;
   readonly inFlight: InFlight;
@@ -45,6 +48,7 @@ export class Progress {
     this.id = id;
     this.next = next;
     this.heardMs = nowMs;
+    this.storedMs = nowMs;
     this.inFlight = new InFlight(settings.inFlightMessagesMax, settings.inFlightBytesMax);
   }
 
@@ -58,6 +62,7 @@ export class Progress {
     if (this.state === 'probe') {
       this.isWaiting = true;
       this.#roundBeforeProbe = this.roundSent;
+      this.#probeEntries = entries.length;
       return;
     }
     const last = entries.at(-1);
@@ -68,10 +73,16 @@ export class Progress {
     this.inFlight.add(last.index, bytes);
   }
 
-  /** Records a heartbeat reply. A probe that was sent before that heartbeat and has no reply yet is treated as lost. */
+  /**
+   * Records a heartbeat reply. If an earlier probe has no reply yet, the follower is probably still writing its entries,
+   * so the next probe continues after them. If that probe was lost instead, the follower rejects the next one.
+   */
   onHeartbeatReply(round: number): void {
     this.round = Math.max(this.round, round);
-    if (round > this.#roundBeforeProbe) this.isWaiting = false;
+    if (this.isWaiting && round > this.#roundBeforeProbe) {
+      this.isWaiting = false;
+      this.next += this.#probeEntries;
+    }
     if (this.inFlight.isFull) this.inFlight.freeOldest();
   }
 

@@ -4,7 +4,8 @@
  * batch:
  *
  *     step(message, nowMs), tick(nowMs), propose(…)              as events occur
- *     ready() ─► persist ─► send ─► load, apply ─► advance()     at the end of each event-loop turn
+ *     expedite() ─► send ─► apply                                at the end of each event-loop turn
+ *     ready() ─► persist ─► send ─► load, apply ─► advance()     after that, unless a write is pending
  *     tick(nowMs)                                                from a timer, at `nextTimerMs`
  *
  * A message is never sent before the state it depends on is persisted. At most one `Ready` is outstanding at a time.
@@ -26,12 +27,20 @@ import {
   type Message,
   NO_NODE,
   type NodeId,
+  type Output,
   type PreVoteRequest,
   type Ready,
   type VoteRequest,
 } from './messages.ts';
 import type { Proposed, ProposeRejection, TransferRejection } from './proposals.ts';
 import { checkSettings, defaultRaftSettings, type RaftSettings } from './settings.ts';
+
+/** A disk write that takes longer than this is a fault, and does not extend any timeout further. */
+const SYNC_MS_MAX = 2000;
+/** The factor by which the remembered duration of a slow write shrinks with each later write. */
+const SYNC_DECAY = 0.9;
+/** How long a disk that is normally fast may lag behind the majority's disks before it counts as stalled. */
+const DISK_LAG_MS = 1000;
 
 export interface RaftOptions {
   readonly id: NodeId;
@@ -41,6 +50,7 @@ export interface RaftOptions {
   readonly random: RandomSource;
   readonly nowMs: number;
   readonly settings?: RaftSettings;
+  readonly roundTripMs?: Core['roundTripMs'];
 }
 
 export interface RaftStatus {
@@ -65,9 +75,14 @@ export class Raft {
   #role: Role;
   /** The hard state as of the last `Ready`. */
   #saved: HardState;
+  /** The hard state that is known to be on disk. */
+  #durable: HardState;
   #outstanding: Ready | null = null;
+  #writeStartedMs = 0;
+  /** The last time at which this node finished a write or had every committed entry on disk. */
+  #keptUpMs = 0;
 
-  constructor({ id, restored, random, nowMs, settings = defaultRaftSettings }: RaftOptions) {
+  constructor({ id, restored, random, nowMs, roundTripMs, settings = defaultRaftSettings }: RaftOptions) {
     checkSettings(settings);
     assert(id !== NO_NODE, 'Raft node ID must not be 0');
     this.#core = new Core(id, settings, restored, random, nowMs, {
@@ -77,7 +92,9 @@ export class Raft {
       lead: () => this.#lead(),
       step: (message) => this.#role.step(message),
     });
+    if (roundTripMs !== undefined) this.#core.roundTripMs = roundTripMs;
     this.#saved = this.#core.hardState;
+    this.#durable = this.#saved;
     this.#role = new Follower(this.#core);
   }
 
@@ -122,11 +139,20 @@ export class Raft {
   /** Like `tick`, but a leader sends its next heartbeat now, so that the caller can align it with its own messages. */
   tickWithHeartbeat(nowMs: number): void {
     if (this.#role instanceof Leader) this.#role.advanceHeartbeat();
+    else this.#core.clock.roundTripMs = this.#core.electionRoundTripMs;
     this.tick(nowMs);
   }
 
   #observe(nowMs: number): void {
-    if (this.#core.clock.observe(nowMs)) this.#role.onResume?.();
+    const { clock, log, vote, leader } = this.#core;
+    const wasPaused = clock.observe(nowMs);
+    if (wasPaused) this.#role.onResume?.();
+    if (wasPaused || log.stable >= log.committed) this.#keptUpMs = nowMs;
+    if (vote !== NO_NODE && leader === NO_NODE && !this.#isVoteDurable) clock.onVotePending();
+  }
+
+  get #isVoteDurable(): boolean {
+    return this.#durable.term === this.#core.term && this.#durable.vote === this.#core.vote;
   }
 
   propose(data: Uint8Array, nowMs: number): Proposed {
@@ -182,7 +208,7 @@ export class Raft {
 
   #preCampaign(): void {
     this.#role.onLeave?.();
-    const role = new PreCandidate(this.#core);
+    const role = new PreCandidate(this.#core, this.#role);
     this.#role = role;
     role.begin();
   }
@@ -210,6 +236,46 @@ export class Raft {
   // ── output ──
 
   /**
+   * Removes and returns the work that does not depend on this node's disk, or returns null if there is none. The caller
+   * must perform it immediately, also while a `Ready` is outstanding. A committed entry is on the disks of a majority,
+   * so this node may apply it before it has stored it.
+   */
+  expedite(): Output | null {
+    this.#role.flush?.();
+    const core = this.#core;
+    const pending = this.#outstanding;
+    const mustWait = core.isSnapshotInstalled || pending?.isInstalled || (pending?.committed.length ?? 0) > 0;
+    const committed = mustWait ? [] : core.log.toApply(core.settings.applyBytesMax);
+    const messages = core.outbox.filter((message) => !this.#needsDisk(message));
+    if (messages.length === 0 && committed.length === 0) return null;
+    core.outbox = core.outbox.filter((message) => this.#needsDisk(message));
+    core.log.appliedTo(core.log.applied + committed.length);
+    return { messages, committed };
+  }
+
+  /**
+   * Returns true if a message must wait for this node's pending writes. Votes and acknowledgements wait for safety.
+   * Pre-votes, and rejections of an earlier term, wait so that a node whose disk hangs cannot depose a leader.
+   */
+  #needsDisk(message: Message): boolean {
+    switch (message.type) {
+      case 'heartbeat-reply':
+        return false;
+      case 'append-reply':
+        return !message.isRejected || message.to !== this.#core.leader;
+      case 'append':
+      case 'heartbeat':
+      case 'snapshot':
+      case 'time-out-now':
+        // A leader writes in parallel with its followers (Raft thesis 10.2.1). A sole voter wins before its term is on
+        // disk, however, and could lead the same term again after a crash.
+        return !this.#isVoteDurable;
+      default:
+        return true;
+    }
+  }
+
+  /**
    * Returns the next batch of work. Returns null if there is none, or if `advance()` is still due for the previous
    * batch.
    */
@@ -234,6 +300,7 @@ export class Raft {
       committed,
     };
     this.#saved = hardState;
+    this.#writeStartedMs = core.nowMs;
     core.isSnapshotNew = false;
     core.isSnapshotInstalled = false;
     core.outbox = [];
@@ -245,7 +312,12 @@ export class Raft {
     const ready = this.#outstanding;
     assert(ready !== null, 'advance() was called without an outstanding Ready');
     this.#outstanding = null;
-    const { log } = this.#core;
+    const { log, nowMs, syncMs } = this.#core;
+    if (ready.hardState !== null) {
+      this.#durable = ready.hardState;
+      this.#keptUpMs = nowMs;
+      this.#core.syncMs = Math.min(SYNC_MS_MAX, Math.max(nowMs - this.#writeStartedMs, syncMs * SYNC_DECAY));
+    }
     const written = ready.entries.at(-1);
     if (written !== undefined) log.stableTo(written);
     const applied = ready.committed.at(-1);
@@ -257,6 +329,11 @@ export class Raft {
   /** True if this node is the leader, has no message to send, and every follower has acknowledged its entire log. */
   get isLeaderAtRest(): boolean {
     return this.#role instanceof Leader && this.#core.outbox.length === 0 && this.#role.isReplicated;
+  }
+
+  /** True if a majority stored an entry unusually long ago, and this node has not finished a write since. */
+  get isDiskStalled(): boolean {
+    return this.#core.nowMs - this.#keptUpMs > DISK_LAG_MS + this.#core.syncMs;
   }
 
   /** The latest time at which the caller must call `tick`. */
@@ -335,9 +412,10 @@ export class Raft {
 // candidate whose log is at least as up to date as its own (Raft §5.2, §5.4.1). It grants none while its leader is
 // alive (Raft thesis 4.2.3). Granting a vote restarts the node's election timer.
 
-/** Returns true if a vote request must be dropped, without adopting its term, because the current leader is alive. */
+/** Returns true if a vote request must be dropped, without adopting its term, because a leader is alive or imminent. */
 function isIgnored(core: Core, request: PreVoteRequest | VoteRequest): boolean {
   if (request.type === 'vote' && request.isTransfer) return false;
+  if (request.type === 'pre-vote' && core.clock.isVoting) return true;
   if (core.leader === core.id) return true; // A leader steps down on its own when it loses its quorum.
   return core.leader !== NO_NODE && core.clock.isSticky;
 }

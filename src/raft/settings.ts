@@ -35,7 +35,7 @@ export interface RaftSettings {
   /** The maximum total size of the committed entries in one `Ready` batch. A single entry may exceed it. */
   readonly applyBytesMax: number;
   /**
-   * The maximum number of outgoing messages queued while a disk write is pending. Further messages are dropped, which
+   * The maximum number of outgoing messages queued while a disk write is pending. The oldest ones are dropped, which
    * Raft tolerates like packet loss.
    */
   readonly outboxMax: number;

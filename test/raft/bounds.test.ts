@@ -1,6 +1,6 @@
 /** Tests what this implementation adds to the Raft paper: limits on all queues, and the handling of process pauses. */
 import test from 'ava';
-import { between, entryText, heartbeat, Single, show } from './support/messages.ts';
+import { append, between, entriesOf, entryText, heartbeat, Single, show } from './support/messages.ts';
 
 test('the leader limits the number of append messages in flight to a follower', (t) => {
   const node = new Single({ settings: { inFlightMessagesMax: 3 } });
@@ -179,4 +179,21 @@ test('committed entries are delivered in batches limited by applyBytesMax', (t) 
       ['4/1 "c"', '5/1 "d"', '6/1 "e"'],
     ],
   );
+});
+
+test('a follower whose write is pending replies to heartbeats, but acknowledges no entry', (t) => {
+  const node = new Single({ term: 1, settings: { outboxMax: 3 } });
+  for (let left = 5; left > 0; left -= 1) node.raft.step(append(2, 1, { entries: entriesOf([1]), commit: 1 }), 0);
+  node.raft.step(heartbeat(2, 1), 0);
+  const output = node.raft.expedite();
+  t.deepEqual(output?.messages.map(show), ['1→2 heartbeat-reply term 1 round 1']);
+  t.deepEqual(output?.committed, entriesOf([1]));
+});
+
+test('a sole voter sends nothing to a learner until its term is on disk', (t) => {
+  const node = new Single({ members: { voters: [1], learners: [2] } });
+  node.raft.step({ ...between(0, 0), type: 'time-out-now' }, 0);
+  t.is(node.status.role, 'leader');
+  t.is(node.raft.expedite(), null);
+  t.not(node.turn().length, 0);
 });

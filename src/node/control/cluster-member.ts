@@ -32,6 +32,8 @@ import { type Opened, stateError } from './state-keeper.ts';
 
 /** The maximum number of commands in one entry. It bounds the entry's size and the time that a member takes to apply it. */
 const BATCH_COMMANDS_MAX = 1024;
+/** A longer round trip is the result of an outage, and does not extend Raft's timeouts further. */
+const ROUND_TRIP_MS_MAX = 1500;
 
 export class ClusterMember {
   readonly ports: ControlPorts;
@@ -230,7 +232,11 @@ export class ClusterMember {
     if (this.raft.role !== 'leader') return;
     const { progress } = this.#driver.raft;
     const { peers, self } = this.#host;
-    const voters = this.configuration.voters.filter((id) => id !== self.nodeId && peers.withNode(id) !== null);
+    const linked = this.configuration.voters.filter((id) => id !== self.nodeId && peers.withNode(id) !== null);
+    const healthy = linked.filter((id) => this.#seniority.includes(id));
+    const isAside = (id: NodeId): boolean =>
+      this.clusterMap?.members.find((one) => one?.id === id)?.aside !== undefined;
+    const voters = healthy.length > 0 ? linked.filter((id) => !isAside(id)) : linked;
     const rankOf = (id: NodeId): number => {
       const at = this.#seniority.indexOf(id);
       return at < 0 ? this.#seniority.length : at;
@@ -241,15 +247,15 @@ export class ClusterMember {
     const [best] = voters
       .filter((id) => this.#isResponsive(id))
       .sort((a, b) => leaves(a) - leaves(b) || matchOf(b) - matchOf(a) || rankOf(a) - rankOf(b));
-    if (best === undefined) return;
+    if (best === undefined || !this.#driver.transfer(best)) return;
     this.ports.log.write('info', 'handing over leadership', { to: this.nameOf(best) });
-    this.#driver.transfer(best);
   }
 
   // ── periodic work ──
 
   tick(checksMembership: boolean): void {
     this.#driver.tick();
+    if (this.#driver.raft.isDiskStalled) this.transferLeadership();
     if (!checksMembership) return;
     this.#requestJoin();
     if (this.#hasLeft) return;
@@ -314,12 +320,18 @@ export class ClusterMember {
     this.ports.log.write('info', 'configuration', { change: change.kind, node: this.nameOf(change.id) });
   }
 
+  /** Returns true if a follower replies and stores the entries that it receives. */
   #isResponsive(id: NodeId): boolean {
-    const heardMs = this.#driver.raft.progress.get(id)?.heardMs ?? Number.NEGATIVE_INFINITY;
-    return this.ports.clock.monotonicMs() - heardMs < defaultRaftSettings.electionMs;
+    const storedMs = this.#driver.raft.progress.get(id)?.storedMs ?? Number.NEGATIVE_INFINITY;
+    return this.ports.clock.monotonicMs() - storedMs < defaultRaftSettings.electionMs + this.roundTripMs(id);
   }
 
   // ── callbacks of the Raft driver ──
+
+  roundTripMs(id: NodeId): number {
+    const peer = this.#host.peers.withNode(id);
+    return peer === null ? 0 : Math.min(this.#host.roundTripMs(peer.address), ROUND_TRIP_MS_MAX);
+  }
 
   send(message: Message): void {
     const opcode = raftOpcodes.get(message.type);
@@ -386,10 +398,10 @@ export class ClusterMember {
 
   /**
    * Gives Raft the members that are up, longest uptime first, as the order in which they start elections. Members that
-   * are down are omitted so that no node waits for their turn.
+   * are down or set aside are omitted, so they start last and no node waits for their turn.
    */
   #followSeniority(clusterMap: ClusterMap): void {
-    const up = allMembers(clusterMap).filter(({ health }) => health === 'up');
+    const up = allMembers(clusterMap).filter(({ health, aside }) => health === 'up' && aside === undefined);
     const ids = up.sort((one, other) => one.joinedAt - other.joinedAt || one.slot - other.slot).map(({ id }) => id);
     if (haveSameItems(ids, this.#seniority)) return;
     this.#seniority = ids;

@@ -388,6 +388,10 @@ export class ControlPlane {
     return !this.#isStopped && this.#host.send(address, opcode, encode);
   }
 
+  roundTripMs(address: string): number {
+    return this.#host.roundTripMs(address);
+  }
+
   clusterMapChanged(clusterMap: ClusterMap, before: ClusterMap | null): void {
     if (before?.settings !== clusterMap.settings) this.#compareOptions(clusterMap);
     this.#host.clusterMapChanged(clusterMap, before);

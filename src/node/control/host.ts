@@ -33,6 +33,8 @@ export interface ControlIdentity extends Pick<NodeSettings, CopiedSetting | 'own
 export interface ControlHost {
   /** Sends one frame on the control connection to the node at `address`. Returns false if there is no connection. */
   send(address: string, opcode: number, encode: (frames: FrameWriter) => void): boolean;
+  /** Returns the recent round-trip time to the node at `address`, or 0 if it is unknown. */
+  roundTripMs(address: string): number;
   /** Called once for each change of the cluster map, in order, and once at startup if a map is already known. */
   clusterMapChanged(clusterMap: ClusterMap, before: ClusterMap | null): void;
   /** Called on a fatal error. The control plane has stopped, and the node should log the error and exit. */

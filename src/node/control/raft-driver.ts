@@ -1,13 +1,13 @@
 /**
  * Connects the Raft state machine (raft/raft.ts) to storage, the network and timers. Inputs are passed to Raft
- * immediately. At the end of the event-loop turn, the driver persists Raft's output, then sends its messages, then
- * applies committed entries. Heartbeats are sent on the node's periodic tick, and a timer is set only for a
- * deadline that falls before the next tick.
+ * immediately. At the end of the event-loop turn, the driver applies committed entries, persists Raft's state and sends
+ * its messages, some of which must wait for that write. Heartbeats are sent on the node's periodic tick, and a timer is
+ * set only for a deadline that falls before the next tick.
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
 import type { Change } from '../../raft/configuration.ts';
-import { type Message, NO_NODE, type NodeId, type RaftStorage, type Ready } from '../../raft/messages.ts';
+import { type Message, NO_NODE, type NodeId, type Output, type RaftStorage, type Ready } from '../../raft/messages.ts';
 import type { Proposed } from '../../raft/proposals.ts';
 import { Raft } from '../../raft/raft.ts';
 import { defaultRaftSettings } from '../../raft/settings.ts';
@@ -29,7 +29,8 @@ export class RaftDriver {
   constructor(host: ClusterMember, id: NodeId, { storage, state }: Opened) {
     this.#host = host;
     this.#storage = storage;
-    this.raft = new Raft({ id, restored: state, random: host.ports.random, nowMs: this.#nowMs });
+    const roundTripMs = (to: NodeId): number => host.roundTripMs(to);
+    this.raft = new Raft({ id, restored: state, random: host.ports.random, nowMs: this.#nowMs, roundTripMs });
   }
 
   get #nowMs(): number {
@@ -67,9 +68,10 @@ export class RaftDriver {
     return proposed;
   }
 
-  transfer(target: NodeId): void {
-    this.raft.transfer(target, this.#nowMs);
+  /** Starts a leadership transfer. Returns false if Raft rejects it, for example because one is in progress. */
+  transfer(target: NodeId): boolean {
     this.wake();
+    return this.raft.transfer(target, this.#nowMs) === null;
   }
 
   /** Starts an election without waiting for a timeout. Used when there cannot be a leader yet. */
@@ -103,7 +105,13 @@ export class RaftDriver {
   }
 
   #perform(): void {
-    while (!this.#isPersisting && !this.#isStopped) {
+    while (!this.#isStopped) {
+      const output = this.raft.expedite();
+      if (output !== null) {
+        this.#deliver(output);
+        continue;
+      }
+      if (this.#isPersisting) return;
       this.#compact();
       const ready = this.raft.ready();
       if (ready === null) return;
@@ -121,14 +129,14 @@ export class RaftDriver {
   #persisted(ready: Ready, error: Error | null): void {
     if (this.#isStopped) return;
     if (error !== null) return this.#host.failed(error);
-    for (const message of ready.messages) this.#host.send(message);
     if (ready.isInstalled && ready.snapshot !== null) this.#host.load(ready.snapshot);
-    if (this.#isStopped) return;
-    for (const entry of ready.committed) {
-      this.#host.apply(entry);
-      if (this.#isStopped) return;
-    }
-    this.raft.advance();
+    this.#deliver(ready);
+    if (!this.#isStopped) this.raft.advance();
+  }
+
+  #deliver({ messages, committed }: Output): void {
+    for (const message of messages) this.#host.send(message);
+    for (const entry of committed) if (!this.#isStopped) this.#host.apply(entry);
   }
 
   #compact(): void {

@@ -3,7 +3,14 @@
  * matching, leader completeness and state machine safety. It also checks that no queue exceeds its limit.
  */
 import { crc32 } from 'node:zlib';
-import { type DurableState, type Entry, NO_NODE, type NodeId, type Ready } from '../../../src/raft/messages.ts';
+import {
+  type DurableState,
+  type Entry,
+  NO_NODE,
+  type NodeId,
+  type Output,
+  type Ready,
+} from '../../../src/raft/messages.ts';
 import type { RaftSettings } from '../../../src/raft/settings.ts';
 import type { Member } from './member.ts';
 
@@ -74,6 +81,12 @@ export class Invariants {
     this.#takeIn(member, ready, term, leads);
     if (leads) this.#checkLeader(member, term);
     for (const entry of ready.committed) this.#commit(member, entry, term);
+    this.#checkState(member);
+  }
+
+  /** Checks the work that a member performed without waiting for its disk. */
+  expedited(member: Member, { committed }: Output): void {
+    for (const entry of committed) this.#commit(member, entry, member.raft.status.term);
     this.#checkState(member);
   }
 
@@ -188,7 +201,7 @@ export class Invariants {
     );
     this.#committed.set(index, { term, inTerm: Math.min(inTerm, known?.inTerm ?? inTerm) });
     this.highestCommit = Math.max(this.highestCommit, index);
-    const held = this.#mirror(member).terms.get(index);
-    insist(held === undefined || held === term, 'only what is held is applied', () => `${member.id} ${index}`);
+    const isStored = known !== undefined || [...this.#mirrors.values()].some(({ terms }) => terms.get(index) === term);
+    insist(isStored, 'only stored entries are applied', () => `${member.id} ${index}`);
   }
 }

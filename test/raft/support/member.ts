@@ -9,6 +9,7 @@ import {
   type Message,
   NO_NODE,
   type NodeId,
+  type Output,
   type Ready,
 } from '../../../src/raft/messages.ts';
 import { Raft } from '../../../src/raft/raft.ts';
@@ -23,6 +24,8 @@ export interface Watcher {
   ready(member: Member, ready: Ready): void;
   /** Called after `ready` was persisted, sent and applied. */
   advanced(member: Member, ready: Ready): void;
+  /** Called after work that did not wait for the disk. Without this callback, all work waits for the disk. */
+  expedited?(member: Member, output: Output): void;
   restored(member: Member, state: DurableState): void;
 }
 
@@ -89,7 +92,9 @@ export class Member {
   /** Processes every pending `Ready`. */
   turn(): void {
     for (;;) {
-      if (this.#raft === null || this.#isBusy || this.failure !== null) return;
+      if (this.#raft === null || this.failure !== null) return;
+      this.#expedite();
+      if (this.#isBusy) return;
       if (this.#raft.wantsSnapshot) this.#raft.compact(this.state.save());
       const ready = this.#raft.ready();
       if (ready === null) return;
@@ -103,6 +108,16 @@ export class Member {
         if (!isTurning) this.turn();
       });
       isTurning = false;
+    }
+  }
+
+  #expedite(): void {
+    const { watcher } = this.#options;
+    if (watcher.expedited === undefined) return;
+    for (let output = this.raft.expedite(); output !== null; output = this.raft.expedite()) {
+      for (const message of output.messages) watcher.send(message);
+      for (const entry of output.committed) this.state.apply(entry);
+      watcher.expedited(this, output);
     }
   }
 

@@ -66,7 +66,7 @@ export class World {
     this.#churnPercent = [0, 4, 30][swarm.below(3)] as number;
     this.#lossPercent = [0, 2, 10, 25][swarm.below(4)] as number;
     this.#delayMaxMs = [2, 10, 60, 250][swarm.below(4)] as number;
-    this.#diskMaxMs = [0, 3, 20, 150][swarm.below(4)] as number;
+    this.#diskMaxMs = [0, 3, 20, 150, 900][swarm.below(5)] as number;
     const size = [1, 2, 3, 3, 4, 4, 5, 5][swarm.below(8)] as number;
     this.#founders = Array.from({ length: size }, (_, place) => place + 1);
     this.#nextMember = size + 1;
@@ -83,6 +83,7 @@ export class World {
         send: (message) => this.#send(message),
         ready: (from, ready) => this.#invariants.ready(from, ready),
         advanced: (from, ready) => this.#advanced(from, ready),
+        expedited: (from, output) => this.#invariants.expedited(from, output),
         restored: (from, state: DurableState) => this.#invariants.restored(from, state),
       },
     });

@@ -95,6 +95,7 @@ export class ScriptedPlane {
       own: defaultSettings.own,
     };
     this.plane = new ControlPlane(ports, disk, identity, {
+      roundTripMs: () => 0,
       send: (to, opcode, encode) => this.#send(to, opcode, encode),
       clusterMapChanged: () => undefined,
       failed: (error) => {

@@ -23,6 +23,8 @@ export class SimNode {
   incarnations = 0;
   /** The time added to each disk write. */
   syncMs = 0;
+  /** The time added to the round trip of each link. A link uses the larger value of its two nodes. */
+  lateMs = 0;
   failure: KeyvalError | null = null;
   /** Cluster maps as they came in this incarnation. */
   clusterMaps: ClusterMap[] = [];
@@ -133,6 +135,7 @@ export class SimNode {
         frames.end();
         return this.world.send(this, to, opcode, frames.buffer.slice(0, frames.length));
       },
+      roundTripMs: (to) => Math.max(this.lateMs, this.world.node(to).lateMs),
       clusterMapChanged: (clusterMap, before) => {
         if (this.incarnations !== incarnations) throw new Error('a dead node has spoken');
         if ((before?.version ?? 0) >= clusterMap.version) throw new Error('the cluster map goes back');

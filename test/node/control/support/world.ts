@@ -169,7 +169,8 @@ export class World {
     if (link === undefined || !link.isUp || !from.isLinked(address)) return false;
     const to = link.one === from ? link.other : link.one;
     const { incarnation } = link;
-    const soonestMs = this.nowMs + this.random.float() * this.options.delayMaxMs;
+    const delayMs = Math.max(from.lateMs, to.lateMs) / 2;
+    const soonestMs = this.nowMs + delayMs + this.random.float() * this.options.delayMaxMs;
     const arrivesMs = Math.max(soonestMs, link.arrivesMs.get(from) ?? 0);
     link.arrivesMs.set(from, arrivesMs);
     this.after(arrivesMs - this.nowMs, () => {
