@@ -17,6 +17,8 @@ export const WINDOW_MAX = 256;
 const WINDOW_INITIAL = 32;
 /** The queuing delay that bulk imports may add to other requests. */
 export const TARGET_MS = 2;
+/** On a long link, whose jitter exceeds that delay, the target is this fraction of the lowest known latency. */
+const TARGET_FRACTION = 1 / 4;
 /**
  * The fraction by which the lowest known latency is raised per second, so that it adapts when the base latency
  * increases.
@@ -46,7 +48,7 @@ export class RowWindow {
 
   #endRound(nowMs: number): void {
     const delayMs = this.#sumMs / this.#count - this.#shortestMs;
-    this.#size = nextWindow(this.#size, delayMs);
+    this.#size = nextWindow(this.#size, delayMs, Math.max(TARGET_MS, this.#shortestMs * TARGET_FRACTION));
     // Cap the round's duration, so that idle time between imports does not inflate the lowest known latency.
     const roundMs = Math.min(1000, nowMs - this.#roundAtMs);
     this.#shortestMs *= 1 + (SHORTEST_GROWTH * roundMs) / 1000;
@@ -56,8 +58,8 @@ export class RowWindow {
   }
 }
 
-export function nextWindow(size: number, delayMs: number): number {
+export function nextWindow(size: number, delayMs: number, targetMs: number = TARGET_MS): number {
   const next =
-    delayMs > TARGET_MS ? Math.floor(size * Math.max(SHRINK_MIN, TARGET_MS / delayMs)) : size + Math.ceil(size / 8);
+    delayMs > targetMs ? Math.floor(size * Math.max(SHRINK_MIN, targetMs / delayMs)) : size + Math.ceil(size / 8);
   return Math.min(WINDOW_MAX, Math.max(WINDOW_MIN, next));
 }

@@ -30,6 +30,10 @@ const SENDING_MAX = 2;
 /** The limit that replaces SENDING_MAX for snapshots of one slice, in a cluster with many partitions (H26). */
 const SENDING_SMALL_MAX = 32;
 const SLICE_BYTES = 64 * 1024;
+/** The limit of the slices that wait in this process. The rest of a large window must be in the network (H9). */
+const QUEUED_BYTES_MAX: number = SENDING_MAX * SLICES_MAX * SLICE_BYTES;
+/** The interval at which a transfer checks whether the socket has accepted those slices. */
+const QUEUED_PAUSE_MS = 2;
 /** The initial delay before an aborted snapshot is retried. It doubles with each failure. */
 const RETRY_MS = 1000;
 const RETRY_MS_MAX = 60_000;
@@ -105,6 +109,10 @@ export class CatchUp {
     this.receiver.tick();
     this.#questions.tick();
     for (const transfer of [...this.#sending]) this.#checkTransfer(transfer);
+    this.#startTransfers();
+  }
+
+  #startTransfers(): void {
     const { primaries } = this.#context;
     let isBusy = this.#isBusy;
     for (let step = 0; !isBusy && step < Math.min(primaries.length, this.#context.idle.sweepLength); step += 1) {
@@ -117,15 +125,17 @@ export class CatchUp {
     }
   }
 
-  /** True if no further snapshot may start. Small snapshots take a round trip each, so more of them may be in flight. */
+  /**
+   * True if no further snapshot may start. Small snapshots take a round trip each, so more of them may be in flight. On a
+   * long link, a snapshot that has been sent completely does not count, because it arrives before the next one starts.
+   */
   get #isBusy(): boolean {
-    const { size } = this.#sending;
-    if (size < SENDING_MAX) return false;
+    if (this.#sending.size < SENDING_MAX) return false;
     const { clusterMap } = this.#context;
-    if (clusterMap === null || size >= Math.min(SENDING_SMALL_MAX, scaledLimit(clusterMap, SENDING_MAX))) return true;
-    let large = 0;
-    for (const { isSmall } of this.#sending) if (!isSmall) large += 1;
-    return large >= SENDING_MAX;
+    if (clusterMap === null || this.#sending.size >= SENDING_SMALL_MAX) return true;
+    const active = [...this.#sending].filter(({ sentAll, window }) => !(sentAll && window.isLong));
+    const large = active.filter(({ isSmall }) => !isSmall);
+    return active.length >= scaledLimit(clusterMap, SENDING_MAX) || large.length >= SENDING_MAX;
   }
 
   #checkTransfer(transfer: Transfer): void {
@@ -220,7 +230,11 @@ export class CatchUp {
 
   #sendSoon(transfer: Transfer): void {
     const pauseMs = this.#isUrgent(transfer) ? 0 : transfer.window.pauseMs;
-    if (pauseMs === 0) return this.#send(transfer);
+    if (pauseMs === 0) this.#send(transfer);
+    else this.#sendAfter(transfer, pauseMs);
+  }
+
+  #sendAfter(transfer: Transfer, pauseMs: number): void {
     transfer.pause ??= this.#context.ports.timers.after(pauseMs, () => {
       transfer.pause = null;
       this.#context.touch();
@@ -228,12 +242,24 @@ export class CatchUp {
     });
   }
 
+  /** Returns how many unacknowledged slices a transfer may have. */
+  #allowedSlices(transfer: Transfer): number {
+    const { window, taken } = transfer;
+    // The follower may reject the snapshot, which is worth a round trip to find out unless that takes long.
+    if (taken === 0 && !(window.isLong && window.isAccepting)) return 1;
+    let { slices } = window;
+    for (const other of this.#sending)
+      if (window.isLong && other !== transfer && other.window === window) slices -= other.open.length;
+    return Math.max(slices, this.#isUrgent(transfer) && taken > 0 ? SLICES_MAX : 1);
+  }
+
   #send(transfer: Transfer): void {
     const { peer, snapshot, partition, number } = transfer;
-    const slices = this.#isUrgent(transfer) ? SLICES_MAX : transfer.window.slices;
-    // Only one slice is sent until the first acknowledgement, because the follower may reject the snapshot.
-    while (transfer.open.length < (transfer.taken === 0 ? 1 : slices) && !transfer.sentAll) {
+    const slices = this.#allowedSlices(transfer);
+    while (transfer.open.length < slices && !transfer.sentAll) {
       if (peer.bulk === null) return this.#end(transfer);
+      if (transfer.open.length > 0 && peer.bulk.frames.queuedBytes >= QUEUED_BYTES_MAX)
+        return this.#sendAfter(transfer, QUEUED_PAUSE_MS);
       const slice = snapshot.next(SLICE_BYTES);
       if (snapshot.failed)
         return this.#abort(
@@ -242,6 +268,7 @@ export class CatchUp {
         );
       if (slice === null) {
         transfer.sentAll = true;
+        if (transfer.window.isLong) this.#context.ports.timers.atTurnEnd(() => this.#startTransfers());
         return;
       }
       this.sentBytes += slice.length;
@@ -290,6 +317,8 @@ export class CatchUp {
   }
 
   #onSliceStatus(transfer: Transfer, status: number): void {
+    const isAccepted = status === codec.SnapStatus.more || status === codec.SnapStatus.installed;
+    if (transfer.taken === 0 || !isAccepted) transfer.window.isAccepting = isAccepted;
     if (status === codec.SnapStatus.more) return this.#onSliceAcknowledged(transfer);
     if (status === codec.SnapStatus.noMemory)
       return this.#abort(transfer, 'the receiver has too little memory for the snapshot');
@@ -323,7 +352,10 @@ export class CatchUp {
     transfer.window.answered(nowMs - sentAtMs);
     transfer.taken += 1;
     transfer.progressAtMs = nowMs;
-    this.#sendSoon(transfer);
+    if (!transfer.window.isLong) return this.#sendSoon(transfer);
+    for (const other of this.#sending)
+      if (other.window === transfer.window && !other.snapshot.isPreparing && this.#isWanted(other))
+        this.#sendSoon(other);
   }
 
   // ---- at the follower

@@ -43,3 +43,9 @@ test('a bulk load reduces its rows in flight to about the minimum if the server 
   const size = settled(1, 0.5);
   t.true(size <= WINDOW_MIN + 2, `${size} rows`);
 });
+
+test('the jitter of a long link does not shrink the window', (t) => {
+  const window = new RowWindow();
+  for (let row = 0; row < 5000; row += 1) window.onRowDone(80 + (row % 16), row);
+  t.is(window.size, WINDOW_MAX);
+});

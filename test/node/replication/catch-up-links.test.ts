@@ -1,0 +1,43 @@
+/** The speed of snapshot transfers on long and on thin links (H8). All times are simulated. */
+import { hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
+import { nodeOf } from '../support/coordination.ts';
+import { type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
+
+const PARTITIONS = 32;
+const VALUE = 'x'.repeat(32_000);
+const KEYS = 500;
+
+function setupWith(bytesPerMs: number): Setup {
+  const quality = { delayMs: 0.2, jitterMs: 0.05, bytesPerMs, tears: 0 };
+  return { partitions: PARTITIONS, isObserved: false, network: { quality, roomBytes: 2 ** 22, giveUpMs: 900_000 } };
+}
+
+/** Restarts a node 80 ms away. Returns the rate of its catch-up, and the longest round trip of heartbeats meanwhile. */
+async function catchUp(c: StoredCluster): Promise<{ bytesPerMs: number; roundTripMs: number }> {
+  const [seat] = c.backups;
+  await c.stop([seat]);
+  for (let key = 0; key < KEYS; key += 1) await c.client.put(`key${key}`, VALUE);
+  impair(c.sim.network, hostPairsOf(c.sim, seat.host), { roundTripMs: 80, jitterMs: 8, loss: 0 });
+  c.boot([seat]);
+  const node = nodeOf(seat);
+  const { receiver } = node.dataPlane.catchUp;
+  await c.until(() => receiver.lastSliceMs > 0);
+  const startMs = c.sim.world.nowMs;
+  let roundTripMs = 0;
+  await c.until(() => {
+    roundTripMs = Math.max(roundTripMs, node.roundTripMs(c.primary.address));
+    return node.context.replicas.reduce((keys, replica) => keys + (replica?.state.keys.size ?? 0), 0) === KEYS;
+  });
+  return { bytesPerMs: (KEYS * VALUE.length) / (c.sim.world.nowMs - startMs), roundTripMs };
+}
+
+scenario('H8: a node that is 80 ms away receives 16 MB within 2 s', setupWith(100_000), async (t, c) => {
+  const { bytesPerMs } = await catchUp(c);
+  t.true(bytesPerMs > 8000, `${bytesPerMs} bytes per ms`);
+});
+
+scenario('H8: a catch-up fills a thin link without building up a long queue', setupWith(2000), async (t, c) => {
+  const { bytesPerMs, roundTripMs } = await catchUp(c);
+  t.true(bytesPerMs > 1400, `${bytesPerMs} bytes per ms`);
+  t.true(roundTripMs < 250, `${roundTripMs} ms`);
+});
