@@ -18,6 +18,7 @@ import {
 } from '../documents/lock-json.ts';
 import { PRIMITIVES } from '../documents/schema.ts';
 import { usage } from '../errors.ts';
+import { queryAllowanceMs } from '../node/peers/peer.ts';
 import { LOCKS_LISTED_MAX } from '../protocol/lock-facts.ts';
 import { SEARCH_LENGTH_MAX } from '../protocol/lock-search.ts';
 import { type Call, requirePermission } from './call.ts';
@@ -160,8 +161,8 @@ async function breakLock({ key, query, caller, exchange, clients }: Call): Promi
   sendJson(exchange, 200, document);
 }
 
-function listingAdmin({ clients }: Call): ClusterAdmin {
-  return clients.keys.admin({ timeoutMs: PAGE_TIMEOUT_MS });
+function listingAdmin({ clients, node }: Call): ClusterAdmin {
+  return clients.keys.admin({ timeoutMs: PAGE_TIMEOUT_MS + queryAllowanceMs(node.context.peers) });
 }
 
 /**

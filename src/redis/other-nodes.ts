@@ -4,6 +4,7 @@ import { KeyvalError } from '../errors.ts';
 import type { Clients } from '../gateway/clients.ts';
 import type { RedisQuery } from '../node/admin/redis-queries.ts';
 import type { NodeContext } from '../node/context.ts';
+import { queryAllowanceMs } from '../node/peers/peer.ts';
 
 /** How long a query of all nodes waits for a node that has stalled but is not yet marked as down. */
 const QUERY_ALL_MS = 1000;
@@ -52,7 +53,8 @@ export class OtherNodes {
       const dispatcher = await this.#clients.awaitRouting(this.#clients.keys);
       const link = dispatcher.router.links.find(({ endpoint }) => endpoint === address);
       if (link === undefined || (isOneOfAll && !link.up && link.lastError !== null)) return null;
-      const deadlineMs = this.#context.ports.clock.monotonicMs() + (isOneOfAll ? QUERY_ALL_MS : QUERY_ONE_MS);
+      const timeoutMs = isOneOfAll ? QUERY_ALL_MS + queryAllowanceMs(this.#context.peers) : QUERY_ONE_MS;
+      const deadlineMs = this.#context.ports.clock.monotonicMs() + timeoutMs;
       const target = { partition: NO_PARTITION, link, deadlineMs };
       return (await requestJson<{ found?: unknown }>(dispatcher, { command: 'redis', ...query }, target)).found ?? null;
     } catch (error) {

@@ -12,6 +12,7 @@ import { clusterSummary, memberFacts } from '../../node/admin/cluster-facts.ts';
 import { nodeStatus } from '../../node/admin/status.ts';
 import type { ControlStatus } from '../../node/control/host.ts';
 import type { Node } from '../../node/node.ts';
+import { queryAllowanceMs } from '../../node/peers/peer.ts';
 import type { ClusterSummary, MemberFacts } from '../../protocol/cluster-facts.ts';
 import { delay } from '../../waiting.ts';
 
@@ -114,7 +115,7 @@ function summaryOfMap(clusterMap: ClusterMap, control: ControlStatus): MapSummar
 async function queryMembers({ context }: Node, clients: Clients, addresses: readonly string[]): Promise<UpNode[]> {
   if (addresses.length === 0) return [];
   const { clock } = context.ports;
-  const deadlineMs = clock.monotonicMs() + REPLY_MS;
+  const deadlineMs = clock.monotonicMs() + REPLY_MS + queryAllowanceMs(context.peers);
   try {
     const { dispatcher } = clients.keys;
     while (dispatcher.router.links.length === 0 && clock.monotonicMs() < deadlineMs)

@@ -7,14 +7,13 @@ import type { Address, Channel, ChannelHandler, Transport } from '../../base/por
 import type { Turn } from '../../base/turn.ts';
 import { KeyvalError } from '../../errors.ts';
 import { DecodeStatus, FrameDecoder } from '../../protocol/frame-decoder.ts';
-import { FRAME_LENGTH_MAX, LOGIN_TIMEOUT_MS } from '../../protocol/limits.ts';
+import { FRAME_LENGTH_MAX, LOGIN_TIMEOUT_MS, PEER_CONNECT_TIMEOUT_MS } from '../../protocol/limits.ts';
 import { Caller, type HelloFields } from '../../protocol/login.ts';
 import { type Stall, writeStall } from '../../protocol/peer-codec.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
 import { systemCrypto, systemRandom } from '../process/random.ts';
 
 const DIAL_AGAIN_MS = 1000;
-const CONNECT_TIMEOUT_MS = 2000;
 /** Stall reports are dropped while this many bytes are waiting to be sent to the peer. */
 const UNSENT_BYTES_MAX = 4096;
 
@@ -54,7 +53,7 @@ export class LivenessLink {
   async #dial(address: Address): Promise<void> {
     try {
       const opened = (channel: Channel): ChannelHandler => this.#onOpen(channel);
-      await this.#host.transport.connect(address, opened, CONNECT_TIMEOUT_MS);
+      await this.#host.transport.connect(address, opened, PEER_CONNECT_TIMEOUT_MS);
     } catch {
       // The next periodic check retries the connection.
     } finally {

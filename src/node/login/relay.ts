@@ -24,7 +24,7 @@ import type { Peer } from '../peers/peer.ts';
 /**
  * The timeout for connecting and logging in to the relay's target. It is shorter than the client's own login timeout.
  */
-const TARGET_TIMEOUT_MS = 3000;
+const TARGET_TIMEOUT_MS = 4500;
 
 export interface RelayRequest {
   /** The authenticated connection of the client. */

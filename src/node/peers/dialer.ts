@@ -5,7 +5,7 @@
 
 import { KeyvalError } from '../../errors.ts';
 import type { Welcome } from '../../protocol/hello-codec.ts';
-import { FRAME_LENGTH_MAX, LOGIN_TIMEOUT_MS } from '../../protocol/limits.ts';
+import { FRAME_LENGTH_MAX, LOGIN_TIMEOUT_MS, PEER_CONNECT_TIMEOUT_MS } from '../../protocol/limits.ts';
 import { Caller, type HelloFields } from '../../protocol/login.ts';
 import { Backoff } from '../../waiting.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
@@ -15,7 +15,6 @@ import type { Peer } from './peer.ts';
 
 const RETRY_BASE_MS = 50;
 const RETRY_CAP_MS = 1000;
-const CONNECT_TIMEOUT_MS = 2000;
 
 /** The callbacks that a dialer needs from the owner of the connection. */
 export interface DialerHost {
@@ -56,7 +55,7 @@ export class Dialer implements FrameHandler {
       await this.#context.ports.transport.connect(
         this.#peer.address,
         (channel) => this.#open(channel),
-        CONNECT_TIMEOUT_MS,
+        PEER_CONNECT_TIMEOUT_MS,
       );
     } catch (cause) {
       this.#peer.reason = `cannot connect: ${cause instanceof Error ? cause.message : String(cause)}`;

@@ -11,6 +11,7 @@ import { type Hello, Role, type Welcome } from '../../protocol/hello-codec.ts';
 import { FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import type { HelloFields } from '../../protocol/login.ts';
 import { sameIncarnation } from '../../protocol/peer-codec.ts';
+import { delay } from '../../waiting.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
 import type { Connections } from '../connection/connections.ts';
 import { checkClusters } from '../connection/peer-hello.ts';
@@ -22,6 +23,7 @@ import { Discovery } from './discovery.ts';
 import type { Forwarder } from './forwarder.ts';
 import { LivenessLinks } from './liveness-links.ts';
 import { HEARTBEAT_MS, Peer, type PeerState, SILENCE_MS } from './peer.ts';
+import { probeAddress } from './probe.ts';
 
 /** The maximum number of large values that one primary may have uploaded to this node at a time. */
 const PEER_UPLOADS_MAX = 64;
@@ -30,10 +32,11 @@ const PEERS_MAX = 1024;
 /** A longer gap between ticks means that this process was paused, so the peers' heartbeat timeouts are reset. */
 const OWN_PAUSE_MS: number = 2 * HEARTBEAT_MS;
 
-/**
- * A connection that receives nothing for this long is closed and reopened, because the network may be dropping packets
- * silently.
- */
+/** After this long without data from a peer, the node tests whether a new connection would reach it. */
+const PROBE_AFTER_MS = 1500;
+/** The time that a peer has to use its existing connections after it has replied to a probe, as after a pause. */
+const PROBE_GRACE_MS: number = 2 * HEARTBEAT_MS;
+/** A peer's connections are closed after this long without a frame, even if no new connection reaches it. */
 const GIVE_UP_MS = 15_000;
 /**
  * Normally only the node with the lower address dials. The other node also dials once there has been no connection for
@@ -49,6 +52,7 @@ export class Links {
   readonly #handler: FrameHandler;
   readonly #byName: Map<string, Peer> = new Map();
   readonly #dialers: Map<Peer, Dialer[]> = new Map();
+  readonly #probed: Set<Peer> = new Set();
   readonly #liveness: LivenessLinks;
   readonly #discovery: Discovery;
   #lastTickMs = 0;
@@ -242,8 +246,7 @@ export class Links {
         `another process is connected as ${peer.name} and is still sending heartbeats`,
       );
     }
-    peer.bulk?.destroy();
-    peer.control?.destroy();
+    disconnect(peer);
     peer.incarnation = incarnation.slice();
     peer.stalledUntilMs = Number.NEGATIVE_INFINITY;
     peer.uploads.clear();
@@ -290,6 +293,7 @@ export class Links {
   #controlLost(peer: Peer): void {
     this.#forwarder.linkLost(peer.index, peer.name);
     this.#context.control.unlinked(peer.name);
+    this.#liveness.linkLost(peer);
   }
 
   #onRejected(peer: Peer, error: KeyvalError): void {
@@ -348,10 +352,31 @@ export class Links {
       return;
     }
     const silentMs = Math.round(nowMs - peer.heardAtMs);
-    if (silentMs > GIVE_UP_MS) return peer.control.destroy();
+    if (silentMs > GIVE_UP_MS) return disconnect(peer);
+    if (silentMs > PROBE_AFTER_MS && !this.#stopped && !this.#probed.has(peer)) void this.#replaceIfForgotten(peer);
     if (silentMs > SILENCE_MS) this.#setState(peer, 'silent', `silent for ${silentMs} ms`);
     else if (peer.state === 'silent') this.#setState(peer, 'up', '');
     if (peer.control.frames.queuedBytes <= FRAME_LENGTH_MAX) this.#dataPlane.leases.sendHeartbeat(peer, peer.control);
+  }
+
+  /**
+   * Reconnects if a peer accepts a new login while its connections stay silent, which means that a firewall or NAT has
+   * forgotten them. The probe logs in as a client, because a peer login would also replace connections that are only slow.
+   */
+  async #replaceIfForgotten(peer: Peer): Promise<void> {
+    const context = this.#context;
+    // A large frame can take seconds on a thin link, so any byte counts.
+    const isSilent = (): boolean =>
+      context.touch() - Math.max(peer.heardAtMs, peer.control?.heardAtMs ?? 0, peer.bulk?.heardAtMs ?? 0) >
+      PROBE_AFTER_MS;
+    if (!isSilent()) return;
+    this.#probed.add(peer);
+    const reply = await probeAddress(peer.address, context, this.#connections).catch(() => null);
+    await delay(context.ports.timers, PROBE_GRACE_MS);
+    this.#probed.delete(peer);
+    if (reply === null || this.#stopped || !isSilent()) return;
+    context.log.write('warn', 'replacing silent connections', { peer: peer.name });
+    disconnect(peer);
   }
 
   /**
@@ -369,6 +394,11 @@ export class Links {
     this.#stopped = true;
     for (const dialers of this.#dialers.values()) for (const dialer of dialers) dialer.stop();
   }
+}
+
+function disconnect(peer: Peer): void {
+  peer.bulk?.destroy();
+  peer.control?.destroy();
 }
 
 type OtherNode = Pick<Welcome, 'version' | 'incarnation' | 'nodeId' | 'clusterId'>;

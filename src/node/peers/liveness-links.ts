@@ -23,6 +23,7 @@ export class LivenessLinks implements FrameHandler {
   readonly #handler: Pick<FrameHandler, 'closed'>;
   /** The peer list and identity that were last passed to the liveness thread, used to detect changes. */
   #sent = '';
+  readonly #lost: WeakSet<Peer> = new WeakSet();
   #stopped = false;
 
   /** @param handler notified when a liveness connection closes, like for any other peer connection */
@@ -42,12 +43,21 @@ export class LivenessLinks implements FrameHandler {
     if (liveness === undefined || this.#stopped) return;
     liveness.ticked();
     if (!this.#context.idle.isMaintenanceDue) return;
-    const addresses = this.#context.peers.filter(({ control }) => control !== null).map(({ name }) => name);
+    const linked = this.#context.peers.filter((peer) => !this.#lost.delete(peer) && peer.control !== null);
+    const addresses = linked.map(({ name }) => name);
     const fields = hello();
     const news = `${fields.peer?.clusterId} ${fields.clusterVersion} ${addresses.join(' ')}`;
     if (news === this.#sent) return;
     this.#sent = news;
     liveness.peers(addresses, fields);
+  }
+
+  /**
+   * Omits a peer from the next update, so that the thread reconnects. Whatever broke the control connection may have
+   * broken the idle liveness connection too, and the thread would not notice.
+   */
+  linkLost(peer: Peer): void {
+    this.#lost.add(peer);
   }
 
   /** Stops the liveness thread, so that the shutdown is not reported as a stall. */

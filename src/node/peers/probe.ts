@@ -8,14 +8,14 @@ import { formatAddress } from '../../base/address.ts';
 import type { Address, Channel } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { Role, type Welcome } from '../../protocol/hello-codec.ts';
-import { CLIENT_FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
+import { CLIENT_FRAME_LENGTH_MAX, PEER_CONNECT_TIMEOUT_MS } from '../../protocol/limits.ts';
 import { Caller } from '../../protocol/login.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
 import type { Connections } from '../connection/connections.ts';
 import type { NodeContext } from '../context.ts';
 
 /** The timeout for connecting, and separately for the login. */
-const PROBE_MS = 2000;
+const PROBE_MS = PEER_CONNECT_TIMEOUT_MS;
 
 /** The identity that a probed node reports. */
 export type ProbeReply = Pick<Welcome, 'address' | 'nodeId' | 'clusterId'>;

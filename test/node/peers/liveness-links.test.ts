@@ -196,6 +196,8 @@ test('the main thread notifies the health-check thread of each timer tick, of pe
   t.deepEqual(tick(''), ['ticked', 'a:1 of ']);
   t.deepEqual(tick(''), ['ticked']);
   t.deepEqual(tick('c1'), ['ticked', 'a:1 of c1']);
+  links.linkLost(peers[0] as Peer);
+  t.deepEqual([...tick('c1'), ...tick('c1')], ['ticked', ' of c1', 'ticked', 'a:1 of c1'], 'the thread reconnects');
   up.control = null;
   t.deepEqual(tick('c1'), ['ticked', ' of c1']);
   links.stop();
