@@ -13,7 +13,7 @@ import { type Codec, stringCodec } from './input/codecs.ts';
 import type { Fence } from './input/fence.ts';
 import type { Key } from './input/key-buffer.ts';
 import { type LockOptions, type LockSettings, lockSettings } from './input/lock-options.ts';
-import { type ClientSettings, withLease } from './input/options.ts';
+import { type ClientSettings, DEFAULT_TIMEOUT_MS, withLease } from './input/options.ts';
 import { type Flow, Flows, runOutsideFlow } from './locks/flows.ts';
 import type { HeldLock } from './locks/held-lock.ts';
 import { LeaseSessions } from './locks/lease-sessions.ts';
@@ -153,6 +153,13 @@ export class ClientCore<V> {
     return session;
   }
 
+  #adaptDefaultTimeout(): void {
+    const timeoutMs = DEFAULT_TIMEOUT_MS + this.dispatcher.availability.allowanceMs;
+    if (!this.settings.isTimeoutDefault || timeoutMs === this.settings.timeoutMs) return;
+    this.settings = { ...this.settings, timeoutMs };
+    this.#defaultLockSettings = lockSettings(NO_OPTIONS, this.settings);
+  }
+
   #onLeaseLowered(): void {
     if (this.sessionLeaseMs === this.settings.leaseMs) return;
     this.settings = withLease(this.settings, this.sessionLeaseMs);
@@ -193,6 +200,7 @@ export class ClientCore<V> {
   };
 
   #onLinkChanged(link: NodeLink, state: StatusEvent['state'], error: KeyvalError | null): void {
+    this.#adaptDefaultTimeout();
     const { endpoint, relayedBy } = link;
     const relay = state === 'connected' && relayedBy !== null ? { relayedBy } : {};
     this.#client.emit('status', { endpoint, state, ...(error === null ? {} : { error }), ...relay });
@@ -348,7 +356,8 @@ export class ClientCore<V> {
     for (const session of this.#sessions) session.closingTime = this.closingTime;
     await this.#sessions.close();
     // The deadline of a request is checked only periodically, so part of the timeout stays in reserve.
-    const leftMs = (): number => Math.min(CLOSE_TIMEOUT_MS, this.closingTime.leftMs(4 / 5));
+    const leftMs = (): number =>
+      Math.min(CLOSE_TIMEOUT_MS + this.dispatcher.availability.allowanceMs, this.closingTime.leftMs(4 / 5));
     // Mark the locks as lost first, because other clients can acquire them as soon as the session ends.
     this.#locks.close();
     const leaving = this.#keepAlive.leave(leftMs(), (partitions) => this.#locks.onSessionClosed(partitions));

@@ -21,7 +21,7 @@ export interface ClusterIdentity {
 }
 
 /** The timeout of the status queries and pings at the start and end of the command. */
-const PROBE_MS = 2000;
+const PROBE_MS = 3000;
 
 type DetectorClient = Pick<BytesClient, 'admin' | 'incarnations' | 'status' | 'ping' | 'on' | 'off'>;
 

@@ -7,7 +7,7 @@ import { note } from '../shared/streams.ts';
 import { bytesText } from '../shared/table.ts';
 
 /** A node that does not report its memory within this time is left out of the estimate. */
-const STATUS_TIMEOUT_MS = 2000;
+const STATUS_TIMEOUT_MS = 3000;
 
 export interface RemovalFacts {
   readonly members: readonly Pick<MemberFacts, 'address' | 'role' | 'health' | 'replicas' | 'leavesWith'>[];

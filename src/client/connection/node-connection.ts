@@ -64,6 +64,9 @@ export class NodeConnection implements ChannelHandler {
   readonly route: Route;
   /** The receiver of incoming frames. Null until the login has succeeded. */
   reader: ConnectionReader | null = null;
+  /** The duration of the fastest step of connecting and logging in. Any one step may include a pause of either process. */
+  roundTripMs: number = Number.POSITIVE_INFINITY;
+  #stepStartedMs = 0;
   readonly #parts: ConnectionParts;
   readonly #decoder: FrameDecoder = new FrameDecoder();
   readonly #password: PasswordLogin | null;
@@ -97,6 +100,7 @@ export class NodeConnection implements ChannelHandler {
     const { endpoint } = this.route;
     const { ports, options } = this.#parts;
     const address = parseEndpoint(endpoint);
+    this.#stepStartedMs = ports.clock.monotonicMs();
     try {
       if (address === null) throw new Error('invalid address; expected host:port');
       this.#dialling = new AbortController();
@@ -111,10 +115,17 @@ export class NodeConnection implements ChannelHandler {
     }
   }
 
+  #endStep(): void {
+    const nowMs = this.#parts.ports.clock.monotonicMs();
+    this.roundTripMs = Math.min(this.roundTripMs, nowMs - this.#stepStartedMs);
+    this.#stepStartedMs = nowMs;
+  }
+
   #begin(channel: Channel): ChannelHandler {
     const { ports, options } = this.#parts;
     this.#dialling = null;
     this.#channel = channel;
+    this.#endStep();
     this.#queue = new WriterQueue(channel, ports.turn);
     if (this.#events === null) {
       channel.destroy();
@@ -161,6 +172,7 @@ export class NodeConnection implements ChannelHandler {
   }
 
   #logIn(decoder: FrameDecoder, events: LoginEvents): void {
+    this.#endStep();
     let welcome: Welcome | null = null;
     try {
       if (decoder.opcode === CHAL && this.#password !== null) return this.#prove(this.#password, decoder);

@@ -71,6 +71,8 @@ export class NodeLink implements ConnectionReader {
   relayedBy: string | null = null;
   /** The monotonic time at which data was last received from the node, in milliseconds. */
   lastReceivedAtMs = 0;
+  /** The round-trip time that was measured at the last login. */
+  roundTripMs = 0;
   readonly #parts: ConnectionParts;
   readonly #owner: LinkOwner;
   readonly #retryBackoff: Backoff;
@@ -204,6 +206,7 @@ export class NodeLink implements ConnectionReader {
     this.lastError = null;
     this.incarnation = hexOf(welcome.incarnation);
     this.version = welcome.version;
+    this.roundTripMs = connection.roundTripMs;
     this.clusterId = welcome.clusterId;
     this.commanderAtLogin = welcome.commander;
     this.relayedBy = welcome.relayedBy ?? null;

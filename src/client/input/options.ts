@@ -37,6 +37,7 @@ import { type UserLogin, userLoginOf } from './user-login.ts';
 export type ReadMode = 'strict' | 'lease' | 'cached' | 'stale';
 
 export const DEFAULT_LEASE_MS = 10_000;
+export const DEFAULT_TIMEOUT_MS = 5000;
 export const CONNECT_TIMEOUT_MS = 5000;
 
 /** Selects which threads renew lock leases. See {@link ConnectOptions.renewal}. */
@@ -51,7 +52,7 @@ export interface ConnectOptions<V = string> {
   readonly codec?: 'string' | 'buffer' | 'json' | Codec<V>;
   /**
    * The default timeout of each request, in milliseconds. The default is 5000. It does not limit the wait for a busy
-   * lock.
+   * lock. The default grows to at most 9000 if the round trip to every node exceeds 100 ms.
    */
   readonly timeoutMs?: number;
   /** How long `connect` waits for the first node to accept the connection, in milliseconds. The default is 5000. */
@@ -233,7 +234,7 @@ export function clientSettings<V>(
   return {
     endpoints: addresses,
     codec: codecOf(options.codec),
-    timeoutMs: positive('timeoutMs', options.timeoutMs ?? 5000),
+    timeoutMs: positive('timeoutMs', options.timeoutMs ?? DEFAULT_TIMEOUT_MS),
     connectTimeoutMs: positive('connectTimeoutMs', options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS),
     startOffline: options.startOffline ?? false,
     failFast: options.failFast ?? false,

@@ -150,10 +150,11 @@ async function campaignWithin<V>(
   scope.endOn(options.signal);
   if (waitMs === 0) return await scope.retry(() => campaign(core, name, value, options), untilMs);
   const errorAfter = (last: unknown): KeyvalError => (lacksMemory(last) ? last : unavailableError(failure, last));
-  scope.endAfter(waitMs + GRACE_MS, () => errorAfter(scope.lastOutage));
+  const { allowanceMs } = core.dispatcher.availability;
+  scope.endAfter(waitMs + GRACE_MS + allowanceMs, () => errorAfter(scope.lastOutage));
   const attempt = (): Promise<Lock<V>> => {
     const leftMs = Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
-    const timeoutMs = Math.min(core.settings.timeoutMs, leftMs + GRACE_MS / 2);
+    const timeoutMs = Math.min(core.settings.timeoutMs, leftMs + GRACE_MS / 2 + allowanceMs);
     return campaign(core, name, value, { ...options, waitMs: leftMs, timeoutMs, signal: scope.signal });
   };
   try {

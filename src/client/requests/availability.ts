@@ -19,6 +19,10 @@ import type { Session } from './session.ts';
 
 /** An interruption that lasts this long is an outage and not a failover. */
 export const OUTAGE_MS = 2500;
+/** The number of round trips that a failover, or a connection and its first lock, can take. */
+const ALLOWED_ROUND_TRIPS = 10;
+/** The fixed timeouts already cover round trips up to `covered`. `supported` limits how far they are extended. */
+const ROUND_TRIP_MS = { covered: 100, supported: 500 } as const;
 const CHECK_MS = 100;
 /** The interval between probes of a primary that serves all its partitions. Any other is probed at each check. */
 const PROBE_MS = 400;
@@ -52,6 +56,8 @@ interface Probes {
 export class Availability {
   /** True while a node is connected and has not been silent for as long as an outage. */
   isConnected = false;
+  /** The time to add to the client's default timeouts if even the nearest node is far away. It is 0 on a LAN. */
+  allowanceMs = 0;
   readonly #parts: AvailabilityParts;
   readonly #probes: Map<NodeLink | null, Probes> = new Map();
   /** The time since which no node has responded. */
@@ -59,6 +65,8 @@ export class Availability {
   /** For each partition, the last time at which a primary was known to serve it. */
   #servedAtMs: Float64Array = new Float64Array(0);
   #timer: TimerHandle | null = null;
+  /** The shortest round trip to any node so far. */
+  #roundTripMs: number = ROUND_TRIP_MS.supported;
   #checkedAtMs = 0;
   /** The time since which the checks have run without a pause. */
   #observedSinceMs: number = Number.NEGATIVE_INFINITY;
@@ -104,14 +112,20 @@ export class Availability {
   }
 
   #isOutage(sinceMs: number, nowMs: number): boolean {
-    return nowMs - Math.max(sinceMs, this.#observedSinceMs) >= OUTAGE_MS;
+    return nowMs - Math.max(sinceMs, this.#observedSinceMs) >= OUTAGE_MS + this.allowanceMs;
   }
 
   /** Call this when the routing table has changed, or with the link whose connection has opened or closed. */
   onRoutesChanged(link: NodeLink | null): void {
     if (this.#isStopped) return;
     this.#probes.delete(link);
+    if (link?.up) this.#onRoundTrip(link.roundTripMs);
     this.#update(this.#now());
+  }
+
+  #onRoundTrip(tookMs: number): void {
+    this.#roundTripMs = Math.min(this.#roundTripMs, Math.ceil(tookMs));
+    this.allowanceMs = ALLOWED_ROUND_TRIPS * Math.max(0, this.#roundTripMs - ROUND_TRIP_MS.covered);
   }
 
   #update(nowMs: number): void {
@@ -172,6 +186,7 @@ export class Availability {
       for (const partition of probes.served) this.#servedAtMs[partition] = link.lastReceivedAtMs;
     };
     const onReply = (body: unknown): void => {
+      this.#onRoundTrip(link.lastReceivedAtMs - nowMs);
       const { elsewhere } = decodeKeepReply(body as Uint8Array);
       settle((partition) => !elsewhere.has(partition));
     };

@@ -12,7 +12,10 @@ import type { RequestParts } from './dispatcher.ts';
 import type { Operation } from './operation.ts';
 import { SWEEP_MS } from './pause-detector.ts';
 
-/** How long a read that any replica can serve waits for one node before it is sent to another. */
+/**
+ * How long a read that any replica can serve waits for the first node before it is sent to another. Each attempt waits
+ * this much longer than the previous one, because all nodes may be far away.
+ */
 const REPLICA_TIMEOUT_MS = 300;
 
 export class Deadlines {
@@ -107,7 +110,10 @@ export class Deadlines {
         // An earlier timeout in this loop has ended the request.
         if (link.pending.get(operation.messageId) !== operation) continue;
         if (operation.deadlineMs <= now) this.#expireSent(link, operation);
-        else if (operation.chosenReplica !== null && operation.sentAtMs + REPLICA_TIMEOUT_MS <= now)
+        else if (
+          operation.chosenReplica !== null &&
+          operation.sentAtMs + operation.attempts * REPLICA_TIMEOUT_MS <= now
+        )
           this.#retryOnOtherReplica(link, operation);
       }
     }

@@ -29,7 +29,8 @@ export class Requester<V> {
   /** Takes each finished request. For a client this is its core, so that a request passes through no further call. */
   readonly target: Pick<ClientCore<unknown>, 'submit'>;
   readonly #defaultReadFlags: number;
-  readonly #timeoutMs: number;
+  /** Null for the default timeout, which the core adapts to the round-trip time. */
+  readonly #timeoutMs: number | null;
   readonly #clock: Clock;
 
   /** @param isView True if the settings differ from the core's, so that each request has to carry them. */
@@ -37,7 +38,7 @@ export class Requester<V> {
     this.core = core;
     this.settings = settings;
     this.#defaultReadFlags = settings.readFlags;
-    this.#timeoutMs = settings.timeoutMs;
+    this.#timeoutMs = settings.isTimeoutDefault ? null : settings.timeoutMs;
     this.#clock = core.dispatcher.ports.clock;
     const submit = (operation: Operation, signal: AbortSignal | undefined): void => {
       if (operation.opcode === op.GETK) operation.codec = settings.codec;
@@ -52,7 +53,7 @@ export class Requester<V> {
    * @throws KeyvalError KV_USAGE if `timeoutMs` is not positive.
    */
   deadline(options: RequestOptions | undefined, nowMs: number = this.#clock.monotonicMs()): number {
-    const timeoutMs = options?.timeoutMs ?? this.#timeoutMs;
+    const timeoutMs = options?.timeoutMs ?? this.#timeoutMs ?? this.core.settings.timeoutMs;
     if (!(timeoutMs > 0)) throw usage(`timeoutMs must be greater than 0, got ${timeoutMs}`);
     return nowMs + timeoutMs;
   }
