@@ -56,3 +56,18 @@ test('the printed command for replaying a seed includes every option that differ
   const command = replayCommand(7, { ...DEFAULT_MIX, nodes: 3, combine: 'idle' });
   t.is(command, 'npm run simulate -- --replay 7 --nodes 3 --combine idle');
 });
+
+test('an option of --sick fixes one choice and leaves the others to the seed', (t) => {
+  const mix = { ...DEFAULT_MIX, sick: 'all' } as const;
+  const run = runOptions(1, mix);
+  t.deepEqual(runOptions(1, { ...mix, size: 77, nodes: 4 }), { ...run, nodes: 4, sick: { ...run.sick, size: 77 } });
+  t.is(replayCommand(1, { ...mix, size: 77 }), 'npm run simulate -- --replay 1 --sick all --size 77');
+});
+
+test('options that a run with or without --sick cannot honor are rejected', (t) => {
+  const mix = { ...DEFAULT_MIX, sick: 'loss' } as const;
+  t.throws(() => runOptions(1, { ...DEFAULT_MIX, size: 5 }), { message: /--size cannot be used without --sick/ });
+  t.throws(() => runOptions(1, { ...mix, drill: 'zones' }), { message: /--drill cannot be used with --sick/ });
+  t.throws(() => runOptions(1, { ...mix, size: 100 }), { message: /--size must be below 100/ });
+  t.throws(() => runOptions(1, { ...mix, nodes: 2 }), { message: /needs 3 to 5 nodes/ });
+});

@@ -145,5 +145,7 @@ function advanceServingStats(before: ServingStats, { seat, partition }: PrimaryE
 
 function isServed({ process, node }: Seat, { writable, lease }: PartitionPrimary): boolean {
   if (node?.context.stopping) return false; // It accepts no lock requests and expires no sessions (S30).
-  return process?.state === 'running' && writable && lease.untilMs > process.clock.monotonicMs();
+  if (process?.state !== 'running' || !writable) return false;
+  const nowMs = process.clock.monotonicMs();
+  return lease.contactUntilAsOf(nowMs) > nowMs;
 }

@@ -9,6 +9,7 @@
 import { pushAll } from '../../../src/base/arrays.ts';
 import type { StoreChoice } from '../../../src/cluster/map-store.ts';
 import { removalText } from '../../../src/node/control/removal-notices.ts';
+import { majorityOf } from '../../../src/raft/quorum.ts';
 import { judgeHistory } from '../../../src/testing/checkers/index.ts';
 import { formatVerdict } from '../../../src/testing/checkers/report.ts';
 import { FaultRunner } from '../../../src/testing/cluster/fault-runner.ts';
@@ -168,6 +169,12 @@ export function plannedFaults(options: RunOptions): readonly Fault[] {
   return new Scenario(options).faults;
 }
 
+/** Changes the size of a cluster. If its nodes discover each other, they still wait for a majority or for all. */
+function withNodes(chosen: ClusterSettings, nodes: number): ClusterSettings {
+  const expect = chosen.expect === 0 ? 0 : Math.min(nodes, Math.max(chosen.expect, majorityOf(nodes)));
+  return { ...chosen, nodes, expect };
+}
+
 class Scenario {
   readonly #world: World;
   readonly #cluster: SimCluster;
@@ -253,7 +260,7 @@ class Scenario {
     if (this.#ingredients !== null)
       return combinedSettings(this.#world.random('combined'), this.#ingredients, chosen, nodes);
     if (this.#sick !== null) return sickSettings(this.#sick, { ...chosen, nodes: nodes ?? 3 });
-    if (this.#drill === null) return { ...chosen, nodes: nodes ?? chosen.nodes };
+    if (this.#drill === null) return withNodes(chosen, nodes ?? chosen.nodes);
     return drillSettings(this.#drill, chosen, nodes ?? pick(this.#world.random('drill size'), this.#drill.nodes));
   }
 

@@ -3,7 +3,7 @@
  * sicknesses.ts hold, no lock is lost, no healthy node is set aside, and two replicas stay in sync. Some runs then kill
  * a second node. After the fault, every node must return.
  */
-import type { ClusterMap, MapMember } from '../../../src/cluster/cluster-map.ts';
+import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
@@ -87,7 +87,7 @@ export class SickRun extends RunPart {
   get #healthProblem(): string | null {
     const problem = healthProblemOf(this.cluster);
     if (problem !== null) return problem;
-    const aside = this.#map.members.find((member) => asideReasonOf(member) !== null);
+    const aside = this.#map.members.find((member) => member?.aside !== undefined);
     return aside ? `${aside.address} is set aside` : null;
   }
 
@@ -134,8 +134,8 @@ export class SickRun extends RunPart {
     world.schedule(null, WATCH_MS, () => this.#watchMap(site, startMs, map));
     if (map === checked) return;
     for (const seat of this.cluster.seats) {
-      const reason = asideReasonOf(map.members[this.#slotOf(seat)] ?? null);
-      if (reason === null || this.#setAside.has(seat.host)) continue;
+      const reason = map.members[this.#slotOf(seat)]?.aside?.reason;
+      if (reason === undefined || this.#setAside.has(seat.host)) continue;
       this.#setAside.add(seat.host);
       this.#figures.push(`set aside (${reason}) after ${Math.round(world.nowMs - startMs)} ms`);
       if (seat !== this.#killed && !this.#sickness.suspects.some((suspect) => site[suspect] === seat))
@@ -208,10 +208,6 @@ export class SickRun extends RunPart {
     this.#figures.push(`healthy ${Math.round(world.nowMs - endMs)} ms after the fault`);
     if (this.#killed === null) this.#checkLocks();
   }
-}
-
-function asideReasonOf(member: (MapMember & { aside?: { reason: string } }) | null): string | null {
-  return member?.aside?.reason ?? null;
 }
 
 /** Makes the commander hand over to `to`, by hiding its other peers while it chooses a successor. */
