@@ -8,7 +8,7 @@
  *     replace-after / 6    the partition has fewer than `min` replicas in sync, so its writes are blocked
  *     replace-after        the normal case
  *     10 × replace-after   a zone or a third of the members failed together, which usually means a network outage
- *     no delay             an operator is removing the member
+ *     no delay             an operator is removing the member, or write-through storage now depends on a hung disk
  *
  * A replica is reassigned only when copying can start, so a member that returns after a minute still has most of its
  * assignments. The partitions with the fewest live replicas go first (H4).
@@ -19,7 +19,16 @@ import { HEALING_VERSION } from '../base/versions.ts';
 import { Absences, type Absentee } from './absence.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER, scaledLimit } from './cluster-map.ts';
 import type { RetargetCommand } from './commands.ts';
-import { dataMembers, electorateOf, isFlapping, isUpDataMember, learnersOf, memberIn, minOf } from './electorate.ts';
+import {
+  dataMembers,
+  electorateOf,
+  isFlapping,
+  isUpDataMember,
+  learnersOf,
+  memberIn,
+  minOf,
+  severityOf,
+} from './electorate.ts';
 import { StalledRemoval } from './placing.ts';
 
 /** The default for `replace-after`, the time that a member may be down before its replicas are reassigned. */
@@ -62,7 +71,8 @@ export class Healing {
     const absentees = this.#absences.update(clusterMap, nowMs, unixMs);
     const leavers = clusterMap.members.filter((member): member is MapMember => member?.drainTo != null);
     const isUrgent = (one: Absentee): boolean => isAwayFor(one, clusterMap, URGENT_FRACTION);
-    if (leavers.length === 0 && !absentees.some(isUrgent)) return [];
+    const hasHungDisk = absentees.length > 0 && clusterMap.members.some((member) => member?.aside?.reason === 'disk');
+    if (leavers.length === 0 && !absentees.some(isUrgent) && !hasHungDisk) return [];
     const vacancies = vacanciesOf(clusterMap, absentees);
     if (vacancies.length > 0) return new Assignment(clusterMap, unixMs, withoutStore).give(vacancies);
     return absentees.length === 0 ? this.#stalledRemoval.commands(clusterMap, nowMs, withoutStore) : [];
@@ -92,7 +102,7 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
     const isFree = (slot: number): boolean => {
       const absentee = away.get(slot);
       if (absentee === undefined) return memberIn(clusterMap, slot)?.drainTo != null;
-      if (absentee.member.drainTo !== null) return true;
+      if (absentee.member.drainTo !== null || dependsOnHungDisk(clusterMap, partition)) return true;
       return isAwayFor(
         absentee,
         clusterMap,
@@ -109,6 +119,14 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
   }
   const rank = ({ alive, from }: Vacancy): number => alive + (away.has(from.slot) ? 0 : NO_MEMBER);
   return vacancies.sort((one, other) => rank(one) - rank(other) || one.index - other.index);
+}
+
+/** Returns true if the partition's writes wait for a member that is set aside because it cannot store them (S12). */
+function dependsOnHungDisk(clusterMap: ClusterMap, partition: MapPartition): boolean {
+  if (clusterMap.store?.kind !== 'local' || clusterMap.store.mode !== 'through') return false;
+  const up = partition.target.filter((slot) => isUpDataMember(clusterMap, slot));
+  const working = up.filter((slot) => memberIn(clusterMap, slot)?.aside?.reason !== 'disk');
+  return working.length < Math.min(up.length, minOf(clusterMap, partition));
 }
 
 /**
@@ -174,7 +192,7 @@ class Assignment {
       if (learnersOf(this.#clusterMap, partition).length > 0) continue; // Copy to one new replica at a time.
       const to = this.#successor(partition, from);
       if (to === NO_MEMBER) continue;
-      if (!partition.isr.includes(to)) {
+      if (!partition.isr.includes(to) && !dependsOnHungDisk(this.#clusterMap, partition)) {
         if ((this.#copiesOut.get(primary) ?? 0) >= outMax || (this.#copiesIn.get(to) ?? 0) >= inMax) continue;
         this.#countCopy(primary, to);
       }
@@ -188,8 +206,8 @@ class Assignment {
   /**
    * Returns the slot of the best member to take over the replica of `from`, or NO_MEMBER if there is none (H6). In
    * order of priority, it prefers the successor that the operator named, a member with the cluster's store (S27), one
-   * that already holds the partition, one in a different zone, one that completes an existing member set, and the one
-   * with the fewest replicas.
+   * that is not set aside, one that already holds the partition, one in a different zone, one that completes an
+   * existing member set, and the one with the fewest replicas.
    */
   #successor(partition: MapPartition, from: MapMember): number {
     const { target } = partition;
@@ -202,6 +220,7 @@ class Assignment {
     const rank = ({ slot, zone }: MapMember): readonly number[] => [
       slot === from.drainTo ? 0 : 1,
       this.#withoutStore.includes(slot) ? 1 : 0,
+      severityOf(this.#clusterMap, slot),
       holders.includes(slot) ? 0 : 1,
       zone !== '' && zones.has(zone) ? 1 : 0,
       this.#sets.has(setKeyOf([...rest, slot])) ? 0 : 1,
