@@ -7,6 +7,11 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations: { summary: '{{ $labels.instance }} is not responding.' }
+      - alert: KeyvalNodeSick
+        expr: max by (job, member, reason, action) (keyval_cluster_sick_member_round_trip_seconds)
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: '{{ $labels.member }} is sick (reason: {{ $labels.reason }}, round trip: {{ $value | humanizeDuration }}, action: {{ $labels.action }}). Run keyval status for the remedy.' }
       - alert: KeyvalNoCommander
         expr: max by (job) (keyval_is_commander) == 0
         for: 30s
@@ -21,7 +26,7 @@ groups:
         expr: max by (job) (keyval_cluster_partitions{state="incomplete"}) > 0
         for: 15m
         labels: { severity: warning }
-        annotations: { summary: 'Some partitions have too few replicas and are not recovering. Add a node or memory.' }
+        annotations: { summary: 'Some partitions have too few replicas and are not recovering. Repair any sick node, or add a node or memory.' }
       - alert: KeyvalMemoryNearlyFull
         expr: (keyval_memory_unevictable_bytes or keyval_memory_used_bytes) / (keyval_memory_limit_bytes > 0) > 0.85
         for: 5m

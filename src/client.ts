@@ -123,6 +123,7 @@ export type {
   RecoveryAnswer,
   ReformAnswer,
   SettingsChange,
+  SickMember,
   StatusAnswer,
   TransferAnswer,
 } from './protocol/cluster-facts.ts';

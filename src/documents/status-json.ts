@@ -13,6 +13,8 @@ export const WARNING_SEVERITIES = {
   'no-commander': 'warning',
   'node-down': 'warning',
   'node-slow': 'warning',
+  'node-set-aside': 'warning',
+  'node-late': 'warning',
   'under-replicated': 'warning',
   'memory-high': 'warning',
   'memory-lacking': 'warning',
@@ -89,12 +91,18 @@ export const STATUS_SHAPES = {
     clients: 'count | null',
     counters: 'counters | null',
   },
+  /** `SickMember` in protocol/cluster-facts.ts explains the fields. */
+  aside: { reason: ['latency', 'leases', 'flapping', 'disk'], roundTripMs: 'number', sinceMs: 'number' },
   node: {
     address: 'text',
     zone: 'text',
     role: ['data', 'witness', 'standby'],
     /** `unreachable` means that the cluster map lists the node as up, but the serving node receives no heartbeats. */
     state: ['up', 'down', 'leaving', 'unreachable', 'joining'],
+    /** Null unless the node is set aside. */
+    aside: 'aside | null',
+    /** The typical round-trip time from the serving node. Null for that node, and if it has no current measurement. */
+    roundTripMs: 'number | null',
     isCommander: 'flag',
     isVoter: 'flag',
     /** `inSync` includes the partitions of which the node is the primary. */

@@ -97,6 +97,11 @@ export interface SettingsChange {
    * cluster version 6.
    */
   readonly storeMergeMs?: number;
+  /**
+   * What the cluster does about a node whose only fault is its latency. New clusters set it aside, and upgraded ones
+   * warn. Use `ignore` if a replica is far away on purpose. It needs cluster version 7.
+   */
+  readonly slowNodes?: 'set-aside' | 'warn' | 'ignore';
 }
 
 /** A request to remove a member from the cluster. The member's replicas are first moved to other members. */
@@ -208,6 +213,8 @@ export interface ClusterSummary {
     readonly eviction?: string;
     /** Nodes older than version 6 omit it, and merge immediately. */
     readonly storeMergeMs?: number;
+    /** `set-aside`, `warn` or `ignore`. Nodes older than version 7 omit it. */
+    readonly slowNodes?: string;
     /** The settings that an operator has set explicitly, out of `min`, `on-loss` and `replace-after`. */
     readonly asked?: readonly string[];
   };
@@ -222,6 +229,22 @@ export interface ClusterSummary {
    * zones. Older nodes omit this field.
    */
   readonly criticalZones?: readonly string[];
+  /** The members that the commander has found to be sick. The field is omitted if there are none. */
+  readonly sick?: readonly SickMember[];
+}
+
+/** A member that is running, but much slower or less reliable than the others. */
+export interface SickMember {
+  /** The member's advertised address. */
+  readonly address: string;
+  /** The member replies late, its read leases keep lapsing, its links keep failing, or its disk hangs. */
+  readonly reason: 'latency' | 'leases' | 'flapping' | 'disk';
+  /** True if requests no longer wait for the member, and false if the cluster only warns about it. */
+  readonly isAside: boolean;
+  /** The member's round-trip time when the commander found the reason, or the duration of one of its stalls. */
+  readonly roundTripMs: number;
+  /** The Unix time in milliseconds of the commander's decision. */
+  readonly sinceMs: number;
 }
 
 /** The reply to a request for the cluster's status. */
@@ -339,6 +362,8 @@ export interface SettingsAnswer {
   readonly eviction?: string;
   /** Repeats the `storeMergeMs` of the request, which a node older than version 6 ignores. */
   readonly storeMergeMs?: number;
+  /** Repeats the `slowNodes` of the request, which a node older than version 7 ignores. */
+  readonly slowNodes?: string;
 }
 
 /** An alias of `RecoveryAnswer`, retained for compatibility. */

@@ -15,7 +15,16 @@ function node(
   const counters = { reads, writes: 0, lockRequests: 0, errors: 0, latency: histogram, lockWaits: histogram };
   const memory = { usedBytes: 0, maxBytes: 0, state: null, eviction: 'none' };
   return {
-    ...{ address, zone: '', role: 'data', state: 'up', isCommander: false, isVoter: true },
+    ...{
+      address,
+      zone: '',
+      role: 'data',
+      state: 'up',
+      isCommander: false,
+      isVoter: true,
+      aside: null,
+      roundTripMs: null,
+    },
     partitions: { primary: 1, inSync: 2, catchingUp: 0 },
     report: {
       version: '',

@@ -117,6 +117,13 @@ const clusterSettings: readonly ClusterSetting[] = [
     },
     shown: ({ storeMergeMs }) => (storeMergeMs ? `${storeMergeMs / MS_PER_SECOND}s` : 'immediate'),
   },
+  {
+    name: 'slow-nodes',
+    rule: 'set-aside, warn or ignore',
+    summary: 'what to do about a node that replies much later than the others',
+    change: oneOf(['set-aside', 'warn', 'ignore'], (slowNodes) => ({ slowNodes })),
+    shown: ({ slowNodes = '-' }) => slowNodes,
+  },
 ];
 
 /**

@@ -13,6 +13,7 @@ import {
   criticalZoneText,
   NO_COMMANDER,
   obstacleText,
+  sickProblems,
   upgradeLines,
   upNodes,
 } from '../../client/admin/health.ts';
@@ -20,7 +21,7 @@ import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';
-import { fittedTable, joinParagraphs } from '../shared/table.ts';
+import { fittedTable, joinParagraphs, reportWidth, wrapLines } from '../shared/table.ts';
 import { nonZero, orDash, timestampText } from './text.ts';
 
 export const statusAction: Action = {
@@ -76,6 +77,7 @@ export function statusText(views: readonly ClusterView[], found: ClusterStatus |
     fittedTable([HEADINGS, ...views.map(rowOf)], OPTIONAL_COLUMNS),
     upgradeText(views),
     problemsText(views),
+    wrapLines(sickText(best), reportWidth()),
     obstacles.join('\n'),
   ]);
 }
@@ -118,6 +120,12 @@ function headline(best: StatusAnswer | null, serving: number | null): string {
   for (const zone of cluster.criticalZones ?? [])
     lines.push(`${criticalZoneText(zone)}; add a witness in a third zone`);
   return lines.join('\n');
+}
+
+/** Returns a line for each sick member. */
+export function sickText(best: StatusAnswer | null): string {
+  const problems = best?.cluster ? sickProblems(best.cluster) : [];
+  return problems.map(({ text, fix }) => `${text}; ${fix.replaceAll('`', '')}`).join('\n');
 }
 
 function upgradeText(views: readonly ClusterView[]): string {

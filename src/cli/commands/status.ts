@@ -19,7 +19,7 @@ import {
 import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import type { ReadProgress, SpreadMs } from '../../protocol/node-facts.ts';
-import { bestView } from '../cluster/status.ts';
+import { bestView, sickText } from '../cluster/status.ts';
 import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
@@ -67,12 +67,12 @@ export const status: Command = {
 };
 
 /**
- * Returns the JSON fields for the commander (Raft leader) and for the number of node failures that the cluster
- * tolerates. A field is null if no node reports it.
+ * Returns the JSON fields for the commander (Raft leader), any sick members and the number of node failures that the
+ * cluster tolerates. A field is null if no node reports it.
  */
 function faultToleranceFields(best: StatusAnswer | null): Document {
-  const { canLose = null, goesOnWithout = null } = best?.cluster ?? {};
-  return { commander: best?.node.commander || null, canLose, goesOnWithout };
+  const { canLose = null, goesOnWithout = null, sick } = best?.cluster ?? {};
+  return { commander: best?.node.commander || null, canLose, goesOnWithout, ...(sick && { sick }) };
 }
 
 function faultToleranceText(best: StatusAnswer | null): string {
@@ -100,6 +100,7 @@ export function statusText(
   const paragraphs = [
     headline,
     nodes,
+    sickText(best),
     up.map(workersOf).join('\n'),
     up.flatMap(gossipOf).join('\n'),
     problems.join('\n'),

@@ -63,6 +63,7 @@ const settingsTable: OptionTable<SettingsChange> = new OptionTable('changeSettin
   ttlDowntime: text,
   eviction: text,
   storeMergeMs: anything,
+  slowNodes: text,
 });
 
 /** The options of {@link ClusterAdmin.removeMember}. */
@@ -234,7 +235,7 @@ export class ClusterAdmin {
    */
   async changeSettings(change: SettingsChange): Promise<void> {
     validateOptions(settingsTable, change);
-    const { ttlDowntime, eviction, storeMergeMs } = await this.#proposeAndWait(
+    const { ttlDowntime, eviction, storeMergeMs, slowNodes } = await this.#proposeAndWait(
       { command: 'settings', ...change },
       'the settings were',
     ).catch(async (error: KeyvalError) => {
@@ -251,6 +252,9 @@ export class ClusterAdmin {
     }
     if (storeMergeMs !== change.storeMergeMs) {
       throw new KeyvalError('KV_VERSION', 'store-merge requires cluster version 6; upgrade all nodes first');
+    }
+    if (slowNodes !== change.slowNodes) {
+      throw new KeyvalError('KV_VERSION', 'slow-nodes requires cluster version 7; upgrade all nodes first');
     }
     if (eviction !== change.eviction) {
       throw new KeyvalError(

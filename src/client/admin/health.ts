@@ -5,7 +5,7 @@
 import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
 import { VERSION_5 } from '../../base/versions.ts';
-import type { ClusterSummary, NodeInCluster } from '../../protocol/cluster-facts.ts';
+import type { ClusterSummary, NodeInCluster, SickMember } from '../../protocol/cluster-facts.ts';
 import type { OptionMismatch } from '../../protocol/node-facts.ts';
 import type { ClusterStatus, NodeStatus } from './cluster-status.ts';
 
@@ -77,6 +77,27 @@ export function acceptsWrites({ partitions }: ClusterSummary): boolean {
 /** Describes how many node failures the cluster tolerates while staying available, and how many without losing data. */
 export function canLoseText({ canLose, goesOnWithout }: Pick<ClusterSummary, 'canLose' | 'goesOnWithout'>): string {
   return `can lose ${counted(goesOnWithout, 'node')} and stay available, ${canLose} without losing a key`;
+}
+
+const SICKNESS_TEXTS: Readonly<Record<SickMember['reason'], readonly [problem: string, fix: string]>> = {
+  latency: ['it replies much later than the other nodes', 'check its network and CPU'],
+  leases: ['it replies too late to renew read leases', 'check its network and CPU'],
+  flapping: ['its links keep failing', 'check its network'],
+  disk: ['its state directory does not sync', 'check its disk'],
+};
+
+/** Describes each sick member and what the operator can do. Commands appear in backticks. */
+export function sickProblems({ sick = [], settings }: ClusterSummary): (SickMember & { text: string; fix: string })[] {
+  return sick.map((member) => {
+    const { address, reason, isAside, roundTripMs } = member;
+    const [problem, check] = SICKNESS_TEXTS[reason] ?? ['it is sick', 'read its log'];
+    const text = `${address} is ${isAside ? 'set aside' : 'slow'} (${reason}, round trip ${roundTripMs} ms): ${problem}`;
+    const command = '`keyval cluster settings slow-nodes=';
+    const fixes = [isAside ? `${check}; it returns automatically once it is healthy` : check];
+    if (!isAside && settings.slowNodes === 'warn') fixes.push(`To stop waiting for it, run ${command}set-aside\``);
+    if (reason === 'latency') fixes.push(`If it is far away on purpose, run ${command}ignore\``);
+    return { ...member, text, fix: fixes.join('. ') };
+  });
 }
 
 export function criticalZoneText(zone: string): string {

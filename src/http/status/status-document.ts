@@ -30,7 +30,7 @@ export function statusDocument(survey: Survey): StatusDocument {
     health: healthOf(survey, warnings),
     partitions: summary && partitionCounts(summary, members),
     nodesUp: countNodesUp(members),
-    nodes: members.map(nodeDocument),
+    nodes: members.map((member) => nodeDocument(member, summary)),
     warnings,
   };
 }
@@ -94,12 +94,14 @@ function toleranceText(
 
 /** Returns why the cluster tolerates no failure, or null if the number of nodes that are up already explains it. */
 function noToleranceReason(
-  { partitions, voters, settings }: ClusterSummary,
+  { partitions, voters, settings, sick = [] }: ClusterSummary,
   members: readonly SurveyedMember[],
 ): string | null {
   if (countNodesUp(members) < members.length || members.length === 1) return null;
   const joining = members.filter(({ state }) => state === 'joining').length;
   if (joining > 0) return `${counted(joining, 'node is', 'nodes are')} still joining`;
+  const aside = sick.filter(({ isAside }) => isAside).length;
+  if (aside > 0) return `${counted(aside, 'node is', 'nodes are')} set aside`;
   if (partitions.incomplete > 0)
     return members.some(({ learning }) => learning > 0)
       ? 'replicas are still catching up'
@@ -128,10 +130,24 @@ function partitionCounts({ partitions }: ClusterSummary, members: readonly Surve
   return { total, writable, underReplicated: incomplete, unavailable: belowMin + withoutPrimary, lost };
 }
 
-function nodeDocument(member: SurveyedMember): NodeDocument {
+function nodeDocument(member: SurveyedMember, summary: ClusterSummary | null): NodeDocument {
   const { address, zone, role, state, isCommander, isVoter, primaries, replicas, learning, facts } = member;
   const partitions = { primary: primaries, inSync: replicas, catchingUp: learning };
-  return { address, zone, role, state, isCommander, isVoter, partitions, report: facts && reportOf(facts) };
+  const sick = summary?.sick?.find((one) => one.address === address && one.isAside);
+  const aside = sick ? { reason: sick.reason, roundTripMs: sick.roundTripMs, sinceMs: sick.sinceMs } : null;
+  const { roundTripMs = null } = member;
+  return {
+    address,
+    zone,
+    role,
+    state,
+    aside,
+    roundTripMs,
+    isCommander,
+    isVoter,
+    partitions,
+    report: facts && reportOf(facts),
+  };
 }
 
 function reportOf(facts: UpNode): NodeReport {

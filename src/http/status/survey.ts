@@ -27,6 +27,7 @@ export interface SurveyedMember extends MemberFacts {
   readonly state: NodeDocument['state'];
   /** True for this node, and for a member from which it receives heartbeats. */
   readonly isReachable: boolean;
+  readonly roundTripMs?: number | null;
   /** Null if the member did not reply in time. */
   readonly facts: UpNode | null;
 }
@@ -81,7 +82,8 @@ async function surveyCluster(node: Node, clients: Clients): Promise<Survey> {
   const members = (known?.members ?? []).map((member): SurveyedMember => {
     const isReachable = alive.has(member.address);
     const reply = facts.get(member.address) ?? null;
-    return { ...member, state: stateOf(member, isReachable, reply), isReachable, facts: reply };
+    const roundTripMs = node.context.members.anyPeerOf(member.slot)?.roundTripMs ?? null;
+    return { ...member, roundTripMs, state: stateOf(member, isReachable, reply), isReachable, facts: reply };
   });
   return {
     clusterName: settings.cluster,

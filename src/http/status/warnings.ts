@@ -10,6 +10,7 @@ import {
   NO_STORE_WARNING,
   obstacleText,
   optionProblems,
+  sickProblems,
   type UpNode,
   upgradeLines,
 } from '../../client/admin/health.ts';
@@ -43,6 +44,9 @@ export function warningsOf(survey: Survey): WarningDocument[] {
   const found = [
     ...membershipWarnings(survey),
     ...members.flatMap((member) => nodeWarnings(member, survey)),
+    ...(summary === null ? [] : sickProblems(summary)).map(({ address, isAside, text, fix }) =>
+      warning(isAside ? 'node-set-aside' : 'node-late', address, `${text}.`, toSentence(fix)),
+    ),
     ...optionProblems(members.flatMap(({ facts }) => facts ?? [])).map(({ node, text, fix }) =>
       warning('option-mismatch', node, `The option ${text}.`, toSentence(fix)),
     ),
@@ -117,7 +121,9 @@ function partitionWarnings(summary: ClusterSummary): WarningDocument[] {
       `${have(incomplete)} fewer in-sync replicas than configured.`,
       copying > 0
         ? `Wait for ${counted(copying, 'replica')} to catch up before you stop another node.`
-        : 'Restart or replace the nodes that are down, and stop no other node until then.',
+        : summary.members.down === 0 && summary.sick !== undefined
+          ? 'Repair or replace the nodes that are set aside.'
+          : 'Restart or replace the nodes that are down, and stop no other node until then.',
     );
   return found;
 }

@@ -54,6 +54,10 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
   const states = partitions.map((partition) => stateOf(clusterMap, partition));
   const inState = (state: PartitionState): number => states.filter((one) => one === state).length;
   const inHealth = (health: MapMember['health']): number => members.filter((one) => one.health === health).length;
+  const sick = members.flatMap(({ address, aside, warning }) => {
+    const sickness = aside ?? warning;
+    return sickness === undefined ? [] : [{ address, ...sickness, isAside: aside !== undefined }];
+  });
   return {
     id: settings.clusterId,
     name: settings.clusterName,
@@ -88,6 +92,7 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
       ttlDowntime: settings.countsDowntime ? 'count' : 'pause',
       eviction: settings.eviction ?? 'none',
       storeMergeMs: settings.storeMergeMs ?? 0,
+      slowNodes: settings.slowNodes ?? 'warn',
       asked: [
         ...(settings.min === 0 ? [] : ['min']),
         ...(settings.onLoss === 'auto' ? [] : ['on-loss']),
@@ -98,6 +103,7 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
     canLose: canLose(clusterMap),
     goesOnWithout: goesOnWithout(clusterMap, voters),
     criticalZones: criticalZones(members, voters),
+    ...(sick.length > 0 && { sick }),
   };
 }
 

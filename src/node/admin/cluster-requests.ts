@@ -10,7 +10,7 @@ import { isMergeDelay } from '../../base/merge-delay.ts';
 import type { Clock } from '../../base/ports.ts';
 import { REPLICAS_MAX } from '../../base/replicas.ts';
 import { epochAtClock } from '../../cluster/clock-epochs.ts';
-import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, type MapPartition, NO_MEMBER, SLOW_NODE_POLICIES } from '../../cluster/cluster-map.ts';
 import type { Command, DrainCommand, DropCommand, RaiseEpochsCommand } from '../../cluster/commands.ts';
 import { versionNeededBy } from '../../cluster/commands.ts';
 import { isUpDataMember, memberAt, successorOf } from '../../cluster/electorate.ts';
@@ -140,6 +140,7 @@ const requestSchema = v.variant('command', [
     ttlDowntime: v.exactOptional(v.picklist(['count', 'pause'])),
     eviction: v.exactOptional(v.picklist(EVICTION_POLICIES)),
     storeMergeMs: v.exactOptional(natural),
+    slowNodes: v.exactOptional(v.picklist(SLOW_NODE_POLICIES)),
   }),
   v.object({
     command: v.literal('remove'),
@@ -272,7 +273,7 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
 
 function settings(
   host: ClusterHost,
-  { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime, eviction, storeMergeMs }: SettingsChange,
+  { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime, eviction, storeMergeMs, slowNodes }: SettingsChange,
 ): SettingsAnswer {
   if (replicas !== undefined && (replicas < 1 || replicas > REPLICAS_MAX)) {
     throw usage(`replicas must be from 1 to ${REPLICAS_MAX}, got ${replicas}`);
@@ -296,12 +297,14 @@ function settings(
     ...(ttlDowntime === undefined ? {} : { countsDowntime: ttlDowntime === 'count' }),
     ...(eviction && { eviction }),
     ...(storeMergeMs !== undefined && { storeMergeMs }),
+    ...(slowNodes && { slowNodes }),
   });
   return {
     ...reply,
     ...(ttlDowntime && { ttlDowntime }),
     ...(eviction && { eviction }),
     ...(storeMergeMs !== undefined && { storeMergeMs }),
+    ...(slowNodes && { slowNodes }),
   };
 }
 

@@ -1,4 +1,4 @@
-/** Builds the response to `/metrics`. The set of series is fixed and does not depend on the node's keys or clients. */
+/** Builds the response to `/metrics`. The set of series depends on the members, but not on keys or clients. */
 
 import { type Code, codes } from '../../errors.ts';
 import { METRIC_KINDS } from '../../protocol/operation-row.ts';
@@ -259,6 +259,13 @@ function writeReplicationMetrics(out: Exposition, node: Node): void {
     'Other nodes from which this node is receiving heartbeats.',
     context.peers.filter(({ healthy }) => healthy).length,
   );
+  out.gauges(
+    'keyval_peer_round_trip_seconds',
+    'The typical round-trip time of the heartbeats to each other node that is up.',
+    context.peers.flatMap(({ name, roundTripMs }) =>
+      roundTripMs === null ? [] : [[{ peer: name }, roundTripMs / 1000]],
+    ),
+  );
 }
 
 /** Writes the cluster-wide metrics from this node's cluster map. The counts are 0 until the node has a cluster map. */
@@ -285,6 +292,14 @@ function writeClusterMetrics(out: Exposition, { context }: Node): void {
     summary?.clusterVersion ?? 0,
   );
   out.gauge('keyval_cluster_members', 'Members of the cluster, by health.', ['health', { up, down, leaving }]);
+  out.gauges(
+    'keyval_cluster_sick_member_round_trip_seconds',
+    'The round-trip time of each sick member when the commander set it aside or warned about it.',
+    (summary?.sick ?? []).map(({ address, reason, isAside, roundTripMs }) => [
+      { member: address, reason, action: isAside ? 'set-aside' : 'warn' },
+      roundTripMs / 1000,
+    ]),
+  );
   const states = { ok, incomplete, 'below-min': belowMin, 'no-primary': withoutPrimary, lost };
   out.gauge(
     'keyval_cluster_partitions',
@@ -386,14 +401,23 @@ export interface Observed {
 }
 
 /**
- * Writes metrics in the Prometheus text format, version 0.0.4. Names, labels and help texts never come from user input,
- * so they are not escaped.
+ * Writes metrics in the Prometheus text format, version 0.0.4. Only the label values of `gauges` can come from user
+ * input, so nothing else is escaped.
  */
 class Exposition {
   text = '';
 
   gauge(name: string, help: string, values: Values): void {
     this.#family(name, 'gauge', help, values);
+  }
+
+  /** Writes a gauge with one series for each set of labels. Their values must have no control characters. */
+  gauges(name: string, help: string, series: readonly (readonly [Record<string, string>, number])[]): void {
+    this.#head(name, 'gauge', help);
+    for (const [labels, value] of series) {
+      const pairs = Object.entries(labels).map(([label, text]) => `${label}=${JSON.stringify(text)}`);
+      this.text += `${name}{${pairs.join()}} ${value}\n`;
+    }
   }
 
   counter(name: string, help: string, values: Values): void {

@@ -127,6 +127,12 @@ export class Peer {
     return this.heardAtMs === this.#presumedAtMs;
   }
 
+  /** The typical round-trip time for operators, or null if the peer is not up or too old to measure it. */
+  get roundTripMs(): number | null {
+    const { sampledAtMs, typicalMs } = this.roundTrips;
+    return this.healthy && Number.isFinite(sampledAtMs) ? Math.round(typicalMs * 10) / 10 : null;
+  }
+
   get healthy(): boolean {
     return this.state === 'up';
   }

@@ -110,10 +110,7 @@ export class PollReplies {
 
   /** A poll may have to wait for the current round of confirmations, and then for its own. */
   get #patienceMs(): number {
-    let slowestMs = 0;
-    for (const { healthy, roundTrips } of this.#context.peers)
-      if (healthy) slowestMs = Math.max(slowestMs, roundTrips.typicalMs);
-    return PATIENCE_MS + 2 * slowestMs;
+    return PATIENCE_MS + 2 * this.#context.members.slowestRoundTripMs;
   }
 
   #reject({ to, messageId }: Poll, [code, text]: Rejection): number {

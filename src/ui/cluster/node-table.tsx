@@ -8,7 +8,7 @@ import { StateBadge } from './cluster-status.tsx';
 
 const NONE = '–';
 const TEXT_COLUMNS = ['Node', 'State', 'Role', 'Zone', 'Version', 'Memory'];
-const NUMBER_COLUMNS = ['Store lag', 'Primaries', 'Keys', 'As primary', 'Locks', 'Uptime'];
+const NUMBER_COLUMNS = ['Store lag', 'Primaries', 'Keys', 'As primary', 'Locks', 'Uptime', 'Round trip'];
 
 export function NodeTable({ status }: { readonly status: StatusDocument }): VNode {
   const hasBackupOnlyNode = status.nodes.some(({ partitions }) => partitions.primary === 0 && partitions.inSync > 0);
@@ -30,14 +30,18 @@ export function NodeTable({ status }: { readonly status: StatusDocument }): VNod
 }
 
 function NodeRow({ node, isServing }: { readonly node: NodeDocument; readonly isServing: boolean }): VNode {
-  const { address, state, role, isCommander, isVoter, zone, partitions, report } = node;
+  const { address, state, aside, roundTripMs, role, isCommander, isVoter, zone, partitions, report } = node;
   return (
     <tr>
       <th scope="row" class="wraps">
         <UserText text={address} /> {isServing && <span class="hint">this node</span>}
       </th>
       <td>
-        <StateBadge state={state} />
+        {aside && state === 'up' ? (
+          <Badge tone="warning">set aside: {aside.reason}</Badge>
+        ) : (
+          <StateBadge state={state} />
+        )}
       </td>
       <td class="wraps">{isCommander ? `${role}, commander` : isVoter ? `${role}, voter` : role}</td>
       <td>{zone === '' ? NONE : <UserText text={zone} />}</td>
@@ -49,6 +53,7 @@ function NodeRow({ node, isServing }: { readonly node: NodeDocument; readonly is
       <td class="number">{report ? formatCount(report.keys) : NONE}</td>
       <td class="number">{report ? formatCount(report.locks) : NONE}</td>
       <td class="number">{report ? formatDuration(report.uptimeMs - (report.uptimeMs % 1000)) : NONE}</td>
+      <td class="number">{roundTripMs === null ? NONE : `${roundTripMs} ms`}</td>
     </tr>
   );
 }
