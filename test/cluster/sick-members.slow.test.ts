@@ -1,0 +1,210 @@
+/** Sick members in combination with other features, on simulated clusters. */
+
+import { bestView } from '../../src/cli/cluster/status.ts';
+import { statusText } from '../../src/cli/commands/status.ts';
+import { memberAt } from '../../src/cluster/electorate.ts';
+import { delaySyncs, flap, hostPairsOf, impair } from '../../src/testing/cluster/lasting-faults.ts';
+import type { Seat } from '../../src/testing/cluster/sim-cluster.ts';
+import { LOCAL_THROUGH, type StoredCluster, scenario, THROUGH } from '../node/support/stored-cluster.ts';
+
+const memberOf = (cluster: StoredCluster, seat: Seat) => memberAt(cluster.map, seat.address);
+const isInSync = (cluster: StoredCluster, seat: Seat) =>
+  cluster.map.partitions.some(({ isr }) => isr.includes(memberOf(cluster, seat)?.slot ?? -1));
+
+function delay({ sim }: StoredCluster, seat: Seat, roundTripMs: number) {
+  return impair(sim.network, hostPairsOf(sim, seat.host), { roundTripMs });
+}
+
+/** Delays a node until it is out of sync, and returns the function that ends the delay. */
+async function setAside(cluster: StoredCluster, seat: Seat, roundTripMs = 100) {
+  const heal = delay(cluster, seat, roundTripMs);
+  await cluster.until(() => memberOf(cluster, seat)?.aside !== undefined && !isInSync(cluster, seat));
+  return heal;
+}
+
+/** Returns the simulated time until `work` settles. */
+async function timeOf({ sim }: StoredCluster, work: Promise<unknown>) {
+  const fromMs = sim.world.nowMs;
+  await work;
+  return sim.world.nowMs - fromMs;
+}
+
+/** Writes every 10 ms until `work` settles. Rejects if a write fails. */
+async function writeDuring(cluster: StoredCluster, work: Promise<unknown>) {
+  const { client } = cluster.sim.addClient();
+  const writes: Promise<unknown>[] = [];
+  const done = work.then(() => true);
+  while (!(await Promise.race([done, cluster.sleep(10)]))) writes.push(client.put(`k${writes.length % 100}`, 'v'));
+  await Promise.all(writes);
+}
+
+scenario('the log and keyval status name a sick node, its reason and its round trip', {}, async (t, cluster) => {
+  const sick = cluster.primary;
+  await setAside(cluster, sick, 150);
+  t.like(cluster.logged('member set aside')[0], { address: sick.address, reason: 'latency' });
+  const text = statusText(await cluster.client.status(), bestView(await cluster.client.admin().views()), 500);
+  t.regex(text, new RegExp(`^${sick.address} is set aside \\(latency, round trip 1\\d\\d ms\\)`, 'm'));
+});
+
+scenario('H30: a node returns after 10 s of health, and after 20 s if it has relapsed', {}, async (t, cluster) => {
+  const sick = cluster.primary;
+  for (const probationMs of [10_000, 20_000]) {
+    (await setAside(cluster, sick, 60))();
+    const tookMs = await timeOf(
+      cluster,
+      cluster.until(() => isInSync(cluster, sick)),
+    );
+    t.true(Math.abs(tookMs / probationMs - 1) < 0.2, `${tookMs} ms`);
+    await cluster.until(() => cluster.primary === sick);
+  }
+});
+
+scenario(
+  'an upgraded cluster only warns about latency until slow-nodes is set',
+  { isUpgraded: true },
+  async (t, cluster) => {
+    await cluster.roll(null);
+    const [far] = cluster.backups;
+    delay(cluster, far, 100);
+    await cluster.sleep(10_000);
+    t.is(memberOf(cluster, far)?.warning?.reason, 'latency');
+    t.true(isInSync(cluster, far));
+    await cluster.client.admin().changeSettings({ slowNodes: 'set-aside' });
+    await cluster.sleep(2000);
+    t.false(isInSync(cluster, far));
+  },
+);
+
+scenario('R19: with slow-nodes=ignore, a distant replica rejoins under steady writes', {}, async (t, cluster) => {
+  const [far] = cluster.backups;
+  await setAside(cluster, far);
+  const change = cluster.sleep(500).then(() => cluster.client.admin().changeSettings({ slowNodes: 'ignore' }));
+  await writeDuring(
+    cluster,
+    change.then(() => cluster.sleep(2000)).then(() => t.true(isInSync(cluster, far))),
+  );
+  t.like(memberOf(cluster, far), { aside: undefined, warning: undefined });
+});
+
+scenario('slow-nodes=ignore does not excuse lapsing leases', {}, async (t, cluster) => {
+  await cluster.client.admin().changeSettings({ slowNodes: 'ignore' });
+  const [sick] = cluster.backups;
+  await setAside(cluster, sick, 900);
+  t.is(memberOf(cluster, sick)?.aside?.reason, 'leases');
+});
+
+scenario('a backup is set aside if only its link to the primary flaps', {}, async (t, cluster) => {
+  const { primary, sim } = cluster;
+  const sick = cluster.backups.find(({ node }) => !node?.context.control.isCommander) as Seat;
+  flap(sim.network, [[primary.host, sick.host]], 1000, 5000);
+  await writeDuring(cluster, cluster.sleep(14_900));
+  t.is(cluster.map.members.filter((member) => member?.aside).length, 1);
+  for (let at = 0; at < 200; at += 1) {
+    t.true((await timeOf(cluster, cluster.client.put('k', 'v'))) < 100);
+    await cluster.sleep(100);
+  }
+});
+
+scenario(
+  'a rolling restart fails no write while a node is set aside',
+  { stores: THROUGH, partitions: 4 },
+  async (t, cluster) => {
+    const [sick] = cluster.backups;
+    await setAside(cluster, sick);
+    await t.notThrowsAsync(writeDuring(cluster, cluster.roll(sick.store.choice)));
+  },
+);
+
+scenario(
+  'all keys return from the store after a restart with a node set aside',
+  { stores: THROUGH },
+  async (t, cluster) => {
+    await setAside(cluster, cluster.primary);
+    await cluster.client.put('k', 'v');
+    await cluster.killAndStart();
+    t.deepEqual(await cluster.content(), { k: 'v' });
+  },
+);
+
+for (const isSickRemoved of [true, false])
+  scenario(
+    `the removal of ${isSickRemoved ? 'the sick' : 'another'} node completes while a node is set aside`,
+    { nodes: 4, partitions: 8 },
+    async (t, cluster) => {
+      const [sick] = cluster.backups;
+      await setAside(cluster, sick);
+      const removed = isSickRemoved ? sick : cluster.primary;
+      await cluster.client.admin().removeMember(removed.address);
+      await t.notThrowsAsync(
+        writeDuring(
+          cluster,
+          cluster.until(() => memberOf(cluster, removed) === null),
+        ),
+      );
+    },
+  );
+
+scenario(
+  'H29: a slow node stays in sync while the store of another node fails',
+  { store: LOCAL_THROUGH },
+  async (t, cluster) => {
+    const [slow, failing] = cluster.backups;
+    await setAside(cluster, slow);
+    const repair = cluster.suffer('down', [failing]);
+    await cluster.client.put('k', 'v');
+    await writeDuring(cluster, cluster.sleep(5000));
+    t.true(cluster.isDurable(slow));
+    repair();
+    await cluster.until(() => !isInSync(cluster, slow));
+  },
+);
+
+scenario(
+  'H29: a slow node rejoins when the disk of the primary hangs',
+  { store: LOCAL_THROUGH },
+  async (t, cluster) => {
+    const {
+      primary,
+      backups: [slow],
+    } = cluster;
+    await setAside(cluster, slow);
+    delaySyncs([primary], Number.POSITIVE_INFINITY);
+    t.true((await timeOf(cluster, cluster.client.put('k', 'v'))) < 5000);
+    await cluster.until(() => !isInSync(cluster, primary));
+    t.true(isInSync(cluster, slow));
+  },
+);
+
+scenario(
+  'H2: a dead node is replaced immediately if through writes depend on a hung disk',
+  { store: LOCAL_THROUGH, nodes: 5, partitions: 64 },
+  async (t, cluster) => {
+    const [hung, dead] = cluster.backups;
+    const putAll = () => Promise.all(Array.from({ length: 300 }, (_, at) => cluster.client.put(`k${at}`, 'v')));
+    delaySyncs([hung], Number.POSITIVE_INFINITY);
+    await putAll();
+    await cluster.until(() => !isInSync(cluster, hung));
+    cluster.kill([dead]);
+    const gapMs = await timeOf(cluster, putAll());
+    t.true(gapMs < 3000, `${gapMs} ms`);
+  },
+);
+
+scenario('R10: reads, watches, exports, locks and expiry work without a read lease', {}, async (t, cluster) => {
+  await cluster.client.admin().changeSettings({ min: 3 });
+  delay(cluster, cluster.backups[0], 1000);
+  await cluster.sleep(15_000);
+  const { client } = cluster;
+  t.false(cluster.primary.node?.context.primaries[0]?.lease.holds);
+  const lock = await client.lock('job');
+  await client.put('k', 'v');
+  await client.put('brief', 'v', { ttlMs: 15_000 });
+  const mirror = await client.mirror('');
+  t.is(mirror.get('brief'), 'v');
+  await cluster.sleep(30_000);
+  t.deepEqual([...mirror.keys()], ['k']);
+  t.is(await client.get('k'), 'v');
+  t.deepEqual(await cluster.content(), { k: 'v' });
+  t.is((await Array.fromAsync(client.export())).length, 1);
+  t.true(lock.held);
+});
