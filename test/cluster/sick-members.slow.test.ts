@@ -207,4 +207,8 @@ scenario('R10: reads, watches, exports, locks and expiry work without a read lea
   t.deepEqual(await cluster.content(), { k: 'v' });
   t.is((await Array.fromAsync(client.export())).length, 1);
   t.true(lock.held);
+  const next = client.lock('job');
+  await new Promise((resolve) => lock.on('wanted', resolve));
+  await lock.release();
+  t.true((await next).token > lock.token);
 });

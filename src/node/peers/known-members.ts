@@ -100,13 +100,6 @@ export class KnownMembers {
     return this.peerOf(slot)?.lease.contactUntilMs ?? Number.NEGATIVE_INFINITY;
   }
 
-  /** The typical round-trip time to the slowest member that is up. */
-  get slowestRoundTripMs(): number {
-    let slowestMs = 0;
-    for (const peer of this.#bySlot) slowestMs = Math.max(slowestMs, peer?.roundTripMs ?? 0);
-    return slowestMs;
-  }
-
   /** Returns the typical round-trip time to the member in `slot`, or 0 if it is unknown. */
   roundTripMs(slot: number): number {
     return this.#bySlot[slot]?.roundTrips.typicalMs ?? 0;

@@ -59,7 +59,6 @@ export class RoundTrips {
   /** The peer's clock minus the local one, in microseconds, for its slowest heartbeat since the last probe. */
   #offset: number = Number.POSITIVE_INFINITY;
   #outagesMs: readonly number[] = [];
-  #isSilent = false;
   #flapsUntilMs: number = Number.NEGATIVE_INFINITY;
 
   /** Handles a heartbeat of the peer. `sent`, `probe` and `busyMs` are its fields (protocol/peer-codec.ts). */
@@ -113,9 +112,9 @@ export class RoundTrips {
 
   /** Records whether the peer has missed its heartbeats for long enough to count as down. */
   observeSilence(isSilent: boolean, nowMs: number): void {
-    if (isSilent && !this.#isSilent && this.#count > 0)
+    // An outage lasts until the next sample, because a new connection on a slow link starts with another silence.
+    if (isSilent && this.sampledAtMs > (this.#outagesMs.at(-1) ?? Number.NEGATIVE_INFINITY))
       this.#outagesMs = [...this.#outagesMs.filter((atMs) => nowMs - atMs < FLAPPING_MS), nowMs];
-    this.#isSilent = isSilent;
     if (isSilent && this.#outagesMs.length >= FLAPPING_FAILURES) this.#flapsUntilMs = nowMs + FLAP_REPORT_MS;
   }
 

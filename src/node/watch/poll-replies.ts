@@ -101,16 +101,13 @@ export class PollReplies {
     }
     if (this.#rejection !== null) return this.#reject(poll, this.#rejection);
     poll.waitingSinceMs = isWaiting ? Math.min(poll.waitingSinceMs, nowMs) : Number.POSITIVE_INFINITY;
-    const isLate = nowMs >= poll.untilMs || (isWaiting && nowMs - poll.waitingSinceMs >= this.#patienceMs);
+    const isLate =
+      nowMs >= poll.untilMs ||
+      (isWaiting && nowMs - poll.waitingSinceMs >= PATIENCE_MS + queryAllowanceMs(this.#context.peers));
     const isReady = poll.has(PollFlag.confirm) ? !isWaiting : hasNews;
     if (!isReady && !isLate) return isWaiting || isUnsettled ? PollResult.blocked : PollResult.idle;
     this.#write(poll, count);
     return PollResult.answered;
-  }
-
-  /** A poll may have to wait for the current round of confirmations, and then for its own. */
-  get #patienceMs(): number {
-    return PATIENCE_MS + 2 * this.#context.members.slowestRoundTripMs;
   }
 
   #reject({ to, messageId }: Poll, [code, text]: Rejection): number {

@@ -42,7 +42,7 @@ test('H27: a link flaps from its third outage within five minutes', (t) => {
   const flaps = [10_000, 200_000, 400_000, 410_000].map((nowMs) => {
     link.observeSilence(true, nowMs);
     link.observeSilence(true, nowMs + 100);
-    link.observeSilence(false, nowMs + 200);
+    link.onHeartbeat(1, (nowMs + 199) * 1000, 0, nowMs + 200);
     return link.isFlapping(nowMs + 300);
   });
   t.deepEqual(flaps, [false, false, false, true]);
