@@ -2,6 +2,7 @@
  * Decides whether a poll can be answered, and writes its reply (C9, C11, C13). The first pass finds the state of each
  * partition, and the second writes a section for each partition that has something to report.
  */
+
 import { readU16, readU32, writeU32 } from '../../base/bytes.ts';
 import { NO_USER } from '../../base/shares.ts';
 import { VERSION_6 } from '../../base/versions.ts';
@@ -17,6 +18,7 @@ import type { NodeContext } from '../context.ts';
 import type { LeasedReplies } from '../partition/leased-replies.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { StrictReads } from '../partition/strict-reads.ts';
+import { queryAllowanceMs } from '../peers/peer.ts';
 import { type FeedKeeper, secondsOf, type WatchedRange } from './feed-keeper.ts';
 import type { Poll } from './poll.ts';
 
