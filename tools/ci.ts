@@ -1,26 +1,34 @@
 /**
  * `node tools/ci.ts FAST CODE SLOW CODE SMOKE CODE` summarizes a CI run. FAST, SLOW and SMOKE are files with the output
- * of `npm test`, `npm run test:slow` and the smoke test, and each CODE is the corresponding exit code. The last line
- * printed is `N passed, N failed`. The exit code is 1 if anything failed.
+ * of `npm test`, `npm run test:slow` and the smoke test, and each CODE is the corresponding exit code. The stages after
+ * a failed one are omitted. The last line printed is `N passed, N failed`. The exit code is 1 if anything failed.
  */
 import { readFileSync } from 'node:fs';
 import { failureReport, tallySmoke, tallyTests } from './ci/tally.ts';
 
-const [fastFile = '', fastCode, slowFile = '', slowCode, smokeFile = '', smokeCode] = process.argv.slice(2);
-const tallies = {
-  'npm test': tallyTests(readFileSync(fastFile, 'utf8'), Number(fastCode)),
-  'npm run test:slow': tallyTests(readFileSync(slowFile, 'utf8'), Number(slowCode)),
-  'smoke run': tallySmoke(readFileSync(smokeFile, 'utf8'), Number(smokeCode)),
-};
+const STAGES = [
+  ['npm test', tallyTests],
+  ['npm run test:slow', tallyTests],
+  ['smoke run', tallySmoke],
+] as const;
 
-for (const file of [fastFile, slowFile])
-  for (const line of failureReport(readFileSync(file, 'utf8'))) console.log(line);
+const args = process.argv.slice(2);
+const results = STAGES.slice(0, args.length / 2).map(([name, tally], index) => {
+  const output = readFileSync(args[2 * index] as string, 'utf8');
+  return { name, output, ...tally(output, Number(args[2 * index + 1])) };
+});
+
+for (const { output } of results) for (const line of failureReport(output)) console.log(line);
 
 const total = { passed: 0, failed: 0 };
-for (const [name, { passed, failed, closing }] of Object.entries(tallies)) {
+for (const { name, passed, failed, closing } of results) {
   console.log([`${name}: ${failed === 0 ? 'ok' : 'FAILED'}`, ...closing].join('\n'));
   total.passed += passed;
   total.failed += failed;
+}
+for (const [name] of STAGES.slice(results.length)) {
+  console.log(`${name}: not run`);
+  total.failed ||= 1;
 }
 console.log(`${total.passed} passed, ${total.failed} failed`);
 process.exitCode = total.failed === 0 ? 0 : 1;

@@ -1,81 +1,114 @@
 /**
  * Implements `npm test` and, with `--slow`, `npm run test:slow`. Runs the stages (such as lint, type check, build and
- * tests) in order, and exits with the code of the first one that fails. At the end it lists the tests that were skipped
- * because a program is missing.
+ * tests) in order, and exits with the code of the first one that fails. Other arguments select test files by the start
+ * of their paths, and skip the lint and type checks.
  */
-import { spawn } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { availableParallelism, constants, tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { globSync, mkdtempSync, rmSync } from 'node:fs';
+import { availableParallelism, tmpdir } from 'node:os';
+import { join, relative } from 'node:path';
+import { stripVTControlCharacters } from 'node:util';
+import { root } from './cluster/checkout.ts';
+import { type Group, planRounds } from './test/groups.ts';
+import { precompile } from './test/precompile.ts';
+import { realTimeDetector } from './test/real-time.ts';
+import { runScript } from './test/run-script.ts';
 import { describeSkips, findSkips } from './test/skips.ts';
+import { describeSlowest, measuredTimes, recordedTimes, saveTimes } from './test/times.ts';
 
-type Stage = readonly [title: string, script: string, ...args: string[]];
+type Stage = readonly [title: string, run: () => Promise<number>];
 
-const SLOW_FILES = 'test/**/*.slow.test.ts';
-/**
- * These tests expect that no request fails, which requires that the nodes respond within keyval's own timeouts. They
- * run alone, because other tests can starve their processes for seconds.
- */
-const SOLITARY_FILES = ['test/hostile/attacks.slow.test.ts', 'test/tools/chaos/service-run.slow.test.ts'];
-const IS_SLOW = process.argv.includes('--slow');
-/** Fast tests mostly wait, so two files run per core. Slow tests start many processes, so one file runs per core. */
-const CONCURRENCY = Math.min((IS_SLOW ? 1 : 2) * availableParallelism(), 8);
 const COLOR = process.stdout.isTTY && process.stdout.hasColors() ? ['--color'] : [];
-const AVA = ['node_modules/ava/entrypoints/cli.js', ...COLOR] as const;
-const PARALLEL_AVA = [...AVA, `--concurrency=${CONCURRENCY}`] as const;
-/** The build stage. It runs before the tests that need .dist/, so that no test rebuilds it while another reads it. */
-const BUILD: Stage = ['Build', 'tools/build.ts'];
+const AVA = ['node_modules/ava/entrypoints/cli.js', '--config=tools/test/ava.config.ts', ...COLOR];
+const CONFIG_NOTICE = /⚠ (Using configuration from|Experiments are enabled)/;
 
-const FAST_STAGES: readonly Stage[] = [
-  ['Format and lint (biome)', 'node_modules/@biomejs/biome/bin/biome', 'check', '--error-on-warnings'],
-  ['Unused code (knip)', 'node_modules/knip/bin/knip.js', '--config', '.knip.ts', '--no-progress'],
-  ['Types (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'tsconfig.json'],
-  ['Types of the dashboard (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'src/ui'],
-  BUILD,
-  ['Tests (ava)', ...PARALLEL_AVA, 'test/**/*.test.ts', `!${SLOW_FILES}`],
+const isSlow = process.argv.includes('--slow');
+const prefixes = process.argv.slice(2).flatMap((arg) => (arg === '--slow' ? [] : relative(root, arg)));
+const suite = globSync('test/**/*.test.ts', { cwd: root, exclude: (path) => path.endsWith('node_modules') })
+  .filter((file) => file.endsWith('.slow.test.ts') === isSlow)
+  .sort();
+const files = suite.filter((file) => prefixes.length === 0 || prefixes.some((prefix) => file.startsWith(prefix)));
+const unmatched = prefixes.find((prefix) => !files.some((file) => file.startsWith(prefix)));
+if (unmatched !== undefined) {
+  console.error(`No ${isSlow ? 'slow' : 'fast'} test file starts with '${unmatched}'; pass a file or folder in test/.`);
+  process.exit(2);
+}
+
+const folder = mkdtempSync(join(tmpdir(), 'keyval-test-run-'));
+process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
+process.env.NODE_COMPILE_CACHE = join(folder, 'compiled');
+process.env.TEST_RUN_FOLDER = folder;
+process.env.TEST_BUILT_CHECKOUT = root;
+const interruption = new AbortController();
+for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(name, () => interruption.abort(name));
+const { signal } = interruption;
+
+const checks = [
+  scriptStage('Format and lint (biome)', 'node_modules/@biomejs/biome/bin/biome', 'check', '--error-on-warnings'),
+  scriptStage('Unused code (knip)', 'node_modules/knip/bin/knip.js', '--config', '.knip.ts', '--no-progress'),
+  scriptStage('Types (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'tsconfig.json'),
+  scriptStage('Types of the dashboard (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'src/ui'),
 ];
-const SLOW_STAGES: readonly Stage[] = [
-  BUILD,
-  ['Slow tests (ava)', ...PARALLEL_AVA, SLOW_FILES, ...SOLITARY_FILES.map((file) => `!${file}`)],
-  ['Slow tests that run alone (ava)', ...AVA, '--concurrency=1', ...SOLITARY_FILES],
+const stages: Stage[] = [
+  ...(isSlow || prefixes.length > 0 ? [] : checks),
+  // The build comes before the tests, so that no test rebuilds .dist/ while another reads it.
+  scriptStage('Build', 'tools/build.ts'),
+  [isSlow ? 'Slow tests (ava)' : 'Tests (ava)', runTests],
 ];
 
-const root = fileURLToPath(new URL('..', import.meta.url));
-const stages = IS_SLOW ? SLOW_STAGES : FAST_STAGES;
-// With a shared compile cache, each process that a test starts needs a third of the CPU time.
-const compileCache = mkdtempSync(join(tmpdir(), 'keyval-compiled-'));
-process.env.NODE_COMPILE_CACHE = compileCache;
-
-for (const [index, [title, ...command]] of stages.entries()) {
+for (const [index, [title, run]] of stages.entries()) {
   console.log(`\n── ${index + 1}/${stages.length}: ${title} ──\n`);
-  const { exitCode, output } = await run(command);
-  const skips = findSkips(output);
-  if (skips.length > 0) console.log(`\n${describeSkips(skips)}`);
-  if (exitCode !== 0) {
-    console.error(`\nFailed: ${title} (exit code ${exitCode}).`);
-    process.exitCode = exitCode;
+  process.exitCode = await run();
+  if (process.exitCode !== 0) {
+    console.error(`\nFailed: ${title} (exit code ${process.exitCode}).`);
     break;
   }
 }
-rmSync(compileCache, { recursive: true, force: true });
 
-/** Runs a Node.js script, and both prints and returns its standard output. The exit code is 128 + n after signal n. */
-function run(command: readonly string[]): Promise<{ exitCode: number; output: string }> {
-  const child = spawn(process.execPath, command, { cwd: root, stdio: ['inherit', 'pipe', 'inherit'] });
-  let output = '';
-  child.stdout.setEncoding('utf8').on('data', (text: string) => {
-    output += text;
-    process.stdout.write(text);
-  });
-  const forward = (signal: NodeJS.Signals): boolean => child.kill(signal);
-  process.on('SIGINT', forward).on('SIGTERM', forward);
-  return new Promise<{ exitCode: number; output: string }>((resolve, reject) => {
-    child.once('error', reject);
-    child.once('close', (code, signal) => {
-      resolve({ exitCode: code ?? (signal === null ? 1 : 128 + constants.signals[signal]), output });
-    });
-    // Closes the output pipe 5 s after the child exits, because a process that a test left running may hold it open.
-    child.once('exit', () => setTimeout(() => child.stdout.destroy(), 5000).unref());
-  }).finally(() => process.off('SIGINT', forward).off('SIGTERM', forward));
+function scriptStage(title: string, ...command: string[]): Stage {
+  return [title, () => runScript(command, { signal, onLine: console.log })];
+}
+
+/** Runs the test files, and then prints the slowest ones, ava's reports and the skipped tests. Returns an exit code. */
+async function runTests(): Promise<number> {
+  await precompile(root, [...files, ...globSync(['.dist/**/*.js', 'src/**/worker.ts'], { cwd: root })]);
+  const facts = { isSlow, cores: availableParallelism(), times: recordedTimes(), usesRealTime: realTimeDetector(root) };
+  const results: GroupResult[] = [];
+  for (const groups of planRounds(files, facts)) results.push(...(await Promise.all(groups.map(runGroup))));
+  const times = measuredTimes(folder);
+  saveTimes(times);
+  console.log(`\n${describeSlowest(times)}`);
+  // CI repeats the start of the first report, so failed groups come first.
+  results.sort((one, other) => other.exitCode - one.exitCode);
+  for (const { report } of results) console.log(`\n${report.join('\n')}`);
+  const skips = findSkips(results.flatMap(({ progress }) => progress).join('\n'));
+  if (skips.length > 0) console.log(`\n${describeSkips(skips)}`);
+  return results[0]?.exitCode ?? 1;
+}
+
+interface GroupResult {
+  readonly exitCode: number;
+  /** The lines that ava printed while the tests ran. */
+  readonly progress: readonly string[];
+  /** ava's closing report, which is held back so that the other groups' output does not bury it. */
+  readonly report: readonly string[];
+}
+
+async function runGroup(group: Group): Promise<GroupResult> {
+  const startMs = performance.now();
+  const progress: string[] = [];
+  const report: string[] = [];
+  const onLine = (line: string): void => {
+    if (CONFIG_NOTICE.test(line)) return;
+    const isReport = report.length > 0 || stripVTControlCharacters(line) === '  ─';
+    (isReport ? report : progress).push(line);
+    if (!isReport) console.log(line);
+  };
+  const env = { TEST_GROUP: JSON.stringify(group) };
+  const exitCode = await runScript(AVA, { signal, onLine, env, nice: group.nice });
+  const seconds = Math.round((performance.now() - startMs) / 1000);
+  return {
+    exitCode,
+    progress,
+    report: [`The ${group.name} files (${group.files.length}) took ${seconds} s.`, ...report],
+  };
 }

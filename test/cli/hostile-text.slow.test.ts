@@ -9,6 +9,7 @@ import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { commandNames } from '../../src/cli/command-list.ts';
 import { connect } from '../../src/client/index.ts';
+import { programEntry } from '../../tools/cluster/checkout.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
@@ -16,13 +17,13 @@ import { cleanEnvironment, fleeting, keyval, startKeyvalNode } from '../helpers/
 
 const HOSTILE = 'evil\nforged\x1b[2J\x07\r\x7f\x9b\u2028\u202e\u2066';
 const UNESCAPED = /[[\p{Cc}\u2028-\u202e\u2066-\u2069]--[\n\t]]|^forged/mv;
+const PROGRAMS = { NODE: process.execPath, CLI: programEntry('keyval'), SERVER: programEntry('keyval-node') };
 const SOURCE = fileURLToPath(new URL('../../src/cli/', import.meta.url));
 
 /** Runs a bash script in which `keyval` and `keyval_node` are the two programs. Only a shell can pass invalid UTF-8. */
 function bash(script: string, env: Readonly<Record<string, string>>, cwd: string): Promise<string> {
-  const functions =
-    'keyval() { "$NODE" "$SOURCE/keyval.ts" "$@"; }; keyval_node() { "$NODE" "$SOURCE/keyval-node.ts" "$@"; }';
-  const all = { ...cleanEnvironment, npm_lifecycle_event: undefined, NODE: process.execPath, SOURCE, ...env };
+  const functions = 'keyval() { "$NODE" "$CLI" "$@"; }; keyval_node() { "$NODE" "$SERVER" "$@"; }';
+  const all = { ...cleanEnvironment, npm_lifecycle_event: undefined, ...PROGRAMS, ...env };
   return new Promise((resolve) => {
     execFile('bash', ['-c', `exec 2>&1 </dev/null; ${functions}; ${script}`], { env: all, cwd }, (_, output) =>
       resolve(output),
@@ -127,7 +128,7 @@ needs('linux', 'script').serial('on a terminal, values are escaped unless --raw 
   const { address } = await readyNode(t);
   await keyval(t, address, ['put', 'k', 'a\nb\x1b\u202e']);
   const onTerminal = async (line: string): Promise<string> => {
-    const script = `script -qec '"$NODE" "$SOURCE/keyval.ts" ${line} --timeout 30s' /dev/null`;
+    const script = `script -qec '"$NODE" "$CLI" ${line} --timeout 30s' /dev/null`;
     return (await bash(script, { KEYVAL_ENDPOINTS: address }, folderFor(t))).replaceAll('\r\n', '\n');
   };
   t.is(await onTerminal('get k'), 'a\nb\\x1b\\u202e\n');

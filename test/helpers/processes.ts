@@ -1,8 +1,8 @@
 /** Runs the command-line programs as real processes, and observes their output and exit. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
-import { fileURLToPath } from 'node:url';
 import type { ExecutionContext } from 'ava';
+import { programEntry } from '../../tools/cluster/checkout.ts';
 
 type Program = 'keyval' | 'keyval-node';
 
@@ -10,10 +10,6 @@ type Program = 'keyval' | 'keyval-node';
 export const cleanEnvironment: NodeJS.ProcessEnv = Object.fromEntries(
   Object.entries(process.env).filter(([name]) => !name.startsWith('KEYVAL_') && name !== '_'),
 );
-
-function entryOf(program: Program): string {
-  return fileURLToPath(new URL(`../../src/cli/${program}.ts`, import.meta.url));
-}
 
 /** How a process ended and all that it printed. */
 export interface Ended {
@@ -45,7 +41,7 @@ export class Run {
 
   constructor(program: Program, args: readonly string[], options: RunOptions) {
     const { env = {}, input, ipc = false, nodeArgs = [] } = options;
-    this.child = spawn(process.execPath, [...nodeArgs, entryOf(program), ...args], {
+    this.child = spawn(process.execPath, [...nodeArgs, programEntry(program), ...args], {
       stdio: [input === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe', ...(ipc ? (['ipc'] as const) : [])],
       env: { ...cleanEnvironment, ...env },
     });

@@ -31,7 +31,7 @@ export function tallyTests(output: string, exitCode: number): Tally {
     .flat()
     .filter((line) => [badLine, passedLine, otherLine].some((pattern) => pattern.test(line)));
   const stated = sum(lastStage(output), passedLine);
-  const passed = counted.reduce((total, lines) => total + (sum(lines, passedLine) || count(lines, '✔')), 0);
+  const passed = counted.reduce((total, lines) => total + Math.max(sum(lines, passedLine), count(lines, '✔')), 0);
   const failed = sum(closing, badLine);
   const isUnclear = closing.length === 0 || (exitCode === 0) !== (failed === 0) || (exitCode === 0 && stated === 0);
   const avoidable = findSkips(output).filter(isAvoidable);

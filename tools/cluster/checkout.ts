@@ -8,9 +8,18 @@ const COMMAND_TIMEOUT_MS = 300_000;
 
 export const root: string = fileURLToPath(new URL('../..', import.meta.url));
 
-/** Returns the path of the node program that runs from the sources, without a build. */
-export function sourceEntry(checkout: string = root): string {
-  return resolve(checkout, 'src', 'cli', 'keyval-node.ts');
+/**
+ * Returns the path of a program that runs without a further build step. That is the source, except in the checkout that
+ * the test runner has just built: the build starts faster, and it is what users run.
+ */
+export function programEntry(program: 'keyval' | 'keyval-node', checkout: string = root): string {
+  const isBuilt = process.env.TEST_BUILT_CHECKOUT === checkout;
+  return resolve(checkout, isBuilt ? `.dist/cli/${program}.js` : `src/cli/${program}.ts`);
+}
+
+/** Returns the `programEntry` of the node program. */
+export function nodeEntry(checkout: string = root): string {
+  return programEntry('keyval-node', checkout);
 }
 
 /** Returns the path of the compiled node program. Unlike the sources, it runs without loading a TypeScript compiler. */
@@ -24,13 +33,13 @@ export async function buildEntry(checkout: string = root): Promise<string> {
   return builtEntry(checkout);
 }
 
-/** Runs a `keyval` command from the sources. Rejects if the command fails. */
+/** Runs a `keyval` command. Rejects if the command fails. */
 export async function runKeyval(
   args: readonly string[],
   endpoints: readonly string[] = [],
   checkout: string = root,
 ): Promise<void> {
   const env = { ...process.env, ...(endpoints.length > 0 && { KEYVAL_ENDPOINTS: endpoints.join() }) };
-  const program = resolve(checkout, 'src', 'cli', 'keyval.ts');
+  const program = programEntry('keyval', checkout);
   await promisify(execFile)(process.execPath, [program, ...args], { env, timeout: COMMAND_TIMEOUT_MS });
 }

@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { processBytesFor } from '../../src/node/memory-limits.ts';
 import { askProcess } from '../child.ts';
 import { processUsage } from '../proc.ts';
-import { builtEntry, sourceEntry } from './checkout.ts';
+import { builtEntry, nodeEntry } from './checkout.ts';
 import { type NodeEnd, NodeProcess } from './node-process.ts';
 
 const READY_TIMEOUT_MS = 60_000;
@@ -29,7 +29,7 @@ export type NodeAddress = string | { readonly address: string; readonly listen: 
 export interface NodeSettings {
   /** The folder for the logs. The default is the folder that contains the state directories. */
   readonly logFolder?: string;
-  /** The path of the node program. The default is this checkout's source. */
+  /** The path of the node program. The default is this checkout's `nodeEntry`. */
   readonly entry?: string | undefined;
   /** Options for every node, in addition to those for its addresses and its state directory. */
   readonly args?: readonly string[];
@@ -86,7 +86,7 @@ export class ClusterNode {
     this.logFile = join(settings.logFolder ?? folder, `${name}.log`);
     this.#settings = settings;
     this.#memoryLimit = memoryLimit;
-    this.#entry = settings.entry ?? sourceEntry();
+    this.#entry = settings.entry ?? nodeEntry();
   }
 
   /** The node's current or most recent process. Throws if the node was never launched. */
@@ -177,7 +177,7 @@ export class ClusterNode {
 
   /** Returns the node's peak resident memory so far. Processes that run an older release are not measured. */
   readPeak(): number {
-    if (this.isUp && [sourceEntry(), builtEntry()].includes(this.#entry))
+    if (this.isUp && [nodeEntry(), builtEntry()].includes(this.#entry))
       this.#peakBytes = Math.max(this.#peakBytes, processUsage(this.pid).peakBytes);
     return this.#peakBytes;
   }

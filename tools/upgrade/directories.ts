@@ -11,7 +11,7 @@ import { type Check, expectNone } from '../chaos/check.ts';
 import { retryUntil } from '../chaos/retry.ts';
 import type { Say } from '../chaos/scene.ts';
 import { loopbackAddresses } from '../cluster/addresses.ts';
-import { sourceEntry } from '../cluster/checkout.ts';
+import { nodeEntry } from '../cluster/checkout.ts';
 import { ProcessCluster } from '../cluster/cluster.ts';
 import type { Version } from './versions.ts';
 
@@ -28,18 +28,18 @@ const SECRET = 'the secret of this cluster';
 const ways = {
   'kill -9 of all': async (cluster: ProcessCluster): Promise<void> => {
     await cluster.kill();
-    cluster.launch({ entry: sourceEntry() });
+    cluster.launch({ entry: nodeEntry() });
   },
   'a restart of one after the other, with a secret': async (cluster: ProcessCluster): Promise<void> => {
     for (const node of cluster.nodes) {
       await node.signal('SIGTERM');
-      node.launch({ entry: sourceEntry() });
+      node.launch({ entry: nodeEntry() });
       await node.untilReady();
     }
   },
   'an orderly stop of all': async (cluster: ProcessCluster): Promise<void> => {
     await cluster.stop();
-    cluster.launch({ entry: sourceEntry() });
+    cluster.launch({ entry: nodeEntry() });
   },
 } as const;
 export type Way = keyof typeof ways;
@@ -75,7 +75,7 @@ export async function openDirectories(released: Version, options: DirectoriesOpt
       args,
       hasState: true,
       watchesMemory: true,
-      entry: sourceEntry(released.root),
+      entry: nodeEntry(released.root),
     });
     checks.push(expectNone(`directories open after ${way}`, await changesBy(way, cluster)));
   }

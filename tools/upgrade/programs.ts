@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { type Check, expectNone } from '../chaos/check.ts';
 import type { Say } from '../chaos/scene.ts';
 import { loopbackAddresses } from '../cluster/addresses.ts';
-import { sourceEntry } from '../cluster/checkout.ts';
+import { nodeEntry } from '../cluster/checkout.ts';
 import { ProcessCluster } from '../cluster/cluster.ts';
 import { present, type Version } from './versions.ts';
 
@@ -82,7 +82,7 @@ async function withNodes<T>(
     folder: join(folder, `${version.name}-nodes`),
     args: ['--partitions', '16'],
     hasState: true,
-    entry: sourceEntry(version.root),
+    entry: nodeEntry(version.root),
   });
   return await use(cluster.endpoints);
 }

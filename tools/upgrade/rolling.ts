@@ -13,7 +13,7 @@ import { type JudgedLocks, judgeLocks, lockFailures, readLast } from '../chaos/l
 import { Programs } from '../chaos/locks/programs.ts';
 import { loadFailures, requestsOf } from '../chaos/report.ts';
 import { PARTITIONS, type Say, Scene } from '../chaos/scene.ts';
-import { sourceEntry } from '../cluster/checkout.ts';
+import { nodeEntry } from '../cluster/checkout.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
 import { type StoreSetup, TestStore } from '../cluster/store.ts';
 import { rounded } from '../figures.ts';
@@ -64,7 +64,7 @@ export async function rollingUpgrade(released: Version, options: RollingOptions)
   say(`starting 3 released nodes${options.store ? ` (${options.store.store}, ${options.store.mode})` : ''}`);
   const load = { keys: KEYS, loops: LOAD_LOOPS, rate, seed, firstKey: FIRST_KEY, history: join(folder, 'present') };
   await using store = await TestStore.prepare(options.store ?? { store: 'none', mode: 'behind' });
-  const place = { nodes: NODES, programs: 3, port, folder, entry: sourceEntry(released.root), ownArgs: store.argsOf };
+  const place = { nodes: NODES, programs: 3, port, folder, entry: nodeEntry(released.root), ownArgs: store.argsOf };
   await using scene = await Scene.start({ ...place, ...load });
   return judged(await upgradeAll(scene, released, options), options);
 }
@@ -161,7 +161,7 @@ type ReleasedLoad = Pick<Load, 'begin' | 'end' | typeof Symbol.asyncDispose>;
 async function changeVersion(scene: Scene, node: ClusterNode, version: Version): Promise<string | null> {
   const { code, signal } = await node.signal('SIGTERM');
   if (code !== 0) return `ended with ${signal ?? code} instead of 0`;
-  node.launch({ entry: sourceEntry(version.root) });
+  node.launch({ entry: nodeEntry(version.root) });
   return await scene.untilRecovered(node, RECOVERY_MS_MAX);
 }
 
@@ -169,12 +169,12 @@ async function changeVersion(scene: Scene, node: ClusterNode, version: Version):
 async function goBackTooLate(scene: Scene, released: Version, say: Say): Promise<string[]> {
   const node = scene.cluster.node(0);
   await node.signal('SIGTERM');
-  node.launch({ entry: sourceEntry(released.root) });
+  node.launch({ entry: nodeEntry(released.root) });
   const stayedOut = 'it stays out';
   const blocker = await Promise.race([node.untilReady(), delay(STAYS_OUT_MS, stayedOut)]);
   say(`${node.address}, released again: ${blocker}: ${node.logTail().split('\n').at(-1)}`);
   await node.kill();
-  node.launch({ entry: sourceEntry() });
+  node.launch({ entry: nodeEntry() });
   const after = await scene.untilRecovered(node, RECOVERY_MS_MAX);
   return [
     ...(blocker === null ? [`${node.address} serves in the released version`] : []),

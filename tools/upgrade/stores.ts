@@ -9,7 +9,7 @@ import { type Check, expectNone } from '../chaos/check.ts';
 import { freshToken } from '../chaos/client.ts';
 import type { Say } from '../chaos/scene.ts';
 import { loopbackAddresses } from '../cluster/addresses.ts';
-import { runKeyval, sourceEntry } from '../cluster/checkout.ts';
+import { nodeEntry, runKeyval } from '../cluster/checkout.ts';
 import { ProcessCluster } from '../cluster/cluster.ts';
 import { type StoreSetup, TestStore } from '../cluster/store.ts';
 import { until } from '../until.ts';
@@ -50,7 +50,7 @@ export async function openStores(released: Version, options: StoresOptions): Pro
     ownArgs: prepared.argsOf,
     hasState: true,
     watchesMemory: true,
-    entry: sourceEntry(released.root),
+    entry: nodeEntry(released.root),
   });
   const samples = await withClient(cluster, async (client) => {
     await untilStored(client);
@@ -73,7 +73,7 @@ export async function openStores(released: Version, options: StoresOptions): Pro
         [],
         released.root,
       );
-    await cluster.start({ entry: sourceEntry() });
+    await cluster.start({ entry: nodeEntry() });
     const found = await withClient(cluster, async (client) => {
       tokens.push(await freshToken(client, 'job'));
       return [...(await changedSamples(client, samples, 'same')), ...(await untilUpgraded(client))];

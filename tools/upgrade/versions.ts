@@ -4,11 +4,13 @@
  */
 
 import { execFile } from 'node:child_process';
-import { access, mkdtemp, rm, symlink } from 'node:fs/promises';
+import { existsSync, globSync } from 'node:fs';
+import { access, mkdtemp, rename, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { root as presentRoot, sourceEntry } from '../cluster/checkout.ts';
+import { nodeEntry, root as presentRoot } from '../cluster/checkout.ts';
+import { precompile } from '../test/precompile.ts';
 
 /** The first release. Its programs, nodes and state directories must keep working. */
 export const RELEASED = '204fead';
@@ -34,14 +36,33 @@ export const present: Version = { name: 'present', root: presentRoot };
 
 export interface ReleasedVersion extends Version, AsyncDisposable {}
 
-/** Extracts a release into a temporary folder, which disposal deletes. @throws Error if git does not have the commit */
+/**
+ * Provides a release in a temporary folder. The files of a test run share one folder per release, and thus its compiled
+ * code, until the run ends. Otherwise, disposal deletes the folder.
+ * @throws Error if git does not have the commit
+ */
 export async function released(commit: string = RELEASED): Promise<ReleasedVersion> {
+  const runFolder = process.env.TEST_RUN_FOLDER;
+  if (runFolder === undefined) return await extract(commit, tmpdir());
+  const root = join(runFolder, `release-${commit}`);
+  if (!existsSync(root)) {
+    await using extracted = await extract(commit, runFolder);
+    await rename(extracted.root, root).catch((error) => {
+      // Another file may have extracted the same release in the meantime.
+      if (!existsSync(root)) throw error;
+    });
+    await precompile(root, globSync(['src/index.ts', 'src/cli/**/*.ts'], { cwd: root }));
+  }
+  return { name: 'released', root, [Symbol.asyncDispose]: async () => undefined };
+}
+
+async function extract(commit: string, parent: string): Promise<ReleasedVersion> {
   const git = (...args: string[]): Promise<unknown> => run('git', args, { cwd: present.root });
   await git('cat-file', '-e', `${commit}^{commit}`).catch((cause) => {
     const advice = 'fetch the whole history (git fetch --unshallow), or run this in a clone';
     throw new Error(`the released version, commit ${commit}, is not in this repository: ${advice}`, { cause });
   });
-  const root = await mkdtemp(join(tmpdir(), 'keyval-released-'));
+  const root = await mkdtemp(join(parent, 'keyval-released-'));
   const remove = (): Promise<void> => rm(root, { recursive: true, force: true });
   try {
     const archive = join(root, 'released.tar');
@@ -49,7 +70,7 @@ export async function released(commit: string = RELEASED): Promise<ReleasedVersi
     await run('tar', ['-xf', archive, '-C', root]);
     await rm(archive);
     await symlink(join(present.root, 'node_modules'), join(root, 'node_modules'));
-    await access(sourceEntry(root));
+    await access(nodeEntry(root));
   } catch (error) {
     await remove();
     throw error;

@@ -2,13 +2,13 @@
 import { spawn } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
-import { fileURLToPath } from 'node:url';
+import { programEntry } from '../../../tools/cluster/checkout.ts';
 import { needs } from '../../helpers/needs.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { cleanEnvironment } from '../../helpers/processes.ts';
 
-const ENTRY = fileURLToPath(new URL('../../../src/cli/keyval.ts', import.meta.url));
+const ENTRY = programEntry('keyval');
 
 for (const command of ['export', 'backup']) {
   needs('linux').serial(`${command} leaves no partial file if writing its output fails`, async (t) => {

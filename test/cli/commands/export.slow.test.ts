@@ -2,10 +2,10 @@
 import { execFile } from 'node:child_process';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
+import { programEntry } from '../../../tools/cluster/checkout.ts';
 import { needs } from '../../helpers/needs.ts';
 import { folderFor, noteWhere } from '../../helpers/notes.ts';
 import { type Ended, keyval, startKeyval } from '../../helpers/processes.ts';
@@ -119,7 +119,7 @@ test.serial('importing an export recreates the same keys and values', async (t) 
 needs('linux', 'script').serial(
   'on a terminal, export prints its first row without progress text on the same line',
   async (t) => {
-    const entry = fileURLToPath(new URL('../../../src/cli/keyval.ts', import.meta.url));
+    const entry = programEntry('keyval');
     const line = `'${process.execPath}' '${entry}' export --prefix key-2996 --timeout 30s --endpoints ${node.address}`;
     const { stdout } = await promisify(execFile)('script', ['-qec', line, '/dev/null']);
     t.is(stdout.split('\r\n')[0], '{"key":"key-2996","value":"value-2996"}');

@@ -240,8 +240,8 @@ test.serial('losing the lock terminates the command and its children, even if th
   const stubborn = `trap '' TERM; echo ready; sleep 60 & while :; do sleep 60; done`;
   const gentle = `trap 'echo told; exit 0' TERM; echo ready; ${forever}`;
   const jobs = [
-    start(t, ['stubborn', '--lease', '300'], stubborn, address),
-    start(t, ['gentle', '--lease', '300', '--conflict-exit-code', '99'], gentle, address),
+    start(t, ['stubborn', '--lease', '3s'], stubborn, address),
+    start(t, ['gentle', '--lease', '3s', '--conflict-exit-code', '99'], gentle, address),
   ];
   await Promise.all(jobs.map((job) => job.printed(/ready/)));
   victim.child.kill('SIGKILL');

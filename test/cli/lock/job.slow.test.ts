@@ -8,13 +8,13 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
 import { type RunningNode, startNode } from '../../../src/index.ts';
+import { programEntry } from '../../../tools/cluster/checkout.ts';
 import { needs } from '../../helpers/needs.ts';
 import { cleanEnvironment } from '../../helpers/processes.ts';
 
-const entry = fileURLToPath(new URL('../../../src/cli/keyval.ts', import.meta.url));
+const entry = programEntry('keyval');
 const LOCK = `'${process.execPath}' '${entry}' lock --timeout 30s`;
 
 let node: RunningNode;

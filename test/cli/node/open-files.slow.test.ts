@@ -5,16 +5,16 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
 import type { ExecutionContext } from 'ava';
 import { statusText } from '../../../src/cli/commands/status.ts';
 import type { UpNode } from '../../../src/client/admin/health.ts';
 import { type Client, connect } from '../../../src/index.ts';
+import { programEntry } from '../../../tools/cluster/checkout.ts';
 import { RawHttp } from '../../helpers/http.ts';
 import { needs } from '../../helpers/needs.ts';
 import { cleanEnvironment } from '../../helpers/processes.ts';
 
-const entry = fileURLToPath(new URL('../../../src/cli/keyval-node.ts', import.meta.url));
+const entry = programEntry('keyval-node');
 const CLIENTS = 100;
 const PATIENT = { connectTimeoutMs: 30_000, timeoutMs: 30_000, renewal: 'main' } as const;
 

@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { ExecutionContext } from 'ava';
+import { programEntry } from '../../../tools/cluster/checkout.ts';
 import { PATH_WITH_SBIN } from '../../../tools/test/requirements.ts';
 import { present, type Version } from '../../../tools/upgrade/versions.ts';
 
@@ -110,7 +111,7 @@ export class Machine {
   }
 
   keyval(args: readonly string[], env: Environment = {}, version: Version = present): Promise<string> {
-    return this.exec([process.execPath, join(version.root, 'src/cli/keyval.ts'), ...args], env);
+    return this.exec([process.execPath, programEntry('keyval', version.root), ...args], env);
   }
 
   /** Returns the status code of a GET request. */
@@ -120,7 +121,7 @@ export class Machine {
   }
 
   startNode(args: readonly string[], env: Environment = {}, version: Version = present): Program {
-    const entry = join(version.root, 'src/cli/keyval-node.ts');
+    const entry = programEntry('keyval-node', version.root);
     return this.#network.spawn('nsenter', [...this.entry, process.execPath, entry, ...args], env);
   }
 

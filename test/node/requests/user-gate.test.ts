@@ -23,7 +23,7 @@ writeFileSync(
     { name: 'guest' },
   ]),
 );
-const cluster = await LocalCluster.on(28_910, {
+const cluster = await LocalCluster.on(24_150, {
   secret: 's',
   users,
   partitions: 1,

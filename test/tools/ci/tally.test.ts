@@ -57,3 +57,8 @@ test('tallyTests adds up the tests of all ava stages', (t) => {
   t.like(tallyTests(`${first}  ✘ [fail]: d\n  ─\n\n  1 test failed\n`, 1), { passed: 3, failed: 1 });
   t.is(tallyTests(first, 0).failed, 1, 'the last stage has no summary');
 });
+
+test('tallyTests counts the passed tests of a failed group beside those of a successful one', (t) => {
+  const output = `${before}  ✔ a\n  ✔ b\n  ✘ [fail]: c\n  ─\n\n  1 test failed\n  ─\n\n  1 test passed\n`;
+  t.like(tallyTests(output, 1), { passed: 2, failed: 1 });
+});

@@ -6,7 +6,7 @@
 import { join } from 'node:path';
 import type { Client } from '../../../src/index.ts';
 import { freeAddresses } from '../../cluster/addresses.ts';
-import { runKeyval, sourceEntry } from '../../cluster/checkout.ts';
+import { nodeEntry, runKeyval } from '../../cluster/checkout.ts';
 import { ProcessCluster } from '../../cluster/cluster.ts';
 import { type STORE_KINDS, TestStore } from '../../cluster/store.ts';
 import { until } from '../../until.ts';
@@ -53,7 +53,7 @@ export async function recoverFullCluster(options: RecoveryOptions): Promise<Step
   const addresses = await freeAddresses(4, options.port);
   await using cluster = await ProcessCluster.start({
     addresses: addresses.slice(0, 3),
-    entry: sourceEntry(filledBy.root),
+    entry: nodeEntry(filledBy.root),
     args: ['--max-memory', `${maxMemory}`, '--replace-after', '10s'],
     ownArgs: store.argsOf,
     hasState: true,
@@ -89,7 +89,7 @@ export async function recoverFullCluster(options: RecoveryOptions): Promise<Step
   else {
     await step('upgrade', async () => {
       await cluster.stop(STOP_GRACE_MS);
-      await cluster.start({ entry: sourceEntry() });
+      await cluster.start({ entry: nodeEntry() });
     });
   }
   await step('rolling restart', async () => {
@@ -105,7 +105,7 @@ export async function recoverFullCluster(options: RecoveryOptions): Promise<Step
   });
   await step('replacement of one', async () => {
     await cluster.lose(cluster.node(0));
-    const problem = await cluster.add(addresses[3] as string, { entry: sourceEntry() }).untilReady(REPLACED_MS);
+    const problem = await cluster.add(addresses[3] as string, { entry: nodeEntry() }).untilReady(REPLACED_MS);
     if (problem !== null) throw new Error(`${problem}\n${cluster.node(2).logTail()}`);
     await withClient((kv) => untilInSync(kv, cluster.endpoints));
   });

@@ -1,0 +1,40 @@
+/** Tests how the test runner groups and orders files. */
+import { existsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { planRounds, SOLITARY_FILES } from '../../../tools/test/groups.ts';
+import { realTimeDetector } from '../../../tools/test/real-time.ts';
+import { folderFor } from '../../helpers/notes.ts';
+
+test('planRounds puts every file into one group, starts the longest first and runs solitary files last', (t) => {
+  const times = { short: [4, 4], long: [90, 60], idle: [30, 1], 'sim-a': [99, 2], 'sim-b': [9, 8] } as const;
+  const files = [...SOLITARY_FILES, ...Object.keys(times), 'new'];
+  const rounds = planRounds(files, { isSlow: true, cores: 2, times, usesRealTime: (file) => !file.startsWith('sim') });
+  t.deepEqual(
+    rounds.map((groups) => groups.map((group) => `${group.name} ${group.concurrency}: ${group.files}`)),
+    [['real-time 2: long,new,short', 'waiting 2: idle', 'computing 2: sim-b,sim-a'], [`solitary 1: ${SOLITARY_FILES}`]],
+  );
+});
+
+test('every solitary file exists', (t) => {
+  for (const file of SOLITARY_FILES) t.true(existsSync(file), file);
+});
+
+test('a file counts as real-time if it or a helper uses timers, sockets, a real node or a time limit', (t) => {
+  const root = folderFor(t);
+  const cases = [
+    ["import test from 'ava';\nimport { a } from './src/client/client.ts';", false],
+    ["import type { A } from './src/index.ts';", false],
+    ["import {\n  connect,\n} from './src/index.ts';", true],
+    ["import { a } from 'node:net';", true],
+    ["import { setTimeout as sleep } from 'node:timers/promises';", true],
+    ['t.timeout(1000);', true],
+    ["import './0.ts';", false],
+    ["export { a } from './3.ts';", true],
+  ] as const;
+  const usesRealTime = realTimeDetector(root);
+  for (const [index, [source, expected]] of cases.entries()) {
+    writeFileSync(join(root, `${index}.ts`), source);
+    t.is(usesRealTime(`${index}.ts`), expected, source);
+  }
+});

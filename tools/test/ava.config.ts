@@ -1,0 +1,37 @@
+/** Configures ava for the group of files that tools/test.ts passes in `TEST_GROUP`. `npx ava` uses package.json. */
+import { relative } from 'node:path';
+import type { ObservedRun } from 'ava/internal';
+import type { Group } from './groups.ts';
+
+const { files, concurrency, idleLimit }: Group = JSON.parse(process.env.TEST_GROUP as string);
+// The list is long, and the tests' processes would inherit it.
+delete process.env.TEST_GROUP;
+
+/** Prints the details of each failed test immediately. ava prints them only after the last file. */
+async function printFailures({ events }: ObservedRun): Promise<void> {
+  for await (const event of events) {
+    if (event.type !== 'test-failed') continue;
+    const { err, testFile, title } = event;
+    const details = (err.type === 'ava' ? err.formattedDetails : []) as { label: string; formatted: string }[];
+    const lines = [`${relative('.', testFile)}: ${title}`, ...details.flatMap(Object.values), err.stack];
+    console.log(lines.join('\n').replace(/^/gm, '    │ '));
+  }
+}
+
+const indexOf = (path: string): number => files.indexOf(relative('.', path));
+
+const config: object = {
+  extensions: ['ts'],
+  files,
+  concurrency,
+  timeout: idleLimit,
+  sortTestFiles: (one: string, other: string) => indexOf(one) - indexOf(other),
+  require: [
+    './tools/test/resolver.ts',
+    ['./tools/test/stopwatch.ts', process.env.TEST_RUN_FOLDER, new Int32Array(new SharedArrayBuffer(4))],
+  ],
+  nonSemVerExperiments: { observeRunsFromConfig: true },
+  observeRun: printFailures,
+};
+
+export default config;

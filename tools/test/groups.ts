@@ -1,0 +1,64 @@
+/**
+ * Divides the test files into groups, each of which one ava process runs. Running more files of all kinds concurrently
+ * would make tests fail, because a node that gets no CPU for 600 ms is declared down. Instead, files that only compute
+ * use the time that the others leave idle.
+ */
+import type { Times } from './times.ts';
+
+/**
+ * These tests expect that no request fails, which requires that the nodes respond within keyval's own timeouts. They
+ * run alone, because other tests can starve their processes for seconds.
+ */
+export const SOLITARY_FILES: readonly string[] = [
+  'test/hostile/attacks.slow.test.ts',
+  'test/tools/chaos/service-run.slow.test.ts',
+];
+/** A slow file counts as waiting if it and its processes use less than this share of one core. */
+const WAITING_SHARE = 0.25;
+const CONCURRENCY_MAX = 8;
+/** The assumed duration of a slow file without a recorded time. It is long enough for the file not to start last. */
+const UNKNOWN_SECONDS = 15;
+
+export interface Group {
+  readonly name: 'real-time' | 'waiting' | 'computing' | 'solitary';
+  /** The files in the order in which they start. */
+  readonly files: readonly string[];
+  readonly concurrency: number;
+  /** A process gets about a quarter of a contended core with a nice value of 5, and a tenth with 10. */
+  readonly nice: number;
+  /** How long ava waits for the next test result before it assumes a hang. */
+  readonly idleLimit: string;
+}
+
+export interface RunFacts {
+  readonly isSlow: boolean;
+  readonly cores: number;
+  readonly times: Times;
+  readonly usesRealTime: (file: string) => boolean;
+}
+
+/** Returns the rounds of a run. The groups of one round run concurrently, and each starts with its longest files. */
+export function planRounds(files: readonly string[], { isSlow, cores, times, usesRealTime }: RunFacts): Group[][] {
+  const groupOf = (file: string): Group['name'] => {
+    if (SOLITARY_FILES.includes(file)) return 'solitary';
+    if (!usesRealTime(file)) return 'computing';
+    const [wall, cpu] = times[file] ?? [0, 0];
+    return isSlow && cpu < WAITING_SHARE * wall ? 'waiting' : 'real-time';
+  };
+  const group = (name: Group['name'], concurrency: number, nice = 0, idleLimit = '3m'): Group => {
+    // At a low priority, the wall time mostly reflects the other files.
+    const secondsOf = (file: string): number =>
+      times[file]?.[name === 'computing' ? 1 : 0] ?? (isSlow ? UNKNOWN_SECONDS : 0);
+    const own = files.filter((file) => groupOf(file) === name).sort((one, other) => secondsOf(other) - secondsOf(one));
+    return { name, files: own, concurrency: Math.min(concurrency, CONCURRENCY_MAX), nice, idleLimit };
+  };
+  // Fast files start few processes, so two of them run per core.
+  return [
+    [
+      group('real-time', isSlow ? cores : 2 * cores),
+      group('waiting', cores),
+      isSlow ? group('computing', cores, 10, '30m') : group('computing', cores, 5),
+    ],
+    [group('solitary', 1)],
+  ].map((groups) => groups.filter((one) => one.files.length > 0));
+}
