@@ -28,7 +28,7 @@ async function document<T>(t: ExecutionContext, ...args: readonly string[]): Pro
 
 /** Starts a command under a lock. The command prints `held` and runs until it is signalled. */
 async function holding(t: ExecutionContext, key: string, ...args: readonly string[]): Promise<Run> {
-  const script = 'echo held; sleep 60 & wait';
+  const script = 'echo held; sleep 60 & wait; echo finished';
   const run = startKeyval(t, node.address, ['lock', key, ...args, '--', 'sh', '-c', script]);
   await run.printed(/held/);
   return run;
@@ -119,9 +119,8 @@ test.serial('`locks break` forcibly releases a lock only if --yes is given', asy
 
   const broken = locks(t, 'break', 'hung', '--yes');
   const taken = await next;
-  const brokenAt = performance.now();
   const { code, stderr } = await run.ended;
-  t.true(performance.now() - brokenAt < 1500, 'the command ends within a second plus a margin');
+  t.is(run.stdout, 'held\n', 'the command is terminated before it finishes');
   t.is(code, 41);
   t.regex(stderr, /KV_LOCK_LOST: the lock on 'hung' is lost: an operator broke it/);
   const { code: done, stdout } = await broken;

@@ -11,12 +11,13 @@ import { clusterFor } from '../../helpers/process-cluster.ts';
 /** Long enough that a busy machine does not miss a renewal. */
 const LEASE_MS = 3000;
 
-test('L3: a lock stays held for several lease durations while its client renews it', async (t) => {
+test('L3: a lock stays held beyond its first lease while its client renews it', async (t) => {
   const { address } = await readyNode(t);
   await using holder = await connect(address, { leaseMs: LEASE_MS });
   await using other = await connect(address);
   const lock = await holder.lock('renewed');
-  await sleep(3.5 * LEASE_MS);
+  // Without renewal, the node would release the lock after 1.2 leases.
+  await sleep(1.5 * LEASE_MS);
   t.true(lock.held);
   lock.assertHeld();
   t.is(await other.tryLock('renewed'), null);

@@ -1,4 +1,4 @@
-/** Permission checks for each request, on three nodes of which two forward. Port 28910. */
+/** Permission checks for each request, on three nodes of which two forward. Port 24150. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -26,7 +26,6 @@ test.serial(
 test.serial(
   'H1: a 12-node cluster re-replicates automatically after losing its Raft leader and another node',
   async (t) => {
-    t.timeout(180_000); // The run blocks the event loop, for a long time on a busy machine.
     const { breach, counters, figures } = await runScenario({ seed: 1, drill: 'size', nodes: 12 });
     t.is(breach, null);
     t.true(counters.happened.placesHealed > 0);
