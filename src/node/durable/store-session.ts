@@ -153,6 +153,8 @@ export class StoreSession {
     const { clusterMap, control } = this.#context;
     const nowMs = this.#context.touch();
     const { message, category } = error;
+    // If even the watermarks cannot be read again, the commander must stop choosing this node's copies for a load.
+    if (category === 'damaged' && this.damage !== null && !this.knowsCopies) this.#forgetCopies();
     this.#recordFailure(error);
     this.readAtMs = Number.NEGATIVE_INFINITY;
     this.#pausedUntilMs = nowMs + this.#backoff.next();
@@ -325,6 +327,10 @@ export class StoreSession {
     const fields = { store: store.name, why: this.damage, keptAs };
     this.#context.log.write('error', 'store is damaged: a new file is filled from memory', fields);
     this.damage = null;
+    this.#forgetCopies();
+  }
+
+  #forgetCopies(): void {
     for (const partition of this.copies.keys()) this.#lost.add(partition);
     this.copies.clear();
     this.damaged.clear();

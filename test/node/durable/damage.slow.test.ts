@@ -190,3 +190,21 @@ scenario(
     await lock;
   },
 );
+
+scenario(
+  'S24: --accept-loss ends the wait for a store file that became unreadable after its watermarks were read',
+  { store: LOCAL_THROUGH, nodes: 1 },
+  async (t, c) => {
+    const seat = c.primary;
+    await c.client.put('a', '1');
+    seat.store.local.flip('a');
+    c.kill();
+    c.boot();
+    await c.untilLogged('partitions are not loaded');
+    seat.store.local.makeUnreadable();
+    await c.sleep(15_000);
+    await c.client.admin().loadFromStore({ acceptsLoss: true });
+    await c.served();
+    t.deepEqual(await c.content(), {});
+  },
+);
