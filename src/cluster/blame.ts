@@ -3,7 +3,7 @@
  * out, so a fault that affects all links or all disks blames no member.
  */
 import { largestOf } from '../base/arrays.ts';
-import type { ClusterMap, MapMember, Sickness, SickReason } from './cluster-map.ts';
+import type { ClusterMap, MapMember, Sickness } from './cluster-map.ts';
 import { allMembers } from './electorate.ts';
 
 /** The time that one bit of a fault's history covers. */
@@ -11,7 +11,8 @@ export const HISTORY_STEP_MS = 200;
 /** The history of a fault that lasts. */
 export const ALWAYS = 0xffff_ffff;
 
-type LinkReason = Exclude<SickReason, 'disk'>;
+const LINK_REASONS = ['latency', 'leases', 'flapping'] as const;
+type LinkReason = (typeof LINK_REASONS)[number];
 
 /** One end's view of a faulty link. Each reason has a history of 32 bits, of which the lowest is the most recent. */
 export interface LinkFault extends Readonly<Record<LinkReason, number>> {
@@ -24,6 +25,8 @@ export interface HealthReport {
   /** The age of the member's pending write to its state directory, and the highest such age of the last seconds. */
   readonly syncWaitMs: number;
   readonly slowestSyncMs: number;
+  /** The duration of the fastest recent batch of its local write-through store, or 0 if that is unknown. */
+  readonly storeMs: number;
   readonly links: readonly LinkFault[];
 }
 
@@ -32,7 +35,7 @@ export type HealthReports = readonly (HealthReport | null)[];
 
 export interface Blame extends Pick<Sickness, 'reason' | 'roundTripMs'> {
   readonly slot: number;
-  /** True if a single link is faulty, so that the member is only the end of it that is easier to spare. */
+  /** True if the evidence is so weak that it counts only if it lasts. */
   readonly isTentative: boolean;
 }
 
@@ -41,6 +44,8 @@ const EPISODES_MIN = 3;
 /** A member's links or disk must be this many times worse than those of the others. */
 const CONTRAST = 3;
 const HUNG_SYNC_MS = 1500;
+/** A store is slow if its batches take this much longer than `CONTRAST` times those of the other replicas. */
+const SLOW_STORE_MS = 50;
 
 /** A fault that the member in slot `by` reports for its link to the member in `slot`. */
 interface Complaint extends Pick<LinkFault, 'slot' | 'roundTripMs'> {
@@ -50,12 +55,23 @@ interface Complaint extends Pick<LinkFault, 'slot' | 'roundTripMs'> {
 
 /** Returns the data members that are sick according to `reports`. A member appears once for each reason. */
 export function blame(clusterMap: ClusterMap, reports: HealthReports): Blame[] {
-  if (!reports.some((report) => report !== null && (report.links.length > 0 || report.syncWaitMs >= HUNG_SYNC_MS)))
-    return [];
-  const byLinks = (['flapping', 'leases', 'latency'] as const).flatMap((one) => blameLinks(clusterMap, reports, one));
-  return [...blameDisks(clusterMap, reports), ...byLinks].filter(
-    ({ slot }) => clusterMap.members[slot]?.role === 'data',
-  );
+  const hasFaultyLink = reports.some((report) => report !== null && report.links.length > 0);
+  return [
+    ...blameDisks(clusterMap, reports),
+    ...blameStores(clusterMap, reports),
+    ...(hasFaultyLink ? LINK_REASONS.flatMap((reason) => blameLinks(clusterMap, reports, reason)) : []),
+  ].filter(({ slot }) => clusterMap.members[slot]?.role === 'data');
+}
+
+/** Compares each store with those of the members that host the same partitions, and so have a similar load. */
+function blameStores({ partitions }: ClusterMap, reports: HealthReports): Blame[] {
+  return reports.flatMap((report, slot) => {
+    if (report === null || report.storeMs <= SLOW_STORE_MS) return [];
+    const replicas = new Set(partitions.flatMap(({ target }) => (target.includes(slot) ? target : [])));
+    const othersMs = [...replicas].flatMap((other) => (other !== slot && reports[other]?.storeMs) || []);
+    const isSlow = othersMs.length >= 2 && report.storeMs > CONTRAST * largestOf(othersMs) + SLOW_STORE_MS;
+    return isSlow ? [{ slot, reason: 'latency', roundTripMs: report.storeMs, isTentative: true }] : [];
+  });
 }
 
 function blameDisks(clusterMap: ClusterMap, reports: HealthReports): Blame[] {

@@ -12,7 +12,7 @@ import type { Observation } from './failure-detector.ts';
 /** How long a member must be healthy before it returns. The time doubles if it falls sick again within the maximum. */
 const PROBATION_MS = 10_000;
 const PROBATION_MS_MAX = 300_000;
-/** How long a tentative blame must last, in case further reports show which end of the link is sick. */
+/** How long a tentative blame must last. Further reports may show that the other end of a link is sick. */
 const TENTATIVE_MS = 1000;
 /** How long a sick commander tries to transfer its leadership before it sets itself aside, which takes it longer. */
 const STEP_DOWN_MS = 2000;

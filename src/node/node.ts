@@ -318,7 +318,7 @@ export class Node implements ControlHost, PeerHost {
     if (isMaintenanceDue) this.memoryReport.tick();
     if (isMaintenanceDue) context.agreement.tick();
     dataPlane.staleReads.vouch();
-    dataPlane.leases.health.tick();
+    dataPlane.leases.health.tick(dataPlane.durability.fastestBatchMs);
     this.#links.tick();
     dataPlane.tick();
     if (isMaintenanceDue && context.clusterMap !== null) context.epochGuard.tick(context.clusterMap);

@@ -3,10 +3,11 @@ import { ALWAYS, blame } from '../../src/cluster/blame.ts';
 import { mapWith } from './support/cluster-maps.ts';
 
 /** Returns the blamed slots. `links` maps 'AB' to the history of latency that slot A reports about slot B. */
-function blamedFor(count: number, links: Record<string, number>, syncWaitsMs: number[] = []) {
+function blamedFor(count: number, links: Record<string, number>, syncWaitsMs: number[] = [], storesMs: number[] = []) {
   const reports = Array.from({ length: count }, (_, by) => ({
     syncWaitMs: syncWaitsMs[by] ?? 0,
     slowestSyncMs: syncWaitsMs[by] ?? 0,
+    storeMs: storesMs[by] ?? 0,
     links: Object.entries(links)
       .filter(([pair]) => pair.startsWith(`${by}`))
       .map(([pair, latency]) => ({ slot: Number(pair[1]), roundTripMs: 100, latency, leases: 0, flapping: 0 })),
@@ -40,4 +41,11 @@ test('H28: a disk is blamed after 1.5 s, unless the other disks are slow too', (
   t.deepEqual(blamedFor(3, {}, [0, 1499, 0]), []);
   t.deepEqual(blamedFor(3, {}, [0, 1500, 0]), [1]);
   t.deepEqual(blamedFor(3, {}, [900, 1500, 0]), []);
+});
+
+test('H28: a store is blamed only if those of two other replicas are known to be much faster', (t) => {
+  t.deepEqual(blamedFor(3, {}, [], [5, 66, 2]), [1]);
+  t.deepEqual(blamedFor(3, {}, [], [5, 65, 2]), []);
+  t.deepEqual(blamedFor(3, {}, [], [0, 500, 2]), []);
+  t.deepEqual(blamedFor(3, {}, [], [400, 500, 2]), []);
 });

@@ -212,3 +212,14 @@ scenario('R10: reads, watches, exports, locks and expiry work without a read lea
   await lock.release();
   t.true((await next).token > lock.token);
 });
+
+scenario('through writes stop waiting for a slow disk within 5 s', { store: LOCAL_THROUGH }, async (t, cluster) => {
+  const slow = cluster.primary;
+  delaySyncs([slow], 300);
+  for (const forMs of [5000, 12_000]) {
+    await writeDuring(cluster, cluster.sleep(forMs));
+    t.is(memberOf(cluster, slow)?.aside?.reason, 'latency');
+    t.true((await timeOf(cluster, cluster.client.put('k', 'v'))) < 100);
+  }
+  t.deepEqual(cluster.logged('member returned'), []);
+});

@@ -108,6 +108,13 @@ export class Durability implements Flushable {
     return this.durablePartitions.reduce((sum, { held }) => sum + held.bytes, loadingBytes);
   }
 
+  /** The duration of the fastest recent batch of a local write-through store, or 0 if there is none (H27). */
+  get fastestBatchMs(): number {
+    return this.isThrough && this.#activeStore?.session.store.kind === 'local'
+      ? this.#activeStore.session.fastestBatchMs
+      : 0;
+  }
+
   /** The copies that this node has read from its local store at startup, or null if it has no local store (S35). */
   get baseCopies(): CopyPreloader | null {
     return this.#own?.preloader ?? null;

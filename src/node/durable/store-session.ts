@@ -25,6 +25,9 @@ import type { NodeContext } from '../context.ts';
 const LOG_AGAIN_MS = 60_000;
 /** The maximum number of failures that are logged within `LOG_AGAIN_MS`. */
 const LOGGED_FAILURES_MAX = 5;
+/** The number of batches that show the speed of the store, and how long after the last one they still do. */
+const TIMED_BATCHES = 4;
+const TIMING_VALID_MS = 3000;
 
 interface LoggedFailure {
   readonly atMs: number;
@@ -74,6 +77,9 @@ export class StoreSession {
   #loggedFailureSinceMs: number | null = null;
   /** The most recently logged failures, oldest first. */
   #logged: readonly LoggedFailure[] = [];
+  /** The durations of the latest batches, oldest first. A full comparison counts as 0. */
+  readonly #batchesMs: Float64Array = new Float64Array(TIMED_BATCHES);
+  #batchEndedMs = 0;
 
   constructor(context: NodeContext, store: Store, onIdle: () => void) {
     this.#context = context;
@@ -97,6 +103,10 @@ export class StoreSession {
    */
   get isUnfit(): boolean {
     return this.#pausedUntilMs === Number.POSITIVE_INFINITY;
+  }
+
+  get fastestBatchMs(): number {
+    return this.#context.nowMs - this.#batchEndedMs < TIMING_VALID_MS ? Math.min(...this.#batchesMs) : 0;
   }
 
   get isFree(): boolean {
@@ -276,6 +286,7 @@ export class StoreSession {
   }
 
   async write(batch: Batch): Promise<BatchResult> {
+    const startedMs = this.#context.nowMs;
     let result: BatchResult;
     try {
       result = await this.store.write(batch);
@@ -284,6 +295,11 @@ export class StoreSession {
       this.writableSinceMs = Number.POSITIVE_INFINITY;
       throw error;
     }
+    this.#batchEndedMs = this.#context.touch();
+    this.#batchesMs.copyWithin(0, 1);
+    this.#batchesMs[TIMED_BATCHES - 1] = batch.parts.some(({ isWhole }) => isWhole)
+      ? 0
+      : this.#batchEndedMs - startedMs;
     if (result.leftOut.length < batch.parts.length) this.onWritten();
     for (const { partition, to, isWhole } of batch.parts) {
       if (result.leftOut.includes(partition)) continue;

@@ -22,6 +22,7 @@ class Report {
   readonly links: Uint8Array = new Uint8Array(codec.LINKS_MAX * codec.LINK_BYTES);
   count = 0;
   syncWaitMs = 0;
+  storeMs = 0;
   atMs: number = Number.NEGATIVE_INFINITY;
   #slowestSyncMs = 0;
   #slowestAtMs = 0;
@@ -41,7 +42,7 @@ class Report {
       const [slot, roundTripMs] = [reader.u16(), reader.u16()];
       links.push({ slot, roundTripMs, latency: reader.u32(), leases: reader.u32(), flapping: reader.u8() && ALWAYS });
     }
-    return { syncWaitMs: this.syncWaitMs, slowestSyncMs: this.#slowestSyncMs, links };
+    return { syncWaitMs: this.syncWaitMs, slowestSyncMs: this.#slowestSyncMs, storeMs: this.storeMs, links };
   }
 }
 
@@ -58,8 +59,11 @@ export class HealthReports {
     this.#context = context;
   }
 
-  /** Evaluates the links and updates this node's report. Call it on every tick, before the heartbeats are sent. */
-  tick(): void {
+  /**
+   * Evaluates the links and updates this node's report. Call it on every tick, before the heartbeats are sent.
+   * @param storeMs see `HealthReport`
+   */
+  tick(storeMs: number): void {
     const { peers, ports, control, nowMs } = this.#context;
     const busyMs = ports.takeBusyMs?.() ?? 0;
     const pauseMs = nowMs - this.#own.atMs - HEARTBEAT_MS;
@@ -80,6 +84,8 @@ export class HealthReports {
     let count = 0;
     for (const peer of peers)
       if (count < codec.LINKS_MAX && peer.isNamed && this.#addIfFaulty(peer, lateMs, count)) count += 1;
+    // A batch also waits for the event loop.
+    this.#own.storeMs = this.#busyMs < HEARTBEAT_MS / 2 ? Math.min(U16_MAX, Math.ceil(storeMs)) : 0;
     this.#own.update(count, Math.min(U16_MAX, Math.round(control.syncWaitMs)), nowMs);
   }
 
@@ -104,10 +110,11 @@ export class HealthReports {
 
   /** Appends the `health` fields to a heartbeat for `peer`. */
   write(peer: Peer, frames: FrameWriter): void {
-    const { syncWaitMs, count, links } = this.#own;
+    const { syncWaitMs, storeMs, count, links } = this.#own;
     frames.u48(peer.roundTrips.takeProbe(this.#context.nowMs));
     frames.u8(Math.min(0xff, Math.round(this.#busyMs)));
     frames.u16(syncWaitMs);
+    frames.u16(storeMs);
     frames.u8(count);
     frames.bytes(links, 0, count * codec.LINK_BYTES);
   }
@@ -122,6 +129,7 @@ export class HealthReports {
     if (!this.#received.has(peer)) this.#received.set(peer, new Report());
     const report = this.#received.get(peer) as Report;
     copyBytes(bytes, start + codec.HEALTH_LINKS, after, report.links, 0);
+    report.storeMs = readU16(bytes, start + codec.HEALTH_STORE);
     report.update(count, readU16(bytes, start + codec.HEALTH_SYNC_WAIT), nowMs);
     return true;
   }
