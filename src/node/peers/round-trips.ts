@@ -7,6 +7,8 @@ import { FLAPPING_FAILURES, FLAPPING_MS } from '../../cluster/electorate.ts';
 
 /** The number of round trips that are retained, which covers about a second. */
 const SAMPLES = 11;
+/** Stalls and lapses count only after this many samples, because a new process loads code and starts threads. */
+const WARM_UP_SAMPLES = 30;
 /** A round trip is a stall if it exceeds `STALL_FACTOR` times the typical one by this much. */
 const STALL_MS = 70;
 const STALL_FACTOR = 3;
@@ -97,7 +99,7 @@ export class RoundTrips {
    * @param ownDelayMs how long this node has recently worked or been paused between two ticks
    */
   tick(ownDelayMs: number, nowMs: number): void {
-    if (Math.max(ownDelayMs, this.#peerBusyMs) < SATURATED_MS) {
+    if (this.#count > WARM_UP_SAMPLES && Math.max(ownDelayMs, this.#peerBusyMs) < SATURATED_MS) {
       const explainedMs = 1.5 * (ownDelayMs + this.#peerBusyMs);
       if (this.#worstMs > STALL_FACTOR * this.typicalMs + Math.max(STALL_MS, explainedMs)) {
         this.stalls.add(this.#worstMs, nowMs);

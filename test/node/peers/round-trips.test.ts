@@ -1,10 +1,10 @@
 import test from 'ava';
 import { RoundTrips } from '../../../src/node/peers/round-trips.ts';
 
-/** Returns a link after 20 heartbeats that took `steadyMs` and one that took `lastMs`, which arrives at 3,000 ms. */
-function measured({ steadyMs = 1, lastMs = 1, peerBusyMs = 0, ownDelayMs = 0 }) {
+/** Returns a link after heartbeats that took `steadyMs` and one that took `lastMs`, which arrives at 3,000 ms. */
+function measured({ steadyMs = 1, lastMs = 1, peerBusyMs = 0, ownDelayMs = 0, fromMs = 1000 }) {
   const link = new RoundTrips();
-  for (let nowMs = 1000; nowMs <= 3000; nowMs += 100) {
+  for (let nowMs = fromMs; nowMs <= 3000; nowMs += 50) {
     link.onHeartbeat(1, (nowMs - (nowMs < 3000 ? steadyMs : lastMs)) * 1000, peerBusyMs, nowMs);
     link.tick(ownDelayMs, nowMs);
   }
@@ -29,7 +29,8 @@ test('H27: a stall is remembered for 32 steps, and does not change the typical r
   t.like(link, { typicalMs: 1, floorMs: 1, stallMs: 100 });
 });
 
-test('H27: a delay that work or a local pause explains is not a fault', (t) => {
+test('H27: a delay that work, a start or a local pause explains is not a fault', (t) => {
+  t.is(measured({ lastMs: 100, fromMs: 2000 }).stalls.bitsAt(3000), 0);
   t.is(measured({ lastMs: 100, peerBusyMs: 70 }).stalls.bitsAt(3000), 0);
   t.is(measured({ lastMs: 900, peerBusyMs: 100 }).stalls.bitsAt(3000), 0);
   t.is(measured({ lastMs: 900, ownDelayMs: 800 }).stalls.bitsAt(3000), 0);
