@@ -12,6 +12,7 @@ import type { Times } from './times.ts';
 export const SOLITARY_FILES: readonly string[] = [
   'test/hostile/attacks.slow.test.ts',
   'test/tools/chaos/service-run.slow.test.ts',
+  'test/tools/chaos/sick-run.slow.test.ts',
 ];
 /** A slow file counts as waiting if it and its processes use less than this share of one core. */
 const WAITING_SHARE = 0.25;

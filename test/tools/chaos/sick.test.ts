@@ -113,7 +113,8 @@ test('the load detects lost locks, and acknowledged writes that are missing or a
     lockAndRelease: async () => undefined,
     hold: async (key) => () => key.startsWith('a'),
   });
-  await load.prepare();
+  await load.acquireLocks();
+  await load.warmUp();
   t.is(load.lostLocks, 1);
   t.is(await load.countLostWrites(), 0);
   const [missing = '', altered = ''] = stored.keys();

@@ -30,9 +30,12 @@ export class SteadyLoad {
     this.#written = client.prefixes.map(() => []);
   }
 
-  /** Acquires the locks, and warms up the compilers so that they do not inflate the healthy latency. */
-  async prepare(): Promise<void> {
+  async acquireLocks(): Promise<void> {
     this.#locks = await Promise.all(this.#client.prefixes.map((prefix) => this.#client.hold(`${prefix}/held`)));
+  }
+
+  /** Makes a burst of calls, so that compilation does not inflate the healthy latency. */
+  async warmUp(): Promise<void> {
     await runLoops(WARM_UP, () => this.#next().reply);
   }
 

@@ -51,9 +51,11 @@ async function runFault(trial: FaultTrial, folder: string): Promise<Verdict> {
   const sick = role === null ? -1 : await system.arrange(role);
   const client = await system.connect(sick);
   const load = new SteadyLoad(client);
-  await load.prepare();
+  const needsBaseline = target.fastFromMs !== undefined;
+  await load.acquireLocks();
+  if (needsBaseline) await load.warmUp();
   await load.runUntil(delay(PAUSE_MS));
-  const healthy = await load.runUntil(delay(target.fastFromMs === undefined ? PAUSE_MS : BASELINE_MS));
+  const healthy = await load.runUntil(delay(needsBaseline ? BASELINE_MS : PAUSE_MS));
   if (role !== null && (await system.roleOf(sick)) !== role)
     throw new Error(`${ipOf(sick)} did not remain ${role} until the fault`);
 
