@@ -11,8 +11,8 @@ needs(
   'tun',
 )('a node with a hung disk is set aside, and killing the primary then loses no write', (t) => {
   t.timeout(240_000);
-  const args = 'sick --faults hung-disk+kill-primary --roles backup --nodes 3 --store-modes behind --seconds 1';
+  const args = 'sick --faults hung-disk+kill-primary --roles backup --nodes 3 --store-modes through --seconds 1';
   const { status, stdout, stderr } = spawnSync(process.execPath, [program, ...args.split(' ')], { encoding: 'utf8' });
   t.is(status, 0, stdout + stderr);
-  t.regex(stdout, /^hung-disk\+kill-primary +backup +3 +behind +ok .* disk at /m);
+  t.regex(stdout, /^hung-disk\+kill-primary +backup +3 +through +ok .* disk at /m);
 });
