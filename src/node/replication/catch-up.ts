@@ -162,6 +162,7 @@ export class CatchUp {
     if (offer === undefined) return;
     const window = this.#windows.get(peer) ?? new SliceWindow();
     this.#windows.set(peer, window);
+    window.observeHeartbeats(peer.roundTrips.floorMs);
     const { replica, state } = partition;
     const { epochs } = replica.core;
     const head = {
@@ -266,11 +267,10 @@ export class CatchUp {
           transfer,
           'this node has too little memory to retain the keys that changed during the snapshot; raise --max-memory',
         );
-      if (slice === null) {
-        transfer.sentAll = true;
-        if (transfer.window.isLong) this.#context.ports.timers.atTurnEnd(() => this.#startTransfers());
-        return;
-      }
+      transfer.sentAll = snapshot.hasEnded;
+      if (slice === null) return;
+      if (transfer.sentAll && transfer.window.isLong)
+        this.#context.ports.timers.atTurnEnd(() => this.#startTransfers());
       this.sentBytes += slice.length;
       transfer.open.push(this.#context.nowMs);
       const { frames } = peer.bulk;

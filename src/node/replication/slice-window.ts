@@ -41,9 +41,18 @@ export class SliceWindow {
   #roundSlices = 0;
   #roundShortestMs: number = Number.POSITIVE_INFINITY;
   #growth: number = LONG_GROWTH.initial;
+  #heartbeatsMs = 0;
 
   get isLong(): boolean {
-    return this.#shortestMs >= LONG_LINK_MS && Number.isFinite(this.#shortestMs);
+    return (Number.isFinite(this.#shortestMs) ? this.#shortestMs : this.#heartbeatsMs) >= LONG_LINK_MS;
+  }
+
+  /** Records the shortest recent round trip of heartbeats, and starts over if the link has become much longer. */
+  observeHeartbeats(roundTripMs: number): void {
+    this.#heartbeatsMs = roundTripMs;
+    if (roundTripMs < Math.max(LONG_LINK_MS, 4 * this.#shortestMs)) return;
+    this.#shortestMs = Number.POSITIVE_INFINITY;
+    this.#growth = LONG_GROWTH.initial;
   }
 
   get slices(): number {

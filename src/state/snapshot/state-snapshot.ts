@@ -138,6 +138,11 @@ export class StateSnapshot implements EntrySink {
     return this.failed ? null : this.#finishSlice();
   }
 
+  /** True once the last slice has been returned, or the snapshot has been closed. */
+  get hasEnded(): boolean {
+    return this.#ended;
+  }
+
   /** Ends the snapshot, finished or not, and releases its memory. */
   close(): void {
     this.#table.close();

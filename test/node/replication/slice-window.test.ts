@@ -20,3 +20,12 @@ test('H8: on a long link, the window grows despite jitter and shrinks if every s
   for (let slice = 0; slice < 1200; slice += 1) window.answered(160);
   t.is(window.slices, 1);
 });
+
+test('H8: heartbeats reveal a long link before any slice does, even if the link used to be short', (t) => {
+  const window = new SliceWindow();
+  window.answered(1);
+  window.observeHeartbeats(5);
+  t.false(window.isLong);
+  window.observeHeartbeats(1000);
+  t.true(window.isLong);
+});
