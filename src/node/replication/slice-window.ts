@@ -78,7 +78,8 @@ export class SliceWindow {
     if (this.#roundSlices < Math.max(ROUND_SLICES_MIN, this.slices)) return;
     this.#shortestMs = Math.min(this.#shortestMs * SHORTEST_GROWTH, this.#roundShortestMs);
     const isQueued = this.#roundShortestMs > this.#shortestMs * (1 + LONG_TARGET);
-    if (isQueued) this.#growth = LONG_GROWTH.steady;
+    // A queue shows only a round later, so the doubling must end well before the target.
+    if (this.#roundShortestMs > this.#shortestMs * (1 + LONG_TARGET / 4)) this.#growth = LONG_GROWTH.steady;
     this.#size = Math.min(LONG_SLICES_MAX, Math.max(SIZE_MIN, this.#size * (isQueued ? SHRINK : this.#growth)));
     this.#roundSlices = 0;
     this.#roundShortestMs = Number.POSITIVE_INFINITY;
