@@ -72,13 +72,14 @@ export class HealthReports {
     this.#previousBusyMs = busyMs;
     this.#previousPauseMs = pauseMs;
     let bestMs = Number.POSITIVE_INFINITY;
+    for (const { isNamed, roundTrips } of peers)
+      if (isNamed && nowMs - roundTrips.sampledAtMs < SILENCE_MS) bestMs = Math.min(bestMs, roundTrips.typicalMs);
     for (const peer of peers) {
       const { roundTrips } = peer;
       // After a pause of this node, it is not known yet whether the peer has been silent.
       const isUnknown = pauseMs > HEARTBEAT_MS || peer.isPresumed || peer.isStalled(nowMs);
-      roundTrips.tick(delayMs, nowMs);
+      roundTrips.tick(delayMs, bestMs, nowMs);
       if (!isUnknown) roundTrips.observeSilence(nowMs - peer.heardAtMs > SILENCE_MS, nowMs);
-      if (peer.isNamed && nowMs - roundTrips.sampledAtMs < SILENCE_MS) bestMs = Math.min(bestMs, roundTrips.typicalMs);
     }
     const lateMs = Math.max(LATE_FACTOR * bestMs, bestMs + LATE_MS);
     let count = 0;

@@ -97,15 +97,17 @@ export class RoundTrips {
   /**
    * Evaluates the time since the last tick.
    * @param ownDelayMs how long this node has recently worked or been paused between two ticks
+   * @param bestMs the typical round trip of this node's best link
    */
-  tick(ownDelayMs: number, nowMs: number): void {
+  tick(ownDelayMs: number, bestMs: number, nowMs: number): void {
     if (this.#count > WARM_UP_SAMPLES && Math.max(ownDelayMs, this.#peerBusyMs) < SATURATED_MS) {
       const explainedMs = 1.5 * (ownDelayMs + this.#peerBusyMs);
       if (this.#worstMs > STALL_FACTOR * this.typicalMs + Math.max(STALL_MS, explainedMs)) {
         this.stalls.add(this.#worstMs, nowMs);
         this.stallMs = this.#worstMs;
       }
-      if (this.#hasLapsed) this.lapses.add(this.#worstMs, nowMs);
+      // If all links are long, TCP's congestion window makes the leases lapse on those that carry the load.
+      if (this.#hasLapsed && this.#worstMs > STALL_FACTOR * bestMs) this.lapses.add(this.#worstMs, nowMs);
     }
     this.#worstMs = 0;
     this.#peerBusyMs = 0;

@@ -6,7 +6,7 @@ function measured({ steadyMs = 1, lastMs = 1, peerBusyMs = 0, ownDelayMs = 0, fr
   const link = new RoundTrips();
   for (let nowMs = fromMs; nowMs <= 3000; nowMs += 50) {
     link.onHeartbeat(1, (nowMs - (nowMs < 3000 ? steadyMs : lastMs)) * 1000, peerBusyMs, nowMs);
-    link.tick(ownDelayMs, nowMs);
+    link.tick(ownDelayMs, 1, nowMs);
   }
   return link;
 }
@@ -47,4 +47,15 @@ test('H27: a link flaps from its third outage within five minutes', (t) => {
     return link.isFlapping(nowMs + 300);
   });
   t.deepEqual(flaps, [false, false, false, true]);
+});
+
+test('H27: a lapse of the lease is a fault only if another link is much faster', (t) => {
+  const lapsesWith = (bestMs: number) => {
+    const link = measured({ steadyMs: 500, lastMs: 500 });
+    link.onHeartbeat(1, 2_600_000, 0, 3600);
+    link.onLapse();
+    link.tick(0, bestMs, 3600);
+    return link.lapses.bitsAt(3600);
+  };
+  t.deepEqual([lapsesWith(1), lapsesWith(500)], [1, 0]);
 });
