@@ -126,6 +126,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.#forgetRestartedFollowers(clusterMap, before);
     this.staleReads.mapChanging();
     this.partitions.clusterMapChanged(clusterMap, before);
+    this.followers.updateHistory();
     this.durability.clusterMapChanged(clusterMap, before);
     this.evictor.onSettingsChanged();
     this.#context.ports.turn.wake();
@@ -296,6 +297,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.replicator.closeBatches();
     this.#announceAgain();
     this.partitions.beginEpochs();
+    if (isMaintenanceDue && idle.sweepFrom === 0) this.followers.updateHistory();
     if (isMaintenanceDue) this.#inSync.tick();
     if (this.handOvers.size > 0) this.handOvers.tick();
     if (isMaintenanceDue) this.catchUp.tick();

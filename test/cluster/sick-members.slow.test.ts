@@ -223,3 +223,22 @@ scenario('through writes stop waiting for a slow disk within 5 s', { store: LOCA
   }
   t.deepEqual(cluster.logged('member returned'), []);
 });
+
+scenario(
+  'H29: a lagging member needs no snapshot when it is set aside or the next primary fails',
+  {},
+  async (t, cluster) => {
+    const sick = cluster.primary;
+    await writeDuring(
+      cluster,
+      setAside(cluster, sick, 400).then(() => cluster.sleep(3000)),
+    );
+    const { primary, sim } = cluster;
+    sim.network.cut(primary.host, sick.host);
+    for (let at = 0; at < 100; at += 1) await cluster.client.put('k', `${at}`);
+    sim.crashNode(primary, true);
+    await cluster.client.put('after', 'v');
+    t.true(isInSync(cluster, sick));
+    t.is(sick.node?.dataPlane.catchUp.receiver.installed, 0);
+  },
+);

@@ -29,7 +29,7 @@ import {
 import { ATTACHMENT_BYTES, ATTACHMENTS_MAX } from '../../replication/attachments.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { requestStart } from '../../replication/entry-layout.ts';
-import type { Follower } from '../../replication/follower.ts';
+import { type Follower, FollowerState } from '../../replication/follower.ts';
 import { isBeyondWindow } from '../../replication/outcomes.ts';
 import { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
@@ -585,7 +585,8 @@ function firstNeeded(partition: PartitionPrimary, host: PrimaryHost): number {
   let from = partition.log.next;
   for (let index = 0; index < followers.length; index += 1) {
     const follower = followers[index] as Follower;
-    const { neededFrom } = follower;
+    const mayNeedHistory = follower.state === FollowerState.unknown && partition.replica.historyBytes > 0;
+    const neededFrom = mayNeedHistory ? partition.log.first : follower.neededFrom;
     if (neededFrom < from && (follower.mustHold || host.followers.shouldRetainLogFor(follower, partition))) {
       from = neededFrom;
     }

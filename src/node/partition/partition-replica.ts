@@ -36,6 +36,8 @@ export class PartitionReplica {
    * `through`.
    */
   gate: DurablePartition | null = null;
+  /** How much applied log a backup retains, so that it could serve a lagging follower as the next primary (H29). */
+  historyBytes = 0;
   #state: PartitionState;
   #applied = 0;
   /** The number of committed entries, starting at `#applied`, that a backup has not applied yet. */
@@ -111,7 +113,16 @@ export class PartitionReplica {
     const end = this.#applied + this.#deferred;
     this.#deferred = 0;
     for (; this.#applied < end; this.#applied += 1) state.apply(core.log, this.#applied);
-    core.dropBefore(end);
+    if (this.historyBytes === 0) core.dropBefore(end);
+    else this.trimHistory();
+  }
+
+  /** Drops a backup's applied entries beyond `historyBytes`. */
+  trimHistory(): void {
+    const { log } = this.core;
+    let position = log.first;
+    while (position < this.#applied && log.bytesFrom(position) > this.historyBytes) position += 1;
+    this.core.dropBefore(position);
   }
 
   // ---- large values

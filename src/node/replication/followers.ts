@@ -26,6 +26,8 @@ export const LONG_LOG_BYTES: number = PENDING_BYTES_MAX / 4;
 const HOLD_MS = 2000;
 const HOLD_MS_MAX = 60_000;
 const FORGET_MS = 300_000;
+/** The most log that all backups of a node retain for members that are set aside, and its share of the memory limit. */
+const HISTORY = { bytes: 32 * 1024 * 1024, share: 1 / 64 } as const;
 
 interface Hold {
   /** The log position of the snapshot for which writes are held back. */
@@ -37,6 +39,7 @@ interface Hold {
 export class Followers {
   readonly #context: NodeContext;
   readonly #holds: WeakMap<Follower, Hold> = new WeakMap();
+  #hasHistory = false;
 
   constructor(context: NodeContext) {
     this.#context = context;
@@ -90,6 +93,25 @@ export class Followers {
     const logBytes = log.usedBytes + replica.retainedBytes;
     if (peer.control !== null) return logBytes <= RETAINED_FOR_ABSENT_BYTES;
     return logBytes <= RETAINED_FOR_ABSENT_BYTES && this.#context.nowMs - peer.lostAtMs < EXPECTED_BACK_MS;
+  }
+
+  /**
+   * Makes the replicas retain some applied log while one of their members is set aside. That member lags, and would
+   * otherwise need snapshots just when the primary has failed and writes depend on it (H29).
+   */
+  updateHistory(): void {
+    const { clusterMap, replicas, backups, memory } = this.#context;
+    const hadHistory = this.#hasHistory;
+    this.#hasHistory =
+      clusterMap?.members.some((member) => member?.aside) === true && memory.chargedBytes <= memory.limits.spare;
+    if (clusterMap === null || !(hadHistory || this.#hasHistory)) return;
+    const bytes = Math.ceil(Math.min(HISTORY.bytes, memory.limits.writes * HISTORY.share) / replicas.length);
+    const isAside = (slot: number): boolean => clusterMap.members[slot]?.aside !== undefined;
+    for (const replica of replicas) {
+      if (replica === null) continue;
+      replica.historyBytes = this.#hasHistory && clusterMap.partitions[replica.id]?.target.some(isAside) ? bytes : 0;
+      if (backups[replica.id] !== null) replica.trimHistory();
+    }
   }
 
   /**
