@@ -2,6 +2,7 @@
  * Manages a node's access to its durable store. It opens the store, runs one job at a time, backs off after a failure,
  * and caches the watermark of each stored partition.
  */
+import { smallestOf } from '../../base/arrays.ts';
 import { hexOf } from '../../base/bytes.ts';
 import { revisionText } from '../../base/revision.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
@@ -106,7 +107,7 @@ export class StoreSession {
   }
 
   get fastestBatchMs(): number {
-    return this.#context.nowMs - this.#batchEndedMs < TIMING_VALID_MS ? Math.min(...this.#batchesMs) : 0;
+    return this.#context.nowMs - this.#batchEndedMs < TIMING_VALID_MS ? smallestOf(this.#batchesMs) : 0;
   }
 
   get isFree(): boolean {
