@@ -242,3 +242,17 @@ scenario(
     t.is(sick.node?.dataPlane.catchUp.receiver.installed, 0);
   },
 );
+
+scenario('C40: contended transactions take turns if every round trip is 500 ms', {}, async (t, cluster) => {
+  const { sim } = cluster;
+  const clients = [1, 2, 3, 4].map(() => sim.addClient().client);
+  impair(sim.network, hostPairsOf(sim), { roundTripMs: 500 });
+  await cluster.sleep(8000);
+  await Promise.all(
+    clients.map(async (client) => {
+      for (let round = 0; round < 15; round += 1)
+        await client.transaction(async (tx) => tx.put('n', `${Number(await tx.get('n')) + 1}`));
+    }),
+  );
+  t.is(await cluster.client.get('n'), '60');
+});

@@ -5,6 +5,7 @@
  * Turns are advisory. They exist only in this node's memory, and a read that gets no turn is served without one.
  */
 
+import { largestOf } from '../../base/arrays.ts';
 import { readU32 } from '../../base/bytes.ts';
 import { KeyQueues } from '../../base/key-queues.ts';
 import type { TimerHandle } from '../../base/ports.ts';
@@ -29,8 +30,10 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { accountOf, TurnBudget } from './turn-budget.ts';
 import { laneOf, WriteGuards } from './write-guards.ts';
 
-/** A read waits for its turn for at most this time, or half of its timeout. */
-const WAIT_MS_MAX = 1000;
+/** A read waits for its turn for at most as long as this many turns can last, or half of its timeout. */
+const WAITED_TURNS_MAX = 4;
+/** The round trip that `TURN_MS` covers, and the longest one for which a turn is extended. */
+const ROUND_TRIP_MS = { covered: 25, supported: 500 } as const;
 /** The estimated memory of a turn, and of each key that it queues for or guards. */
 const TURN_STATE_BYTES: number = 2 * WAITING_BYTES;
 const KEY_STATE_BYTES = 250;
@@ -128,9 +131,18 @@ export class Turns {
     if (this.#queues.join(turn)) this.#grant(turn);
     else {
       turn.waiting = read;
-      this.#endAfter(turn, Math.min(WAIT_MS_MAX, readU32(body, 0) / 2));
+      this.#endAfter(turn, Math.min(WAITED_TURNS_MAX * this.#durationOf(turn), readU32(body, 0) / 2));
     }
     return turn;
+  }
+
+  /** A turn waits for the previous commit and then for its client, which is assumed to be as far away as the backups. */
+  #durationOf({ primary }: Turn): number {
+    const roundTripMs = largestOf(
+      primary.lease.grantors.map((slot) => this.#context.members.roundTripMs(slot)),
+      0,
+    );
+    return TURN_MS + (roundTripMs > ROUND_TRIP_MS.covered ? 2 * Math.min(roundTripMs, ROUND_TRIP_MS.supported) : 0);
   }
 
   #mayStart({ account, isRationed }: Pick<Turn, 'account' | 'isRationed'>): boolean {
@@ -142,7 +154,7 @@ export class Turns {
     if (read !== null && (read.to.closed || !this.#mayStart(turn))) return this.#end(turn);
     turn.waiting = null;
     turn.grantedAtMs = this.#context.nowMs;
-    this.#endAfter(turn, TURN_MS);
+    this.#endAfter(turn, this.#durationOf(turn));
     if (read === null) return;
     if (hasFlag(read.body, TurnFlag.guards)) this.#guard(turn, read);
     this.#serveAfterPendingWrites(turn.primary, read);
