@@ -1,6 +1,7 @@
 /** The lasting faults of `npm run simulate -- --sick`, and what clients may expect while each of them lasts. */
 import { delaySyncs, flap, freeze, hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
 import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import { pick } from '../../../src/testing/cluster/swarm.ts';
 
 export const sicknessKinds = [
   'delay',
@@ -105,8 +106,10 @@ export const SICKNESSES: Readonly<Record<SicknessKind, Sickness>> = {
   uniform: {
     sizes: [20, 100, 250, 500],
     suspects: [],
-    inject: ({ cluster }, size) =>
-      impair(cluster.network, hostPairsOf(cluster), { roundTripMs: 0.7 * size, jitterMs: 0.3 * size }),
+    inject: ({ cluster }, size) => {
+      const jitterMs = size * pick(cluster.world.random('jitter'), [0, 0.3]);
+      return impair(cluster.network, hostPairsOf(cluster), { roundTripMs: size - jitterMs, jitterMs });
+    },
   },
   zones: {
     sizes: [3],
