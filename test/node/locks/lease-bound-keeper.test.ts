@@ -23,7 +23,7 @@ class Scene {
 
   constructor(clusterVersion: number = VERSION_5) {
     const { leases: _, ...first } = mapOf({ addresses: ['a:1'], partitions: PARTITION + 1, replicas: 1, min: 1 });
-    const { storeMergeMs: _needsVersion6, ...older } = first.settings;
+    const { storeMergeMs: _needsVersion6, slowNodes: _needsVersion7, ...older } = first.settings;
     const settings = { ...older, clusterVersion, maxLeaseMs: 60_000 };
     const bounded = { ...first, settings, ...firstLeaseBounds(clusterVersion, PARTITION + 1) };
     this.context = contextOf({ control: { propose: (command) => void this.proposed.push(command) } });

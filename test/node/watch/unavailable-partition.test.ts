@@ -12,11 +12,11 @@ function keyIn(partition: number): string {
   return String(keys.find((key) => partitionOfSlot(hashSlot(key, 0, key.length), PARTITIONS) === partition));
 }
 
-/** Makes the lease of the first partition appear to have lapsed, until the returned function is called. */
-function lapseLease(c: StoredCluster): () => void {
+/** Makes the first partition appear to have lost contact with its replicas, until the returned function is called. */
+function loseContact(c: StoredCluster): () => void {
   const { lease } = nodeOf(c.primary).context.primaries[0] as PartitionPrimary;
-  lease.untilAsOf = () => 0;
-  return () => Reflect.deleteProperty(lease, 'untilAsOf');
+  lease.contactUntilAsOf = () => 0;
+  return () => Reflect.deleteProperty(lease, 'contactUntilAsOf');
 }
 
 scenario(
@@ -24,7 +24,7 @@ scenario(
   SETUP,
   async (t, c) => {
     const watch = await synced(c, { prefix: 'app/' });
-    lapseLease(c);
+    loseContact(c);
     for (let round = 0; round < 25; round += 1) {
       await c.client.put(keyIn(1), String(round));
       await c.sleep(200);
@@ -35,7 +35,7 @@ scenario(
 
 scenario('C13: an unavailable partition does not delay watch events from other partitions', SETUP, async (t, c) => {
   const watch = await synced(c, { prefix: 'app/' });
-  const renew = lapseLease(c);
+  const renew = loseContact(c);
   await watch.through('stale');
   for (let round = 0; round < 30; round += 1) {
     await c.client.put(keyIn(1), String(round));
