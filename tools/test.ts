@@ -1,5 +1,5 @@
 /**
- * Implements `npm test` and, with `--slow`, `npm run test:slow`. Runs the stages (such as lint, type check, build and
+ * Implements `npm test` and, with `--slow`, `npm run test:slow`. Runs the stages (such as build, lint, type check and
  * tests) in order, and exits with the code of the first one that fails. Other arguments select test files by the start
  * of their paths, and skip the lint and type checks.
  */
@@ -49,9 +49,9 @@ const checks = [
   scriptStage('Types of the dashboard (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'src/ui'),
 ];
 const stages: Stage[] = [
-  ...(isSlow || prefixes.length > 0 ? [] : checks),
-  // The build comes before the tests, so that no test rebuilds .dist/ while another reads it.
+  // The build comes first, because knip reads .dist/, and no test may rebuild it while another reads it.
   scriptStage('Build', 'tools/build.ts'),
+  ...(isSlow || prefixes.length > 0 ? [] : checks),
   [isSlow ? 'Slow tests (ava)' : 'Tests (ava)', runTests],
 ];
 
