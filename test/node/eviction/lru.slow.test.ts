@@ -77,7 +77,8 @@ scenario(
 
 scenario(
   'stale reads on a backup protect a key from LRU eviction without a message to the primary for each read',
-  { ...LRU, partitions: 1 },
+  // The 600 reads cause 26 to 31 reports, depending on the seed.
+  { ...LRU, partitions: 1, seed: 5 },
   async (t, c) => {
     const [key = ''] = await putKeys(c.client, 'hot/', 1);
     const { uses } = nodeOf(c.primary).dataPlane.evictor;
