@@ -19,6 +19,8 @@ const ENTRIES_MIN = 16;
 const BYTES_MIN = 2048;
 /** An empty log gives up a data buffer larger than this in `releaseSpareBytes`. */
 const RETAINED_BYTES_MAX: number = 16 * 1024;
+/** It then also shrinks its metadata to this many entries. */
+const RETAINED_ENTRIES_MAX = 2048;
 /** A data buffer larger than this is released as soon as the log becomes empty. */
 const BYTES_REUSED_MAX: number = 512 * 1024;
 /** The size of a log entry's header: kind u8 | timeMs u48. */
@@ -251,7 +253,12 @@ export class ReplicationLog {
   releaseSpareBytes(): void {
     const isLarge = this.data.length > RETAINED_BYTES_MAX;
     this.#isReleaseDue = isLarge && this.first !== this.next;
-    if (isLarge && !this.#isReleaseDue) this.#setData(new Uint8Array(BYTES_MIN));
+    if (!isLarge || this.#isReleaseDue) return;
+    this.#setData(new Uint8Array(BYTES_MIN));
+    if (this.#mask < RETAINED_ENTRIES_MAX) return;
+    this.#rows = this.#rows.slice(0, RETAINED_ENTRIES_MAX * COLUMNS);
+    this.#owners.length = RETAINED_ENTRIES_MAX;
+    this.#mask = RETAINED_ENTRIES_MAX - 1;
   }
 
   /** Discards the entry at `position` and all later entries (R15). */

@@ -220,3 +220,14 @@ test('after a large entry is dropped, the log keeps its enlarged buffer for reus
   log.releaseSpareBytes();
   t.is(log.bytes, bytesAtFirst);
 });
+
+test('a log that was long releases its metadata when it is empty, and then grows again', (t) => {
+  const log = new ReplicationLog();
+  for (const epoch of [1, 2]) {
+    for (let at = 1; at <= 50_000; at += 1) log.append(epoch, at, 1, 0, new Uint8Array(8), 0, 8);
+    t.deepEqual([log.epoch(log.first), log.operation(log.first), log.operation(log.next - 1)], [epoch, 1, 50_000]);
+    log.dropBefore(log.next);
+    log.releaseSpareBytes();
+    t.true(log.bytes < 100_000, `${log.bytes} bytes`);
+  }
+});

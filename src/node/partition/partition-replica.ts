@@ -102,7 +102,8 @@ export class PartitionReplica {
     const { commit, log } = this.core;
     this.#deferred = commit - this.#applied;
     const isAwaited = this.gate !== null || this.#pendingBytes > 0 || this.#state.onApplied !== null;
-    if (isAwaited || this.#deferred >= GROUP_ENTRIES || log.usedBytes >= GROUP_BYTES) this.applyDeferred();
+    if (isAwaited || this.#deferred >= GROUP_ENTRIES || log.usedBytes >= GROUP_BYTES + this.historyBytes)
+      this.applyDeferred();
   }
 
   /** Applies the entries that a backup has deferred, if any, and trims them from the log. */

@@ -26,8 +26,11 @@ export const LONG_LOG_BYTES: number = PENDING_BYTES_MAX / 4;
 const HOLD_MS = 2000;
 const HOLD_MS_MAX = 60_000;
 const FORGET_MS = 300_000;
-/** The most log that all backups of a node retain for members that are set aside, and its share of the memory limit. */
-const HISTORY = { bytes: 32 * 1024 * 1024, share: 1 / 64 } as const;
+/**
+ * The most log that all backups of a node retain for members that are set aside, and its share of the memory limit.
+ * Spare capacity and the metadata of the entries take up to twice as much again.
+ */
+const HISTORY = { bytes: 12 * 1024 * 1024, share: 1 / 160 } as const;
 
 interface Hold {
   /** The log position of the snapshot for which writes are held back. */
