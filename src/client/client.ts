@@ -186,7 +186,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * @internal
    */
   get timeoutMs(): number {
-    return this.#requester.settings.timeoutMs;
+    const { settings, core } = this.#requester;
+    return (settings.isTimeoutDefault ? core.settings : settings).timeoutMs;
   }
 
   // Keys

@@ -68,8 +68,8 @@ export class Transactions<V> {
   }
 
   #patienceOf(options: WriteOptions | undefined): number {
-    const { isTimeoutDefault, timeoutMs } = this.#requester.settings;
-    return options?.timeoutMs === undefined && isTimeoutDefault ? timeoutMs : 0;
+    const { settings, core } = this.#requester;
+    return options?.timeoutMs === undefined && settings.isTimeoutDefault ? core.settings.timeoutMs : 0;
   }
 
   #send(
