@@ -46,6 +46,8 @@ export function isNeeded(
     !unreachable.includes(other) &&
     severityOf(membership, other) <= severityOf(membership, slot);
   if (isr.filter(isSubstitute).length < Math.max(wantedMin(membership), reason === 'latency' ? 2 : 1)) return true;
-  const isMoving = target.includes(slot) && isr.some((other) => other !== primary && !target.includes(other));
+  const hasHealthyTarget = target.some((other) => severityOf(membership, other) === 0);
+  const isMoving =
+    target.includes(slot) && isr.some((other) => !(other === primary && hasHealthyTarget) && !target.includes(other));
   return isMoving && target.every((other) => isr.includes(other) || severityOf(membership, other) > 0);
 }

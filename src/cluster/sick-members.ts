@@ -12,6 +12,7 @@ import type { Observation } from './failure-detector.ts';
 /** How long a member must be healthy before it returns. The time doubles if it falls sick again within the maximum. */
 const PROBATION_MS = 10_000;
 const PROBATION_MS_MAX = 300_000;
+const DISK_PROBE_MS: number = PROBATION_MS / 2;
 /** How long a tentative blame must last. Further reports may show that the other end of a link is sick. */
 const TENTATIVE_MS = 1000;
 /** How long a sick commander tries to transfer its leadership before it sets itself aside, which takes it longer. */
@@ -25,6 +26,7 @@ interface Case {
   /** The time since which the member has been blamed without interruption, or null if it is not blamed now. */
   blamedSinceMs: number | null;
   probationMs: number;
+  proposedAtMs: number;
   /** The time at which the last probation ended. */
   returnedAtMs: number;
 }
@@ -53,7 +55,11 @@ export class SickMembers {
         this.shouldStepDown = true;
         if (nowMs - record.blamedSinceMs < STEP_DOWN_MS) continue;
       }
-      if (reason === ((aside ?? warning)?.reason ?? null) && isAside === (aside !== undefined)) continue;
+      // An idle disk proves nothing, so the command is repeated to make the member sync during its probation.
+      const isProbeDue =
+        reason === 'disk' && member.health === 'up' && own.length === 0 && nowMs - record.proposedAtMs >= DISK_PROBE_MS;
+      if (!isProbeDue && reason === ((aside ?? warning)?.reason ?? null) && isAside === (aside !== undefined)) continue;
+      record.proposedAtMs = nowMs;
       const measuredMs = observation.members[slot]?.roundTripMs ?? 0;
       const roundTripMs = (reason && record.blames.get(reason)?.roundTripMs) || Math.round(measuredMs);
       commands.push({ kind: 'sickness', slot, incarnation, reason, isAside, roundTripMs, nowMs: unixMs });
@@ -97,6 +103,7 @@ export class SickMembers {
       blames: new Map(sickness && [[sickness.reason, { roundTripMs: sickness.roundTripMs, atMs: nowMs }]]),
       blamedSinceMs: null,
       probationMs: PROBATION_MS,
+      proposedAtMs: nowMs,
       returnedAtMs: Number.NEGATIVE_INFINITY,
     };
     this.#cases.set(slot, record);

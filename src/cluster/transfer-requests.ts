@@ -85,7 +85,12 @@ function betterPrimary(clusterMap: ClusterMap, partition: MapPartition, unixMs: 
   const to = target.find(isGood) ?? NO_MEMBER;
   if (to === NO_MEMBER) {
     const successor = successorOf(clusterMap, partition);
-    const mustMove = !target.includes(primary) && target.includes(successor) && severityOf(clusterMap, successor) > 0;
+    // Until all assigned replicas are in sync, the previous primary stays in sync and would get the role back (H5).
+    const mustMove =
+      !target.includes(primary) &&
+      target.every((slot) => isr.includes(slot)) &&
+      target.includes(successor) &&
+      severityOf(clusterMap, successor) > 0;
     return mustMove || severityOf(clusterMap, successor) < severityOf(clusterMap, primary) ? successor : NO_MEMBER;
   }
   if (to === primary) return NO_MEMBER;

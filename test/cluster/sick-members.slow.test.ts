@@ -256,3 +256,50 @@ scenario('C40: contended transactions take turns if every round trip is 500 ms',
   );
   t.is(await cluster.client.get('n'), '60');
 });
+
+function retarget(cluster: StoredCluster, seats: readonly Seat[]) {
+  const target = seats.map((seat) => memberOf(cluster, seat)?.slot ?? -1);
+  const version = cluster.map.partitions[0]?.version ?? 0;
+  cluster.primary.node?.propose({ kind: 'retarget', partition: 0, version, target });
+}
+
+scenario(
+  'a primary that is moving away stays while only a sick successor is in sync',
+  { nodes: 5, replicas: 2 },
+  async (t, cluster) => {
+    const {
+      primary,
+      backups: [sick],
+    } = cluster;
+    const dead = cluster.seats.findLast((seat) => seat !== primary && seat !== sick) as Seat;
+    delay(cluster, sick, 100);
+    await cluster.sleep(6000);
+    const epoch = cluster.map.partitions[0]?.epoch;
+    retarget(cluster, [sick, dead]);
+    cluster.kill([dead]);
+    await cluster.sleep(15_000);
+    t.false(cluster.map.partitions[0]?.target.includes(memberOf(cluster, primary)?.slot ?? -1));
+    t.is(cluster.map.partitions[0]?.epoch, epoch);
+  },
+);
+
+scenario('a partition moves even if its only assigned member is set aside', { replicas: 1 }, async (t, cluster) => {
+  const sick = cluster.seats.findLast((seat) => seat !== cluster.primary) as Seat;
+  delay(cluster, sick, 900);
+  await cluster.until(() => memberOf(cluster, sick)?.aside?.reason === 'leases');
+  retarget(cluster, [sick]);
+  await cluster.sleep(20_000);
+  t.deepEqual(cluster.map.partitions[0]?.isr, [memberOf(cluster, sick)?.slot]);
+});
+
+scenario('H30: a slow disk in an idle cluster returns only when it syncs quickly again', {}, async (t, cluster) => {
+  const sick = cluster.primary;
+  const repair = delaySyncs([sick], 2000);
+  await cluster.client.admin().changeSettings({ slowNodes: 'warn' });
+  await cluster.sleep(45_000);
+  t.is(memberOf(cluster, sick)?.aside?.reason, 'disk');
+  t.deepEqual(cluster.logged('member returned'), []);
+  repair();
+  await cluster.sleep(15_000);
+  t.true(isInSync(cluster, sick));
+});

@@ -15,7 +15,7 @@ import { STALLED_MS } from '../../cluster/failure-detector.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import { SILENCE_MS } from '../peers/peer.ts';
+import { HEARTBEAT_MS, SILENCE_MS } from '../peers/peer.ts';
 import { IN_FLIGHT_PER_FOLLOWER_MAX, SlowFollowers } from './slow-followers.ts';
 
 /**
@@ -215,7 +215,8 @@ export class InSyncKeeper {
    * Under steady writes, it would otherwise never reach the commit point. The partition must have no pending proposal.
    */
   #awaitIfClose(partition: PartitionPrimary, follower: Follower, isJoining: boolean): void {
-    const { nowMs, members } = this.#context;
+    const { nowMs, members, primaries, idle } = this.#context;
+    const skippedMs = (Math.ceil(primaries.length / idle.sweepLength) - 1) * HEARTBEAT_MS; // See H26.
     const { commit } = partition.primary;
     const goal = this.#goals.get(follower);
     const isInTime = isJoining && goal !== undefined && nowMs <= goal.dueMs;
@@ -225,7 +226,7 @@ export class InSyncKeeper {
     if (isJoining)
       this.#goals.set(follower, {
         position: commit,
-        dueMs: nowMs + KEEPING_UP_MS + members.roundTripMs(follower.member),
+        dueMs: nowMs + skippedMs + KEEPING_UP_MS + members.roundTripMs(follower.member),
       });
     if (wasAwaited) partition.changed();
   }
