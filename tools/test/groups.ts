@@ -25,7 +25,7 @@ export interface Group {
   /** The files in the order in which they start. */
   readonly files: readonly string[];
   readonly concurrency: number;
-  /** A process gets about a quarter of a contended core with a nice value of 5, and a tenth with 10. */
+  /** A process gets about a quarter of a contended core with a nice value of 5, and only idle time with 19. */
   readonly nice: number;
   /** How long ava waits for the next test result before it assumes a hang. */
   readonly idleLimit: string;
@@ -58,7 +58,8 @@ export function planRounds(files: readonly string[], { isSlow, cores, times, use
     [
       group('real-time', isSlow ? cores : 2 * cores),
       group('waiting', cores),
-      isSlow ? group('computing', cores, 10, '30m') : group('computing', cores, 5),
+      // A node hashes passwords in threads with the lowest priority, which the long computations must not outrank.
+      isSlow ? group('computing', cores, 19, '30m') : group('computing', cores, 5),
     ],
     [group('solitary', 1)],
   ].map((groups) => groups.filter((one) => one.files.length > 0));
