@@ -126,7 +126,11 @@ export class ClientCore<V> {
     const { availability } = this.dispatcher;
     this.dispatcher.failsFast = settings.failFast;
     if (settings.failFast) availability.monitor();
-    this.closingTime = new ClosingTime(ports, settings.timeoutMs, () => availability.isUnreachable());
+    this.closingTime = new ClosingTime(
+      ports,
+      () => this.settings.timeoutMs,
+      () => availability.isUnreachable(),
+    );
     this.flows = flows;
     this.#renewal = this.#createRenewal(ports.renewal);
     this.#locks = new Locks<V>(this.dispatcher, client, settings.codec, flows, this.#renewal);

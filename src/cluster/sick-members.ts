@@ -42,7 +42,7 @@ export class SickMembers {
     const { clusterVersion, slowNodes } = clusterMap.settings;
     if (clusterVersion < VERSION_7) return [];
     const { reports = [], self, nowMs, unixMs } = observation;
-    const blames = blame(clusterMap, reports);
+    const blames = blame(clusterMap, reports).filter(({ reason }) => reason !== 'latency' || slowNodes !== 'ignore');
     const commands: SicknessCommand[] = [];
     for (const member of dataMembers(clusterMap)) {
       const { slot, incarnation, aside, warning } = member;
@@ -55,6 +55,8 @@ export class SickMembers {
         this.shouldStepDown = true;
         if (nowMs - record.blamedSinceMs < STEP_DOWN_MS) continue;
       }
+      // Each decision depends on the members that are already set aside.
+      if (commands.length > 0) continue;
       // An idle disk proves nothing, so the command is repeated to make the member sync during its probation.
       const isProbeDue =
         reason === 'disk' && member.health === 'up' && own.length === 0 && nowMs - record.proposedAtMs >= DISK_PROBE_MS;
@@ -64,8 +66,7 @@ export class SickMembers {
       const roundTripMs = (reason && record.blames.get(reason)?.roundTripMs) || Math.round(measuredMs);
       commands.push({ kind: 'sickness', slot, incarnation, reason, isAside, roundTripMs, nowMs: unixMs });
     }
-    // Each decision depends on the members that are already set aside.
-    return commands.slice(0, 1);
+    return commands;
   }
 
   /** Adds the current blames to a member's case, and removes those whose probation has ended. */

@@ -25,6 +25,8 @@ export const CLIENT_FRAME_LENGTH_MAX: number = (1 << 21) - 1;
 export const LOGIN_FRAME_LENGTH_MAX = 4096;
 /** The time after which a node closes a connection that has not logged in. */
 export const LOGIN_TIMEOUT_MS = 5000;
+/** The longest round trip for which nodes and clients extend their timeouts. */
+export const ROUND_TRIP_MS_MAX = 500;
 /** The timeout for a connection between nodes. With TLS it takes two round trips, and a node may be a second away. */
 export const PEER_CONNECT_TIMEOUT_MS = 2500;
 

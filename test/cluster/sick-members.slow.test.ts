@@ -5,6 +5,8 @@ import { statusText } from '../../src/cli/commands/status.ts';
 import { memberAt } from '../../src/cluster/electorate.ts';
 import { delaySyncs, flap, hostPairsOf, impair } from '../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../src/testing/cluster/sim-cluster.ts';
+import { commanderOf } from '../../tools/simulate/scenario/wholeness.ts';
+import { transferLeadership } from '../../tools/simulate/sick/sick-run.ts';
 import { LOCAL_THROUGH, type StoredCluster, scenario, THROUGH } from '../node/support/stored-cluster.ts';
 
 const memberOf = (cluster: StoredCluster, seat: Seat) => memberAt(cluster.map, seat.address);
@@ -20,6 +22,13 @@ async function setAside(cluster: StoredCluster, seat: Seat, roundTripMs = 100) {
   const heal = delay(cluster, seat, roundTripMs);
   await cluster.until(() => memberOf(cluster, seat)?.aside !== undefined && !isInSync(cluster, seat));
   return heal;
+}
+
+async function makeCommander(cluster: StoredCluster, seat: Seat) {
+  while (commanderOf(cluster.sim) !== seat) {
+    transferLeadership(commanderOf(cluster.sim) as Seat, seat);
+    await cluster.sleep(1000);
+  }
 }
 
 /** Returns the simulated time until `work` settles. */
@@ -303,3 +312,96 @@ scenario('H30: a slow disk in an idle cluster returns only when it syncs quickly
   await cluster.sleep(15_000);
   t.true(isInSync(cluster, sick));
 });
+
+scenario(
+  'C42: a guard protects a transaction from other writers if every round trip is 400 ms',
+  {},
+  async (t, cluster) => {
+    const { sim, client } = cluster;
+    const other = sim.addClient().client;
+    impair(sim.network, hostPairsOf(sim), { roundTripMs: 400 });
+    await cluster.sleep(8000);
+    const done = client.transaction(async (tx) => tx.put('n', `${Number(await tx.get('n')) + 1000}`)).then(() => true);
+    const writes: Promise<unknown>[] = [];
+    while (!(await Promise.race([done, cluster.sleep(50)]))) writes.push(other.incr('n'));
+    await Promise.all(writes);
+    t.is(Number(await client.get('n')), 1000 + writes.length);
+  },
+);
+
+scenario(
+  'R18: a primary whose other links stall does not remove a backup for a short silence',
+  { nodes: 5 },
+  async (t, cluster) => {
+    const { primary, sim } = cluster;
+    const silent = cluster.backups.find(({ node }) => !node?.context.control.isCommander) as Seat;
+    const other = cluster.backups.find((seat) => seat !== silent) as Seat;
+    await makeCommander(cluster, other);
+    await cluster.sleep(4000);
+    const version = cluster.map.partitions[0]?.version;
+    flap(sim.network, [[primary.host, other.host]], 300, 60_000);
+    flap(sim.network, [[primary.host, silent.host]], 1000, 60_000);
+    await writeDuring(cluster, cluster.sleep(3000));
+    t.is(cluster.map.partitions[0]?.version, version);
+  },
+);
+
+scenario(
+  'reads leave a deposed primary that reaches its backups but not the commander',
+  { nodes: 5 },
+  async (t, cluster) => {
+    const { primary, backups, sim } = cluster;
+    const commander = cluster.seats.find((seat) => seat !== primary && !backups.includes(seat)) as Seat;
+    await makeCommander(cluster, commander);
+    const { client } = sim.addClient({}, 0, [primary.address]);
+    await cluster.sleep(1000);
+    const lock = await client.lock('job');
+    flap(sim.network, [[primary.host, commander.host]], 60_000, 120_000);
+    for (let read = 0; read < 150; read += 1) {
+      const tookMs = await timeOf(cluster, client.get('k'));
+      t.true(tookMs < 2000, `${tookMs} ms`);
+      await cluster.sleep(100);
+    }
+    t.not(cluster.primary.host, primary.host);
+    t.true(lock.held);
+  },
+);
+
+scenario('H30: latency that was ignored does not lengthen a later probation', {}, async (t, cluster) => {
+  const [far] = cluster.backups;
+  (await setAside(cluster, far, 60))();
+  await cluster.until(() => isInSync(cluster, far));
+  await cluster.client.admin().changeSettings({ slowNodes: 'ignore' });
+  const heal = delay(cluster, far, 60);
+  await cluster.sleep(5000);
+  await cluster.client.admin().changeSettings({ slowNodes: 'set-aside' });
+  await cluster.until(() => !isInSync(cluster, far));
+  heal();
+  await cluster.sleep(24_000);
+  t.true(isInSync(cluster, far));
+});
+
+scenario(
+  'a full cluster sets a node aside, retains its locks and survives a second failure',
+  { memoryBytesMax: 8 * 2 ** 20 },
+  async (t, cluster) => {
+    const { client, primary: sick } = cluster;
+    const lock = await client.lock('job');
+    let keys = 0;
+    await t.throwsAsync(
+      async () => {
+        for (; ; keys += 1) await client.put(`k${keys}`, 'v'.repeat(10_000));
+      },
+      { code: 'KV_OUT_OF_MEMORY' },
+    );
+    await setAside(cluster, sick);
+    for (let at = 0; at < keys / 2; at += 1) await client.delete(`k${at}`);
+    // The log that the backups retain for the sick node must not fill them again.
+    await cluster.sleep(1000);
+    for (let at = 0; at < 1500; at += 1) await client.put('k', 'v'.repeat(10_000));
+    cluster.kill([cluster.primary]);
+    await client.put('after', 'v');
+    t.is(Object.keys(await cluster.content()).length, Math.floor(keys / 2) + 2);
+    t.true(lock.held);
+  },
+);

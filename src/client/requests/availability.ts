@@ -8,6 +8,7 @@
 import { largestOf, smallestOf } from '../../base/arrays.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { OmitFlag, ReadsFlag } from '../../protocol/client-codec.ts';
+import { ROUND_TRIP_MS_MAX } from '../../protocol/limits.ts';
 import { GETK, KEEP } from '../../protocol/opcode.ts';
 import { decodeKeepReply, keepBody } from '../connection/keep-codec.ts';
 import type { LinkSet } from '../connection/link-set.ts';
@@ -21,8 +22,8 @@ import type { Session } from './session.ts';
 export const OUTAGE_MS = 2500;
 /** The number of round trips that a failover, or a connection and its first lock, can take. */
 const ALLOWED_ROUND_TRIPS = 10;
-/** The fixed timeouts already cover round trips up to `covered`. `supported` limits how far they are extended. */
-const ROUND_TRIP_MS = { covered: 100, supported: 500 } as const;
+/** The fixed timeouts already cover round trips up to this time. */
+const COVERED_ROUND_TRIP_MS = 100;
 const CHECK_MS = 100;
 /** The interval between probes of a primary that serves all its partitions. Any other is probed at each check. */
 const PROBE_MS = 400;
@@ -66,7 +67,7 @@ export class Availability {
   #servedAtMs: Float64Array = new Float64Array(0);
   #timer: TimerHandle | null = null;
   /** The shortest round trip to any node so far. */
-  #roundTripMs: number = ROUND_TRIP_MS.supported;
+  #roundTripMs: number = ROUND_TRIP_MS_MAX;
   #checkedAtMs = 0;
   /** The time since which the checks have run without a pause. */
   #observedSinceMs: number = Number.NEGATIVE_INFINITY;
@@ -125,7 +126,7 @@ export class Availability {
 
   #onRoundTrip(tookMs: number): void {
     this.#roundTripMs = Math.min(this.#roundTripMs, Math.ceil(tookMs));
-    this.allowanceMs = ALLOWED_ROUND_TRIPS * Math.max(0, this.#roundTripMs - ROUND_TRIP_MS.covered);
+    this.allowanceMs = ALLOWED_ROUND_TRIPS * Math.max(0, this.#roundTripMs - COVERED_ROUND_TRIP_MS);
   }
 
   #update(nowMs: number): void {

@@ -8,7 +8,7 @@ import { withTimeout } from '../../waiting.ts';
 
 export class ClosingTime {
   readonly #ports: { readonly clock: Clock; readonly timers: Timers };
-  readonly #timeoutMs: number;
+  readonly #timeoutMs: () => number;
   readonly #isUnreachable: () => boolean;
   /** The start of the first wait since the cluster last replied, or null if there is none. */
   #sinceMs: number | null = null;
@@ -16,7 +16,7 @@ export class ClosingTime {
 
   constructor(
     ports: { readonly clock: Clock; readonly timers: Timers },
-    timeoutMs: number,
+    timeoutMs: () => number,
     isUnreachable: () => boolean,
   ) {
     this.#ports = ports;
@@ -31,9 +31,9 @@ export class ClosingTime {
   leftMs(share: number): number {
     const nowMs = this.#ports.clock.monotonicMs();
     // Waits that ended long ago were not part of this shutdown.
-    if (this.#sinceMs === null || nowMs - this.#lastMs > this.#timeoutMs) this.#sinceMs = nowMs;
+    if (this.#sinceMs === null || nowMs - this.#lastMs > this.#timeoutMs()) this.#sinceMs = nowMs;
     this.#lastMs = nowMs;
-    return this.#isUnreachable() ? 0 : Math.max(0, this.#sinceMs + share * this.#timeoutMs - nowMs);
+    return this.#isUnreachable() ? 0 : Math.max(0, this.#sinceMs + share * this.#timeoutMs() - nowMs);
   }
 
   /**

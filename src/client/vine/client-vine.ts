@@ -10,15 +10,13 @@ import { RemoteMap } from './remote-map.ts';
  * Creates the vine of a client.
  * @param openClient Opens a second client with the same credentials and string values, which is used for elections.
  */
-export function clientVine<V>(
-  { dispatcher, settings, warn }: ClientCore<V>,
-  openClient: () => Client,
-): SharedVine<true> {
+export function clientVine<V>(core: ClientCore<V>, openClient: () => Client): SharedVine<true> {
+  const { dispatcher, settings, warn } = core;
   const { clock, timers, random } = dispatcher.ports;
   // All clients in a process share the same default name. Add a random suffix so that each one gets its own vote.
   const name = settings.isNamed ? settings.name : `${settings.name}#${random.u32().toString(16)}`;
   return new SharedVine<true>({
-    map: new RemoteMap(dispatcher, settings.endpoints, settings.timeoutMs),
+    map: new RemoteMap(dispatcher, settings.endpoints, () => core.settings.timeoutMs),
     elections: new ClusterElections({ name, clock, timers }, openClient),
     timers,
     unixMs: () => clock.unixMs(),

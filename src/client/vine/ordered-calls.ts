@@ -27,7 +27,7 @@ interface Call {
 export class OrderedCalls {
   readonly #choice: NodeChoice;
   readonly #ports: ClientPorts;
-  readonly #timeoutMs: number;
+  readonly #timeoutMs: () => number;
   readonly #isFailingFast: () => boolean;
   readonly #ending: AbortController = new AbortController();
   #queue: Call[] = [];
@@ -39,7 +39,7 @@ export class OrderedCalls {
   #repliedAtMs: number = Number.NEGATIVE_INFINITY;
 
   /** While `isFailingFast` returns true, calls fail instead of waiting up to `timeoutMs` for a node. */
-  constructor(choice: NodeChoice, ports: ClientPorts, timeoutMs: number, isFailingFast: () => boolean) {
+  constructor(choice: NodeChoice, ports: ClientPorts, timeoutMs: () => number, isFailingFast: () => boolean) {
     this.#choice = choice;
     this.#ports = ports;
     this.#timeoutMs = timeoutMs;
@@ -127,7 +127,7 @@ export class OrderedCalls {
   /** Returns true if the call should be retried after `error`. Otherwise rejects the call and returns false. */
   #keepOrReject(call: Call, error: KeyvalError): boolean {
     const waitedMs = this.#ports.clock.monotonicMs() - Math.max(call.calledAtMs, this.#repliedAtMs);
-    if (isNodeLost(error) && waitedMs < this.#timeoutMs && !this.#isFailingFast()) return true;
+    if (isNodeLost(error) && waitedMs < this.#timeoutMs() && !this.#isFailingFast()) return true;
     fail(call, isNodeLost(error) ? new KeyvalError('KV_UNREACHABLE', error.message) : error);
     return false;
   }

@@ -31,7 +31,7 @@ export class RemoteMap implements MapBackend<true> {
   readonly #watches: Set<Unwatch> = new Set();
   #endHeartbeat: Unwatch | null = null;
 
-  constructor(dispatcher: Dispatcher, endpoints: readonly string[], timeoutMs: number) {
+  constructor(dispatcher: Dispatcher, endpoints: readonly string[], timeoutMs: () => number) {
     this.#timers = dispatcher.ports.timers;
     this.#choice = new NodeChoice(dispatcher, endpoints);
     const isFailingFast = (): boolean =>

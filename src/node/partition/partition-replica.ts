@@ -102,7 +102,7 @@ export class PartitionReplica {
     const { commit, log } = this.core;
     this.#deferred = commit - this.#applied;
     const isAwaited = this.gate !== null || this.#pendingBytes > 0 || this.#state.onApplied !== null;
-    if (isAwaited || this.#deferred >= GROUP_ENTRIES || log.usedBytes >= GROUP_BYTES + this.historyBytes)
+    if (isAwaited || this.#deferred >= GROUP_ENTRIES || log.bytesFrom(this.#applied) >= GROUP_BYTES)
       this.applyDeferred();
   }
 

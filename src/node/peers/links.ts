@@ -5,11 +5,13 @@
  */
 import { parseAddress } from '../../base/address.ts';
 import { assert } from '../../base/assert.ts';
+import { VERSION_7 } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { KeyvalError } from '../../errors.ts';
 import { type Hello, Role, type Welcome } from '../../protocol/hello-codec.ts';
 import { FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import type { HelloFields } from '../../protocol/login.ts';
+import { PONG } from '../../protocol/opcode.ts';
 import { sameIncarnation } from '../../protocol/peer-codec.ts';
 import { delay } from '../../waiting.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
@@ -36,6 +38,9 @@ const OWN_PAUSE_MS: number = 2 * HEARTBEAT_MS;
 const PROBE_AFTER_MS = 1500;
 /** The time that a peer has to use its existing connections after it has replied to a probe, as after a pause. */
 const PROBE_GRACE_MS: number = 2 * HEARTBEAT_MS;
+/** The interval of the keep-alives on a bulk connection, and the silence after which it is replaced. */
+const KEEP_ALIVE_MS = 1000;
+const BULK_SILENCE_MS = 3000;
 /** A peer's connections are closed after this long without a frame, even if no new connection reaches it. */
 const GIVE_UP_MS = 15_000;
 /**
@@ -338,8 +343,13 @@ export class Links {
   tick(): void {
     const { nowMs } = this.#context;
     const paused = nowMs - this.#lastTickMs > OWN_PAUSE_MS;
+    const isKeepAliveDue = Math.floor(nowMs / KEEP_ALIVE_MS) > Math.floor(this.#lastTickMs / KEEP_ALIVE_MS);
     this.#lastTickMs = nowMs;
-    for (const peer of this.#context.peers) this.#tickPeer(peer, paused);
+    for (const peer of this.#context.peers) {
+      this.#tickPeer(peer, paused);
+      if (paused || !peer.healthy || peer.roundTrips.stalls.bitsAt(nowMs) !== 0) peer.steadySinceMs = nowMs;
+      if (peer.protocolVersion >= VERSION_7) this.#checkBulk(peer, isKeepAliveDue);
+    }
     this.#liveness.tick(() => this.#hello(Role.liveness));
     this.#discovery.tick();
   }
@@ -359,6 +369,18 @@ export class Links {
     if (peer.control.frames.queuedBytes <= FRAME_LENGTH_MAX) this.#dataPlane.leases.sendHeartbeat(peer, peer.control);
   }
 
+  /** Replaces a bulk connection that a firewall has forgotten. It is usually idle, and so the first to be forgotten. */
+  #checkBulk({ bulk, name, steadySinceMs, roundTrips, healthy }: Peer, isKeepAliveDue: boolean): void {
+    if (bulk === null || !healthy) return;
+    if (this.#context.nowMs - Math.max(bulk.heardAtMs, steadySinceMs) > BULK_SILENCE_MS + 4 * roundTrips.typicalMs) {
+      this.#context.log.write('warn', 'replacing silent connections', { peer: name });
+      bulk.destroy();
+    } else if (isKeepAliveDue) {
+      bulk.frames.begin(PONG, 0);
+      bulk.frames.end();
+    }
+  }
+
   /**
    * Reconnects if a peer accepts a new login while its connections stay silent, which means that a firewall or NAT has
    * forgotten them. The probe logs in as a client, because a peer login would also replace connections that are only slow.
@@ -367,8 +389,7 @@ export class Links {
     const context = this.#context;
     // A large frame can take seconds on a thin link, so any byte counts.
     const isSilent = (): boolean =>
-      context.touch() - Math.max(peer.heardAtMs, peer.control?.heardAtMs ?? 0, peer.bulk?.heardAtMs ?? 0) >
-      PROBE_AFTER_MS;
+      context.touch() - Math.max(peer.heardAtMs, peer.control?.heardAtMs ?? 0) > PROBE_AFTER_MS;
     if (!isSilent()) return;
     this.#probed.add(peer);
     const reply = await probeAddress(peer.address, context, this.#connections).catch(() => null);

@@ -41,6 +41,8 @@ export class Peer {
   protocolVersion = 0;
   control: Connection | null = null;
   bulk: Connection | null = null;
+  /** The time since which heartbeats have arrived without a stall, so that the bulk connection should work too. */
+  steadySinceMs = 0;
   /** The connection from the peer's liveness thread, which is idle unless the peer's main thread is blocked. */
   liveness: Connection | null = null;
   incarnation: Uint8Array | null = null;

@@ -52,6 +52,8 @@ export class RoundTrips {
   readonly #samples: Float64Array = new Float64Array(SAMPLES);
   readonly #sorted: Float64Array = new Float64Array(SAMPLES);
   #count = 0;
+  /** `typicalMs` at the last tick. The heartbeats that a long stall has delayed arrive together and raise the median. */
+  #earlierTypicalMs = 0;
   /** The number of samples since the peer last had a backlog. */
   #unsaturatedCount = 0;
   // The longest round trip and the peer's longest work since the last tick, and whether the lease lapsed in that time.
@@ -102,13 +104,14 @@ export class RoundTrips {
   tick(ownDelayMs: number, bestMs: number, nowMs: number): void {
     if (this.#count > WARM_UP_SAMPLES && Math.max(ownDelayMs, this.#peerBusyMs) < SATURATED_MS) {
       const explainedMs = 1.5 * (ownDelayMs + this.#peerBusyMs);
-      if (this.#worstMs > STALL_FACTOR * this.typicalMs + Math.max(STALL_MS, explainedMs)) {
+      if (this.#worstMs > STALL_FACTOR * this.#earlierTypicalMs + Math.max(STALL_MS, explainedMs)) {
         this.stalls.add(this.#worstMs, nowMs);
         this.stallMs = this.#worstMs;
       }
       // If all links are long, TCP's congestion window makes the leases lapse on those that carry the load.
       if (this.#hasLapsed && this.#worstMs > STALL_FACTOR * bestMs) this.lapses.add(this.#worstMs, nowMs);
     }
+    this.#earlierTypicalMs = this.typicalMs;
     this.#worstMs = 0;
     this.#peerBusyMs = 0;
     this.#hasLapsed = false;

@@ -10,7 +10,7 @@
 import { isNeeded } from '../../cluster/aside.ts';
 import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
-import { minOf } from '../../cluster/electorate.ts';
+import { minOf, severityOf } from '../../cluster/electorate.ts';
 import { STALLED_MS } from '../../cluster/failure-detector.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
@@ -165,9 +165,21 @@ export class InSyncKeeper {
       return other !== null && this.#context.nowMs - other.lostAtMs <= SILENCE_MS;
     }
     if (peer.control === null) return this.#context.nowMs - peer.lostAtMs <= SILENCE_MS;
+    if (peer.state !== 'silent') return true;
     // A peer whose main thread is stalled gets the same extra time that the commander gives it.
     const { nowMs } = this.#context;
-    return peer.state !== 'silent' || (peer.isStalled(nowMs) && nowMs - peer.heardAtMs < STALLED_MS);
+    return nowMs - peer.heardAtMs < STALLED_MS && (peer.isStalled(nowMs) || this.#mayBeOwnFault(member));
+  }
+
+  /** Returns true if the commander still reaches a silent member, and this node's link to a healthy one has stalled. */
+  #mayBeOwnFault(silent: number): boolean {
+    const { clusterMap, peers, nowMs } = this.#context;
+    const isSound = (slot: number): boolean =>
+      clusterMap?.members[slot]?.health === 'up' && severityOf(clusterMap, slot) === 0;
+    return (
+      isSound(silent) &&
+      peers.some(({ healthy, slot, roundTrips }) => healthy && isSound(slot) && roundTrips.stalls.bitsAt(nowMs) !== 0)
+    );
   }
 
   /**
@@ -196,15 +208,8 @@ export class InSyncKeeper {
     const { aside, id: nodeId = 0 } = clusterMap.members[member] ?? {};
     if (aside === undefined) return true;
     const entry = clusterMap.partitions[id] as MapPartition;
-    if (
-      isNeeded(
-        clusterMap,
-        entry,
-        member,
-        failing.map((one) => one.member),
-      )
-    )
-      return true;
+    const unreachable = failing.map((one) => one.member);
+    if (isNeeded(clusterMap, entry, member, unreachable)) return true;
     if (replica.gate === null || clusterMap.store?.kind !== 'local' || aside.reason === 'disk') return false;
     const { stall, stored } = replica.gate;
     return stall !== null || (stored.durable.includes(nodeId) && stored.durable.length <= minOf(clusterMap, entry));

@@ -49,8 +49,9 @@ export class PeerHandler implements FrameHandler {
 
   frame(connection: Connection): void {
     const peer = this.#context.peers[connection.peer] as Peer;
-    peer.heardAtMs = this.#context.nowMs;
     const { decoder } = connection;
+    if (decoder.opcode === op.PONG) return; // A keep-alive of the bulk connection does not replace a heartbeat.
+    peer.heardAtMs = this.#context.nowMs;
     switch (decoder.opcode) {
       case op.APND:
         return this.#append(peer, connection);

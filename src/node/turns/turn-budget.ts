@@ -1,7 +1,9 @@
 /** Limits the memory that turns use, and the time for which a user's turns delay writes that it may not make (C43). */
 import { NO_USER, Shares } from '../../base/shares.ts';
+import { ROUND_TRIP_MS_MAX } from '../../protocol/limits.ts';
 import { TURN_MS } from '../../protocol/turn-codec.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
+import type { NodeContext } from '../context.ts';
 
 const BYTES_MAX: number = 8 * 1024 * 1024;
 /** The rationed turns of a user last for at most one part in this many of the time. */
@@ -49,4 +51,15 @@ export class TurnBudget {
   tick(nowMs: number): void {
     for (const [account, atMs] of this.#paidOffAtMs) if (atMs <= nowMs) this.#paidOffAtMs.delete(account);
   }
+}
+
+/**
+ * Returns how long a turn in a partition may last. On long links, it also waits for the previous commit and then for its
+ * client, which is assumed to be as far away as the backups.
+ */
+export function turnMsOf({ primaries, members }: NodeContext, partition: number): number {
+  let roundTripMs = 0;
+  for (const slot of primaries[partition]?.lease.grantors ?? [])
+    roundTripMs = Math.max(roundTripMs, members.roundTripMs(slot));
+  return TURN_MS + (roundTripMs > TURN_MS / 10 ? 2 * Math.min(roundTripMs, ROUND_TRIP_MS_MAX) : 0);
 }

@@ -5,7 +5,6 @@
  * Turns are advisory. They exist only in this node's memory, and a read that gets no turn is served without one.
  */
 
-import { largestOf } from '../../base/arrays.ts';
 import { readU32 } from '../../base/bytes.ts';
 import { KeyQueues } from '../../base/key-queues.ts';
 import type { TimerHandle } from '../../base/ports.ts';
@@ -13,7 +12,7 @@ import { operationsIn } from '../../protocol/atomic-codec.ts';
 import { READ_FLAGS } from '../../protocol/client-codec.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
-import { clearQueued, isQueued, TURN_BYTES, TURN_MS, TurnFlag } from '../../protocol/turn-codec.ts';
+import { clearQueued, isQueued, TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
 import { WRITE_OPERATION } from '../../protocol/write.ts';
 import { KeyChange, type KeyListeners } from '../../state/operations/key-listeners.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
@@ -27,13 +26,11 @@ import {
   WAITING_BYTES,
 } from '../partition/parked-requests.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import { accountOf, TurnBudget } from './turn-budget.ts';
+import { accountOf, TurnBudget, turnMsOf } from './turn-budget.ts';
 import { laneOf, WriteGuards } from './write-guards.ts';
 
 /** A read waits for its turn for at most as long as this many turns can last, or half of its timeout. */
 const WAITED_TURNS_MAX = 4;
-/** The round trip that `TURN_MS` covers, and the longest one for which a turn is extended. */
-const ROUND_TRIP_MS = { covered: 25, supported: 500 } as const;
 /** The estimated memory of a turn, and of each key that it queues for or guards. */
 const TURN_STATE_BYTES: number = 2 * WAITING_BYTES;
 const KEY_STATE_BYTES = 250;
@@ -131,18 +128,9 @@ export class Turns {
     if (this.#queues.join(turn)) this.#grant(turn);
     else {
       turn.waiting = read;
-      this.#endAfter(turn, Math.min(WAITED_TURNS_MAX * this.#durationOf(turn), readU32(body, 0) / 2));
+      this.#endAfter(turn, Math.min(WAITED_TURNS_MAX * turnMsOf(this.#context, turn.primary.id), readU32(body, 0) / 2));
     }
     return turn;
-  }
-
-  /** A turn waits for the previous commit and then for its client, which is assumed to be as far away as the backups. */
-  #durationOf({ primary }: Turn): number {
-    const roundTripMs = largestOf(
-      primary.lease.grantors.map((slot) => this.#context.members.roundTripMs(slot)),
-      0,
-    );
-    return TURN_MS + (roundTripMs > ROUND_TRIP_MS.covered ? 2 * Math.min(roundTripMs, ROUND_TRIP_MS.supported) : 0);
   }
 
   #mayStart({ account, isRationed }: Pick<Turn, 'account' | 'isRationed'>): boolean {
@@ -154,7 +142,7 @@ export class Turns {
     if (read !== null && (read.to.closed || !this.#mayStart(turn))) return this.#end(turn);
     turn.waiting = null;
     turn.grantedAtMs = this.#context.nowMs;
-    this.#endAfter(turn, this.#durationOf(turn));
+    this.#endAfter(turn, turnMsOf(this.#context, turn.primary.id));
     if (read === null) return;
     if (hasFlag(read.body, TurnFlag.guards)) this.#guard(turn, read);
     this.#serveAfterPendingWrites(turn.primary, read);

@@ -7,15 +7,14 @@ import { readU32, writeU32 } from '../../base/bytes.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { writesKey } from '../../protocol/operations.ts';
 import { toTimeLeft } from '../../protocol/time-left.ts';
-import { TURN_MS } from '../../protocol/turn-codec.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import { writtenHashesOf } from '../durable/held-replies.ts';
 import { type HandleAgain, timeLeftOf, WAITING_BYTES } from '../partition/parked-requests.ts';
-import { accountOf, type TurnBudget } from './turn-budget.ts';
+import { accountOf, type TurnBudget, turnMsOf } from './turn-budget.ts';
 
-/** A write with less time left is not delayed, because it could miss its deadline. */
-const TIME_LEFT_MS_MIN: number = 3 * TURN_MS;
+/** A write with less time left than this many turns is not delayed, because it could miss its deadline. */
+const TURNS_LEFT_MIN = 3;
 
 /** A write request, whose body is `bytes[start, end)`. */
 export interface Write {
@@ -79,7 +78,8 @@ export class WriteGuards {
     const isBehind = !mayOvertake && this.#lanes.has(lane);
     if (!isBehind && !this.#isGuarded(write)) return false;
     const account = accountOf(from);
-    if (readU32(bytes, start) < TIME_LEFT_MS_MIN || !this.#budget.reserve(account, end - start + WAITING_BYTES)) {
+    const isUrgent = readU32(bytes, start) < TURNS_LEFT_MIN * turnMsOf(this.#context, partition);
+    if (isUrgent || !this.#budget.reserve(account, end - start + WAITING_BYTES)) {
       if (isBehind) this.release(lane);
       return false;
     }
@@ -105,7 +105,8 @@ export class WriteGuards {
     for (const write of delayed) {
       const lane = laneOf(write.partition, write.owner);
       const waitedMs = this.#context.nowMs - write.arrivedAtMs;
-      if (waitedMs < TURN_MS && lane !== urgentLane && (this.#lanes.has(lane) || this.#isGuarded(write))) {
+      const mayWait = waitedMs < turnMsOf(this.#context, write.partition) && lane !== urgentLane;
+      if (mayWait && (this.#lanes.has(lane) || this.#isGuarded(write))) {
         this.#delayed.push(write);
         this.#lanes.add(lane);
       } else this.#handle(write, waitedMs);

@@ -30,3 +30,19 @@ scenario('nodes retain their connections to a peer that was paused', { network }
   await c.sleep(2000);
   t.deepEqual(connectionIds(c), before);
 });
+
+for (const role of ['bulk', 'control'] as const)
+  scenario(
+    `a large write succeeds after a firewall has forgotten only the ${role} connection`,
+    { network },
+    async (t, c) => {
+      const peer = c.primary.node?.context.peers.find(({ name }) => name === c.backups[0].address);
+      const forgotten = peer?.[role];
+      const end = [...c.sim.network.ends].find((one) => one === forgotten?.channel);
+      for (const one of [end, end?.other]) Object.assign(one as object, { forgottenAtMs: c.sim.world.nowMs });
+      await c.client.put('large', 'x'.repeat(2_000_000), { timeoutMs: 4000 });
+      await c.sleep(3000);
+      t.true(forgotten?.closed);
+      t.is(c.map.partitions[0]?.isr.length, 3);
+    },
+  );

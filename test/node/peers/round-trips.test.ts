@@ -59,3 +59,10 @@ test('H27: a lapse of the lease is a fault only if another link is much faster',
   };
   t.deepEqual([lapsesWith(1), lapsesWith(500)], [1, 0]);
 });
+
+test('H27: a stall counts even if the heartbeats that it has delayed raise the median', (t) => {
+  const link = measured({});
+  for (let sentMs = 3000; sentMs < 4000; sentMs += 100) link.onHeartbeat(1, sentMs * 1000, 0, 4000);
+  link.tick(0, 1, 4000);
+  t.is(link.stalls.bitsAt(4000), 1);
+});

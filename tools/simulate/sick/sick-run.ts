@@ -211,7 +211,7 @@ export class SickRun extends RunPart {
 }
 
 /** Makes the commander hand over to `to`, by hiding its other peers while it chooses a successor. */
-function transferLeadership(from: Seat, to: Seat): void {
+export function transferLeadership(from: Seat, to: Seat): void {
   if (from.node === null) return;
   const { control } = from.node.context;
   const { peers } = control;

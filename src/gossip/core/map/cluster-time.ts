@@ -5,7 +5,7 @@
 import type { GossipContext } from '../context.ts';
 
 const TOLERANCE_MS = 100;
-/** Clock samples with a longer round-trip time are ignored, because they are too imprecise. */
+/** A clock sample with a longer round trip is imprecise, so it corrects only the error that it proves. */
 const ROUND_TRIP_MS_MAX = 450;
 const WALL_CLOCK_OFF_MS = 60_000;
 const TEN_YEARS_MS = 3653 * 24 * 3_600_000;
@@ -63,8 +63,10 @@ export class ClusterTime {
    */
   sample(timeMs: number, requestedMs: number): void {
     const { nowMs } = this.#context;
-    if (nowMs - requestedMs > ROUND_TRIP_MS_MAX) return;
-    const sampleMs = timeMs - (requestedMs + nowMs) / 2;
+    const isPrecise = nowMs - requestedMs <= ROUND_TRIP_MS_MAX;
+    const nearestMs = Math.min(Math.max(this.#offsetMs, timeMs - nowMs), timeMs - requestedMs);
+    if (!isPrecise && nearestMs === this.#offsetMs) return;
+    const sampleMs = isPrecise ? timeMs - (requestedMs + nowMs) / 2 : nearestMs;
     const medianMs = [this.#offsetMs, sampleMs, this.#lastSampleMs ?? this.#offsetMs].sort(
       (a, b) => a - b,
     )[1] as number;
