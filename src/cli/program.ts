@@ -118,7 +118,12 @@ function parserOf(args: readonly string[], commands: readonly Command[], onChoic
     parser.command(
       command.name,
       false,
-      (own) => own.usage(usageOf(command)).options(command.options).epilogue(examplesText(command.examples)),
+      (own: Argv, isHelp?: boolean) => {
+        own.options(command.options);
+        if (isHelp) return own.usage(usageOf(command)).epilogue(examplesText(command.examples));
+        // yargs formats the help on every run, which would take a tenth of a command's time.
+        return optionNames(args, [command]).reduce((rest, name) => rest.hide(name), own.wrap(null));
+      },
       (values) => onChoice({ command, raw: unmaskNegativeNumbers(values as RawValues) }),
     );
   }

@@ -239,8 +239,10 @@ export interface SickMember {
   readonly address: string;
   /** The member replies late, its read leases keep lapsing, its links keep failing, or its disk hangs. */
   readonly reason: 'latency' | 'leases' | 'flapping' | 'disk';
-  /** True if requests no longer wait for the member, and false if the cluster only warns about it. */
+  /** True if the member is set aside, and false if the cluster only warns about it. */
   readonly isAside: boolean;
+  /** True if writes wait for the member. That applies to one that is set aside only while a partition needs it. */
+  readonly isInSync: boolean;
   /** The member's round-trip time when the commander found the reason, or the duration of one of its stalls. */
   readonly roundTripMs: number;
   /** The Unix time in milliseconds of the commander's decision. */
@@ -289,6 +291,8 @@ export interface MemberFacts {
    * it is not being removed. Older nodes omit this field.
    */
   readonly leavesWith?: number | null;
+  /** The reason for which the member is set aside, if it is. */
+  readonly asideFor?: SickMember['reason'];
 }
 
 /** The reply to a request for the list of members. */

@@ -1,13 +1,16 @@
 /** Sick members in combination with other features, on simulated clusters. */
 
+import { membersText } from '../../src/cli/cluster/members.ts';
 import { bestView } from '../../src/cli/cluster/status.ts';
 import { statusText } from '../../src/cli/commands/status.ts';
 import { memberAt } from '../../src/cluster/electorate.ts';
-import { delaySyncs, flap, hostPairsOf, impair } from '../../src/testing/cluster/lasting-faults.ts';
+import { metricsText } from '../../src/node/admin/metrics-text.ts';
+import type { Node } from '../../src/node/node.ts';
+import { delaySyncs, flap, freeze, hostPairsOf, impair } from '../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../src/testing/cluster/sim-cluster.ts';
 import { commanderOf } from '../../tools/simulate/scenario/wholeness.ts';
 import { transferLeadership } from '../../tools/simulate/sick/sick-run.ts';
-import { LOCAL_THROUGH, type StoredCluster, scenario, THROUGH } from '../node/support/stored-cluster.ts';
+import { LOCAL_BEHIND, LOCAL_THROUGH, type StoredCluster, scenario, THROUGH } from '../node/support/stored-cluster.ts';
 
 const memberOf = (cluster: StoredCluster, seat: Seat) => memberAt(cluster.map, seat.address);
 const isInSync = (cluster: StoredCluster, seat: Seat) =>
@@ -47,13 +50,50 @@ async function writeDuring(cluster: StoredCluster, work: Promise<unknown>) {
   await Promise.all(writes);
 }
 
-scenario('the log and keyval status name a sick node, its reason and its round trip', {}, async (t, cluster) => {
-  const sick = cluster.primary;
-  await setAside(cluster, sick, 150);
-  t.like(cluster.logged('member set aside')[0], { address: sick.address, reason: 'latency' });
-  const text = statusText(await cluster.client.status(), bestView(await cluster.client.admin().views()), 500);
-  t.regex(text, new RegExp(`^${sick.address} is set aside \\(latency, round trip 1\\d\\d ms\\)`, 'm'));
-});
+const statusOf = async ({ client }: StoredCluster) =>
+  statusText(await client.status(), bestView(await client.admin().views()), 500);
+
+scenario(
+  'the log, the status and the metrics name a sick node, its reason and its round trip',
+  {},
+  async (t, cluster) => {
+    const sick = cluster.primary;
+    await setAside(cluster, sick, 150);
+    t.like(cluster.logged('member set aside')[0], { address: sick.address, reason: 'latency' });
+    const text = await statusOf(cluster);
+    t.regex(text, new RegExp(`^${sick.address} is set aside \\(latency, round trip 1\\d\\d ms\\)`, 'm'));
+    t.regex(text, /can lose 1 node and stay available/);
+    t.notRegex(text, /writes wait for it/);
+    t.regex(membersText((await cluster.client.admin().members()).members), new RegExp(`${sick.address} .* set-aside`));
+    const series = `sick_member_round_trip_seconds{member="${sick.address}",reason="latency",action="set-aside"} 0.1`;
+    t.true(metricsText(cluster.primary.node as Node).includes(series));
+    await cluster.client.admin().changeSettings({ min: 3 });
+    await cluster.sleep(2000);
+    t.regex(await statusOf(cluster), /can lose 0 nodes and stay available.*writes wait for it/s);
+    await cluster.stop([sick]);
+    await cluster.sleep(2000);
+    t.notRegex(await statusOf(cluster), /is set aside/);
+    await cluster.start([sick]);
+    t.like(cluster.logged('member returned')[0], { address: sick.address });
+  },
+);
+
+scenario(
+  'a primary that is set aside for pauses becomes ready and serves local reads',
+  { partitions: 32, store: LOCAL_BEHIND },
+  async (t, cluster) => {
+    const sick = cluster.primary;
+    await cluster.client.admin().changeSettings({ slowNodes: 'ignore' });
+    await cluster.client.put('k', 'v');
+    const thaw = freeze(cluster.sim.world, sick, 1200, 6200);
+    await cluster.sleep(14_000);
+    thaw();
+    await cluster.sleep(2000);
+    t.is(memberOf(cluster, sick)?.aside?.reason, 'flapping');
+    t.notRegex(await statusOf(cluster), /rejects some writes/);
+    t.true(cluster.map.partitions.every((_, id) => sick.node?.dataPlane.staleReads.readable(id)));
+  },
+);
 
 scenario('H30: a node returns after 10 s of health, and after 20 s if it has relapsed', {}, async (t, cluster) => {
   const sick = cluster.primary;

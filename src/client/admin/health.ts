@@ -89,9 +89,10 @@ const SICKNESS_TEXTS: Readonly<Record<SickMember['reason'], readonly [problem: s
 /** Describes each sick member and what the operator can do. Commands appear in backticks. */
 export function sickProblems({ sick = [], settings }: ClusterSummary): (SickMember & { text: string; fix: string })[] {
   return sick.map((member) => {
-    const { address, reason, isAside, roundTripMs } = member;
+    const { address, reason, isAside, isInSync, roundTripMs } = member;
     const [problem, check] = SICKNESS_TEXTS[reason] ?? ['it is sick', 'read its log'];
-    const text = `${address} is ${isAside ? 'set aside' : 'slow'} (${reason}, round trip ${roundTripMs} ms): ${problem}`;
+    const effect = isAside && isInSync ? ', but writes wait for it because too few other replicas are in sync' : '';
+    const text = `${address} is ${isAside ? 'set aside' : 'slow'} (${reason}, round trip ${roundTripMs} ms): ${problem}${effect}`;
     const command = '`keyval cluster settings slow-nodes=';
     const fixes = [isAside ? `${check}; it returns automatically once it is healthy` : check];
     if (!isAside && settings.slowNodes === 'warn') fixes.push(`To stop waiting for it, run ${command}set-aside\``);

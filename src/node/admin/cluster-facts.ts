@@ -54,9 +54,11 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
   const states = partitions.map((partition) => stateOf(clusterMap, partition));
   const inState = (state: PartitionState): number => states.filter((one) => one === state).length;
   const inHealth = (health: MapMember['health']): number => members.filter((one) => one.health === health).length;
-  const sick = members.flatMap(({ address, aside, warning }) => {
+  const sick = members.flatMap(({ slot, address, health, aside, warning }) => {
     const sickness = aside ?? warning;
-    return sickness === undefined ? [] : [{ address, ...sickness, isAside: aside !== undefined }];
+    if (sickness === undefined || (health === 'down' && sickness.reason !== 'flapping')) return [];
+    const isInSync = partitions.some(({ isr }) => isr.includes(slot));
+    return [{ address, ...sickness, isAside: aside !== undefined, isInSync }];
   });
   return {
     id: settings.clusterId,
@@ -117,15 +119,21 @@ function criticalZones(members: readonly MapMember[], voters: readonly string[])
 
 /**
  * Returns how many members can fail while the cluster stays available, that is, while Raft retains a majority and every
- * partition has enough in-sync replicas to commit.
+ * partition has enough in-sync replicas to commit. A member that is set aside only for its latency would rejoin (H29).
  */
 function goesOnWithout(clusterMap: ClusterMap, voters: readonly string[]): number {
   const isUp = (address: string): boolean =>
-    allMembers(clusterMap).some((one) => one.address === address && one.health === 'up');
+    allMembers(clusterMap).some(
+      (one) => one.address === address && one.health === 'up' && one.aside?.reason !== 'disk',
+    );
   const spareVotes = voters.filter(isUp).length - (Math.floor(voters.length / 2) + 1);
   const spares = clusterMap.partitions.map((partition) => {
     if (partition.primary === NO_MEMBER) return 0;
-    return partition.isr.filter((slot) => isUpDataMember(clusterMap, slot)).length - minOf(clusterMap, partition);
+    const countUp = (slots: readonly number[]): number =>
+      slots.filter((slot) => isUpDataMember(clusterMap, slot)).length;
+    const { isr, target } = partition;
+    const late = target.filter((slot) => !isr.includes(slot) && clusterMap.members[slot]?.aside?.reason === 'latency');
+    return countUp(isr) - Math.max(1, minOf(clusterMap, partition) - countUp(late));
   });
   return Math.max(0, smallestOf(new Set(spares), spareVotes));
 }
@@ -142,7 +150,7 @@ export function memberFacts(clusterMap: ClusterMap, { voters, leader }: ControlS
   const learners = clusterMap.partitions.map((partition) => learnersOf(clusterMap, partition));
   return allMembers(clusterMap)
     .sort((one, other) => one.joinedAt - other.joinedAt || one.slot - other.slot)
-    .map(({ slot, address, zone, role, health, incarnation, joinedAt, drainTo }) => ({
+    .map(({ slot, address, zone, role, health, incarnation, joinedAt, drainTo, aside }) => ({
       slot,
       address,
       zone,
@@ -155,6 +163,7 @@ export function memberFacts(clusterMap: ClusterMap, { voters, leader }: ControlS
       replicas: clusterMap.partitions.filter(({ isr }) => isr.includes(slot)).length,
       learning: learners.filter((slots) => slots.includes(slot)).length,
       joinedAt,
+      ...(aside && { asideFor: aside.reason }),
       leavesWith: drainTo === null ? null : clusterMap.partitions.filter((one) => isReplicaOf(one, slot)).length,
     }));
 }

@@ -15,7 +15,7 @@ export function logMembers(log: Log, clusterMap: ClusterMap, before: ClusterMap 
   for (let slot = 0; slot < slots; slot += 1) {
     const now = clusterMap.members[slot] ?? null;
     const then = before.members[slot] ?? null;
-    if (now !== null && now.incarnation === then?.incarnation) logSickness(log, now, then, clusterMap.version);
+    if (now !== null && now.address === then?.address) logSickness(log, now, then, clusterMap.version);
     const event = now === then ? null : eventOf(now, then);
     const one = now ?? then;
     if (event === null || one === null) continue;

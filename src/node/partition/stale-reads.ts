@@ -59,11 +59,13 @@ export class StaleReads {
   }
 
   #isComplete(partition: number): boolean {
-    const { clusterMap, members } = this.#context;
+    const { clusterMap, members, backups } = this.#context;
     const { self } = members;
     const entry = clusterMap?.partitions[partition];
     if (entry === undefined || self === NO_MEMBER) return false;
-    return entry.isr.includes(self) || entry.eligible.includes(self);
+    if (entry.isr.includes(self) || entry.eligible.includes(self)) return true;
+    // A member that is set aside reports itself as ready while it follows, so it still receives requests (H29).
+    return clusterMap?.members[self]?.aside !== undefined && backups[partition]?.isFollowing === true;
   }
 
   /**
