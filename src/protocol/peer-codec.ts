@@ -59,7 +59,8 @@
  *          A backup reports a key of which it has served a stale read (C37).
  *   SNAP   partition u16 | configuration u32 | number u32 | slice …
  *          One chunk of a snapshot, sent on the bulk link (R21). From cluster version 5 on, a frame with number 0
- *          and no slice asks for the digest of the receiver's base copy (S36).
+ *          and no slice asks for the digest of the receiver's base copy (S36). From version 7 on, the message ID
+ *          SNAP_COMPRESSED marks a slice that is compressed with Zstandard (H8).
  *   SNPD   partition u16 | configuration u32 | number u32 | status u8
  *          Acknowledges a chunk: 0 send more, 1 snapshot installed, 2 start over, 3 out of memory. The reply to number
  *          0 has status 0, and continues with keys u32 | sum u32 u32 × buckets, if the sender has a base copy.
@@ -148,6 +149,7 @@ export const SNAP_PARTITION = 0;
 export const SNAP_CONFIGURATION = 2;
 export const SNAP_NUMBER = 6;
 export const SNAP_SLICE = 10;
+export const SNAP_COMPRESSED = 1;
 /**
  * The status codes that acknowledge a snapshot chunk. Before cluster version 5, `again` is sent instead of `noMemory`.
  */

@@ -7,9 +7,10 @@
  * partition from its local store receives only the keys that differ (S36).
  */
 
+import zlib from 'node:zlib';
 import { readU32 } from '../../base/bytes.ts';
 import type { TimerHandle } from '../../base/ports.ts';
-import { VERSION_6 } from '../../base/versions.ts';
+import { VERSION_6, VERSION_7 } from '../../base/versions.ts';
 import { scaledLimit } from '../../cluster/cluster-map.ts';
 import { SNAP } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -34,6 +35,9 @@ const SLICE_BYTES = 64 * 1024;
 const QUEUED_BYTES_MAX: number = SENDING_MAX * SLICES_MAX * SLICE_BYTES;
 /** The interval at which a transfer checks whether the socket has accepted those slices. */
 const QUEUED_PAUSE_MS = 2;
+/** A larger window is compressed, because Linux limits the data in flight on one connection to 4 MiB by default. */
+const PLAIN_SLICES_MAX = 48;
+const FASTEST: zlib.ZstdOptions = { params: { [zlib.constants.ZSTD_c_compressionLevel]: 1 } };
 /** The initial delay before an aborted snapshot is retried. It doubles with each failure. */
 const RETRY_MS = 1000;
 const RETRY_MS_MAX = 60_000;
@@ -271,12 +275,14 @@ export class CatchUp {
       if (slice === null) return;
       if (transfer.sentAll && transfer.window.isLong)
         this.#context.ports.timers.atTurnEnd(() => this.#startTransfers());
-      this.sentBytes += slice.length;
+      const isCompressed = transfer.window.slices > PLAIN_SLICES_MAX && peer.protocolVersion >= VERSION_7;
+      const body = isCompressed ? zlib.zstdCompressSync(slice, FASTEST) : slice;
+      this.sentBytes += body.length;
       transfer.open.push(this.#context.nowMs);
       const { frames } = peer.bulk;
-      codec.beginNamed(frames, SNAP, 0, partition.id, partition.epoch);
+      codec.beginNamed(frames, SNAP, isCompressed ? codec.SNAP_COMPRESSED : 0, partition.id, partition.epoch);
       frames.u32(number);
-      frames.bytes(slice, 0, slice.length);
+      frames.bytes(body, 0, body.length);
       frames.end();
     }
   }

@@ -4,10 +4,12 @@
  * concurrently (H8).
  */
 
+import zlib from 'node:zlib';
 import { readU16, readU32 } from '../../base/bytes.ts';
 import { VERSION_5 } from '../../base/versions.ts';
 import { scaledLimit } from '../../cluster/cluster-map.ts';
 import { KeyvalError } from '../../errors.ts';
+import { FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import { SNPD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { isLaterSlice, StateLoader } from '../../state/snapshot/state-loader.ts';
@@ -84,7 +86,7 @@ export class SnapshotReceiver {
   }
 
   /** Handles an incoming snapshot slice (SNAP) and replies with a status. Returns false if the frame is malformed. */
-  slice(peer: Peer, bytes: Uint8Array, start: number, end: number): boolean {
+  slice(peer: Peer, bytes: Uint8Array, start: number, end: number, messageId: number): boolean {
     if (end - start < codec.SNAP_SLICE) return false;
     const partition = readU16(bytes, start + codec.SNAP_PARTITION);
     const configuration = readU32(bytes, start + codec.SNAP_CONFIGURATION);
@@ -98,7 +100,10 @@ export class SnapshotReceiver {
       return true;
     }
     this.lastSliceMs = this.#context.nowMs;
-    const status = this.#receiveSlice(peer, backup, number, bytes.slice(start + codec.SNAP_SLICE, end));
+    const body = bytes.subarray(start + codec.SNAP_SLICE, end);
+    const slice = messageId === codec.SNAP_COMPRESSED ? decompress(body) : body;
+    if (slice === null) return false;
+    const status = this.#receiveSlice(peer, backup, number, new Uint8Array(slice));
     return this.#replyStatus(peer, partition, configuration, number, status);
   }
 
@@ -253,4 +258,13 @@ export class SnapshotReceiver {
  */
 function logContainsSnapshot({ core }: PartitionReplica, { epoch, operation, position }: SnapshotHead): boolean {
   return core.epochs.after(epoch, operation, core.log.next) === position;
+}
+
+/** Returns null if the slice is corrupt or too large. */
+function decompress(slice: Uint8Array): Uint8Array | null {
+  try {
+    return zlib.zstdDecompressSync(slice, { maxOutputLength: FRAME_LENGTH_MAX });
+  } catch {
+    return null;
+  }
 }

@@ -80,11 +80,11 @@ export class PeerHandler implements FrameHandler {
   }
 
   #onRareFrame(peer: Peer, connection: Connection): void {
-    const { opcode, buffer, bodyStart, bodyEnd } = connection.decoder;
+    const { opcode, messageId, buffer, bodyStart, bodyEnd } = connection.decoder;
     const dataPlane = this.#dataPlane;
     switch (opcode) {
       case op.SNAP:
-        return this.#check(dataPlane.catchUp.receiver.slice(peer, buffer, bodyStart, bodyEnd), connection);
+        return this.#check(dataPlane.catchUp.receiver.slice(peer, buffer, bodyStart, bodyEnd, messageId), connection);
       case op.SNPD:
         return this.#check(dataPlane.catchUp.received(peer, buffer, bodyStart, bodyEnd), connection);
       case op.STOR:

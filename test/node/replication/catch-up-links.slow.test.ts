@@ -41,3 +41,15 @@ scenario('H8: a catch-up fills a thin link without building up a long queue', se
   t.true(bytesPerMs > 1400, `${bytesPerMs} bytes per ms`);
   t.true(roundTripMs < 250, `${roundTripMs} ms`);
 });
+
+scenario(
+  'H8: a snapshot that would fill the send buffer of a long link is compressed',
+  setupWith(100_000),
+  async (t, c) => {
+    const [seat] = c.backups;
+    await catchUp(c);
+    t.true(nodeOf(c.primary).dataPlane.catchUp.sentBytes < 0.75 * KEYS * VALUE.length);
+    t.deepEqual(c.logged('snapshot given up'), []);
+    t.is(nodeOf(seat).dataPlane.catchUp.receiver.installed, PARTITIONS);
+  },
+);
