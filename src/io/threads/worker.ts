@@ -7,9 +7,10 @@ import { bufferOf, runTask, type TaskKind, type TaskOutputs } from '../../bulk/t
 
 /**
  * Lower this thread's priority so that the main thread, which serves requests, runs first when CPUs are scarce. Only
- * Linux has per-thread priorities; elsewhere the call would affect the whole process.
+ * Linux has per-thread priorities; elsewhere the call would affect the whole process. The lowest priority would
+ * leave it under 2 % of a busy core, so that logins with a password would time out.
  */
-if (process.platform === 'linux' && !isMainThread) setPriority(constants.priority.PRIORITY_LOW);
+if (process.platform === 'linux' && !isMainThread) setPriority(constants.priority.PRIORITY_BELOW_NORMAL);
 
 export interface WorkerJob {
   readonly kind: TaskKind;
