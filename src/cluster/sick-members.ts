@@ -11,7 +11,7 @@ import type { Observation } from './failure-detector.ts';
 
 /** How long a member must be healthy before it returns. The time doubles if it falls sick again within the maximum. */
 const PROBATION_MS = 10_000;
-const PROBATION_MS_MAX = 300_000;
+export const PROBATION_MS_MAX = 300_000;
 const DISK_PROBE_MS: number = PROBATION_MS / 2;
 /** How long a tentative blame must last. Further reports may show that the other end of a link is sick. */
 const TENTATIVE_MS = 1000;

@@ -4,6 +4,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.ts';
+import { PROBATION_MS_MAX } from '../../src/cluster/sick-members.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
 import { poll } from '../until.ts';
 import { type Fault, type FaultKind, randomShare } from './faults.ts';
@@ -74,7 +75,7 @@ export class Injector {
     if (isKill || fault.kind === 'loss of a machine') failoversMs = await this.#kill(fault, node, led);
     else if (fault.kind === 'pause') await this.#pause(fault, node);
     else await this.#disturb(fault, node);
-    const blocker = (await this.#restore(fault, node)) ?? (await this.#scene.untilHealthy(RECOVERY_MS_MAX));
+    const blocker = (await this.#restore(fault, node)) ?? (await this.#untilHealthy());
     return {
       kind: fault.kind,
       node: node.address,
@@ -86,6 +87,12 @@ export class Injector {
       unknown: load.sightings.totals.unknown - unknownBefore,
       blocker,
     };
+  }
+
+  /** Returns the blocking reason, or null. A node that was interrupted repeatedly first serves its probation (H30). */
+  async #untilHealthy(): Promise<string | null> {
+    const blocker = await this.#scene.untilHealthy(RECOVERY_MS_MAX);
+    return blocker?.includes('is set aside') ? await this.#scene.untilHealthy(PROBATION_MS_MAX) : blocker;
   }
 
   #target({ aim }: Fault, now: WhoIsWho): ClusterNode {

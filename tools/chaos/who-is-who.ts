@@ -57,6 +57,8 @@ export function findBlocker(views: readonly ClusterView[], nodes: number): strin
     if (members.up !== nodes) return `${node.address} knows of ${members.up} members that are up`;
     const { ok, total, incomplete, belowMin, withoutPrimary, lost } = partitions;
     const states = `${incomplete} incomplete, ${belowMin} below min, ${withoutPrimary} without primary, ${lost} lost`;
+    const aside = cluster.sick?.find(({ isAside }) => isAside);
+    if (ok !== total && aside) return `${aside.address} is set aside (${aside.reason}): ${states}`;
     if (ok !== total) return `${node.address}: of ${total} partitions ${states}`;
   }
   return answers.length === nodes ? null : `${answers.length} members are known`;
