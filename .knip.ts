@@ -33,7 +33,7 @@ const root = {
     'tools/bench/{*/*-bench,coordination/watchers,growth/growth,micro/micro}.ts',
     'tools/bench/{bench,crossover,dashboard,deadlocks,echo,eviction,fairness,healing,hot,http,install,keyval,peers,redis,relay,size,wait-queues}.ts',
     'tools/{ci,smoke,ci/missing-packages,counts/run,mutants/seeds,package/wait-ready,upgrade/program}.ts',
-    'tools/test/{ava.config,resolver,stopwatch}.ts',
+    'tools/test/{ava.config,batch,resolver,stopwatch}.ts',
     'tools/transports/*.ts',
   ],
   project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,tsx,js,mjs}', '!test/tools/package/apps/**'],

@@ -8,18 +8,19 @@ import { availableParallelism, tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
 import { root } from './cluster/checkout.ts';
-import { type Group, planRounds } from './test/groups.ts';
+import { BATCH_MARK, type Group, planRounds } from './test/groups.ts';
 import { precompile } from './test/precompile.ts';
-import { realTimeDetector } from './test/real-time.ts';
 import { runScript } from './test/run-script.ts';
 import { describeSkips, findSkips } from './test/skips.ts';
 import { describeSlowest, measuredTimes, recordedTimes, saveTimes } from './test/times.ts';
+import { ownThreadDetector, realTimeDetector } from './test/traits.ts';
 
 type Stage = readonly [title: string, run: () => Promise<number>];
 
 const COLOR = process.stdout.isTTY && process.stdout.hasColors() ? ['--color'] : [];
 const AVA = ['node_modules/ava/entrypoints/cli.js', '--config=tools/test/ava.config.ts', ...COLOR];
 const CONFIG_NOTICE = /⚠ (Using configuration from|Experiments are enabled)/;
+const BATCH_PREFIX = new RegExp(`(\\S+ › )*\\S*${BATCH_MARK}`);
 
 const isSlow = process.argv.includes('--slow');
 const prefixes = process.argv.slice(2).flatMap((arg) => (arg === '--slow' ? [] : relative(root, arg)));
@@ -41,6 +42,7 @@ process.env.TEST_BUILT_CHECKOUT = root;
 const interruption = new AbortController();
 for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(name, () => interruption.abort(name));
 const { signal } = interruption;
+const compiled = precompile(root, files);
 
 const checks = [
   scriptStage('Format and lint (biome)', 'node_modules/@biomejs/biome/bin/biome', 'check', '--error-on-warnings'),
@@ -70,8 +72,14 @@ function scriptStage(title: string, ...command: string[]): Stage {
 
 /** Runs the test files, and then prints the slowest ones, ava's reports and the skipped tests. Returns an exit code. */
 async function runTests(): Promise<number> {
-  await precompile(root, [...files, ...globSync(['.dist/**/*.js', 'src/**/worker.ts'], { cwd: root })]);
-  const facts = { isSlow, cores: availableParallelism(), times: recordedTimes(), usesRealTime: realTimeDetector(root) };
+  await Promise.all([compiled, precompile(root, globSync(['.dist/**/*.js', 'src/**/worker.ts'], { cwd: root }))]);
+  const facts = {
+    isSlow,
+    cores: availableParallelism(),
+    times: recordedTimes(),
+    usesRealTime: realTimeDetector(root),
+    needsOwnThread: ownThreadDetector(root),
+  };
   const results: GroupResult[] = [];
   for (const groups of planRounds(files, facts)) results.push(...(await Promise.all(groups.map(runGroup))));
   const times = measuredTimes(folder);
@@ -97,7 +105,8 @@ async function runGroup(group: Group): Promise<GroupResult> {
   const startMs = performance.now();
   const progress: string[] = [];
   const report: string[] = [];
-  const onLine = (line: string): void => {
+  const onLine = (printed: string): void => {
+    const line = printed.replace(BATCH_PREFIX, '');
     if (CONFIG_NOTICE.test(line)) return;
     const isReport = report.length > 0 || stripVTControlCharacters(line) === '  ─';
     (isReport ? report : progress).push(line);
@@ -109,6 +118,6 @@ async function runGroup(group: Group): Promise<GroupResult> {
   return {
     exitCode,
     progress,
-    report: [`The ${group.name} files (${group.files.length}) took ${seconds} s.`, ...report],
+    report: [`The ${group.name} files (${group.batches.flat().length}) took ${seconds} s.`, ...report],
   };
 }

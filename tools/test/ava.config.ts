@@ -3,7 +3,7 @@ import { relative } from 'node:path';
 import type { ObservedRun } from 'ava/internal';
 import type { Group } from './groups.ts';
 
-const { files, concurrency, idleLimit }: Group = JSON.parse(process.env.TEST_GROUP as string);
+const { batches, concurrency, idleLimit }: Group = JSON.parse(process.env.TEST_GROUP as string);
 // The list is long, and the tests' processes would inherit it.
 delete process.env.TEST_GROUP;
 
@@ -18,6 +18,7 @@ async function printFailures({ events }: ObservedRun): Promise<void> {
   }
 }
 
+const files = batches.map(([file]) => file);
 const indexOf = (path: string): number => files.indexOf(relative('.', path));
 
 const config: object = {
@@ -29,6 +30,7 @@ const config: object = {
   require: [
     './tools/test/resolver.ts',
     ['./tools/test/stopwatch.ts', process.env.TEST_RUN_FOLDER, new Int32Array(new SharedArrayBuffer(4))],
+    ['./tools/test/batch.ts', batches],
   ],
   nonSemVerExperiments: { observeRunsFromConfig: true },
   observeRun: printFailures,

@@ -4,6 +4,7 @@
  * use the time that the others leave idle.
  */
 import type { Times } from './times.ts';
+import type { Detector } from './traits.ts';
 
 /**
  * These tests expect that no request fails, which requires that the nodes respond within keyval's own timeouts. They
@@ -15,15 +16,18 @@ export const SOLITARY_FILES: readonly string[] = [
   'test/tools/chaos/sick-run.slow.test.ts',
 ];
 /** A slow file counts as waiting if it and its processes use less than this share of one core. */
-const WAITING_SHARE = 0.25;
+const WAITING_SHARE = 0.6;
 const CONCURRENCY_MAX = 8;
-/** The assumed duration of a slow file without a recorded time. It is long enough for the file not to start last. */
-const UNKNOWN_SECONDS = 15;
+/** The assumed duration of a slow file without a recorded time. */
+const UNKNOWN_SECONDS = 3;
+const BATCH_FILES_MAX = 20;
+/** Separates ava's prefix of a title, which names the first file of the batch, from the right one. */
+export const BATCH_MARK = '» ';
 
 export interface Group {
   readonly name: 'real-time' | 'waiting' | 'computing' | 'solitary';
-  /** The files in the order in which they start. */
-  readonly files: readonly string[];
+  /** The files of each thread, in the order in which the threads start. */
+  readonly batches: readonly (readonly string[])[];
   readonly concurrency: number;
   /** A process gets about a quarter of a contended core with a nice value of 5, and only idle time with 19. */
   readonly nice: number;
@@ -35,11 +39,15 @@ export interface RunFacts {
   readonly isSlow: boolean;
   readonly cores: number;
   readonly times: Times;
-  readonly usesRealTime: (file: string) => boolean;
+  readonly usesRealTime: Detector;
+  readonly needsOwnThread: Detector;
 }
 
 /** Returns the rounds of a run. The groups of one round run concurrently, and each starts with its longest files. */
-export function planRounds(files: readonly string[], { isSlow, cores, times, usesRealTime }: RunFacts): Group[][] {
+export function planRounds(
+  files: readonly string[],
+  { isSlow, cores, times, usesRealTime, needsOwnThread }: RunFacts,
+): Group[][] {
   const groupOf = (file: string): Group['name'] => {
     if (SOLITARY_FILES.includes(file)) return 'solitary';
     if (!usesRealTime(file)) return 'computing';
@@ -49,18 +57,30 @@ export function planRounds(files: readonly string[], { isSlow, cores, times, use
   const group = (name: Group['name'], concurrency: number, nice = 0, idleLimit = '3m'): Group => {
     // At a low priority, the wall time mostly reflects the other files.
     const secondsOf = (file: string): number =>
-      times[file]?.[name === 'computing' ? 1 : 0] ?? (isSlow ? UNKNOWN_SECONDS : 0);
-    const own = files.filter((file) => groupOf(file) === name).sort((one, other) => secondsOf(other) - secondsOf(one));
-    return { name, files: own, concurrency: Math.min(concurrency, CONCURRENCY_MAX), nice, idleLimit };
+      times[file]?.[name === 'computing' ? 1 : 0] ?? (isSlow ? UNKNOWN_SECONDS : 1);
+    // Long real-time files gain little from a batch, and would lose the concurrency of their tests.
+    const isAlone = (file: string): boolean => (isSlow && name !== 'computing') || needsOwnThread(file);
+    const totalOf = (batch: readonly string[]): number => batch.reduce((sum, file) => sum + secondsOf(file), 0);
+    const own = files.filter((file) => groupOf(file) === name);
+    const batches = batchesOf(own, isAlone).sort((one, other) => totalOf(other) - totalOf(one));
+    return { name, batches, concurrency: Math.min(concurrency, CONCURRENCY_MAX), nice, idleLimit };
   };
   // Fast files start few processes, so two of them run per core.
   return [
     [
       group('real-time', isSlow ? cores : 2 * cores),
-      group('waiting', cores),
-      // A node hashes passwords in threads with the lowest priority, which the long computations must not outrank.
+      group('waiting', Math.ceil(cores / 2)),
+      // A node hashes passwords in threads with a low priority, which the long computations must not outrank.
       isSlow ? group('computing', cores, 19, '30m') : group('computing', cores, 5),
     ],
     [group('solitary', 1)],
-  ].map((groups) => groups.filter((one) => one.files.length > 0));
+  ].map((groups) => groups.filter((one) => one.batches.length > 0));
+}
+
+/** Combines neighboring files, which load much the same modules, except those that run alone. */
+function batchesOf(files: readonly string[], isAlone: Detector): string[][] {
+  const batches = files.filter(isAlone).map((file) => [file]);
+  for (const rest = files.filter((file) => !isAlone(file)); rest.length > 0; )
+    batches.push(rest.splice(0, BATCH_FILES_MAX));
+  return batches;
 }

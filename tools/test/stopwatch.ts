@@ -1,5 +1,5 @@
 /**
- * Measures one test file, in whose thread ava loads this module first. The CPU time covers that thread, the threads that
+ * Measures the test files of a thread, in which ava loads this module first. The CPU time covers that thread, the threads that
  * it starts and, on Linux, its child processes. It omits V8's background threads, which all files share.
  */
 
@@ -14,13 +14,24 @@ import test from 'ava';
 const TICK_MS = 10;
 const SAMPLE_INTERVAL_MS = 250;
 
+const totals: Map<string, readonly [wallMs: number, cpuMs: number]> = new Map();
+let lap = { file: relative('.', fileURLToPath(test.meta.file)), wallMs: process.uptime() * 1000, cpuMs: 0 };
+let otherCpuMs = 0;
+
+/** Attributes the time from now on to `file`. */
+export function timeFile(file: string): void {
+  const { user, system } = process.threadCpuUsage();
+  const next = { file, wallMs: process.uptime() * 1000, cpuMs: (user + system) / 1000 + otherCpuMs };
+  const [wallMs, cpuMs] = totals.get(lap.file) ?? [0, 0];
+  totals.set(lap.file, [wallMs + next.wallMs - lap.wallMs, cpuMs + next.cpuMs - lap.cpuMs]);
+  lap = next;
+}
+
 /**
  * Starts measuring, and logs the result in the run's `folder` when the thread ends. The kernel reports only one total
  * for the ended children of all threads, so `claimedTicks` shares how much of it has been attributed to a file.
  */
 export default function startStopwatch(folder: string, claimedTicks: Int32Array): void {
-  const startMs = process.uptime() * 1000;
-  let otherCpuMs = 0;
   const claimChildren = (): void => {
     const ticks = endedChildrenTicks();
     otherCpuMs += (ticks - Atomics.exchange(claimedTicks, 0, ticks)) * TICK_MS;
@@ -28,10 +39,11 @@ export default function startStopwatch(folder: string, claimedTicks: Int32Array)
   subscribe('child_process', (message) => (message as { process: ChildProcess }).process.once('exit', claimChildren));
   subscribe('worker_threads', (message) => {
     const { worker } = message as { worker: Worker };
-    let activeMs = 0;
-    const timer = setInterval(() => {
-      const addedMs = Math.max(0, worker.performance.eventLoopUtilization().active - activeMs);
-      activeMs += addedMs;
+    let usedMs = 0;
+    const timer = setInterval(async () => {
+      const { user, system } = await worker.cpuUsage().catch(() => ({ user: 0, system: 0 }));
+      const addedMs = Math.max(0, (user + system) / 1000 - usedMs);
+      usedMs += addedMs;
       otherCpuMs += addedMs;
     }, SAMPLE_INTERVAL_MS).unref();
     worker.once('exit', () => clearInterval(timer));
@@ -39,10 +51,11 @@ export default function startStopwatch(folder: string, claimedTicks: Int32Array)
   process.once('exit', () => {
     // Synchronous children emit no event.
     claimChildren();
-    const { user, system } = process.threadCpuUsage();
-    const times = [process.uptime() * 1000 - startMs, (user + system) / 1000 + otherCpuMs];
-    const entry = [relative('.', fileURLToPath(test.meta.file)), times.map((ms) => Math.round(ms / 100) / 10)];
-    appendFileSync(join(folder, 'times.ndjson'), `${JSON.stringify(entry)}\n`);
+    timeFile(lap.file);
+    for (const [file, times] of totals) {
+      const entry = [file, times.map((ms) => Math.round(ms / 100) / 10)];
+      appendFileSync(join(folder, 'times.ndjson'), `${JSON.stringify(entry)}\n`);
+    }
   });
 }
 

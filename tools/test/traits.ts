@@ -1,6 +1,6 @@
 /**
- * Tells the test files that only compute or simulate from those that may depend on real time. It reads a file and its
- * helpers in test/ and tools/, and assumes real time when in doubt.
+ * Finds the test files that may depend on real time, and those that need a thread of their own. It reads a file and its
+ * helpers, and assumes that a file has a trait when in doubt.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, relative, resolve } from 'node:path';
@@ -13,23 +13,44 @@ const REAL_SOURCE =
   /^src\/(io\/(?!process\/random|net\/gossip-cipher)|cli\/(?!shared\/(command-line|values))|(server|adapters)\/|(index|client|vine)\.ts)/;
 const REAL_CALL =
   /(?<!\.)\b(setTimeout|setInterval)\b|\b(t|AbortSignal)\.timeout\(|\bimport\(|\b(Date|performance)\.now\(|\bhrtime\b/;
+/** A batch supports no hook except `after.always`. The other patterns change or observe the state of the thread. */
+const THREAD_STATE =
+  /\b(test|ava)\.(before|after(?!\.always)|meta)|\bprocess\.(on|once|emitWarning|memoryUsage|getActiveResourcesInfo)\b|\bglobalThis\b|'node:(v8|vm|inspector)|(\.prototype|process\.env)\.\w+ = /;
 
-/** Returns a function that tells whether a file, given relative to `root`, may use real timers, sockets or processes. */
-export function realTimeDetector(root: string): (file: string) => boolean {
+/** Tells whether a file, given relative to the checkout, has a trait. */
+export type Detector = (file: string) => boolean;
+
+/** Detects the files that may use real timers, sockets or processes. */
+export function realTimeDetector(root: string): Detector {
+  const ofSource = (file: string): boolean | null => (file.startsWith('src/') ? REAL_SOURCE.test(file) : null);
+  return detector(root, REAL_CALL, ofSource, (name) => !PURE_PACKAGE.test(name));
+}
+
+/** Detects the files that cannot share a thread with others (batch.ts). */
+export function ownThreadDetector(root: string): Detector {
+  const ofProgram = (file: string): boolean | null => (/^(src|tools)\//.test(file) ? false : null);
+  return detector(root, THREAD_STATE, ofProgram, () => false);
+}
+
+/** Looks for `pattern` in a file and its imports, except in those for which `ofPath` already has a result. */
+function detector(
+  root: string,
+  pattern: RegExp,
+  ofPath: (file: string) => boolean | null,
+  ofPackage: Detector,
+): Detector {
   const known = new Map<string, boolean>();
-  const inspect = (file: string): boolean => {
-    if (file.startsWith('src/')) return REAL_SOURCE.test(file);
-    const path = resolve(root, file);
+  const inspect = (path: string): boolean => {
     if (!existsSync(path)) return true;
     const source = readFileSync(path, 'utf8');
-    const isReal = ([, name = '']: RegExpExecArray): boolean =>
-      name.startsWith('.') ? usesRealTime(relative(root, resolve(dirname(path), name))) : !PURE_PACKAGE.test(name);
-    return REAL_CALL.test(source) || source.matchAll(IMPORT).some(isReal);
+    const ofImport = ([, name = '']: RegExpExecArray): boolean =>
+      name.startsWith('.') ? hasTrait(relative(root, resolve(dirname(path), name))) : ofPackage(name);
+    return pattern.test(source) || source.matchAll(IMPORT).some(ofImport);
   };
-  const usesRealTime = (file: string): boolean => {
+  const hasTrait = (file: string): boolean => {
     // The provisional entry ends import cycles.
-    if (!known.has(file)) known.set(file, true).set(file, inspect(file));
+    if (!known.has(file)) known.set(file, true).set(file, ofPath(file) ?? inspect(resolve(root, file)));
     return known.get(file) === true;
   };
-  return usesRealTime;
+  return hasTrait;
 }

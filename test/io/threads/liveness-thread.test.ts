@@ -114,6 +114,9 @@ function threaded(t: ExecutionContext, filename?: string): Threaded {
     ...(filename === undefined ? {} : { filename }),
   });
   t.teardown(() => thread.close());
+  // The thread does not keep the event loop alive.
+  const timer = setInterval(() => undefined, 1000);
+  t.teardown(() => clearInterval(timer));
   return { thread, failures, failed };
 }
 

@@ -3,16 +3,22 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { planRounds, SOLITARY_FILES } from '../../../tools/test/groups.ts';
-import { realTimeDetector } from '../../../tools/test/real-time.ts';
+import { ownThreadDetector, realTimeDetector } from '../../../tools/test/traits.ts';
 import { folderFor } from '../../helpers/notes.ts';
 
 test('planRounds puts every file into one group, starts the longest first and runs solitary files last', (t) => {
   const times = { short: [4, 4], long: [90, 60], idle: [30, 1], 'sim-a': [99, 2], 'sim-b': [9, 8] } as const;
   const files = [...SOLITARY_FILES, ...Object.keys(times), 'new'];
-  const rounds = planRounds(files, { isSlow: true, cores: 2, times, usesRealTime: (file) => !file.startsWith('sim') });
+  const rounds = planRounds(files, {
+    isSlow: true,
+    cores: 2,
+    times,
+    usesRealTime: (file) => !file.startsWith('sim'),
+    needsOwnThread: () => true,
+  });
   t.deepEqual(
-    rounds.map((groups) => groups.map((group) => `${group.name} ${group.concurrency}: ${group.files}`)),
-    [['real-time 2: long,new,short', 'waiting 2: idle', 'computing 2: sim-b,sim-a'], [`solitary 1: ${SOLITARY_FILES}`]],
+    rounds.map((groups) => groups.map((group) => `${group.name} ${group.concurrency}: ${group.batches}`)),
+    [['real-time 2: long,short,new', 'waiting 1: idle', 'computing 2: sim-b,sim-a'], [`solitary 1: ${SOLITARY_FILES}`]],
   );
 });
 
@@ -37,4 +43,18 @@ test('a file counts as real-time if it or a helper uses timers, sockets, a real 
     writeFileSync(join(root, `${index}.ts`), source);
     t.is(usesRealTime(`${index}.ts`), expected, source);
   }
+});
+
+test('planRounds combines files into batches, except those that need their own thread', (t) => {
+  const files = Array.from({ length: 30 }, (_, index) => `${index}`);
+  const facts = { isSlow: false, cores: 2, times: {}, usesRealTime: () => false };
+  const [group] = planRounds(files, { ...facts, needsOwnThread: (file) => file === '0' }).flat();
+  t.deepEqual(group?.batches, [files.slice(1, 21), files.slice(21), ['0']]);
+});
+
+test('a file needs its own thread if it or a helper has hooks or observes the process', (t) => {
+  const root = folderFor(t);
+  const sources = ["import 'node:net';", 'test.beforeEach(open);', "import './1.ts';", "process.on('warning', log);"];
+  for (const [index, source] of sources.entries()) writeFileSync(join(root, `${index}.ts`), source);
+  t.deepEqual(['0.ts', '1.ts', '2.ts', '3.ts'].map(ownThreadDetector(root)), [false, true, true, true]);
 });

@@ -28,7 +28,7 @@ export function prepareRun(parentFolder: string): string {
   const folder = mkdtempSync(join(parentFolder, 'keyval-bench-'));
   process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }));
   // Node.js's compile cache is enabled, as it is for the commands of an installed keyval package.
-  process.env.NODE_COMPILE_CACHE = join(folder, 'compile-cache');
+  process.env.NODE_COMPILE_CACHE ??= join(folder, 'compile-cache');
   // A signal is turned into a normal exit, so that the exit handlers stop Redis and etcd and delete the files.
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
   return folder;
