@@ -445,3 +445,16 @@ scenario(
     t.true(lock.held);
   },
 );
+
+scenario(
+  'H27: no node is set aside if all of them lack CPU time, even if the primary lacks the most',
+  {},
+  async (t, cluster) => {
+    const { primary, backups, sim } = cluster;
+    await cluster.sleep(4000);
+    for (const seat of backups) freeze(sim.world, seat, 200, 2500);
+    freeze(sim.world, primary, 300, 700);
+    await cluster.sleep(20_000);
+    t.deepEqual(cluster.logged('member set aside'), []);
+  },
+);

@@ -15,6 +15,8 @@ const LATE_FACTOR = 4;
 const LATE_MS = 25;
 /** How long the slowest sync of a node counts as recent. */
 const SYNC_MEMORY_MS = 10_000;
+/** A node that got no CPU for `ms` blames no peer for stalls during `memoryMs`, because all nodes may be starved. */
+const STARVED = { ms: 85, memoryMs: 3000 } as const;
 const U16_MAX = 0xffff;
 
 /** The latest report of one node. Its links stay encoded, because only the commander reads them. */
@@ -54,6 +56,7 @@ export class HealthReports {
   #busyMs = 0;
   #previousBusyMs = 0;
   #previousPauseMs = 0;
+  #starvedUntilMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(context: NodeContext) {
     this.#context = context;
@@ -68,7 +71,9 @@ export class HealthReports {
     const busyMs = ports.takeBusyMs?.() ?? 0;
     const pauseMs = nowMs - this.#own.atMs - HEARTBEAT_MS;
     this.#busyMs = Math.max(busyMs, this.#previousBusyMs);
-    const delayMs = Math.max(this.#busyMs, pauseMs, this.#previousPauseMs);
+    if (pauseMs - busyMs >= STARVED.ms) this.#starvedUntilMs = nowMs + STARVED.memoryMs;
+    const isStarved = nowMs < this.#starvedUntilMs;
+    const delayMs = isStarved ? Number.POSITIVE_INFINITY : Math.max(this.#busyMs, pauseMs, this.#previousPauseMs);
     this.#previousBusyMs = busyMs;
     this.#previousPauseMs = pauseMs;
     let bestMs = Number.POSITIVE_INFINITY;
