@@ -1,7 +1,7 @@
 /** Configures ava for the group of files that tools/test.ts passes in `TEST_GROUP`. `npx ava` uses package.json. */
 import { relative } from 'node:path';
 import type { ObservedRun } from 'ava/internal';
-import type { Group } from './groups.ts';
+import { BATCH_MARK, type Group } from './groups.ts';
 
 const { batches, concurrency, idleLimit }: Group = JSON.parse(process.env.TEST_GROUP as string);
 // The list is long, and the tests' processes would inherit it.
@@ -13,7 +13,11 @@ async function printFailures({ events }: ObservedRun): Promise<void> {
     if (event.type !== 'test-failed') continue;
     const { err, testFile, title } = event;
     const details = (err.type === 'ava' ? err.formattedDetails : []) as { label: string; formatted: string }[];
-    const lines = [`${relative('.', testFile)}: ${title}`, ...details.flatMap(Object.values), err.stack];
+    const lines = [
+      title.startsWith(BATCH_MARK) ? title : `${relative('.', testFile)}: ${title}`,
+      ...details.flatMap(Object.values),
+      err.stack,
+    ];
     console.log(lines.join('\n').replace(/^/gm, '    │ '));
   }
 }
