@@ -37,7 +37,11 @@ export function traceRejection<T>(callee: Method, promise: Promise<T>): Promise<
 /** Captures the current stack, starting at the caller of `callee`. */
 function captureCallSite(callee: Method): CallSite {
   const callSite = {} as CallSite;
+  // Within `batch` and the diagnostics channel, the client's own frames would use up the default limit.
+  const { stackTraceLimit } = Error;
+  Reflect.set(Error, 'stackTraceLimit', 2 * stackTraceLimit);
   Error.captureStackTrace(callSite, callee);
+  Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
   return callSite;
 }
 

@@ -55,3 +55,12 @@ test.serial(
     ]);
   },
 );
+
+test.serial("with traceCalls, a batch's errors include the caller even if the channel has subscribers", async (t) => {
+  tracingChannel('keyval:call').asyncEnd.subscribe(() => undefined);
+  await using kv = await connect((await readyNode(t)).address, { traceCalls: true });
+  await kv.put('text', 'no number');
+  const countText = () => kv.batch([{ incr: 'text' }]);
+  const [result] = await countText();
+  t.regex(result?.ok === false ? `${result.error.stack}` : '', /countText/);
+});
