@@ -35,6 +35,8 @@ export interface RequestTurn {
   readonly field: number;
   /** The hashes of the keys on which the request does not wait for the client's earlier writes. */
   readonly overtakes: ReadonlySet<number> | null;
+  /** True if the MGET also reads keys that the callback has not asked for, which are not worth a wait for the store. */
+  readonly readsAhead?: boolean;
   /** Called if the ATOM is sent immediately, to a node that supports turns. */
   readonly onSent?: () => void;
 }
@@ -140,7 +142,12 @@ export class Attempt {
       const gets = [...wanted, ...extra].map((key) => plainStep(kind, key));
       try {
         const count = wanted.length;
-        this.#takeValues(await this.#request(MGET, [...checks, ...gets], indexes), wanted, extra, hasTtls);
+        this.#takeValues(
+          await this.#request(MGET, [...checks, ...gets], indexes, extra.length > 0),
+          wanted,
+          extra,
+          hasTtls,
+        );
         // The rest of the keys must come from a state with the same TTLs.
         if (hasTtls && wanted.length > 0)
           for (const { key } of gets.slice(0, count - wanted.length)) this.checkTtl(key);
@@ -243,13 +250,18 @@ export class Attempt {
     this.#turn = null;
   }
 
-  async #request(opcode: number, steps: readonly Step[], indexes: readonly number[]): Promise<Uint8Array> {
+  async #request(
+    opcode: number,
+    steps: readonly Step[],
+    indexes: readonly number[],
+    readsAhead = false,
+  ): Promise<Uint8Array> {
     const reads = this.#checks.size;
     const all = reads === 0 ? steps : [...this.#checks.values(), ...steps];
     requireSharedTag(all, this.#link.partitions());
     const reply = await (this.#contention === null
       ? this.#link.send(opcode, all[0] as Step, encodeSteps(all))
-      : this.#sendInTurn(opcode, all, this.#contention));
+      : this.#sendInTurn(opcode, all, this.#contention, readsAhead));
     if (reply[DONE_OUTCOME] === DoneOutcome.applied) return reply;
     if (reply[DONE_OUTCOME] !== DoneOutcome.refused)
       throw new KeyvalError('KV_BAD_FRAME', `malformed transaction reply: unknown outcome ${reply[DONE_OUTCOME]}`);
@@ -266,7 +278,12 @@ export class Attempt {
   }
 
   /** Sends a request of a repeated attempt. Its first read asks for a turn, and its commit ends that turn (C40). */
-  async #sendInTurn(opcode: number, steps: readonly Step[], contention: Contention): Promise<Uint8Array> {
+  async #sendInTurn(
+    opcode: number,
+    steps: readonly Step[],
+    contention: Contention,
+    readsAhead: boolean,
+  ): Promise<Uint8Array> {
     const { turn: localTurn, contendedKeys, needsGuard } = contention;
     const first = steps[0] as Step;
     const operations = encodeSteps(steps);
@@ -286,6 +303,7 @@ export class Attempt {
       const reply = await this.#link.send(MGET, first, withTurn(operations, this.#turn.id, queued), {
         field,
         overtakes,
+        readsAhead,
       });
       contention.addOrderedKeys(steps.map(({ key }) => key));
       return reply;

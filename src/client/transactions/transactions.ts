@@ -86,6 +86,7 @@ export class Transactions<V> {
       operation.shape = opcode === ATOM ? Shape.body : Shape.raw;
       const waitsUntilMs = (): number => this.#reserved.succeededAtMs + this.#patienceOf(options);
       operation.ordering = { overtakes: turn?.overtakes ?? null, waitsUntilMs };
+      if (turn?.readsAhead) operation.storeWaitUntilMs = Number.NEGATIVE_INFINITY;
       if (opcode === ATOM) {
         applyFence(operation, options?.fence);
         operation.operation = turn?.field ?? 0;

@@ -501,5 +501,6 @@ scenario(
       return value;
     }, PATIENT);
     t.is(result, 'stored');
+    t.true(c.sim.world.nowMs < 10_000, 'only the failed write waits for the store');
   },
 );
