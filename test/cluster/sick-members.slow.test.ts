@@ -458,3 +458,13 @@ scenario(
     t.deepEqual(cluster.logged('member set aside'), []);
   },
 );
+
+for (const roundTripMs of [100, 1000])
+  scenario(`R13: stale reads avoid a node that is ${roundTripMs} ms late`, {}, async (t, cluster) => {
+    await cluster.client.put('k', 'v');
+    await setAside(cluster, cluster.backups[0], roundTripMs);
+    let slowReads = 0;
+    for (let read = 0; read < 300; read += 1)
+      if ((await timeOf(cluster, cluster.client.get('k', { reads: 'stale' }))) > 50) slowReads += 1;
+    t.is(slowReads, 2, 'the first read finds the delay, and the second confirms it');
+  });

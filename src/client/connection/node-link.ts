@@ -73,6 +73,9 @@ export class NodeLink implements ConnectionReader {
   lastReceivedAtMs = 0;
   /** The round-trip time that was measured at the last login. */
   roundTripMs = 0;
+  /** How long the last stale read took, and when the node gets another one even if that was slow. */
+  staleReadMs = 0;
+  nextStaleReadAtMs = 0;
   readonly #parts: ConnectionParts;
   readonly #owner: LinkOwner;
   readonly #retryBackoff: Backoff;

@@ -126,6 +126,7 @@ export class Deadlines {
 
   #retryOnOtherReplica(link: NodeLink, operation: Operation): void {
     if (!this.#parts.links.anyUp(link)) return;
+    link.staleReadMs = Number.POSITIVE_INFINITY;
     link.pending.remove(operation);
     this.#parts.retryOnOtherNode(operation);
   }

@@ -45,6 +45,7 @@ export class Replies {
 
   /** Handles `frame`, which is a reply to `operation`. */
   take(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
+    if (operation.chosenReplica === link) link.staleReadMs = link.lastReceivedAtMs - operation.sentAtMs;
     switch (frame.opcode) {
       case op.GOTK:
       case op.XPRD:

@@ -28,6 +28,9 @@ import type { Retries } from './retries.ts';
 import { type Attachment, NO_SEQUENCE, type Session } from './session.ts';
 import type { Waiting } from './waiting.ts';
 
+/** A node gets only one stale read per `retryMs` while it takes over `ms`, and `factor` times as long as another. */
+const SLOW_REPLICA = { ms: 25, factor: 4, retryMs: 5000 } as const;
+
 /**
  * The maximum number of session renewals that a write waits for before it is sent anyway. Without a limit, a process
  * that pauses during every round trip would never send the write.
@@ -149,7 +152,20 @@ export class Sender {
     const primary = this.#primaryOf(operation);
     const { chosenReplica, hasMissedReplica } = operation;
     if (hasMissedReplica && primary?.up && primary !== chosenReplica) return primary;
-    return this.#router.pickConnected(this.#parts.random, chosenReplica) ?? primary;
+    const picked = this.#router.pickConnected(this.#parts.random, chosenReplica);
+    if (picked === null) return primary;
+    return chosenReplica === null && picked.staleReadMs > SLOW_REPLICA.ms ? this.#avoidIfSlower(picked) : picked;
+  }
+
+  /** Returns a much faster node than `slow` if it finds one, except when it is time to measure `slow` again. */
+  #avoidIfSlower(slow: NodeLink): NodeLink {
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs >= slow.nextStaleReadAtMs) {
+      slow.nextStaleReadAtMs = nowMs + SLOW_REPLICA.retryMs;
+      return slow;
+    }
+    const other = this.#router.pickConnected(this.#parts.random, slow);
+    return other !== null && SLOW_REPLICA.factor * other.staleReadMs < slow.staleReadMs ? other : slow;
   }
 
   /**
