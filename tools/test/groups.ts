@@ -21,7 +21,7 @@ const CONCURRENCY_MAX = 8;
 /** The assumed duration of a slow file without a recorded time. */
 const UNKNOWN_SECONDS = 3;
 const BATCH_FILES_MAX = 20;
-/** Separates ava's prefix of a title, which names the first file of the batch, from the right one. */
+/** Starts each title in a batch. The runner removes what ava prints before it, which names the batch's first file. */
 export const BATCH_MARK = '» ';
 
 export interface Group {
