@@ -60,7 +60,7 @@
  *   SNAP   partition u16 | configuration u32 | number u32 | slice …
  *          One chunk of a snapshot, sent on the bulk link (R21). From cluster version 5 on, a frame with number 0
  *          and no slice asks for the digest of the receiver's base copy (S36). From version 7 on, the message ID
- *          SNAP_COMPRESSED marks a slice that is compressed with Zstandard (H8).
+ *          SNAP_COMPRESSED marks a slice that is compressed with Zstandard.
  *   SNPD   partition u16 | configuration u32 | number u32 | status u8
  *          Acknowledges a chunk: 0 send more, 1 snapshot installed, 2 start over, 3 out of memory. The reply to number
  *          0 has status 0, and continues with keys u32 | sum u32 u32 × buckets, if the sender has a base copy.

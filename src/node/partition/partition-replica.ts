@@ -15,7 +15,7 @@ import type { DurablePartition } from '../durable/durable-partition.ts';
 
 export type TakeUpload = (upload: number) => Uint8Array;
 
-/** A backup applies its committed entries once this many have accumulated, or its log holds this many bytes. */
+/** A backup applies its committed entries once this many have accumulated, or this many bytes are unapplied. */
 export const GROUP_ENTRIES = 32;
 export const GROUP_BYTES: number = 6 * 1024;
 
@@ -102,7 +102,11 @@ export class PartitionReplica {
     const { commit, log } = this.core;
     this.#deferred = commit - this.#applied;
     const isAwaited = this.gate !== null || this.#pendingBytes > 0 || this.#state.onApplied !== null;
-    if (isAwaited || this.#deferred >= GROUP_ENTRIES || log.bytesFrom(this.#applied) >= GROUP_BYTES)
+    if (
+      isAwaited ||
+      this.#deferred >= GROUP_ENTRIES ||
+      (this.historyBytes === 0 ? log.usedBytes : log.bytesFrom(this.#applied)) >= GROUP_BYTES
+    )
       this.applyDeferred();
   }
 

@@ -1,7 +1,7 @@
 /**
  * Serves stale reads from any replica's applied state, without a lease or a confirmation round (R13). Each reply
- * includes an upper bound on its staleness. Only replicas that are in sync, or that left the in-sync set while commits
- * were stopped (R8), serve such reads. Other replicas may have incomplete data.
+ * includes an upper bound on its staleness. Only replicas that are in sync, that left the in-sync set while commits
+ * were stopped (R8), or that follow while they are set aside (H29) serve such reads. Others may have incomplete data.
  */
 
 import { readU16 } from '../../base/bytes.ts';

@@ -15,7 +15,7 @@ const LATE_FACTOR = 4;
 const LATE_MS = 25;
 /** How long the slowest sync of a node counts as recent. */
 const SYNC_MEMORY_MS = 10_000;
-/** A node that got no CPU for `ms` blames no peer for stalls during `memoryMs`, because all nodes may be starved. */
+/** A node that got no CPU for `ms` records no stall or lapse for `memoryMs`, because all nodes may be starved. */
 const STARVED = { ms: 85, memoryMs: 3000 } as const;
 const U16_MAX = 0xffff;
 

@@ -370,10 +370,13 @@ export class Links {
   }
 
   /** Replaces a bulk connection that a firewall has forgotten. It is usually idle, and so the first to be forgotten. */
-  #checkBulk({ bulk, name, steadySinceMs, roundTrips, healthy }: Peer, isKeepAliveDue: boolean): void {
-    if (bulk === null || !healthy) return;
-    if (this.#context.nowMs - Math.max(bulk.heardAtMs, steadySinceMs) > BULK_SILENCE_MS + 4 * roundTrips.typicalMs) {
-      this.#context.log.write('warn', 'replacing silent connections', { peer: name });
+  #checkBulk({ bulk, name, steadySinceMs, roundTrips, heardAtMs, isPresumed }: Peer, isKeepAliveDue: boolean): void {
+    if (bulk === null) return;
+    const silentMs = this.#context.nowMs - Math.max(bulk.heardAtMs, steadySinceMs);
+    // A link that keeps stalling gets more time.
+    const isOverdue = !isPresumed && heardAtMs - bulk.heardAtMs > 2 * GIVE_UP_MS;
+    if (!this.#stopped && (isOverdue || silentMs > BULK_SILENCE_MS + 4 * roundTrips.typicalMs)) {
+      this.#context.log.write('warn', 'replacing silent connections', { peer: name, only: 'bulk' });
       bulk.destroy();
     } else if (isKeepAliveDue) {
       bulk.frames.begin(PONG, 0);

@@ -261,9 +261,11 @@ export class CatchUp {
   #send(transfer: Transfer): void {
     const { peer, snapshot, partition, number } = transfer;
     const slices = this.#allowedSlices(transfer);
+    // A compressed slice counts with its original size, which limits the work of one call.
+    let queuedBytes = peer.bulk?.frames.queuedBytes ?? 0;
     while (transfer.open.length < slices && !transfer.sentAll) {
       if (peer.bulk === null) return this.#end(transfer);
-      if (transfer.open.length > 0 && peer.bulk.frames.queuedBytes >= QUEUED_BYTES_MAX)
+      if (transfer.open.length > 0 && queuedBytes >= QUEUED_BYTES_MAX)
         return this.#sendAfter(transfer, QUEUED_PAUSE_MS);
       const slice = snapshot.next(SLICE_BYTES);
       if (snapshot.failed)
@@ -277,6 +279,7 @@ export class CatchUp {
         this.#context.ports.timers.atTurnEnd(() => this.#startTransfers());
       const isCompressed = transfer.window.slices > PLAIN_SLICES_MAX && peer.protocolVersion >= VERSION_7;
       const body = isCompressed ? zlib.zstdCompressSync(slice, FASTEST) : slice;
+      queuedBytes += slice.length;
       this.sentBytes += body.length;
       transfer.open.push(this.#context.nowMs);
       const { frames } = peer.bulk;

@@ -171,7 +171,7 @@ export class InSyncKeeper {
     return nowMs - peer.heardAtMs < STALLED_MS && (peer.isStalled(nowMs) || this.#mayBeOwnFault(member));
   }
 
-  /** Returns true if the commander still reaches a silent member, and this node's link to a healthy one has stalled. */
+  /** Returns true if a silent member is not marked down, and this node's link to a healthy one has stalled. */
   #mayBeOwnFault(silent: number): boolean {
     const { clusterMap, peers, nowMs } = this.#context;
     const isSound = (slot: number): boolean =>
