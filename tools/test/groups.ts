@@ -16,7 +16,7 @@ export const SOLITARY_FILES: readonly string[] = [
   'test/tools/chaos/sick-run.slow.test.ts',
 ];
 /** A slow file counts as waiting if it and its processes use less than this share of one core. */
-const WAITING_SHARE = 0.6;
+const WAITING_SHARE = 0.4;
 const CONCURRENCY_MAX = 8;
 /** The assumed duration of a slow file without a recorded time. */
 const UNKNOWN_SECONDS = 3;
