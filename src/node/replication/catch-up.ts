@@ -35,7 +35,7 @@ const SLICE_BYTES = 64 * 1024;
 const QUEUED_BYTES_MAX: number = SENDING_MAX * SLICES_MAX * SLICE_BYTES;
 /** The interval at which a transfer checks whether the socket has accepted those slices. */
 const QUEUED_PAUSE_MS = 2;
-/** A larger window is compressed, because Linux limits the data in flight on one connection to 4 MiB by default. */
+/** A snapshot that could have more in flight is compressed, because Linux limits a send buffer to 4 MiB by default. */
 const PLAIN_SLICES_MAX = 48;
 const FASTEST: zlib.ZstdOptions = { params: { [zlib.constants.ZSTD_c_compressionLevel]: 1 } };
 /** The initial delay before an aborted snapshot is retried. It doubles with each failure. */
@@ -261,6 +261,8 @@ export class CatchUp {
   #send(transfer: Transfer): void {
     const { peer, snapshot, partition, number } = transfer;
     const slices = this.#allowedSlices(transfer);
+    const isLarge = Math.min(transfer.window.slices, partition.state.bytes / SLICE_BYTES) > PLAIN_SLICES_MAX;
+    const isCompressed = isLarge && peer.protocolVersion >= VERSION_7;
     // A compressed slice counts with its original size, which limits the work of one call.
     let queuedBytes = peer.bulk?.frames.queuedBytes ?? 0;
     while (transfer.open.length < slices && !transfer.sentAll) {
@@ -277,7 +279,6 @@ export class CatchUp {
       if (slice === null) return;
       if (transfer.sentAll && transfer.window.isLong)
         this.#context.ports.timers.atTurnEnd(() => this.#startTransfers());
-      const isCompressed = transfer.window.slices > PLAIN_SLICES_MAX && peer.protocolVersion >= VERSION_7;
       const body = isCompressed ? zlib.zstdCompressSync(slice, FASTEST) : slice;
       queuedBytes += slice.length;
       this.sentBytes += body.length;

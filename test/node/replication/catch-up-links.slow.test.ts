@@ -44,12 +44,12 @@ scenario('H8: a catch-up fills a thin link without building up a long queue', se
 
 scenario(
   'H8: a snapshot that would fill the send buffer of a long link is compressed',
-  setupWith(100_000),
+  { ...setupWith(100_000), partitions: 2 },
   async (t, c) => {
     const [seat] = c.backups;
     await catchUp(c);
     t.true(nodeOf(c.primary).dataPlane.catchUp.sentBytes < 0.75 * KEYS * VALUE.length);
     t.deepEqual(c.logged('snapshot given up'), []);
-    t.is(nodeOf(seat).dataPlane.catchUp.receiver.installed, PARTITIONS);
+    t.is(nodeOf(seat).dataPlane.catchUp.receiver.installed, 2);
   },
 );
