@@ -56,5 +56,5 @@ test('a file needs its own thread if it or a helper has hooks or observes the pr
   const root = folderFor(t);
   const sources = ["import 'node:net';", 'test.beforeEach(open);', "import './1.ts';", "process.on('warning', log);"];
   for (const [index, source] of sources.entries()) writeFileSync(join(root, `${index}.ts`), source);
-  t.deepEqual(['0.ts', '1.ts', '2.ts', '3.ts'].map(ownThreadDetector(root)), [false, true, true, true]);
+  t.deepEqual(['0.ts', '1.ts', '2.ts', '3.ts', '4.ts'].map(ownThreadDetector(root)), [false, true, true, true, true]);
 });
