@@ -54,7 +54,13 @@ test('planRounds combines files into batches, except those that need their own t
 
 test('a file needs its own thread if it or a helper has hooks or observes the process', (t) => {
   const root = folderFor(t);
-  const sources = ["import 'node:net';", 'test.beforeEach(open);', "import './1.ts';", "process.on('warning', log);"];
+  const sources = [
+    "import 'node:net';",
+    'test.beforeEach(open);',
+    "import './1.ts';",
+    "process.on('warning', log);",
+    'await start();',
+  ];
   for (const [index, source] of sources.entries()) writeFileSync(join(root, `${index}.ts`), source);
   t.deepEqual(['0.ts', '1.ts', '2.ts', '3.ts', '4.ts'].map(ownThreadDetector(root)), [false, true, true, true, true]);
 });
