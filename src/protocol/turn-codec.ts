@@ -10,9 +10,9 @@ import { writeU32 } from '../base/bytes.ts';
 import { ATOMIC_OPERATIONS_MAX } from './atomic-codec.ts';
 import { READ_FLAGS } from './client-codec.ts';
 
-/** Bits 0 to 3 of the flags of MGET. */
+/** Bits 0 to 3, 6 and 7 of the flags of MGET. */
 export const TurnFlag = {
-  mask: 0x0f,
+  mask: 0xcf,
   /** The request belongs to a turn. The other flags have no effect without this one. */
   named: 0x01,
   /** Writes to the keys of the request wait until the turn ends (C42). */
@@ -25,9 +25,22 @@ export const TurnFlag = {
 
 /** The time after which a turn lapses. */
 export const TURN_MS = 250;
+/** From version 7, the two highest bits of the flags are the client's round-trip time in these steps. */
+const ROUND_TRIP_STEP_MS = 150;
+const ROUND_TRIP_SHIFT = 6;
 const TURN_ID_BYTES = 4;
 const QUEUED_BYTES: number = ATOMIC_OPERATIONS_MAX / 8;
 export const TURN_BYTES: number = TURN_ID_BYTES + QUEUED_BYTES;
+
+/** Returns the flags with which a client reports its round-trip time to the primary. */
+export function roundTripFlags(roundTripMs: number): number {
+  return Math.min(3, Math.round(roundTripMs / ROUND_TRIP_STEP_MS)) << ROUND_TRIP_SHIFT;
+}
+
+/** Returns the approximate round-trip time of the client that has sent an MGET body with a turn. */
+export function roundTripIn(body: Uint8Array): number {
+  return ((body[READ_FLAGS] as number) >> ROUND_TRIP_SHIFT) * ROUND_TRIP_STEP_MS;
+}
 
 /** Returns the offset at which the operations of the MGET body in `bytes[start, end)` end. */
 export function operationsEndOf(bytes: Uint8Array, start: number, end: number): number {

@@ -1,4 +1,6 @@
 /** A client with default timeouts in a simulated cluster in which every link has a round trip of 500 ms. */
+import type { Transaction } from '../../src/client/transactions/transaction.ts';
+import { hostPairsOf, impair } from '../../src/testing/cluster/lasting-faults.ts';
 import { synced } from '../node/support/coordination.ts';
 import { type Setup, scenario } from '../node/support/stored-cluster.ts';
 
@@ -41,4 +43,24 @@ scenario('every kind of call succeeds on long links', FAR, async (t, c) => {
     await call().catch((error) => failures.push(`${name}: ${error.message}`));
   }
   t.deepEqual(failures, []);
+});
+
+scenario('C40: contended transactions take turns if only the clients are far away', {}, async (t, c) => {
+  const clients = [1, 2, 3, 4].map(() => c.sim.addClient());
+  for (const { process } of clients) impair(c.sim.network, hostPairsOf(c.sim, process.host), { roundTripMs: 400 });
+  await c.sleep(3000);
+  for (const { process } of clients) c.sim.network.reset(process.host, c.primary.host);
+  await c.sleep(3000);
+  let runs = 0;
+  const increment = async (tx: Transaction): Promise<void> => {
+    runs += 1;
+    tx.put('n', `${Number(await tx.get('n')) + 1}`);
+  };
+  await Promise.all(
+    clients.map(async ({ client }) => {
+      for (let round = 0; round < 15; round += 1) await client.transaction(increment);
+    }),
+  );
+  t.is(await c.client.get('n'), '60');
+  t.true(runs <= 3 * 60, `${runs} runs`);
 });

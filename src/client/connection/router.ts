@@ -11,6 +11,9 @@ import { NO_MEMBER, type RoutingTable } from '../../protocol/hello-codec.ts';
 import type { KeyBuffer } from '../input/key-buffer.ts';
 import type { NodeLink } from './node-link.ts';
 
+/** A node gets only one stale read per `retryMs` while it takes over `ms`, and `factor` times as long as another. */
+const SLOW_REPLICA = { ms: 25, factor: 4, retryMs: 5000 } as const;
+
 export class Router {
   /** The links to all members in the routing table. */
   links: readonly NodeLink[] = [];
@@ -85,21 +88,27 @@ export class Router {
   }
 
   /**
-   * Returns a connected member other than `except`, or null if there is none. It picks two at random and returns the
-   * one with fewer pending requests, which steers requests away from a frozen node.
+   * Returns a connected member other than `except` for a stale read, or null if there is none. It picks two at random and
+   * takes the one with fewer pending requests, which steers reads away from a frozen node. A slow node is replaced, except
+   * when it is time to measure it again.
    */
-  pickConnected(random: Random, except: NodeLink | null): NodeLink | null {
+  pickConnected(random: Random, except: NodeLink | null, nowMs: number): NodeLink | null {
     const one = this.#randomConnected(random, except);
     const other = this.#randomConnected(random, except);
-    return one !== null && other !== null && other.pending.size < one.pending.size ? other : one;
+    const picked = one !== null && other !== null && other.pending.size < one.pending.size ? other : one;
+    if (picked === null || picked.staleReadMs <= SLOW_REPLICA.ms) return picked;
+    if (except !== null || nowMs < picked.nextStaleReadAtMs)
+      return this.#randomConnected(random, except, picked.staleReadMs / SLOW_REPLICA.factor) ?? picked;
+    picked.nextStaleReadAtMs = nowMs + SLOW_REPLICA.retryMs;
+    return picked;
   }
 
-  #randomConnected(random: Random, except: NodeLink | null): NodeLink | null {
+  #randomConnected(random: Random, except: NodeLink | null, fasterThanMs?: number): NodeLink | null {
     const { links } = this;
     const start = random.u32() % Math.max(1, links.length);
     for (let step = 0; step < links.length; step += 1) {
       const link = links[(start + step) % links.length] as NodeLink;
-      if (link.up && link !== except) return link;
+      if (link.up && link !== except && (fasterThanMs === undefined || link.staleReadMs < fasterThanMs)) return link;
     }
     return null;
   }

@@ -7,11 +7,12 @@
 import { readU32 } from '../../base/bytes.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
 import type { Clock } from '../../base/ports.ts';
-import { COPIES_VERSION, VERSION_5, VERSION_6 } from '../../base/versions.ts';
+import { COPIES_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import { PROTOCOL_VERSION } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
+import { roundTripFlags, TurnFlag } from '../../protocol/turn-codec.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
@@ -27,9 +28,6 @@ import { RequestEncoder } from './request-encoder.ts';
 import type { Retries } from './retries.ts';
 import { type Attachment, NO_SEQUENCE, type Session } from './session.ts';
 import type { Waiting } from './waiting.ts';
-
-/** A node gets only one stale read per `retryMs` while it takes over `ms`, and `factor` times as long as another. */
-const SLOW_REPLICA = { ms: 25, factor: 4, retryMs: 5000 } as const;
 
 /**
  * The maximum number of session renewals that a write waits for before it is sent anyway. Without a limit, a process
@@ -152,20 +150,7 @@ export class Sender {
     const primary = this.#primaryOf(operation);
     const { chosenReplica, hasMissedReplica } = operation;
     if (hasMissedReplica && primary?.up && primary !== chosenReplica) return primary;
-    const picked = this.#router.pickConnected(this.#parts.random, chosenReplica);
-    if (picked === null) return primary;
-    return chosenReplica === null && picked.staleReadMs > SLOW_REPLICA.ms ? this.#avoidIfSlower(picked) : picked;
-  }
-
-  /** Returns a much faster node than `slow` if it finds one, except when it is time to measure `slow` again. */
-  #avoidIfSlower(slow: NodeLink): NodeLink {
-    const nowMs = this.#clock.monotonicMs();
-    if (nowMs >= slow.nextStaleReadAtMs) {
-      slow.nextStaleReadAtMs = nowMs + SLOW_REPLICA.retryMs;
-      return slow;
-    }
-    const other = this.#router.pickConnected(this.#parts.random, slow);
-    return other !== null && SLOW_REPLICA.factor * other.staleReadMs < slow.staleReadMs ? other : slow;
+    return this.#router.pickConnected(this.#parts.random, chosenReplica, this.#encoder.nowMs) ?? primary;
   }
 
   /**
@@ -235,6 +220,8 @@ export class Sender {
 
   #sendMultiGet(operation: Operation, link: NodeLink): void {
     this.#recordAttempt(operation, link);
+    if ((operation.flags & TurnFlag.named) !== 0 && link.version >= VERSION_7)
+      operation.flags |= roundTripFlags(link.roundTripMs);
     this.#encoder.multiGet(link.frames, operation, link.version >= VERSION_6);
   }
 

@@ -55,11 +55,12 @@ export class TurnBudget {
 
 /**
  * Returns how long a turn in a partition may last. On long links, it also waits for the previous commit and then for its
- * client, which is assumed to be as far away as the backups.
+ * client, which is assumed to be at least as far away as the backups.
  */
-export function turnMsOf({ primaries, members }: NodeContext, partition: number): number {
+export function turnMsOf({ primaries, members }: NodeContext, partition: number, clientRoundTripMs: number): number {
   let roundTripMs = 0;
   for (const slot of primaries[partition]?.lease.grantors ?? [])
     roundTripMs = Math.max(roundTripMs, members.roundTripMs(slot));
-  return TURN_MS + (roundTripMs > TURN_MS / 10 ? 2 * Math.min(roundTripMs, ROUND_TRIP_MS_MAX) : 0);
+  const commitMs = roundTripMs > TURN_MS / 10 ? Math.min(roundTripMs, ROUND_TRIP_MS_MAX) : 0;
+  return TURN_MS + commitMs + Math.max(commitMs, clientRoundTripMs);
 }

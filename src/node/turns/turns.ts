@@ -12,7 +12,7 @@ import { operationsIn } from '../../protocol/atomic-codec.ts';
 import { READ_FLAGS } from '../../protocol/client-codec.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
-import { clearQueued, isQueued, TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
+import { clearQueued, isQueued, roundTripIn, TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
 import { WRITE_OPERATION } from '../../protocol/write.ts';
 import { KeyChange, type KeyListeners } from '../../state/operations/key-listeners.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
@@ -45,6 +45,8 @@ interface Turn {
   /** The hashes of the keys that the turn guards. */
   readonly guarded: Set<number>;
   readonly account: number;
+  /** The time after its grant at which the turn lapses. */
+  readonly lastsMs: number;
   isRationed: boolean;
   bytes: number;
   /** The first read while it waits for the turn. */
@@ -120,7 +122,8 @@ export class Turns {
     if (id === 0 || keys.length === 0 || !this.#mayStart({ account, isRationed })) return null;
     if (!this.#budget.reserve(account, bytes)) return null;
     const state = { guarded: new Set<number>(), waiting: null, grantedAtMs: null, hasRead: false, timer: null };
-    const turn: Turn = { id, primary, keys, account, isRationed, bytes, ...state };
+    const lastsMs = turnMsOf(this.#context, primary.id, roundTripIn(body));
+    const turn: Turn = { id, primary, keys, account, lastsMs, isRationed, bytes, ...state };
     this.#turns.set(id, turn);
     this.isActive = true;
     this.#listened.add(primary.state.keyListeners);
@@ -128,7 +131,7 @@ export class Turns {
     if (this.#queues.join(turn)) this.#grant(turn);
     else {
       turn.waiting = read;
-      this.#endAfter(turn, Math.min(WAITED_TURNS_MAX * turnMsOf(this.#context, turn.primary.id), readU32(body, 0) / 2));
+      this.#endAfter(turn, Math.min(WAITED_TURNS_MAX * lastsMs, readU32(body, 0) / 2));
     }
     return turn;
   }
@@ -142,7 +145,7 @@ export class Turns {
     if (read !== null && (read.to.closed || !this.#mayStart(turn))) return this.#end(turn);
     turn.waiting = null;
     turn.grantedAtMs = this.#context.nowMs;
-    this.#endAfter(turn, turnMsOf(this.#context, turn.primary.id));
+    this.#endAfter(turn, turn.lastsMs);
     if (read === null) return;
     if (hasFlag(read.body, TurnFlag.guards)) this.#guard(turn, read);
     this.#serveAfterPendingWrites(turn.primary, read);
@@ -157,7 +160,7 @@ export class Turns {
     turn.bytes += bytes;
     for (const hash of added) {
       turn.guarded.add(hash);
-      this.#guards.add(hash);
+      this.#guards.add(hash, turn.lastsMs);
     }
     return true;
   }

@@ -11,7 +11,7 @@ import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import { writtenHashesOf } from '../durable/held-replies.ts';
 import { type HandleAgain, timeLeftOf, WAITING_BYTES } from '../partition/parked-requests.ts';
-import { accountOf, type TurnBudget, turnMsOf } from './turn-budget.ts';
+import { accountOf, type TurnBudget } from './turn-budget.ts';
 
 /** A write with less time left than this many turns is not delayed, because it could miss its deadline. */
 const TURNS_LEFT_MIN = 3;
@@ -44,6 +44,8 @@ export class WriteGuards {
   /** The clients and partitions of the delayed writes, as `laneOf` names them. */
   readonly #lanes: Set<string> = new Set();
   #isReleasing = false;
+  /** The longest duration of a guarding turn since there was last none. */
+  #turnMs = 0;
 
   constructor(context: NodeContext, budget: TurnBudget, handleAgain: HandleAgain) {
     this.#context = context;
@@ -56,7 +58,8 @@ export class WriteGuards {
     return (this.#guards.size > 0 || this.#delayed.length > 0) && !this.#isReleasing;
   }
 
-  add(hash: number): void {
+  add(hash: number, turnMs: number): void {
+    this.#turnMs = this.#guards.size === 0 ? turnMs : Math.max(this.#turnMs, turnMs);
     this.#guards.set(hash, (this.#guards.get(hash) ?? 0) + 1);
   }
 
@@ -78,7 +81,7 @@ export class WriteGuards {
     const isBehind = !mayOvertake && this.#lanes.has(lane);
     if (!isBehind && !this.#isGuarded(write)) return false;
     const account = accountOf(from);
-    const isUrgent = readU32(bytes, start) < TURNS_LEFT_MIN * turnMsOf(this.#context, partition);
+    const isUrgent = readU32(bytes, start) < TURNS_LEFT_MIN * this.#turnMs;
     if (isUrgent || !this.#budget.reserve(account, end - start + WAITING_BYTES)) {
       if (isBehind) this.release(lane);
       return false;
@@ -105,7 +108,7 @@ export class WriteGuards {
     for (const write of delayed) {
       const lane = laneOf(write.partition, write.owner);
       const waitedMs = this.#context.nowMs - write.arrivedAtMs;
-      const mayWait = waitedMs < turnMsOf(this.#context, write.partition) && lane !== urgentLane;
+      const mayWait = waitedMs < this.#turnMs && lane !== urgentLane;
       if (mayWait && (this.#lanes.has(lane) || this.#isGuarded(write))) {
         this.#delayed.push(write);
         this.#lanes.add(lane);

@@ -97,17 +97,17 @@ function drawing(...numbers: readonly number[]): Random {
 
 test('a stale read goes to the less busy of two randomly chosen nodes', (t) => {
   const { router, links } = routerOver([0, 0, 0]);
-  const drawn = [0, 1, 2].map((number) => links.indexOf(router.pickConnected(drawing(number), null) as NodeLink));
+  const drawn = [0, 1, 2].map((number) => links.indexOf(router.pickConnected(drawing(number), null, 0) as NodeLink));
   t.deepEqual(drawn, [0, 1, 2]);
   const frozen = routerOver([0, 9, 0]);
-  t.is(frozen.router.pickConnected(drawing(1, 2), null), frozen.links[2] ?? null);
-  t.is(frozen.router.pickConnected(drawing(0, 1), null), frozen.links[0] ?? null);
+  t.is(frozen.router.pickConnected(drawing(1, 2), null, 0), frozen.links[2] ?? null);
+  t.is(frozen.router.pickConnected(drawing(0, 1), null, 0), frozen.links[0] ?? null);
 });
 
 test('a stale read skips disconnected nodes and the node that was just tried', (t) => {
   const { router, links } = routerOver([-1, 0, -1]);
-  for (const number of [0, 1, 2]) t.is(router.pickConnected(drawing(number), null), links[1] ?? null);
-  t.is(router.pickConnected(drawing(0), links[1] as NodeLink), null);
+  for (const number of [0, 1, 2]) t.is(router.pickConnected(drawing(number), null, 0), links[1] ?? null);
+  t.is(router.pickConnected(drawing(0), links[1] as NodeLink, 0), null);
 });
 
 test('R13: a stale read is redirected to the primary by a node that has no replica of the partition', async (t) => {
