@@ -3,6 +3,7 @@
  * text, so the wording that the patterns below match is part of the protocol. No other folder inspects keyval's
  * messages; it reads the reason that `receivedError` attaches to an error (errors.ts).
  */
+import { counted } from '../base/counted.ts';
 import { type Code, type ErrorReason, KeyvalError, withReason } from '../errors.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN } from './limits.ts';
 
@@ -13,6 +14,7 @@ const RESTARTED = 'KV_RESTARTED';
 /** Matches an error code that appears twice because the error message itself starts with the code. */
 const REPEATED_CODE = /KV_RESTARTED: (?=KV_RESTARTED: )/g;
 const UNKNOWN_FIELD = /^there is no member '(.*)'/s;
+const CATCHING_UP = /^\d+ partitions? assigned to this node /;
 const MEMORY_ADVICE = '; delete keys or raise the limit';
 const FULL_REPLICA = `has reached --max-memory${MEMORY_ADVICE}`;
 
@@ -33,6 +35,16 @@ export function leaseRejectionText(leaseMs: number, limitMs: number): string {
 export function storeStallText(partition: number, lacking: readonly string[], ageMs: number, why: string): string {
   const whose = lacking.length === 0 ? '' : ` of ${lacking.join(', ')}`;
   return `partition ${partition}: the store${whose} is ${Math.round(ageMs / 1000)}${STORE_STALL}${why}`;
+}
+
+/** Returns the `obstacle` of a node that has `count` replicas out of sync. */
+export function catchingUpText(count: number): string {
+  return `${counted(count, 'partition')} assigned to this node ${count === 1 ? 'is' : 'are'} not in sync yet`;
+}
+
+/** Returns true for the `obstacle` from `catchingUpText`, which is no reason to reject a write. */
+export function isCatchingUp(obstacle: string): boolean {
+  return CATCHING_UP.test(obstacle);
 }
 
 /** Returns the `obstacle` of a primary that rejects writes because `replica` is full. */

@@ -2,10 +2,12 @@
  * Judges the health of a cluster from its cluster map and from what its nodes report. `keyval status`, `keyval cluster`
  * and `GET /status` share these rules.
  */
+
 import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
 import { VERSION_5 } from '../../base/versions.ts';
 import type { ClusterSummary, NodeInCluster, SickMember } from '../../protocol/cluster-facts.ts';
+import { isCatchingUp } from '../../protocol/error-texts.ts';
 import type { OptionMismatch } from '../../protocol/node-facts.ts';
 import type { ClusterStatus, NodeStatus } from './cluster-status.ts';
 
@@ -38,9 +40,10 @@ export function countPartitions(found: ClusterStatus): { total: number; serving:
   return { total, serving: up.reduce((sum, { partitions }) => sum + partitions.serving, 0) };
 }
 
-/** Returns why a node rejects some writes, or null if it accepts all. */
+/** Returns why a node rejects some writes or is not ready, or null if neither is the case. */
 export function obstacleText({ endpoint, obstacle }: Pick<UpNode, 'endpoint' | 'obstacle'>): string | null {
-  return obstacle === null ? null : `${endpoint} rejects some writes: ${obstacle}`;
+  if (obstacle === null) return null;
+  return `${endpoint} ${isCatchingUp(obstacle) ? 'is catching up' : 'rejects some writes'}: ${obstacle}`;
 }
 
 export interface OptionProblem {

@@ -4,9 +4,9 @@
  * because the node still serves the others. If no partition has a primary, no node is ready.
  */
 
-import { counted } from '../../base/counted.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
+import { catchingUpText } from '../../protocol/error-texts.ts';
 import { noPrimaryText, RESTART_LOST_COMMAND } from '../connection/rejections.ts';
 import type { NodeContext } from '../context.ts';
 import type { Durability } from '../durable/durability.ts';
@@ -68,10 +68,7 @@ export function readiness(context: NodeContext): string[] {
   const silentMs = Math.round(nowMs - control.commanderHeardMs);
   if (isWithoutCommander(context))
     reasons.push(`no contact with a commander for ${silentMs} ms; check that a majority of the voters is running`);
-  if (behind > 0)
-    reasons.push(
-      `${counted(behind, 'partition')} assigned to this node ${behind === 1 ? 'is' : 'are'} not in sync yet`,
-    );
+  if (behind > 0) reasons.push(catchingUpText(behind));
   const stuck = own.find((partition) => primaries[partition]?.writable !== true);
   if (stuck !== undefined) {
     reasons.push(

@@ -1,5 +1,7 @@
 /** `/readyz`: which conditions make a node unready, and which do not. */
+
 import test from 'ava';
+import { obstacleText } from '../../../src/client/admin/health.ts';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { partitionWithoutPrimary, readiness } from '../../../src/node/admin/readiness.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
@@ -45,6 +47,7 @@ test('a node stays ready while a partition that it does not host has no primary'
 test('a node is not ready while one of its replicas lags, it is taking over as primary, or it has no Raft leader', (t) => {
   const behind = withPartition(founded, 2, { primary: 1, isr: [0, 1] });
   t.regex(readiness(memberOf(behind)).join(), /^1 partition assigned to this node is not in sync yet$/);
+  t.regex(obstacleText({ endpoint: 'a', obstacle: readiness(memberOf(behind)).join() }) ?? '', /^a is catching up: /);
   t.regex(
     readiness(memberOf(founded, { primaries: [] })).join(),
     /^partition \d: this node has not taken over as primary yet$/,
