@@ -99,15 +99,15 @@ export function severityOf(membership: Pick<ClusterMap, 'members'>, slot: number
   return aside === undefined ? 0 : 1 + SICK_REASONS.indexOf(aside.reason);
 }
 
-/**
- * Returns the slots of the replicas that need to catch up: members that are up and either assigned to the partition or
- * eligible, but neither in sync nor set aside.
- */
-export function learnersOf(clusterMap: Pick<ClusterMap, 'members'>, partition: MapPartition): number[] {
+/** Returns the slots of the members that are up and either assigned to the partition or eligible, but not in sync. */
+export function outOfSyncOf(clusterMap: Pick<ClusterMap, 'members'>, partition: MapPartition): number[] {
   const wanted = [...partition.target, ...partition.eligible.filter((slot) => !partition.target.includes(slot))];
-  return wanted.filter(
-    (slot) => !partition.isr.includes(slot) && isUpDataMember(clusterMap, slot) && severityOf(clusterMap, slot) === 0,
-  );
+  return wanted.filter((slot) => !partition.isr.includes(slot) && isUpDataMember(clusterMap, slot));
+}
+
+/** Returns the slots of the replicas that need to catch up: those that are out of sync and not set aside. */
+export function learnersOf(clusterMap: Pick<ClusterMap, 'members'>, partition: MapPartition): number[] {
+  return outOfSyncOf(clusterMap, partition).filter((slot) => severityOf(clusterMap, slot) === 0);
 }
 
 /**

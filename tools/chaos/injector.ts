@@ -13,7 +13,7 @@ import { untilMember, untilRemoved, untilReplicatedOn } from './members.ts';
 import { pauseProcess } from './pause.ts';
 import { NO_FAULTS } from './relay.ts';
 import type { Scene } from './scene.ts';
-import { partitionsOf, type WhoIsWho, whoIsWho } from './who-is-who.ts';
+import { partitionsOf, viewsOf, type WhoIsWho, whoIsWho } from './who-is-who.ts';
 
 /** Describes an injected fault and its effects. */
 export interface Incident {
@@ -92,7 +92,11 @@ export class Injector {
   /** Returns the blocking reason, or null. A node that was interrupted repeatedly first serves its probation (H30). */
   async #untilHealthy(): Promise<string | null> {
     const blocker = await this.#scene.untilHealthy(RECOVERY_MS_MAX);
-    return blocker?.includes('is set aside') ? await this.#scene.untilHealthy(PROBATION_MS_MAX) : blocker;
+    if (blocker === null) return null;
+    const views = await viewsOf(this.#scene.client);
+    return views.some((view) => 'answer' in view && view.answer.cluster?.sick?.length)
+      ? this.#scene.untilHealthy(PROBATION_MS_MAX)
+      : blocker;
   }
 
   #target({ aim }: Fault, now: WhoIsWho): ClusterNode {

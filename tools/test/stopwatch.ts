@@ -1,6 +1,6 @@
 /**
- * Measures the test files of a thread, in which ava loads this module first. The CPU time covers that thread, the threads that
- * it starts and, on Linux, its child processes. It omits V8's background threads, which all files share.
+ * Measures the test files of a thread, in which ava loads this module first. The CPU time covers that thread, the
+ * threads that it starts and, on Linux, its child processes. It omits V8's background threads, which all files share.
  */
 
 import type { ChildProcess } from 'node:child_process';

@@ -13,12 +13,22 @@ const REAL_SOURCE =
   /^src\/(io\/(?!process\/random|net\/gossip-cipher)|cli\/(?!shared\/(command-line|values))|(server|adapters)\/|(index|client|vine)\.ts)/;
 const REAL_CALL =
   /(?<!\.)\b(setTimeout|setInterval)\b|\b(t|AbortSignal)\.timeout\(|\bimport\(|\b(Date|performance)\.now\(|\bhrtime\b/;
-/**
- * A batch supports no hook except `after.always`, and a session from a top-level `await` could expire before its tests
- * run. The other patterns change or observe the state of the thread.
- */
-const THREAD_STATE =
-  /\b(test|ava)\.(before|after(?!\.always)|meta)|\bprocess\.(on|once|emitWarning|memoryUsage|getActiveResourcesInfo)\b|\b(globalThis|syncBuiltinESMExports)\b|\(process, |'node:(v8|vm|inspector|diagnostics_channel)|(\.prototype|process\.env|\b(Date|Error|Math|console))\.\w+ = |^(?![\s/]).*\bawait /m;
+const THREAD_STATE = new RegExp(
+  [
+    // A batch supports no hook except `after.always`.
+    /\b(test|ava)\.(before|after(?!\.always)|meta)/,
+    // A session from a top-level `await` could expire before its tests run.
+    /^(?![\s/]).*\bawait /,
+    // These observe the process or the thread.
+    /\bprocess\.(on|once|emitWarning|memoryUsage|getActiveResourcesInfo)\b|\(process, /,
+    /'node:(v8|vm|inspector|diagnostics_channel)/,
+    // These change global state.
+    /\b(globalThis|syncBuiltinESMExports)\b|(\.prototype|process\.env|\b(Date|Error|Math|console))\.\w+ = /,
+  ]
+    .map(({ source }) => source)
+    .join('|'),
+  'm',
+);
 
 /** Tells whether a file, given relative to the checkout, has a trait. */
 export type Detector = (file: string) => boolean;

@@ -1,6 +1,6 @@
 /** Builds the response to `GET /partitions` from a cluster map. */
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
-import { isUpDataMember } from '../../cluster/electorate.ts';
+import { outOfSyncOf } from '../../cluster/electorate.ts';
 import type { PartitionDocument, PartitionsDocument } from '../../documents/status-json.ts';
 import type { ControlStatus } from '../control/host.ts';
 import { addressOf, partitionFacts, stateOf } from './cluster-facts.ts';
@@ -35,10 +35,8 @@ function isUnhealthy(clusterMap: ClusterMap, partition: MapPartition): boolean {
 function partitionDocument(clusterMap: ClusterMap, index: number): PartitionDocument {
   const entry = clusterMap.partitions[index] as MapPartition;
   const summary = partitionFacts(clusterMap, index);
-  const replicas = entry.primary === NO_MEMBER ? [] : [...new Set([...entry.target, ...entry.eligible])];
-  const catchingUp = replicas
-    .filter((slot) => !entry.isr.includes(slot) && isUpDataMember(clusterMap, slot))
-    .map((slot) => addressOf(clusterMap, slot));
+  const outOfSync = entry.primary === NO_MEMBER ? [] : outOfSyncOf(clusterMap, entry);
+  const catchingUp = outOfSync.map((slot) => addressOf(clusterMap, slot));
   const missing = summary.target.filter(
     (address) => !summary.inSync.includes(address) && !catchingUp.includes(address),
   );

@@ -33,7 +33,7 @@ import { type Opened, stateError } from './state-keeper.ts';
 /** The maximum number of commands in one entry. It bounds the entry's size and the time that a member takes to apply it. */
 const BATCH_COMMANDS_MAX = 1024;
 /** A longer round trip is the result of an outage, and does not extend Raft's timeouts further. */
-const ROUND_TRIP_MS_MAX = 1500;
+const ALLOWANCE_MS_MAX = 1500;
 
 export class ClusterMember {
   readonly ports: ControlPorts;
@@ -330,7 +330,7 @@ export class ClusterMember {
 
   roundTripMs(id: NodeId): number {
     const peer = this.#host.peers.withNode(id);
-    return peer === null ? 0 : Math.min(this.#host.roundTripMs(peer.address), ROUND_TRIP_MS_MAX);
+    return peer === null ? 0 : Math.min(this.#host.roundTripMs(peer.address), ALLOWANCE_MS_MAX);
   }
 
   send(message: Message): void {

@@ -102,6 +102,7 @@ export class PartitionReplica {
     const { commit, log } = this.core;
     this.#deferred = commit - this.#applied;
     const isAwaited = this.gate !== null || this.#pendingBytes > 0 || this.#state.onApplied !== null;
+    // Without a history, the log holds only unapplied entries, and its size is cheaper to read than `bytesFrom`.
     if (
       isAwaited ||
       this.#deferred >= GROUP_ENTRIES ||

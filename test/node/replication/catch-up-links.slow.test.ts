@@ -1,4 +1,5 @@
 /** The speed of snapshot transfers on long and on thin links (H8). All times are simulated. */
+import zlib from 'node:zlib';
 import { hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
 import { nodeOf } from '../support/coordination.ts';
 import { type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
@@ -50,6 +51,22 @@ scenario(
     await catchUp(c);
     t.true(nodeOf(c.primary).dataPlane.catchUp.sentBytes < 0.75 * KEYS * VALUE.length);
     t.deepEqual(c.logged('snapshot given up'), []);
+    t.is(nodeOf(seat).dataPlane.catchUp.receiver.installed, 2);
+  },
+);
+
+scenario(
+  'H8: a snapshot with a corrupt compressed slice is sent again',
+  { ...setupWith(100_000), partitions: 2 },
+  async (t, c) => {
+    const { zstdDecompressSync } = zlib;
+    const [seat] = c.backups;
+    let slices = 0;
+    zlib.zstdDecompressSync = (slice, options) =>
+      zstdDecompressSync(++slices === 3 ? Buffer.from('corrupt') : slice, options);
+    t.teardown(() => void Object.assign(zlib, { zstdDecompressSync }));
+    await catchUp(c);
+    t.true(slices > 3);
     t.is(nodeOf(seat).dataPlane.catchUp.receiver.installed, 2);
   },
 );

@@ -6,7 +6,7 @@ import type { GossipContext } from '../context.ts';
 
 const TOLERANCE_MS = 100;
 /** A clock sample with a longer round trip is imprecise, so it corrects only the error that it proves. */
-const ROUND_TRIP_MS_MAX = 450;
+const PRECISE_REPLY_MS_MAX = 450;
 const WALL_CLOCK_OFF_MS = 60_000;
 const TEN_YEARS_MS = 3653 * 24 * 3_600_000;
 
@@ -63,7 +63,7 @@ export class ClusterTime {
    */
   sample(timeMs: number, requestedMs: number): void {
     const { nowMs } = this.#context;
-    const isPrecise = nowMs - requestedMs <= ROUND_TRIP_MS_MAX;
+    const isPrecise = nowMs - requestedMs <= PRECISE_REPLY_MS_MAX;
     const nearestMs = Math.min(Math.max(this.#offsetMs, timeMs - nowMs), timeMs - requestedMs);
     if (!isPrecise && nearestMs === this.#offsetMs) return;
     const sampleMs = isPrecise ? timeMs - (requestedMs + nowMs) / 2 : nearestMs;
