@@ -80,8 +80,14 @@ async function runTests(): Promise<number> {
     usesRealTime: realTimeDetector(root),
     needsOwnThread: ownThreadDetector(root),
   };
-  const results: GroupResult[] = [];
-  for (const groups of planRounds(files, facts)) results.push(...(await Promise.all(groups.map(runGroup))));
+  const runs: Promise<GroupResult>[] = [];
+  for (const groups of planRounds(files, facts)) {
+    const started = groups.map(runGroup);
+    runs.push(...started);
+    // The computing files use only idle time, so they continue during the next round.
+    await Promise.all(started.filter((_, index) => groups[index]?.name !== 'computing'));
+  }
+  const results = await Promise.all(runs);
   const times = measuredTimes(folder);
   saveTimes(times);
   console.log(`\n${describeSlowest(times)}`);

@@ -8,15 +8,15 @@ import type { Detector } from './traits.ts';
 
 /**
  * These tests expect that no request fails, which requires that the nodes respond within keyval's own timeouts. They
- * run alone, because other tests can starve their processes for seconds.
+ * run after the other real-time files, which could starve their processes for seconds.
  */
 export const SOLITARY_FILES: readonly string[] = [
   'test/hostile/attacks.slow.test.ts',
   'test/tools/chaos/service-run.slow.test.ts',
   'test/tools/chaos/sick-run.slow.test.ts',
 ];
-/** A slow file counts as waiting if it and its processes use less than this share of one core. */
-const WAITING_SHARE = 0.4;
+/** A slow file can count as waiting if it and its processes use less than this share of one core. */
+const WAITING_SHARE_MAX = 0.6;
 const CONCURRENCY_MAX = 8;
 /** The assumed duration of a slow file without a recorded time. */
 const UNKNOWN_SECONDS = 3;
@@ -48,11 +48,13 @@ export function planRounds(
   files: readonly string[],
   { isSlow, cores, times, usesRealTime, needsOwnThread }: RunFacts,
 ): Group[][] {
+  const waitingSlots = Math.ceil(cores / 2);
+  const timed = files.filter((file) => isSlow && usesRealTime(file) && !SOLITARY_FILES.includes(file));
+  const waiting = idlestOf(timed, times, waitingSlots / (waitingSlots + cores));
   const groupOf = (file: string): Group['name'] => {
     if (SOLITARY_FILES.includes(file)) return 'solitary';
     if (!usesRealTime(file)) return 'computing';
-    const [wall, cpu] = times[file] ?? [0, 0];
-    return isSlow && cpu < WAITING_SHARE * wall ? 'waiting' : 'real-time';
+    return waiting.has(file) ? 'waiting' : 'real-time';
   };
   const group = (name: Group['name'], concurrency: number, nice = 0, idleLimit = '3m'): Group => {
     // At a low priority, the wall time mostly reflects the other files.
@@ -69,12 +71,26 @@ export function planRounds(
   return [
     [
       group('real-time', isSlow ? cores : 2 * cores),
-      group('waiting', Math.ceil(cores / 2)),
+      group('waiting', waitingSlots),
       // A node hashes passwords in threads with a low priority, which the long computations must not outrank.
       isSlow ? group('computing', cores, 19, '30m') : group('computing', cores, 5),
     ],
     [group('solitary', 1)],
   ].map((groups) => groups.filter((one) => one.batches.length > 0));
+}
+
+/** Returns the files that use the least of a core and take `part` of the total time, so that both groups end together. */
+function idlestOf(files: readonly string[], times: Times, part: number): Set<string> {
+  const wallOf = (file: string): number => times[file]?.[0] ?? UNKNOWN_SECONDS;
+  const shareOf = (file: string): number => (times[file]?.[1] ?? UNKNOWN_SECONDS) / wallOf(file);
+  const idlest = new Set<string>();
+  let secondsLeft = part * files.reduce((sum, file) => sum + wallOf(file), 0);
+  for (const file of files.toSorted((one, other) => shareOf(one) - shareOf(other))) {
+    if (shareOf(file) >= WAITING_SHARE_MAX || wallOf(file) > secondsLeft) continue;
+    idlest.add(file);
+    secondsLeft -= wallOf(file);
+  }
+  return idlest;
 }
 
 /** Combines neighboring files, which load much the same modules, except those that run alone. */

@@ -7,7 +7,7 @@ import { until } from '../../../tools/until.ts';
 
 const WRITERS = 12;
 /** The pause between two increments of one writer, which leaves the nodes time for other work. */
-const PACE_MS = 3;
+const PACE_MS = 10;
 /** The maximum number of attempts to get a verdict for all replicas. */
 const COMPARISONS_MAX = 50;
 

@@ -22,6 +22,15 @@ test('planRounds puts every file into one group, starts the longest first and ru
   );
 });
 
+test('planRounds gives the waiting group only as many idle files as it can finish with the others', (t) => {
+  const times = { a: [30, 3], b: [30, 1], c: [30, 2] } as const;
+  const facts = { isSlow: true, cores: 2, times, usesRealTime: () => true, needsOwnThread: () => true };
+  t.deepEqual(
+    planRounds(Object.keys(times), facts)[0]?.map(({ batches }) => `${batches}`),
+    ['a,c', 'b'],
+  );
+});
+
 test('every solitary file exists', (t) => {
   for (const file of SOLITARY_FILES) t.true(existsSync(file), file);
 });
