@@ -1,6 +1,7 @@
 /** A client with default timeouts in a simulated cluster in which every link has a round trip of 500 ms. */
 import type { Transaction } from '../../src/client/transactions/transaction.ts';
-import { hostPairsOf, impair } from '../../src/testing/cluster/lasting-faults.ts';
+import { flap, hostPairsOf, impair } from '../../src/testing/cluster/lasting-faults.ts';
+import { gossiping } from '../gossip/node/support/gossiping-cluster.ts';
 import { synced } from '../node/support/coordination.ts';
 import { type Setup, scenario } from '../node/support/stored-cluster.ts';
 
@@ -45,12 +46,28 @@ scenario('every kind of call succeeds on long links', FAR, async (t, c) => {
   t.deepEqual(failures, []);
 });
 
-scenario('C40: contended transactions take turns if only the clients are far away', {}, async (t, c) => {
+scenario('close() on long links waits for a retransmission of the end of its session', FAR, async (t, c) => {
+  const { client, process } = c.sim.addClient();
+  await c.until(() => client.dispatcher.router.known);
+  await client.lock('held');
+  flap(c.sim.network, hostPairsOf(c.sim, process.host), 1200, 60_000);
+  await client.close();
+  for (const { host } of c.seats) c.sim.network.cut(process.host, host);
+  t.not(await c.client.tryLock('held'), null);
+});
+
+gossiping('kv.vine waits for a node for as long as the extended default timeout', FAR, async (t, c) => {
+  const { client, process } = c.sim.addClient();
+  await c.until(() => client.dispatcher.router.known);
+  await client.vine.set('k', 1).get('k');
+  flap(c.sim.network, hostPairsOf(c.sim, process.host), 6500, 60_000);
+  t.is(await client.vine.get('k'), 1);
+});
+
+scenario('C40: contended transactions take turns after the links of the clients have become long', {}, async (t, c) => {
   const clients = [1, 2, 3, 4].map(() => c.sim.addClient());
+  await Promise.all(clients.map(({ client }) => client.get('n')));
   for (const { process } of clients) impair(c.sim.network, hostPairsOf(c.sim, process.host), { roundTripMs: 400 });
-  await c.sleep(3000);
-  for (const { process } of clients) c.sim.network.reset(process.host, c.primary.host);
-  await c.sleep(3000);
   let runs = 0;
   const increment = async (tx: Transaction): Promise<void> => {
     runs += 1;

@@ -71,7 +71,7 @@ export class NodeLink implements ConnectionReader {
   relayedBy: string | null = null;
   /** The monotonic time at which data was last received from the node, in milliseconds. */
   lastReceivedAtMs = 0;
-  /** The round-trip time that was measured at the last login. */
+  /** The round-trip time that was measured last, at a login or by the read of a transaction. */
   roundTripMs = 0;
   /** How long the last stale read took, and when the node gets another one even if that was slow. */
   staleReadMs = 0;

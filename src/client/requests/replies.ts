@@ -5,6 +5,7 @@ import { ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { decodeFail } from '../../protocol/login.ts';
 import * as op from '../../protocol/opcode.ts';
+import { TurnFlag } from '../../protocol/turn-codec.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -66,6 +67,9 @@ export class Replies {
       case op.MOVD:
         return this.#onMoved(link, operation, frame);
       default:
+        // A transaction's read without a turn waits in no queue, so its duration is the round trip (C40).
+        if (operation.opcode === op.MGET && (operation.flags & TurnFlag.named) === 0)
+          link.roundTripMs = link.lastReceivedAtMs - operation.sentAtMs;
         if (isEarlyRead(operation)) return this.#onEarly(link, operation);
         return this.#resolve(link, operation, decoders.readOther(frame, operation.shape));
     }

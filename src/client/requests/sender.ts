@@ -220,6 +220,7 @@ export class Sender {
 
   #sendMultiGet(operation: Operation, link: NodeLink): void {
     this.#recordAttempt(operation, link);
+    operation.sentAtMs = this.#encoder.nowMs;
     if ((operation.flags & TurnFlag.named) !== 0 && link.version >= VERSION_7)
       operation.flags |= roundTripFlags(link.roundTripMs);
     this.#encoder.multiGet(link.frames, operation, link.version >= VERSION_6);
