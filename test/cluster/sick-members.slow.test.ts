@@ -468,3 +468,22 @@ for (const roundTripMs of [100, 1000])
       if ((await timeOf(cluster, cluster.client.get('k', { reads: 'stale' }))) > 50) slowReads += 1;
     t.is(slowReads, 2, 'the first read finds the delay, and the second confirms it');
   });
+
+for (const roundTripMs of [100, 1000])
+  scenario(`R13: 200 concurrent callers' stale reads avoid a node that is ${roundTripMs} ms late`, {}, async (t, c) => {
+    await c.client.put('k', 'v');
+    await setAside(c, c.backups[0], roundTripMs);
+    const countSlowReads = async (): Promise<number> => {
+      const reads = Array.from({ length: 200 }, () => timeOf(c, c.client.get('k', { reads: 'stale' })));
+      return (await Promise.all(reads)).filter((tookMs) => tookMs > 50).length;
+    };
+    t.true((await countSlowReads()) > 0, 'the client has not measured the node yet');
+    const slowReads: number[] = [];
+    for (let second = 0; second < 12; second += 1)
+      slowReads.push((await Promise.all([countSlowReads(), c.sleep(1000)]))[0]);
+    t.is(
+      slowReads.reduce((sum, count) => sum + count),
+      3,
+      `one read every 5 s measures the node: ${slowReads}`,
+    );
+  });

@@ -1,5 +1,5 @@
 /** Replacing peer connections that the network has dropped silently. All times are simulated. */
-import { hostPairsOf } from '../../../src/testing/cluster/lasting-faults.ts';
+import { freeze, hostPairsOf } from '../../../src/testing/cluster/lasting-faults.ts';
 import { nodeOf } from '../support/coordination.ts';
 import { type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
@@ -31,18 +31,37 @@ scenario('nodes retain their connections to a peer that was paused', { network }
   t.deepEqual(connectionIds(c), before);
 });
 
+/** Makes the network forget one connection between the primary and the first backup, and returns it. */
+function forgetOne({ primary, backups, sim }: StoredCluster, role: 'bulk' | 'control') {
+  const forgotten = primary.node?.context.peers.find(({ name }) => name === backups[0].address)?.[role];
+  const end = [...sim.network.ends].find((one) => one === forgotten?.channel);
+  for (const one of [end, end?.other]) Object.assign(one as object, { forgottenAtMs: sim.world.nowMs });
+  return forgotten;
+}
+
 for (const role of ['bulk', 'control'] as const)
   scenario(
     `a large write succeeds after a firewall has forgotten only the ${role} connection`,
     { network },
     async (t, c) => {
-      const peer = c.primary.node?.context.peers.find(({ name }) => name === c.backups[0].address);
-      const forgotten = peer?.[role];
-      const end = [...c.sim.network.ends].find((one) => one === forgotten?.channel);
-      for (const one of [end, end?.other]) Object.assign(one as object, { forgottenAtMs: c.sim.world.nowMs });
+      const forgotten = forgetOne(c, role);
       await c.client.put('large', 'x'.repeat(2_000_000), { timeoutMs: 4000 });
       await c.sleep(3000);
       t.true(forgotten?.closed);
       t.is(c.map.partitions[0]?.isr.length, 3);
     },
   );
+
+scenario(
+  'a forgotten bulk connection to a peer that keeps stalling is replaced after 30 s',
+  { network },
+  async (t, c) => {
+    freeze(c.sim.world, c.backups[0], 300, 1000);
+    await c.sleep(3000);
+    const forgotten = forgetOne(c, 'bulk');
+    await c.sleep(25_000);
+    t.false(forgotten?.closed);
+    await c.sleep(7000);
+    t.true(forgotten?.closed);
+  },
+);

@@ -1,6 +1,7 @@
 /** The speed of snapshot transfers on long and on thin links (H8). All times are simulated. */
 import zlib from 'node:zlib';
 import { hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { nodeOf } from '../support/coordination.ts';
 import { type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
@@ -12,6 +13,9 @@ function setupWith(bytesPerMs: number): Setup {
   const quality = { delayMs: 0.2, jitterMs: 0.05, bytesPerMs, tears: 0 };
   return { partitions: PARTITIONS, isObserved: false, network: { quality, roomBytes: 2 ** 22, giveUpMs: 900_000 } };
 }
+
+const keysOf = (seat: Seat): number =>
+  nodeOf(seat).context.replicas.reduce((keys, replica) => keys + (replica?.state.keys.size ?? 0), 0);
 
 /** Restarts a node 80 ms away. Returns the rate of its catch-up, and the longest round trip of heartbeats meanwhile. */
 async function catchUp(c: StoredCluster): Promise<{ bytesPerMs: number; roundTripMs: number }> {
@@ -27,7 +31,7 @@ async function catchUp(c: StoredCluster): Promise<{ bytesPerMs: number; roundTri
   let roundTripMs = 0;
   await c.until(() => {
     roundTripMs = Math.max(roundTripMs, node.roundTripMs(c.primary.address));
-    return node.context.replicas.reduce((keys, replica) => keys + (replica?.state.keys.size ?? 0), 0) === KEYS;
+    return keysOf(seat) === KEYS;
   });
   return { bytesPerMs: (KEYS * VALUE.length) / (c.sim.world.nowMs - startMs), roundTripMs };
 }
@@ -68,5 +72,24 @@ scenario(
     await catchUp(c);
     t.true(slices > 3);
     t.is(nodeOf(seat).dataPlane.catchUp.receiver.installed, 2);
+  },
+);
+
+scenario(
+  'H8: a full cluster sends compressed snapshots to a distant node',
+  { ...setupWith(100_000), partitions: 2, memoryBytesMax: 24 * 2 ** 20 },
+  async (t, c) => {
+    const [seat] = c.backups;
+    await c.stop([seat]);
+    let keys = 0;
+    const fill = async (): Promise<void> => {
+      for (; ; keys += 1) await c.client.put(`key${keys}`, VALUE);
+    };
+    await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
+    impair(c.sim.network, hostPairsOf(c.sim, seat.host), { roundTripMs: 80 });
+    c.boot([seat]);
+    await c.until(() => keysOf(seat) === keys);
+    t.true(nodeOf(c.primary).dataPlane.catchUp.sentBytes < 0.75 * keys * VALUE.length);
+    t.deepEqual(c.logged('snapshot given up'), []);
   },
 );
