@@ -66,7 +66,7 @@ export class Gateway {
     const { path } = target;
     let caller: User | null = null;
     try {
-      if (path === '/livez' || path === '/readyz') return serveProbe(exchange, path, this.#node);
+      if (path === '/livez' || path === '/readyz') return serveProbe(exchange, path, target.search, this.#node);
       if (connection.info.isPlainRejected)
         throw new KeyvalError('KV_FORBIDDEN', 'this node accepts only TLS connections (--tls require); use https://');
       headers.host = hostOf(exchange, target);

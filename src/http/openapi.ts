@@ -70,6 +70,7 @@ const parameters: Fields = {
       'Returns objects with keys and values instead of only the keys. With details of one key, adds a value of up to 64 KiB. A watch includes values unless this is false.',
   },
   watch: { schema: flag, description: 'Streams the current keys and then their changes as server-sent events.' },
+  healthy: { schema: flag, description: 'Also fails while the node is set aside and a healthy node is up.' },
   ephemeral: {
     schema: flag,
     description: 'Deletes the key when its lock is released or lost. Requires Fencing-Token.',
@@ -147,8 +148,13 @@ export function openApi(
   routes: ReadonlyMap<string, Readonly<Record<string, RouteDescription>>>,
   version: string,
 ): object {
-  const probe = (summary: string): object => ({
-    get: { summary, security: [], responses: responsesOf([{ 200: 'Health', 503: 'Health' }], true) },
+  const probe = (summary: string, query: readonly string[] = []): object => ({
+    get: {
+      summary,
+      security: [],
+      parameters: parametersIn('query', query),
+      responses: responsesOf([{ 200: 'Health', 503: 'Health' }], true),
+    },
   });
   // OpenAPI has one operation per path and method, so the routes that differ only in their query are merged.
   const variants = Map.groupBy(routes, ([target]) => target.replace(/\?.*/, ''));
@@ -159,7 +165,7 @@ export function openApi(
     paths: {
       ...Object.fromEntries([...variants].map(([path, entries]) => [path, pathItemOf(path, entries)])),
       '/livez': probe('Check that the process responds and the node has not failed'),
-      '/readyz': probe('Check that the node is ready to serve requests'),
+      '/readyz': probe('Check that the node is ready to serve requests', ['healthy']),
     },
     components: {
       schemas: schemas(),

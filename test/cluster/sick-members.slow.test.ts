@@ -4,6 +4,8 @@ import { membersText } from '../../src/cli/cluster/members.ts';
 import { bestView } from '../../src/cli/cluster/status.ts';
 import { statusText } from '../../src/cli/commands/status.ts';
 import { memberAt } from '../../src/cluster/electorate.ts';
+import { serveProbe } from '../../src/http/status/routes.ts';
+import type { HttpExchange } from '../../src/io/http/http-exchange.ts';
 import { metricsText } from '../../src/node/admin/metrics-text.ts';
 import type { Node } from '../../src/node/node.ts';
 import { delaySyncs, flap, freeze, hostPairsOf, impair } from '../../src/testing/cluster/lasting-faults.ts';
@@ -94,6 +96,31 @@ scenario(
     t.true(cluster.map.partitions.every((_, id) => sick.node?.dataPlane.staleReads.readable(id)));
   },
 );
+
+/** Returns the status code and the body of a node's response to `/readyz`. */
+function readyz({ node }: Seat, search = ''): string {
+  let response = '';
+  const respond = (status: number, body: Uint8Array) => {
+    response = `${status} ${Buffer.from(body)}`;
+  };
+  const exchange = { method: 'GET', connection: {}, responseHeaders: [], reserve: () => undefined, respond };
+  serveProbe(exchange as unknown as HttpExchange, '/readyz', search, node as Node);
+  return response;
+}
+
+scenario('/readyz?healthy fails on a node that is set aside while a healthy node is up', {}, async (t, cluster) => {
+  const [sick, other] = cluster.backups;
+  const heal = await setAside(cluster, sick, 150);
+  await cluster.sleep(1000);
+  for (const search of ['healthy', 'healthy=true', 'verbose&healthy=1'])
+    t.regex(readyz(sick, search), /^503 .*this node is set aside \(latency, round trip 1\d\d ms\)/);
+  for (const search of ['', 'healthy=false', 'verbose=%']) t.regex(readyz(sick, search), /^200 /);
+  t.regex(readyz(other, 'healthy'), /^200 /);
+  heal();
+  await cluster.until(() => isInSync(cluster, sick));
+  await cluster.sleep(1000);
+  t.regex(readyz(sick, 'healthy'), /^200 /);
+});
 
 scenario('H30: a node returns after 10 s of health, and after 20 s if it has relapsed', {}, async (t, cluster) => {
   const sick = cluster.primary;

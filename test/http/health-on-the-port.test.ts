@@ -29,6 +29,7 @@ test('a serving node responds to /livez and /readyz with 200, and rejects POST w
   const { address } = await readyNode(t);
   t.deepEqual(await get(address, '/livez'), { status: 200, document: { status: 'ok' } });
   t.deepEqual(await get(address, '/readyz'), { status: 200, document: { status: 'ok' } });
+  t.deepEqual(await get(address, '/readyz?healthy'), { status: 200, document: { status: 'ok' } });
   t.is((await get(address, '/')).status, 404);
   const posted = await fetch(`http://${address}/livez?verbose`, { method: 'POST' });
   t.deepEqual([posted.status, await posted.json()], [405, { error: 'only GET and HEAD are allowed' }]);

@@ -8,6 +8,7 @@ import type { HttpExchange } from '../../io/http/http-exchange.ts';
 import { SUPERUSER } from '../../node/access/access.ts';
 import { RIGHTS, type User } from '../../node/access/user.ts';
 import { partitionsDocument } from '../../node/admin/partitions-document.ts';
+import { reasonsToAvoid } from '../../node/admin/readiness.ts';
 import type { Node } from '../../node/node.ts';
 import type { Call } from '../call.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from '../paging.ts';
@@ -88,15 +89,17 @@ function userDocument(user: User): UserDocument {
 
 /**
  * Serves the health probes `/livez` and `/readyz`. They need no login, and the connection is closed after the response.
+ * Unlike other routes, they ignore unknown parameters in `search`.
  */
-export function serveProbe(exchange: HttpExchange, path: '/livez' | '/readyz', node: Node): void {
+export function serveProbe(exchange: HttpExchange, path: '/livez' | '/readyz', search: string, node: Node): void {
   exchange.connection.isLast = true;
   if (exchange.method !== 'GET' && exchange.method !== 'HEAD') {
     exchange.responseHeaders.push('Allow', 'GET, HEAD');
     return sendJson(exchange, 405, { error: 'only GET and HEAD are allowed' });
   }
   const hasFailed = node.controlStatus().state === 'failed';
-  const reasons = hasFailed ? [FAILED] : path === '/livez' ? [] : notReadyReasons(node);
+  const mustBeHealthy = ['', 'true', '1'].includes(new URLSearchParams(search).get('healthy') ?? 'false');
+  const reasons = hasFailed ? [FAILED] : path === '/livez' ? [] : notReadyReasons(node, mustBeHealthy);
   if (reasons.length === 0) sendJson(exchange, 200, { status: 'ok' } satisfies StatusJson<'Health'>);
   else sendJson(exchange, 503, { status: 'no', reasons } satisfies StatusJson<'Health'>);
 }
@@ -105,8 +108,9 @@ export function serveProbe(exchange: HttpExchange, path: '/livez' | '/readyz', n
  * Returns the reasons why the node is not ready, or an empty array if it is ready. The reasons contain addresses, so a
  * node that requires authentication returns only a generic text.
  */
-function notReadyReasons(node: Node): readonly string[] {
+function notReadyReasons(node: Node, mustBeHealthy: boolean): readonly string[] {
   const { stopping, access } = node.context;
-  const reasons = stopping ? ['the node is stopping'] : node.obstacles().slice(0, REASONS_MAX);
+  const sickness = mustBeHealthy ? reasonsToAvoid(node.context) : [];
+  const reasons = stopping ? ['the node is stopping'] : [...sickness, ...node.obstacles()].slice(0, REASONS_MAX);
   return access.isOpen || reasons.length === 0 ? reasons : ['not ready; `keyval status` shows why'];
 }

@@ -5,7 +5,7 @@
  */
 
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
-import { lossPolicyOf } from '../../cluster/electorate.ts';
+import { dataMembers, lossPolicyOf } from '../../cluster/electorate.ts';
 import { catchingUpText } from '../../protocol/error-texts.ts';
 import { noPrimaryText, RESTART_LOST_COMMAND } from '../connection/rejections.ts';
 import type { NodeContext } from '../context.ts';
@@ -76,6 +76,17 @@ export function readiness(context: NodeContext): string[] {
     );
   }
   return reasons;
+}
+
+/**
+ * Returns why a load balancer should avoid this node although it is ready (`/readyz?healthy`): it is set aside, and a
+ * healthy member can take its requests. Returns an empty array otherwise.
+ */
+export function reasonsToAvoid({ clusterMap, members }: NodeContext): string[] {
+  const aside = clusterMap?.members[members.self]?.aside;
+  if (clusterMap === null || aside === undefined) return [];
+  const hasSubstitute = dataMembers(clusterMap).some((other) => other.health === 'up' && other.aside === undefined);
+  return hasSubstitute ? [`this node is set aside (${aside.reason}, round trip ${aside.roundTripMs} ms)`] : [];
 }
 
 /** Explains why no partition has a primary, and what the operator can do. Returns null if any partition has one. */
