@@ -21,6 +21,8 @@ const COLOR = process.stdout.isTTY && process.stdout.hasColors() ? ['--color'] :
 const AVA = ['node_modules/ava/entrypoints/cli.js', '--config=tools/test/ava.config.ts', ...COLOR];
 const CONFIG_NOTICE = /⚠ (Using configuration from|Experiments are enabled)/;
 const BATCH_PREFIX = new RegExp(`(\\S+ › )*\\S*${BATCH_MARK}`);
+/** The compiler's default number of type checkers. */
+const CHECKERS_MAX = 4;
 
 const isSlow = process.argv.includes('--slow');
 const prefixes = process.argv.slice(2).flatMap((arg) => (arg === '--slow' ? [] : relative(root, arg)));
@@ -47,8 +49,8 @@ const compiled = precompile(root, files);
 const checks = [
   scriptStage('Format and lint (biome)', 'node_modules/@biomejs/biome/bin/biome', 'check', '--error-on-warnings'),
   scriptStage('Unused code (knip)', 'node_modules/knip/bin/knip.js', '--config', '.knip.ts', '--no-progress'),
-  scriptStage('Types (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'tsconfig.json'),
-  scriptStage('Types of the dashboard (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'src/ui'),
+  typeStage('Types (tsc)', 'tsconfig.json'),
+  typeStage('Types of the dashboard (tsc)', 'src/ui'),
 ];
 const stages: Stage[] = [
   // The build comes first, because knip reads .dist/, and no test may rebuild it while another reads it.
@@ -68,6 +70,13 @@ for (const [index, [title, run]] of stages.entries()) {
 
 function scriptStage(title: string, ...command: string[]): Stage {
   return [title, () => runScript(command, { signal, onLine: console.log })];
+}
+
+/** Each checker repeats part of the others' work, so there is at most one per core. GOGC saves garbage collections. */
+function typeStage(title: string, project: string): Stage {
+  const checkers = Math.min(availableParallelism(), CHECKERS_MAX);
+  const command = ['node_modules/typescript/bin/tsc', '-p', project, '--checkers', `${checkers}`];
+  return [title, () => runScript(command, { signal, onLine: console.log, env: { GOGC: '200' } })];
 }
 
 /** Runs the test files, and then prints the slowest ones, ava's reports and the skipped tests. Returns an exit code. */
