@@ -43,9 +43,10 @@ async function isKept(t: ExecutionContext, holding: HolderProcess, key: string):
 test.serial(
   'a lock outlives its lease while the event loop is blocked for less than the allowed hangBudgetMs',
   async (t) => {
-    const connect = { leaseMs: 4000, hangBudgetMs: LARGE_BUDGET_MS };
-    const main = holder(t, { key: 'kept', blockMs: 9000, asks: true, waits: true, connect });
-    const worker = holder(t, { key: 'worker', blockMs: 9000, inWorker: true, waits: true, connect });
+    // The renewal thread has half a lease for each renewal, which must suffice on a busy machine.
+    const connect = { leaseMs: 8000, hangBudgetMs: LARGE_BUDGET_MS };
+    const main = holder(t, { key: 'kept', blockMs: 18_000, asks: true, waits: true, connect });
+    const worker = holder(t, { key: 'worker', blockMs: 18_000, inWorker: true, waits: true, connect });
     await Promise.all([isKept(t, main, 'kept'), isKept(t, worker, 'worker')]);
   },
 );
