@@ -151,12 +151,12 @@ export class Node implements ControlHost, PeerHost {
   }
 
   /** Returns human-readable reasons why the node is not ready, or an empty array if it is ready. */
-  obstacles(needsPrimary = true): string[] {
+  obstacles(needsPrimary = true, isForBalancer = false): string[] {
     const { durability } = this.dataPlane;
     return [
       durability.notReadyReason(),
       ...this.memoryReport.copyObstacles(),
-      ...readiness(this.context),
+      ...readiness(this.context, isForBalancer),
       needsPrimary ? noPartitionServed(this.context.clusterMap, durability) : null,
     ].filter((reason) => reason !== null);
   }

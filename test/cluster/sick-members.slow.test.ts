@@ -112,7 +112,7 @@ scenario('/readyz?healthy fails on a node that is set aside while a healthy node
   const [sick, other] = cluster.backups;
   const heal = await setAside(cluster, sick, 150);
   await cluster.sleep(1000);
-  for (const search of ['healthy', 'healthy=true', 'verbose&healthy=1'])
+  for (const search of ['healthy', 'Healthy=True', 'verbose&healthy=1'])
     t.regex(readyz(sick, search), /^503 .*this node is set aside \(latency, round trip 1\d\d ms\)/);
   for (const search of ['', 'healthy=false', 'verbose=%']) t.regex(readyz(sick, search), /^200 /);
   t.regex(readyz(other, 'healthy'), /^200 /);
@@ -120,6 +120,30 @@ scenario('/readyz?healthy fails on a node that is set aside while a healthy node
   await cluster.until(() => isInSync(cluster, sick));
   await cluster.sleep(1000);
   t.regex(readyz(sick, 'healthy'), /^200 /);
+});
+
+scenario('/readyz?healthy stays 200 on a node that takes over as primary, unlike /readyz', {}, async (t, cluster) => {
+  const { backups, primary } = cluster;
+  const codes = { plain: new Set<string>(), healthy: new Set<string>() };
+  cluster.kill([primary]);
+  for (let ms = 0; ms < 2000; ms += 1) {
+    for (const seat of backups) {
+      codes.plain.add(readyz(seat).slice(0, 3));
+      codes.healthy.add(readyz(seat, 'healthy').slice(0, 3));
+    }
+    await cluster.sleep(1);
+  }
+  t.deepEqual(codes, { plain: new Set(['200', '503']), healthy: new Set(['200']) });
+});
+
+scenario('the status counts on a node with lapsing leases, until no commander can be elected', {}, async (t, c) => {
+  const [sick] = c.backups;
+  await setAside(c, sick, 1000);
+  await c.until(() => memberOf(c, sick)?.aside?.reason === 'leases');
+  t.regex(await statusOf(c), /can lose 1 node and stay available/);
+  c.kill(c.seats.filter((seat) => seat !== sick));
+  await c.sleep(3000);
+  t.notRegex(await statusOf(c), /^commander /m);
 });
 
 scenario('H30: a node returns after 10 s of health, and after 20 s if it has relapsed', {}, async (t, cluster) => {

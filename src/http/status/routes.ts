@@ -8,7 +8,6 @@ import type { HttpExchange } from '../../io/http/http-exchange.ts';
 import { SUPERUSER } from '../../node/access/access.ts';
 import { RIGHTS, type User } from '../../node/access/user.ts';
 import { partitionsDocument } from '../../node/admin/partitions-document.ts';
-import { reasonsToAvoid } from '../../node/admin/readiness.ts';
 import type { Node } from '../../node/node.ts';
 import type { Call } from '../call.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from '../paging.ts';
@@ -98,7 +97,7 @@ export function serveProbe(exchange: HttpExchange, path: '/livez' | '/readyz', s
     return sendJson(exchange, 405, { error: 'only GET and HEAD are allowed' });
   }
   const hasFailed = node.controlStatus().state === 'failed';
-  const mustBeHealthy = ['', 'true', '1'].includes(new URLSearchParams(search).get('healthy') ?? 'false');
+  const mustBeHealthy = ['', 'true', '1'].includes(new URLSearchParams(search.toLowerCase()).get('healthy') ?? 'false');
   const reasons = hasFailed ? [FAILED] : path === '/livez' ? [] : notReadyReasons(node, mustBeHealthy);
   if (reasons.length === 0) sendJson(exchange, 200, { status: 'ok' } satisfies StatusJson<'Health'>);
   else sendJson(exchange, 503, { status: 'no', reasons } satisfies StatusJson<'Health'>);
@@ -110,7 +109,6 @@ export function serveProbe(exchange: HttpExchange, path: '/livez' | '/readyz', s
  */
 function notReadyReasons(node: Node, mustBeHealthy: boolean): readonly string[] {
   const { stopping, access } = node.context;
-  const sickness = mustBeHealthy ? reasonsToAvoid(node.context) : [];
-  const reasons = stopping ? ['the node is stopping'] : [...sickness, ...node.obstacles()].slice(0, REASONS_MAX);
+  const reasons = stopping ? ['the node is stopping'] : node.obstacles(true, mustBeHealthy).slice(0, REASONS_MAX);
   return access.isOpen || reasons.length === 0 ? reasons : ['not ready; `keyval status` shows why'];
 }

@@ -119,20 +119,22 @@ function criticalZones(members: readonly MapMember[], voters: readonly string[])
 
 /**
  * Returns how many members can fail while the cluster stays available, that is, while Raft retains a majority and every
- * partition has enough in-sync replicas to commit. A member that is set aside only for its latency would rejoin (H29).
+ * partition has enough in-sync replicas to commit. A member that is set aside only for being late would rejoin (H29).
  */
 function goesOnWithout(clusterMap: ClusterMap, voters: readonly string[]): number {
   const isUp = (address: string): boolean =>
     allMembers(clusterMap).some(
       (one) => one.address === address && one.health === 'up' && one.aside?.reason !== 'disk',
     );
+  const isLate = (slot: number): boolean =>
+    ['latency', 'leases'].includes(clusterMap.members[slot]?.aside?.reason ?? '');
   const spareVotes = voters.filter(isUp).length - (Math.floor(voters.length / 2) + 1);
   const spares = clusterMap.partitions.map((partition) => {
     if (partition.primary === NO_MEMBER) return 0;
     const countUp = (slots: readonly number[]): number =>
       slots.filter((slot) => isUpDataMember(clusterMap, slot)).length;
     const { isr, target } = partition;
-    const late = target.filter((slot) => !isr.includes(slot) && clusterMap.members[slot]?.aside?.reason === 'latency');
+    const late = target.filter((slot) => !isr.includes(slot) && isLate(slot));
     return countUp(isr) - Math.max(1, minOf(clusterMap, partition) - countUp(late));
   });
   return Math.max(0, smallestOf(new Set(spares), spareVotes));

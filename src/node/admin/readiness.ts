@@ -55,8 +55,11 @@ function rolesOf({ partitions }: ClusterMap, self: number): Roles {
   return roles;
 }
 
-/** Returns the reasons in the node's own state why it is not ready, or an empty array if there are none. */
-export function readiness(context: NodeContext): string[] {
+/**
+ * Returns the reasons in the node's own state why it is not ready, or an empty array if there are none.
+ * @param isForBalancer True for `/readyz?healthy`, which counts a sickness, but not a take-over that requests wait for.
+ */
+export function readiness(context: NodeContext, isForBalancer = false): string[] {
   const { clusterMap, members, primaries, control, nowMs } = context;
   if (clusterMap === null || members.self === NO_MEMBER) return [waiting(context)];
   const { self } = members;
@@ -64,12 +67,12 @@ export function readiness(context: NodeContext): string[] {
   // A member that is set aside may stay out of sync for good, which must not block a rolling restart (H29).
   const isAside = clusterMap.members[self]?.aside !== undefined;
   const behind = isAside ? outOfSync.filter((id) => !context.backups[id]?.isFollowing).length : outOfSync.length;
-  const reasons: string[] = [];
+  const reasons = isForBalancer ? reasonsToAvoid(context) : [];
   const silentMs = Math.round(nowMs - control.commanderHeardMs);
   if (isWithoutCommander(context))
     reasons.push(`no contact with a commander for ${silentMs} ms; check that a majority of the voters is running`);
   if (behind > 0) reasons.push(catchingUpText(behind));
-  const stuck = own.find((partition) => primaries[partition]?.writable !== true);
+  const stuck = own.find((id) => !(primaries[id]?.writable || (isForBalancer && primaries[id]?.starting)));
   if (stuck !== undefined) {
     reasons.push(
       primaries[stuck]?.blockingReason() ?? `partition ${stuck}: this node has not taken over as primary yet`,
@@ -79,10 +82,10 @@ export function readiness(context: NodeContext): string[] {
 }
 
 /**
- * Returns why a load balancer should avoid this node although it is ready (`/readyz?healthy`): it is set aside, and a
+ * Returns why a load balancer should avoid this node although it is ready: it is set aside, and a
  * healthy member can take its requests. Returns an empty array otherwise.
  */
-export function reasonsToAvoid({ clusterMap, members }: NodeContext): string[] {
+function reasonsToAvoid({ clusterMap, members }: NodeContext): string[] {
   const aside = clusterMap?.members[members.self]?.aside;
   if (clusterMap === null || aside === undefined) return [];
   const hasSubstitute = dataMembers(clusterMap).some((other) => other.health === 'up' && other.aside === undefined);

@@ -3,7 +3,7 @@
 import test from 'ava';
 import { obstacleText } from '../../../src/client/admin/health.ts';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
-import { partitionWithoutPrimary, readiness, reasonsToAvoid } from '../../../src/node/admin/readiness.ts';
+import { partitionWithoutPrimary, readiness } from '../../../src/node/admin/readiness.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import { controlOf, mapOf, withPartition } from '../../helpers/cluster-maps.ts';
@@ -62,7 +62,7 @@ test('a load balancer is told to avoid a member that is set aside only while a h
   const aside = { reason: 'leases', roundTripMs: 900, sinceMs: 1 } as const;
   const reasonsIf = (others: object): string[] => {
     const members = founded.members.map((one) => one && { ...one, ...(one.slot === self ? { aside } : others) });
-    return reasonsToAvoid(memberOf({ ...founded, members }));
+    return readiness(memberOf({ ...founded, members }), true);
   };
   t.deepEqual(reasonsIf({}), ['this node is set aside (leases, round trip 900 ms)']);
   for (const others of [{ aside }, { health: 'down' }, { role: 'witness' }]) t.deepEqual(reasonsIf(others), []);
