@@ -64,7 +64,7 @@ export function readiness(context: NodeContext, isForBalancer = false): string[]
   if (clusterMap === null || members.self === NO_MEMBER) return [waiting(context)];
   const { self } = members;
   const { outOfSync, own } = rolesOf(clusterMap, self);
-  // A member that is set aside may stay out of sync for good, which must not block a rolling restart (H29).
+  // A member that is set aside may stay out of sync indefinitely, which must not block a rolling restart (H29).
   const isAside = clusterMap.members[self]?.aside !== undefined;
   const behind = isAside ? outOfSync.filter((id) => !context.backups[id]?.isFollowing).length : outOfSync.length;
   const reasons = isForBalancer ? reasonsToAvoid(context) : [];
