@@ -10,7 +10,7 @@ const TIMEOUT_MS = 15_000;
 /** A failed request. `status` is 0 if no response arrived. */
 export class ApiError extends Error {
   readonly status: number;
-  /** A keyval error code. It is KV_UNREACHABLE if neither the node nor a proxy has sent one. */
+  /** A keyval error code. If the response has none, it is KV_UNAUTHORIZED for status 401, or else KV_UNREACHABLE. */
   readonly code: string;
 
   constructor(status: number, code: string, message: string) {
@@ -60,13 +60,13 @@ export class Api {
       cache: 'no-store',
       redirect: 'error',
       signal: AbortSignal.any([AbortSignal.timeout(timeoutMs), ...(signal ? [signal] : [])]),
-    }).catch(() => Promise.reject(noReply(0, method)));
+    }).catch(() => Promise.reject(errorWithoutBody(0, method)));
     if (response.status < 400) return response;
-    const failure: { code?: string; message?: string } | null = await response.json().catch(() => null);
+    const failure = (await response.json().catch(() => null)) as { code?: string; message?: string } | null;
     const error =
       typeof failure?.code === 'string'
         ? new ApiError(response.status, failure.code, `${failure.message}`)
-        : noReply(response.status, method);
+        : errorWithoutBody(response.status, method);
     if (response.status === 401) this.#onUnauthorized(error);
     throw error;
   }
@@ -77,7 +77,7 @@ export class Api {
    */
   async json<T>(path: string, options: RequestOptions = {}): Promise<T> {
     const response = await this.request(path, options);
-    return response.json().catch(() => Promise.reject(noReply(0, options.method ?? 'GET')));
+    return (response.json() as Promise<T>).catch(() => Promise.reject(errorWithoutBody(0, options.method ?? 'GET')));
   }
 }
 
@@ -86,7 +86,9 @@ function basic({ name, password }: Credentials): string {
   return `Basic ${btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''))}`;
 }
 
-function noReply(status: number, method: string): ApiError {
+function errorWithoutBody(status: number, method: string): ApiError {
+  // The first 401 closes the view, which aborts its other requests, possibly between their status and their body.
+  if (status === 401) return new ApiError(status, 'KV_UNAUTHORIZED', 'the login was rejected; log in again');
   const problem = status === 0 ? 'the node does not reply' : `the request failed with HTTP status ${status}`;
   const outcome = method === 'GET' || method === 'HEAD' ? '' : '; the change may or may not have taken effect';
   return new ApiError(status, 'KV_UNREACHABLE', problem + outcome);
