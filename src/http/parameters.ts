@@ -8,6 +8,11 @@ import { usage } from '../errors.ts';
 const PERCENT = 0x25;
 const BAD_ESCAPE = /%(?![0-9a-f]{2})/i;
 
+/** Returns true if `text` is a value that enables a flag in a query string. */
+export function isTrueFlag(text: string | null): boolean {
+  return text === '' || text === 'true' || text === '1';
+}
+
 /**
  * Percent-decodes a latin1 string (one character per byte) and returns the bytes.
  * @throws KeyvalError KV_USAGE if an escape sequence is invalid.
@@ -62,7 +67,7 @@ export class Parameters {
   flag(name: string): boolean {
     const text = this.text(name);
     if (text === undefined || text === 'false' || text === '0') return false;
-    if (text === '' || text === 'true' || text === '1') return true;
+    if (isTrueFlag(text)) return true;
     throw usage(`${name} must be true, false or have no value, got ${formatKey(text)}`);
   }
 

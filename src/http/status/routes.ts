@@ -11,6 +11,7 @@ import { partitionsDocument } from '../../node/admin/partitions-document.ts';
 import type { Node } from '../../node/node.ts';
 import type { Call } from '../call.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from '../paging.ts';
+import { isTrueFlag } from '../parameters.ts';
 import { sendJson } from '../responses.ts';
 import { statusDocument } from './status-document.ts';
 import { recentSurvey, type SurveyedMember } from './survey.ts';
@@ -97,8 +98,8 @@ export function serveProbe(exchange: HttpExchange, path: '/livez' | '/readyz', s
     return sendJson(exchange, 405, { error: 'only GET and HEAD are allowed' });
   }
   const hasFailed = node.controlStatus().state === 'failed';
-  const mustBeHealthy = ['', 'true', '1'].includes(new URLSearchParams(search.toLowerCase()).get('healthy') ?? 'false');
-  const reasons = hasFailed ? [FAILED] : path === '/livez' ? [] : notReadyReasons(node, mustBeHealthy);
+  const isForBalancer = isTrueFlag(new URLSearchParams(search.toLowerCase()).get('healthy'));
+  const reasons = hasFailed ? [FAILED] : path === '/livez' ? [] : notReadyReasons(node, isForBalancer);
   if (reasons.length === 0) sendJson(exchange, 200, { status: 'ok' } satisfies StatusJson<'Health'>);
   else sendJson(exchange, 503, { status: 'no', reasons } satisfies StatusJson<'Health'>);
 }
@@ -107,8 +108,8 @@ export function serveProbe(exchange: HttpExchange, path: '/livez' | '/readyz', s
  * Returns the reasons why the node is not ready, or an empty array if it is ready. The reasons contain addresses, so a
  * node that requires authentication returns only a generic text.
  */
-function notReadyReasons(node: Node, mustBeHealthy: boolean): readonly string[] {
+function notReadyReasons(node: Node, isForBalancer: boolean): readonly string[] {
   const { stopping, access } = node.context;
-  const reasons = stopping ? ['the node is stopping'] : node.obstacles(true, mustBeHealthy).slice(0, REASONS_MAX);
+  const reasons = stopping ? ['the node is stopping'] : node.obstacles(true, isForBalancer).slice(0, REASONS_MAX);
   return access.isOpen || reasons.length === 0 ? reasons : ['not ready; `keyval status` shows why'];
 }
