@@ -85,6 +85,39 @@ export interface OperationSpec {
    * a key.
    */
   readonly resend: 'always' | 'if-routed' | 'if-gossip-read' | 'never';
+  /**
+   * Whether `failFast` applies to the request (R28). Requests that maintain sessions, connections and watches have
+   * their own ways to outlast an outage. 'if-timed' excludes a lock's downgrade, which has no timeout and must arrive.
+   */
+  readonly mayFailFast: 'always' | 'if-timed' | 'never';
+  /** Which temporary failures the dispatcher leaves to the part of the client that submitted the request. */
+  readonly callerRetries:
+    | 'never'
+    /** Any error from a node. A watch may have to group the partitions of its polls differently. */
+    | 'if-rejected'
+    /** KV_OVERLOADED. The gossip client would take a timeout for the loss of its node. */
+    | 'if-overloaded'
+    /** A lost connection, a new primary or an error from the node. The request prepares a write, which starts over. */
+    | 'if-rerouted';
+  /**
+   * Whether the unfinished request keeps the client's process alive. With 'briefly', a request that has no deadline does
+   * so for only one request timeout or lease, because the session's expiry has the same effect as the request.
+   */
+  readonly keepsProcess: 'always' | 'briefly';
+  /** How the request takes part in the order of a client's calls (R29). */
+  readonly callOrder:
+    | 'none'
+    /** It reads or writes its one key. */
+    | 'read'
+    | 'write'
+    /** It reads its key, if it has one, but is not ordered among the other reads. */
+    | 'check'
+    /** It reads or writes each of its `keys`. */
+    | 'per-key'
+    /** It waits for the client's blocked writes. */
+    | 'lock'
+    /** Like 'lock', and it also writes its key if it has the `store` flag. */
+    | 'release';
 }
 
 export interface OperationRow extends OperationSpec {

@@ -5,7 +5,6 @@
 
 import type { TimerHandle } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
-import { CNCL, ULKK, WANT } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { OUTAGE_MS } from './availability.ts';
 import type { RequestParts } from './dispatcher.ts';
@@ -67,15 +66,9 @@ export class Deadlines {
     this.#timer?.keepProcess?.(keep);
   }
 
-  /**
-   * Releases, cancellations and queries of locks are retried without a deadline, because the session may outlive an
-   * outage. They keep the process alive for only one request timeout or lease: once it exits, the session's expiry has
-   * the same effect.
-   */
+  /** Returns true if a request that is retried without a deadline no longer keeps the process alive. */
   #isOverdueBackground(operation: Operation, now: number): boolean {
-    const { opcode, deadlineMs } = operation;
-    if (deadlineMs !== Number.POSITIVE_INFINITY || (opcode !== ULKK && opcode !== CNCL && opcode !== WANT))
-      return false;
+    if (operation.deadlineMs !== Number.POSITIVE_INFINITY || operation.row.keepsProcess === 'always') return false;
     operation.keepsProcessUntilMs ??=
       now + Math.min(this.#parts.session.leaseMs, this.#parts.options.timeoutMs ?? Infinity);
     return now >= operation.keepsProcessUntilMs;

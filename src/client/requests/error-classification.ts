@@ -27,21 +27,9 @@ export function retried(code: Code): boolean {
   );
 }
 
-/** The requests that maintain sessions, connections and watches. They have their own ways to outlast an outage. */
-const BACKGROUND_OPCODES: ReadonlySet<number> = new Set([
-  op.ULKK,
-  op.CNCL,
-  op.WANT,
-  op.KEEP,
-  op.CLOS,
-  op.PING,
-  op.POLL,
-  op.VINE,
-]);
-
-/** Returns true if the client's `failFast` option applies to the request. A lock's downgrade must always arrive. */
-export function mayFailFast({ opcode, timeoutMs }: Operation): boolean {
-  return !BACKGROUND_OPCODES.has(opcode) && !(opcode === op.LCKK && timeoutMs === 0);
+/** Returns true if the `failFast` option applies to the request. */
+export function mayFailFast({ row, timeoutMs }: Operation): boolean {
+  return row.mayFailFast === 'if-timed' ? timeoutMs !== 0 : row.mayFailFast === 'always';
 }
 
 /**

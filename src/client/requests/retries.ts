@@ -33,11 +33,9 @@ export class Retries {
     if (error.outcome === 'unknown') operation.unknown = true;
     // The code that acquires the lock retries it later.
     if (hasReason(error, 'too-early')) return endings.reject(operation, error);
-    // A watch repeats its polls itself, because their partitions may have to be grouped differently.
-    if (operation.opcode === op.POLL) return endings.reject(operation, error);
-    // The gossip client treats a timeout as the loss of its node, so report an overload instead of retrying until the
-    // deadline.
-    if (operation.opcode === op.VINE && error.code === 'KV_OVERLOADED') return endings.reject(operation, error);
+    const { callerRetries } = operation.row;
+    if (callerRetries === 'if-rejected' || (callerRetries === 'if-overloaded' && error.code === 'KV_OVERLOADED'))
+      return endings.reject(operation, error);
     // A node reports a stalled store only after it has waited longer than a failover takes.
     const storeWaitUntilMs = operation.failsFast ? -Infinity : (operation.storeWaitUntilMs ?? Infinity);
     if (hasReason(error, 'store-stall') && this.#parts.clock.monotonicMs() >= storeWaitUntilMs)
@@ -104,7 +102,7 @@ export class Retries {
     const { endings, fragments } = this.#parts;
     fragments.forget(operation);
     if (operation.done) endings.forget(operation);
-    else if (operation.opcode === op.STGE || operation.opcode === op.ATCH) endings.reject(operation, error);
+    else if (operation.row.callerRetries === 'if-rerouted') endings.reject(operation, error);
     else {
       operation.lastError = error;
       return true;
