@@ -88,6 +88,8 @@ export class Attempt {
   /** The ID of the turn at the primary and a key that routes to it, or null if the attempt has no turn to end. */
   #turn: { readonly id: number; readonly key: string } | null = null;
   #failure: Conflict | null = null;
+  /** The keys of the read in flight. */
+  #wanted: readonly string[] = NO_KEYS;
 
   constructor(link: TransactionLink, contention: Contention | null) {
     this.#link = link;
@@ -96,6 +98,11 @@ export class Attempt {
 
   get hasRead(): boolean {
     return this.#checks.size > 0;
+  }
+
+  /** Returns whether a key has been read or is being read. */
+  hasRequested(key: string): boolean {
+    return this.#values.has(key) || this.#wanted.includes(key);
   }
 
   /** The keys that were involved in `conflict`, which must not be null. */
@@ -136,6 +143,7 @@ export class Attempt {
   async #fetch(kind: number, wanted: string[], checks: readonly Step[], indexes: readonly number[]): Promise<void> {
     if (this.conflict !== null) throw this.conflict;
     const hasTtls = kind === AtomicKind.getEntry;
+    this.#wanted = wanted;
     this.#takeReadAhead(wanted, hasTtls);
     while (wanted.length > 0) {
       const extra = this.#keysToReadAhead(wanted, checks.length);

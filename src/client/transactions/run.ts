@@ -15,14 +15,19 @@ import {
   encodeSteps,
   isWrite,
   keyBytesOf,
+  nameOf,
   requireSharedTag,
   type Step,
   stepsOf,
 } from './operations.ts';
+import { OwnWrites } from './own-writes.ts';
 import { RunState, Transaction } from './transaction.ts';
 
 /** A transaction that still fails after a plain and a guarded turn also backs off, as it must with older nodes. */
 const BACKOFF_FROM_ATTEMPT = 3;
+/** The last of these runs is guarded, so a write that the callback does not wait for cannot fail it (C42, C45). */
+const OWN_CONFLICTS_MAX = 3;
+const OWN_WRITE_ADVICE = 'write the key with tx, and pass tx to helpers instead of starting another transaction';
 const RETRY_MS = { base: 1, cap: 50 } as const;
 const ATOMIC_ADVICE =
   'a get makes atomic read first and retry if that key changes; remove the get (the result has the sum of an incr), or raise timeoutMs';
@@ -44,6 +49,8 @@ export interface TransactionParts<V> extends TransactionLink, ContentionParts {
   readonly order: CallOrder;
   /** When a call that reserved its keys last succeeded, in monotonic time. The client's calls share this object. */
   readonly reserved: { succeededAtMs: number };
+  /** Emits a warning about a key, unless there has been one. */
+  warnOnce(key: string, text: string): void;
 }
 
 /** Rejects if a value that `atomic` has read is invalid. */
@@ -111,11 +118,24 @@ export async function runTransaction<V, T>(
 ): Promise<T> {
   if (typeof body !== 'function')
     throw usage(`transaction requires a function as its first argument, got ${describeValue(body)}`);
-  return repeat(parts, TRANSACTION_ADVICE, async (attempt) => {
+  let ownWrites: OwnWrites;
+  let ownConflicts = 0;
+  const onConflict = (attempt: Attempt): void => {
+    const write = ownWrites.findCause(attempt);
+    ownConflicts = write === undefined ? 0 : ownConflicts + 1;
+    if (write === undefined) return;
+    const problem = `the transaction's callback seems to change ${nameOf(write)} outside the transaction after reading it`;
+    parts.warnOnce(write.key, `${problem}, so it runs again and may repeat that write; ${OWN_WRITE_ADVICE}`);
+    if (ownConflicts < OWN_CONFLICTS_MAX || !write.mayBeAwaited) return;
+    const text = `${problem}; the transaction wrote nothing, but the outside writes of ${ownConflicts} runs took effect; ${OWN_WRITE_ADVICE}`;
+    throw new KeyvalError('KV_USAGE', text, { cause: attempt.conflict });
+  };
+  const run = async (attempt: Attempt): Promise<T> => {
+    ownWrites = new OwnWrites(parts.order);
     const tx = new Transaction(new RunState(attempt, parts.order), parts.codec, null);
     let result: T;
     try {
-      result = await unlessAborted(() => body(tx), parts.signal);
+      result = await ownWrites.run(attempt, () => unlessAborted(() => body(tx), parts.signal));
     } catch (error) {
       tx.end();
       throw error;
@@ -126,7 +146,8 @@ export async function runTransaction<V, T>(
     if (attempt.conflict !== null) throw attempt.conflict;
     if (writes.length > 0 || (parts.isFenced && attempt.hasRead)) await commitWrites(attempt, writes);
     return result;
-  });
+  };
+  return repeat(parts, TRANSACTION_ADVICE, run, undefined, onConflict);
 }
 
 /** Returns the result of `body`, or rejects with KV_ABORTED as soon as `signal` aborts. */
@@ -144,13 +165,14 @@ function unlessAborted<T>(body: () => Promise<T> | T, signal: AbortSignal | unde
 
 /**
  * Runs `run` with a new attempt until it ends without an outdated read. `advice` is for the error at the deadline. With
- * `contendedKeys`, even the first attempt waits for a turn on those keys.
+ * `contendedKeys`, even the first attempt waits for a turn on those keys. An exception from `onConflict` ends the call.
  */
 export async function repeat<T>(
   parts: TransactionParts<unknown>,
   advice: string,
   run: (attempt: Attempt) => Promise<T>,
   contendedKeys?: readonly string[],
+  onConflict?: (attempt: Attempt) => void,
 ): Promise<T> {
   const { clock, timers, random } = parts.ports;
   let contention = contendedKeys === undefined ? null : new Contention(parts, contendedKeys);
@@ -167,6 +189,7 @@ export async function repeat<T>(
         attempt.end();
       }
       throwIfAborted(parts.signal);
+      onConflict?.(attempt);
       contention ??= new Contention(parts);
       contention.record(attempt.failure);
       if (attempts >= BACKOFF_FROM_ATTEMPT) delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, random);

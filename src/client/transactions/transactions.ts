@@ -1,12 +1,14 @@
 /** Sends the requests of the transactions of a client or a view, and holds the state that those transactions share. */
 
 import { KeyQueues } from '../../base/key-queues.ts';
+import { usage } from '../../errors.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
 import { TurnFlag } from '../../protocol/turn-codec.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import { applyFence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { PutOptions, WriteOptions } from '../input/request-options.ts';
+import { notifyAll } from '../locks/listeners.ts';
 import { Operation } from '../requests/operation.ts';
 import type { Requester } from '../requests/requester.ts';
 import type { RequestTurn } from './attempt.ts';
@@ -14,6 +16,7 @@ import type { LocalTurn } from './contention.ts';
 import { type AtomicOperation, keyBytesOf, type Step, withoutIndex } from './operations.ts';
 import { runAtomic, type TransactionParts } from './run.ts';
 
+const WARNED_KEYS_MAX = 100;
 const END_OF_TURN: RequestTurn = { field: TurnFlag.named | TurnFlag.ends, overtakes: null };
 
 /** @internal */
@@ -21,6 +24,12 @@ export class Transactions<V> {
   readonly #requester: Requester<V>;
   readonly #queues: KeyQueues<string, LocalTurn> = new KeyQueues();
   readonly #reserved: { succeededAtMs: number } = { succeededAtMs: Number.NEGATIVE_INFINITY };
+  readonly #warnedKeys: Set<string> = new Set();
+  readonly #warnOnce = (key: string, text: string): void => {
+    if (this.#warnedKeys.has(key) || this.#warnedKeys.size === WARNED_KEYS_MAX) return;
+    this.#warnedKeys.add(key);
+    notifyAll([this.#requester.core.warn], usage(text));
+  };
 
   constructor(requester: Requester<V>) {
     this.#requester = requester;
@@ -56,6 +65,7 @@ export class Transactions<V> {
       queues: this.#queues,
       order,
       reserved: this.#reserved,
+      warnOnce: this.#warnOnce,
       isReserved: false,
       isFenced: options?.fence !== undefined,
       deadlineMs: this.#requester.deadline(options),

@@ -80,9 +80,10 @@ test.serial('an error from the callback writes nothing and is not retried, even 
 test.serial(
   'a transaction that always conflicts fails with KV_CONFLICT at its timeout, or earlier on abort',
   async (t) => {
+    const other = await file.client();
     const body = async (tx: Transaction): Promise<void> => {
       await tx.get('{busy}');
-      await kv.incr('{busy}');
+      await other.incr('{busy}');
       tx.put('{busy}/result', '1');
     };
     await t.throwsAsync(kv.transaction(body, { timeoutMs: 1000 }), {

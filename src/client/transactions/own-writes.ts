@@ -1,0 +1,102 @@
+/**
+ * Notices that a transaction's callback changes a key that it has read, through the client instead of `tx` (C45). The
+ * async context attributes a write to a callback. It is only a hint, because pools and queues pass it on to other requests.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { AtomicKind } from '../../protocol/atomic-codec.ts';
+import { DONE_OUTCOME, DoneOutcome } from '../../protocol/client-codec.ts';
+import { changesKey } from '../../protocol/request-keys.ts';
+import { WriteFlag } from '../../protocol/write.ts';
+import type { SwapResult } from '../connection/reply-decoders.ts';
+import { keyText } from '../input/key-buffer.ts';
+import type { CallOrder } from '../order/call-order.ts';
+import type { Operation } from '../requests/operation.ts';
+import type { Attempt } from './attempt.ts';
+
+interface KeyWrite {
+  readonly key: string;
+  readonly isTtlOnly: boolean;
+}
+
+interface OwnWrite extends KeyWrite {
+  /** False if the callback ended before the write did, and therefore did not wait for it. */
+  readonly mayBeAwaited: boolean;
+}
+
+const runs = new AsyncLocalStorage<OwnWrites>();
+
+/** The writes in the async context of one run of a callback. */
+export class OwnWrites {
+  /** The number of callbacks that are running in this process. While it is 0, `observe` need not be called. */
+  static running = 0;
+  readonly #order: CallOrder;
+  readonly #writes: OwnWrite[] = [];
+  /** The attempt and the enclosing run are set only while the callback runs, because a socket may retain its context. */
+  #attempt: Attempt | undefined;
+  #outer: OwnWrites | undefined;
+
+  /** `order` identifies the client. */
+  constructor(order: CallOrder) {
+    this.#order = order;
+  }
+
+  /** Attributes a new request of the client with this `order` to the callbacks in whose context it is submitted. */
+  static observe(operation: Operation, order: CallOrder): void {
+    for (let run = runs.getStore(); run !== undefined; run = run.#outer)
+      if (run.#order === order && run.#attempt !== undefined) run.#observe(operation, run.#attempt);
+  }
+
+  #observe(operation: Operation, attempt: Attempt): void {
+    const writes = writesOf(operation).filter(({ key }) => attempt.hasRequested(key));
+    if (writes.length === 0) return;
+    const { resolve } = operation;
+    operation.resolve = (result) => {
+      const mayBeAwaited = this.#attempt !== undefined;
+      if (wasApplied(result)) for (const write of writes) this.#writes.push({ ...write, mayBeAwaited });
+      resolve(result);
+    };
+  }
+
+  /** Runs the callback of `attempt`, and returns its result. */
+  async run<T>(attempt: Attempt, callback: () => Promise<T> | T): Promise<T> {
+    this.#attempt = attempt;
+    this.#outer = runs.getStore();
+    OwnWrites.running += 1;
+    try {
+      return await runs.run(this, callback);
+    } finally {
+      this.#attempt = this.#outer = undefined;
+      OwnWrites.running -= 1;
+      // Before Node.js 24, an enabled storage slows down every promise of the process.
+      if (OwnWrites.running === 0) runs.disable();
+    }
+  }
+
+  /** Returns the write that explains the conflict of `attempt`, if there is one. */
+  findCause(attempt: Attempt): OwnWrite | undefined {
+    const { changedKey } = attempt.failure;
+    const hasSameValue = attempt.conflict?.revision === attempt.revisionOf(changedKey);
+    return this.#writes.find(({ key, isTtlOnly }) => key === changedKey && (hasSameValue || !isTtlOnly));
+  }
+}
+
+function writesOf({ row, key, payload, flags }: Operation): KeyWrite[] {
+  if (row.writesKey === 'never' || (row.writesKey !== 'always' && (flags & WriteFlag.store) === 0)) return [];
+  const writes: KeyWrite[] = [];
+  if (row.keys === null || payload === null) {
+    // The sender rejects an invalid key, so this must not throw.
+    const isKey = typeof key === 'string' || key instanceof Uint8Array;
+    return isKey ? [{ key: Buffer.from(key).toString('latin1'), isTtlOnly: row.memory === 'deadline' }] : [];
+  }
+  for (const step = row.keys.keysIn(payload, 0, payload.length); step.next(); ) {
+    const isTtlOnly = 'kind' in step && step.kind === AtomicKind.expire;
+    if (changesKey(step)) writes.push({ key: keyText(payload.subarray(step.keyStart, step.keyEnd)), isTtlOnly });
+  }
+  return writes;
+}
+
+/** Returns false for the result of a write whose condition failed or whose key did not exist. */
+function wasApplied(result: unknown): boolean {
+  if (result instanceof Uint8Array) return result[DONE_OUTCOME] === DoneOutcome.applied;
+  return result !== false && (result as Partial<SwapResult> | undefined)?.ok !== false;
+}
