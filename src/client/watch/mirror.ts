@@ -49,7 +49,7 @@ const syncTable = new OptionTable<RequestOptions>('mirror.sync', requestKinds);
  * While the cluster is unavailable, it keeps its last contents and `stale` is true.
  *
  * If the codec or schema rejects a value, the mirror keeps the key's last valid value or omits the key, and reports it
- * in `invalid`. A valid value above 64 KiB appears as null.
+ * in `invalid`. It downloads a value above 64 KiB separately, so that value can briefly be newer than the other keys.
  * @example
  * ```ts
  * await using config = await kv.mirror('cfg/');
@@ -77,7 +77,7 @@ export class Mirror<V = string>
   /** @internal Resolves when the mirror has all keys. Applications call `Client.mirror`. */
   static async open<V>(watch: Watch<V>, host: MirrorHost): Promise<Mirror<V>> {
     const mirror = new Mirror(watch, host);
-    watch.checkLargeValues();
+    watch.downloadLargeValues();
     mirror.#syncing = Promise.withResolvers();
     const { promise } = mirror.#syncing;
     void mirror.#follow();

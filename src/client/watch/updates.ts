@@ -57,7 +57,7 @@ export interface WatchEvent<V> {
   readonly keyBytes: Uint8Array;
   /**
    * The new value. It is null for a delete, with `values: false`, and for a value above 64 KiB, which you can read with
-   * `get`.
+   * `get`. The events of a mirror include such values.
    * @throws KeyvalError `error` on access, if that is set. The watch itself continues.
    */
   readonly value: V | null;

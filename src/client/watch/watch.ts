@@ -9,13 +9,14 @@ import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { GETK } from '../../protocol/opcode.ts';
 import { type Entry, Shape } from '../connection/reply-decoders.ts';
 import { bufferCodec, type Codec, decodeError, stringCodec } from '../input/codecs.ts';
-import { emptyKeyError, type Key } from '../input/key-buffer.ts';
+import { emptyKeyError, type Key, keyText } from '../input/key-buffer.ts';
 import { withKeyInMessage } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { listen } from '../requests/aborts.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
 import { Operation } from '../requests/operation.ts';
 import { Cursor, type WatchRange } from './cursor.ts';
+import { withDecoded } from './events.ts';
 import { cursorKind, FeedStream, type StreamParts, startKinds } from './feed-stream.ts';
 import { Listing } from './listing.ts';
 import { type Interruption, type Poller, type PollerParts, UNAVAILABLE } from './poller.ts';
@@ -37,6 +38,8 @@ const table = new OptionTable<WatchOptions>('watch', {
 const PAGE_SIZES: readonly number[] = [1000, 125, 16, 2];
 /** A listing polls after a page only if this much time has passed, so that a fast one needs few extra round trips. */
 const POLL_AFTER_MS = 10;
+/** The timeout of a mirror's download grows with the size, or a slow link would repeat it forever. */
+const DOWNLOAD_BYTES_PER_MS_MIN = 32;
 const LAGGING = new KeyvalError(
   'KV_LAGGING',
   'its keys change faster than it reads them; read faster, watch a narrower prefix or pass values: false',
@@ -66,7 +69,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   readonly #after: Cursor | null;
   readonly #warn: (error: KeyvalError) => void;
   #listing: Listing<V> | null = null;
-  #largeValues: LargeValueCheck<V> | null = null;
+  #largeValues: LargeValues<V> | null = null;
   /** The error of the last page, or null if it succeeded. */
   #pageError: KeyvalError | null = null;
   /** The number of attempts since the last `synced` update that lagged before they got there. */
@@ -101,9 +104,9 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     this.wake();
   }
 
-  /** @internal Makes the watch of a mirror download large values to check them. Call it before the first read. */
-  checkLargeValues(): void {
-    this.#largeValues = this.validate && new LargeValueCheck(this.parts, this.#requestTimeoutMs, this.validate);
+  /** @internal Makes the watch of a mirror download large values. Call it before the first read. */
+  downloadLargeValues(): void {
+    this.#largeValues = new LargeValues(this.parts, this.#requestTimeoutMs);
   }
 
   /** @internal */
@@ -119,20 +122,22 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
 
   /** @internal */
   protected override produce(): Updates<V, never> {
-    return this.#largeValues === null ? this.#updates() : this.#checkedUpdates(this.#largeValues);
+    return this.#largeValues === null ? this.#updates() : this.#completeUpdates(this.#largeValues);
   }
 
-  async *#checkedUpdates(largeValues: LargeValueCheck<V>): Updates<V, never> {
+  async *#completeUpdates(largeValues: LargeValues<V>): Updates<V, never> {
     for (const updates = this.#updates(); ; ) {
       const { value: update } = await updates.next();
-      if (update.type !== 'changes' || !update.events.some(hasLargeValue)) {
+      if (update.type === 'reset') largeValues.ahead.clear();
+      if (update.type !== 'changes' || (largeValues.ahead.size === 0 && !update.events.some(hasLargeValue))) {
         yield update;
         continue;
       }
       const events: WatchEvent<V>[] = [];
       for (const event of update.events) {
-        const checked = hasLargeValue(event) ? yield* this.#check(largeValues, event) : event;
-        if (checked !== null) events.push(checked);
+        if (largeValues.skips(event)) continue;
+        const complete = hasLargeValue(event) ? yield* this.#download(largeValues, event) : event;
+        if (complete !== null) events.push(complete);
         // The event is omitted, so the watch is not synced until it has the change that replaced the value.
         else this.resync();
       }
@@ -140,11 +145,11 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     }
   }
 
-  async *#check(largeValues: LargeValueCheck<V>, event: WatchEvent<V>): Updates<V, WatchEvent<V> | null> {
+  async *#download(largeValues: LargeValues<V>, event: WatchEvent<V>): Updates<V, WatchEvent<V> | null> {
     for (const sinceMs = this.nowMs; ; ) {
       this.throwIfFailed();
       try {
-        return await largeValues.check(event);
+        return await largeValues.download(event);
       } catch (error) {
         yield* this.#onReadFailed(error as KeyvalError, sinceMs);
       }
@@ -299,18 +304,18 @@ function hasLargeValue({ size }: WatchEvent<unknown>): boolean {
   return size !== null && size > INLINE_VALUE_BYTES_MAX;
 }
 
-/** Checks the values that are too large for an event, so that a mirror can reject the invalid ones (C17). */
-class LargeValueCheck<V> {
+/** Downloads the values that are too large for an event, for a mirror (C17). */
+class LargeValues<V> {
+  /** By `keyText`, the revisions that were downloaded before their events arrived. */
+  readonly ahead: Map<string, bigint> = new Map();
   readonly #parts: PollerParts<V>;
   readonly #timeoutMs: number;
-  readonly #validate: Validate;
   readonly #aborter: AbortController = new AbortController();
 
   /** `timeoutMs` applies to each request. */
-  constructor(parts: PollerParts<V>, timeoutMs: number, validate: Validate) {
+  constructor(parts: PollerParts<V>, timeoutMs: number) {
     this.#parts = parts;
     this.#timeoutMs = timeoutMs;
-    this.#validate = validate;
   }
 
   /** Makes the request in flight fail. */
@@ -318,25 +323,36 @@ class LargeValueCheck<V> {
     this.#aborter.abort();
   }
 
-  /**
-   * Returns the event, with an `error` if the key's value is invalid, or null if the key no longer has a large value. A
-   * newer large value stands in for that of the event, because a busy key would otherwise never be checked.
-   * @throws KeyvalError if the read fails.
-   */
-  async check(event: WatchEvent<V>): Promise<WatchEvent<V> | null> {
-    const entry = await this.#read(event.keyBytes);
-    if (entry === null || entry.value.length <= INLINE_VALUE_BYTES_MAX) return null;
-    try {
-      await this.#validate(event.keyBytes, entry.value);
-      return event;
-    } catch (error) {
-      return { ...event, error: error as KeyvalError };
-    }
+  /** Returns true if a download has already delivered this change or a later one. Call it once for each event. */
+  skips({ keyBytes, revision }: WatchEvent<V>): boolean {
+    const name = keyText(keyBytes);
+    const downloaded = this.ahead.get(name) ?? -1n;
+    if (revision >= downloaded) this.ahead.delete(name);
+    return revision <= downloaded;
   }
 
-  #read(key: Uint8Array): Promise<Entry<Uint8Array> | null> {
+  /**
+   * Returns the event with its value or an `error`, or null if the key no longer has a large value. A newer large value
+   * replaces that of the event, because a busy key would otherwise never get one.
+   * @throws KeyvalError if the read fails.
+   */
+  async download(event: WatchEvent<V>): Promise<WatchEvent<V> | null> {
+    const entry = await this.#read(event);
+    if (entry === null || entry.value.length <= INLINE_VALUE_BYTES_MAX) return null;
+    const { value, revision } = entry;
+    if (revision > event.revision) this.ahead.set(keyText(event.keyBytes), revision);
+    return withDecoded(
+      { ...event, revision, size: value.length },
+      this.#parts.codec as Codec<V>,
+      value,
+      0,
+      value.length,
+    );
+  }
+
+  #read({ keyBytes: key, size }: WatchEvent<V>): Promise<Entry<Uint8Array> | null> {
     const { dispatcher, readFlags } = this.#parts;
-    const deadlineMs = dispatcher.ports.clock.monotonicMs() + this.#timeoutMs;
+    const deadlineMs = dispatcher.ports.clock.monotonicMs() + this.#timeoutMs + (size ?? 0) / DOWNLOAD_BYTES_PER_MS_MIN;
     return new Promise<unknown>((resolve, reject) => {
       const operation = new Operation(GETK, key, null, deadlineMs, resolve, reject);
       operation.shape = Shape.entry;

@@ -98,7 +98,7 @@ scenario(
     mirror.on('invalid', ({ code }, key) => seen.push(`${code} ${key}`));
     await cluster.client.put('c/a', LARGE);
     await mirror.sync();
-    t.deepEqual(Object.fromEntries(mirror), { 'c/a': 1, 'c/valid': null });
+    t.deepEqual(Object.fromEntries(mirror), { 'c/a': 1, 'c/valid': LARGE });
     t.deepEqual([[...mirror.invalid.keys()], seen], [['c/b', 'c/a'], ['KV_USAGE c/a']]);
   },
 );
@@ -145,7 +145,7 @@ scenario(
     const schema = { '~standard': { version: 1, vendor: 'test', validate } } as const;
     await using mirror = await kv.namespace('c/', { schema }).mirror();
     await outage;
-    t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['a', null]], ['b']]);
+    t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['a', LARGE]], ['b']]);
   },
 );
 
