@@ -11,6 +11,7 @@ import { validateOptions, type WriteOptions } from '../input/request-options.ts'
 import { bytesOfPrefix } from '../requests/key-span.ts';
 import { withoutValue } from '../requests/scan-entries.ts';
 import { type Schema, schemaKind, validate } from './schema.ts';
+import { SchemaWarnings, type Warn } from './schema-warnings.ts';
 
 /** The options of `namespace`. */
 export interface NamespaceOptions<V = unknown> {
@@ -48,9 +49,12 @@ export class Scope<V> {
   readonly codec: Codec<unknown>;
   readonly schema: Schema<unknown, V> | null;
   readonly #prefixBytes: Uint8Array;
+  readonly #warn: Warn;
+  #warnings: SchemaWarnings | null = null;
 
   /** @throws KeyvalError KV_BAD_KEY if the prefix is too long or is not valid Unicode; KV_USAGE if it is not a key. */
-  constructor(prefix: Key, codec: Codec<unknown>, schema: Schema<unknown, V> | null) {
+  constructor(prefix: Key, codec: Codec<unknown>, schema: Schema<unknown, V> | null, warn: Warn = () => undefined) {
+    this.#warn = warn;
     this.#prefixBytes = bytesOfPrefix(prefix);
     this.prefix = typeof prefix === 'string' ? prefix : this.#prefixBytes.slice();
     this.codec = codec;
@@ -68,7 +72,7 @@ export class Scope<V> {
       throw usage("namespace: pass the schema as an option, as in { codec: 'json', schema }");
     validateOptions(table, options);
     const { codec, schema = codec === undefined ? this.schema : null } = options ?? {};
-    return new Scope(this.keyOf(prefix), codec === undefined ? this.codec : codecOf(codec), schema);
+    return new Scope(this.keyOf(prefix), codec === undefined ? this.codec : codecOf(codec), schema, this.#warn);
   }
 
   /** Returns the full key. No character of `key` has a special meaning, so the result always has the prefix. */
@@ -148,9 +152,20 @@ export class Scope<V> {
   decode(key: Key, bytes: Uint8Array | null): V | null | Promise<V> {
     if (bytes === null) return null;
     const value = decodeValue(this.codec, bytes, key);
-    if (this.schema === null) return value as V;
+    const { schema } = this;
+    if (schema === null) return value as V;
     const advice = (): string => (this.codec === stringCodec && isJson(value as string) ? JSON_ADVICE : '');
-    return validate(this.schema, value, () => `the stored value of ${formatKey(key)}`, advice);
+    const subject = (): string => `the stored value of ${formatKey(key)}`;
+    const check = (output: V): V => {
+      this.#warnings ??= SchemaWarnings.of(this.#warn, schema);
+      this.#warnings.check(key, bytes, value, output, async (sample) => {
+        const stored = decodeValue(this.codec, sample, key);
+        return [stored, await validate(schema, stored, subject)];
+      });
+      return output;
+    };
+    const output = validate(schema, value, subject, advice);
+    return output instanceof Promise ? output.then(check) : check(output);
   }
 
   /** Like `decode`, for the values of several full keys. */
