@@ -6,7 +6,8 @@
  *   DONE      1 u8 | revision u64 | remaining u64,   or for a denial   0 u8 | waitMs u64 | remaining u64
  *
  * A bucket is stored as the time until it is full, so a missing key is a full bucket. All stored times are relative to
- * the key's deadline, which failovers, the durable store and backups already carry over.
+ * the key's deadline, which failovers, the durable store and backups already carry over. From cluster version 7,
+ * the value also has the rate to which that time refers, so that a caller with another rate finds the same tokens missing.
  */
 import { readU48, writeU48 } from '../base/bytes.ts';
 
@@ -27,6 +28,8 @@ export interface BucketShape {
 }
 
 export const RATE_ACTION = 0;
+/** A bit of the action byte. Nodes set it from cluster version 7, so the log entry tells replicas which rules apply. */
+export const RATE_STORES_RATE = 0x80;
 export const RATE_CAPACITY = 1;
 export const RATE_COST = 7;
 export const RATE_REFILL = 13;
@@ -39,6 +42,12 @@ const RATE_MS_MAX = 2 ** 40;
 const UNITS_MAX = 2 ** 51;
 const DIGITS_MAX = 15;
 export const BUCKET_BYTES_MAX: number = 3 * DIGITS_MAX + 2;
+
+/** A stored number from this one up is a rate. It exceeds every TTL and `refill`, so clients of version 6 ignore it. */
+const RATE_CODE_MIN = 2 ** 48;
+/** A rate's code has `refill` and `periodMs` as floating-point numbers of 24 bits, of which 19 are the fraction. */
+const FLOAT_RANGE = 2 ** 24;
+const FRACTION_RANGE = 2 ** 19;
 
 const SPACE = 32;
 const ZERO = 48;
@@ -60,10 +69,20 @@ export function ratePayload(action: number, { capacity, refill, periodMs }: Buck
   return payload;
 }
 
+/** Returns the `RateAction` of the payload at `bytes[start]`. */
+export function rateActionOf(bytes: Uint8Array, start: number): number {
+  return (bytes[start + RATE_ACTION] as number) & ~RATE_STORES_RATE;
+}
+
+/** Sets or clears `RATE_STORES_RATE` in the payload at `bytes[start]`. */
+export function setStoresRate(bytes: Uint8Array, start: number, storesRate: boolean): void {
+  bytes[start + RATE_ACTION] = rateActionOf(bytes, start) | (storesRate ? RATE_STORES_RATE : 0);
+}
+
 /** Returns whether `bytes[start, end)` is a valid payload for a RATE request with the given span. */
 export function isRatePayload(bytes: Uint8Array, start: number, end: number, span: number): boolean {
   if (end - start !== RATE_BYTES) return false;
-  const action = bytes[start + RATE_ACTION] as number;
+  const action = rateActionOf(bytes, start);
   if (action > RateAction.blockWindow || span > RATE_MS_MAX || (action === RateAction.take) !== (span === 0))
     return false;
   const capacity = readU48(bytes, start + RATE_CAPACITY);
@@ -78,8 +97,15 @@ export function isRatePayload(bytes: Uint8Array, start: number, end: number, spa
  */
 export class TokenBucket implements BucketShape {
   capacity = 1;
+  /** The rate at which the bucket refills. A stored rate that is higher than the caller's applies until `take`. */
   refill = 1;
   periodMs = 1;
+  /** True if the bucket now fills sooner than its stored value says, so that even a denied call must store it. */
+  fillsSooner = false;
+  #callerRefill = 1;
+  #callerPeriodMs = 1;
+  #storesRate = false;
+  #isRateKnown = false;
   /** The time until the bucket is full, rounded up. */
   #fullInMs = 0;
   /** The units that the rounding of `#fullInMs` has added. */
@@ -88,11 +114,14 @@ export class TokenBucket implements BucketShape {
   /** The offset of the next byte to parse. */
   #at = 0;
 
-  /** Makes this a full bucket that is not blocked. */
-  reset(capacity: number, refill: number, periodMs: number): this {
+  /** Makes this a full bucket that is not blocked. Without `storesRate`, it follows the rules of cluster version 6. */
+  reset(capacity: number, refill: number, periodMs: number, storesRate = false): this {
     this.capacity = capacity;
-    this.refill = refill;
-    this.periodMs = periodMs;
+    this.refill = this.#callerRefill = refill;
+    this.periodMs = this.#callerPeriodMs = periodMs;
+    this.fillsSooner = false;
+    this.#storesRate = storesRate;
+    this.#isRateKnown = false;
     this.#fullInMs = 0;
     this.#spareUnits = 0;
     this.#blockedForMs = 0;
@@ -102,7 +131,8 @@ export class TokenBucket implements BucketShape {
   /**
    * Loads the value in `bytes[start, end)` of a key that expires in `ttlMs`. Returns false if it is not a bucket. The
    * value has three decimal numbers, separated by spaces: how long before the key's deadline the bucket is full, the
-   * spare units, and how long before the deadline its block ends.
+   * spare units, and how long before the deadline its block ends. Released clients reject a fourth number, so the rate
+   * replaces the third one, or during a block the second one.
    */
   read(bytes: Uint8Array, start: number, end: number, ttlMs: number): boolean {
     this.#at = start;
@@ -114,7 +144,52 @@ export class TokenBucket implements BucketShape {
     // A caller with another rate may have written units that are worth more than a millisecond at this rate.
     this.#spareUnits = this.#fullInMs > 0 && spareUnits < this.refill ? spareUnits : 0;
     this.#blockedForMs = Math.max(0, ttlMs - openEarlierMs);
+    if (!this.#storesRate) return true;
+    if (spareUnits >= RATE_CODE_MIN) this.#loadRate(spareUnits, 0);
+    else if (openEarlierMs >= RATE_CODE_MIN) this.#loadRate(openEarlierMs, spareUnits);
     return true;
+  }
+
+  /** Counts the missing tokens at the stored rate, and continues with the caller's rate if that is higher. */
+  #loadRate(code: number, spareUnits: number): void {
+    const refill = decodeFloat(Math.floor(code / FLOAT_RANGE) % FLOAT_RANGE);
+    const periodMs = decodeFloat(code % FLOAT_RANGE);
+    this.#isRateKnown = refill > 0 && refill <= RATE_FIELD_MAX && periodMs > 0;
+    if (!this.#isRateKnown || code === this.#rateCode) return;
+    this.fillsSooner = this.refill / this.periodMs > refill / periodMs;
+    this.refill = refill;
+    this.periodMs = periodMs;
+    this.#setMissingUnits(Math.max(0, Math.min(UNITS_MAX, this.#fullInMs * refill - spareUnits)));
+    if (this.fillsSooner) this.#adoptCallerRate();
+  }
+
+  #adoptCallerRate(): void {
+    if (this.refill === this.#callerRefill && this.periodMs === this.#callerPeriodMs) return;
+    const missingTokens = this.#missingUnits / this.periodMs;
+    this.refill = this.#callerRefill;
+    this.periodMs = this.#callerPeriodMs;
+    this.#setMissingUnits(Math.min(UNITS_MAX, Math.ceil(missingTokens * this.periodMs)));
+  }
+
+  /** Makes a bucket that was stored without its rate at worst empty. A higher rate would read its time as a debt. */
+  forgiveUnknownDebt(): void {
+    if (!this.#storesRate || this.#isRateKnown || this.#missingUnits <= this.capacity * this.periodMs) return;
+    this.#setMissingUnits(this.capacity * this.periodMs);
+    this.fillsSooner = true;
+  }
+
+  /** The rate is rounded down, so that a caller with another rate never finds too many tokens missing. */
+  get #rateCode(): number {
+    return RATE_CODE_MIN + encodeFloat(this.refill, Math.floor) * FLOAT_RANGE + encodeFloat(this.periodMs, Math.ceil);
+  }
+
+  get #missingUnits(): number {
+    return this.#fullInMs * this.refill - this.#spareUnits;
+  }
+
+  #setMissingUnits(units: number): void {
+    this.#fullInMs = Math.ceil(units / this.refill);
+    this.#spareUnits = this.#fullInMs * this.refill - units;
   }
 
   /** Parses a number and skips the space after it. Returns -1 if there is no number. */
@@ -132,11 +207,16 @@ export class TokenBucket implements BucketShape {
 
   /** Writes the value for a key that expires in `ttlMs` at the start of `target`, and returns its length. */
   write(target: Uint8Array): number {
+    const isBlocked = this.#blockedForMs > 0;
     let at = writeNumber(target, 0, this.ttlMs - this.#fullInMs);
     target[at] = SPACE;
-    at = writeNumber(target, at + 1, this.#spareUnits);
+    at = writeNumber(target, at + 1, this.#storesRate && isBlocked ? this.#rateCode : this.#spareUnits);
     target[at] = SPACE;
-    return writeNumber(target, at + 1, this.ttlMs - this.#blockedForMs);
+    return writeNumber(
+      target,
+      at + 1,
+      this.#storesRate && !isBlocked ? this.#rateCode : this.ttlMs - this.#blockedForMs,
+    );
   }
 
   /** The time after which the bucket is full and not blocked, so that its key is no longer needed. */
@@ -147,8 +227,7 @@ export class TokenBucket implements BucketShape {
   /** The number of tokens that can be taken now. */
   get remaining(): number {
     if (this.#blockedForMs > 0) return 0;
-    const missingUnits = this.#fullInMs * this.refill - this.#spareUnits;
-    return Math.max(0, this.capacity - Math.ceil(missingUnits / this.periodMs));
+    return Math.max(0, this.capacity - Math.ceil(this.#missingUnits / this.periodMs));
   }
 
   /** Returns the time until `cost` tokens can be taken, which is 0 if they can be taken now. */
@@ -159,15 +238,23 @@ export class TokenBucket implements BucketShape {
 
   /** Takes `cost` tokens, for which `waitMs` must be 0. */
   take(cost: number): void {
-    const missingUnits = this.#fullInMs * this.refill - this.#spareUnits + cost * this.periodMs;
-    this.#fullInMs = Math.ceil(missingUnits / this.refill);
-    this.#spareUnits = this.#fullInMs * this.refill - missingUnits;
+    this.#adoptCallerRate();
+    this.#setMissingUnits(this.#missingUnits + cost * this.periodMs);
   }
 
   /** Denies every call for at least `durationMs`. The bucket continues to refill meanwhile. */
   block(durationMs: number): void {
     this.#blockedForMs = Math.max(this.#blockedForMs, durationMs);
   }
+}
+
+/** Encodes an integer of up to 48 bits in 24 bits, rounding it to 20 significant bits. */
+function encodeFloat(value: number, round: (value: number) => number): number {
+  return value < 2 * FRACTION_RANGE ? round(value) : FRACTION_RANGE + encodeFloat(value / 2, round);
+}
+
+function decodeFloat(code: number): number {
+  return code < 2 * FRACTION_RANGE ? code : 2 * decodeFloat(code - FRACTION_RANGE);
 }
 
 /** Writes `value` in decimal at `target[at]`, and returns the offset after it. */

@@ -16,31 +16,44 @@ const value: Uint8Array = new Uint8Array(rate.BUCKET_BYTES_MAX);
 
 export function applyRate(state: PartitionState): void {
   const { entry, keys } = state;
-  const { data, keyStart, keyEnd, epoch, operation, timeMs } = entry;
+  const { data, keyStart, keyEnd } = entry;
   const slot = keys.access(data, keyStart, keyEnd);
-  const action = data[keyEnd + rate.RATE_ACTION];
+  const action = rate.rateActionOf(data, keyEnd);
   if (action === rate.RateAction.blockWindow) return blockWindow(state, slot);
   if (!loadBucket(state, slot)) return state.setOutcome(RecordStatus.notInteger, 0, 0);
+  bucket.forgiveUnknownDebt();
   if (action === rate.RateAction.blockBucket) bucket.block(entry.span);
   else {
     const cost = readU48(data, keyEnd + rate.RATE_COST);
     const waitMs = bucket.waitMs(cost);
     if (waitMs > 0) {
+      if (bucket.fillsSooner) storeBucket(state);
       state.setOutcome(RecordStatus.refused, Math.floor(waitMs / U32_RANGE), waitMs | 0);
       return setRemaining(state);
     }
     bucket.take(cost);
   }
-  keys.put(data, keyStart, keyEnd, value, 0, bucket.write(value), epoch, operation, timeMs + bucket.ttlMs);
-  state.keyListeners.notify(KeyChange.written, data, keyStart, keyEnd);
+  storeBucket(state);
   state.applied();
   setRemaining(state);
+}
+
+function storeBucket({ entry, keys, keyListeners }: PartitionState): void {
+  const { data, keyStart, keyEnd, epoch, operation, timeMs } = entry;
+  keys.put(data, keyStart, keyEnd, value, 0, bucket.write(value), epoch, operation, timeMs + bucket.ttlMs);
+  keyListeners.notify(KeyChange.written, data, keyStart, keyEnd);
 }
 
 /** Loads the entry's bucket from the key in `slot`. Returns false if the key holds something else. */
 function loadBucket({ entry: { data, keyEnd, timeMs }, keys }: PartitionState, slot: number): boolean {
   const capacity = readU48(data, keyEnd + rate.RATE_CAPACITY);
-  bucket.reset(capacity, readU48(data, keyEnd + rate.RATE_REFILL), readU48(data, keyEnd + rate.RATE_PERIOD));
+  const storesRate = ((data[keyEnd + rate.RATE_ACTION] as number) & rate.RATE_STORES_RATE) !== 0;
+  bucket.reset(
+    capacity,
+    readU48(data, keyEnd + rate.RATE_REFILL),
+    readU48(data, keyEnd + rate.RATE_PERIOD),
+    storesRate,
+  );
   if (slot < 0) return true;
   const length = keys.valueLength(slot);
   if (length > rate.BUCKET_BYTES_MAX) return false;

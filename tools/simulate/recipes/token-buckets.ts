@@ -8,7 +8,13 @@ import { VERSION_6 } from '../../../src/base/versions.ts';
 import { bucketKey } from '../../../src/client/recipes/names.ts';
 import type { RateLimiter, RateLimitResult } from '../../../src/client/recipes/rate-limiter.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import { RATE_ACTION, RATE_COST, RateAction } from '../../../src/protocol/token-bucket.ts';
+import {
+  RATE_ACTION,
+  RATE_COST,
+  RATE_STORES_RATE,
+  RateAction,
+  rateActionOf,
+} from '../../../src/protocol/token-bucket.ts';
 import { ApplyStatus, type PartitionState } from '../../../src/state/partition-state.ts';
 import { chance } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
@@ -54,8 +60,14 @@ export class TokenBuckets extends Recipe {
     else if (writtenBy(state, KEY_BYTES) === null) {
       if (state.status === ApplyStatus.refused && KEY_BYTES.equals(data.subarray(keyStart, keyEnd)))
         this.#onConsume(readU48(data, keyEnd + RATE_COST), false);
-    } else if (data[keyEnd + RATE_ACTION] === RateAction.take) this.#onConsume(readU48(data, keyEnd + RATE_COST), true);
-    else this.#blockedUntilMs = Math.max(this.#blockedUntilMs, timeMs + state.entry.span);
+    } else if (rateActionOf(data, keyEnd) === RateAction.take)
+      this.#onConsume(readU48(data, keyEnd + RATE_COST), state.status !== ApplyStatus.refused);
+    else {
+      this.#blockedUntilMs = Math.max(this.#blockedUntilMs, timeMs + state.entry.span);
+      // From cluster version 7, a block rounds the time until the bucket is full up to a millisecond.
+      if (((data[keyEnd + RATE_ACTION] as number) & RATE_STORES_RATE) !== 0)
+        this.#tokens = CAPACITY - Math.ceil((CAPACITY - this.#tokens) / TOKENS_PER_MS) * TOKENS_PER_MS;
+    }
   }
 
   #onConsume(cost: number, allowed: boolean): void {
