@@ -1,5 +1,13 @@
 /** Defines the options of client requests. They are validated against an `OptionTable` before a request is sent. */
-import { anything, describeValue, type Kinds, number, type OptionTable, signal } from '../../base/option-table.ts';
+import {
+  anything,
+  describeValue,
+  flag,
+  type Kinds,
+  number,
+  type OptionTable,
+  signal,
+} from '../../base/option-table.ts';
 import { usage } from '../../errors.ts';
 import type { Fence } from './fence.ts';
 import type { ReadMode } from './options.ts';
@@ -13,6 +21,11 @@ export interface RequestOptions {
    * KV_AMBIGUOUS instead.
    */
   readonly signal?: AbortSignal;
+  /**
+   * Whether the call fails immediately once its partition has been unavailable for 2.5 s, instead of retrying until its
+   * timeout. The default is the client's `failFast` option.
+   */
+  readonly failFast?: boolean | undefined;
 }
 
 /** The options of reads such as `get`, `getEntry` and `getMany`. */
@@ -88,7 +101,7 @@ export function validateOptions<T extends object>(table: OptionTable<T>, options
   if (fault !== null) throw usage(fault);
 }
 
-export const requestKinds: Kinds<RequestOptions> = { timeoutMs: number, signal };
+export const requestKinds: Kinds<RequestOptions> = { timeoutMs: number, signal, failFast: flag };
 /** The option types of reads. Any `reads` value is accepted here, because `readFlagsOf` validates it. */
 export const readKinds: Kinds<ReadOptions> = { ...requestKinds, reads: anything };
 

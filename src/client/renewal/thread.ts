@@ -5,6 +5,7 @@
  */
 import { Worker } from 'node:worker_threads';
 import { KeyvalError } from '../../errors.ts';
+import { runWithoutContext } from '../async-context.ts';
 import { program } from './program.ts';
 import type { LockBrokenNotice, RenewalCommand, RenewalEnd, RenewalHost, RenewalWork } from './work.ts';
 
@@ -38,7 +39,7 @@ export class RenewalThread implements RenewalHost {
     const client = this.#lastClient;
     this.#clients.set(client, { failed, breakSuspected });
     try {
-      this.#worker ??= this.#start();
+      this.#worker ??= runWithoutContext(() => this.#start());
       this.#post({ client, work });
     } catch (error) {
       this.#onFailure(this.#worker, error);

@@ -198,10 +198,14 @@ export class Dispatcher implements LinkOwner {
 
   // ---- requests
 
+  /** The requests that are in flight or waiting to be sent. */
+  get requests(): Operation[] {
+    return [...this.#waiting.all(), ...this.links.flatMap((link) => [...link.pending])];
+  }
+
   /** True while any request is in flight, apart from session renewals and PINGs. */
   get hasRequests(): boolean {
-    const requests = [...this.#waiting.all(), ...this.links.flatMap((link) => [...link.pending])];
-    return requests.some(({ opcode }) => opcode !== KEEP && opcode !== PING);
+    return this.requests.some(({ opcode }) => opcode !== KEEP && opcode !== PING);
   }
 
   /** Starts a request. The request is resolved or rejected exactly once. */

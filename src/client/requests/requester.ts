@@ -6,8 +6,10 @@ import { usage } from '../../errors.ts';
 import { LISTING_FLAG } from '../../protocol/client-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import { GETK } from '../../protocol/opcode.ts';
+import { bindCodec } from '../async-context.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type Entry, Shape } from '../connection/reply-decoders.ts';
+import { bufferCodec, jsonCodec, stringCodec } from '../input/codecs.ts';
 import { applyFence, requireRevision } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type ClientSettings, freshReadFlagsOf, readFlagsOf } from '../input/options.ts';
@@ -26,7 +28,7 @@ import { Operation, type Settle } from './operation.ts';
 export class Requester<V> {
   readonly core: ClientCore<unknown>;
   readonly settings: ClientSettings<V>;
-  /** Takes each finished request. For a client this is its core, so that a request passes through no further call. */
+  /** Takes each finished request. By default this is the core, so that a request passes through no further call. */
   readonly target: Pick<ClientCore<unknown>, 'submit'>;
   readonly #defaultReadFlags: number;
   /** Null for the default timeout, which the core adapts to the round-trip time. */
@@ -40,12 +42,14 @@ export class Requester<V> {
     this.#defaultReadFlags = settings.readFlags;
     this.#timeoutMs = settings.isTimeoutDefault ? null : settings.timeoutMs;
     this.#clock = core.dispatcher.ports.clock;
+    const { codec } = settings;
+    const isCustom = ![stringCodec, bufferCodec, jsonCodec].includes(codec);
     const submit = (operation: Operation, signal: AbortSignal | undefined): void => {
-      if (operation.opcode === op.GETK) operation.codec = settings.codec;
+      if (operation.opcode === op.GETK) operation.codec = isCustom ? bindCodec(codec) : codec;
       operation.failsFast = settings.failFast;
       core.submit(operation, signal);
     };
-    this.target = isView ? { submit } : core;
+    this.target = isView || isCustom ? { submit } : core;
   }
 
   /**

@@ -1,0 +1,37 @@
+/**
+ * Separates a client's shared resources from the async context of its callers. A socket or timer inherits the
+ * `AsyncLocalStorage` stores of the request that creates it. It would retain them, and show them to unrelated callbacks.
+ */
+import { AsyncResource } from 'node:async_hooks';
+import type { ClientPorts } from './connection/node-link.ts';
+import type { Codec } from './input/codecs.ts';
+
+const root = new AsyncResource('keyval');
+// This module may itself be loaded during a request, and Node.js has no public way to create an empty context.
+for (const key of Object.getOwnPropertySymbols(root))
+  if (key.description === 'context_frame' || key.description === 'kResourceStore') Reflect.set(root, key, undefined);
+
+/** Runs `callback` without the stores of any `AsyncLocalStorage`. */
+export function runWithoutContext<T>(callback: () => T): T {
+  // Before Node.js 24, `enterWith` changes the current resource, so each callback gets its own.
+  return root.runInAsyncScope(() => new AsyncResource('keyval').runInAsyncScope(callback));
+}
+
+/** Returns ports whose sockets, timers and signal handlers have no async context. */
+export function detachPorts({ transport, timers, programEnd, ...others }: Required<ClientPorts>): ClientPorts {
+  return {
+    ...others,
+    transport: { connect: (...args) => runWithoutContext(() => transport.connect(...args)) },
+    timers: { ...timers, after: (ms, run) => root.runInAsyncScope(timers.after, timers, ms, run) },
+    programEnd: { listen: (...args) => runWithoutContext(() => programEnd.listen(...args)) },
+  };
+}
+
+/** Returns a codec that decodes in the current async context, whenever the reply arrives. */
+export function bindCodec<V>(codec: Codec<V>): Codec<V> {
+  const call = new AsyncResource('keyval');
+  return {
+    encode: (value) => codec.encode(value),
+    decode: (...args) => call.runInAsyncScope(codec.decode, codec, ...args),
+  };
+}
