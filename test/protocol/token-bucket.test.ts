@@ -81,3 +81,40 @@ test('a rate limit request is rejected if any of its fields is out of range', (t
   ])
     t.false(isValid(rateOf(0, fields)), JSON.stringify(fields));
 });
+
+type Shape = readonly [capacity: number, refill: number, periodMs: number];
+
+/** Stores a bucket, and returns it as a caller with `shape` reads it after `elapsedMs`. */
+function reload(bucket: TokenBucket, shape: Shape, elapsedMs = 0, storesRate = true): TokenBucket {
+  const value = new Uint8Array(BUCKET_BYTES_MAX);
+  const loaded = new TokenBucket().reset(...shape, storesRate);
+  assert.ok(loaded.read(value, 0, bucket.write(value), bucket.ttlMs - elapsedMs));
+  return loaded;
+}
+
+test('a stored rate changes nothing for readers of version 6, and a larger bucket never has fewer tokens', (t) => {
+  fc.assert(
+    fc.property(shapes, shapes, share, fc.nat(3), fc.nat(9), (shape, other, used, blockMs, elapsedMs) => {
+      const bucket = new TokenBucket().reset(...shape, true);
+      bucket.take(Math.max(1, Math.round(shape[0] * used)));
+      bucket.block(blockMs);
+      const [same, released] = [reload(bucket, shape, elapsedMs), reload(bucket, shape, elapsedMs, false)];
+      assert.deepEqual([released.remaining, released.waitMs(1)], [same.remaining, same.waitMs(1)]);
+      if (blockMs === 0) assert.equal(reload(bucket, shape).remaining, bucket.remaining);
+      const changed = reload(bucket, other, elapsedMs);
+      if (other[0] >= shape[0]) assert.ok(changed.remaining >= same.remaining);
+      assert.equal(reload(changed, other).waitMs(1) >= blockMs - elapsedMs, true);
+    }),
+    { numRuns: 2000 },
+  );
+  t.pass();
+});
+
+test('callers that alternate between two rates gain no tokens', (t) => {
+  let bucket = new TokenBucket().reset(100, 1, 864_000, true);
+  for (let taken = 0; taken < 100; taken += 1) {
+    t.is(bucket.remaining, 100 - taken);
+    bucket.take(1);
+    bucket = reload(bucket, taken % 2 === 0 ? [100, 5000, 3] : [100, 1, 864_000]);
+  }
+});

@@ -158,3 +158,19 @@ scenario('a message of the maximum size is delivered, but a larger one cannot be
     break;
   }
 });
+
+scenario('a mirror that downloads a newer large value never returns to an earlier value', {}, async (t, cluster) => {
+  const kv = cluster.client;
+  const validate = (value: unknown): Promise<{ value: unknown }> => cluster.sleep(1000).then(() => ({ value }));
+  await using plain = await kv.mirror('c/');
+  await using slow = await kv.namespace('c/', { schema: { '~standard': { version: 1, validate } } }).mirror();
+  const seen: unknown[] = [];
+  slow.on('change', (events) => seen.push(...events.map(({ size }) => size)));
+  for (const value of ['1', LARGE, '22']) await kv.put('c/a', value);
+  const revision = await kv.put('c/a', `${LARGE}!`);
+  await Promise.all([plain.sync(), slow.sync()]);
+  for (const entry of [plain.getEntry('c/a'), slow.getEntry('a')]) t.like(entry, { value: `${LARGE}!`, revision });
+  await kv.delete('c/a');
+  await slow.sync();
+  t.deepEqual(seen, [1, LARGE.length + 1, null]);
+});
