@@ -79,7 +79,7 @@ function methodsOf(object: object): Set<string> {
 }
 
 /**
- * Wraps a callback argument, such as the body of `withLock`, so that calls on the lock that it receives are traced too.
+ * Wraps a callback argument, such as the body of `lock`, so that calls on the lock that it receives are traced too.
  */
 function wrapCallback(argument: unknown): unknown {
   if (typeof argument !== 'function') return argument;

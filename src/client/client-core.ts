@@ -2,6 +2,7 @@
  * The session behind a `Client`: its connections, its locks and their renewal, and its shutdown. The client and its
  * views send their requests through it, and recipes are built on it.
  */
+
 import { printable } from '../base/printable.ts';
 import { KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
@@ -14,11 +15,12 @@ import type { Fence } from './input/fence.ts';
 import type { Key } from './input/key-buffer.ts';
 import { type LockOptions, type LockSettings, lockSettings } from './input/lock-options.ts';
 import { type ClientSettings, DEFAULT_TIMEOUT_MS, withLease } from './input/options.ts';
-import { type Flow, Flows, runOutsideFlow } from './locks/flows.ts';
+import { Flows } from './locks/flows.ts';
 import type { HeldLock } from './locks/held-lock.ts';
 import { LeaseSessions } from './locks/lease-sessions.ts';
 import { emitSafely } from './locks/listeners.ts';
 import { Lock } from './locks/lock.ts';
+import type { LockCall } from './locks/lock-call.ts';
 import { type LockGroup, lockAll } from './locks/lock-group.ts';
 import { Locks } from './locks/locks.ts';
 import { Permit } from './locks/permit.ts';
@@ -199,7 +201,7 @@ export class ClientCore<V> {
 
   /** Emits the client's `warning` event, or a process warning if there is no listener. */
   readonly warn = (error: KeyvalError): void => {
-    if (!this.#client.emit('warning', error))
+    if (!emitSafely(this.#client, 'warning', error))
       process.emitWarning(printable(error.message), { type: 'KeyvalWarning', code: error.code });
   };
 
@@ -207,7 +209,7 @@ export class ClientCore<V> {
     this.#adaptDefaultTimeout();
     const { endpoint, relayedBy } = link;
     const relay = state === 'connected' && relayedBy !== null ? { relayedBy } : {};
-    this.#client.emit('status', { endpoint, state, ...(error === null ? {} : { error }), ...relay });
+    emitSafely(this.#client, 'status', { endpoint, state, ...(error === null ? {} : { error }), ...relay });
   }
 
   /** A listener that waits for a connection keeps the process alive, just as pending requests and held locks do. */
@@ -292,29 +294,37 @@ export class ClientCore<V> {
     special?: Partial<Pick<LockSettings, 'flags' | 'permits' | 'progress'>>,
   ): Promise<Lock<V>> => {
     const settings = { ...lockSettings(options, this.settings), ...special };
-    return runOutsideFlow(() => this.#takeWith(key, settings, null)) as Promise<Lock<V>>;
+    return this.#takeWith(key, settings, null) as Promise<Lock<V>>;
   };
 
-  /** Acquires one lock or a group of locks for `flow`, in the session that has the requested lease. */
-  take(wanted: Key | readonly Key[], options: LockOptions, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
+  /** Acquires one lock or a group of locks for `call`, in the session that has the requested lease. */
+  take(wanted: Key | readonly Key[], options: LockOptions, call: LockCall<V> | null): Promise<Lock<V> | LockGroup<V>> {
     const settings = options === NO_OPTIONS ? this.#defaultLockSettings : lockSettings(options, this.settings);
-    return this.#takeWith(wanted, settings, flow);
+    return this.#takeWith(wanted, settings, call);
   }
 
-  #takeWith(wanted: Key | readonly Key[], settings: LockSettings, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
+  #takeWith(
+    wanted: Key | readonly Key[],
+    settings: LockSettings,
+    call: LockCall<V> | null,
+  ): Promise<Lock<V> | LockGroup<V>> {
     const { leaseMs } = settings;
-    if (leaseMs === this.settings.leaseMs) return this.#acquire(wanted, settings, flow);
-    return this.#sessions.use(leaseMs, (session) => session.#acquire(wanted, settings, flow));
+    if (leaseMs === this.settings.leaseMs) return this.#acquire(wanted, settings, call);
+    return this.#sessions.use(leaseMs, (session) => session.#acquire(wanted, settings, call));
   }
 
   /** Acquires the locks in this client's main session. */
-  #acquire(wanted: Key | readonly Key[], settings: LockSettings, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
+  #acquire(
+    wanted: Key | readonly Key[],
+    settings: LockSettings,
+    call: LockCall<V> | null,
+  ): Promise<Lock<V> | LockGroup<V>> {
     this.#installExitListener();
     if (isKey(wanted)) {
       throwIfAborted(settings.signal);
-      return this.#locks.acquire(wanted, settings, flow);
+      return this.#locks.acquire(wanted, settings, call);
     }
-    return lockAll(wanted, settings, this.#ports.clock, (key, one) => this.#locks.acquire(key, one, flow));
+    return lockAll(wanted, settings, this.#ports.clock, (key, one) => this.#locks.acquire(key, one, call));
   }
 
   /**

@@ -59,8 +59,9 @@ import {
   validatePutOptions,
   type WriteOptions,
 } from './input/request-options.ts';
-import { endingClaim } from './locks/flows.ts';
+import { Body as Context } from './locks/flows.ts';
 import type { Lock } from './locks/lock.ts';
+import { LockCall, type LockForm } from './locks/lock-call.ts';
 import type { LockGroup } from './locks/lock-group.ts';
 import { type RegisterOptions, Registration, type RegistrationHost, registerTable } from './locks/registration.ts';
 import type { NamespaceHost } from './namespaces/host.ts';
@@ -724,6 +725,43 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   // Locks
 
   /**
+   * Acquires the lock on a key, runs `body`, and releases the lock when `body` returns or throws. Returns the result of
+   * `body`. Losing the lock does not interrupt `body`, so fence its writes and pass `lock.signal` to long-running work.
+   *
+   * Every other call for the key waits, even one that `body` makes. Pass the lock to the code that needs it, which can
+   * re-enter it with the option `within`.
+   * @throws KeyvalError KV_LOCK_LOST if the lock was lost before `body` finished; the errors of a call without `body`.
+   *   An error thrown by `body` is rethrown.
+   * @example
+   * ```ts
+   * await kv.lock('balance', async (lock) => {
+   *   const balance = Number(lock.value ?? 0);
+   *   await lock.put(String(balance + 10)); // a fenced write: it fails if the lock was lost
+   * });
+   * ```
+   */
+  lock<T>(key: Key, body: Body<Lock<V>, T>): Promise<T>;
+  /**
+   * Runs `body` while holding the lock on a key, which is acquired with the given options.
+   * @example
+   * ```ts
+   * await kv.lock('{order-7}', { waitMs: 5000 }, (lock) => kv.put('{order-7}.state', 'paid', { fence: lock }));
+   * ```
+   */
+  lock<T>(key: Key, options: LockOptions | undefined, body: Body<Lock<V>, T>): Promise<T>;
+  /**
+   * Runs `body` while holding the locks on several keys, which are acquired all or none.
+   * @example
+   * ```ts
+   * await kv.lock(['job:1', 'job:2'], async ({ locks }) => {
+   *   for (const lock of locks) await lock.put('done'); // a fenced write
+   * });
+   * ```
+   */
+  lock<T>(keys: readonly Key[], body: Body<LockGroup<V>, T>): Promise<T>;
+  /** Runs `body` while holding the locks on several keys, which are acquired with the given options. */
+  lock<T>(keys: readonly Key[], options: LockOptions | undefined, body: Body<LockGroup<V>, T>): Promise<T>;
+  /**
    * Acquires the lock on a key and returns it. If the lock is busy, the request waits in a FIFO queue, by default
    * without a time limit. The client renews the lock's lease until you release the lock.
    *
@@ -753,13 +791,29 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   lock(keys: readonly Key[], options?: LockOptions): Promise<LockGroup<V>>;
   /** Acquires one lock or a group of locks, depending on whether the argument is a key or a list of keys. */
   lock(wanted: Key | readonly Key[], options?: LockOptions): Promise<Lock<V> | LockGroup<V>>;
-  lock(wanted: Key | readonly Key[], options: LockOptions = NO_OPTIONS): Promise<Lock<V> | LockGroup<V>> {
+  lock(
+    wanted: Key | readonly Key[],
+    options: LockOptions | Body<never, unknown> = NO_OPTIONS,
+    body?: unknown,
+  ): Promise<unknown> {
+    if (typeof options === 'function' || body !== undefined) return this.#runLocked('callback', wanted, options, body);
     try {
       if (options !== NO_OPTIONS) validateOptions(lockTable, options);
-      const turn = this.#core.flows.claim();
-      return turn === null
-        ? this.#core.take(wanted, options, null)
-        : endingClaim(turn, () => this.#core.take(wanted, options, turn.flow));
+      if (Context.current === null && options.within === undefined) return this.#core.take(wanted, options, null);
+      return new LockCall(this.#core, 'handle', wanted, options).acquire();
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  #runLocked<T>(form: LockForm, wanted: Key | readonly Key[], second: unknown, third: unknown): Promise<T> {
+    const hasOptions = typeof second !== 'function' || third !== undefined;
+    const options = hasOptions && second !== undefined ? (second as LockOptions) : NO_OPTIONS;
+    const body = hasOptions ? third : second;
+    try {
+      if (typeof body !== 'function') throw missingBodyError(form === 'withLock' ? form : 'lock', second, third);
+      if (options !== NO_OPTIONS) validateOptions(form === 'withLock' ? withLockTable : lockTable, options);
+      return new LockCall(this.#core, form, wanted, options).run(body as Body<never, T>);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -803,74 +857,27 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   }
 
   /**
-   * Acquires the lock on a key, runs `body`, and releases the lock when `body` returns or throws. Returns the result of
-   * `body`.
-   *
-   * Losing the lock does not interrupt `body`, so fence its writes and pass `lock.signal` to long-running work. The
-   * lock is reentrant: code that `body` calls can acquire it again, in the same or a weaker mode, without waiting.
-   * @throws KeyvalError KV_LOCK_LOST if the lock was lost before `body` finished; the errors of {@link Client.lock}. An
-   *   error thrown by `body` is rethrown.
-   * @example
-   * ```ts
-   * await kv.withLock('balance', async (lock) => {
-   *   const balance = Number(lock.value ?? 0);
-   *   await lock.put(String(balance + 10)); // a fenced write: it fails if the lock was lost
-   * });
-   * ```
+   * Like `lock` with a callback, but any code in the async context of `body` re-enters the lock. Connection pools and
+   * queues can run an unrelated request in that context, which then holds the lock too.
+   * @deprecated Use `lock` with the same arguments, and re-enter with the option `within`.
    */
-  async withLock<T>(key: Key, body: Body<Lock<V>, T>): Promise<T>;
-  /**
-   * Runs `body` while holding the lock on a key, which is acquired with the given options. Returns the result of
-   * `body`.
-   * @example
-   * ```ts
-   * await kv.withLock('{order-7}', { waitMs: 5000 }, (lock) => kv.put('{order-7}.state', 'paid', { fence: lock }));
-   * ```
-   */
-  async withLock<T>(key: Key, options: LockOptions, body: Body<Lock<V>, T>): Promise<T>;
-  /**
-   * Runs `body` while holding the locks on several keys, which are acquired all or none. Returns the result of `body`.
-   * @example
-   * ```ts
-   * await kv.withLock(['job:1', 'job:2'], async ({ locks }) => {
-   *   for (const lock of locks) await lock.put('done'); // a fenced write
-   * });
-   * ```
-   */
-  async withLock<T>(keys: readonly Key[], body: Body<LockGroup<V>, T>): Promise<T>;
-  /**
-   * Runs `body` while holding the locks on several keys, which are acquired with the given options. Returns the result
-   * of `body`.
-   */
-  async withLock<T>(keys: readonly Key[], options: LockOptions, body: Body<LockGroup<V>, T>): Promise<T>;
-  async withLock<T>(
-    wanted: Key | readonly Key[],
-    second: LockOptions | Body<never, T> | undefined,
-    third?: Body<never, T>,
-  ): Promise<T> {
-    const hasOptions = typeof second !== 'function' || third !== undefined;
-    const options = hasOptions && second !== undefined ? second : NO_OPTIONS;
-    const body = hasOptions ? third : second;
-    if (typeof body !== 'function') throw missingBodyError(second, third);
-    if (options !== NO_OPTIONS) validateOptions(withLockTable, options as LockOptions);
-    const turn = this.#core.flows.claim() ?? this.#core.flows.begin();
-    try {
-      await using lock = await this.#core.take(wanted, options as LockOptions, turn.flow);
-      using section = this.#core.flows.contextUnder(lock, turn);
-      const result = await section.run(() => body(lock as never));
-      lock.throwIfLost(); // It is not an error if the body released the lock itself.
-      return result;
-    } finally {
-      turn.end();
-    }
+  withLock<T>(key: Key, body: Body<Lock<V>, T>): Promise<T>;
+  /** @deprecated Use `lock` with the same arguments. */
+  withLock<T>(key: Key, options: LockOptions, body: Body<Lock<V>, T>): Promise<T>;
+  /** @deprecated Use `lock` with the same arguments. */
+  withLock<T>(keys: readonly Key[], body: Body<LockGroup<V>, T>): Promise<T>;
+  /** @deprecated Use `lock` with the same arguments. */
+  withLock<T>(keys: readonly Key[], options: LockOptions, body: Body<LockGroup<V>, T>): Promise<T>;
+  withLock<T>(wanted: Key | readonly Key[], second: unknown, third?: unknown): Promise<T> {
+    return this.#runLocked('withLock', wanted, second, third);
   }
 
   /**
    * Runs `body` as a new flow and returns its result. A flow is a sequential async task that owns the locks it
    * acquires, as a thread owns a mutex. The new flow does not inherit the locks of its caller.
    *
-   * If flows wait for each other's locks in a cycle, the most recent wait fails with KV_DEADLOCK. `withLock` starts a
-   * flow automatically unless it is called inside one.
+   * If flows wait for each other's locks in a cycle, the most recent wait fails with KV_DEADLOCK. `lock` with a
+   * callback starts a flow unless it is called inside one.
    * @throws KeyvalError KV_USAGE if `body` is not a function.
    * @example
    * ```ts

@@ -5,6 +5,8 @@ import { anything, describeValue, flag, type Kinds, number, OptionTable, text } 
 import { type KeyvalError, usage } from '../../errors.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { LABEL_BYTES_MAX } from '../../protocol/write.ts';
+import type { Lock } from '../locks/lock.ts';
+import type { LockGroup } from '../locks/lock-group.ts';
 import { type RequestOptions, requestKinds } from './request-options.ts';
 
 const modes: {
@@ -102,6 +104,11 @@ export interface LockOptions extends ConvertOptions {
    * A description of the lock's purpose, shown in lock listings. It may have at most 255 bytes and is empty by default.
    */
   readonly label?: string;
+  /**
+   * A lock or group that the caller holds on the key. The call re-enters it, in the same or a weaker mode, instead of
+   * waiting for it. Of several keys, it must cover at least one, and the others are acquired as usual.
+   */
+  readonly within?: Lock<unknown> | LockGroup<unknown> | undefined;
 }
 
 const convertKinds: Kinds<ConvertOptions> = { ...requestKinds, waitMs: number, fetch: flag };
@@ -112,6 +119,7 @@ const takeKinds: Kinds<Omit<LockOptions, keyof ConvertOptions>> = {
   renew: flag,
   delayMs: number,
   label: text,
+  within: anything,
 };
 const lockKinds: Kinds<LockOptions> = { ...takeKinds, ...convertKinds };
 const { waitMs: _, ...tryLockKinds } = lockKinds;
@@ -209,11 +217,11 @@ export function validateLease(leaseMs: number): number {
   throw usage(`leaseMs must be an integer from ${LEASE_MS_MIN} to ${LEASE_MS_MAX}, got ${leaseMs}${limit}`);
 }
 
-/** Creates the error for a `withLock` call whose last argument is not a function. */
-export function missingBodyError(second: unknown, third: unknown): KeyvalError {
+/** Creates the error for a call of `method` whose last argument is not a function. */
+export function missingBodyError(method: string, second: unknown, third: unknown): KeyvalError {
   if (typeof second === 'function')
-    return usage('withLock expects the options before the callback: withLock(key, options, callback)');
+    return usage(`${method} expects the options before the callback: ${method}(key, options, callback)`);
   const given = third ?? (second instanceof Promise ? second : undefined);
   const instead = given === undefined ? '' : `, got ${describeValue(given)}`;
-  return usage(`withLock requires a function as its last argument${instead}`);
+  return usage(`${method} requires a function as its last argument${instead}`);
 }

@@ -1,20 +1,16 @@
 /**
- * Tracks flows. A flow is a sequential async task, followed across its awaits with `AsyncLocalStorage`. Flows make
- * locks reentrant: code called from the body of `withLock` may acquire the same lock again. Concurrent branches inside
- * that body become separate flows and never share a lock that one of them has acquired. Deadlock detection treats a
- * flow as the owner of its locks (L10).
+ * Tracks flows. A flow is a sequential async task, followed across its awaits with `AsyncLocalStorage`. Deadlock
+ * detection treats a flow as the owner of its locks (L10). Concurrent branches of a lock's callback are separate flows.
  *
- *      withLock a ─► body ─► withLock b ─► body         all part of flow 1
- *                      └───► withLock c ─► body         started while b is in progress, so it is flow 2
+ *      lock a ─► body ─► lock b ─► body         all part of flow 1
+ *                  └───► lock c ─► body         started while b is in progress, so it is flow 2
  */
+
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { isCompatible, isDownward } from '../../base/lock-mode.ts';
 import type { Random } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
 import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
-import { type Key, keyText } from '../input/key-buffer.ts';
-import { modeName } from '../input/lock-options.ts';
 import type { HeldLock } from './held-lock.ts';
+import type { Lock } from './lock.ts';
 
 /** The highest flow number. A flow number and one flag bit must fit in 32 bits on the wire. */
 const FLOW_NUMBER_MAX = 2 ** 31 - 1;
@@ -23,6 +19,8 @@ export class Flow {
   readonly number: number;
   /** The number of locks that the flow holds. `HeldLocks` maintains it. */
   heldCount = 0;
+  /** One of those locks for each `keyText`. */
+  readonly held: Map<string, HeldLock> = new Map();
 
   constructor(number: number) {
     this.number = number;
@@ -47,33 +45,38 @@ interface Slot {
   isBusy: boolean;
 }
 
-/** A lock call's claim on its flow. It lasts until the lock request settles or, for `withLock`, until the body ends. */
+/** A lock call's claim on its flow. It lasts until the lock request settles or its callback ends. */
 export interface FlowClaim {
   readonly flow: Flow;
-  /** The flow state of the `withLock` body, or null if no body has started. */
+  /** The flow state of the call's body, or null if no body has started. */
   below: Slot | null;
   end(): void;
 }
 
-/** The lock or lock group that a `withLock` body runs under. */
+/** The lock or lock group that a body runs under. */
 interface Holding {
-  /** Returns the grant for the key with this `keyText`, or null if there is none or its holder has released it. */
-  grantOf(name: string): HeldLock | null;
+  /** Returns the handle for the key with this `keyText`, or null if there is none. */
+  handleOf(name: string): Lock<unknown> | null;
 }
 
-const NOTHING: Holding = { grantOf: () => null };
+const NOTHING: Holding = { handleOf: () => null };
 
 /**
- * The async context of a `withLock` or `flow` callback. Timers, listeners and unawaited promises that outlive the
+ * The async context of a lock's or flow's callback. Timers, listeners and unawaited promises that outlive the
  * callback still run in this context, but after it is disposed they belong to no flow and cannot re-enter its locks.
  */
 export class Body implements Disposable {
   readonly slots: Slot[];
+  /** False inside `lock(key, callback)`, where the context does not prove that a call waits for its own caller. */
+  readonly isTrusted: boolean;
+  readonly #isReentrant: boolean;
   #parent: Body | null;
   #holding: Holding;
   #hasEnded = false;
 
-  constructor(parent: Body | null, holding: Holding, slots: Slot[] = []) {
+  constructor(parent: Body | null, holding: Holding, slots: Slot[] = [], isReentrant = true) {
+    this.isTrusted = isReentrant && (parent?.isTrusted ?? true);
+    this.#isReentrant = isReentrant;
     this.slots = slots;
     this.#parent = parent;
     this.#holding = holding;
@@ -86,14 +89,16 @@ export class Body implements Disposable {
   }
 
   /**
-   * Yields the locks on a key that this context and its enclosing contexts hold, innermost first. It stops at an ended
-   * context.
+   * Returns one client's locks on a key that this context and its enclosing contexts hold, innermost first. It stops at
+   * an ended context.
    */
-  *locksOn(name: string): Iterable<HeldLock> {
+  locksOn(name: string, flows: Flows, onlyReentrant = false): Lock<unknown>[] {
+    const locks: Lock<unknown>[] = [];
     for (let body: Body | null = this; body !== null; body = body.#parent) {
-      const held = body.#holding.grantOf(name);
-      if (held !== null) yield held;
+      const lock = onlyReentrant && !body.#isReentrant ? null : body.#holding.handleOf(name);
+      if (lock?.grant.flows === flows && lock.held) locks.push(lock);
     }
+    return locks;
   }
 
   run<T>(body: () => T): T {
@@ -169,10 +174,10 @@ export class Flows {
     return { flow: this.#newFlow(), below: null, end: () => undefined };
   }
 
-  /** Creates the context for a `withLock` body that runs under the locks that the claimed flow has acquired. */
-  contextUnder(holding: Holding, turn: FlowClaim): Body {
+  /** Creates the context for a body that runs under the locks that the claimed flow has acquired. */
+  contextUnder(holding: Holding, turn: FlowClaim, isReentrant: boolean): Body {
     turn.below = { owner: this, flow: turn.flow, isBusy: false };
-    return new Body(Body.current, holding, [turn.below]);
+    return new Body(Body.current, holding, [turn.below], isReentrant);
   }
 
   /** Runs `body` as a new flow that inherits no locks from the caller. */
@@ -190,41 +195,8 @@ export class Flows {
       throw error;
     }
   }
-
-  /**
-   * Returns the lock on `key` that the caller can re-enter because it holds it in `mode` or a stronger mode, or null if
-   * there is none.
-   * @throws KeyvalError KV_DEADLOCK if the caller holds the lock in a weaker, conflicting mode and would wait for
-   *   itself.
-   */
-  findReentrant(key: Key, mode: number): HeldLock | null {
-    const body = Body.current;
-    if (body === null) return null;
-    for (const held of body.locksOn(keyText(key))) {
-      if (held.flows !== this || held.state !== 'held') continue;
-      if (isDownward(held.mode, mode)) return held;
-      if (!isCompatible(held.mode, mode)) throw selfDeadlock(held, mode);
-    }
-    return null;
-  }
 }
 
 function isThenable(value: unknown): boolean {
   return typeof (value as PromiseLike<unknown> | null | undefined)?.then === 'function';
-}
-
-function selfDeadlock({ name, mode }: HeldLock, wanted: number): KeyvalError {
-  return new KeyvalError(
-    'KV_DEADLOCK',
-    `this flow holds ${name} in mode ${modeName(mode)} and would wait for itself to acquire it in mode ${modeName(wanted)}; call convert() on the held lock instead`,
-  );
-}
-
-/** Returns the result of `request`, and ends `claim` when the request has ended. */
-export async function endingClaim<T>(claim: FlowClaim, request: () => Promise<T>): Promise<T> {
-  try {
-    return await request();
-  } finally {
-    claim.end();
-  }
 }

@@ -74,6 +74,8 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   /** Resolves when the fenced writes that wait for a schema have been sent or have failed. Null if there are none. */
   unsentWrites: Promise<void> | null = null;
   loss: LockLoss | null = null;
+  /** True once the client has warned that a call from the holder seems to wait for this lock. */
+  hasWarned = false;
   /** The lock's index in the `Bag` of its partition's held locks, or -1 if it is not in the bag. */
   place = -1;
   // These fields are created lazily, because most locks never get a listener.
@@ -195,6 +197,7 @@ export class HeldLocks {
     bag.add(held);
     this.#size += 1;
     if (held.flow !== null) held.flow.heldCount += 1;
+    if (held.flow?.held.has(held.keyText) === false) held.flow.held.set(held.keyText, held);
     this.#index(held);
   }
 
@@ -203,6 +206,7 @@ export class HeldLocks {
     if (!this.#bags[held.partition]?.delete(held)) return;
     this.#size -= 1;
     if (held.flow !== null) held.flow.heldCount -= 1;
+    if (held.flow?.held.get(held.keyText) === held) held.flow.held.delete(held.keyText);
     this.#unindex(held);
   }
 

@@ -12,7 +12,6 @@ import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { LockSettings } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
-import type { HeldLock } from './held-lock.ts';
 import type { Lock, LockHost, ReleaseOptions } from './lock.ts';
 
 /** The release options of a lock group. There is no `value` option, because a value belongs to a single key. */
@@ -21,7 +20,7 @@ type GroupReleaseOptions = Pick<ReleaseOptions, 'confirm'>;
 const releaseTable: OptionTable<GroupReleaseOptions> = new OptionTable('release of several locks', { confirm: flag });
 
 /**
- * Several locks that were acquired together by passing a list of keys to `lock`, `tryLock` or `withLock`. A group
+ * Several locks that were acquired together by passing a list of keys to `lock` or `tryLock`. A group
  * cannot be used as a `fence`: fence each write with one of its `locks`.
  * @example
  * ```ts
@@ -71,10 +70,10 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
     return this.#loss.signal;
   }
 
-  /** @internal Returns the grant for the key with this `keyText`, unless its handle has been released. */
-  grantOf(name: string): HeldLock | null {
+  /** @internal Returns the handle for the key with this `keyText`. */
+  handleOf(name: string): Lock<V, Input> | null {
     this.#byKey ??= new Map(this.locks.map((lock) => [lock.grant.keyText, lock]));
-    return this.#byKey.get(name)?.grantOf(name) ?? null;
+    return this.#byKey.get(name) ?? null;
   }
 
   /** True until any lock of the group is released or lost. */

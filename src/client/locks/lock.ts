@@ -89,7 +89,7 @@ const releaseTable: OptionTable<ReleaseOptions<unknown>> = new OptionTable('rele
 });
 
 /**
- * A granted lock, as returned by `lock` and `tryLock` or passed to the body of `withLock`.
+ * A granted lock, as returned by `lock` and `tryLock` or passed to the callback of `lock`.
  *
  * The lock is backed by a lease and can be lost at any time, for example if the process pauses or the network fails.
  * Use `signal` and `assertHeld()` to stop work early, and fence every write: use `lock.put()`, pass the lock as the
@@ -119,6 +119,10 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
    * the unavailable durable store lacked the key's last change (S11).
    */
   #content: Content | KeyvalError | null;
+  /** For the handle of a callback that re-entered the lock, the enclosing handle and the end of its turn (L23). */
+  #turn: { readonly parent: Lock<unknown>; end(hasEnded: true): void } | null = null;
+  /** @internal Resolves when the next callback may re-enter this handle, with true if the previous one has ended. */
+  lastTurn: Promise<true | undefined> | null = null;
 
   /** @internal Applications get locks from `Client.lock`. */
   constructor(host: LockHost<V, Input>, held: HeldLock, content: Content | KeyvalError | null) {
@@ -132,9 +136,27 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     return this.#held;
   }
 
-  /** @internal Returns the grant if it is for the key with this `keyText` and this handle has not released it. */
-  grantOf(name: string): HeldLock | null {
-    return !this.#released && this.#held.keyText === name ? this.#held : null;
+  /** @internal Returns this handle if it is for the key with this `keyText`. */
+  handleOf(name: string): Lock<V, Input> | null {
+    return this.#held.keyText === name ? this : null;
+  }
+
+  /** @internal Returns a promise that resolves when this handle is released or disposed. */
+  startTurn(parent: Lock<unknown>): Promise<true> {
+    return new Promise((end) => {
+      this.#turn = { parent, end };
+    });
+  }
+
+  /** @internal Returns true if this handle has re-entered `outer`, directly or through other handles. */
+  isInside(outer: Lock<unknown>): boolean {
+    return this.#turn !== null && (this.#turn.parent === outer || this.#turn.parent.isInside(outer));
+  }
+
+  /** @internal Sets the value that was read after the grant. */
+  withContent(content: Content | KeyvalError): this {
+    this.#content = content;
+    return this;
   }
 
   /** @internal The session that holds the lock. */
@@ -464,6 +486,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   #releaseHandle(options: ReleaseOptions<Input>): Promise<void> | undefined {
     const held = this.#held;
     this.#onRelease?.(true);
+    this.#turn?.end(true);
     this.#released = true;
     held.handles -= 1;
     if (held.handles > 0) return undefined;
@@ -506,6 +529,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   /** Releases the lock at the end of an `await using` block. Does nothing if the lock was already released or lost. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#storing?.catch(() => undefined); // If a release that stores a value fails, the lock may still be held.
+    this.#turn?.end(true);
     const releasing = this.held ? this.#releaseHandle(NO_OPTIONS) : undefined;
     if (releasing !== undefined) await releasing;
   }

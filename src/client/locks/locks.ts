@@ -25,10 +25,11 @@ import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { Operation } from '../requests/operation.ts';
 import { NO_SEQUENCE } from '../requests/session.ts';
 import { Conversions, isUnstored, UNREAD } from './conversions.ts';
-import type { Flow, Flows } from './flows.ts';
+import type { Flows } from './flows.ts';
 import { HeldLock, HeldLocks, LockExpiries, type LossCause } from './held-lock.ts';
 import { notifyAll } from './listeners.ts';
 import { isHeldAfter, Lock, type LockHost } from './lock.ts';
+import type { LockCall } from './lock-call.ts';
 import { LockRequests } from './lock-requests.ts';
 import { Releases } from './releases.ts';
 
@@ -108,14 +109,15 @@ export class Locks<V> implements LockHost<V> {
   }
 
   /**
-   * Acquires a lock on behalf of `flow`, or re-enters it if the caller already holds it.
+   * @internal Acquires a lock, or re-enters it if `call` may. Without a call, the lock belongs to no flow.
    * @throws KeyvalError KV_LOCK_BUSY, KV_ABORTED, KV_NO_QUORUM, KV_UNREACHABLE, KV_AMBIGUOUS, KV_DEADLOCK or
    *   KV_LOCK_LOST, among others.
    */
-  async acquire(key: Key, settings: LockSettings, flow: Flow | null): Promise<Lock<V>> {
+  async acquire(key: Key, settings: LockSettings, call: LockCall<V> | null): Promise<Lock<V>> {
+    const outer = call?.findOuter(key, settings.mode);
+    if (call && outer) return (outer.grant.owner as Locks<V>).#reenter(outer, settings, call);
     if (this.#isClosing) throw closedError();
-    const again = this.flows.findReentrant(key, settings.mode);
-    if (again?.owner.leaseHolds(again)) return (again.owner as Locks<V>).#reenter(again, settings);
+    const flow = call?.claim?.flow ?? null;
     const suspicions = this.#breakSuspicions;
     const { grant, operation } = await this.#requests.acquire(key, settings, flow?.tag ?? 0);
     if (this.#isClosing) throw closedError(); // Closing the session releases the lock.
@@ -128,8 +130,8 @@ export class Locks<V> implements LockHost<V> {
     if (!settings.renew) held.untilMs = this.#now() + held.leaseMs;
     this.#register(held);
     if (suspicions !== this.#breakSuspicions) this.#verifyHeld(held);
-    if (settings.fetch && grant.content === null) return this.#fetchValue(held, settings, grant.awaitsStore);
-    return new Lock(this, held, grant.content);
+    const lock = new Lock(this, held, grant.content);
+    return settings.fetch && grant.content === null ? this.#fetchValue(lock, settings, grant.awaitsStore) : lock;
   }
 
   /**
@@ -137,10 +139,16 @@ export class Locks<V> implements LockHost<V> {
    * @throws KeyvalError KV_USAGE if the caller requests automatic renewal but the lock was acquired with `renew:
    *   false`.
    */
-  async #reenter(held: HeldLock, settings: LockSettings): Promise<Lock<V>> {
+  async #reenter(outer: Lock<unknown>, settings: LockSettings, call: LockCall<V>): Promise<Lock<V>> {
+    const held = outer.grant;
     if (settings.renew && held.untilMs !== Number.POSITIVE_INFINITY) throw renewMismatchError(held);
     held.handles += 1;
-    return settings.fetch ? this.#fetchValue(held, settings, false) : new Lock(this, held, null);
+    const lock = new Lock<V>(this, held, null);
+    await call.takeTurn(outer, lock, settings.signal).catch(async (error) => {
+      await lock[Symbol.asyncDispose]();
+      throw error;
+    });
+    return settings.fetch ? this.#fetchValue(lock, settings, false) : lock;
   }
 
   /**
@@ -148,19 +156,18 @@ export class Locks<V> implements LockHost<V> {
    * expire or not yet in the durable store, and a re-entry has no grant. If the store is unavailable, the lock is
    * returned without the value (S11).
    */
-  async #fetchValue(held: HeldLock, { timeoutMs, signal }: LockSettings, awaitsStore: boolean): Promise<Lock<V>> {
-    const lock = new Lock(this, held, null);
+  async #fetchValue(lock: Lock<V>, { timeoutMs, signal }: LockSettings, awaitsStore: boolean): Promise<Lock<V>> {
     try {
       const content = await this.#keys.contentOf(
-        held.key,
+        lock.key,
         signal === undefined ? { timeoutMs } : { timeoutMs, signal },
       );
       lock.assertHeld(); // If the lock was lost meanwhile, the next holder may have written this value.
-      return new Lock(this, held, content);
+      return lock.withContent(content);
     } catch (error) {
       // The user may have permission to lock the key but not to read it.
       if ((error as KeyvalError).code === 'KV_FORBIDDEN' && lock.held) return lock;
-      if (isUnstored(error, awaitsStore) && lock.held) return new Lock(this, held, error);
+      if (isUnstored(error, awaitsStore) && lock.held) return lock.withContent(error);
       await lock[Symbol.asyncDispose]();
       throw error;
     }

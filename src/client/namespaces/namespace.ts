@@ -268,11 +268,24 @@ export class Namespace<V = string, Input = V> {
     return scopeSubscription(this.#scope, await this.#host.bytes.subscribe(full));
   }
 
+  /** Runs `body` while holding the lock on a key, and returns its result. */
+  lock<T>(key: Key, body: Body<Lock<V, Input>, T>): Promise<T>;
+  /** Runs `body` while holding the lock on a key, which is acquired with the given options. */
+  lock<T>(key: Key, options: LockOptions | undefined, body: Body<Lock<V, Input>, T>): Promise<T>;
+  /** Runs `body` while holding the locks on several keys, and returns its result. */
+  lock<T>(keys: readonly Key[], body: Body<LockGroup<V, Input>, T>): Promise<T>;
+  /** Runs `body` while holding the locks on several keys, which are acquired with the given options. */
+  lock<T>(keys: readonly Key[], options: LockOptions | undefined, body: Body<LockGroup<V, Input>, T>): Promise<T>;
   /** Acquires the lock on a key. It is the same lock as that of the full key, and can fence writes of any view. */
   lock(key: Key, options?: LockOptions): Promise<Lock<V, Input>>;
   /** Acquires the locks on several keys, either all or none. */
   lock(keys: readonly Key[], options?: LockOptions): Promise<LockGroup<V, Input>>;
-  async lock(wanted: Key | readonly Key[], options?: LockOptions): Promise<Acquired> {
+  async lock(
+    wanted: Key | readonly Key[],
+    options?: LockOptions | Body<never, unknown>,
+    body?: unknown,
+  ): Promise<unknown> {
+    if (typeof options === 'function' || body !== undefined) return this.#runLocked('lock', wanted, [options, body]);
     const [full, adopt] = this.#prepareLocks(wanted);
     return adopt(await this.#host.client.lock(full, options));
   }
@@ -287,20 +300,24 @@ export class Namespace<V = string, Input = V> {
     return acquired && adopt(acquired);
   }
 
-  /** Runs `body` while holding the lock on a key, and returns its result. */
+  /** @deprecated Use `lock` with the same arguments. */
   withLock<T>(key: Key, body: Body<Lock<V, Input>, T>): Promise<T>;
-  /** Runs `body` while holding the lock on a key, which is acquired with the given options. */
+  /** @deprecated Use `lock` with the same arguments. */
   withLock<T>(key: Key, options: LockOptions, body: Body<Lock<V, Input>, T>): Promise<T>;
-  /** Runs `body` while holding the locks on several keys, and returns its result. */
+  /** @deprecated Use `lock` with the same arguments. */
   withLock<T>(keys: readonly Key[], body: Body<LockGroup<V, Input>, T>): Promise<T>;
-  /** Runs `body` while holding the locks on several keys, which are acquired with the given options. */
+  /** @deprecated Use `lock` with the same arguments. */
   withLock<T>(keys: readonly Key[], options: LockOptions, body: Body<LockGroup<V, Input>, T>): Promise<T>;
   async withLock<T>(wanted: Key | readonly Key[], ...rest: unknown[]): Promise<T> {
+    return this.#runLocked('withLock', wanted, rest);
+  }
+
+  #runLocked<T>(method: 'lock' | 'withLock', wanted: Key | readonly Key[], rest: unknown[]): Promise<T> {
     const [full, adopt] = this.#prepareLocks(wanted);
     const [second, third] = rest.map((given) =>
       typeof given === 'function' ? async (acquired: Acquired) => given(await adopt(acquired)) : given,
     );
-    return this.#host.client.withLock(full as Key, second as LockOptions, third as Body<Acquired, T>);
+    return Reflect.apply(this.#host.client[method], this.#host.client, [full, second, third]);
   }
 
   /** Returns the full keys of a lock request, and a function that gives its result this namespace's keys and values. */

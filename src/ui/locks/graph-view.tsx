@@ -74,8 +74,8 @@ function CycleNotice({ graph: { cycles, cycleCount } }: { readonly graph: WaitGr
       {!isCertain && (
         <>
           The clients may not be blocked. Either the waits are very recent, or the locks were requested outside a flow
-          (a callback of <code>withLock</code> or <code>client.flow</code>), where keyval cannot tell whether the task
-          that holds one lock is the task that waits for the next.{' '}
+          (a callback of <code>client.lock</code> or <code>client.flow</code>), where keyval cannot tell whether the
+          task that holds one lock is the task that waits for the next.{' '}
         </>
       )}
       If a cycle persists, open one of its locks and break it.

@@ -1,7 +1,7 @@
 /** L10: tests which flow owns a lock for deadlock detection. A wrong owner would cause false deadlock reports. */
 import test from 'ava';
 import { LockMode } from '../../../src/base/lock-mode.ts';
-import { type FlowClaim, Flows } from '../../../src/client/locks/flows.ts';
+import { Body, type FlowClaim, Flows } from '../../../src/client/locks/flows.ts';
 import { HeldLock } from '../../../src/client/locks/held-lock.ts';
 import { Operation } from '../../../src/client/requests/operation.ts';
 import { LCKK } from '../../../src/protocol/opcode.ts';
@@ -15,13 +15,10 @@ function heldBy(flows: Flows, key: string): HeldLock {
 }
 
 /** Runs the body in a lock context, as `withLock` does. */
-async function section<T>(flows: Flows, body: (turn: FlowClaim) => Promise<T>, ...grants: HeldLock[]): Promise<T> {
+async function section<T>(flows: Flows, body: (turn: FlowClaim) => Promise<T>): Promise<T> {
   const turn = flows.claim() ?? flows.begin();
   try {
-    using below = flows.contextUnder(
-      { grantOf: (name) => grants.find(({ keyText }) => keyText === name) ?? null },
-      turn,
-    );
+    using below = flows.contextUnder({ handleOf: () => null }, turn, true);
     return await below.run(() => body(turn));
   } finally {
     turn.end();
@@ -105,18 +102,14 @@ test("while a nested critical section runs without being awaited, its caller's n
 
 test('when a lock is lost inside a critical section, its `lost` and `abort` listeners cannot re-enter the locks of that section', async (t) => {
   const flows = new Flows(random);
-  const [leader, lost] = [heldBy(flows, 'leader'), heldBy(flows, 'lost')];
+  const lost = heldBy(flows, 'lost');
   const seen: unknown[] = [];
-  const look = (): unknown => seen.push(flows.findReentrant('leader', LockMode.exclusive));
+  const look = (): unknown => seen.push(Body.current);
   lost.lostListeners.add(look);
   lost.signal.addEventListener('abort', look);
-  await section(
-    flows,
-    async () => {
-      t.is(flows.findReentrant('leader', LockMode.exclusive), leader);
-      lost.lose('lease', 'it ran out');
-    },
-    leader,
-  );
+  await section(flows, async () => {
+    t.not(Body.current, null);
+    lost.lose('lease', 'it ran out');
+  });
   t.deepEqual(seen, [null, null]);
 });

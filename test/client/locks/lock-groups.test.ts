@@ -136,7 +136,7 @@ test('L11: a group of 200 locks handles a reentrant request and a check of its s
     await kv.withLock('seat0', () => undefined); // This call builds the index.
     let visits = 0;
     for (const lock of others) {
-      for (const name of ['held', 'signal', 'grantOf', 'assertHeld']) {
+      for (const name of ['held', 'signal', 'handleOf', 'assertHeld']) {
         const get = (): unknown => {
           visits += 1;
           return Reflect.get(Object.getPrototypeOf(lock), name, lock);

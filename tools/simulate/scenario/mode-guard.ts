@@ -109,7 +109,7 @@ const encoder = new TextEncoder();
 export function checkRecordedMode(cluster: SimCluster, key: string, lock: Lock, session: string): void {
   const recorded = recordedMode(cluster, key, lock, session);
   const believed = modeOf(lock.mode);
-  const isSettled = (lock.grantOf(lock.grant.keyText)?.unsettled ?? null) === null;
+  const isSettled = lock.grant.unsettled === null;
   if (recorded === null || (isSettled ? recorded === believed : isDownward(recorded, believed))) return;
   const text = `'${key}' is held in mode ${lock.mode} under ${lock.token}, but recorded in mode ${LOCK_MODE_NAMES[recorded]}`;
   cluster.world.fail('L7', text);

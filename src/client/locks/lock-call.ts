@@ -1,0 +1,188 @@
+/**
+ * Decides how a call of `lock`, `tryLock` or `withLock` relates to the locks that its caller holds (L22, L23). Pools and
+ * queues run one request's callback in the async context of another, so that context is only a hint.
+ */
+import { onAbort } from '../../base/abort-listeners.ts';
+import { isCompatible, isDownward, LockMode } from '../../base/lock-mode.ts';
+import { describeValue } from '../../base/option-table.ts';
+import type { TimerHandle, Timers } from '../../base/ports.ts';
+import { KeyvalError, usage } from '../../errors.ts';
+import { withTimeout } from '../../waiting.ts';
+import type { ClientCore } from '../client-core.ts';
+import { type Key, keyText } from '../input/key-buffer.ts';
+import { formatKey } from '../input/key-in-errors.ts';
+import { type LockOptions, modeName } from '../input/lock-options.ts';
+import { throwIfAborted } from '../requests/aborts.ts';
+import { Body, type FlowClaim } from './flows.ts';
+import type { HeldLock } from './held-lock.ts';
+import { Lock } from './lock.ts';
+import { LockGroup } from './lock-group.ts';
+
+/** How long a call waits for a lock or a turn that its own caller seems to hold, before the client warns. */
+const PATIENCE_MS = 3000;
+
+/** Whether the call returns a handle, is `lock` with a callback, or is `withLock`. */
+export type LockForm = 'handle' | 'callback' | 'withLock';
+
+let hasWarnedOfReentry = false;
+
+/** @internal */
+export class LockCall<V> {
+  readonly #core: ClientCore<V>;
+  readonly #form: LockForm;
+  readonly #context: Body | null = Body.current;
+  readonly #wanted: Key | readonly Key[];
+  readonly #options: LockOptions;
+  /** The call's claim on its flow. It is null for a handle that is acquired outside any flow. */
+  claim: FlowClaim | null;
+  #warning: TimerHandle | null = null;
+
+  /** @throws KeyvalError KV_USAGE, KV_NOT_HELD or KV_LOCK_LOST if the call cannot re-enter `options.within`. */
+  constructor(core: ClientCore<V>, form: LockForm, wanted: Key | readonly Key[], options: LockOptions) {
+    this.#core = core;
+    this.#form = form;
+    this.#wanted = wanted;
+    this.#options = options;
+    if (options.within !== undefined) this.#checkWithin(options.within);
+    this.claim = core.flows.claim() ?? (form === 'handle' ? null : core.flows.begin());
+  }
+
+  get #timers(): Pick<Timers, 'after'> {
+    const { session, ports } = this.#core.dispatcher;
+    return session.pauses.timeouts(ports);
+  }
+
+  #checkWithin(within: unknown): void {
+    if (!(within instanceof Lock || within instanceof LockGroup))
+      throw usage(`within must be a lock or a group of locks, got ${describeValue(within)}`);
+    const keys = [this.#wanted].flat();
+    const locks = keys.flatMap((key) => within.handleOf(keyText(key)) ?? []);
+    if (locks[0]?.grant.flows !== this.#core.flows)
+      throw usage(`within must be this client's lock on ${formatKey(keys[0] ?? '')}; omit it to acquire another lock`);
+    for (const lock of locks) lock.assertHeld();
+  }
+
+  /** Acquires the locks and returns their handle. */
+  async acquire(): Promise<Lock<V> | LockGroup<V>> {
+    try {
+      return await this.#take();
+    } finally {
+      this.#end();
+    }
+  }
+
+  /** Acquires the locks, runs `callback`, releases the locks, and returns the callback's result. */
+  async run<T>(callback: (lock: never) => Promise<T> | T): Promise<T> {
+    const { flows } = this.#core;
+    try {
+      await using lock = await this.#take();
+      this.#warning?.cancel();
+      const isReentrant = this.#form === 'withLock' && this.#options.within === undefined;
+      using body = flows.contextUnder(lock, this.claim as FlowClaim, isReentrant);
+      const result = await body.run(() => callback(lock as never));
+      lock.throwIfLost(); // It is not an error if the callback released the lock itself.
+      return result;
+    } finally {
+      this.#end();
+    }
+  }
+
+  #end(): void {
+    this.#warning?.cancel();
+    this.claim?.end();
+  }
+
+  #take(): Promise<Lock<V> | LockGroup<V>> {
+    if (this.#context !== null) this.#checkSelfWait(this.#context);
+    return this.#core.take(this.#wanted, this.#options, this);
+  }
+
+  /** Moves a call that seems to wait for its own caller to a new flow, so that it is not aborted as a deadlock. */
+  #checkSelfWait(context: Body): void {
+    const { flows, warn } = this.#core;
+    if (this.#form !== 'callback' && context.isTrusted) return;
+    for (const name of [this.#wanted].flat().map(keyText)) {
+      const held = context.locksOn(name, flows)[0]?.grant ?? this.claim?.flow.held.get(name);
+      if (held === undefined || this.#candidates(name).length > 0) continue;
+      this.#end();
+      this.claim = flows.begin();
+      this.#warning = this.#timers.after(PATIENCE_MS, () => {
+        if (held.state === 'held' && !held.hasWarned) warn(selfWaitWarning(held));
+        held.hasWarned = true;
+      });
+      return;
+    }
+  }
+
+  /** Returns the handles through which the call may re-enter the lock on a key, innermost first. */
+  #candidates(name: string): Lock<unknown>[] {
+    const { flows } = this.#core;
+    const given = this.#options.within?.handleOf(name);
+    if (given) return [given];
+    return this.#form === 'callback' ? [] : (this.#context?.locksOn(name, flows, true) ?? []);
+  }
+
+  /**
+   * Returns the handle of the lock on `key` that the call re-enters, or null if it must request the lock.
+   * @throws KeyvalError KV_DEADLOCK if that lock is held in a weaker, conflicting mode.
+   */
+  findOuter(key: Key, mode: number): Lock<unknown> | null {
+    const { within } = this.#options;
+    if (this.#context === null && within === undefined) return null;
+    for (const outer of this.#candidates(keyText(key))) {
+      const held = outer.grant;
+      if (isDownward(held.mode, mode)) {
+        if (within !== undefined) outer.assertHeld();
+        else if (!hasWarnedOfReentry) {
+          hasWarnedOfReentry = true;
+          this.#core.warn(reentryWarning(held));
+        }
+        return outer.held ? outer : null;
+      }
+      if (!isCompatible(held.mode, mode)) throw selfDeadlock(held, mode);
+    }
+    return null;
+  }
+
+  /**
+   * Waits until the callbacks that re-entered `outer` earlier have ended. The call's own turn lasts until `inner` is
+   * released. `waitMs` does not apply, because the caller already holds the lock.
+   */
+  async takeTurn(outer: Lock<unknown>, inner: Lock<unknown>, signal: AbortSignal | undefined): Promise<void> {
+    const held = outer.grant;
+    if (this.#form === 'handle' || held.mode !== LockMode.exclusive) return;
+    // A nested call may name the outermost handle, and must not wait for the turn in which it runs.
+    const enclosing = this.#context?.locksOn(held.keyText, held.flows) ?? [];
+    const parent = enclosing.find((lock) => lock.isInside(outer)) ?? outer;
+    const previous = parent.lastTurn ?? Promise.resolve(true);
+    const ended = inner.startTurn(parent);
+    parent.lastTurn = previous.then(() => withTimeout(ended, { timers: this.#timers, ms: PATIENCE_MS }));
+    const hasEnded = await new Promise((resolve) => {
+      const unlisten = signal && onAbort(signal, () => resolve(false));
+      void previous.then(resolve).then(unlisten);
+    });
+    throwIfAborted(signal);
+    inner.assertHeld();
+    if (!hasEnded) this.#core.warn(longTurnWarning(held));
+  }
+}
+
+function selfWaitWarning({ name }: HeldLock): KeyvalError {
+  const text = `a call has waited ${PATIENCE_MS} ms for the lock on ${name}, which its own caller seems to hold; pass the lock to that code as an argument, or re-enter it with { within: lock }; if the call belongs to an unrelated request, wrap it in kv.flow()`;
+  return usage(text);
+}
+
+function reentryWarning({ name }: HeldLock): KeyvalError {
+  const text = `a call re-entered the lock on ${name} because it runs in the async context of a withLock callback, as an unrelated request can after using a pool or a queue; replace withLock with kv.lock(key, callback), and re-enter with { within: lock }`;
+  return usage(text);
+}
+
+function longTurnWarning({ name }: HeldLock): KeyvalError {
+  const text = `two callbacks that re-entered the lock on ${name} now run concurrently, because the first has run for ${PATIENCE_MS} ms and may be waiting for the second; await one before you start the next`;
+  return usage(text);
+}
+
+function selfDeadlock({ name, mode }: HeldLock, wanted: number): KeyvalError {
+  const text = `this flow holds ${name} in mode ${modeName(mode)} and would wait for itself to acquire it in mode ${modeName(wanted)}; call convert() on the held lock instead`;
+  return new KeyvalError('KV_DEADLOCK', text);
+}
