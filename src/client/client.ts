@@ -539,7 +539,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * `timeoutMs`, a transaction waits for its turn for as long as those before it keep committing.
    * `timeoutMs` limits each request, and also the time in which further runs may start. It does not interrupt `body`,
    * but `signal` does end the call while `body` runs. If `body` throws, nothing is written and the error is rethrown.
-   * @throws KeyvalError KV_CONFLICT if no run succeeded before the timeout; otherwise the errors of `atomic`.
+   * @throws KeyvalError KV_CONFLICT if no run succeeded before the timeout; KV_USAGE if three runs in a row change a key
+   *   that they have read through the client instead of `tx`; otherwise the errors of `atomic`.
    * @example
    * ```ts
    * await kv.transaction(async (tx) => {
@@ -959,7 +960,10 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   /** Returns a view of the keys that start with `prefix`, with the client's codec. */
   namespace<T = V>(prefix: Key, options?: NamespaceOptions<T>): Namespace<Stated<T>>;
   namespace(prefix: Key, options?: NamespaceOptions): Namespace<unknown, never> {
-    return new Namespace(this.namespaceHost, new Scope('', this.#core.settings.codec, null).within(prefix, options));
+    return new Namespace(
+      this.namespaceHost,
+      new Scope('', this.#core.settings.codec, null, this.#core.warn).within(prefix, options),
+    );
   }
 
   /**

@@ -5,8 +5,6 @@ import { anything, describeValue, flag, type Kinds, number, OptionTable, text } 
 import { type KeyvalError, usage } from '../../errors.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { LABEL_BYTES_MAX } from '../../protocol/write.ts';
-import type { Lock } from '../locks/lock.ts';
-import type { LockGroup } from '../locks/lock-group.ts';
 import { type RequestOptions, requestKinds } from './request-options.ts';
 
 const modes: {
@@ -105,10 +103,13 @@ export interface LockOptions extends ConvertOptions {
    */
   readonly label?: string;
   /**
-   * A lock or group that the caller holds on the key. The call re-enters it, in the same or a weaker mode, instead of
+   * A `Lock` or `LockGroup` that the caller holds on the key. The call re-enters it, in the same or a weaker mode, instead of
    * waiting for it. Of several keys, it must cover at least one, and the others are acquired as usual.
    */
-  readonly within?: Lock<unknown> | LockGroup<unknown> | undefined;
+  readonly within?:
+    | { readonly mode: FullLockModeName; readonly held: boolean }
+    | { readonly locks: readonly unknown[] }
+    | undefined;
 }
 
 const convertKinds: Kinds<ConvertOptions> = { ...requestKinds, waitMs: number, fetch: flag };

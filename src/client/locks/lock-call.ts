@@ -7,7 +7,6 @@ import { isCompatible, isDownward, LockMode } from '../../base/lock-mode.ts';
 import { describeValue } from '../../base/option-table.ts';
 import type { TimerHandle, Timers } from '../../base/ports.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { withTimeout } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -117,7 +116,7 @@ export class LockCall<V> {
   /** Returns the handles through which the call may re-enter the lock on a key, innermost first. */
   #candidates(name: string): Lock<unknown>[] {
     const { flows } = this.#core;
-    const given = this.#options.within?.handleOf(name);
+    const given = (this.#options.within as Lock<V> | LockGroup<V> | undefined)?.handleOf(name);
     if (given) return [given];
     return this.#form === 'callback' ? [] : (this.#context?.locksOn(name, flows, true) ?? []);
   }
@@ -154,12 +153,9 @@ export class LockCall<V> {
     // A nested call may name the outermost handle, and must not wait for the turn in which it runs.
     const enclosing = this.#context?.locksOn(held.keyText, held.flows) ?? [];
     const parent = enclosing.find((lock) => lock.isInside(outer)) ?? outer;
-    const previous = parent.lastTurn ?? Promise.resolve(true);
-    const ended = inner.startTurn(parent);
-    parent.lastTurn = previous.then(() => withTimeout(ended, { timers: this.#timers, ms: PATIENCE_MS }));
     const hasEnded = await new Promise((resolve) => {
       const unlisten = signal && onAbort(signal, () => resolve(false));
-      void previous.then(resolve).then(unlisten);
+      void inner.awaitTurn(parent, { timers: this.#timers, ms: PATIENCE_MS }).then(resolve).then(unlisten);
     });
     throwIfAborted(signal);
     inner.assertHeld();

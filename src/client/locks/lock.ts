@@ -2,9 +2,12 @@
  * The public `Lock` handle, which provides the fencing token, a signal that aborts on loss, and fenced access to the
  * lock's key.
  */
+
 import { LockMode, mayWrite } from '../../base/lock-mode.ts';
 import { anything, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
+import type { Timers } from '../../base/ports.ts';
 import { KeyvalError, usage } from '../../errors.ts';
+import { withTimeout } from '../../waiting.ts';
 import type { ClientView } from '../client.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import { defineInspect } from '../input/inspect.ts';
@@ -121,8 +124,8 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   #content: Content | KeyvalError | null;
   /** For the handle of a callback that re-entered the lock, the enclosing handle and the end of its turn (L23). */
   #turn: { readonly parent: Lock<unknown>; end(hasEnded: true): void } | null = null;
-  /** @internal Resolves when the next callback may re-enter this handle, with true if the previous one has ended. */
-  lastTurn: Promise<true | undefined> | null = null;
+  /** Resolves when the next callback may re-enter this handle, with true if the previous one has ended. */
+  #lastTurn: Promise<true | undefined> | null = null;
 
   /** @internal Applications get locks from `Client.lock`. */
   constructor(host: LockHost<V, Input>, held: HeldLock, content: Content | KeyvalError | null) {
@@ -141,11 +144,16 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     return this.#held.keyText === name ? this : null;
   }
 
-  /** @internal Returns a promise that resolves when this handle is released or disposed. */
-  startTurn(parent: Lock<unknown>): Promise<true> {
-    return new Promise((end) => {
-      this.#turn = { parent, end };
-    });
+  /**
+   * @internal Waits for this handle's turn among those that re-enter `parent`. A turn lasts until its handle is released,
+   * but at most `limit.ms`. Resolves with true unless the previous turn has reached that limit.
+   */
+  awaitTurn(parent: Lock<unknown>, limit: { timers: Pick<Timers, 'after'>; ms: number }): Promise<true | undefined> {
+    const previous = parent.#lastTurn ?? Promise.resolve(true as const);
+    const { promise: ended, resolve: end } = Promise.withResolvers<true>();
+    this.#turn = { parent, end };
+    parent.#lastTurn = previous.then(() => withTimeout(ended, limit));
+    return previous;
   }
 
   /** @internal Returns true if this handle has re-entered `outer`, directly or through other handles. */

@@ -36,7 +36,7 @@ import type { Transaction } from '../transactions/transaction.ts';
 import type { Mirror } from '../watch/mirror.ts';
 import { messageOf, type SubscribeOptions, type Subscription, type SubscriptionUpdate } from '../watch/subscription.ts';
 import type { MirrorOptions, WatchOptions, WatchUpdate } from '../watch/updates.ts';
-import { mirrorWatchOptions, validationOf, type Watch } from '../watch/watch.ts';
+import { mirrorWatchOptions, type Watch } from '../watch/watch.ts';
 import { runScopedAtomic } from './atomic.ts';
 import { limitValidation, type NamespaceHost, readValue, writeValue } from './host.ts';
 import type { Schema } from './schema.ts';
@@ -340,7 +340,6 @@ async function* scopeEntries<V>(
 
 /** @internal Converts a watch of bytes in place, before it is read. */
 function scopeWatch<V>(scope: Scope<V>, watch: Watch<unknown>): Watch<V> {
-  watch.validate = scope.schema === null ? validationOf(scope.codec) : (key, value) => scope.decode(key, value);
   watch.convertWith(async (update: WatchUpdate<Uint8Array>) => {
     if (update.type !== 'changes') return update;
     return { ...update, events: await Promise.all(update.events.map((event) => scope.present(event))) };
