@@ -5,7 +5,7 @@
  */
 import { Worker } from 'node:worker_threads';
 import { KeyvalError } from '../../errors.ts';
-import { runWithoutContext } from '../async-context.ts';
+import { runWithoutContext } from '../connection/async-context.ts';
 import { program } from './program.ts';
 import type { LockBrokenNotice, RenewalCommand, RenewalEnd, RenewalHost, RenewalWork } from './work.ts';
 

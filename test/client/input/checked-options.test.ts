@@ -117,7 +117,7 @@ test('methods of a lock or lock group reject invalid options, and the locks stay
     [
       // @ts-expect-error lock.put is always fenced by its own lock
       () => lock.put('v', { fence: lock }),
-      "lock.put: unknown option 'fence'; valid options: timeoutMs, signal, ifRevision, ttlMs, ifAbsent, ephemeral",
+      "lock.put: unknown option 'fence'; valid options: timeoutMs, signal, failFast, ifRevision, ttlMs, ifAbsent, ephemeral",
     ],
     [() => one.delete({ ifRevison: 5n }), "lock.delete: unknown option 'ifRevison'; did you mean ifRevision?"],
     [() => one.on('lost'), 'listener must be a function, got undefined'],

@@ -3,8 +3,8 @@
  * `AsyncLocalStorage` stores of the request that creates it. It would retain them, and show them to unrelated callbacks.
  */
 import { AsyncResource } from 'node:async_hooks';
-import type { ClientPorts } from './connection/node-link.ts';
-import type { Codec } from './input/codecs.ts';
+import type { Codec } from '../input/codecs.ts';
+import type { ClientPorts } from './node-link.ts';
 
 const root = new AsyncResource('keyval');
 // This module may itself be loaded during a request, and Node.js has no public way to create an empty context.
