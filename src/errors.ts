@@ -269,6 +269,88 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
   ),
 };
 
+/** @internal A fact about a class of errors, on which keyval bases a decision. */
+export type Trait =
+  /** The client sends the request again until its deadline. */
+  | 'retried'
+  /** The cluster did not serve the call, or did not renew its lock, in time. */
+  | 'unavailable'
+  /** A failover, a network failure or the loss of a lock explains the error, so recipes outlast it. */
+  | 'outage'
+  /** The cause may pass, so an idempotent step is worth repeating. */
+  | 'transient'
+  /** The request ended without a reply, so a node may have executed it. */
+  | 'unanswered'
+  /** The node did not execute the request, but another node may. */
+  | 'declined'
+  /** The error is the committed outcome of a write. It is definite even if an earlier attempt got no reply (R24). */
+  | 'committed';
+
+const classes = {
+  unreachable: ['transient', 'outage', 'unavailable', 'retried', 'unanswered'],
+  declined: ['transient', 'outage', 'unavailable', 'retried', 'declined'],
+  unserved: ['transient', 'outage', 'unavailable', 'retried'],
+  timeout: ['transient', 'outage', 'unavailable', 'unanswered'],
+  interrupted: ['transient', 'outage', 'unavailable'],
+  lagging: ['transient', 'outage'],
+  // An operator may have to free memory, so a full node is reported instead of being outlasted silently.
+  full: ['transient'],
+  // A recipe recovers from these two with a new connection or lock. Repeating only the step does not help.
+  garbled: ['outage', 'unanswered'],
+  fenced: ['outage', 'committed'],
+  cancelled: ['unanswered'],
+  decided: ['committed'],
+  permanent: [],
+} as const;
+
+/** The class of every code. Code that handles a kind of failure calls `hasTrait` instead of listing codes. */
+const classOf: Readonly<Record<Code, readonly Trait[]>> = {
+  KV_USAGE: classes.permanent,
+  KV_BAD_FRAME: classes.garbled,
+  KV_UNKNOWN_OPCODE: classes.permanent,
+  KV_BAD_REQUEST: classes.permanent,
+  KV_BAD_KEY: classes.permanent,
+  KV_TOO_LARGE: classes.permanent,
+  KV_VERSION: classes.permanent,
+  KV_WRONG_CLUSTER: classes.permanent,
+  KV_UNAUTHORIZED: classes.permanent,
+  KV_CONFIG_MISMATCH: classes.permanent,
+  KV_RESTARTED: classes.permanent,
+  KV_UNREACHABLE: classes.unreachable,
+  KV_NO_QUORUM: classes.unserved,
+  KV_AMBIGUOUS: classes.interrupted,
+  KV_DEADLINE: classes.timeout,
+  KV_ABORTED: classes.cancelled,
+  KV_OVERLOADED: classes.unserved,
+  KV_OUT_OF_MEMORY: classes.full,
+  KV_NOT_FOUND: classes.permanent,
+  KV_CONFLICT: classes.decided,
+  KV_NOT_INTEGER: classes.decided,
+  KV_LOCK_BUSY: classes.decided,
+  KV_LOCK_LOST: classes.interrupted,
+  KV_NOT_HELD: classes.decided,
+  KV_NO_SESSION: classes.interrupted,
+  KV_MOVED: classes.declined,
+  KV_STOPPING: classes.declined,
+  KV_CLOSED: classes.cancelled,
+  KV_ADDRESS_IN_USE: classes.permanent,
+  KV_INTERNAL: classes.permanent,
+  KV_STATE: classes.permanent,
+  KV_FENCED: classes.fenced,
+  KV_FENCE_PARTITION: classes.permanent,
+  KV_DEADLOCK: classes.decided,
+  KV_STORE: classes.permanent,
+  KV_FORBIDDEN: classes.permanent,
+  KV_TLS: classes.permanent,
+  KV_CROSS_PARTITION: classes.permanent,
+  KV_LAGGING: classes.lagging,
+};
+
+/** @internal Returns true if the class of `code` has `trait`. A code from outside this release of keyval has none. */
+export function hasTrait(code: Code, trait: Trait): boolean {
+  return classOf[code]?.includes(trait) === true;
+}
+
 const byWire: (Code | undefined)[] = [];
 for (const [code, info] of Object.entries(codes)) byWire[info.wire] = code as Code;
 
@@ -353,6 +435,16 @@ export class KeyvalError extends Error {
    * involves only one lock.
    */
   readonly cycle: readonly DeadlockStep[] | undefined;
+
+  /** @internal Accepts the errors of other copies of keyval too, because several bundles can share one client. */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    // biome-ignore lint/complexity/noThisInStatic: subclasses inherit this method, and must match only their own errors.
+    const { prototype } = this;
+    if (Object.prototype.isPrototypeOf.call(prototype, value as object)) return true;
+    return (
+      prototype === KeyvalError.prototype && value instanceof Error && value.name === 'KeyvalError' && 'toJSON' in value
+    );
+  }
 
   /** Creates an error. `retryable`, `exitCode` and the default `outcome` are derived from `code`. */
   constructor(code: Code, message: string, options: KeyvalErrorOptions = {}) {

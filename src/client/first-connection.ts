@@ -4,6 +4,7 @@ import type { Client } from './client.ts';
 import type { StatusEvent } from './events.ts';
 import { CONNECT_TIMEOUT_MS, type ConnectOptions } from './input/options.ts';
 import { OUTAGE_MS } from './requests/availability.ts';
+import { toPublicError } from './requests/error-classification.ts';
 
 const CHECK_MS = 10;
 
@@ -61,5 +62,5 @@ export async function waitForFirstConnection<V>(
   });
   if (error === null) return;
   await client.close();
-  throw error;
+  throw toPublicError(error);
 }

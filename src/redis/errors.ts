@@ -27,6 +27,7 @@ export function replyOfError(error: unknown): ReplyError | null {
   const { code, outcome, cause } = error;
   const problem = bytesOfText(error.message);
   if (outcome === 'unknown') return new OutageError(true, problem);
+  // The gateway closes its clients only when the node stops.
   // A conflict with a cause is a transaction that other writers have defeated until its timeout.
   const isOutage = isUnavailable(error) || code === 'KV_CLOSED' || (code === 'KV_CONFLICT' && cause !== undefined);
   return isOutage ? new OutageError(false, problem) : new ReplyError(`${PREFIXES[code] ?? 'ERR'} ${problem}`);

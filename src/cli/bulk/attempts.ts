@@ -2,7 +2,7 @@
  * The retry loop of imports, exports, backups and restores. Transient errors are retried until `--retry-for` has
  * elapsed without progress.
  */
-import { type Code, codes, hasReason, KeyvalError } from '../../errors.ts';
+import { type Code, hasReason, hasTrait, KeyvalError } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { Backoff } from '../../waiting.ts';
 import type { Values } from '../shared/values.ts';
@@ -35,7 +35,7 @@ export function retryLimitsOf(values: Values): Omit<LoaderOptions, 'signal'> {
  * Returns true if an error is worth retrying. That includes an unknown outcome, because storing a row is idempotent.
  */
 export function isTransient(code: Code): boolean {
-  return codes[code].retryable || code === 'KV_AMBIGUOUS';
+  return hasTrait(code, 'transient');
 }
 
 /**

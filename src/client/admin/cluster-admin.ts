@@ -459,8 +459,8 @@ export class ClusterAdmin {
    */
   async #requestAny<T>(first: NodeLink, request: ClusterRequest): Promise<NodeReply<T>> {
     const over = new AbortController();
-    const { deadlineMs, signal } = this.#bounds();
-    const bounds = { deadlineMs, signal: combineSignals(signal, over.signal) };
+    const { signal, ...limits } = this.#bounds();
+    const bounds = { ...limits, signal: combineSignals(signal, over.signal) };
     const { promise, resolve, reject } = Promise.withResolvers<NodeReply<T>>();
     const query = async (by: NodeLink): Promise<void> =>
       resolve({ by, answer: await this.#request<T>(by, request, bounds) });

@@ -62,7 +62,7 @@ async function requestNewest(dispatcher: Dispatcher, partition: number, bounds: 
   const [first, ...others] = connected.length > 0 ? connected : known;
   const request: ClusterRequest = { command: 'partitions', from: partition, limit: 1 };
   const finished = new AbortController();
-  const shared = { deadlineMs: bounds.deadlineMs, signal: combineSignals(bounds.signal, finished.signal) };
+  const shared = { ...bounds, signal: combineSignals(bounds.signal, finished.signal) };
   const knownVersion = router.version;
   const outdated: PartitionsAnswer[] = [];
   const query = async (link: NodeLink): Promise<PartitionsAnswer> => {

@@ -10,6 +10,7 @@ import type { NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import { nodesOf } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
+import { PUBLIC_CODES } from '../requests/error-classification.ts';
 import { Operation } from '../requests/operation.ts';
 
 export type { LoadFailure, LoadResult } from '../../protocol/load-codec.ts';
@@ -47,7 +48,9 @@ export class BulkLoader {
       const text = `the chunk has ${lines.length} bytes, but the maximum is ${LOAD_BYTES_MAX}; split it between lines, and write any larger row with put`;
       throw new KeyvalError('KV_TOO_LARGE', text);
     }
-    return decodeLoaded(await this.#send(encodeLoad(TIME_PLACEHOLDER_MS, lines), deadlineMs, listen));
+    const result = decodeLoaded(await this.#send(encodeLoad(TIME_PLACEHOLDER_MS, lines), deadlineMs, listen));
+    const failures = result.failures.map((row) => ({ ...row, code: PUBLIC_CODES[row.code] ?? row.code }));
+    return { ...result, failures };
   }
 
   #send(body: Uint8Array, deadlineMs: number, listen: (operation: Operation) => boolean): Promise<Uint8Array> {

@@ -124,7 +124,7 @@ function requestPage(
   partition: number,
   snapshot: number,
   flags: number,
-  { pageRows = 0, prefix = '' }: ExportOptions,
+  { pageRows = 0, prefix = '', failFast: failsFast }: ExportOptions,
   deadlineMs: number,
 ): Promise<PageReply> {
   const prefixBytes = bytesOfPrefix(prefix);
@@ -136,7 +136,7 @@ function requestPage(
   writeU32(body, codec.EXPORT_ROWS_MAX, pageRows);
   writeU16(body, codec.EXPORT_PREFIX_LENGTH, prefixBytes.length);
   body.set(prefixBytes, codec.EXPORT_PREFIX);
-  return requestBody(dispatcher, { opcode: XPRT, body, partition, deadlineMs, shape: Shape.page });
+  return requestBody(dispatcher, { opcode: XPRT, body, partition, deadlineMs, failsFast, shape: Shape.page });
 }
 
 /**

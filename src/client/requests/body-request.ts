@@ -2,7 +2,7 @@
  * Sends requests that have no key and whose body is already encoded, either to a partition's primary or to a specific
  * node.
  */
-import { type Code, KeyvalError } from '../../errors.ts';
+import { hasTrait, KeyvalError } from '../../errors.ts';
 import { CLUS } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
@@ -17,6 +17,8 @@ export interface Bounds {
   /** The deadline on the monotonic clock, in milliseconds. */
   readonly deadlineMs: number;
   readonly signal?: AbortSignal | undefined;
+  /** See `Operation.failsFast`. By default, the client's `failFast` option decides. */
+  readonly failsFast?: boolean | undefined;
 }
 
 /** The partition number of a request that is addressed to a node rather than to a partition. */
@@ -34,8 +36,6 @@ export interface BodyRequest extends Bounds {
   readonly shape?: number;
   /** If true, KV_NO_QUORUM fails the request immediately. By default, the request is retried until its deadline. */
   readonly once?: boolean;
-  /** See `Operation.failsFast`. By default, the client's `failFast` option decides. */
-  readonly failsFast?: boolean;
   /**
    * True if the request changes state. Once sent, it may take effect even if no reply arrives, so an abort, timeout or
    * lost connection is reported as KV_AMBIGUOUS (R24).
@@ -43,13 +43,10 @@ export interface BodyRequest extends Bounds {
   readonly changes?: boolean;
 }
 
-/** The error codes of requests that ended without a reply from a node. */
-const UNANSWERED: ReadonlySet<Code> = new Set(['KV_ABORTED', 'KV_DEADLINE', 'KV_UNREACHABLE', 'KV_CLOSED']);
-
 export function requestBody<T = Uint8Array>(dispatcher: Dispatcher, request: BodyRequest): Promise<T> {
   return new Promise<unknown>((resolve, reject) => {
     const fail = (error: KeyvalError): void => {
-      const isUnknown = request.changes === true && operation.attempts > 0 && UNANSWERED.has(error.code);
+      const isUnknown = request.changes === true && operation.attempts > 0 && hasTrait(error.code, 'unanswered');
       reject(isUnknown ? ambiguous(operation, `${error.message}, after it had been sent`) : error);
     };
     const operation = new Operation(request.opcode, request.key ?? '', null, request.deadlineMs, resolve, fail);
@@ -58,7 +55,7 @@ export function requestBody<T = Uint8Array>(dispatcher: Dispatcher, request: Bod
     operation.shape = request.shape ?? Shape.raw;
     operation.body = request.body;
     operation.once = request.once ?? false;
-    operation.failsFast = request.failsFast ?? false;
+    operation.failsFast = request.failsFast;
     if (request.signal !== undefined && !listen(dispatcher, operation, request.signal)) return;
     dispatcher.submit(operation);
   }) as Promise<T>;

@@ -212,7 +212,8 @@ export class Dispatcher implements LinkOwner {
   submit(operation: Operation): void {
     this.#endings.active += 1;
     if (this.closed) return this.#endings.abandon(operation);
-    if (this.failsFast && mayFailFast(operation)) operation.failsFast = true;
+    operation.failsFast = (operation.failsFast ?? this.failsFast) && mayFailFast(operation);
+    if (operation.failsFast) this.availability.monitor();
     this.#deadlines.watch();
     if (this.order.sweeps.isActive) this.order.sweepKeysOf(operation);
     this.#sender.attempt(operation, true);

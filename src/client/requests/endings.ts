@@ -5,7 +5,7 @@ import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { withKeyInMessage } from '../input/key-in-errors.ts';
 import type { CallOrder } from '../order/call-order.ts';
-import { ambiguous, leavesWriteInDoubt } from './error-classification.ts';
+import { ambiguous, isHandledByCaller, leavesWriteInDoubt, toPublicError } from './error-classification.ts';
 import type { Operation } from './operation.ts';
 import { type Attachment, NO_SEQUENCE, type Session } from './session.ts';
 import type { Waiting } from './waiting.ts';
@@ -42,7 +42,8 @@ export class Endings {
 
   /** Fails the request with `reason`, or with KV_AMBIGUOUS if an earlier attempt may still take effect (R24). */
   reject(operation: Operation, reason: KeyvalError): void {
-    const error = leavesWriteInDoubt(operation, reason) ? ambiguous(operation, reason.message) : reason;
+    const reported = isHandledByCaller(operation, reason) ? reason : toPublicError(reason);
+    const error = leavesWriteInDoubt(operation, reason) ? ambiguous(operation, reason.message) : reported;
     if (error.outcome === 'unknown' && this.#session.ordersAmbiguousWrites)
       this.#attachmentOf(operation)?.holdWritesBehind(operation.sequence);
     this.forget(operation);

@@ -3,7 +3,7 @@
  * outage explains the error, which recipes and registrations outlast.
  */
 
-import { type Code, KeyvalError } from '../../errors.ts';
+import { type Code, hasTrait, KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
 import { VINE_COMMAND, VineCommand } from '../../protocol/vine-codec.ts';
 import type { BackoffPolicy } from '../../waiting.ts';
@@ -18,13 +18,7 @@ export function ambiguous(operation: Operation, why: string): KeyvalError {
 
 /** Returns true if a request that fails with `code` is retried until its deadline. */
 export function retried(code: Code): boolean {
-  return (
-    code === 'KV_NO_QUORUM' ||
-    code === 'KV_OVERLOADED' ||
-    code === 'KV_STOPPING' ||
-    code === 'KV_UNREACHABLE' ||
-    code === 'KV_MOVED'
-  );
+  return hasTrait(code, 'retried');
 }
 
 /** Returns true if the `failFast` option applies to the request. */
@@ -32,22 +26,24 @@ export function mayFailFast({ row, timeoutMs }: Operation): boolean {
   return row.mayFailFast === 'if-timed' ? timeoutMs !== 0 : row.mayFailFast === 'always';
 }
 
-/**
- * Returns true if `code` reports the committed outcome of a write. Such an error is definite even if an earlier attempt
- * got no reply.
- */
-export function isFinalOutcome(code: Code): boolean {
-  switch (code) {
-    case 'KV_NOT_INTEGER':
-    case 'KV_LOCK_BUSY':
-    case 'KV_DEADLOCK':
-    case 'KV_NOT_HELD':
-    case 'KV_CONFLICT':
-    case 'KV_FENCED':
-      return true;
-    default:
-      return false;
-  }
+/** The codes that only steer the client's retries, each with the documented outage code that an application gets. */
+export const PUBLIC_CODES: Readonly<Partial<Record<Code, Code>>> = {
+  KV_MOVED: 'KV_NO_QUORUM',
+  KV_NO_SESSION: 'KV_NO_QUORUM',
+  KV_STOPPING: 'KV_UNREACHABLE',
+};
+
+/** Returns the error that an application gets when the client stops retrying after `cause`. */
+export function toPublicError(cause: KeyvalError): KeyvalError {
+  const code = PUBLIC_CODES[cause.code];
+  if (code === undefined) return cause;
+  return new KeyvalError(code, `${cause.message}; if a retry fails too, check 'keyval status'`, { cause });
+}
+
+/** Returns true if the code that submitted the request acts on `error`, because it chose the node or the session. */
+export function isHandledByCaller({ row, link, body, isLarge }: Operation, { code }: KeyvalError): boolean {
+  if (row.callerRetries === 'if-rerouted') return true;
+  return code === 'KV_MOVED' ? link !== null && !isLarge : code === 'KV_NO_SESSION' && body !== null;
 }
 
 /**
@@ -56,7 +52,7 @@ export function isFinalOutcome(code: Code): boolean {
  * cancellation (L5).
  */
 export function leavesWriteInDoubt({ opcode, row, unknown }: Operation, { code, outcome }: KeyvalError): boolean {
-  return unknown && outcome === 'not-done' && !isFinalOutcome(code) && row.mutates && opcode !== op.LCKK;
+  return unknown && outcome === 'not-done' && !hasTrait(code, 'committed') && row.mutates && opcode !== op.LCKK;
 }
 
 /** Returns true if an in-flight request can be resent transparently on a new connection to the same node. */
@@ -78,23 +74,8 @@ export const OUTAGE_BACKOFF: BackoffPolicy = { baseMs: 50, capMs: 2000 };
 
 /** Returns true if a failover, a network failure or the loss of a lock explains the error. */
 export function isOutage(error: unknown): boolean {
-  if (!(error instanceof KeyvalError) || error.code === 'KV_LOCK_BUSY' || error.code === 'KV_OUT_OF_MEMORY')
-    return false;
-  return error.retryable || error.outcome === 'unknown' || error.code === 'KV_FENCED';
+  return error instanceof KeyvalError && hasTrait(error.code, 'outage');
 }
-
-/** The codes with which a call fails if the cluster does not serve it, or does not renew its lock, in time. */
-const UNAVAILABLE_CODES: ReadonlySet<Code> = new Set([
-  'KV_UNREACHABLE',
-  'KV_NO_QUORUM',
-  'KV_DEADLINE',
-  'KV_AMBIGUOUS',
-  'KV_MOVED',
-  'KV_STOPPING',
-  'KV_NO_SESSION',
-  'KV_OVERLOADED',
-  'KV_LOCK_LOST',
-]);
 
 /** Returns `error` and the errors that it wraps, as far as they are errors of keyval. */
 export function keyvalErrorsIn(error: unknown): KeyvalError[] {
@@ -109,7 +90,7 @@ export function keyvalErrorsIn(error: unknown): KeyvalError[] {
 }
 
 export function isUnavailable({ code }: KeyvalError): boolean {
-  return UNAVAILABLE_CODES.has(code);
+  return hasTrait(code, 'unavailable');
 }
 
 /** During an outage, failures come in quick succession. At most one in this time is reported as a warning. */

@@ -117,8 +117,8 @@ export class Operation {
   progress: LockProgress | null = null;
   /** If true, KV_NO_QUORUM fails the request instead of causing a retry. */
   once = false;
-  /** If true, the request fails as soon as its partition has been unavailable for longer than a failover takes. */
-  failsFast = false;
+  /** Whether the request fails as soon as its partition has an outage. If undefined, the client's option decides. */
+  failsFast: boolean | undefined = undefined;
   /**
    * The monotonic time after which the request is no longer retried when a node rejects it because the durable store is
    * stalled (S12). Null means no limit; Infinity would cost a heap allocation per request.

@@ -46,7 +46,7 @@ export class Requester<V> {
     const isCustom = ![stringCodec, bufferCodec, jsonCodec].includes(codec);
     const submit = (operation: Operation, signal: AbortSignal | undefined): void => {
       if (operation.opcode === op.GETK) operation.codec = isCustom ? bindCodec(codec) : codec;
-      operation.failsFast = settings.failFast;
+      operation.failsFast ??= settings.failFast;
       core.submit(operation, signal);
     };
     this.target = isView || isCustom ? { submit } : core;
@@ -70,7 +70,7 @@ export class Requester<V> {
     validateOptions(table, options);
     const deadlineMs = this.deadline(options);
     throwIfAborted(options?.signal);
-    return { deadlineMs, signal: options?.signal };
+    return { deadlineMs, signal: options?.signal, failsFast: options?.failFast };
   }
 
   /** Returns the protocol flags for the consistency level of a read. */
@@ -103,6 +103,7 @@ export class Requester<V> {
       operation.sentAtMs = nowMs;
       operation.shape = shape;
       fill(operation);
+      operation.failsFast = options?.failFast;
       this.target.submit(operation, options?.signal);
     }) as Promise<T>;
   }
@@ -116,6 +117,7 @@ export class Requester<V> {
       operation.sentAtMs = nowMs;
       operation.shape = shape;
       operation.flags = options === undefined ? this.#defaultReadFlags : this.readFlags(options);
+      operation.failsFast = options?.failFast;
       this.target.submit(operation, options?.signal);
     }) as Promise<T>;
   }
@@ -135,6 +137,7 @@ export class Requester<V> {
       const operation = new Operation(op.GETK, key, null, deadlineMs, onValue, reject);
       operation.shape = Shape.value;
       operation.flags = flags;
+      operation.failsFast = options?.failFast;
       this.target.submit(operation, options?.signal);
     });
     return keys.length === 0 ? values : promise;

@@ -9,11 +9,11 @@
  * redirect (MOVD) instead.
  */
 
-import { hasReason, KeyvalError } from '../../errors.ts';
+import { hasReason, hasTrait, KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { RequestParts } from './dispatcher.ts';
-import { isFinalOutcome, retried } from './error-classification.ts';
+import { retried } from './error-classification.ts';
 import type { Operation } from './operation.ts';
 import { NO_SEQUENCE } from './session.ts';
 
@@ -41,7 +41,7 @@ export class Retries {
     if (hasReason(error, 'store-stall') && this.#parts.clock.monotonicMs() >= storeWaitUntilMs)
       return endings.reject(operation, error);
     if (retried(error.code) && !(operation.once && error.code === 'KV_NO_QUORUM')) return this.#retryLater(operation);
-    if (operation.unknown && certain && !isFinalOutcome(error.code))
+    if (operation.unknown && certain && !hasTrait(error.code, 'committed'))
       return endings.rejectUnknown(operation, error.message);
     endings.reject(operation, error);
   }

@@ -116,7 +116,8 @@ async function* pagesOf<V>(
 function createReader<V>(requester: Requester<V>, options: ScanOptions, readFlags: number): PageReader<V> {
   const { values = true, pageSize = DEFAULT_PAGE_SIZE, signal } = options;
   const { dispatcher } = requester.core;
-  const { codec, failFast: failsFast } = requester.settings;
+  const { codec } = requester.settings;
+  const failsFast = options.failFast ?? requester.settings.failFast;
   if (!Number.isInteger(pageSize) || pageSize < 1 || pageSize > SCAN_PAGE_ENTRIES_MAX) {
     throw usage(`pageSize must be an integer from 1 to ${SCAN_PAGE_ENTRIES_MAX}, got ${pageSize}`);
   }

@@ -118,7 +118,7 @@ export class StreamedRead<V> implements ValueSink {
 }
 
 function replaced(): KeyvalError {
-  return new KeyvalError('KV_MOVED', 'the read was interrupted, and the key has changed since; read it again');
+  return new KeyvalError('KV_NO_QUORUM', 'the read was interrupted, and the key has changed since; read it again');
 }
 
 // Writes a large value from a stream of chunks. The key is not changed until the last chunk has arrived, and the chunks

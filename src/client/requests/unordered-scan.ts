@@ -112,7 +112,7 @@ export interface Page<Entry> {
 
 /**
  * Yields the entries of a partition page by page. `createSeenKeys` is called only if there is more than one page.
- * @throws KeyvalError KV_MOVED if the scan must restart but has returned too many keys to filter out duplicates.
+ * @throws KeyvalError KV_NO_QUORUM if the scan must restart but has returned too many keys to filter out duplicates.
  */
 export async function* pagesOf<Entry extends { readonly keyBytes: Uint8Array }>(
   partition: number,
@@ -157,7 +157,7 @@ async function pageAt<Entry>(
 
 function tooManySeen(partition: number, seen: number): KeyvalError {
   const text = `partition ${partition} changed its primary, and the scan cannot resume after more than ${seen} keys without returning duplicates; scan again`;
-  return new KeyvalError('KV_MOVED', text);
+  return new KeyvalError('KV_NO_QUORUM', text);
 }
 
 /** The number of slots in the first and in the largest hash table. All tables together take 32 MiB. */

@@ -12,7 +12,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Clock, Timers } from '../../base/ports.ts';
 import { ELECTION_PREFIX } from '../../base/protected-keys.ts';
-import { KeyvalError, usage } from '../../errors.ts';
+import { hasTrait, KeyvalError, usage } from '../../errors.ts';
 import type { ElectionBackend, ElectionListener, ElectionRules, OpenElection } from '../../gossip/vine/backend.ts';
 import { canonicalChoice } from '../../gossip/vine/values.ts';
 import { fromBase64, toBase64 } from '../../protocol/vine-codec.ts';
@@ -105,8 +105,7 @@ export class ClusterElection implements OpenElection {
   }
 
   async #onStepError(error: KeyvalError): Promise<void> {
-    const isTransient =
-      error.retryable || error.outcome === 'unknown' || ['KV_FENCED', 'KV_NO_SESSION'].includes(error.code);
+    const isTransient = isOutage(error) || hasTrait(error.code, 'transient');
     // After an outage, the election's key still reveals the result for as long as it is retained.
     const outlastsDeadline = isOutage(error) || (this.#isDecided && this.#choice !== null);
     const hasTime = this.#leftMs + (outlastsDeadline ? KEPT_MS : 0) > 0;

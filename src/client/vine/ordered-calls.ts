@@ -3,7 +3,7 @@
  * unacknowledged call and all later ones are resent to another node.
  */
 
-import { KeyvalError } from '../../errors.ts';
+import { hasTrait, KeyvalError } from '../../errors.ts';
 import { type VineArguments, VineCommand } from '../../protocol/vine-codec.ts';
 import { delay } from '../../waiting.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
@@ -137,7 +137,7 @@ async function send(node: VineNode, call: Call): Promise<unknown> {
   const { command, key, args, isInDoubt } = call;
   call.isInDoubt = command === VineCommand.set;
   return node.request(command, key, args).catch((error: KeyvalError) => {
-    if (error.code === 'KV_MOVED' || !isNodeLost(error)) call.isInDoubt = isInDoubt;
+    if (!hasTrait(error.code, 'unanswered')) call.isInDoubt = isInDoubt;
     throw error;
   });
 }

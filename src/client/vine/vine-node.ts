@@ -1,6 +1,6 @@
 /** Sends a client's VINE requests to one node, from the initial hello until the client switches to another node. */
 import { GOSSIP_VERSION } from '../../base/versions.ts';
-import { KeyvalError } from '../../errors.ts';
+import { hasTrait, KeyvalError } from '../../errors.ts';
 import { VINE } from '../../protocol/opcode.ts';
 import { encodeVine, type VineArguments, VineCommand, type VineReply } from '../../protocol/vine-codec.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -95,7 +95,7 @@ export class VineNode {
 
 /** Returns true if the error means that the node is unavailable, rather than that it rejected the request itself. */
 export function isNodeLost({ code }: KeyvalError): boolean {
-  return ['KV_MOVED', 'KV_UNREACHABLE', 'KV_DEADLINE', 'KV_ABORTED', 'KV_BAD_FRAME', 'KV_CLOSED'].includes(code);
+  return hasTrait(code, 'unanswered') || hasTrait(code, 'declined');
 }
 
 /**

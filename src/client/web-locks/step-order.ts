@@ -4,7 +4,7 @@
  * starts only when the previous step for the same key has been acknowledged. Steps for different keys run concurrently.
  */
 import type { Clock } from '../../base/ports.ts';
-import { type Code, KeyvalError } from '../../errors.ts';
+import { hasTrait, KeyvalError } from '../../errors.ts';
 
 /**
  * Sends a request, and settles when the cluster has acknowledged it or it has failed. `outage` is null unless an
@@ -24,7 +24,6 @@ interface Scope {
   outage: { readonly error: KeyvalError; readonly atMs: number } | null;
 }
 
-const OUTAGE_CODES: ReadonlySet<Code> = new Set(['KV_DEADLINE', 'KV_UNREACHABLE', 'KV_NO_QUORUM', 'KV_AMBIGUOUS']);
 const FINISHED: Promise<void> = Promise.resolve();
 
 export class StepOrder {
@@ -52,7 +51,8 @@ export class StepOrder {
       step(scope.outage !== null && scope.outage.atMs >= dueMs ? scope.outage.error : null),
     );
     const finish = (error: unknown): void => {
-      if (error instanceof KeyvalError && OUTAGE_CODES.has(error.code))
+      // The loss of one lock does not show that the other steps would fail.
+      if (error instanceof KeyvalError && hasTrait(error.code, 'unavailable') && error.code !== 'KV_LOCK_LOST')
         scope.outage = { error, atMs: this.#clock.monotonicMs() };
       if (key !== null && scope.lastOfKey.get(key) === finished) scope.lastOfKey.delete(key);
       scope.unfinished -= 1;

@@ -3,14 +3,13 @@
  * affects neither the gossip member nor the other listeners.
  */
 import { describeValue } from '../../base/option-table.ts';
-import { type Code, type KeyvalError, usage } from '../../errors.ts';
+import { hasTrait, type KeyvalError, usage } from '../../errors.ts';
 import type { Unwatch, VineBackend } from './backend.ts';
 import { checkedKey } from './keys.ts';
 import { Subscription } from './subscription.ts';
 import { decodeValue } from './values.ts';
 
 const EVENTS = ['data', 'member', 'quorum', 'expire', 'error'] as const;
-const OUTAGE_CODES: readonly Code[] = ['KV_UNREACHABLE', 'KV_NO_QUORUM', 'KV_DEADLINE', 'KV_AMBIGUOUS'];
 
 type EventName = (typeof EVENTS)[number];
 type Callback = (...values: unknown[]) => unknown;
@@ -93,7 +92,7 @@ export class Listeners {
 
   /** Like `report`, for a write or an election that failed in the background. An outage never ends the process. */
   reportFailure(error: Error): void {
-    const isOutage = OUTAGE_CODES.includes((error as KeyvalError).code);
+    const isOutage = hasTrait((error as KeyvalError).code, 'unavailable');
     if (isOutage && this.#backend.warn && this.#of('error').length === 0) this.#backend.warn(error as KeyvalError);
     else this.report(error);
   }

@@ -456,7 +456,7 @@ test('R24: a queued lock request fails after timeoutMs if its session ends and c
   await world.pass(200);
   t.is(world.end(A).only().opcode, 'ATCH');
   await world.pass(900);
-  t.is(await wait, 'KV_NO_SESSION');
+  t.is(await wait, 'KV_NO_QUORUM');
 });
 
 test('an unacknowledged request to open a session is resent to the new primary', async (t) => {

@@ -159,7 +159,7 @@ test('a node rejects a scan cursor that it did not issue during its current term
   t.throws(() => partition.read(cursor, 10), { code: 'KV_NOT_FOUND' });
 });
 
-test('a scan fails with KV_MOVED after a failover if it has returned too many keys to deduplicate', async (t) => {
+test('a scan fails with KV_NO_QUORUM after a failover if it has returned too many keys to deduplicate', async (t) => {
   const partition = new Partition([false, false, false]);
   for (let index = 0; index < 2000; index += 1) partition.put(`lasting-${index}`);
   const few = (): SeenKeys => new SeenKeys(new Prng(1), 1024);
@@ -175,7 +175,7 @@ test('a scan fails with KV_MOVED after a failover if it has returned too many ke
   };
   t.is(await scan(-1), 2000, 'without a failover, the number of keys is not limited');
   t.is(await scan(700), 2000);
-  await t.throwsAsync(scan(1000), { code: 'KV_MOVED', message: /partition 3 .* scan again/ });
+  await t.throwsAsync(scan(1000), { code: 'KV_NO_QUORUM', message: /partition 3 .* scan again/ });
 });
 
 test('a scan fails instead of restarting on an error that is unrelated to its cursor', async (t) => {

@@ -54,14 +54,14 @@ test('a streamed read resumes after a failover even if its consumer has paused f
 });
 
 for (const fate of ['replaced', 'deleted']) {
-  test(`a streamed read fails with KV_MOVED if the new primary has ${fate} the value`, async (t) => {
+  test(`a streamed read fails with KV_NO_QUORUM if the new primary has ${fate} the value`, async (t) => {
     const { world, all } = await reading();
     const node = world.end(B);
     await node.push(primaryB);
     await (fate === 'replaced'
       ? serve(node, 8n, ['ABC', 'DEF'])
       : node.say(GOTK, node.only().messageId, new Uint8Array(15)));
-    await t.throwsAsync(all(), { code: 'KV_MOVED' });
+    await t.throwsAsync(all(), { code: 'KV_NO_QUORUM' });
   });
 }
 
@@ -103,7 +103,7 @@ test('a streamed write discards the chunks already sent if its source stream fai
 });
 
 for (const [when, expected] of [
-  ['before', 'KV_MOVED not-done'],
+  ['before', 'KV_NO_QUORUM not-done'],
   ['after', 'KV_AMBIGUOUS unknown'],
 ]) {
   test(`R24: if the primary changes ${when} the end of a streamed value is sent, the write fails with the error code and outcome '${expected}'`, async (t) => {

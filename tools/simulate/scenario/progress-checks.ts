@@ -129,7 +129,8 @@ async function acquireAndRelease(client: Client, key: string, options: LockOptio
     try {
       return await client.withLock(key, options, () => undefined);
     } catch (error) {
-      const isLost = error instanceof KeyvalError && LOST.has(error.code);
+      const isLost =
+        error instanceof KeyvalError && [error, error.cause as KeyvalError].some((one) => LOST.has(one?.code));
       if (!isLost || tries === triesMax) throw error;
     }
   }
