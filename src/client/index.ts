@@ -9,6 +9,7 @@ import { systemCrypto, systemRandom } from '../io/process/random.ts';
 import { loadTls } from '../io/tls/tls-client.ts';
 import { traceRejection } from './call-traces.ts';
 import { Client } from './client.ts';
+import { detachPorts } from './connection/async-context.ts';
 import type { ClientPorts } from './connection/node-link.ts';
 import { waitForFirstConnection } from './first-connection.ts';
 import type { Endpoint, HostAndPort } from './input/endpoints.ts';
@@ -135,7 +136,7 @@ const renewal: RenewalThread = new RenewalThread(threadOriginMs());
 
 /** Returns the real clock, timers, random source and sockets for a client. Simulations substitute their own. */
 export function systemPorts(): ClientPorts {
-  return {
+  return detachPorts({
     transport: tcpTransport,
     timers: systemTimers,
     clock: systemClock,
@@ -144,5 +145,5 @@ export function systemPorts(): ClientPorts {
     turn: new Turn(systemTimers.atTurnEnd, { soon: systemTimers.soon, busyAt: BUSY_TURN }),
     renewal,
     programEnd,
-  };
+  });
 }
