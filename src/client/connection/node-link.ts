@@ -42,7 +42,7 @@ import {
 } from './node-connection.ts';
 import { Pending, PUSH_MESSAGE_ID } from './pending.ts';
 import { isReplyTo } from './reply-decoders.ts';
-import { isUploading, SILENCE_MS, SilenceWatch } from './silence-watch.ts';
+import { SILENCE_MS, SilenceWatch } from './silence-watch.ts';
 
 const RETRY_BACKOFF = { baseMs: 20, capMs: 500, growsFirstDelay: true } as const;
 /** The backoff between attempts to replace a relayed connection with a direct one. */
@@ -87,7 +87,7 @@ export class NodeLink implements ConnectionReader {
   /** The timer that starts the next round of connection attempts. */
   #timer: TimerHandle | null = null;
   #isPaused = false;
-  /** The monotonic time of the first PING in the latest period of silence. */
+  /** The monotonic time of the latest PING from `watchSilence`. */
   #probedAtMs = 0;
 
   constructor(endpoint: string, ports: ClientPorts, options: LinkOptions, owner: LinkOwner) {
@@ -96,7 +96,7 @@ export class NodeLink implements ConnectionReader {
     this.#owner = owner;
     this.#retryBackoff = new Backoff(RETRY_BACKOFF, ports.random);
     this.#directBackoff = new Backoff(DIRECT_RETRY_BACKOFF, ports.random);
-    this.#silence = new SilenceWatch(options.silenceMs);
+    this.#silence = new SilenceWatch(this.pending, options.silenceMs);
     this.routes = new MemberRoutes(endpoint, ports, {
       mayDialAdvertised: () => options.directRouting !== false || owner.isGiven(endpoint),
       gateways: () => owner.gatewaysFor(this),
@@ -252,7 +252,7 @@ export class NodeLink implements ConnectionReader {
 
   /** Returns true if requests are pending and the node has sent nothing for unusually long. */
   isStalled(nowMs: number): boolean {
-    return this.up && this.pending.size > 0 && !this.#isPaused && this.#silence.isLong(nowMs, this.lastReceivedAtMs);
+    return this.up && this.pending.size > 0 && !this.#isPaused && nowMs - this.lastReceivedAtMs >= SILENCE_MS;
   }
 
   /** True if the node has sent nothing since a PING from `watchSilence`. */
@@ -260,26 +260,24 @@ export class NodeLink implements ConnectionReader {
     return this.#probedAtMs > this.lastReceivedAtMs;
   }
 
-  /** The time since which a silent node should have sent something. Until shortly before the PING, it was merely idle. */
-  get silentSinceMs(): number {
-    return Math.max(this.lastReceivedAtMs, this.#probedAtMs - SILENCE_MS);
-  }
-
-  /** True while a healthy node may seem silent, because reading is paused or a PING is queued behind an upload. */
-  get mayBeSilent(): boolean {
-    return this.#isPaused || isUploading(this.pending);
+  /**
+   * How long the node has failed to respond, not counting idle time or most of a process pause. It is 0 for the first
+   * second, and while a healthy node may seem silent because reading is paused or a PING is queued behind an upload.
+   */
+  get silentMs(): number {
+    return this.#isPaused ? 0 : this.#silence.silentMs(this.lastReceivedAtMs);
   }
 
   /**
    * Sends a PING on a silent connection. If the silence continues but a new connection to the node succeeds, switches
-   * to the new connection. That happens when a NAT has dropped the connection or the relaying node is frozen. Call this
-   * regularly while a reply is expected.
+   * to the new connection. That happens when a NAT has dropped the connection or the relaying node is frozen.
+   * `SilenceChecks` calls this regularly.
    */
   watchSilence(nowMs: number): void {
     if (!this.up || this.#isPaused) return;
     const step = this.#silence.nextStep(nowMs, this.lastReceivedAtMs);
     if (step === 'probe') {
-      if (!this.isSilent) this.#probedAtMs = nowMs;
+      this.#probedAtMs = nowMs;
       this.frames.begin(PING, PUSH_MESSAGE_ID);
       this.frames.end();
     } else if (step === 'replace') {
@@ -299,9 +297,10 @@ export class NodeLink implements ConnectionReader {
   }
 
   #replaceIfSilent(connection: NodeConnection, welcome: Welcome, isSilent: boolean): void {
-    const nowMs = this.#parts.ports.clock.monotonicMs();
-    if (isSilent && this.#silence.claimReplacement(nowMs, this.lastReceivedAtMs, this.pending))
+    if (isSilent && this.silentMs > 0) {
+      this.#silence.onReplaced(this.#parts.ports.clock.monotonicMs());
       return this.#use(connection, welcome);
+    }
     connection.abandon();
     this.#silence.onSearchEnded();
     this.#tryDirectLater();

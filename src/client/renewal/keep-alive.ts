@@ -110,8 +110,7 @@ export class KeepAlive {
     if (leaseEndMs === Number.POSITIVE_INFINITY) return;
     const attached = this.#isDueAt(leaseEndMs, nowMs) ? session.attached() : null;
     for (const link of router.links) {
-      const silentMs = nowMs - Math.max(link.lastReceivedAtMs, session.pauses.resumedAtMs);
-      if (link.up && link.pending.size > 0 && silentMs > session.leaseMs + SILENCE_MS) link.reset();
+      if (link.up && link.pending.size > 0 && link.silentMs > session.leaseMs + SILENCE_MS) link.reset();
       if (attached === null) continue;
       const owned = router.ownedBy(link, attached);
       if (owned.some((partition) => this.#isDue(partition, nowMs))) this.#renew(link, owned);

@@ -5,8 +5,7 @@
  * The client probes each primary with the renewal of a session that does not exist. The reply lists the partitions that
  * the node does not serve, for example while it loads them, has too few replicas or stops.
  */
-import { largestOf, smallestOf } from '../../base/arrays.ts';
-import type { TimerHandle } from '../../base/ports.ts';
+import { smallestOf } from '../../base/arrays.ts';
 import { OmitFlag, ReadsFlag } from '../../protocol/client-codec.ts';
 import { ROUND_TRIP_MS_MAX } from '../../protocol/limits.ts';
 import { GETK, KEEP } from '../../protocol/opcode.ts';
@@ -15,6 +14,7 @@ import type { LinkSet } from '../connection/link-set.ts';
 import type { ClientPorts, NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import type { Router } from '../connection/router.ts';
+import type { SilenceChecks } from '../connection/silence-watch.ts';
 import { Operation } from './operation.ts';
 import type { Session } from './session.ts';
 
@@ -24,17 +24,15 @@ export const OUTAGE_MS = 2500;
 const ALLOWED_ROUND_TRIPS = 10;
 /** The fixed timeouts already cover round trips up to this time. */
 const COVERED_ROUND_TRIP_MS = 100;
-const CHECK_MS = 100;
 /** The interval between probes of a primary that serves all its partitions. Any other is probed at each check. */
 const PROBE_MS = 400;
 /** A primary fails at some time between two probes, on average this long after its last reply. */
 const HALF_PROBE_MS = PROBE_MS / 2;
-/** A longer gap between two checks means that the process was paused, so its observations are outdated. */
-const PAUSE_MS = 1000;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export interface AvailabilityParts {
-  readonly ports: Pick<ClientPorts, 'timers' | 'clock'>;
+  readonly ports: Pick<ClientPorts, 'clock'>;
+  readonly silence: SilenceChecks;
   readonly router: Router;
   readonly links: LinkSet;
   readonly session: Session;
@@ -65,12 +63,9 @@ export class Availability {
   #unreachableSinceMs: number;
   /** For each partition, the last time at which a primary was known to serve it. */
   #servedAtMs: Float64Array = new Float64Array(0);
-  #timer: TimerHandle | null = null;
+  #stopChecks: (() => void) | null = null;
   /** The shortest round trip to any node so far. */
   #roundTripMs: number = ROUND_TRIP_MS_MAX;
-  #checkedAtMs = 0;
-  /** The time since which the checks have run without a pause. */
-  #observedSinceMs: number = Number.NEGATIVE_INFINITY;
   #isStopped = false;
 
   constructor(parts: AvailabilityParts) {
@@ -80,40 +75,31 @@ export class Availability {
 
   /** Starts the periodic checks. Without them, the client notices only that connections open and close. */
   monitor(): void {
-    if (this.#timer !== null || this.#isStopped) return;
-    this.#checkedAtMs = this.#parts.ports.clock.monotonicMs();
-    this.#scheduleCheck();
+    if (this.#stopChecks !== null || this.#isStopped) return;
+    // Without the checks, the end of a silence goes unnoticed.
+    if ([...this.#parts.links].some((link) => link.up && !link.isSilent)) this.#unreachableSinceMs = NEVER;
+    this.#stopChecks = this.#parts.silence.listen((nowMs) => this.#onCheck(nowMs), false);
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#timer?.cancel();
-    this.#timer = null;
+    this.#stopChecks?.();
+    this.#stopChecks = null;
     this.#setConnected(false);
   }
 
-  #scheduleCheck(): void {
-    this.#timer = this.#parts.ports.timers.after(CHECK_MS, () => {
-      const nowMs = this.#now();
-      this.#scheduleCheck();
-      for (const link of this.#parts.links) link.watchSilence(nowMs);
-      this.#update(nowMs);
-      const failedAtMs = Math.min(this.#unreachableSinceMs, smallestOf(this.#servedAtMs) + HALF_PROBE_MS);
-      if (this.#isOutage(failedAtMs, nowMs)) this.#parts.onOutage();
-    });
-    this.#timer.keepProcess?.(false);
+  #onCheck(nowMs: number): void {
+    this.#update(nowMs);
+    const failedAtMs = Math.min(this.#unreachableSinceMs, smallestOf(this.#servedAtMs) + HALF_PROBE_MS);
+    if (this.#isOutage(failedAtMs, nowMs)) this.#parts.onOutage();
   }
 
-  /** Returns the monotonic time, and notes a pause of the process since the last call. */
   #now(): number {
-    const nowMs = this.#parts.ports.clock.monotonicMs();
-    if (this.#timer !== null && nowMs - this.#checkedAtMs > PAUSE_MS) this.#observedSinceMs = nowMs;
-    this.#checkedAtMs = nowMs;
-    return nowMs;
+    return this.#parts.ports.clock.monotonicMs();
   }
 
   #isOutage(sinceMs: number, nowMs: number): boolean {
-    return nowMs - Math.max(sinceMs, this.#observedSinceMs) >= OUTAGE_MS + this.allowanceMs;
+    return nowMs - Math.max(sinceMs, this.#parts.silence.resumedAtMs(nowMs)) >= OUTAGE_MS + this.allowanceMs;
   }
 
   /** Call this when the routing table has changed, or with the link whose connection has opened or closed. */
@@ -134,12 +120,12 @@ export class Availability {
     // If all endpoints of a new client have failed, there is no failover to wait for.
     if (!router.known && [...links].every(({ lastError }) => lastError !== null))
       this.#unreachableSinceMs = Number.NEGATIVE_INFINITY;
-    if (this.#timer !== null) this.#updatePartitions(nowMs);
+    if (this.#stopChecks !== null) this.#updatePartitions(nowMs);
     const connected = [...links].filter(({ up }) => up);
-    const isAnyResponsive = connected.some((link) => !link.isSilent || link.mayBeSilent);
-    const silentSinceMs = connected.length === 0 ? nowMs : largestOf(connected.map((link) => link.silentSinceMs));
+    const isAnyResponsive = connected.some((link) => !link.isSilent || link.silentMs === 0);
+    const silentSinceMs = connected.length === 0 ? nowMs : nowMs - smallestOf(connected.map((link) => link.silentMs));
     // When the first node responds again, the others are probably back too.
-    if (isAnyResponsive && this.#timer !== null && this.#isOutage(this.#unreachableSinceMs, nowMs))
+    if (isAnyResponsive && this.#stopChecks !== null && this.#isOutage(this.#unreachableSinceMs, nowMs))
       for (const link of links) link.redial();
     this.#unreachableSinceMs = isAnyResponsive ? NEVER : Math.min(this.#unreachableSinceMs, silentSinceMs);
     this.#setConnected(connected.length > 0 && !this.#isOutage(this.#unreachableSinceMs, nowMs));
@@ -168,7 +154,7 @@ export class Availability {
       };
       this.#probes.set(link, probes);
       // A probe can be queued behind other traffic, so the last reply holds for as long as the node sends anything.
-      const aliveAtMs = link.isSilent && link.mayBeSilent ? nowMs : link.lastReceivedAtMs;
+      const aliveAtMs = link.isSilent && link.silentMs === 0 ? nowMs : link.lastReceivedAtMs;
       const served = partitions.filter((partition) => probes.served.has(partition));
       for (const partition of served) this.#servedAtMs[partition] = aliveAtMs;
       const isDue = served.length < partitions.length || nowMs - probes.sentAtMs >= PROBE_MS;

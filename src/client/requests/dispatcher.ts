@@ -19,6 +19,7 @@ import { LinkSet } from '../connection/link-set.ts';
 import { type ClientPorts, type LinkOptions, type LinkOwner, NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import { Router } from '../connection/router.ts';
+import { SilenceChecks } from '../connection/silence-watch.ts';
 import { TableRollback } from '../connection/table-rollback.ts';
 import type { Codec } from '../input/codecs.ts';
 import { CallOrder } from '../order/call-order.ts';
@@ -96,6 +97,7 @@ export class Dispatcher implements LinkOwner {
   readonly session: Session;
   readonly ports: ClientPorts;
   readonly availability: Availability;
+  readonly silence: SilenceChecks;
   readonly order: CallOrder;
   closed = false;
   /** True if the client's `failFast` option is set. */
@@ -136,7 +138,9 @@ export class Dispatcher implements LinkOwner {
     const endings = new Endings(session, waiting, fragments, cache, order);
     const links = new LinkSet(endpoints, (endpoint) => new NodeLink(endpoint, ports, options, this));
     const { router } = this;
+    this.silence = new SilenceChecks(ports, links, (nowMs) => this.#findSuspects(nowMs));
     const availability = new Availability({
+      silence: this.silence,
       ports,
       router,
       links,
@@ -342,17 +346,22 @@ export class Dispatcher implements LinkOwner {
 
   #afterSweep(): void {
     this.#closeRemovedMembers();
-    const nowMs = this.ports.clock.monotonicMs();
+    this.silence.wake();
+  }
+
+  /** Returns the links that may be dead. A silent link remains one after its requests have timed out. */
+  #findSuspects(nowMs: number): NodeLink[] {
     const { links } = this.router;
     // A request for a partition without a primary sends nothing, so only a PING can reveal that the connections on
     // which a new routing table would arrive are dead.
     const awaitsTable = this.#waiting
       .all()
       .some(({ partition }) => partition >= 0 && this.router.linkOf(partition) === null);
-    if (!awaitsTable && !links.some((link) => link.isStalled(nowMs))) return;
     // A frozen node also blocks the connections that it relays, which would otherwise bring the next routing table.
-    for (const link of links)
-      if (awaitsTable || link.pending.size > 0 || link.relayedBy !== null) link.watchSilence(nowMs);
+    const isAnyStalled = links.some((link) => link.isStalled(nowMs));
+    const mayBeBlocked = (link: NodeLink): boolean =>
+      isAnyStalled && (link.pending.size > 0 || link.relayedBy !== null);
+    return links.filter((link) => link.up && (awaitsTable || link.isSilent || mayBeBlocked(link)));
   }
 
   /**

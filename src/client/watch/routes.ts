@@ -2,13 +2,11 @@
  * Groups partitions by their primary for all watches of a client, and tells the watches when a group changes or its
  * node stops responding (C12, C13).
  */
-import type { TimerHandle } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { POLL_PARTITIONS_MAX } from '../../protocol/poll-codec.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 
-const CHECK_MS = 100;
 /** The number of checks from one call of `onKeepAlive` to the next. */
 const CHECKS_PER_KEEP_ALIVE = 5;
 /** A node that has not replied to PINGs for this long counts as unavailable. */
@@ -40,7 +38,7 @@ export class WatchRoutes {
   #links: readonly (NodeLink | null)[] = [];
   #all: readonly Route[] = [];
   readonly #single: Map<number, readonly Route[]> = new Map();
-  #timer: TimerHandle | null = null;
+  #stopChecks: (() => void) | null = null;
   #closedError: KeyvalError | null = null;
   #checks = 0;
 
@@ -57,8 +55,8 @@ export class WatchRoutes {
   add(listener: RouteListener): void {
     if (this.#closedError !== null) throw this.#closedError;
     this.#listeners.add(listener);
-    if (this.#timer !== null) return;
-    this.#timer = this.#dispatcher.ports.timers.after(CHECK_MS, () => this.#tick());
+    if (this.#stopChecks !== null) return;
+    this.#stopChecks = this.#dispatcher.silence.listen(() => this.#tick(), true);
     this.update();
   }
 
@@ -66,8 +64,8 @@ export class WatchRoutes {
     this.#listeners.delete(listener);
     this.failing.delete(listener);
     if (this.#listeners.size > 0) return;
-    this.#timer?.cancel();
-    this.#timer = null;
+    this.#stopChecks?.();
+    this.#stopChecks = null;
   }
 
   close(): void {
@@ -89,12 +87,11 @@ export class WatchRoutes {
   /** Computes the routes again, and notifies the watches if they have changed. */
   update(): void {
     if (this.#listeners.size === 0) return;
-    const { router, ports } = this.#dispatcher;
-    const nowMs = ports.clock.monotonicMs();
+    const { router } = this.#dispatcher;
     const links = Array.from({ length: router.partitions }, (_, partition) => {
       const link = router.linkOf(partition);
       link?.open();
-      return link?.up && nowMs - link.lastReceivedAtMs < SILENT_MS ? link : null;
+      return link?.up && link.silentMs < SILENT_MS ? link : null;
     });
     if (links.length === this.#links.length && links.every((link, partition) => link === this.#links[partition]))
       return;
@@ -104,14 +101,11 @@ export class WatchRoutes {
   }
 
   #tick(): void {
-    const { links, ports } = this.#dispatcher;
-    this.#timer = ports.timers.after(CHECK_MS, () => this.#tick());
-    for (const link of links) link.watchSilence(ports.clock.monotonicMs());
     this.update();
     for (const listener of this.failing) listener.onTick();
     this.#checks += 1;
     if (this.#checks % CHECKS_PER_KEEP_ALIVE === 0) for (const listener of this.#listeners) listener.onKeepAlive();
-    const rejection = this.#loginRejection(links);
+    const rejection = this.#loginRejection(this.#dispatcher.links);
     if (rejection) for (const listener of this.#listeners) listener.fail(rejection);
   }
 
